@@ -82,3 +82,9 @@ groups:
         annotations:
           summary: "{{ $labels.method }} fails with {{ $labels.code }} on {{ $labels.instance }}"
           action: "Run `psdb status`. docs/errors.md explains the code."
+      - alert: PsdbCertificateExpires
+        expr: psdb_certificate_expiry_timestamp_seconds - time() < 14 * 24 * 3600
+        labels: { severity: warning }
+        annotations:
+          summary: "A certificate of {{ $labels.instance }} expires in {{ $value | humanizeDuration }}"
+          action: "Renew it. `psdb status` names the file."

@@ -25,6 +25,8 @@ mod service_manager;
 mod settings;
 mod signals;
 mod tls;
+#[cfg(feature = "opentelemetry")]
+mod traces;
 
 use std::process::ExitCode;
 
@@ -78,6 +80,8 @@ fn run(settings: &Settings) -> Result<(), Failure> {
         .build()
         .map_err(|error| Failure::io(format!("could not start: {error}")))?;
     let ended = runtime.block_on(async {
+        #[cfg(feature = "opentelemetry")]
+        let _exporter = traces::Exporter::start(&settings.node_id)?;
         match settings.role {
             Role::Dev { .. } => dev::run(settings).await,
             Role::Master { .. } | Role::Worker { .. } => node::run(settings).await,

@@ -4,10 +4,11 @@
 //! an error that names the file and says what to do.
 
 use std::path::Path;
+use std::time::Duration;
 
 use rustls::RootCertStore;
 use rustls::pki_types::pem::PemObject as _;
-use rustls::pki_types::{CertificateDer, PrivateKeyDer};
+use rustls::pki_types::{CertificateDer, PrivateKeyDer, UnixTime};
 use rustls::sign::CertifiedKey;
 
 use super::provider;
@@ -60,6 +61,27 @@ pub fn system_authorities() -> Result<RootCertStore, String> {
         return Err("this system has no authorities; name the file with that of the cluster".into());
     }
     Ok(authorities)
+}
+
+/// The earliest time at which one of the certificates in a file expires.
+///
+/// # Errors
+///
+/// A sentence that names the file.
+pub fn read_expiry(path: &Path) -> Result<UnixTime, String> {
+    // The library reports this time only in the error of a check that comes too late.
+    let never = UnixTime::since_unix_epoch(Duration::MAX);
+    let expiry = |certificate| {
+        let certificate = webpki::EndEntityCert::try_from(certificate).ok()?;
+        let usage = webpki::KeyUsage::server_auth();
+        match certificate.verify_for_usage(&[], &[], &[], never, usage, None, None) {
+            Err(webpki::Error::CertExpired { not_after, .. }) => Some(not_after),
+            _ => None,
+        }
+    };
+    let certificates = read_certificates(path)?;
+    let first = certificates.iter().filter_map(expiry).min();
+    first.ok_or_else(|| format!("{} has no certificate with valid dates", path.display()))
 }
 
 fn read_certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, String> {

@@ -26,7 +26,7 @@ use std::sync::Arc;
 use rustls::crypto::CryptoProvider;
 
 pub use dialer::{TlsDialer, config_for_clients, config_for_nodes};
-pub use files::{read_authorities, read_own_certificate, system_authorities};
+pub use files::{read_authorities, read_expiry, read_own_certificate, system_authorities};
 pub use node_name::{node_name_in, node_uri};
 pub(crate) use reasons::with_sources;
 pub use reasons::{TlsFailure, explain_certificate};

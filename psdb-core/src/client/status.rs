@@ -47,7 +47,7 @@ pub struct ClusterStatus {
     pub shards: Vec<ShardInfo>,
     /// All problems that were found.
     pub problems: Vec<Problem>,
-    /// What nodes warn of. The cluster works, but others could misuse it.
+    /// What nodes warn of. The cluster works, but a port is open or a certificate expires soon.
     pub warnings: Vec<Problem>,
 }
 

@@ -3,8 +3,9 @@
 //! The node asks the masters again and again, and they answer when something has changed. If they
 //! do not answer, the node goes on with what it has.
 //!
-//! A node that starts while no master answers does not know the rules. It then serves clients only
-//! if there were no users at its last contact, which it has written down in its directory.
+//! A node that starts asks the masters before it serves clients. If no master answers, it serves
+//! them only if there were no users at its last contact, which it has written down in its
+//! directory.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -19,11 +20,15 @@ use tokio::sync::watch;
 use super::logins::Logins;
 use super::messages::Queries;
 use super::{Access, AuditMode, Exposure};
+use crate::tls::Tls;
 
 /// How long the masters wait for a change before they answer.
 const WAIT: Duration = Duration::from_secs(2);
 /// The pause after a failed question.
 const RETRY_PAUSE: Duration = Duration::from_millis(200);
+/// How long a node that had no users waits for the masters at its start. Users may have been
+/// created while it was down.
+const FIRST_ANSWER_TIMEOUT: Duration = Duration::from_secs(3);
 /// The file in the node's directory that says that there were no users.
 const MARKER: &str = "no-users";
 
@@ -39,18 +44,23 @@ pub(crate) struct Origin<'a> {
     pub(crate) audit: AuditMode,
     /// The ports to warn of; `None` if they are meant to be open.
     pub(crate) exposure: Option<Exposure>,
+    /// The certificates to warn of before they expire.
+    pub(crate) tls: Option<Arc<Tls>>,
 }
 
 impl Access {
     /// Starts to follow the rules.
     pub(crate) fn start(origin: Origin<'_>) -> Arc<Access> {
-        let Origin { client, node, directory, is_strict, audit, exposure } = origin;
+        let Origin { client, node, directory, is_strict, audit, exposure, tls } = origin;
         let marker = directory.map(|directory| directory.join(MARKER));
         let had_no_users = marker.as_ref().is_some_and(|marker| marker.exists());
-        let begin = (had_no_users && !is_strict).then(Arc::default);
-        let (sender, rules) = watch::channel(begin);
+        let (sender, rules) = watch::channel(None);
+        if had_no_users && !is_strict {
+            tokio::spawn(assume_no_users_later(sender.clone()));
+        }
 
-        tokio::spawn(follow(client.clone(), node.to_owned(), marker, exposure.clone(), sender));
+        let node = node.to_owned();
+        tokio::spawn(follow(client.clone(), node, marker, exposure.clone(), tls, sender));
         Access::with(rules, is_strict, client, audit, exposure)
     }
 
@@ -88,20 +98,29 @@ impl Access {
     }
 }
 
+async fn assume_no_users_later(rules: watch::Sender<Option<Arc<AccessRules>>>) {
+    tokio::time::sleep(FIRST_ANSWER_TIMEOUT).await;
+    rules.send_modify(|rules| {
+        rules.get_or_insert_default();
+    });
+}
+
 async fn follow(
     client: Client,
     node: String,
     marker: Option<PathBuf>,
     exposure: Option<Exposure>,
+    tls: Option<Arc<Tls>>,
     rules: watch::Sender<Option<Arc<AccessRules>>>,
 ) {
     let mut warned = Vec::new();
     while !rules.is_closed() {
         let present = rules.borrow().clone();
-        let warnings = match (&exposure, &present) {
+        let mut warnings = match (&exposure, &present) {
             (Some(exposure), Some(rules)) => exposure.warnings(rules),
             _ => Vec::new(),
         };
+        warnings.extend(tls.iter().flat_map(|tls| tls.expiry().warning()));
         if warnings != warned {
             for warning in &warnings {
                 tracing::warn!("{warning}");

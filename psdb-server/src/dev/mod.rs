@@ -62,6 +62,7 @@ pub(crate) async fn run(settings: &Settings) -> Result<(), Failure> {
         is_strict: settings.protection.needs_users,
         audit: settings.protection.audit,
         exposure: settings.exposure(vec![(Callers::Clients, serve::bound(&clients)?)]),
+        tls: tls.clone(),
     });
     let api = api::Api::new(cluster.client(), access, &settings.node_id, stopping.clone());
     if let Some(tls) = &tls {

@@ -83,6 +83,7 @@ pub(crate) fn start(
         let source = source.clone();
         let counts = counts.clone();
         let access = access.clone();
+        let expiry = tls.as_ref().map(|tls| tls.expiry().at_seconds);
         let ticket = under_way.begin();
         async move {
             let _under_way = ticket;
@@ -99,12 +100,14 @@ pub(crate) fn start(
                     let uptime = Instant::now().elapsed_since(begun);
                     let mut sample = source.sample().await;
                     sample.unprotected_ports = access.unprotected_ports();
+                    sample.certificate_expiry = expiry;
                     response(StatusCode::OK, page::write(&sample, &counts, uptime))
                 }
             })
         }
     });
 
+    let tls = services.tls.clone();
     tokio::spawn(async move {
         // Prometheus uses HTTP/1.1, and tonic's server supports it.
         let server = Server::builder().accept_http1(true);

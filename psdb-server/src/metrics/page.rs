@@ -100,6 +100,10 @@ pub(super) fn write(sample: &Sample, counts: &Counts, uptime: Duration) -> Strin
 
     let help = "How many ports of this process others can use without TLS or without a user.";
     page.single("psdb_unprotected_ports", Kind::Gauge, help, sample.unprotected_ports);
+    if let Some(expiry) = sample.certificate_expiry {
+        let help = "When the first certificate of this node or of its authorities expires.";
+        page.single("psdb_certificate_expiry_timestamp_seconds", Kind::Gauge, help, expiry);
+    }
 
     write_nodes(&mut page, sample);
     write_memory_and_disk(&mut page, sample);

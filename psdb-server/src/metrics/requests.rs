@@ -123,13 +123,19 @@ where
 
     fn call(&mut self, request: Request<Body>) -> Self::Future {
         let method = request.uri().path().trim_start_matches('/').to_owned();
-        let answer = self.inner.call(request);
         if method.starts_with(INTERNAL_PREFIX) {
-            return Box::pin(answer);
+            return Box::pin(self.inner.call(request));
         }
 
-        let requests = self.requests.clone();
-        let mut call = Call { requests, method, begun: Instant::now(), code: None };
+        let mut call = Call {
+            #[cfg(feature = "opentelemetry")]
+            span: crate::traces::RequestSpan::begin(&method, request.headers()),
+            requests: self.requests.clone(),
+            method,
+            begun: Instant::now(),
+            code: None,
+        };
+        let answer = self.inner.call(request);
         Box::pin(async move {
             let answer = answer.await?;
             call.read_code(answer.headers());
@@ -145,11 +151,15 @@ struct Call {
     begun: Instant,
     /// The code of the answer; `None` until it has arrived.
     code: Option<Code>,
+    #[cfg(feature = "opentelemetry")]
+    span: crate::traces::RequestSpan,
 }
 
 impl Call {
     /// Notes the code if these headers or trailers have one.
     fn read_code(&mut self, headers: &HeaderMap) {
+        #[cfg(feature = "opentelemetry")]
+        self.span.note(headers);
         if let Some(code) = headers.get("grpc-status") {
             self.code = Some(Code::from_bytes(code.as_bytes()));
         }

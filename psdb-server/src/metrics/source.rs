@@ -34,6 +34,8 @@ pub(super) struct Sample {
     pub(super) cache_budget_bytes: usize,
     /// How many ports others can misuse.
     pub(super) unprotected_ports: usize,
+    /// When the first certificate expires, in seconds since 1970; `None` without TLS.
+    pub(super) certificate_expiry: Option<u64>,
 }
 
 impl Source {
@@ -86,6 +88,7 @@ impl Source {
             cache_bytes,
             cache_budget_bytes,
             unprotected_ports: 0,
+            certificate_expiry: None,
         }
     }
 }

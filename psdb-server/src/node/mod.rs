@@ -76,6 +76,7 @@ pub(crate) async fn run(settings: &Settings) -> Result<(), Failure> {
             (Callers::Clients, serve::bound(&clients)?),
             (Callers::Nodes, serve::bound(&peers)?),
         ]),
+        tls: tls.clone(),
     });
     if let Some(first_user) = first_user {
         tokio::spawn(first_user.create(access.clone(), node.client.clone()));

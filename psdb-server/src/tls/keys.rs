@@ -7,7 +7,7 @@
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::time::{Duration, SystemTime};
+use std::time::Duration;
 
 use psdb::tls::{
     HTTP2, TlsDialer, config_for_nodes, explain_certificate, node_name_in, node_uri, provider,
@@ -18,18 +18,17 @@ use tokio_rustls::rustls::pki_types::{CertificateDer, UnixTime};
 use tokio_rustls::rustls::server::WebPkiClientVerifier;
 use tokio_rustls::rustls::server::danger::ClientCertVerifier;
 use tokio_rustls::rustls::sign::{CertifiedKey, SingleCertAndKey};
-use tokio_rustls::rustls::{CertificateError, ClientConfig, Error, ServerConfig};
+use tokio_rustls::rustls::{ClientConfig, Error, ServerConfig};
 
 use super::accept::AnyCertificate;
 use super::caller::Certificate;
+use super::expiry::Expiry;
 use super::gate::Gate;
 use crate::exit::Failure;
 use crate::serve::Callers;
 
 /// How often the files are compared with what was read.
 const CHECK_INTERVAL: Duration = Duration::from_secs(2);
-/// How long before its end a certificate is reported.
-const EXPIRY_NOTICE: Duration = Duration::from_hours(14 * 24);
 
 /// The files of a node, and how strict it is.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -51,6 +50,7 @@ pub(super) struct Keys {
     nodes: Option<Arc<dyn ClientCertVerifier>>,
     clients: Option<Arc<dyn ClientCertVerifier>>,
     dialing: Option<Arc<ClientConfig>>,
+    expiry: Expiry,
 }
 
 /// The TLS of a node.
@@ -78,6 +78,11 @@ impl Tls {
     /// The keys for new connections.
     pub(super) fn keys(&self) -> Arc<Keys> {
         self.keys.borrow().clone()
+    }
+
+    /// The certificate in use that expires first.
+    pub(crate) fn expiry(&self) -> Expiry {
+        self.keys.borrow().expiry.clone()
     }
 
     /// The rules for a port.
@@ -148,6 +153,11 @@ impl Keys {
             check_own(settings, name, &certified, nodes)?;
         }
 
+        let mut expiry = Expiry::read(&settings.cert)?;
+        for authority in settings.authority.iter().chain(&settings.client_authority) {
+            expiry = expiry.min(Expiry::read(authority)?);
+        }
+
         let dialing = match &settings.authority {
             Some(file) => {
                 Some(config_for_nodes(read_authorities(file)?, certified.clone())?.into())
@@ -160,6 +170,7 @@ impl Keys {
             nodes,
             clients,
             dialing,
+            expiry,
         })
     }
 
@@ -227,8 +238,7 @@ fn check_own(
     let Some((own, others)) = certified.cert.split_first() else {
         return Err(format!("{file} has no certificate"));
     };
-    let check = |at: UnixTime| nodes.verify_client_cert(own, others, at);
-    check(UnixTime::now()).map_err(|error| {
+    nodes.verify_client_cert(own, others, UnixTime::now()).map_err(|error| {
         format!("other nodes would not accept this one with {file}: {}", explain(&error))
     })?;
 
@@ -243,15 +253,6 @@ fn check_own(
             let uri = node_uri(name);
             return Err(format!("{file} is not the certificate of a node: it needs the URI {uri}"));
         }
-    }
-
-    let soon = SystemTime::now() + EXPIRY_NOTICE;
-    let soon = soon.duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
-    if let Err(Error::InvalidCertificate(CertificateError::ExpiredContext { not_after, .. })) =
-        check(UnixTime::since_unix_epoch(soon))
-    {
-        let left = not_after.as_secs().saturating_sub(UnixTime::now().as_secs()) / 86_400;
-        tracing::warn!(%file, "the certificate of this node ends in {left} days; renew it");
     }
     Ok(())
 }

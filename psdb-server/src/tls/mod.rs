@@ -15,6 +15,7 @@
 mod accept;
 mod caller;
 pub(crate) mod certs;
+mod expiry;
 mod gate;
 mod keys;
 

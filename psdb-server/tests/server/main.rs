@@ -31,6 +31,7 @@
 //! - `unopened` proves that no data is lost when a page file cannot be opened or a log is missing.
 //! - `upgrade` proves that a cluster is upgraded node by node while it serves, and back.
 //! - `slow_queries` proves that slow queries are logged with their plans and requests.
+//! - `traces` proves that an OpenTelemetry collector gets the spans of requests.
 //! - `slow_link` proves that large documents go through a slow link.
 //! - `soak` runs all kinds of requests at the same time, for as long as you choose.
 //!
@@ -64,6 +65,8 @@ mod slow_queries;
 mod soak;
 mod stopping;
 mod support;
+#[cfg(feature = "opentelemetry")]
+mod traces;
 mod unopened;
 mod upgrade;
 mod waiting;

@@ -13,13 +13,15 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use psdb::access::{NewToken, hash_password};
+use psdb::proto::internal::ListNodesRequest;
+use psdb::proto::internal::transport_service_client::TransportServiceClient;
 use psdb::protocol::{AccessChange, Right};
 use psdb::{Client, Connector, Error};
 use tokio::task::JoinHandle;
 
 use super::support::certificates::Certificates;
 use super::support::deadline::eventually;
-use super::support::processes::{BINARY, Processes};
+use super::support::processes::{BINARY, Processes, channel};
 use super::upgrade::{Released, check_documents, insert};
 
 const STEP_TIMEOUT: Duration = Duration::from_mins(1);
@@ -132,4 +134,37 @@ async fn a_running_cluster_gets_tls_and_users_while_clients_write() {
     last.stop(&mut acknowledged).await;
     println!("{} documents were acknowledged", acknowledged.len());
     check_documents(&known.database("kept"), &acknowledged).await;
+}
+
+/// A node that was down while users became required does not serve a request without a user, also
+/// when the masters answer it late.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_node_that_missed_the_first_users_asks_before_it_serves() {
+    let mut cluster = Processes::start(1, 1, 1).await;
+    let client = cluster.serving(&["m1"], |client| client.create_database("kept")).await;
+    let allow_all = || client.change_access(AccessChange::Require(false));
+    let note = cluster.directory().join("w1/no-users");
+    let read_note = || async { std::fs::read(&note) };
+    let no_users = eventually("the worker has asked", STEP_TIMEOUT, read_note).await;
+    eventually("all nodes know users", STEP_TIMEOUT, allow_all).await;
+    cluster.node("w1").kill();
+    std::fs::write(&note, no_users).expect("the note is as it was before the first change");
+
+    let password = hash_password("correct horse").expect("it is long enough");
+    let rights = ["admin", "cluster"].map(|right| Right::parse(right).expect("a right"));
+    let user = AccessChange::CreateUser { name: "ada".into(), password, rights: rights.into() };
+    client.change_access(user).await.expect("users can be created");
+    client.change_access(AccessChange::Require(true)).await.expect("ada may administer");
+
+    // The worker could answer this request by itself.
+    cluster.node("m1").signal("-STOP");
+    cluster.node("w1").start().await;
+    let mut worker = TransportServiceClient::new(channel(&cluster.clients["w1"]).await);
+    let early = worker.list_nodes(ListNodesRequest {});
+    let early = tokio::time::timeout(Duration::from_millis(200), early).await;
+    assert!(early.is_err(), "it has answered: {early:?}");
+
+    cluster.node("m1").signal("-CONT");
+    let refused = worker.list_nodes(ListNodesRequest {}).await.expect_err("there is no user");
+    assert_eq!(refused.code(), tonic::Code::Unauthenticated);
 }
