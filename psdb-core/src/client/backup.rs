@@ -81,6 +81,9 @@ pub struct BackupSummary {
     pub documents: u64,
     /// How many bytes these have in encoded form.
     pub bytes: u64,
+    /// How many of these bytes the shards have read. A shard does not read a database if its part
+    /// has not changed since the last backup.
+    pub read_bytes: u64,
     /// How many of these bytes were written now. The others were in the directory already.
     pub written_bytes: u64,
     /// Each shard is as it was at one moment. All these moments are within this time.
@@ -179,19 +182,20 @@ impl Backup {
         let (disk, path) = (self.disk.clone(), self.directory.clone());
         let mut directory =
             env.blocking(move || BackupDirectory::open(disk, &path, cluster)).await?;
-        let previous = directory.take_previous_blocks();
+        let previous = Previous::new(directory.take_previous_blocks());
         let directory = Arc::new(directory);
 
         let began_at = env.now();
         let databases = self.databases().await?;
         let users = saved_users::read(&self.client).await?;
-        let snapshots = self.take_snapshots(&databases).await?;
+        let snapshots = self.take_snapshots(&databases, &previous).await?;
 
         let shards = self.save_shards(&directory, snapshots, previous).await?;
         let first = shards.iter().map(|shard| shard.taken.0).min();
         let last = shards.iter().map(|shard| shard.taken.1).max();
         let spread = first.zip(last).map(|(first, last)| last.elapsed_since(first));
 
+        let read_bytes = shards.iter().map(|shard| shard.read_bytes).sum();
         let written_bytes = shards.iter().map(|shard| shard.written_bytes).sum();
         let saved = users.as_ref().map(|saved| saved.users.len() as u64);
         let manifest = Manifest {
@@ -209,6 +213,7 @@ impl Backup {
             users: saved,
             documents: manifest.documents(),
             bytes: manifest.bytes(),
+            read_bytes,
             written_bytes,
             spread: manifest.spread,
             took: Duration::ZERO,
@@ -236,7 +241,11 @@ impl Backup {
     }
 
     /// Takes a snapshot of every shard that has documents of these databases, all at once.
-    async fn take_snapshots(&self, databases: &[DatabaseInfo]) -> Result<Vec<ShardSnapshot>> {
+    async fn take_snapshots(
+        &self,
+        databases: &[DatabaseInfo],
+        previous: &Previous,
+    ) -> Result<Vec<ShardSnapshot>> {
         let mut by_shard: BTreeMap<ShardId, Vec<DatabaseId>> = BTreeMap::new();
         for database in databases {
             for shard in &database.shards {
@@ -249,7 +258,7 @@ impl Backup {
         }
 
         let take = |(shard, databases): (&ShardId, &Vec<DatabaseId>)| {
-            self.take_snapshot(*shard, databases.clone())
+            self.take_snapshot(*shard, databases.clone(), previous)
         };
         try_join_all(by_shard.iter().map(take)).await
     }
@@ -258,8 +267,11 @@ impl Backup {
         &self,
         shard: ShardId,
         databases: Vec<DatabaseId>,
+        previous: &Previous,
     ) -> Result<ShardSnapshot> {
-        ShardSnapshot::take(&self.client.router, self.client.timeout, shard, &databases).await
+        let saved = databases.iter().map(|database| previous.totals(shard, *database)).collect();
+        ShardSnapshot::take(&self.client.router, self.client.timeout, shard, &databases, saved)
+            .await
     }
 
     /// Saves the documents of all snapshots.
@@ -267,45 +279,40 @@ impl Backup {
         &self,
         directory: &Arc<BackupDirectory>,
         snapshots: Vec<ShardSnapshot>,
-        previous: Vec<SavedBlock>,
+        previous: Previous,
     ) -> Result<Vec<SavedShard>> {
-        let mut known: BTreeMap<ShardId, KnownBlocks> = BTreeMap::new();
-        for block in previous {
-            known.entry(block.shard).or_default().add(block);
-        }
-
         let all = snapshots.iter().flat_map(|snapshot| &snapshot.totals);
         let shared = Shared {
             directory: directory.clone(),
+            previous,
             turns: Semaphore::new(SHARDS_AT_ONCE),
             documents: AtomicU64::new(0),
             of_documents: all.map(|totals| totals.documents).sum(),
         };
-        let save = |snapshot: ShardSnapshot| {
-            let known = known.remove(&snapshot.shard()).unwrap_or_default();
-            self.save_shard(&shared, snapshot, known)
-        };
+        let save = |snapshot| self.save_shard(&shared, snapshot);
         try_join_all(snapshots.into_iter().map(save)).await
     }
 
     /// Saves the documents of one shard. If its snapshot is lost, it takes a new one.
-    async fn save_shard(
-        &self,
-        shared: &Shared,
-        mut snapshot: ShardSnapshot,
-        mut known: KnownBlocks,
-    ) -> Result<SavedShard> {
+    async fn save_shard(&self, shared: &Shared, mut snapshot: ShardSnapshot) -> Result<SavedShard> {
         let shard = snapshot.shard();
         let env = self.client.router.env();
         let directory = shared.directory.clone();
         let (mut file, found) = env.blocking(move || directory.documents(shard)).await?;
+        let mut known = KnownBlocks::default();
         for block in found {
             known.add(block);
         }
 
+        let previous = &shared.previous;
         let mut written_bytes = 0;
         let mut lost = 0;
-        let blocks = loop {
+        let mut blocks = loop {
+            let changed = snapshot.totals.iter().filter(|totals| !previous.has(shard, totals));
+            for block in changed.flat_map(|totals| previous.blocks(shard, totals.database)) {
+                known.add(block.clone());
+            }
+
             let before = written_bytes;
             let place = (&mut file, &mut known, &mut written_bytes);
             match self.copy(shared, &mut snapshot, place).await {
@@ -317,8 +324,17 @@ impl Backup {
                 }
             }
             let databases = snapshot.totals.iter().map(|totals| totals.database).collect();
-            snapshot = self.take_snapshot(shard, databases).await?;
+            snapshot = self.take_snapshot(shard, databases, previous).await?;
         };
+
+        // Add the databases that the shard has left out.
+        let read_bytes = blocks.iter().map(|block| block.totals.bytes).sum();
+        let unchanged = snapshot.totals.iter().filter(|totals| previous.has(shard, totals));
+        for block in unchanged.flat_map(|totals| previous.blocks(shard, totals.database)) {
+            self.count_done(shared, block.totals.documents);
+            blocks.push(block.clone());
+        }
+        blocks.sort_by_key(|block| block.totals.database);
 
         check_totals(shard, &snapshot.totals, &blocks)?;
         env.blocking(move || file.sync()).await?;
@@ -326,8 +342,14 @@ impl Backup {
             totals: snapshot.totals.clone(),
             taken: snapshot.taken,
             blocks,
+            read_bytes,
             written_bytes,
         })
+    }
+
+    fn count_done(&self, shared: &Shared, documents: u64) {
+        let before = shared.documents.fetch_add(documents, Ordering::Relaxed);
+        self.report.progress(before + documents, shared.of_documents);
     }
 
     /// Writes the documents of a snapshot to the shard's file, unless they are known.
@@ -377,8 +399,7 @@ impl Backup {
                         .ok_or_else(|| Error::unexpected_response(&format!("shard {shard}")))?,
                 };
                 counted += totals.documents;
-                let done = shared.documents.fetch_add(totals.documents, Ordering::Relaxed);
-                self.report.progress(done + totals.documents, shared.of_documents);
+                self.count_done(shared, totals.documents);
                 saved.push(block);
             }
         }
@@ -388,6 +409,7 @@ impl Backup {
 /// What the shards of one backup share.
 struct Shared {
     directory: Arc<BackupDirectory>,
+    previous: Previous,
     turns: Semaphore,
     documents: AtomicU64,
     of_documents: u64,
@@ -398,7 +420,36 @@ struct SavedShard {
     totals: Vec<DatabaseTotals>,
     taken: (crate::env::Instant, crate::env::Instant),
     blocks: Vec<SavedBlock>,
+    read_bytes: u64,
     written_bytes: u64,
+}
+
+/// The blocks of the last complete backup.
+struct Previous(BTreeMap<(ShardId, DatabaseId), Vec<SavedBlock>>);
+
+impl Previous {
+    fn new(blocks: Vec<SavedBlock>) -> Previous {
+        let mut parts: BTreeMap<_, Vec<_>> = BTreeMap::new();
+        for block in blocks {
+            parts.entry((block.shard, block.totals.database)).or_default().push(block);
+        }
+        Previous(parts)
+    }
+
+    fn blocks(&self, shard: ShardId, database: DatabaseId) -> &[SavedBlock] {
+        self.0.get(&(shard, database)).map_or(&[], Vec::as_slice)
+    }
+
+    fn totals(&self, shard: ShardId, database: DatabaseId) -> DatabaseTotals {
+        let mut totals = DatabaseTotals::empty(database);
+        self.blocks(shard, database).iter().for_each(|block| totals.include(&block.totals));
+        totals
+    }
+
+    /// Whether it has exactly these documents of a shard.
+    fn has(&self, shard: ShardId, totals: &DatabaseTotals) -> bool {
+        self.totals(shard, totals.database) == *totals
+    }
 }
 
 /// The blocks of one shard that are in the directory already, in the order of a snapshot.

@@ -141,6 +141,9 @@ impl<T: FromDocument> Database<T> {
     /// [`CreateIndex::then`], then await it. Write a name that contains a dot in quotes:
     /// `addr."zip.code"` ([`crate::FieldPath::parse`]).
     ///
+    /// A field may be a lambda, such as `lambda d: datetime.fromisoformat(d['at'])`. Queries use
+    /// the index where they have the same expression.
+    ///
     /// The database can be used while the index is built. It is not an error if the same index
     /// exists already: then this waits until it is built. A database has up to 64 indexes, an index
     /// up to 16 fields.

@@ -42,6 +42,7 @@ mod session;
 mod snapshot;
 mod stale;
 mod status;
+mod typed;
 mod write;
 mod write_id;
 
@@ -70,6 +71,7 @@ pub use restore::{Restore, RestoreSummary};
 pub use saved_users::UsersLeftOut;
 pub use stale::{Stale, StaleReads};
 pub use status::{ClusterStatus, Problem};
+pub use typed::DocumentType;
 pub use write::{Inserted, ReturningNew, ReturningOld, Updated, WriteOne};
 
 // What the client's methods return, so that programs need no other module.

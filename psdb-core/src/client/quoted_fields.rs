@@ -1,5 +1,5 @@
 //! Checks that all nodes understand field names in quotes, before an index on such a field is
-//! created.
+//! created. The same holds for an index on a lambda.
 //!
 //! Nodes of the first release read a name in quotes ([`FieldPath`]) as another field. A replica on
 //! such a node would build a different index than the others, and would keep it when its node is
@@ -36,7 +36,7 @@ impl RouterCore {
         indexes: &[IndexDefinition],
         deadline: Instant,
     ) -> Result<()> {
-        if !indexes.iter().any(IndexDefinition::has_quoted_names) {
+        if !indexes.iter().any(IndexDefinition::needs_new_nodes) {
             return Ok(());
         }
         let answer = self.ask_masters(&MasterRequest::ListShards, deadline).await?;
@@ -77,7 +77,7 @@ impl RouterCore {
 /// result says that they need an upgrade. Fields are shown as users write them, not as stored.
 pub(super) fn clarify_error(error: Error) -> Error {
     match error {
-        Error::InvalidName { name, .. } if FieldPath::quoted_in(&name).is_some() => {
+        Error::InvalidName { name, .. } if FieldPath::needs_new_nodes(&name) => {
             needs_upgrade("the leading master")
         }
         Error::IndexExists { name, fields } => {
@@ -90,7 +90,7 @@ pub(super) fn clarify_error(error: Error) -> Error {
 
 fn needs_upgrade(node: &str) -> Error {
     Error::NotReady {
-        what: "an index on a field whose name needs quotes".into(),
+        what: "an index on a lambda or on a field whose name needs quotes".into(),
         reason: format!(
             "{node} is of an older release, which does not know them; upgrade it first"
         ),

@@ -419,8 +419,9 @@ impl Restore {
         let router = &self.client.router;
         let route = router.route(&saved.name, router.deadline(self.client.timeout)).await?;
         let databases = [route.info.id];
-        let take =
-            |shard: &ShardId| ShardSnapshot::take(router, self.client.timeout, *shard, &databases);
+        let take = |shard: &ShardId| {
+            ShardSnapshot::take(router, self.client.timeout, *shard, &databases, Vec::new())
+        };
         let mut found = DatabaseTotals::empty(saved.totals.database);
         for snapshot in try_join_all(route.info.shards.iter().map(take)).await? {
             snapshot.totals.iter().for_each(|totals| found.include(totals));

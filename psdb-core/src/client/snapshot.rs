@@ -28,7 +28,8 @@ pub(super) struct ShardSnapshot {
 }
 
 impl ShardSnapshot {
-    /// Takes a snapshot from the leader of the shard.
+    /// Takes a snapshot from the leader of the shard. It leaves out the blocks of databases that
+    /// still have their `saved` totals.
     ///
     /// # Errors
     ///
@@ -39,11 +40,12 @@ impl ShardSnapshot {
         timeout: Duration,
         shard: ShardId,
         databases: &[DatabaseId],
+        saved: Vec<DatabaseTotals>,
     ) -> Result<ShardSnapshot> {
         let handle = QueryHandle::new(router.clone(), timeout);
         handle.begun(shard, Responder::Leader);
         let databases = databases.to_vec();
-        let request = ShardRequest::Snapshot { handle: handle.number(), databases };
+        let request = ShardRequest::Snapshot { handle: handle.number(), databases, saved };
 
         let asked_at = router.env().instant();
         let answer = router.ask_leader(shard, &request, router.deadline(timeout)).await;

@@ -27,6 +27,10 @@
 //! **See also:** `shard::index` for the trees with these entries, `query::plan::ranges` for the
 //! ranges that a query reads.
 
+use std::fmt;
+use std::panic::RefUnwindSafe;
+use std::sync::Arc;
+
 use bytes::Bytes;
 
 use super::document::{ArrayRef, EncodedDocument, ObjectRef, Place, ValueRef, touch_fields};
@@ -61,6 +65,30 @@ pub struct IndexedFields {
     cut: usize,
     /// Where the first field of each path was found in the last document.
     places: Box<[Place]>,
+    /// For each path, its lambda if it is one.
+    lambdas: Box<[Option<Compute>]>,
+}
+
+/// Computes an indexed value of a document. It returns an object whose only field has the value,
+/// or `None` if the value is missing.
+#[derive(Clone)]
+pub(crate) struct Compute(pub(crate) Arc<Function>);
+
+type Function = dyn Fn(ObjectRef<'_>) -> Option<EncodedDocument> + Send + Sync + RefUnwindSafe;
+
+/// The paths have the texts of the lambdas, so comparing them is enough.
+impl PartialEq for Compute {
+    fn eq(&self, _: &Compute) -> bool {
+        true
+    }
+}
+
+impl Eq for Compute {}
+
+impl fmt::Debug for Compute {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("Compute")
+    }
 }
 
 impl IndexedFields {
@@ -68,7 +96,14 @@ impl IndexedFields {
     pub fn new<'a>(fields: impl IntoIterator<Item = &'a str>) -> IndexedFields {
         let paths: Vec<_> = fields.into_iter().map(FieldPath::new).collect();
         let cut = CUT_BYTES / paths.len().max(1);
-        IndexedFields { places: paths.iter().map(|_| Place::default()).collect(), cut, paths }
+        let places = paths.iter().map(|_| Place::default()).collect();
+        IndexedFields { lambdas: vec![None; paths.len()].into(), places, cut, paths }
+    }
+
+    /// Compiles the paths that are lambdas. Without this their values are missing.
+    pub(crate) fn with_lambdas(mut self, compile: impl Fn(&str) -> Compute) -> IndexedFields {
+        self.lambdas = self.paths.iter().map(|path| path.lambda().map(&compile)).collect();
+        self
     }
 
     /// The field that has the ids. Their keys are never cut.
@@ -124,13 +159,20 @@ impl IndexedFields {
         entry.clear();
         let cut = self.cut();
         let mut is_cut = false;
-        // For the entries of elements: the array, where the other fields' keys begin in `entry`,
+        // For the entries of elements: their keys, where the other fields' keys begin in `entry`,
         // and whether one of these was cut.
-        let mut array = None;
+        let mut elements = Vec::new();
         let mut after_first = 0;
         let mut rest_is_cut = false;
         for (at, (path, place)) in self.paths.iter().zip(&self.places).enumerate() {
-            let value = value_near(document, path, place);
+            let computed;
+            let value = match &self.lambdas[at] {
+                None => value_near(document, path, place),
+                Some(Compute(compute)) => {
+                    computed = compute(document);
+                    computed.as_ref().and_then(|object| Some(object.root().iter().next()?.1))
+                }
+            };
             let part_is_cut = match value {
                 Some(value) => key::encode_value(value, cut, entry),
                 None => {
@@ -146,14 +188,13 @@ impl IndexedFields {
             }
             after_first = entry.len();
             if let Some(ValueRef::Array(values)) = value {
-                array = Some(values);
+                elements = element_keys(values, cut);
             }
         }
         entry.extend_from_slice(id.as_bytes());
         visit(entry, is_cut);
 
-        let Some(array) = array else { return };
-        for (mut key, is_cut) in element_keys(array, cut) {
+        for (mut key, is_cut) in elements {
             // No key is the beginning of another, so the bytes after it do not change the order.
             key.extend_from_slice(&entry[after_first..]);
             visit(&key, is_cut || rest_is_cut);

@@ -4,6 +4,7 @@
 
 use serde::{Deserialize, Serialize};
 
+use crate::query::index_lambda;
 use crate::types::{
     Error, FieldPath, IndexName, Limits, Result, read_field_path, validate_defined_path,
     validate_index_name,
@@ -22,12 +23,12 @@ pub struct IndexDefinition {
 impl IndexDefinition {
     /// Defines an index on these fields. Without a `name` it is called after its fields, such as
     /// `role` or `addr.city,age`. A field name that contains a dot must be in quotes
-    /// ([`FieldPath::parse`]).
+    /// ([`FieldPath::parse`]). A field may be a lambda, such as `lambda d: d['name'].lower()`.
     ///
     /// # Errors
     ///
     /// [`Error::InvalidName`] when the name or a field is not valid, [`Error::InvalidRequest`] when
-    /// there are no fields, too many, or one field twice.
+    /// there are no fields, too many, or one field twice, [`Error::InvalidQuery`] for a lambda.
     ///
     /// # Examples
     ///
@@ -48,10 +49,12 @@ impl IndexDefinition {
         let mut names = Vec::new();
         for field in fields {
             let field = field.into();
-            let path = read_field_path(&field)?;
+            let is_lambda = FieldPath::is_lambda(&field);
+            let path =
+                if is_lambda { index_lambda::path(&field) } else { read_field_path(&field) }?;
             definitions.push(path.to_definition());
             // The default name has quotes only where they are necessary.
-            names.push(if field.contains('"') { path.to_string() } else { field });
+            names.push(if is_lambda || field.contains('"') { path.to_string() } else { field });
         }
         let name = name.map_or_else(|| names.join(","), str::to_owned);
         IndexDefinition { name: name.into(), fields: definitions }.checked()
@@ -75,6 +78,7 @@ impl IndexDefinition {
         }
         for (position, field) in fields.iter().enumerate() {
             validate_defined_path(field)?;
+            FieldPath::lambda_in(field).map(index_lambda::path).transpose()?;
             if fields[..position].contains(field) {
                 let field = FieldPath::shown(field);
                 return refuse(format!("field {field:?} is in the index twice"));
@@ -84,10 +88,10 @@ impl IndexDefinition {
         Ok(self)
     }
 
-    /// Returns whether it has quoted field names. Nodes of the first release would read them as
-    /// other fields.
-    pub(crate) fn has_quoted_names(&self) -> bool {
-        self.fields.iter().any(|field| FieldPath::quoted_in(field).is_some())
+    /// Returns whether it has quoted field names or lambdas. Nodes of the first release would read
+    /// them as other fields.
+    pub(crate) fn needs_new_nodes(&self) -> bool {
+        self.fields.iter().any(|field| FieldPath::needs_new_nodes(field))
     }
 
     /// Returns the definition with its fields as users write them.
@@ -140,7 +144,7 @@ mod tests {
         // For the first release quotes are a part of names.
         let first = IndexDefinition { name: "q".into(), fields: vec!["\"a.b\"".into()] };
         assert_eq!(first.clone().checked(), Ok(first.clone()));
-        assert!(!first.has_quoted_names());
+        assert!(!first.needs_new_nodes());
         let shown = first.clone().shown().fields;
         assert_eq!(shown, ["\"\\\"a\".b\""]);
         let again = IndexDefinition::new(Some("q"), shown).expect("it is listed as it is written");

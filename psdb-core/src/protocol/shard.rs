@@ -195,6 +195,9 @@ pub enum ShardRequest {
         handle: u64,
         /// The databases.
         databases: Vec<DatabaseId>,
+        /// What the last backup has. A database that still has these totals is not read, and has
+        /// no blocks in the answers.
+        saved: Vec<DatabaseTotals>,
     },
     /// Returns the next documents of a snapshot.
     NextBlocks {

@@ -22,6 +22,7 @@ mod eval;
 mod execute;
 mod explain;
 pub mod expr;
+pub(crate) mod index_lambda;
 mod lambda;
 mod limits;
 mod patch;

@@ -2,6 +2,7 @@
 //!
 //! **See also:** `parser` and `compiler`, which create it, and `eval`, which runs it.
 
+use std::borrow::Cow;
 use std::sync::{Arc, OnceLock};
 
 use super::eval::code::{Code, FieldName};
@@ -13,7 +14,7 @@ use super::eval::times::{Noting, Times};
 use super::eval::{self, compiler};
 use super::plan::access_paths::AccessPaths;
 use super::plan::condition::{self, KnownCondition};
-use super::plan::field::Field;
+use super::plan::field::{Field, Indexed};
 use super::plan::index_order::IndexOrder;
 use super::source::SourceIndex;
 use super::syntax::{ast, parser, printer};
@@ -117,11 +118,22 @@ impl Program {
         self.compiled.known.get_or_init(|| condition::of(self.code())).as_ref()
     }
 
+    /// As [`Program::known_condition`], also with conditions on the lambdas of indexes.
+    fn condition_with(&self, indexed: &Indexed) -> Option<Cow<'_, KnownCondition>> {
+        let plain = self.known_condition();
+        if !indexed.is_empty()
+            && let Some(more) = condition::with_lambdas(self.code(), indexed)
+            && Some(&more) != plain
+        {
+            return Some(Cow::Owned(more));
+        }
+        plain.map(Cow::Borrowed)
+    }
+
     /// The access paths through these indexes to the documents for which the lambda is true.
     /// Returns `None` if nothing is known about them. They are computed again only if the indexes
     /// have changed.
     pub(super) fn access_paths(&self, indexes: &Arc<[SourceIndex]>) -> Option<Arc<AccessPaths>> {
-        let known = self.known_condition()?;
         let mut cached = self.compiled.paths.lock();
         if let Some((of, paths)) = &*cached
             && are_same(of, indexes)
@@ -129,6 +141,7 @@ impl Program {
             return Some(paths.clone());
         }
 
+        let known = self.condition_with(&Indexed::of(indexes))?;
         let paths = Arc::new(AccessPaths::of(&known.condition, indexes));
         *cached = Some((indexes.clone(), paths.clone()));
         Some(paths)
@@ -150,8 +163,11 @@ impl Program {
             return orders.clone();
         }
 
-        let known = filter.and_then(Program::known_condition);
-        let orders: Arc<[IndexOrder]> = IndexOrder::all(self, known, indexes).into();
+        let indexed = Indexed::of(indexes);
+        let known = filter.and_then(|filter| filter.condition_with(&indexed));
+        let field = indexed.field(self.code());
+        let orders: Arc<[IndexOrder]> =
+            IndexOrder::all(field.as_ref(), known.as_deref(), indexes).into();
         *cached = Some((indexes.clone(), text.cloned(), orders.clone()));
         orders
     }

@@ -28,6 +28,7 @@ use crate::codec::digest::Hasher;
 use crate::codec::document::EncodedDocument;
 use crate::codec::entry::{IndexedFields, id_length};
 use crate::protocol::IndexDefinition;
+use crate::query::index_lambda;
 use crate::storage::{Snapshot, StorageError, Store};
 use crate::types::{DatabaseId, DocumentId, PlantedBug, is_planted};
 
@@ -86,7 +87,8 @@ impl Index {
         definition: IndexDefinition,
         coverage: Coverage,
     ) -> Index {
-        let fields = IndexedFields::new(definition.fields.iter().map(String::as_str));
+        let fields = IndexedFields::new(definition.fields.iter().map(String::as_str))
+            .with_lambdas(index_lambda::compile);
         Index {
             number,
             definition: Arc::new(definition),

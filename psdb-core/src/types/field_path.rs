@@ -6,6 +6,7 @@
 //! addr.city             addr, then city
 //! "addr.city"           addr.city             a name in quotes, written as a JSON string
 //! sizes."a,b"           sizes, then a,b
+//! lambda d: len(d.a)    none: a lambda computes the value
 //! ```
 //!
 //! Quotes have this meaning only at the beginning of a name. A comma has a meaning only in lists
@@ -14,7 +15,7 @@
 //! **In an index definition** a path is stored as text. If no name needs quotes, it is the names
 //! joined with dots, which nodes of the first release can read too. Any other path is stored as
 //! users write it, with a zero byte at the end. No older definition ends like this, so all of them
-//! keep their meaning.
+//! keep their meaning. A lambda has a zero byte at the beginning.
 //!
 //! **Not supported:** positions in arrays.
 //!
@@ -27,10 +28,19 @@ use super::Value;
 
 /// The last character of a path in a definition, if the path has names in quotes.
 const QUOTED: char = '\0';
+/// The first character of a lambda in a definition.
+const LAMBDA: char = '\0';
 
-/// The path to a value in a document: one or more field names, the outermost first.
+/// The path to a value in a document: one or more field names, the outermost first. In an index it
+/// can be a lambda instead.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct FieldPath(Box<[Box<str>]>);
+pub struct FieldPath(Way);
+
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+enum Way {
+    Names(Box<[Box<str>]>),
+    Lambda(Box<str>),
+}
 
 impl FieldPath {
     /// Reads a path from an index definition: names that are joined with dots, or a path with
@@ -46,6 +56,9 @@ impl FieldPath {
     /// assert_eq!(city.to_string(), "addr.city");
     /// ```
     pub fn new(text: &str) -> FieldPath {
+        if let Some(lambda) = FieldPath::lambda_in(text) {
+            return FieldPath::of_lambda(lambda);
+        }
         let written = FieldPath::quoted_in(text).and_then(|written| FieldPath::parse(written).ok());
         written.unwrap_or_else(|| FieldPath::of(text.split('.')))
     }
@@ -75,12 +88,13 @@ impl FieldPath {
             names.push(if name.starts_with('"') { unquoted(name)? } else { name.into() });
             match after.strip_prefix('.') {
                 Some(next) => rest = next,
-                None => return Ok(FieldPath(names.into())),
+                None => return Ok(FieldPath(Way::Names(names.into()))),
             }
         }
     }
 
-    /// Splits a list of paths at its commas. A comma in quotes belongs to a name.
+    /// Splits a list of paths at its commas. A comma in quotes belongs to a name. A lambda goes to
+    /// the end of the list.
     ///
     /// # Errors
     ///
@@ -99,6 +113,10 @@ impl FieldPath {
         let mut start = 0;
         let mut at = 0;
         loop {
+            if at == start && FieldPath::is_lambda(&text[start..]) {
+                paths.push(&text[start..]);
+                return Ok(paths);
+            }
             at += name_len(&text[at..], &['.', ','])?;
             match text[at..].chars().next() {
                 Some('.') => {}
@@ -117,18 +135,57 @@ impl FieldPath {
 
     /// The path of these names.
     pub(crate) fn of<'a>(names: impl IntoIterator<Item = &'a str>) -> FieldPath {
-        FieldPath(names.into_iter().map(Box::from).collect())
+        FieldPath(Way::Names(names.into_iter().map(Box::from).collect()))
     }
 
-    /// The names, outermost first.
+    pub(crate) fn of_lambda(text: &str) -> FieldPath {
+        FieldPath(Way::Lambda(text.into()))
+    }
+
+    /// The names, outermost first. A lambda has none.
     pub fn names(&self) -> impl ExactSizeIterator<Item = &str> {
-        self.0.iter().map(|name| &**name)
+        let names = match &self.0 {
+            Way::Names(names) => &names[..],
+            Way::Lambda(_) => &[],
+        };
+        names.iter().map(|name| &**name)
+    }
+
+    /// The lambda, if one computes the value.
+    pub(crate) fn lambda(&self) -> Option<&str> {
+        match &self.0 {
+            Way::Names(_) => None,
+            Way::Lambda(text) => Some(text),
+        }
+    }
+
+    /// Whether a field of an index, as users write it, is a lambda. It has to use its document, so
+    /// that a field may have a name such as `lambda max: nm`.
+    pub fn is_lambda(written: &str) -> bool {
+        let parts = written.trim_start().strip_prefix("lambda ").and_then(|l| l.split_once(':'));
+        parts.is_some_and(|(parameter, body)| {
+            let mut words = body.split(|c: char| !c.is_alphanumeric() && c != '_');
+            words.any(|word| !word.is_empty() && word == parameter.trim())
+        })
+    }
+
+    /// The lambda of an index definition, if it is one.
+    pub(crate) fn lambda_in(definition: &str) -> Option<&str> {
+        definition.strip_prefix(LAMBDA)
+    }
+
+    /// Whether nodes of the first release would not understand this path of a definition.
+    pub(crate) fn needs_new_nodes(definition: &str) -> bool {
+        FieldPath::quoted_in(definition).or(FieldPath::lambda_in(definition)).is_some()
     }
 
     /// The path of an index definition as users write it.
     pub(crate) fn shown(definition: &str) -> String {
-        match FieldPath::quoted_in(definition) {
+        match FieldPath::quoted_in(definition).or(FieldPath::lambda_in(definition)) {
             Some(written) => written.to_owned(),
+            None if FieldPath::is_lambda(definition) => {
+                FieldPath::new(definition).written(|_| true)
+            }
             // An old definition, in which a quote is part of the name.
             None if definition.split('.').any(|name| name.starts_with('"')) => {
                 FieldPath::new(definition).to_string()
@@ -144,7 +201,10 @@ impl FieldPath {
 
     /// The text of this path in an index definition.
     pub(crate) fn to_definition(&self) -> String {
-        let joined = self.0.join(".");
+        let joined = match &self.0 {
+            Way::Names(names) => names.join("."),
+            Way::Lambda(text) => return format!("{LAMBDA}{text}"),
+        };
         let is_plain = |name: &str| !name.starts_with('"') && !name.contains(['.', QUOTED]);
         if !joined.is_empty() && self.names().all(is_plain) {
             return joined;
@@ -178,10 +238,14 @@ impl FieldPath {
 /// Writes the path as users write it.
 impl fmt::Display for FieldPath {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let is_empty = self.0.iter().all(|name| name.is_empty()) && self.0.len() == 1;
+        if let Some(lambda) = self.lambda() {
+            return f.write_str(lambda);
+        }
+        let is_empty = self.names().eq([""]);
         let needs_quotes = |name: &str| {
             is_empty
                 || name.starts_with('"')
+                || FieldPath::is_lambda(name)
                 || name.contains(|c: char| ".,".contains(c) || c.is_control())
         };
         f.write_str(&self.written(needs_quotes))

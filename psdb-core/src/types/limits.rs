@@ -266,7 +266,7 @@ pub(crate) fn validate_defined_path(text: &str) -> Result<()> {
     match FieldPath::quoted_in(text) {
         Some(written) => validate_field_path(written),
         // Here a quote is part of the name.
-        None => validate_path_bytes(text),
+        None => validate_path_bytes(FieldPath::lambda_in(text).unwrap_or(text)),
     }
 }
 

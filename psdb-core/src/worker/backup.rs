@@ -53,6 +53,7 @@ impl Core {
         replica: &Group<Shard>,
         handle: u64,
         databases: &[DatabaseId],
+        saved: &[DatabaseTotals],
         timeout: Duration,
     ) -> Answer<ShardResponse> {
         let running = self.cursors.begin(handle, shard)?;
@@ -60,8 +61,9 @@ impl Core {
 
         let state = replica.state();
         let views = databases.iter().map(|database| state.database(*database));
-        let views = views.collect::<Result<VecDeque<DatabaseView>>>()?;
+        let mut views = views.collect::<Result<VecDeque<DatabaseView>>>()?;
         let totals = views.iter().map(DatabaseView::totals).collect();
+        views.retain(|view| !saved.contains(&view.totals()));
         let scan = SnapshotScan { held: None, current: None, waiting: views };
         let cursor = self.cursors.keep(running, Work::Backup(Box::new(scan)))?;
         Ok(ShardResponse::Snapshot { totals, cursor })

@@ -24,7 +24,7 @@ use crate::types::{DatabaseId, Error, Limits, NodeId, Result, ShardId, validate_
 /// How long the request to a replica to start an election may take.
 const TAKE_OVER_TIMEOUT: Duration = Duration::from_millis(500);
 /// What only newer replicas can store.
-const QUOTED_NAMES: &str = "an index on a field whose name needs quotes";
+const QUOTED_NAMES: &str = "an index on a lambda or on a field whose name needs quotes";
 /// The most operations in one write request.
 const WRITE_OPERATIONS: usize = 10_000;
 
@@ -146,8 +146,8 @@ impl Core {
                 replica.read_barrier(timeout).await?;
                 Ok(ShardResponse::ReadIndex(replica.index_before(age)))
             }
-            ShardRequest::Snapshot { handle, databases } => {
-                self.snapshot(shard, replica, handle, &databases, timeout).await
+            ShardRequest::Snapshot { handle, databases, saved } => {
+                self.snapshot(shard, replica, handle, &databases, &saved, timeout).await
             }
             ShardRequest::NextBlocks { handle, cursor, known } => {
                 self.next_page(shard, (handle, cursor), known, timeout).await
@@ -247,7 +247,7 @@ async fn database_changed(
 /// Returns an error for indexes that some replicas could read differently
 /// (`client::quoted_fields`).
 fn check_quoted_names(replica: &Group<Shard>, indexes: &[IndexDefinition]) -> Result<()> {
-    if indexes.iter().any(IndexDefinition::has_quoted_names) {
+    if indexes.iter().any(IndexDefinition::needs_new_nodes) {
         check_rules(replica, QUOTED_NAMES)
     } else {
         Ok(())

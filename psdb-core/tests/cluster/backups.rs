@@ -454,3 +454,26 @@ async fn old_workers_do_not_mix_into_a_restored_cluster() {
     let found: Vec<String> = found.iter().map(Document::to_json).collect();
     assert_eq!(found, expected["notes"].documents);
 }
+
+/// A later backup reads only the databases that have changed, and still has all of them.
+#[tokio::test(start_paused = true)]
+async fn unchanged_databases_are_not_read_again() {
+    let cluster = Cluster::memory().await.expect("opens");
+    insert_large(&cluster).await;
+    let visits = cluster.client().create_database("visits").await.expect("creates");
+    let id = visits.insert_one(&json!({"n": 1})).await.expect("inserts").id;
+
+    let disk = SimDisk::new();
+    let first = backup(&cluster, &disk).await.expect("writes");
+    assert_eq!(first.read_bytes, first.bytes);
+    assert_eq!(backup(&cluster, &disk).await.expect("writes").read_bytes, 0);
+
+    // The number and the size of the documents stay the same.
+    visits.update_one(&id, &json!({"n": 2})).await.expect("updates");
+    let third = backup(&cluster, &disk).await.expect("writes");
+    assert_eq!(third.read_bytes, visits.stats().await.expect("counts").bytes);
+
+    let restored = Cluster::memory().await.expect("opens");
+    restore(&restored, &disk).await.expect("restores");
+    assert_eq!(content(&restored).await, content(&cluster).await);
+}

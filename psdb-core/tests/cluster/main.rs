@@ -17,6 +17,7 @@ mod identity;
 mod idle;
 mod index_builds;
 mod indexes;
+mod lambda_indexes;
 mod lifecycle;
 mod locks;
 mod long_queries;

@@ -45,10 +45,7 @@ async fn a_program_of_the_page_on_rust_runs() -> Result<(), Error> {
     let cluster = Cluster::open("films-data").await?; // kept in a folder
     let client = cluster.client();
 
-    let films = match client.create_database("films").index("director").await {
-        Err(Error::DatabaseExists { .. }) => client.database("films"),
-        created => created?,
-    };
+    let films = client.open_or_create("films").index("director").await?;
 
     // Any serde value that is an object is a document.
     let film = json!({"title": "Alien", "director": "Ridley Scott", "year": 1979});
@@ -110,7 +107,7 @@ async fn documents_are_read_as_a_type_of_the_program() -> Result<(), Error> {
     }
 
     let typed = films.typed::<Film>();
-    typed.insert_one(&Film { title: "Ran".into(), year: 1985 }).await?;
+    typed.insert(&Film { title: "Ran".into(), year: 1985 }).await?;
     let old = typed.find_one("lambda d: d['year'] < 1980").await?;
     assert_eq!(old.map(|film| film.title).as_deref(), Some("Alien"));
     Ok(())

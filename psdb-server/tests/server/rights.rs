@@ -592,7 +592,7 @@ fn shard_messages(database: DatabaseId) -> Vec<(ShardRequest, &'static str)> {
         (ShardRequest::TakeOver, ""),
         (ShardRequest::IndexBefore { age: Duration::ZERO }, "all"),
         // A backup needs the right to read all databases, also if it has only this one.
-        (ShardRequest::Snapshot { handle: 6, databases: vec![database] }, ""),
+        (ShardRequest::Snapshot { handle: 6, databases: vec![database], saved: Vec::new() }, ""),
         (ShardRequest::NextBlocks { handle: 6, cursor: 1, known: Vec::new() }, ""),
         (ShardRequest::Change { request: request_id(), database, change }, "write admin"),
     ]

@@ -21,11 +21,12 @@
 
 use std::sync::Arc;
 
-use super::field::{Field, Missing};
+use super::field::{Field, Indexed, Missing};
 use super::spans::Spans;
 use crate::query::eval::code::{Code, Container, Element};
+use crate::query::eval::datetime::DateTime;
 use crate::query::eval::object::repr::quoted;
-use crate::query::eval::object::{Method, float};
+use crate::query::eval::object::{Builtin, Method, float};
 use crate::query::syntax::ast::{Comparator, Unary};
 use crate::types::{FieldPath, Value};
 
@@ -77,6 +78,17 @@ impl KnownCondition {
 
 /// What must be true of a document if `code` is true of it. Returns `None` if nothing is known.
 pub(crate) fn of(code: &Code) -> Option<KnownCondition> {
+    with_lambdas(code, &Indexed::default())
+}
+
+/// As [`of`], also with conditions on the lambdas of indexes.
+pub(crate) fn with_lambdas(code: &Code, indexed: &Indexed) -> Option<KnownCondition> {
+    if let Some(field) = indexed.field(code) {
+        let text = format!("{} is true", field.path);
+        return Some(field.condition(Spans::truthy(), text, true).into());
+    }
+
+    let of = |code| with_lambdas(code, indexed);
     match code {
         Code::And(operands) => all(operands.iter().map(of)),
         Code::Or(operands) => any(operands.iter().map(of)),
@@ -84,11 +96,11 @@ pub(crate) fn of(code: &Code) -> Option<KnownCondition> {
             let lefts = std::iter::once(&**first).chain(rest.iter().map(|(_, right)| right));
             let pairs = lefts.zip(rest.iter());
             all(pairs.map(|(left, (comparator, right))| {
-                comparison(left, *comparator, right).map(KnownCondition::from)
+                comparison(left, *comparator, right, indexed).map(KnownCondition::from)
             }))
         }
         Code::Among { value, constants, container, negated: false } => {
-            let field = Field::of(value)?;
+            let field = indexed.field(value)?;
             let constants = constants.values();
             let values = constants.iter().map(constant).collect::<Option<Vec<Value>>>()?;
 
@@ -98,7 +110,7 @@ pub(crate) fn of(code: &Code) -> Option<KnownCondition> {
             Some(field.condition(Spans::values(&values), text, never_raises).into())
         }
         Code::MethodCall(call) if call.method == Some(Method::StartsWith) => {
-            let field = Field::of(&call.receiver)?;
+            let field = indexed.field(&call.receiver)?;
             let [Element { spread: false, code }] = &*call.arguments.by_position else {
                 return None;
             };
@@ -111,15 +123,11 @@ pub(crate) fn of(code: &Code) -> Option<KnownCondition> {
             Some(field.condition(values, text, false).into())
         }
         Code::Unary(Unary::Not, operand) => {
-            let field = Field::of(operand)?;
+            let field = indexed.field(operand)?;
             let text = format!("not {}", field.path);
             Some(field.condition(Spans::falsy(), text, true).into())
         }
-        _ => {
-            let field = Field::of(code)?;
-            let text = format!("{} is true", field.path);
-            Some(field.condition(Spans::truthy(), text, true).into())
-        }
+        _ => None,
     }
 }
 
@@ -205,6 +213,8 @@ impl Field {
             }
         };
         let values = match certain_if_missing {
+            // A key does not show whether a lambda returned a time or a text, a tuple or a list.
+            None if self.path.lambda().is_some() => values.inexact(),
             None => values,
             Some(true) => values.union(Spans::missing()),
             Some(false) => values.union(Spans::missing().inexact()),
@@ -218,19 +228,29 @@ impl Field {
 }
 
 /// The condition of `left comparator right`.
-fn comparison(left: &Code, comparator: Comparator, right: &Code) -> Option<FieldCondition> {
+fn comparison(
+    left: &Code,
+    comparator: Comparator,
+    right: &Code,
+    indexed: &Indexed,
+) -> Option<FieldCondition> {
     if comparator == Comparator::In {
-        return membership(left, right);
+        return membership(left, right, indexed);
     }
 
     // Find out which side is the field.
-    let (field, comparator, other) = match (Field::of(left), Field::of(right)) {
+    let (field, comparator, other) = match (indexed.field(left), indexed.field(right)) {
         (Some(field), None) => (field, comparator, right),
         (None, Some(field)) => (field, comparator.mirrored(), left),
         _ => return None,
     };
 
-    let value = constant(other)?;
+    let value = match time_text(other) {
+        Some(text) if field.path.lambda().is_some() => {
+            Value::String(DateTime::parse(text).filter(|time| time.out_of_range().is_none())?.key())
+        }
+        _ => constant(other)?,
+    };
     let text = format!("{} {} {}", field.path, comparator.symbol(), python_text(other));
     let (values, never_raises) = match comparator {
         // 1 and 1.0 equal `True`, but they are not `True`.
@@ -248,14 +268,14 @@ fn comparison(left: &Code, comparator: Comparator, right: &Code) -> Option<Field
 }
 
 /// The condition of `left in right`.
-fn membership(left: &Code, right: &Code) -> Option<FieldCondition> {
+fn membership(left: &Code, right: &Code, indexed: &Indexed) -> Option<FieldCondition> {
     if let (Code::Str(name), Code::Document) = (left, right) {
         let field = Field::presence(name);
         let text = format!("{} is there", field.path);
         return Some(field.condition(Spans::present(), text, true));
     }
     let value = constant(left)?;
-    let field = Field::of(right)?;
+    let field = indexed.field(right)?;
     if matches!(value, Value::Array(_)) {
         return None;
     }
@@ -293,6 +313,18 @@ pub(crate) fn constant(code: &Code) -> Option<Value> {
     })
 }
 
+/// The text in `datetime.fromisoformat("...")`.
+fn time_text(code: &Code) -> Option<&str> {
+    let Code::Call(call) = code else { return None };
+    match (&call.function, &*call.arguments.by_position) {
+        (
+            Code::Builtin(Builtin::FromIsoFormat),
+            [Element { spread: false, code: Code::Str(text) }],
+        ) => Some(text),
+        _ => None,
+    }
+}
+
 /// The most constants of a condition that its text lists.
 const MAX_LISTED: usize = 20;
 
@@ -323,6 +355,6 @@ fn python_text(code: &Code) -> String {
         }
         Code::List(items) => format!("[{}]", listed(items)),
         Code::Tuple(items) => format!("({})", listed(items)),
-        _ => "None".into(),
+        _ => time_text(code).unwrap_or("None").into(),
     }
 }

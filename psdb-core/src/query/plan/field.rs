@@ -6,13 +6,17 @@
 //! d["addr"].get("city")                     addr.city; None if city is missing
 //! d.get("addr", {}).get("city", "?")        addr.city; "?" if anything is missing
 //! ```
+//! An expression counts as a field too if an index has the same lambda ([`Indexed`]).
+//!
 //! Invariant: if the field exists, the expression has the value of the field.
 //!
 //! **Not supported:** positions in arrays.
 
+use super::access_paths::usable;
 use super::condition::constant;
 use crate::query::eval::code::{Code, Get, Key};
 use crate::query::eval::object::{Method, Type};
+use crate::query::{Program, SourceIndex};
 use crate::types::{FieldPath, Value};
 
 /// The result of an expression whose field is missing.
@@ -31,6 +35,29 @@ pub(crate) enum Missing {
 pub(crate) struct Field {
     pub(crate) path: FieldPath,
     pub(crate) missing: Missing,
+}
+
+/// The lambdas of indexes.
+#[derive(Default)]
+pub(crate) struct Indexed(Vec<Program>);
+
+impl Indexed {
+    pub(crate) fn of(indexes: &[SourceIndex]) -> Indexed {
+        let paths = usable(indexes).flat_map(|index| index.fields.paths());
+        Indexed(paths.filter_map(|path| Program::compile(path.lambda()?).ok()).collect())
+    }
+
+    pub(crate) fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    /// The field that `code` reads, or the lambda that has the same code.
+    pub(crate) fn field(&self, code: &Code) -> Option<Field> {
+        Field::of(code).or_else(|| {
+            let same = self.0.iter().find(|program| program.code() == code)?;
+            Some(Field { path: FieldPath::of_lambda(same.text()), missing: Missing::Raises })
+        })
+    }
 }
 
 impl Field {

@@ -4,7 +4,7 @@
 //! sort d["age"]                          index age; index age,name
 //! sort d["age"], where d.role == "Dev"   also index role,age: the entries of "Dev"
 //! ```
-//! They depend only on the lambdas and on the indexes, so the [`Program`] of the sort key keeps
+//! They depend only on the lambdas and on the indexes, so the `Program` of the sort key keeps
 //! them.
 //!
 //! **See also:** `planner`, which chooses one, and `index_order_scan`, which reads it.
@@ -14,11 +14,10 @@ use std::sync::Arc;
 use super::Plan;
 use super::access_paths::{FieldConstraint, constraints_by_field, usable};
 use super::condition::KnownCondition;
-use super::field::Missing;
+use super::field::{Field, Missing};
 use super::ranges::{FieldValues, IndexRanges};
 use super::spans::Spans;
 use crate::codec::key::{MISSING, NULL};
-use crate::query::Program;
 use crate::query::source::SourceIndex;
 use crate::types::{FieldPath, Value};
 
@@ -36,11 +35,11 @@ impl IndexOrder {
     /// The ranges of each index that has the documents in the order of `key`. They include every
     /// document that satisfies the `known` condition.
     pub(crate) fn all(
-        key: &Program,
+        key: Option<&Field>,
         known: Option<&KnownCondition>,
         indexes: &[SourceIndex],
     ) -> Vec<IndexOrder> {
-        let field = key.field().and_then(|field| match field.missing {
+        let field = key.and_then(|field| match field.missing {
             // An index has the documents without the field before those with null. So the key must
             // read a missing field as null, or raise.
             Missing::Raises => Some((&field.path, NULL)),
@@ -81,6 +80,10 @@ impl IndexOrder {
         conditions: usize,
     ) -> Option<IndexOrder> {
         let fixed = index.fields.paths().iter().position(|field| field == path)?;
+        // A value that the index does not know could be anywhere in the order.
+        if index.cut && index.fields.paths()[..=fixed].iter().any(|path| path.lambda().is_some()) {
+            return None;
+        }
 
         // Each field before the sorted one must have exactly one value.
         let mut fields = Vec::with_capacity(fixed + 1);

@@ -26,7 +26,7 @@ use std::sync::Arc;
 use super::spans::{Span, Spans, after};
 use crate::codec::entry::{ELEMENT, IndexedFields};
 use crate::codec::key::CUT;
-use crate::query::SourceIndex;
+use crate::query::{SourceIndex, index_lambda};
 use crate::types::IndexName;
 
 /// The most ranges that several fields of an index make together. If there would be more, one range
@@ -87,7 +87,11 @@ impl IndexRanges {
         // Narrow the ranges field by field, as long as one of them is a point.
         let mut bounded = 0;
         let mut may_repeat = false;
-        for FieldValues { values, .. } in fields {
+        for (FieldValues { values, .. }, path) in fields.iter().zip(index.fields.paths()) {
+            let with_unknown = (index.cut && path.lambda().is_some())
+                .then(|| Spans::value(&index_lambda::unknown()).inexact().union((*values).clone()));
+            let values = with_unknown.as_ref().unwrap_or(values);
+
             // With too many ranges, one span includes all values of the field.
             let few = ranges.len() == 1 || ranges.len() * values.len() <= MAX_RANGES;
             let hull = if few { None } else { Some(values.hull()) };

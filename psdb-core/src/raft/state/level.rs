@@ -17,7 +17,7 @@
 //! | level | rules |
 //! |---|---|
 //! | 0 | those of the first release |
-//! | 1 | documents get the leader's time without correction; sessions are kept for an hour; leases of locks are measured in elapsed time; definitions of indexes may have names in quotes |
+//! | 1 | documents get the leader's time without correction; sessions are kept for an hour; leases of locks are measured in elapsed time; definitions of indexes may have names in quotes, and lambdas |
 //! | 2 | the metadata may have users |
 //!
 //! Invariant: the level of a group never falls.
