@@ -174,12 +174,14 @@ pub(crate) const TOPICS: &[Topic] = &[
         "index",
         "index create FIELD[,FIELD] [name=NAME] [--no-wait] | list | drop NAME",
         "create, list or delete indexes, which make queries on a field faster",
-        "A field is a path such as addr.city. If its value is an array, the index has each element. \
+        "A field is a path such as addr.city; the last one may be a lambda. \
+         If its value is an array, the index has each element. \
          Put a field name with a dot or a comma in double quotes, and the whole path in single \
          quotes. 'create' waits until the index is built; the database can be used meanwhile. \
          Ctrl-C stops only the waiting. Without name=NAME the index has the names of its \
          fields.\n\n  index create Director\n  index create 'Major Genre,IMDB Rating' name=genre\n  \
-         index create 'addr.\"zip.code\"'\n  index drop genre",
+         index create 'addr.\"zip.code\"'\n  \
+         index create 'lambda d: d[\"Title\"].lower()' name=title\n  index drop genre",
     ),
     topic("delete", "delete NAME [--yes]", "delete a database", ""),
     topic("clear", "clear [--yes]", "delete all documents of the database", ""),
@@ -255,10 +257,12 @@ pub(crate) const TOPICS: &[Topic] = &[
     ),
     topic(
         "update",
-        "update ID JSON|LAMBDA [if_version=N]",
+        "update ID JSON|LAMBDA [if_version=N] [upsert=true] [unset=FIELD,...]",
         "set the given top-level fields of a document, and keep the others",
         "With if_version the document is changed only if it has that version. A lambda returns the \
-         fields to set.\n\n  update a1 {\"role\": \"Lead\"} if_version=1\n  update a1 lambda d: \
+         fields to set. With upsert=true a missing document is inserted. unset removes \
+         fields.\n\n  update a1 {} unset=addr.city\n  \
+         update a1 {\"role\": \"Lead\"} if_version=1\n  update a1 lambda d: \
          {\"n\": d[\"n\"] + 1}",
     ),
     topic(
@@ -277,7 +281,12 @@ pub(crate) const TOPICS: &[Topic] = &[
         "If all documents of the database match, the shell asks first, unless there is \
          --yes.\n\n  delete_many lambda d: d.get(\"Title\") is None",
     ),
-    topic("replace", "replace ID JSON [if_version=N]", "replace all fields of a document", ""),
+    topic(
+        "replace",
+        "replace ID JSON [if_version=N] [upsert=true]",
+        "replace all fields of a document",
+        "",
+    ),
     topic("delete_doc", "delete_doc ID [if_version=N]", "delete one document", ""),
     topic(
         "import",

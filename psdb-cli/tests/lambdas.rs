@@ -195,3 +195,32 @@ fn a_bare_lambda_with_options_after_it_is_told_to_be_quoted() {
     assert_eq!(ran.code, 2);
     assert!(ran.err.contains("put the lambda in quotes"), "{}", ran.err);
 }
+
+/// An update inserts a missing document and removes fields, and an index on a lambda follows it.
+#[test]
+fn upsert_unset_and_an_index_on_a_lambda() {
+    let script = r#"create pages
+use pages
+index create lambda d: max(d["n"], 0)
+update home lambda d: {"n": d.get("n", 0) + 1} upsert=true
+update home {"a b": 1, "by": {"x": 1, "y": " unset=n"}}
+update home lambda d: {"n": d["n"] + 1} 'unset=a b,by.x' if_version=2 upsert=true
+configure deny_full_scan=true
+query 'lambda d: max(d["n"], 0) == 2' select 'lambda d: ["a b" in d, d["by"]]'
+index list
+"#;
+    let ran = run(&["-o", "simple"], script);
+    assert_eq!(ran.code, 0, "{}", ran.err);
+    assert!(ran.out.contains(r#"[false, {"y": " unset=n"}]"#), "{}", ran.out);
+    assert!(ran.out.contains("lambda d: max(d['n'], 0)"), "{}", ran.out);
+}
+
+/// A patch for MongoDB is stored as it is, and the shell names the form that works.
+#[test]
+fn operators_in_a_patch_get_a_note() {
+    for (patch, has_note) in [(r#"{"$inc": 1}"#, true), (r#"{"a.b": 1}"#, true), ("{}", false)] {
+        let script = format!("create a\nuse a\nreplace x {{}} upsert=true\nupdate x {patch}\n");
+        let ran = run(&["-o", "simple"], script);
+        assert_eq!((ran.code, ran.err.contains("use a lambda")), (0, has_note), "{}", ran.err);
+    }
+}

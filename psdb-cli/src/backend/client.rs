@@ -332,7 +332,7 @@ impl Backend for ClientBackend {
         } else {
             database.update_one_json(&id, change.document)
         };
-        write_one(write, change.if_version)
+        change_one(write, change)
     }
 
     fn replace<'a>(&'a self, database: &'a str, change: Change<'a>) -> Reply<'a, u64> {
@@ -343,7 +343,7 @@ impl Backend for ClientBackend {
         } else {
             database.replace_one_json(&id, change.document)
         };
-        write_one(write, change.if_version)
+        change_one(write, change)
     }
 
     fn delete<'a>(
@@ -499,6 +499,11 @@ fn write_one<'a>(write: WriteOne, if_version: Option<u64>) -> Reply<'a, u64> {
         None => write,
     };
     Box::pin(async move { Ok(write.await?.version) })
+}
+
+fn change_one(write: WriteOne, change: Change<'_>) -> Reply<'_, u64> {
+    let write = change.unset.iter().fold(write, WriteOne::unset);
+    write_one(if change.upsert { write.upsert() } else { write }, change.if_version)
 }
 
 /// Documents as JSON texts, in the order of the query.

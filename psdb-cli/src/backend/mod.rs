@@ -229,6 +229,8 @@ pub(crate) struct Change<'a> {
     pub(crate) id: &'a str,
     pub(crate) document: &'a str,
     pub(crate) if_version: Option<u64>,
+    pub(crate) upsert: bool,
+    pub(crate) unset: &'a [String],
 }
 
 /// One node of a cluster in this process.

@@ -275,11 +275,15 @@ impl Aggregate {
 }
 
 /// A change of one document.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Change {
     pub(crate) id: String,
     pub(crate) document: String,
     pub(crate) if_version: Option<u64>,
+    /// Insert the document if there is none with this id.
+    pub(crate) upsert: bool,
+    /// The paths of the fields to remove.
+    pub(crate) unset: Vec<String>,
 }
 
 /// An import of a file, or of standard input if its name is `-`.

@@ -21,7 +21,14 @@ impl Parser<'_> {
     }
 
     fn create_index(&mut self) -> Parsed<Index> {
-        let text = self.word("a field, or several with commas between them")?;
+        let mut ahead = self.tokens;
+        let text = match ahead.lambda()? {
+            Some(lambda) if FieldPath::is_lambda(&lambda.text) => {
+                self.tokens = ahead;
+                lambda.text
+            }
+            _ => self.word("a field, or several with commas between them")?,
+        };
         let fields = FieldPath::split_list(&text)?.into_iter().map(str::to_string).collect();
         let mut name = None;
         let mut wait = true;

@@ -18,6 +18,8 @@ mod users;
 
 use std::time::Duration;
 
+use psdb::FieldPath;
+
 use crate::command::{
     Aggregate, Change, Column, Command, Fault, Group, Lambda, Lock, Query, Setting, SystemShell,
 };
@@ -366,15 +368,34 @@ impl Parser<'_> {
 
     fn change(&mut self) -> Parsed<Change> {
         let id = self.word("a document's id")?;
-        let mut if_version = match self.tokens.trailing_option("if_version") {
-            Some(value) => Some(number("if_version", value)?),
-            None => None,
+        let mut change = Change { id, ..Change::default() };
+
+        // In a line the document has spaces, so the options are taken from the end.
+        let is_option = |word: &str| {
+            ["if_version=", "unset=", "upsert="].iter().any(|name| word.starts_with(name))
         };
-        let document = self.document()?;
-        if let Some(version) = self.if_version()? {
-            once(&mut if_version, version, "'if_version'")?;
+        let mut options: Vec<&str> =
+            std::iter::from_fn(|| self.tokens.trailing_option(is_option)).collect();
+        change.document = self.document()?;
+        while let Some(word) = self.tokens.word()? {
+            options.push(word);
         }
-        Ok(Change { id, document, if_version })
+
+        for option in options {
+            match option.split_once('=') {
+                Some((name @ "if_version", value)) => {
+                    once(&mut change.if_version, number(name, value)?, "'if_version'")?;
+                }
+                Some((name @ "upsert", value)) => change.upsert = boolean(name, value)?,
+                Some(("unset", paths)) => {
+                    change
+                        .unset
+                        .extend(FieldPath::split_list(paths)?.into_iter().map(String::from));
+                }
+                _ => return Err(format!("unexpected '{option}'")),
+            }
+        }
+        Ok(change)
     }
 
     fn if_version(&mut self) -> Parsed<Option<u64>> {

@@ -104,6 +104,7 @@ fn changes() {
         id: "a1".into(),
         document: "{\"x\":  \"y if_version=9\"}".into(),
         if_version,
+        ..Change::default()
     };
     let text = "{\"x\":  \"y if_version=9\"}";
     assert_eq!(parsed(&format!("update a1 {text}")), Command::Update(change(None)));

@@ -163,19 +163,21 @@ impl<'a> Tokens<'a> {
         Ok(Some(array))
     }
 
-    /// Takes `NAME=VALUE` from the end of a line and returns the value. A document comes before it.
+    /// Takes an option from the end of a line, also in single quotes. A document comes before it.
     ///
     /// A JSON object ends with `}`, so a last word without `}` is not part of the document.
-    pub(crate) fn trailing_option(&mut self, name: &str) -> Option<&'a str> {
+    pub(crate) fn trailing_option(&mut self, is_option: fn(&str) -> bool) -> Option<&'a str> {
         let Tokens::Line(text) = self else { return None };
         let trimmed = text.trim_ascii_end();
-        let start = trimmed.rfind(|c: char| c.is_ascii_whitespace()).map_or(0, |at| at + 1);
-        let value = trimmed[start..].strip_prefix(name)?.strip_prefix('=')?;
-        if value.ends_with('}') {
+        let in_quotes = trimmed.strip_suffix('\'').and_then(|rest| rest.rsplit_once(" '"));
+        let (before, word) = in_quotes
+            .or_else(|| trimmed.rsplit_once(|c: char| c.is_ascii_whitespace()))
+            .unwrap_or(("", trimmed));
+        if !is_option(word) || word.contains('}') {
             return None;
         }
-        *text = &trimmed[..start];
-        Some(value)
+        *text = before;
+        Some(word)
     }
 
     fn argument(&mut self) -> Option<&'a str> {
@@ -297,9 +299,9 @@ mod tests {
     #[test]
     fn a_trailing_option_is_not_taken_out_of_a_document() {
         let mut tokens = Tokens::Line(r#" {"a": 1} if_version=3 "#);
-        assert_eq!(tokens.trailing_option("if_version"), Some("3"));
+        assert_eq!(tokens.trailing_option(|word| word.contains('=')), Some("if_version=3"));
         assert_eq!(tokens.rest(), Some(r#"{"a": 1}"#));
         let mut tokens = Tokens::Line(r#"{"a": "x if_version=3"}"#);
-        assert_eq!(tokens.trailing_option("if_version"), None);
+        assert_eq!(tokens.trailing_option(|word| word.contains('=')), None);
     }
 }

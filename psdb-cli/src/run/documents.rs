@@ -23,7 +23,21 @@ impl Runner {
     pub(super) async fn update(&mut self, change: &command::Change) -> Done {
         let database = self.current()?;
         let version = self.backend.update(&database, borrowed(change)).await?;
-        self.change_answer("update", "Updated", &change.id, version)
+        self.change_answer("update", "Updated", &change.id, version)?;
+        self.note_operators(&change.document);
+        Ok(())
+    }
+
+    /// Points to lambdas if a patch looks like one for MongoDB.
+    pub(super) fn note_operators(&mut self, patch: &str) {
+        let Ok(psdb::Value::Object(fields)) = psdb::Value::from_json(patch) else { return };
+        let found = fields.iter().find(|(name, _)| name.starts_with('$') || name.contains('.'));
+        if let Some((name, _)) = found {
+            self.output.note(&format!(
+                "note: {name:?} was stored as the name of a field. To compute a value or to set \
+                 one inside an object, use a lambda; see 'help update'"
+            ));
+        }
     }
 
     pub(super) async fn replace(&mut self, change: &command::Change) -> Done {
@@ -47,7 +61,8 @@ impl Runner {
 }
 
 fn borrowed(change: &command::Change) -> Change<'_> {
-    Change { id: &change.id, document: &change.document, if_version: change.if_version }
+    let command::Change { id, document, if_version, upsert, unset } = change;
+    Change { id, document, if_version: *if_version, upsert: *upsert, unset }
 }
 
 /// Escapes line feeds in an id, because an answer for people is one line.

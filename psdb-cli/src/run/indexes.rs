@@ -116,7 +116,10 @@ fn row(index: &IndexInfo) -> Vec<String> {
         IndexState::Building => format!(" ({} of {})", index.documents_done, index.documents),
     };
     // Fields have the form that 'index create' reads.
-    let path = |field: &String| FieldPath::parse(field).map_or(field.clone(), |f| f.to_string());
+    let path = |field: &String| match FieldPath::parse(field) {
+        Ok(path) if !FieldPath::is_lambda(field) => path.to_string(),
+        _ => field.clone(),
+    };
     vec![
         index.name.to_string(),
         index.fields.iter().map(path).collect::<Vec<_>>().join(","),

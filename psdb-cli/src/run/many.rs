@@ -18,6 +18,7 @@ impl Runner {
             vec![("matched", result.matched.into()), ("modified", result.changed.into())];
         fields.extend(skipped_fields(&result.skipped));
         self.output.answer("update_many", &text, fields)?;
+        self.note_operators(patch);
         self.note_skipped(&result.skipped);
         Ok(())
     }
