@@ -18,7 +18,7 @@ fn help_and_version_go_to_stdout() {
     assert_eq!(version.out, concat!("psdb ", env!("CARGO_PKG_VERSION"), "\n"));
 
     let command = run(&["-o", "simple", "help", "update"], "");
-    assert!(command.out.starts_with("update ID JSON|LAMBDA [if_version=N]\n"), "{}", command.out);
+    assert!(command.out.starts_with("update ID JSON|LAMBDA [if_version=N] "), "{}", command.out);
 }
 
 /// Each mistake in the arguments has exit code 2 and one message, on standard error.

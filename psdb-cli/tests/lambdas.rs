@@ -201,7 +201,7 @@ fn a_bare_lambda_with_options_after_it_is_told_to_be_quoted() {
 fn upsert_unset_and_an_index_on_a_lambda() {
     let script = r#"create pages
 use pages
-index create lambda d: max(d["n"], 0)
+index create lambda d: max(d["n"], 0) name=n
 update home lambda d: {"n": d.get("n", 0) + 1} upsert=true
 update home {"a b": 1, "by": {"x": 1, "y": " unset=n"}}
 update home lambda d: {"n": d["n"] + 1} 'unset=a b,by.x' if_version=2 upsert=true

@@ -21,18 +21,27 @@ impl Parser<'_> {
     }
 
     fn create_index(&mut self) -> Parsed<Index> {
+        // A lambda without quotes goes to the end of the line, so options are taken from there.
         let mut ahead = self.tokens;
+        let is_option = |word: &str| word.starts_with("name=") || word == "--no-wait";
+        let trailing = std::iter::from_fn(|| ahead.trailing_option(is_option)).collect();
+        let mut options = Vec::new();
         let text = match ahead.lambda()? {
             Some(lambda) if FieldPath::is_lambda(&lambda.text) => {
                 self.tokens = ahead;
+                options = trailing;
                 lambda.text
             }
             _ => self.word("a field, or several with commas between them")?,
         };
         let fields = FieldPath::split_list(&text)?.into_iter().map(str::to_string).collect();
+        while let Some(word) = self.tokens.word()? {
+            options.push(word);
+        }
+
         let mut name = None;
         let mut wait = true;
-        while let Some(word) = self.tokens.word()? {
+        for word in options {
             match word.strip_prefix("name=") {
                 Some(given) => once(&mut name, given.to_string(), "'name'")?,
                 None if word == "--no-wait" => wait = false,

@@ -8,7 +8,8 @@
 //! | returns anything else, or needs too many steps | [`unknown`], which every search includes |
 //!
 //! Every replica runs the lambda while it applies an entry. So the result must depend only on the
-//! document. That is why `re` is refused: its steps depend on the patterns that ran before.
+//! document. That is why `re` is refused, whose steps depend on the patterns that ran before, and
+//! powers, whose last digits depend on the system's library.
 //!
 //! **See also:** `plan::field`, which finds these lambdas in queries.
 
@@ -25,14 +26,16 @@ use crate::types::{FieldPath, Result, Value};
 
 /// The most steps for one document, about 0.1 ms. All writes of the shard wait meanwhile.
 const STEPS: u64 = 10_000;
+// The meter counts in slices, so their size decides which stored values are unknown.
+const _: () = assert!(super::limits::CANCEL_EVERY == 4_096);
 
 /// Checks a lambda, and returns it as the path of an index. If it only reads a field, this is the
 /// path of the field.
 pub(crate) fn path(text: &str) -> Result<FieldPath> {
     let program = Program::compile(text)?;
-    if let Some(column) = use_of_re(&lexer::tokens(text)?) {
-        let hint = Some("use methods of strings, or store the result in a field");
-        return Err(invalid("the lambda of an index cannot use 're'", column, hint));
+    if let Some(column) = refused_word(&lexer::tokens(text)?) {
+        let hint = Some("store the result in a field, and create the index on that");
+        return Err(invalid("the lambda of an index cannot use 're' or powers", column, hint));
     }
     Ok(program.field().map_or_else(|| FieldPath::of_lambda(program.text()), |f| f.path.clone()))
 }
@@ -68,16 +71,17 @@ fn holding(value: Value) -> Option<EncodedDocument> {
     EncodedDocument::from_fields(&Value::Object(vec![("value".to_owned(), value)])).ok()
 }
 
-/// The column at which the name `re` is used.
-fn use_of_re(tokens: &[Token]) -> Option<u32> {
+/// The column at which `re` or a power is used.
+fn refused_word(tokens: &[Token]) -> Option<u32> {
     fn in_pieces(pieces: &[Piece]) -> Option<u32> {
         pieces.iter().find_map(|piece| match piece {
             Piece::Text(_) => None,
-            Piece::Field(field) => use_of_re(&field.tokens).or_else(|| in_pieces(&field.spec)),
+            Piece::Field(field) => refused_word(&field.tokens).or_else(|| in_pieces(&field.spec)),
         })
     }
     tokens.iter().find_map(|token| match &token.kind {
-        TokenKind::Name(name) if name == "re" => Some(token.column),
+        TokenKind::Name(name) if name == "re" || name == "pow" => Some(token.column),
+        TokenKind::Op("**") => Some(token.column),
         TokenKind::FString(pieces) => in_pieces(pieces),
         _ => None,
     })

@@ -10,6 +10,11 @@ use std::time::Duration;
 
 /// The longest lambda, in bytes.
 pub(crate) const TEXT_BYTES: usize = 64 << 10;
+/// The longest lambda that has mostly constants, such as a long list of ids.
+pub(crate) const LIST_TEXT_BYTES: usize = 1 << 20;
+/// How many characters of such a lambda may be anything else. Compiling cannot be cancelled, and
+/// computes the operators between constants.
+pub(crate) const LIST_CODE_CHARS: u32 = 8 << 10;
 /// How deep brackets, chained operators and calls of lambdas may nest in the text.
 pub(crate) const NESTING: usize = 64;
 /// How deep the evaluation may nest, with calls of lambdas.

@@ -63,7 +63,7 @@ struct CompiledLambda {
 }
 
 /// Indexes, and the access paths through them.
-type CachedPaths = (Arc<[SourceIndex]>, Arc<AccessPaths>);
+type CachedPaths = (Arc<[SourceIndex]>, Option<Arc<AccessPaths>>);
 
 /// Indexes, the text of a filter, and the orders that both allow.
 type CachedOrders = (Arc<[SourceIndex]>, Option<Arc<str>>, Arc<[IndexOrder]>);
@@ -138,13 +138,13 @@ impl Program {
         if let Some((of, paths)) = &*cached
             && are_same(of, indexes)
         {
-            return Some(paths.clone());
+            return paths.clone();
         }
 
-        let known = self.condition_with(&Indexed::of(indexes))?;
-        let paths = Arc::new(AccessPaths::of(&known.condition, indexes));
+        let known = self.condition_with(&Indexed::of(indexes));
+        let paths = known.map(|known| Arc::new(AccessPaths::of(&known.condition, indexes)));
         *cached = Some((indexes.clone(), paths.clone()));
-        Some(paths)
+        paths
     }
 
     /// The indexes that have the documents in the order of this lambda, among those for which

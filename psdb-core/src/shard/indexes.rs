@@ -33,6 +33,8 @@ type Result<T, E = Error> = std::result::Result<T, E>;
 
 /// One `FillIndex` ends after the document with which it has read this many bytes.
 const FILL_BYTES: usize = 4 << 20;
+/// The most documents of one `FillIndex` for an index on a lambda, which may be slow.
+const LAMBDA_DOCUMENTS: u32 = 1_000;
 
 impl Database {
     /// Replaces the indexes by those in `definitions`, unless a later version came before. Indexes
@@ -84,7 +86,9 @@ impl Database {
             Coverage::Building { .. } | Coverage::Ready => return Ok(()),
         }
 
-        let mut budget = Budget { documents: max_documents.max(1), bytes: FILL_BYTES };
+        let has_lambda = index.fields.paths().iter().any(|path| path.lambda().is_some());
+        let most = if has_lambda { LAMBDA_DOCUMENTS } else { u32::MAX };
+        let mut budget = Budget { documents: max_documents.clamp(1, most), bytes: FILL_BYTES };
         let mut changes = EntryChanges::default();
         let mut last = None;
         let add = |documents: &[ObjectRef<'_>]| {

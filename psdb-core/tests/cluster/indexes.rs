@@ -246,3 +246,19 @@ async fn queries_go_on_without_masters() {
     let scan = database.count("lambda d: d.get('x') == 1").await;
     assert!(matches!(scan, Err(Error::FullScanDenied { .. })), "{scan:?}");
 }
+
+/// A lambda can have 10,000 generated ids, but not as much code.
+#[tokio::test(start_paused = true)]
+async fn ten_thousand_ids_fit_into_a_lambda() {
+    let cluster = psdb_core::Cluster::memory().await.expect("opens");
+    let notes = cluster.client().create_database("notes").await.expect("creates");
+    let mut ids: Vec<_> = (0..9_999).map(|_| cluster.env().document_id()).collect();
+    ids.push(notes.insert_json("{}").await.expect("inserts").id);
+
+    let among = psdb_core::lambda("lambda d: d['_id'] in ids").bind("ids", &ids);
+    assert_eq!(notes.count(among).await.expect("counts").count, 1);
+
+    let computed = format!("lambda d: d['_id'] in [{}]", "'a' * 4000, ".repeat(10_000));
+    let refused = notes.count(computed).await.expect_err("it is too long");
+    assert!(refused.to_string().contains("the limit is 65536"), "{refused}");
+}

@@ -64,8 +64,11 @@ async fn conditions_on_the_same_expression_use_the_index() {
         (&["lambda d: d['n'] < 5"], "e['n'] < 5".into()),
         (&["lambda d: d.get('n')"], "e['n'] == 5".into()),
         // Some of these values are infinite, or too large for a document.
-        (&["lambda d: d['n'] * 3.1e305"], "e['n'] * 3.1e305 > 1.7e308".into()),
-        (&["lambda d: d['n'] ** 7"], "e['n'] ** 7 > 10 ** 19".into()),
+        (&["lambda d: d['n'] * 3.01e305"], "e['n'] * 3.01e305 > 1.79e308".into()),
+        (
+            &["lambda d: d['n'] * 30_900_000_000_000_000"],
+            "e['n'] * 30_900_000_000_000_000 > 1.84e19".into(),
+        ),
     ];
     for (fields, condition) in cases {
         let cluster = Cluster::memory().await.expect("opens");
@@ -119,7 +122,13 @@ async fn a_slow_document_is_found_and_sorted() {
 async fn wrong_lambdas_are_refused_and_similar_names_stay_names() {
     let cluster = Cluster::memory().await.expect("opens");
     let notes = cluster.client().create_database("notes").await.expect("creates");
-    for wrong in ["d['a'] +", "d['a'] + other", "re.match('a', d.a)", "f'{re.match(d.a, d.b)}'"] {
+    for wrong in [
+        "d['a'] +",
+        "d.a ** 0.3",
+        "d['a'] + other",
+        "re.match('a', d.a)",
+        "f'{re.match(d.a, d.b)}'",
+    ] {
         let refused = notes.create_index(format!("lambda d: {wrong}")).await;
         assert!(matches!(refused, Err(Error::InvalidQuery { .. })), "{wrong}: {refused:?}");
     }
@@ -127,4 +136,17 @@ async fn wrong_lambdas_are_refused_and_similar_names_stay_names() {
     notes.create_index("lambda max: nm").await.expect("it is the name of a field");
     let plan = notes.explain("lambda d: d['lambda max: nm'] == 1").await.expect("explains");
     assert!(plan.to_string().contains("index lambda max: nm"), "{plan}");
+}
+
+/// Conditions on fields stay as they are, whatever lambdas have an index.
+#[tokio::test(start_paused = true)]
+async fn other_indexes_still_serve() {
+    let cluster = Cluster::memory().await.expect("opens");
+    let both = pair(&cluster, &["n"], &events()).await;
+    both[0].create_index_on(["kind", "lambda d: d['n'] < 5"]).await.expect("builds");
+    both[0].create_index("lambda d: 'd'").await.expect("builds");
+
+    check(&both, |database| database.find("lambda d: d['n'] < 5")).await;
+    let none = both[0].count("lambda d: d['n'] == 1 and d['name'] == 'd'").await;
+    assert_eq!(none.expect("counts").count, 0);
 }

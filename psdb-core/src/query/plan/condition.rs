@@ -83,11 +83,17 @@ pub(crate) fn of(code: &Code) -> Option<KnownCondition> {
 
 /// As [`of`], also with conditions on the lambdas of indexes.
 pub(crate) fn with_lambdas(code: &Code, indexed: &Indexed) -> Option<KnownCondition> {
-    if let Some(field) = indexed.field(code) {
-        let text = format!("{} is true", field.path);
-        return Some(field.condition(Spans::truthy(), text, true).into());
-    }
+    let by_parts = of_parts(code, indexed);
+    let Some(field) = indexed.field(code) else { return by_parts };
 
+    // An index on the whole expression must not hide the indexes on its parts.
+    let text = format!("{} is true", field.path);
+    let whole = field.condition(Spans::truthy(), text, true).into();
+    all(by_parts.into_iter().chain([whole]).map(Some))
+}
+
+/// What the operator of `code` requires of its operands.
+fn of_parts(code: &Code, indexed: &Indexed) -> Option<KnownCondition> {
     let of = |code| with_lambdas(code, indexed);
     match code {
         Code::And(operands) => all(operands.iter().map(of)),

@@ -44,7 +44,9 @@ pub(crate) struct Indexed(Vec<Program>);
 impl Indexed {
     pub(crate) fn of(indexes: &[SourceIndex]) -> Indexed {
         let paths = usable(indexes).flat_map(|index| index.fields.paths());
-        Indexed(paths.filter_map(|path| Program::compile(path.lambda()?).ok()).collect())
+        let lambdas = paths.filter_map(|path| Program::compile(path.lambda()?).ok());
+        // A constant in a condition has to stay a constant.
+        Indexed(lambdas.filter(|program| constant(program.code()).is_none()).collect())
     }
 
     pub(crate) fn is_empty(&self) -> bool {

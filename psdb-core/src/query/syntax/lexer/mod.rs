@@ -13,7 +13,7 @@ mod number;
 mod string;
 
 use super::token::{Token, TokenKind};
-use crate::query::limits::TEXT_BYTES;
+use crate::query::limits::{LIST_CODE_CHARS, LIST_TEXT_BYTES, TEXT_BYTES};
 use crate::types::{Error, Result};
 
 /// All operators and brackets. Longer ones come first, so that `**` is not read as two `*`.
@@ -30,12 +30,31 @@ pub(crate) fn invalid(message: impl Into<String>, column: u32, hint: Option<&str
 
 /// Cuts `text` into tokens. The last one is [`TokenKind::End`].
 pub(crate) fn tokens(text: &str) -> Result<Vec<Token>> {
-    if text.len() > TEXT_BYTES {
-        let message = format!("the lambda has {} bytes, the limit is {TEXT_BYTES}", text.len());
-        return Err(invalid(message, 1, None));
+    let too_long = |limit: usize, hint| {
+        Err(invalid(format!("the lambda has {} bytes, the limit is {limit}", text.len()), 1, hint))
+    };
+    if text.len() > LIST_TEXT_BYTES {
+        return too_long(LIST_TEXT_BYTES, None);
     }
+
     let chars: Vec<char> = text.chars().collect();
-    Lexer::new(&chars, 0, chars.len()).all()
+    let tokens = Lexer::new(&chars, 0, chars.len()).all()?;
+    if text.len() > TEXT_BYTES && code_chars(&tokens) > LIST_CODE_CHARS {
+        return too_long(TEXT_BYTES, Some("only lists of numbers and texts may be longer"));
+    }
+    Ok(tokens)
+}
+
+/// How many characters are no elements of lists of constants.
+fn code_chars(tokens: &[Token]) -> u32 {
+    let is_code = |pair: &&[Token]| match &pair[0].kind {
+        TokenKind::Int(_) | TokenKind::Float(_) | TokenKind::Str(_) => {
+            !matches!(pair[1].kind, TokenKind::Op("," | ":"))
+        }
+        TokenKind::Op("," | ":" | "-") => false,
+        _ => true,
+    };
+    tokens.windows(2).filter(is_code).map(|pair| pair[1].column - pair[0].column).sum()
 }
 
 /// Cuts the characters from `at` to `end` into tokens.
