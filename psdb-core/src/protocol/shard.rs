@@ -165,6 +165,7 @@ pub enum ShardRequest {
         /// [`ShardRequest::Query`] or [`ShardRequest::Group`]. [`ShardRequest::ReadIndex`] is
         /// answered only when no member of the group can have the first release, which would refuse
         /// it here.
+        #[serde(deserialize_with = "crate::types::nested")]
         request: Box<ShardRequest>,
     },
     /// Takes the next step towards exactly these members of the shard's group. The masters repeat
@@ -519,6 +520,7 @@ pub enum ShardResponse {
         /// How old the answer may be: it was correct at some moment since then.
         age: Duration,
         /// The answer.
+        #[serde(deserialize_with = "crate::types::nested")]
         response: Box<ShardResponse>,
     },
     /// How far the change of members is.

@@ -161,6 +161,7 @@ pub enum Error {
         /// How many were certainly changed.
         changed: u64,
         /// Why the rest was not changed, or why that is not certain.
+        #[serde(deserialize_with = "crate::types::nested")]
         cause: Box<Error>,
     },
     /// There is no such database. Create it, or check its name.
@@ -397,6 +398,7 @@ pub enum Error {
     #[error("{cause}; an earlier attempt may have been applied")]
     Unsettled {
         /// Why the last attempt was refused. Code and advice are those of this cause.
+        #[serde(deserialize_with = "crate::types::nested")]
         cause: Box<Error>,
     },
     /// The cluster does not know who is asking. The reason says what is missing or wrong: TLS, a

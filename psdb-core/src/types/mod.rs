@@ -16,6 +16,7 @@ mod error;
 mod field_path;
 mod ids;
 mod limits;
+mod nesting;
 mod planted_bug;
 mod timestamp;
 mod value;
@@ -34,6 +35,7 @@ pub use limits::{
     validate_node_name,
 };
 pub(crate) use limits::{read_field_path, validate_defined_path};
+pub(crate) use nesting::nested;
 #[cfg(feature = "planted-bugs")]
 pub use planted_bug::PlantedBug;
 #[cfg(not(feature = "planted-bugs"))]

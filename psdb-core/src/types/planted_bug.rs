@@ -40,7 +40,7 @@ pub enum PlantedBug {
     QueryIncomplete,
     /// A write that may have been applied is reported as not applied.
     OutcomeDenied,
-    /// A leader answers reads after a restart before it has applied its log.
+    /// A leader still leads after a restart, and answers reads before it has applied its log.
     LeaderAfterRestart,
     /// An update does not add the new index entries.
     IndexEntryForgotten,

@@ -67,7 +67,7 @@ impl<'de> Deserialize<'de> for Value {
         if deserializer.is_human_readable() {
             deserializer.deserialize_any(AnyValue)
         } else {
-            Binary::deserialize(deserializer)
+            super::nesting::deeper(1, || Binary::deserialize(deserializer))
         }
     }
 }

@@ -279,3 +279,40 @@ async fn one_read_too_many_is_refused_at_once() {
     let notes = cluster.client().database("notes");
     eventually(&cluster, "service again", || async { notes.get(&id).await.is_ok() }).await;
 }
+
+/// A message that nests without end is refused. It would overflow the stack of its receiver.
+#[test]
+fn endless_nesting_is_refused() {
+    use psdb_core::Value;
+    use psdb_core::codec::frame;
+    use psdb_core::protocol::{ShardRequest, ShardResponse};
+
+    /// Repeats the bytes that `wrap` puts before `inner`.
+    fn check<T: serde::Serialize + serde::de::DeserializeOwned>(inner: T, wrap: fn(T) -> T) {
+        let header = frame::encode(&());
+        let plain = frame::encode(&inner).slice(header.len()..);
+        let wrapped = frame::encode(&wrap(inner)).slice(header.len()..);
+        let before = wrapped.strip_suffix(&plain[..]).expect("the inner one comes last");
+
+        for (depth, is_accepted) in [(100_000, false), (3, true)] {
+            let checked = [&header[8..], &before.repeat(depth), &plain].concat();
+            let words = [checked.len() as u32, crc32fast::hash(&checked)].map(u32::to_le_bytes);
+            let decoded = frame::decode::<T>(&[words.as_flattened(), &checked].concat());
+            assert_eq!(decoded.is_ok(), is_accepted, "{}", std::any::type_name::<T>());
+        }
+    }
+
+    check(Value::Null, |inner| Value::Array(vec![inner]));
+    check(ShardRequest::ReadIndex, |inner| ShardRequest::Stale {
+        max_age: Duration::ZERO,
+        request: inner.into(),
+    });
+    check(ShardResponse::HandedOver, |inner| ShardResponse::Stale {
+        age: Duration::ZERO,
+        response: inner.into(),
+    });
+    check(Error::DocumentExists { id: "a".into() }, |inner| Error::PartlyDone {
+        changed: 1,
+        cause: inner.into(),
+    });
+}

@@ -47,6 +47,7 @@ pub struct PlanTree {
     /// Facts for programs, by name.
     pub facts: Vec<(String, Value)>,
     /// The steps from which this one takes its documents.
+    #[serde(deserialize_with = "crate::types::nested")]
     pub inputs: Vec<PlanTree>,
 }
 
