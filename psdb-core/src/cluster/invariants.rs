@@ -58,6 +58,8 @@ struct ReplicaState {
 pub struct Invariants {
     /// The node that has led each term.
     leaders: BTreeMap<(GroupId, Term), String>,
+    /// The highest term of each group.
+    terms: BTreeMap<GroupId, Term>,
     /// The hash of each state, and the node that had it first.
     states: BTreeMap<(GroupId, LogIndex), (String, u64)>,
 }
@@ -72,7 +74,16 @@ impl Invariants {
         let (replicas, moving) = cluster.observe().await;
         for replica in &replicas {
             self.check_history(replica)?;
-            check_voters(replica, cluster.0.settings.replicas as usize, moving.as_ref())?;
+        }
+
+        // A leader that is cut off does not know which moves have begun or ended since.
+        let is_newest = |replica: &ReplicaState| {
+            replica.status.role == Role::Leader && replica.status.term == self.terms[&replica.group]
+        };
+        let is_known = replicas.iter().any(|one| one.group == GroupId::METADATA && is_newest(one));
+        for replica in &replicas {
+            let moving = moving.as_ref().filter(|_| is_known && is_newest(replica));
+            check_voters(replica, cluster.0.settings.replicas as usize, moving)?;
         }
         Ok(())
     }
@@ -80,6 +91,8 @@ impl Invariants {
     /// Compares a replica's state with all earlier ones.
     fn check_history(&mut self, replica: &ReplicaState) -> std::result::Result<(), String> {
         let ReplicaState { group, node, status, applied, hash } = replica;
+        let term = self.terms.entry(*group).or_insert(status.term);
+        *term = status.term.max(*term);
 
         if status.role == Role::Leader {
             let known = self.leaders.entry((*group, status.term)).or_insert_with(|| node.clone());
@@ -126,7 +139,7 @@ pub async fn check_trees(cluster: &Cluster) -> std::result::Result<(), String> {
 /// The shards with a moving replica.
 type Moving = BTreeSet<ShardId>;
 
-/// Checks the number of voters of a shard's group. `moving` is `None` if no master leads.
+/// Checks the number of voters of a shard's group. `moving` is `None` if it is not known.
 fn check_voters(
     replica: &ReplicaState,
     replicas: usize,
@@ -239,6 +252,8 @@ impl Cluster {
         let masters = running.iter().filter_map(|(_, handler)| handler.master.as_ref()?.group());
         let leaders = masters.filter(|group| group.leads());
         let newest = leaders.max_by_key(|group| group.status().term);
+        // A new leader may not have applied the last changes of the map yet.
+        let newest = newest.filter(|group| group.applied() >= group.status().last_log);
         let moving = newest.map(|group| {
             let map = group.state().map().clone();
             let moving = map.shards.iter().filter(|(_, placement)| placement.moving.is_some());

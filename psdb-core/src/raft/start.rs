@@ -33,7 +33,7 @@ use super::state::compactor::compact_when_roomy;
 use super::state::sessions::SessionLimits;
 use super::state::state_machine::StateMachine;
 use crate::transport::Transport;
-use crate::types::{Error, GroupId, Result};
+use crate::types::{Error, GroupId, PlantedBug, Result, is_planted};
 
 impl<S: StateMachine> Group<S> {
     /// Starts a replica from its page file and its log. A new replica waits until
@@ -67,6 +67,7 @@ impl<S: StateMachine> Group<S> {
 
         // A replica with other voters begins with a probation.
         let past = past_of(&options, &log, &applier);
+        let past = past.filter(|_| !is_planted(PlantedBug::LeaderAfterRestart));
         if past.is_some() {
             log.step_down();
         }

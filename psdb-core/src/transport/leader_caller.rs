@@ -271,7 +271,8 @@ impl LeaderCaller {
         let reply = match self.transport.call(to, message).await {
             Ok(reply) => reply,
             Err(error) => {
-                attempts.uncertain |= matches!(error, TransportError::NoReply { .. });
+                attempts.uncertain |= matches!(error, TransportError::NoReply { .. })
+                    && !is_planted(PlantedBug::OutcomeDenied);
                 attempts.reason = Some(error.to_string());
                 attempts.overload = None;
                 return Step::Next;
@@ -379,8 +380,7 @@ impl Attempts {
         if let (Some(overload), false) = (&self.overload, self.uncertain) {
             return overload.clone();
         }
-        let is_known = !self.uncertain || is_planted(PlantedBug::OutcomeDenied);
-        let outcome = if is_known { Outcome::NotApplied } else { Outcome::Unknown };
+        let outcome = if self.uncertain { Outcome::Unknown } else { Outcome::NotApplied };
         let reason =
             self.reason.clone().unwrap_or_else(|| "no node with a replica is known".into());
         Error::Unavailable { what: what.to_owned(), reason, outcome }

@@ -9,7 +9,8 @@
 //! | `queries` | an index returns what a scan returns |
 //! | `holders` | a lock has one holder at a time, and its tokens grow |
 //! | `catalog` | databases exist from their creation to their deletion |
-//! | `members` | all of that while workers, masters and replicas change |
+//! | `members` | all of that while workers, masters and replicas change; an old order changes nothing |
+//! | `terms` | a master remembers its votes |
 //!
 //! `scripts/simulate` runs many seeds, and goes on after a break.
 
@@ -22,6 +23,7 @@ mod members;
 mod queries;
 mod random_documents;
 mod registers;
+mod terms;
 
 use std::time::Duration;
 
@@ -53,7 +55,9 @@ impl Setting {
     pub(crate) fn new_client(&self) -> Client {
         let choices = [40, 150, 1_000, 6_000];
         let timeout = Duration::from_millis(choices[self.world.random_below(4) as usize]);
-        self.cluster.new_client().with_timeout(timeout)
+        // Partitions put `client` on one side. Others reach the old and the new leader.
+        let name = ["client", "outside", "outside"][self.world.random_below(3) as usize];
+        self.cluster.client_named(name).with_timeout(timeout)
     }
 
     /// Waits for a random time, so that clients do not work in step.
@@ -108,9 +112,13 @@ pub(crate) async fn mixed_workload(world: World) {
     let queries = if has_queries { queries::start(&setting).await } else { Vec::new() };
     let holders = has_holders.then(|| holders::Holders::start(&setting));
     let catalog = has_catalog.then(|| catalog::Catalog::start(&setting));
+    let terms = terms::start(&setting);
+    let first_map = members::map(&setting).await;
     let members = changes.then(|| members::start(&setting));
 
-    world.faults().at_once(1 + world.random_below(3) as usize).start();
+    // Some faults last much longer than an election.
+    let longest = Duration::from_secs(4 << world.random_below(2));
+    world.faults().at_once(1 + world.random_below(3) as usize).longest(longest).start();
     let mut invariants = Invariants::default();
     while !setting.is_over() {
         invariants.check(&cluster).await.expect("holds at every moment");
@@ -119,7 +127,7 @@ pub(crate) async fn mixed_workload(world: World) {
 
     // Clients that wait for an answer get one after the faults.
     world.settle(RECOVERY).await.expect("works again after the faults");
-    for task in queries.into_iter().chain(members) {
+    for task in queries.into_iter().chain(members).chain([terms]) {
         task.await.expect("no client panics");
     }
     // A write that its client gave up may be applied until now.
@@ -143,6 +151,9 @@ pub(crate) async fn mixed_workload(world: World) {
     }
     if has_queries {
         queries::judge(&setting).await;
+    }
+    if changes {
+        members::judge(&setting, &first_map).await;
     }
 
     cluster.settle(RECOVERY).await.expect("settles");

@@ -3,10 +3,17 @@
 //!
 //! Each request may fail because of a fault. What counts is that the promises to clients hold.
 
-use psdb_core::ShardId;
-use psdb_core::env::Task;
+use std::time::Duration;
 
-use crate::Setting;
+use psdb_core::codec::frame;
+use psdb_core::env::Task;
+use psdb_core::protocol::{MasterRequest, MasterResponse, Reply, ShardRequest, ShardResponse};
+use psdb_core::sharding::ShardMap;
+use psdb_core::transport::leader_caller::LeaderCaller;
+use psdb_core::transport::{Message, Service};
+use psdb_core::{Address, GroupId, ShardId};
+
+use crate::{RECOVERY, Setting};
 
 /// The worker and the master that join.
 const JOINS: [&str; 2] = ["worker-4", "master-4"];
@@ -35,5 +42,45 @@ async fn change(setting: Setting) {
             _ => drop(client.move_shard(shard, &any_worker(), &any_worker()).await),
         }
         setting.pause(4_000).await;
+    }
+}
+
+/// The present map of the masters.
+pub(crate) async fn map(setting: &Setting) -> ShardMap {
+    let caller =
+        LeaderCaller::new(setting.world.env().clone(), setting.cluster.transport("client"));
+    let masters = ["master-1", "master-2", "master-3"].map(Address::from);
+    let request = MasterRequest::GetMap;
+    let group = GroupId::METADATA;
+    match caller.call("the masters", Service::Master, group, &masters, &request, RECOVERY).await {
+        Ok(MasterResponse::Map(map, _)) => map,
+        other => panic!("no map: {other:?}"),
+    }
+}
+
+/// Sends the orders of an `old` map, as a master would that was paused since. No shard that has
+/// moved follows them.
+pub(crate) async fn judge(setting: &Setting, old: &ShardMap) {
+    let present = map(setting).await;
+    // Until all workers have this map.
+    setting.world.sleep(Duration::from_secs(3)).await;
+
+    for (shard, placement) in &present.shards {
+        let members = old.shards[shard].members();
+        if members == placement.members() {
+            continue;
+        }
+        let order = Message {
+            service: Service::Shard,
+            group: GroupId::of_shard(*shard),
+            timeout: RECOVERY,
+            body: frame::encode(&ShardRequest::Reconfigure { epoch: old.epoch, members }),
+        };
+        for worker in placement.addresses() {
+            let reply = setting.cluster.transport("client").call(&worker, order.clone()).await;
+            let reply: Reply<ShardResponse> =
+                frame::decode(&reply.expect("answers")).expect("whole");
+            assert!(!matches!(reply, Reply::Done(_)), "{worker} follows an old order: {reply:?}");
+        }
     }
 }

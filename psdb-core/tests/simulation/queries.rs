@@ -15,7 +15,8 @@ use crate::random_documents::Draw;
 
 /// How many queries are compared in the end.
 const QUESTIONS: usize = 12;
-const INDEXES: [&[&str]; 8] = [
+const INDEXES: [&[&str]; 9] = [
+    &["lambda d: len(d['tags'])"],
     &["k"],
     &["n"],
     &["tags"],

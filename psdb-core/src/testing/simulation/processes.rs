@@ -74,7 +74,8 @@ impl Iterator for SeedRuns {
     type Item = SeedRun;
 
     fn next(&mut self) -> Option<SeedRun> {
-        while self.running.len() < processors() {
+        // Results are awaited in order. With more processes, no processor waits for a slow seed.
+        while self.running.len() < 2 * processors() {
             let Some(seed) = self.waiting.pop_front() else { break };
             self.running.push_back((seed, self.start(seed)));
         }
