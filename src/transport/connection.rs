@@ -159,7 +159,7 @@ impl Connection {
         message: Message,
     ) -> Result<Bytes, TransportError> {
         if message.body.len() > LARGE_BYTES {
-            self.call_alone(to, message).await
+            Box::pin(self.call_alone(to, message)).await
         } else {
             self.call_in_batch(to, message).await
         }

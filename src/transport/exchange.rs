@@ -57,13 +57,17 @@ pub fn wanted_in_batches<Q: Send, T: Send, B>(
     size: fn(&T) -> usize,
     wrap: fn(Vec<T>) -> B,
 ) -> impl Stream<Item = B> + Send {
-    unfold((queue, take), move |(mut queue, take)| async move {
+    unfold((queue, take, false), move |(mut queue, take, was_shared)| async move {
         let first = loop {
             if let Some(first) = take(queue.recv().await?) {
                 break first;
             }
         };
 
+        if was_shared {
+            // Tasks that are ready may have messages too, which then share one system call.
+            tokio::task::yield_now().await;
+        }
         let mut bytes = size(&first);
         let mut batch = vec![first];
         while batch.len() < BATCH_MESSAGES && bytes < BATCH_BYTES {
@@ -73,7 +77,8 @@ pub fn wanted_in_batches<Q: Send, T: Send, B>(
                 batch.push(next);
             }
         }
-        Some((wrap(batch), (queue, take)))
+        let is_shared = batch.len() > 1;
+        Some((wrap(batch), (queue, take, is_shared)))
     })
 }
 

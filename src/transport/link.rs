@@ -88,6 +88,20 @@ impl Link {
     pub(super) async fn call(
         &self,
         to: &Address,
+        message: Message,
+    ) -> Result<Bytes, TransportError> {
+        // A link that is in use connects again as soon as it has lost its connection.
+        self.wanted.notify_one();
+        let state = self.state.borrow().clone();
+        if let State::Open(connection) = state {
+            return connection.call(to, message).await;
+        }
+        Box::pin(self.connect_and_call(to, message)).await
+    }
+
+    async fn connect_and_call(
+        &self,
+        to: &Address,
         mut message: Message,
     ) -> Result<Bytes, TransportError> {
         let begin = self.env.instant();

@@ -7,10 +7,12 @@ use std::pin::Pin;
 
 use super::quoted_fields::clarify_error;
 use super::{Client, Database};
+use crate::env::virtual_time::processors;
 use crate::protocol::{
     DatabaseInfo, IndexDefinition, MasterInfo, MasterRequest, MasterResponse, NodeProblem,
     ShardInfo, ShardStats, WorkerInfo,
 };
+use crate::sharding::EMBEDDED_SHARDS;
 use crate::transport::leader_caller::Attempts;
 use crate::types::{Address, Error, Result, ShardId, validate_database_name};
 
@@ -49,7 +51,8 @@ impl CreateDatabase {
         self
     }
 
-    /// Sets how many shards the database uses; by default a quarter of the cluster's.
+    /// Sets how many shards the database uses; by default a quarter of the cluster's. An embedded
+    /// database in a folder uses one for each processor, up to 4.
     pub fn shards(mut self, shards: u32) -> Self {
         self.shards = Some(shards);
         self
@@ -90,12 +93,18 @@ impl CreateDatabase {
         let deadline = router.deadline(self.client.timeout);
         router.check_quoted_names(&indexes, deadline).await?;
 
+        // Each shard is scanned by one processor. Tests and simulations must not depend on the
+        // machine.
+        let is_in_folder = router.is_embedded() && !router.env().blocks_inline();
+        let fastest = || EMBEDDED_SHARDS.min(processors() as u32);
+        let shards = self.shards.or_else(|| is_in_folder.then(fastest));
+
         let created = router.command_masters_once(
             |request| MasterRequest::CreateDatabase {
                 request,
                 name: self.name.clone(),
                 indexes: indexes.clone(),
-                shards: self.shards,
+                shards,
                 deny_full_scan: self.deny_full_scan,
             },
             deadline,

@@ -139,8 +139,10 @@ impl<T: FromDocument> Database<T> {
 
     async fn insert_single(&self, document: EncodedDocument) -> Result<Inserted> {
         let (id, body) = document.split_id()?;
-        let mut results = self.insert_encoded(vec![(id, body)]).await?;
-        results.pop().unwrap_or_else(|| Err(Error::unexpected_response("a shard")))
+        let document = self.new_document(id, &body);
+        let written = self.write_one(&document.id, document.operation()).await;
+        let Updated { version, shard, term, index } = written?;
+        Ok(Inserted { id: document.id, version, shard, term, index })
     }
 
     /// Inserts many documents; each succeeds or fails by itself, in the order given.
@@ -395,6 +397,14 @@ impl<T: FromDocument> Database<T> {
     /// [`Error::DatabaseNotFound`], [`Error::Unavailable`].
     pub async fn get(&self, id: &DocumentId) -> Result<Option<T>> {
         validate_document_id(id.as_str())?;
+        let found = match self.router.get_at_once(&self.name, id) {
+            Some(found) => found,
+            None => self.get_from_leader(id).await?,
+        };
+        found.map(|bytes| T::from_document(self.router.received(bytes)?)).transpose()
+    }
+
+    async fn get_from_leader(&self, id: &DocumentId) -> Result<Option<Bytes>> {
         validate_database_name(&self.name)?;
         let deadline = self.router.deadline(self.timeout);
         let found = self.router.with_route(&self.name, deadline, |route| async move {
@@ -407,10 +417,7 @@ impl<T: FromDocument> Database<T> {
                 _ => Err(Error::unexpected_response(&format!("shard {shard}"))),
             }
         });
-        match found.await? {
-            Some(bytes) => T::from_document(self.router.received(bytes)?).map(Some),
-            None => Ok(None),
-        }
+        found.await
     }
 
     /// Reads from any replica instead of the leader, if its state is at most `max_age` old.

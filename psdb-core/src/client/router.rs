@@ -37,8 +37,10 @@ use crate::protocol::{
 };
 use crate::query::Programs;
 use crate::transport::leader_caller::{Attempts, CallError, LeaderCaller, Target};
-use crate::transport::{Message, Service, Transport};
-use crate::types::{Address, DatabaseId, Error, GroupId, Outcome, RequestId, Result, ShardId};
+use crate::transport::{BoxFuture, Found, Message, Service, Transport};
+use crate::types::{
+    Address, DatabaseId, DocumentId, Error, GroupId, Outcome, RequestId, Result, ShardId,
+};
 
 /// How old a copy of a database's settings may be when a query uses it.
 const MAX_ROUTE_AGE: Duration = Duration::from_secs(5);
@@ -154,6 +156,16 @@ impl RouterCore {
         EncodedDocument::from_bytes(document)
     }
 
+    /// Reads a document without a message, if the database is embedded and nothing has to wait.
+    pub(super) fn get_at_once(&self, name: &str, id: &DocumentId) -> Option<Found> {
+        let transport = self.caller.transport();
+        if !transport.is_within_process() {
+            return None;
+        }
+        let route = self.cache.route(name)?;
+        transport.get_at_once(route.shard_of(id)?, route.info.id, id)
+    }
+
     /// The deadline of a request that begins now.
     pub(super) fn deadline(&self, timeout: Duration) -> Instant {
         self.env.instant() + timeout
@@ -187,21 +199,25 @@ impl RouterCore {
         answer.map_err(|error| attempts.conclude(error))
     }
 
-    async fn ask_masters_with(
-        &self,
-        request: &MasterRequest,
+    /// Boxed, so that this rare case does not make the future of every request large.
+    #[inline(never)]
+    fn ask_masters_with<'a>(
+        &'a self,
+        request: &'a MasterRequest,
         deadline: Instant,
-        attempts: &mut Attempts,
-    ) -> Result<MasterResponse> {
-        let answer = self.call_masters(request, deadline, attempts).await?;
-        if self.cache.is_without_map() {
-            // The map also names the workers, and they know masters that joined after this client
-            // was configured. A failure is harmless: a request that needs the map fetches it again.
-            if let Err(error) = self.fetch_map(deadline).await {
-                tracing::debug!(%error, "no map came with the first answer");
+        attempts: &'a mut Attempts,
+    ) -> BoxFuture<'a, Result<MasterResponse>> {
+        Box::pin(async move {
+            let answer = self.call_masters(request, deadline, attempts).await?;
+            if self.cache.is_without_map() {
+                // The map also names the workers, and they know masters that joined after this client
+                // was configured. A failure is harmless: a request that needs the map fetches it again.
+                if let Err(error) = self.fetch_map(deadline).await {
+                    tracing::debug!(%error, "no map came with the first answer");
+                }
             }
-        }
-        Ok(answer)
+            Ok(answer)
+        })
     }
 
     async fn call_masters(
@@ -335,7 +351,7 @@ impl RouterCore {
 
     async fn fetch_map(&self, deadline: Instant) -> Result<()> {
         let mut attempts = Attempts::default();
-        match self.call_masters(&MasterRequest::GetMap, deadline, &mut attempts).await? {
+        match Box::pin(self.call_masters(&MasterRequest::GetMap, deadline, &mut attempts)).await? {
             MasterResponse::Map(map, masters) => {
                 self.cache.put_map(map);
                 if !masters.is_empty() {
@@ -454,7 +470,19 @@ impl RouterCore {
         Ok(ReplicaAnswer { response, age: Duration::ZERO, at })
     }
 
-    async fn ask_leader_with(
+    /// Boxed, so that programs do not compile the whole protocol again.
+    #[inline(never)]
+    fn ask_leader_with<'a>(
+        &'a self,
+        shard: ShardId,
+        request: &'a ShardRequest,
+        deadline: Instant,
+        attempts: &'a mut Attempts,
+    ) -> BoxFuture<'a, Result<(Address, ShardResponse)>> {
+        Box::pin(self.call_leader(shard, request, deadline, attempts))
+    }
+
+    async fn call_leader(
         &self,
         shard: ShardId,
         request: &ShardRequest,

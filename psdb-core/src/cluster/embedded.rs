@@ -17,6 +17,7 @@ use super::node::{ClusterSettings, Node, NodeRole};
 use crate::env::Env;
 use crate::raft::{Group, RaftConfig, Role};
 use crate::shard::Shard;
+use crate::sharding::EMBEDDED_SHARDS;
 use crate::storage::PageCache;
 use crate::transport::in_process::Network;
 use crate::types::{Address, Result, ShardId};
@@ -24,8 +25,6 @@ use crate::worker::QueryBounds;
 
 /// The name and address of the only node.
 const NODE_NAME: &str = "node-1";
-/// How many shards an embedded database has.
-const SHARDS: u32 = 4;
 /// How often opening checks whether all replicas run.
 const CHECK_INTERVAL: Duration = Duration::from_millis(2);
 
@@ -33,7 +32,7 @@ const CHECK_INTERVAL: Duration = Duration::from_millis(2);
 pub(super) async fn start(env: Env, path: &Path, cache_bytes: Option<u64>) -> Result<Cluster> {
     let settings = ClusterSettings {
         masters: BTreeMap::from([(NODE_NAME.to_owned(), Address::from(NODE_NAME))]),
-        shards: SHARDS,
+        shards: EMBEDDED_SHARDS,
         replicas: 1,
         workers: 1,
         raft: RaftConfig::default(),

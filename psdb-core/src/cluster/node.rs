@@ -22,8 +22,8 @@ use crate::protocol::WorkerTraits;
 use crate::raft::{LogHome, RaftConfig};
 use crate::storage::{Directory, PageCache, WalOptions};
 use crate::transport::in_process::{CLOSED, Network};
-use crate::transport::{BoxFuture, Handler, Message, Service};
-use crate::types::{Address, Error, GroupId, Result};
+use crate::transport::{BoxFuture, Found, Handler, Message, Service};
+use crate::types::{Address, DatabaseId, DocumentId, Error, GroupId, Result, ShardId};
 use crate::worker::{QueryBounds, Worker, WorkerOptions};
 
 /// How long stopping a node waits for its disk operations to end.
@@ -141,6 +141,10 @@ impl Handler for NodeHandler {
             (None, None) => Box::pin(async { Bytes::new() }),
         }
     }
+
+    fn get_at_once(&self, shard: ShardId, database: DatabaseId, id: &DocumentId) -> Option<Found> {
+        self.worker.as_ref()?.get_at_once(shard, database, id)
+    }
 }
 
 impl NodeHandler {
@@ -256,7 +260,18 @@ impl Node {
     }
 
     /// Starts the node with the data on its disk.
-    pub(super) async fn start(
+    ///
+    /// Not an `async fn`, which every program that calls it would compile again, with the engine.
+    #[inline(never)]
+    pub(super) fn start<'a>(
+        &'a mut self,
+        settings: &'a ClusterSettings,
+        network: &'a Network,
+    ) -> BoxFuture<'a, Result<()>> {
+        Box::pin(self.start_from_disk(settings, network))
+    }
+
+    async fn start_from_disk(
         &mut self,
         settings: &ClusterSettings,
         network: &Network,
@@ -357,14 +372,17 @@ impl Node {
 
     /// Stops the roles, then closes the log and releases the directory, each when nothing uses it
     /// any more.
-    async fn shut_down(&self, running: Running) -> Result<()> {
-        running.handler.shutdown().await;
-        let closed = running.home.close().await;
-        if self.env.timeout(IDLE_TIMEOUT, self.env.idle()).await.is_err() {
-            tracing::warn!(node = %self.name, "work on the disk is still under way");
-        }
-        running.directory.release();
-        closed
+    #[inline(never)]
+    fn shut_down(&self, running: Running) -> BoxFuture<'_, Result<()>> {
+        Box::pin(async move {
+            running.handler.shutdown().await;
+            let closed = running.home.close().await;
+            if self.env.timeout(IDLE_TIMEOUT, self.env.idle()).await.is_err() {
+                tracing::warn!(node = %self.name, "work on the disk is still under way");
+            }
+            running.directory.release();
+            closed
+        })
     }
 }
 

@@ -172,6 +172,28 @@ impl Master {
         home: LogHome,
         transport: Arc<dyn Transport>,
     ) -> Result<Master> {
+        Master::start_boxed(options, env, directory, home, transport).await
+    }
+
+    /// Not an `async fn`, which every program that calls it would compile again, with the engine.
+    #[inline(never)]
+    fn start_boxed(
+        options: MasterOptions,
+        env: Env,
+        directory: Directory,
+        home: LogHome,
+        transport: Arc<dyn Transport>,
+    ) -> BoxFuture<'static, Result<Master>> {
+        Box::pin(Master::assemble(options, env, directory, home, transport))
+    }
+
+    async fn assemble(
+        options: MasterOptions,
+        env: Env,
+        directory: Directory,
+        home: LogHome,
+        transport: Arc<dyn Transport>,
+    ) -> Result<Master> {
         options.raft.validate()?;
         let admission = Admission::open(&options, &env, &directory, &home, &transport).await?;
         let admission = Arc::new(admission);

@@ -322,6 +322,11 @@ impl<S: StateMachine> Group<S> {
         self.0.barrier.wait(timeout).await
     }
 
+    /// Returns whether a linearizable read has to call [`Group::read_barrier`].
+    pub(crate) fn reads_need_quorum(&self) -> bool {
+        self.0.barrier.needs_rounds()
+    }
+
     /// Makes all reads wait for a quorum, even while this replica has the only vote.
     pub(super) fn require_quorum_rounds(&self) {
         self.0.barrier.require_quorum_rounds();
@@ -408,8 +413,10 @@ impl<S: StateMachine> Group<S> {
                 Ok(response) => RaftReply::Vote(response),
                 Err(error) => refused(&error),
             },
-            RaftRequest::Chunk(chunk) => RaftReply::Chunk(self.0.receiver.take(chunk, raft).await),
-            RaftRequest::Piece(piece) => self.0.collector.take(piece, raft).await,
+            RaftRequest::Chunk(chunk) => {
+                RaftReply::Chunk(Box::pin(self.0.receiver.take(chunk, raft)).await)
+            }
+            RaftRequest::Piece(piece) => Box::pin(self.0.collector.take(piece, raft)).await,
             RaftRequest::Inquire(Inquiry { from, time }) => {
                 let now = self.env().now();
                 if let Some(usual) = time {

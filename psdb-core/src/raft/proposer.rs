@@ -26,7 +26,7 @@ use tokio::sync::{RwLock, mpsc, oneshot};
 
 use super::config::RaftConfig;
 use super::engine::{Answer, Batch, LogId, Raft, Request};
-use crate::env::{Env, Instant, Task};
+use crate::env::{Env, Instant, Task, task};
 use crate::types::{Address, Error, GroupId, Outcome, Timestamp};
 
 /// Why a proposal has no response.
@@ -249,6 +249,7 @@ struct Batcher {
 impl Batcher {
     async fn run(mut self) {
         let mut left_over = None;
+        let mut was_shared = false;
         loop {
             let first = match left_over.take() {
                 Some(first) => first,
@@ -259,10 +260,16 @@ impl Batcher {
                 },
             };
 
+            if was_shared {
+                // The callers of the last entry may be about to propose again. Without them, they
+                // would have to wait for two entries.
+                task::yield_now().await;
+            }
             let gate = self.gate.clone();
             let _open = gate.read().await;
             let batch;
             (batch, left_over) = self.gather(first);
+            was_shared = batch.len() > 1;
             self.write(batch).await;
         }
     }

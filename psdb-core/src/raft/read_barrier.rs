@@ -33,7 +33,7 @@ use super::config::RaftConfig;
 use super::engine::Raft;
 use super::log::store::LogStore;
 use super::proposer::{Gate, ProposeError, group_name, leads};
-use crate::env::{Env, Task};
+use crate::env::{Env, Task, task};
 use crate::types::{Error, GroupId, NodeId, Outcome, PlantedBug, is_planted};
 
 type ReadCaller = oneshot::Sender<Result<(), ProposeError>>;
@@ -114,9 +114,14 @@ impl ReadBarrier {
         self.sole_voter.end();
     }
 
+    /// Whether another replica may have a vote.
+    pub(crate) fn needs_rounds(&self) -> bool {
+        !self.sole_voter.is_certain()
+    }
+
     /// Waits for a round that begins after this call.
     pub(crate) async fn wait(&self, timeout: Duration) -> Result<(), ProposeError> {
-        if self.sole_voter.is_certain() {
+        if !self.needs_rounds() {
             return Ok(());
         }
 
@@ -165,12 +170,18 @@ struct BarrierTask {
 
 impl BarrierTask {
     async fn run(mut self) {
+        let mut was_shared = false;
         while let Some(first) = self.reads.recv().await {
+            if was_shared {
+                // More reads may be about to arrive, which can use the same round.
+                task::yield_now().await;
+            }
             let _open = self.gate.clone().read_owned().await;
             let mut callers = vec![first];
             while let Ok(next) = self.reads.try_recv() {
                 callers.push(next);
             }
+            was_shared = callers.len() > 1;
 
             let result = self.run_round().await;
             for caller in callers {

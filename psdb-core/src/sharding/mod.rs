@@ -26,4 +26,5 @@ pub use bounded::bounded_capacity;
 pub use hash::HashVersion;
 pub(crate) use ring::shard_name;
 pub use ring::{HashRing, RingSpec, Successors, document_ring};
+pub(crate) use shard_map::EMBEDDED_SHARDS;
 pub use shard_map::{Move, Placement, ShardMap};

@@ -32,6 +32,9 @@ use serde::{Deserialize, Serialize};
 
 use crate::types::{Address, Epoch, NodeId, ShardId};
 
+/// How many shards an embedded database has.
+pub(crate) const EMBEDDED_SHARDS: u32 = 4;
+
 /// The replicas of one shard.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Placement {

@@ -92,6 +92,13 @@ impl Checkpoint {
         self.write_with(GENTLE_PAGES_PER_SYNC)
     }
 
+    /// As [`Checkpoint::write_gently`], for the changes of this many log entries. The more pages
+    /// one entry changes, the longer it takes anyway. So the parts are larger then, and fewer.
+    pub(crate) fn write_beside_log(self, entries: u64) -> Result<CheckpointStats, StorageError> {
+        let pages_per_entry = self.pages.len().div_ceil(entries.max(1) as usize).max(1);
+        self.write_with((GENTLE_PAGES_PER_SYNC * pages_per_entry).min(PAGES_PER_SYNC))
+    }
+
     fn write_with(mut self, pages_per_sync: usize) -> Result<CheckpointStats, StorageError> {
         let written_before = self.shared.pager.pages_written();
 

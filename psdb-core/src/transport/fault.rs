@@ -22,7 +22,7 @@ pub(super) enum Fate {
 }
 
 /// The rules in force.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug, Default, PartialEq)]
 pub(super) struct Faults {
     /// Pairs of sender and receiver between which every message is lost.
     cuts: BTreeSet<(Address, Address)>,

@@ -28,10 +28,10 @@ use tokio::sync::oneshot;
 
 use super::bundle::Bundles;
 use super::fault::{Fate, Faults};
-use super::{BoxFuture, Handler, Message, Service, Transport, TransportError};
+use super::{BoxFuture, Found, Handler, Message, Service, Transport, TransportError};
 use crate::env::lock::{Mutex, rank};
 use crate::env::{Env, task};
-use crate::types::Address;
+use crate::types::{Address, DatabaseId, DocumentId, ShardId};
 
 /// Why no node answers after all were stopped.
 pub(crate) const CLOSED: &str = "the database was closed; open it again";
@@ -274,6 +274,15 @@ impl Transport for InProcess {
 
     fn is_within_process(&self) -> bool {
         true
+    }
+
+    fn get_at_once(&self, shard: ShardId, database: DatabaseId, id: &DocumentId) -> Option<Found> {
+        let handler = {
+            let state = self.network.0.state.lock();
+            let is_direct = self.network.0.has_one_node && state.faults == Faults::default();
+            state.handlers.values().next().filter(|_| is_direct)?.clone()
+        };
+        handler.get_at_once(shard, database, id)
     }
 
     fn has_ended(&self) -> Option<String> {

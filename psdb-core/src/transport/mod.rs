@@ -35,10 +35,13 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
-use crate::types::{Address, GroupId};
+use crate::types::{Address, DatabaseId, DocumentId, GroupId, ShardId};
 
 /// The boxed future that async methods of trait objects return.
 pub type BoxFuture<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
+
+/// The result of reading by an id: the encoded document, if there is one.
+pub type Found = Option<Bytes>;
 
 /// Which part of a node a message is for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -102,6 +105,16 @@ pub trait Transport: Debug + Send + Sync + 'static {
         false
     }
 
+    /// Calls [`Handler::get_at_once`], if the cluster is one node in this process.
+    fn get_at_once(
+        &self,
+        _shard: ShardId,
+        _database: DatabaseId,
+        _id: &DocumentId,
+    ) -> Option<Found> {
+        None
+    }
+
     /// Returns the reason if no node can answer any more, so that another attempt is useless: the
     /// only node has ended, or all nodes were closed. A real network always returns `None`.
     fn has_ended(&self) -> Option<String> {
@@ -113,4 +126,15 @@ pub trait Transport: Debug + Send + Sync + 'static {
 pub trait Handler: Send + Sync + 'static {
     /// Answers one message. A failure is part of the encoded reply.
     fn handle(&self, message: Message) -> BoxFuture<'_, Bytes>;
+
+    /// Reads a document linearizably, if that needs no other node and no waiting. After `None` the
+    /// caller sends a message.
+    fn get_at_once(
+        &self,
+        _shard: ShardId,
+        _database: DatabaseId,
+        _id: &DocumentId,
+    ) -> Option<Found> {
+        None
+    }
 }

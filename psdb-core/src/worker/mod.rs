@@ -53,8 +53,8 @@ use crate::query::Programs;
 use crate::raft::{Group, LogHome, Permitted, RaftConfig};
 use crate::shard::Shard;
 use crate::storage::Directory;
-use crate::transport::{BoxFuture, Handler, Message, Service, Transport};
-use crate::types::{Address, Error, GroupId, NodeId, Result, ShardId};
+use crate::transport::{BoxFuture, Found, Handler, Message, Service, Transport};
+use crate::types::{Address, DatabaseId, DocumentId, Error, GroupId, NodeId, Result, ShardId};
 pub use query_bounds::QueryBounds;
 
 use changes::Changes;
@@ -151,6 +151,17 @@ impl Worker {
     // Async like `Master::start`, so that callers start both in the same way.
     #[allow(clippy::unused_async)]
     pub async fn start(
+        options: WorkerOptions,
+        env: Env,
+        directory: Directory,
+        home: LogHome,
+        transport: Arc<dyn Transport>,
+    ) -> Result<Worker> {
+        Worker::assemble(options, env, directory, home, transport)
+    }
+
+    /// Not an `async fn`, which every program that calls it would compile again, with the engine.
+    fn assemble(
         options: WorkerOptions,
         env: Env,
         directory: Directory,
@@ -311,13 +322,25 @@ impl Drop for Worker {
 
 impl Handler for Worker {
     fn handle(&self, message: Message) -> BoxFuture<'_, Bytes> {
-        Box::pin(async move {
-            match message.service {
-                Service::Raft => self.core.raft_message(message.group, &message.body).await,
-                Service::Shard => self.core.shard_message(&message).await,
-                Service::Master => self.core.not_a_master(),
+        // Each kind has its own future, so that it is not as large as the largest one.
+        let core = &self.core;
+        match message.service {
+            Service::Raft => {
+                Box::pin(async move { core.raft_message(message.group, &message.body).await })
             }
-        })
+            Service::Shard => Box::pin(async move { core.shard_message(&message).await }),
+            Service::Master => Box::pin(async move { core.not_a_master() }),
+        }
+    }
+
+    fn get_at_once(&self, shard: ShardId, database: DatabaseId, id: &DocumentId) -> Option<Found> {
+        let replica = self.core.replicas.get(shard)?;
+        if replica.reads_need_quorum() || replica.reads_may_wait() {
+            return None;
+        }
+        let found = replica.state().database(database).ok()?.get(id).ok()?;
+        // A copy, so that the caller does not keep the whole page in memory.
+        Some(found.map(|document| Bytes::copy_from_slice(document.bytes())))
     }
 }
 

@@ -64,6 +64,7 @@ impl Core {
         })
     }
 
+    /// Large futures are boxed, because that of every request is as large as the largest one here.
     async fn answer(
         self: &Arc<Self>,
         shard: ShardId,
@@ -85,7 +86,9 @@ impl Core {
                 database_changed(replica, &Command::Close { database }, timeout).await
             }
             ShardRequest::EnsureIndexes { database, version, definitions } => {
-                let answer = ensure_indexes(replica, database, version, definitions, timeout).await;
+                let answer =
+                    Box::pin(ensure_indexes(replica, database, version, definitions, timeout))
+                        .await;
                 self.to_build.notify_one();
                 answer
             }
@@ -101,7 +104,6 @@ impl Core {
                 written(replica.propose_checked(Some(request), &command, timeout).await?)
             }
             ShardRequest::Change { request, database, change } => {
-                // Boxed, because the future of every request is as large as the largest one here.
                 let to = (request, database);
                 Box::pin(self.change(shard, replica, to, change, timeout)).await
             }
@@ -116,15 +118,17 @@ impl Core {
                 Ok(ShardResponse::ReadIndex(replica.applied()))
             }
             ShardRequest::Stale { max_age, request } => {
-                self.stale(shard, replica, max_age, *request, timeout).await
+                Box::pin(self.stale(shard, replica, max_age, *request, timeout)).await
             }
             ShardRequest::Query { .. }
             | ShardRequest::Group { .. }
             | ShardRequest::Select { .. }
             | ShardRequest::Explain { .. }
-            | ShardRequest::Count { .. } => self.query(shard, replica, request, timeout).await,
+            | ShardRequest::Count { .. } => {
+                Box::pin(self.query(shard, replica, request, timeout)).await
+            }
             ShardRequest::NextPage { handle, cursor } => {
-                self.next_page(shard, (handle, cursor), Vec::new(), timeout).await
+                Box::pin(self.next_page(shard, (handle, cursor), Vec::new(), timeout)).await
             }
             ShardRequest::CloseCursor { handle } => {
                 self.cursors.close(handle);
@@ -132,12 +136,11 @@ impl Core {
             }
             ShardRequest::Reconfigure { epoch, members } => {
                 self.replicas.admit(shard, epoch, &members)?;
-                // Boxed, because the future of every request is as large as the largest one here.
                 let reconfigured = Box::pin(replica.reconfigure(&members, timeout));
                 let Reconfigured { done, behind } = reconfigured.await?;
                 Ok(ShardResponse::Reconfigured { done, behind })
             }
-            ShardRequest::HandOver { to } => self.hand_over(replica, to).await,
+            ShardRequest::HandOver { to } => Box::pin(self.hand_over(replica, to)).await,
             ShardRequest::TakeOver => {
                 replica.elect().await?;
                 Ok(ShardResponse::HandedOver)
@@ -150,7 +153,7 @@ impl Core {
                 self.snapshot(shard, replica, handle, &databases, &saved, timeout).await
             }
             ShardRequest::NextBlocks { handle, cursor, known } => {
-                self.next_page(shard, (handle, cursor), known, timeout).await
+                Box::pin(self.next_page(shard, (handle, cursor), known, timeout)).await
             }
         }
     }

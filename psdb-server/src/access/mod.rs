@@ -77,6 +77,9 @@ impl std::fmt::Debug for Access {
 impl Access {
     /// The rules, as soon as this node has them.
     pub(crate) async fn rules(&self) -> Result<Arc<AccessRules>, Error> {
+        if let Some(rules) = &*self.rules.borrow() {
+            return Ok(rules.clone());
+        }
         let mut rules = self.rules.clone();
         let known = rules.wait_for(Option::is_some).await;
         let known = known.ok().and_then(|rules| rules.clone());
@@ -143,7 +146,7 @@ impl Access {
         if let Some(name) = self.names.lock().get(&id) {
             return Ok(Some(name.clone()));
         }
-        let found = self.client.database_names().await?;
+        let found = Box::pin(self.client.database_names()).await?;
         let mut names = self.names.lock();
         names.extend(found.into_iter().map(|(id, name)| (id, name.into())));
         Ok(names.get(&id).cloned())

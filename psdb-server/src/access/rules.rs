@@ -120,7 +120,7 @@ async fn follow(
             (Some(exposure), Some(rules)) => exposure.warnings(rules),
             _ => Vec::new(),
         };
-        warnings.extend(tls.iter().flat_map(|tls| tls.expiry().warning()));
+        warnings.extend(tls.as_ref().and_then(|tls| tls.expiry().warning()));
         if warnings != warned {
             for warning in &warnings {
                 tracing::warn!("{warning}");

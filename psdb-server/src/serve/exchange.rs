@@ -68,6 +68,7 @@ async fn receive(
     replies: mpsc::Sender<Answered>,
     stopping: watch::Receiver<bool>,
 ) {
+    let service = Arc::new(service);
     let load = Load::default();
     let mut is_stopping = false;
     let mut stopping = std::pin::pin!(stopped(stopping));

@@ -91,7 +91,8 @@ impl NodeService {
         &self.under_way
     }
 
-    /// Answers a message that arrived at `arrived`.
+    /// Answers a message that arrived at `arrived`. Call this in a task of its own: the work must
+    /// continue if the sender gives up.
     pub(super) async fn answer(
         &self,
         mut message: proto::Message,
@@ -109,10 +110,9 @@ impl NodeService {
         message.timeout_millis -= waited;
 
         let waiting = WaitingMessage::new(&message);
-        let stopping = self.stopping.clone();
         let result = match self.begin(message).await {
             Ok((answer, checked)) => {
-                let answered = waiting.wait(tokio::spawn(answer), stopping).await;
+                let answered = waiting.wait(answer, &self.stopping).await;
                 self.finish(answered, &checked).await
             }
             Err(refusal) => refusal,
@@ -259,7 +259,8 @@ impl TransportService for NodeService {
         let service = self.for_user(&request);
         let message = request.into_inner().message;
         let message = message.ok_or_else(|| Status::invalid_argument("there is no message"))?;
-        let reply = service.answer(message, Instant::now()).await;
+        let reply = tokio::spawn(async move { service.answer(message, Instant::now()).await });
+        let reply = reply.await.map_err(|stopped| Status::internal(stopped.to_string()))?;
         Ok(Response::new(proto::CallResponse { reply: Some(reply) }))
     }
 

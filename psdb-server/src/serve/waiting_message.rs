@@ -14,12 +14,13 @@
 
 use bytes::Bytes;
 use psdb::codec::frame;
+use psdb::env::task::caught;
 use psdb::proto::internal as proto;
 use psdb::proto::internal::reply::Result as Answer;
 use psdb::protocol::{LockRequest, MasterRequest, Reply, ShardRequest, ShardResponse};
+use psdb::transport::BoxFuture;
 use psdb::{Address, Error};
 use tokio::sync::watch;
-use tokio::task::{JoinError, JoinHandle};
 
 use crate::signals::stopped;
 
@@ -42,23 +43,24 @@ impl WaitingMessage {
         }
     }
 
-    /// Waits for the answer. The request is decoded only if the node stops meanwhile.
+    /// Waits for the answer. A request to a shard is decoded only if the node stops meanwhile.
     pub(super) async fn wait(
         self,
-        mut answer: JoinHandle<Result<Bytes, String>>,
-        stopping: watch::Receiver<bool>,
+        answer: BoxFuture<'static, Result<Bytes, String>>,
+        stopping: &watch::Receiver<bool>,
     ) -> Answer {
-        tokio::select! {
-            biased;
-            answered = &mut answer => return result(answered),
-            () = stopped(stopping) => {}
-        }
-
         if self.is_claim() {
-            return Answer::Body(self.shutting_down());
+            // In a task of its own, which continues when the sender is sent away.
+            return tokio::select! {
+                biased;
+                answered = tokio::spawn(answer) => result(answered.ok()),
+                () = stopped(stopping.clone()) => Answer::Body(self.shutting_down()),
+            };
         }
-        match result(answer.await) {
-            Answer::Body(reply) => Answer::Body(self.replace_ask_again(reply)),
+        match result(caught(answer).await.ok()) {
+            Answer::Body(reply) if *stopping.borrow() => {
+                Answer::Body(self.replace_ask_again(reply))
+            }
             other => other,
         }
     }
@@ -105,14 +107,12 @@ fn says_ask_again(response: &ShardResponse) -> bool {
     }
 }
 
-fn result(answered: Result<Result<Bytes, String>, JoinError>) -> Answer {
+/// `answered` is `None` after a panic.
+fn result(answered: Option<Result<Bytes, String>>) -> Answer {
     match answered {
-        Ok(Ok(body)) => Answer::Body(body),
-        Ok(Err(reason)) => Answer::Failed(reason),
-        Err(stopped) if stopped.is_panic() => {
-            Answer::Failed("the node has met a bug: its answer panicked".into())
-        }
-        Err(stopped) => Answer::Failed(stopped.to_string()),
+        Some(Ok(body)) => Answer::Body(body),
+        Some(Err(reason)) => Answer::Failed(reason),
+        None => Answer::Failed("the node has met a bug: its answer panicked".into()),
     }
 }
 
@@ -164,16 +164,16 @@ mod tests {
     #[tokio::test]
     async fn a_claim_that_waits_ends_at_once_and_another_request_does_not() {
         let (stop, stopping) = watch::channel(true);
-        let never = || tokio::spawn(std::future::pending());
+        let never = || Box::pin(std::future::pending());
 
         let claim_that_waits = waiting(proto::Service::Master, claim(Duration::from_secs(9)));
-        let answer = claim_that_waits.wait(never(), stopping.clone()).await;
+        let answer = claim_that_waits.wait(never(), &stopping).await;
         let reply = decoded::<MasterResponse>(answer);
         assert_eq!(reply, Reply::Failed(Error::ShuttingDown { node: "n:1".into() }));
 
         for request in [claim(Duration::ZERO), frame::encode(&MasterRequest::ListMasters)] {
             let short = waiting(proto::Service::Master, request);
-            assert!(short.wait(never(), stopping.clone()).now_or_never().is_none());
+            assert!(short.wait(never(), &stopping).now_or_never().is_none());
         }
         drop(stop);
     }
@@ -190,17 +190,17 @@ mod tests {
         ] {
             let reply = frame::encode(&working);
             assert!(reply.len() <= MAX_ASK_AGAIN_BYTES);
-            let answer = tokio::spawn(async move { Ok(reply) });
+            let answer = Box::pin(async move { Ok(reply) });
             let query = waiting(proto::Service::Shard, request);
-            let reply = decoded::<ShardResponse>(query.wait(answer, stopping.clone()).await);
+            let reply = decoded::<ShardResponse>(query.wait(answer, &stopping).await);
             assert_eq!(reply, Reply::Failed(error));
         }
 
         let done = Reply::Done(ShardResponse::CursorClosed);
         let reply = frame::encode(&done);
-        let answer = tokio::spawn(async move { Ok(reply) });
+        let answer = Box::pin(async move { Ok(reply) });
         let query = waiting(proto::Service::Shard, next);
-        assert_eq!(decoded::<ShardResponse>(query.wait(answer, stopping).await), done);
+        assert_eq!(decoded::<ShardResponse>(query.wait(answer, &stopping).await), done);
         drop(stop);
     }
 }

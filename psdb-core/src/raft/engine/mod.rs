@@ -7,6 +7,7 @@
 //! **See also:** `state::replica`, which decodes the commands for its state machine.
 
 pub(super) mod append_size;
+mod commit_notice;
 pub(super) mod message;
 pub(super) mod network;
 pub(super) mod runtime;

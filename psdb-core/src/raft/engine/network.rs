@@ -24,6 +24,7 @@ use openraft::raft::{
 use openraft::{OptionalSend, RaftNetwork, RaftNetworkFactory};
 
 use super::append_size::Sender;
+use super::commit_notice::CommitNotices;
 use super::message::{RaftMessage, RaftReply, RaftRequest};
 use super::{Engine, Member, Snapshot, Vote};
 use crate::codec::frame;
@@ -56,13 +57,18 @@ pub(crate) struct Link {
 pub(crate) struct FollowerLink {
     link: Link,
     pieces: Sender,
+    notices: CommitNotices,
 }
 
 impl RaftNetworkFactory<Engine> for Links {
     type Network = FollowerLink;
 
     async fn new_client(&mut self, target: NodeId, member: &Member) -> FollowerLink {
-        FollowerLink { link: self.link(target, member.address()), pieces: Sender::default() }
+        FollowerLink {
+            link: self.link(target, member.address()),
+            pieces: Sender::default(),
+            notices: CommitNotices::default(),
+        }
     }
 }
 
@@ -134,7 +140,17 @@ impl RaftNetwork<Engine> for FollowerLink {
         request: AppendEntriesRequest<Engine>,
         option: RPCOption,
     ) -> Result<AppendEntriesResponse<NodeId>, CallError> {
-        match self.pieces.append(&self.link, request, option.hard_ttl()).await {
+        let heartbeat = option.hard_ttl();
+        if self.notices.may_leave_out(&request, self.link.env().instant(), heartbeat) {
+            return Ok(AppendEntriesResponse::Success);
+        }
+
+        let last = request.entries.last().map(|entry| (request.vote, entry.log_id));
+        match self.pieces.append(&self.link, request, heartbeat).await {
+            Ok(AppendEntriesResponse::Success) if let Some(last) = last => {
+                self.notices.acknowledged(last, self.link.env().instant(), heartbeat);
+                Ok(AppendEntriesResponse::Success)
+            }
             Ok(response) => Ok(response),
             Err(_) if is_planted(PlantedBug::NoMajority) => Ok(AppendEntriesResponse::Success),
             Err(error) => Err(self.link.failed(&error).await),

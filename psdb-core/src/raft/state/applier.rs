@@ -502,7 +502,9 @@ impl<S: StateMachine> Shared<S> {
         };
 
         // Write the pages while entries are applied.
-        frozen.checkpoint.write_gently()?;
+        let before = self.numbers.checkpointed.load(Ordering::Relaxed);
+        let entries = index_of(frozen.meta.last_log_id).0.saturating_sub(before);
+        frozen.checkpoint.write_beside_log(entries)?;
 
         // A new replica's file gets its name only now that it has a durable checkpoint.
         let draft = self.change(|replica| replica.draft.take());
