@@ -1,15 +1,13 @@
 //! Proves with real processes that the outcome in an error is right: a write that was not applied
 //! never shows up later, and an acknowledged write is there. Meanwhile nodes are killed, paused and
-//! cut off, and clients stop waiting after 40 ms.
+//! cut off, and clients stop waiting after 40 ms. `scripts/soak MINUTES` runs it for longer, and
+//! also fills disks.
 //!
-//! ```text
-//! PSDB_OUTCOMES_SECONDS=600 cargo test --release -p psdb-server --test server outcomes -- \
-//!     --nocapture
-//! ```
 //! Each document is inserted, updated and deleted by one client. After each change the client notes
 //! in which states the document may be. At the end all documents are read and compared. Half of the
 //! clients are our own. The other half use gRPC with an idempotency key for each write, and send a
-//! write again through another node when its outcome is unknown.
+//! write again through another node when its outcome is unknown. Further clients use registers,
+//! which must be linearizable.
 //!
 //! Without root, `ip` or `nft` no node is cut off, and the test prints that.
 
@@ -18,20 +16,28 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
+use futures_util::future::try_join_all;
 use psdb::proto::v1;
 use psdb::proto::v1::document_service_client::DocumentServiceClient;
+use psdb::testing::register_workload::Registers;
 use psdb::wire::status::outcome_of;
-use psdb::{Database, Document, Outcome};
+use psdb::{Client, Database, Document, Outcome, World};
 use serde_json::{Value, json};
 use tonic::transport::{Channel, Endpoint};
 
-use super::support::namespaces::{Cut, Namespaces};
+use super::support::faults::{disturb, pass};
+use super::support::namespaces::Namespaces;
 use super::support::processes::{Processes, names};
+use super::support::small_disks::SmallDisks;
 
 /// How long the test runs, unless `PSDB_OUTCOMES_SECONDS` is set.
 const SECONDS: u64 = 15;
 /// How long a client waits for an answer.
 const CLIENT_TIMEOUT: Duration = Duration::from_millis(40);
+/// The same for the clients of registers. Too many unknown outcomes would prove nothing.
+const REGISTER_TIMEOUT: Duration = Duration::from_millis(200);
+/// How long one set of registers is used.
+const REGISTER_ROUND: Duration = Duration::from_secs(3);
 /// How many clients of each kind there are.
 const CLIENTS: usize = 8;
 /// How often a write with an idempotency key is sent again.
@@ -156,52 +162,25 @@ async fn by_name(nodes: Vec<Channel>, change: Change, id: String) -> Option<Outc
     outcome
 }
 
-/// Waits while a fault lasts. The length of a fault is a part of the test, not a guess.
-async fn pass(length: Duration) {
-    // tidy-allow(sleep): no condition ends a fault
-    tokio::time::sleep(length).await;
-}
-
-/// Causes a fault at one node after the other, and returns the number of each kind.
-async fn disturb(
-    cluster: &mut Processes,
-    network: Option<&Namespaces>,
-    until: Instant,
-) -> BTreeMap<&'static str, u64> {
-    let all: Vec<String> = cluster.nodes.keys().cloned().collect();
-    let mut done = BTreeMap::new();
-    for turn in 0.. {
-        if Instant::now() > until {
-            break;
-        }
-        // Every node meets every fault, and faults of different lengths.
-        let node = &all[turn % all.len()];
-        let length = Duration::from_millis(100 + 400 * (turn as u64 % 5));
-        let fault = match (turn / all.len() + turn) % 3 {
-            0 => {
-                cluster.node(node).kill();
-                pass(length).await;
-                cluster.node(node).start().await;
-                "killed"
-            }
-            1 => {
-                cluster.node(node).signal("-STOP");
-                pass(length).await;
-                cluster.node(node).signal("-CONT");
-                "paused"
-            }
-            _ => {
-                let Some(network) = network else { continue };
-                network.cut(node, [Cut::BothWays, Cut::Incoming, Cut::Outgoing][turn / 3 % 3]);
-                pass(length).await;
-                network.heal(node);
-                "cut off"
-            }
+/// Lets clients use new registers every few seconds, so that each history stays short.
+async fn use_registers(client: Client, until: Instant) -> Vec<Registers> {
+    let world = World::real();
+    let mut rounds = Vec::new();
+    for round in (0..).take_while(|_| Instant::now() < until) {
+        let Ok(registers) = Registers::create(&client, "registers", round, 4).await else {
+            pass(REGISTER_TIMEOUT).await;
+            continue;
         };
-        *done.entry(fault).or_default() += 1;
-        pass(Duration::from_millis(300)).await;
+
+        let end = Instant::now() + REGISTER_ROUND;
+        let users = ["a", "b", "c", "d"].map(|name| {
+            let user = (name, client.with_timeout(REGISTER_TIMEOUT));
+            registers.use_until(&world, user, CLIENT_TIMEOUT, move || Instant::now() > end)
+        });
+        try_join_all(users).await.expect("no register is lost");
+        rounds.push(registers);
     }
-    done
+    rounds
 }
 
 /// No write that was reported as not applied shows up, and no acknowledged write is lost, while
@@ -217,11 +196,17 @@ async fn what_was_not_applied_never_shows_up_while_nodes_fail() {
     }
 
     let mut cluster = match &network {
-        Ok(network) => Processes::start_at(network.places(), 4).await,
-        Err(_) => Processes::start(3, 3, 4).await,
+        Ok(network) => Processes::describe_at(&network.places(), 4),
+        Err(_) => Processes::describe(3, 3, 4),
     };
+    let disks = (seconds > SECONDS).then(|| SmallDisks::mount(&cluster)).and_then(|mounted| {
+        mounted.inspect_err(|reason| println!("SKIPPED full disks in outcomes: {reason}")).ok()
+    });
+    cluster.start_all().await;
+
     let all = ["m1", "m2", "m3", "w1", "w2", "w3"];
     let client = cluster.serving(&all, |client| client.create_database("kept").shards(4)).await;
+    client.create_database("registers").shards(4).await.expect("creates");
 
     let stop = Arc::new(AtomicBool::new(false));
     let mut workers = Vec::new();
@@ -241,7 +226,8 @@ async fn what_was_not_applied_never_shows_up_while_nodes_fail() {
 
     // Cause faults, then collect what the clients were told.
     let until = Instant::now() + Duration::from_secs(seconds);
-    let faults = disturb(&mut cluster, network.as_ref().ok(), until).await;
+    let registers = tokio::spawn(use_registers(client.clone(), until));
+    let faults = disturb(&mut cluster, network.as_ref().ok(), disks.as_ref(), until).await;
     stop.store(true, Ordering::Relaxed);
     let mut documents = BTreeMap::new();
     let mut counts = BTreeMap::new();
@@ -268,6 +254,17 @@ async fn what_was_not_applied_never_shows_up_while_nodes_fail() {
     let wrong: Vec<_> = documents.iter().filter(is_wrong).collect();
     assert!(wrong.is_empty(), "{} of {}: {wrong:?}", wrong.len(), documents.len());
     assert!(there.keys().all(|id| documents.contains_key(id)));
+
+    let mut answered = 0;
+    for registers in registers.await.expect("it does not panic") {
+        let judged = registers.judge(&client).await.expect("reads");
+        if let Some((id, violation)) = judged.violation {
+            panic!("{id} is not linearizable:\n{violation}");
+        }
+        answered += judged.answered;
+    }
+    println!("{} documents are right; {answered} answers are linearizable", documents.len());
+    assert!(answered > 0);
 
     let done: u64 =
         counts.iter().filter(|((_, result), _)| *result == "done").map(|(_, n)| n).sum();

@@ -3,5 +3,7 @@
 
 pub(super) mod certificates;
 pub(super) mod deadline;
+pub(crate) mod faults;
 pub(super) mod namespaces;
 pub(super) mod processes;
+pub(crate) mod small_disks;

@@ -18,7 +18,7 @@ pub(crate) enum Cut {
 }
 
 /// Runs a command, and returns what it printed when it fails.
-fn run(line: &str) -> Result<(), String> {
+pub(super) fn run(line: &str) -> Result<(), String> {
     let mut words = line.split_whitespace();
     let program = words.next().expect("a program is named");
     let output = Command::new(program).args(words).output();

@@ -217,7 +217,8 @@ impl Processes {
         cluster
     }
 
-    fn describe_at(places: &BTreeMap<String, Place>, shards: u32) -> Processes {
+    /// As [`Processes::start_at`], without starting any of them.
+    pub(crate) fn describe_at(places: &BTreeMap<String, Place>, shards: u32) -> Processes {
         let directory = tempfile::tempdir().expect("a directory for the test");
         let mut nodes = BTreeMap::new();
         for name in places.keys() {
