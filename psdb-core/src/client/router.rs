@@ -210,8 +210,9 @@ impl RouterCore {
         Box::pin(async move {
             let answer = self.call_masters(request, deadline, attempts).await?;
             if self.cache.is_without_map() {
-                // The map also names the workers, and they know masters that joined after this client
-                // was configured. A failure is harmless: a request that needs the map fetches it again.
+                // The map also names the workers, and they know masters that joined after this
+                // client was configured. A failure is harmless: a request that needs the map
+                // fetches it again.
                 if let Err(error) = self.fetch_map(deadline).await {
                     tracing::debug!(%error, "no map came with the first answer");
                 }

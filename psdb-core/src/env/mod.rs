@@ -11,6 +11,7 @@
 //!     -- task         tasks, and blocking work on other threads; `stop` ends tasks cleanly
 //!     -- wall_clock   whether this node's clock is right; one for each node, like the disk
 //!     -- virtual_time a runtime whose clock jumps to the next event
+//!     -- wake_order   the order of its tasks
 //!     -- work         the blocking work that still runs; one for each node, like the disk
 //!     -- trace        the events of a simulation, with their times
 //!     -- request      the number of the request that a task works for, for the log
@@ -45,6 +46,7 @@ mod stop;
 mod trace;
 mod uuid;
 mod wait;
+mod wake_order;
 pub(crate) mod wall_clock;
 mod work;
 

@@ -13,6 +13,8 @@ use std::task::{Context, Poll};
 
 use tokio::task::{JoinError, JoinHandle};
 
+use super::wake_order::{Ordered, is_simulating};
+
 /// A running task. Awaiting it returns its result.
 #[must_use = "a task is aborted when its handle is dropped; detach it if that is not meant"]
 pub struct Task<T> {
@@ -30,7 +32,15 @@ where
     F: Future + Send + 'static,
     F::Output: Send + 'static,
 {
-    Task { handle: tokio::spawn(future), aborts_on_drop: true }
+    Task { handle: spawn_boxed(Box::pin(future)), aborts_on_drop: true }
+}
+
+/// Starts a task that has no owner. With the box, the code of tokio's tasks is compiled once for
+/// each type of result, and not for each future.
+pub(crate) fn spawn_boxed<T: Send + 'static>(
+    future: Pin<Box<dyn Future<Output = T> + Send>>,
+) -> JoinHandle<T> {
+    tokio::spawn(if is_simulating() { Box::pin(Ordered::new(future)) } else { future })
 }
 
 /// Whether a task can be started here.

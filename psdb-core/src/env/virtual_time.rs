@@ -8,6 +8,7 @@ use std::future::Future;
 use std::time::Duration;
 
 use super::instant::{Elapsed, timeout};
+use super::wake_order::Ordered;
 
 /// Runs a future on the calling thread with virtual time, but not beyond `limit` of it.
 ///
@@ -24,7 +25,7 @@ pub fn run<F: Future>(limit: Duration, future: impl FnOnce() -> F) -> Result<F::
         .start_paused(true)
         .build()
         .expect("a runtime on the calling thread needs only a little memory");
-    runtime.block_on(async { timeout(limit, future()).await })
+    runtime.block_on(Ordered::new(Box::pin(async { timeout(limit, future()).await })))
 }
 
 /// The name of the calling thread, if it has one.

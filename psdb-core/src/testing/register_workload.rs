@@ -17,6 +17,10 @@ use crate::client::{Client, Database, Document};
 use crate::types::{DocumentId, Error, Outcome, Result, Value};
 use crate::world::World;
 
+/// Now and then a client only reads, this many times. A write would make it leave a leader that is
+/// cut off, before that could return an old value.
+const READS_IN_A_ROW: u64 = 150;
+
 /// The content of a register.
 #[derive(Serialize)]
 struct Content {
@@ -86,9 +90,15 @@ impl Registers {
             registers: self,
             seen: vec![None; self.histories.len()],
         };
+        let mut only_reads = 0_u64;
         while !is_over() {
+            only_reads = match only_reads {
+                0 if world.random_below(READS_IN_A_ROW) == 0 => READS_IN_A_ROW,
+                left => left.saturating_sub(1),
+            };
+            let choice = if only_reads > 0 { 0 } else { world.random_below(4) };
             let register = world.random_below(self.histories.len() as u64) as usize;
-            user.use_one(register, world.random_below(4)).await?;
+            user.use_one(register, choice).await?;
             world.sleep(longest_pause.mul_f64(world.env().random_unit())).await;
         }
         Ok(())

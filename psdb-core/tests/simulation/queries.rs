@@ -145,7 +145,8 @@ async fn write(database: &Database, draw: &Draw) -> Result<()> {
 
 /// Whether a client may get this error because of another client or a fault.
 fn is_expected(error: &Error) -> bool {
-    matches!(error, Error::DiskFull { .. })
+    // A new cluster refuses an index on a lambda until all nodes have reported their release.
+    matches!(error, Error::DiskFull { .. } | Error::NotReady { .. })
         || error.is_not_found()
         || error.is_conflict()
         || error.is_retryable()

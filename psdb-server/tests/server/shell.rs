@@ -11,7 +11,7 @@ use super::support::processes::{BINARY, Processes};
 
 /// Each kind of command, and some mistakes.
 const SCRIPT: &str = r#"
-create films ["Director"]
+create films ["Director"] shards=1
 create films
 use films
 insert {"_id": "a", "Title": "Alien", "Director": "Scott", "Year": 1979}

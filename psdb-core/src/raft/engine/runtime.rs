@@ -1,8 +1,8 @@
 //! The engine's async runtime: tokio, with random numbers that depend on a seed.
 //!
-//! The engine takes its random election timeouts from [`openraft::AsyncRuntime::thread_rng`]. All
-//! other functions are tokio's. With a paused clock and a seeded thread, the engine's behavior
-//! depends only on its input.
+//! The engine takes its random election timeouts from [`openraft::AsyncRuntime::thread_rng`]. Its
+//! tasks are started as all others are. With a paused clock and a seeded thread, the engine's
+//! behavior depends only on its input.
 //!
 //! **See also:** `env::random::seed_thread`, which a simulation calls at its start.
 
@@ -12,6 +12,7 @@ use std::time::Duration;
 use openraft::{AsyncRuntime, OptionalSend, TokioRuntime};
 
 use crate::env::random::ThreadRandom;
+use crate::env::task::spawn_boxed;
 
 /// Tokio with seeded random numbers.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -35,7 +36,7 @@ impl AsyncRuntime for SeededRuntime {
         T: Future + OptionalSend + 'static,
         T::Output: OptionalSend + 'static,
     {
-        TokioRuntime::spawn(future)
+        spawn_boxed(Box::pin(future))
     }
 
     fn sleep(duration: Duration) -> Self::Sleep {
