@@ -13,7 +13,7 @@ use super::node::{ClusterSettings, Node, NodeRole};
 use super::{Cluster, Inner, REPLACE_AFTER, Roster};
 use crate::client::{Client, ClientOptions};
 use crate::env::{Env, SimDisk, random};
-use crate::raft::RaftConfig;
+use crate::raft::{NEWEST_LEVEL, RaftConfig};
 use crate::storage::PageCache;
 use crate::transport::in_process::Network;
 use crate::types::{Address, Error, Result};
@@ -181,6 +181,10 @@ impl ClusterBuilder {
             roster.add(&cluster);
         }
         cluster.wait_until_placed().await?;
+        if self.place.is_some() {
+            // Until then the clocks judge leases, and the faults of a world change clocks.
+            cluster.wait_until(|| cluster.has_newest_rules()).await?;
+        }
         Ok(cluster)
     }
 
@@ -251,13 +255,28 @@ impl Cluster {
     /// Waits until the masters have placed the shards of a new cluster.
     pub(super) async fn wait_until_placed(&self) -> Result<()> {
         let client = self.0.client.with_timeout(READY_TIMEOUT);
-        let placed = async {
-            while client.shards().await?.is_empty() {
+        self.wait_until(|| async { Ok(!client.shards().await?.is_empty()) }).await
+    }
+
+    /// Whether the masters have left the rules of the first release (`raft::state::level`).
+    async fn has_newest_rules(&self) -> Result<bool> {
+        let nodes = self.0.nodes.lock().await;
+        let mut masters =
+            nodes.values().filter_map(|node| node.handler()?.master.as_ref()?.group());
+        Ok(masters.any(|master| master.level() == NEWEST_LEVEL))
+    }
+
+    async fn wait_until<F: Future<Output = Result<bool>>>(
+        &self,
+        is_ready: impl Fn() -> F,
+    ) -> Result<()> {
+        let ready = async {
+            while !is_ready().await? {
                 self.0.env.sleep(Duration::from_millis(20)).await;
             }
             Ok(())
         };
-        let waited = self.0.env.timeout(READY_TIMEOUT, placed).await;
+        let waited = self.0.env.timeout(READY_TIMEOUT, ready).await;
         waited.unwrap_or_else(|_elapsed| {
             Err(Error::DeadlineExceeded {
                 what: "the new cluster".into(),

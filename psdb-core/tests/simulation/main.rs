@@ -6,6 +6,7 @@
 //! | `registers` | reads and writes of one document are linearizable |
 //! | `ledgers` | changes with `if_version` are serializable |
 //! | `documents` | no acknowledged write is lost, and none is applied that was reported as not applied |
+//! | `counter` | a change by a lambda is applied once, also when its application crashes |
 //! | `queries` | an index returns what a scan returns |
 //! | `holders` | a lock has one holder at a time, and its tokens grow |
 //! | `catalog` | databases exist from their creation to their deletion |
@@ -15,6 +16,7 @@
 //! `scripts/simulate` runs many seeds, and goes on after a break.
 
 mod catalog;
+mod counter;
 mod documents;
 mod holders;
 mod ledgers;
@@ -112,6 +114,7 @@ pub(crate) async fn mixed_workload(world: World) {
     let queries = if has_queries { queries::start(&setting).await } else { Vec::new() };
     let holders = has_holders.then(|| holders::Holders::start(&setting));
     let catalog = has_catalog.then(|| catalog::Catalog::start(&setting));
+    let counter = counter::Counter::start(&setting).await;
     let terms = terms::start(&setting);
     let first_map = members::map(&setting).await;
     let members = changes.then(|| members::start(&setting));
@@ -134,6 +137,7 @@ pub(crate) async fn mixed_workload(world: World) {
     world.sleep(Duration::from_secs(2)).await;
     cluster.settle(RECOVERY).await.expect("settles");
 
+    counter.judge(&setting).await;
     if let Some(registers) = registers {
         registers.judge(&setting).await;
     }
@@ -180,4 +184,17 @@ fn one_seed_has_one_run() {
         .collect();
     assert!(sums.chunks(2).all(|pair| pair[0] == pair[1]), "equal seeds differ: {sums:?}");
     assert!(sums[0] != sums[2] && sums[2] != sums[4], "different seeds are equal: {sums:?}");
+}
+
+/// Clocks that jump right after the start of a cluster do not end a lease.
+#[test]
+fn the_first_lease_does_not_depend_on_clocks() {
+    simulate([225], |world| async move {
+        let cluster = world.cluster().start().await.expect("starts");
+        let _held = cluster.client().lock("first").acquire().await.expect("it is free");
+        for node in cluster.nodes().await {
+            cluster.set_clock_ahead(&node.name, Duration::from_hours(1)).await.expect("exists");
+        }
+        assert!(cluster.new_client().lock("first").acquire().await.is_err(), "it has two holders");
+    });
 }
