@@ -46,6 +46,11 @@ impl Cluster {
         found.start(&self.0.settings, &self.0.network).await
     }
 
+    /// Whether a node will stop at its next write, because its log has failed.
+    pub(crate) async fn has_failed_log(&self, node: &str) -> bool {
+        self.0.nodes.lock().await.get(node).is_some_and(super::node::Node::has_failed_log)
+    }
+
     /// Crashes a node and replaces its disk by an empty one.
     ///
     /// # Errors

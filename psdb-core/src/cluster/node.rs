@@ -249,6 +249,11 @@ impl Node {
         self.running.as_ref().and_then(|running| running.failure.get().cloned())
     }
 
+    /// Whether its log has failed. The node stops when it next writes to it.
+    pub(super) fn has_failed_log(&self) -> bool {
+        self.running.as_ref().is_some_and(|running| running.home.wal().is_poisoned())
+    }
+
     /// The clock, randomness and disk of this node.
     pub(super) fn env(&self) -> &Env {
         &self.env

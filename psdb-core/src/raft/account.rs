@@ -15,17 +15,19 @@ use serde::{Deserialize, Serialize};
 
 use super::engine::message::{RaftReply, RaftRequest, UNREADABLE};
 use super::engine::network::Link;
-use super::engine::{LogId, Raft};
+use super::engine::{LogId, Membership, Raft};
 use super::log::store::LogStore;
 use crate::types::{NodeId, Timestamp};
 
 /// Asks a replica for its account.
-#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+#[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct Inquiry {
     /// The replica that asks.
     pub(crate) from: NodeId,
     /// The time that most clocks show, if a leader asks.
     pub(crate) time: Option<Timestamp>,
+    /// The members of the group, as far as the replica that asks knows.
+    pub(crate) members: Membership,
 }
 
 /// A replica's report about itself.

@@ -417,7 +417,8 @@ impl<S: StateMachine> Group<S> {
                 RaftReply::Chunk(Box::pin(self.0.receiver.take(chunk, raft)).await)
             }
             RaftRequest::Piece(piece) => Box::pin(self.0.collector.take(piece, raft)).await,
-            RaftRequest::Inquire(Inquiry { from, time }) => {
+            RaftRequest::Inquire(Inquiry { from, time, members }) => {
+                self.0.probation.note_members(members);
                 let now = self.env().now();
                 if let Some(usual) = time {
                     self.env().note_clock(now.0.wrapping_sub(usual.0) as i64);
@@ -434,6 +435,12 @@ impl<S: StateMachine> Group<S> {
     /// [`Error::Internal`] when the engine has stopped.
     pub async fn snapshot(&self) -> Result<()> {
         self.0.raft.trigger().snapshot().await.map_err(|fatal| internal(self.id(), &fatal))
+    }
+
+    /// Takes a checkpoint if the entry at `index` has to stay in the log without one. An entry that
+    /// is only kept for followers goes with a later checkpoint.
+    pub(crate) async fn snapshot_to_purge(&self, index: u64) -> Result<()> {
+        if self.0.log.may_purge(index) { Ok(()) } else { self.snapshot().await }
     }
 
     /// Starts an election now instead of after a timeout.

@@ -4,6 +4,9 @@
 //! level that is permitted, it raises the group to that level (`level`). It also compares their
 //! clocks, and tells the members the time that most clocks show.
 //!
+//! A candidate asks too. A restarted member learns from that who the members are now, and it may
+//! need this before it can vote (`probation`).
+//!
 //! Invariant: a level is proposed only after every member, with or without a vote, has reported
 //! that it understands the level.
 //!
@@ -20,7 +23,7 @@ use super::proposer::{Proposer, leads};
 use super::state::applier::Applier;
 use super::state::level::{GroupCommand, NEWEST, Permitted};
 use super::state::state_machine::StateMachine;
-use super::status::{Role, StatusWatch};
+use super::status::{GroupStatus, Role, StatusWatch};
 use crate::env::lock::{Mutex, rank};
 use crate::env::wall_clock::usual;
 use crate::env::{Env, Task};
@@ -61,12 +64,13 @@ impl<S: StateMachine> Peers<S> {
         // By how many milliseconds most clocks are ahead of this node's clock.
         let mut ahead = 0;
         loop {
-            if status.until(|status| status.role == Role::Leader).await.is_none() {
+            if self.until_leader(&mut status).await.is_none() {
                 return;
             }
 
             let members = self.members();
-            let answers = self.ask_all(&members, ahead).await;
+            let time = Timestamp(self.env.now().0.saturating_add_signed(ahead));
+            let answers = self.ask_all(&members, Some(time)).await;
             let level = self.permitted.get();
             let is_understood = answers.len() == members.len()
                 && answers.values().all(|known| known.account.level >= level);
@@ -98,6 +102,25 @@ impl<S: StateMachine> Peers<S> {
         }
     }
 
+    /// Waits until this replica leads, and asks the members while its election takes long. Returns
+    /// `None` if the replica has ended.
+    async fn until_leader(&self, status: &mut StatusWatch) -> Option<()> {
+        let is_active =
+            |status: &GroupStatus| matches!(status.role, Role::Leader | Role::Candidate);
+        while status.until(is_active).await?.role == Role::Candidate {
+            let asked = async {
+                self.env.sleep(ASK_INTERVAL).await;
+                self.ask_all(&self.members(), None).await;
+            };
+            tokio::select! {
+                biased;
+                ended = status.until(|status| status.role != Role::Candidate) => drop(ended?),
+                () = asked => {}
+            }
+        }
+        Some(())
+    }
+
     /// Returns all other members.
     fn members(&self) -> BTreeMap<NodeId, Address> {
         let metrics = self.raft.metrics();
@@ -111,14 +134,14 @@ impl<S: StateMachine> Peers<S> {
     async fn ask_all(
         &self,
         members: &BTreeMap<NodeId, Address>,
-        ahead_millis: i64,
+        time: Option<Timestamp>,
     ) -> BTreeMap<NodeId, MemberAccount> {
-        let usual = Timestamp(self.env.now().0.saturating_add_signed(ahead_millis));
-        let inquiry = Inquiry { from: self.node, time: Some(usual) };
+        let known = self.raft.metrics().borrow().membership_config.as_ref().clone();
         let asked: Vec<(NodeId, Task<InquiryResult>)> = members
             .iter()
             .map(|(node, address)| {
                 let link = self.links.link(*node, address.clone());
+                let inquiry = Inquiry { from: self.node, time, members: known.clone() };
                 let asked = async move { account::inquire(&link, inquiry, ASK_INTERVAL).await };
                 (*node, self.env.spawn(asked))
             })

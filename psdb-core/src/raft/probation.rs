@@ -22,6 +22,9 @@
 //! some replicas do not answer for [`MAJORITY_AFTER_TIMEOUTS`] election timeouts, a majority is
 //! enough, since a node may be permanently gone.
 //!
+//! All other voters may have been replaced while this replica was down. So each inquiry names the
+//! members. If too few of those that it knows answer, the replica asks the newest ones instead.
+//!
 //! Invariants:
 //! 1. In a group with other voters, a replica leads only if it was elected after its last start.
 //! 2. It does not vote in a term that was known before its probation ended, because it may have
@@ -40,7 +43,7 @@ use super::account::{self, Account, Inquiry, InquiryResult};
 use super::config::RaftConfig;
 use super::engine::message::RaftRequest;
 use super::engine::network::Links;
-use super::engine::{LogId, Raft};
+use super::engine::{LogId, Membership, Raft};
 use super::log::store::LogStore;
 use super::proposer::group_name;
 use crate::env::{Env, Task};
@@ -69,6 +72,8 @@ enum Standing {
 /// The probation of one replica.
 pub(crate) struct Probation {
     standing: Arc<watch::Sender<Standing>>,
+    /// The newest members that an inquiry has named.
+    named: watch::Sender<Membership>,
     _task: Option<Task<()>>,
 }
 
@@ -76,19 +81,27 @@ pub(crate) struct Probation {
 pub(crate) struct Recovered {
     pub(crate) group: GroupId,
     pub(crate) node: NodeId,
-    /// The other voters.
-    pub(crate) others: BTreeMap<NodeId, Address>,
+    pub(crate) members: Membership,
     /// Whether it was the leader when it ended.
     pub(crate) led: bool,
     /// The last entry in its page file.
     pub(crate) applied: Option<LogId>,
 }
 
+impl Recovered {
+    /// Returns the other voters.
+    pub(crate) fn others(&self) -> BTreeMap<NodeId, Address> {
+        let members = self.members.membership();
+        let others = members.voter_ids().filter(|node| *node != self.node);
+        others.filter_map(|node| Some((node, members.get_node(&node)?.address()))).collect()
+    }
+}
+
 impl Probation {
     /// Returns the probation of a new replica, or of one without other voters: it is over.
     pub(crate) fn none() -> Probation {
         let standing = watch::channel(Standing::Over { term: 0 }).0;
-        Probation { standing: Arc::new(standing), _task: None }
+        Probation { standing: Arc::new(standing), named: watch::Sender::default(), _task: None }
     }
 
     /// Begins the probation of a replica. Its engine must have been started without elections.
@@ -99,7 +112,9 @@ impl Probation {
         config: &RaftConfig,
     ) -> Probation {
         let standing = Arc::new(watch::channel(Standing::Asking).0);
+        let named = watch::Sender::default();
         let trial = ProbationTask {
+            named: named.subscribe(),
             env: env.clone(),
             recovered,
             raft,
@@ -110,7 +125,16 @@ impl Probation {
             standing: standing.clone(),
         };
         let task = env.spawn(trial.run());
-        Probation { standing, _task: Some(task) }
+        Probation { standing, named, _task: Some(task) }
+    }
+
+    /// Notes the members that another replica has named.
+    pub(crate) fn note_members(&self, members: Membership) {
+        self.named.send_modify(|named| {
+            if members.log_id() > named.log_id() {
+                *named = members;
+            }
+        });
     }
 
     /// Returns whether the engine may get this request now.
@@ -147,6 +171,7 @@ impl Probation {
 
 /// The task that asks the other replicas.
 struct ProbationTask {
+    named: watch::Receiver<Membership>,
     env: Env,
     recovered: Recovered,
     raft: Raft,
@@ -159,8 +184,8 @@ struct ProbationTask {
 }
 
 impl ProbationTask {
-    async fn run(self) {
-        let began = self.env.instant();
+    async fn run(mut self) {
+        let mut began = self.env.instant();
         let mut accounts = BTreeMap::new();
         let mut floor = None;
         let mut rounds = 0;
@@ -190,12 +215,27 @@ impl ProbationTask {
                     return self.allow_leading(limit.is_led).await;
                 }
                 self.standing.send_replace(Standing::Limited { floor: lowest, term: limit.term });
+            } else if !needs_more_answers && self.take_newer_members() {
+                // Everything begins again with these.
+                began = self.env.instant();
+                accounts.clear();
+                floor = None;
             }
 
             rounds += 1;
             let pause = (FIRST_PAUSE * 2_u32.pow(rounds.min(10))).min(LONGEST_PAUSE);
             self.env.sleep(pause.mul_f64(0.5 + self.env.random_unit() / 2.0)).await;
         }
+    }
+
+    /// Takes the members that an inquiry has named, and returns whether they are newer.
+    fn take_newer_members(&mut self) -> bool {
+        let named = self.named.borrow();
+        let is_newer = named.log_id() > self.recovered.members.log_id();
+        if is_newer {
+            self.recovered.members = named.clone();
+        }
+        is_newer
     }
 
     /// Allows the engine to start elections. If this replica was the leader and there is none now,
@@ -215,7 +255,7 @@ impl ProbationTask {
 
     /// Returns how many other replicas have to answer.
     fn required_answers(&self, needs_more_answers: bool) -> usize {
-        let voters = self.recovered.others.len() + 1;
+        let voters = self.recovered.others().len() + 1;
         let majority = voters / 2 + 1;
         if needs_more_answers { voters - majority + 1 } else { majority - 1 }
     }
@@ -224,14 +264,15 @@ impl ProbationTask {
     /// earlier release, which has no account.
     async fn ask_all(&self) -> BTreeMap<NodeId, Option<Account>> {
         // Ask all of them at the same time.
-        let inquiry = Inquiry { from: self.recovered.node, time: None };
+        let Recovered { node: from, members, .. } = &self.recovered;
         let timeout = self.ask_timeout;
-        let others = self.recovered.others.iter();
+        let others = self.recovered.others().into_iter();
         let asked: Vec<(NodeId, Task<InquiryResult>)> = others
             .map(|(node, address)| {
-                let link = self.links.link(*node, address.clone());
+                let link = self.links.link(node, address);
+                let inquiry = Inquiry { from: *from, time: None, members: members.clone() };
                 let asked = async move { account::inquire(&link, inquiry, timeout).await };
-                (*node, self.env.spawn(asked))
+                (node, self.env.spawn(asked))
             })
             .collect();
 
@@ -260,7 +301,7 @@ impl ProbationTask {
         let directory = self.links.place.dir.parent().unwrap_or(&self.links.place.dir);
         let group = group_name(self.recovered.group);
         let ends = last.map_or(0, |last| last.index);
-        let witness = self.recovered.others[node].as_str();
+        let witness = &self.recovered.others()[node];
         let way_out = if self.recovered.group == GroupId::METADATA {
             "`master remove` this master, then start one under a new name with an empty directory \
              and --join, and `master add` it"

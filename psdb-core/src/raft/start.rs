@@ -7,7 +7,6 @@
 //! ```
 //! **See also:** `group`, which is the running replica.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 use std::time::Duration;
@@ -16,9 +15,9 @@ use openraft::SnapshotPolicy;
 
 use super::config::RaftConfig;
 use super::election::TieBreaker;
+use super::engine::Raft;
 use super::engine::append_size::Collector;
 use super::engine::network::Links;
-use super::engine::{Member, Raft};
 use super::group::{Group, GroupOptions, Parts, internal};
 use super::log::home::{LogHome, StartingLog};
 use super::log::retention::Retention;
@@ -228,17 +227,11 @@ fn past_of<S: StateMachine>(
     // The log may have a later change of members than the page file.
     let (applied, members) = applier.opened();
     let members = log.recovered_members().unwrap_or(members);
-    let members = members.membership();
-    let address = |node| members.get_node(&node).map(Member::address);
-    let others = members.voter_ids().filter(|node| *node != options.node);
-    let others: BTreeMap<_, _> = others.filter_map(|node| Some((node, address(node)?))).collect();
-    if others.is_empty() {
-        return None;
-    }
 
     let summary = log.summary();
     let led = summary.leader == Some((summary.term, options.node));
-    Some(Recovered { group: options.group, node: options.node, others, led, applied })
+    let past = Recovered { group: options.group, node: options.node, members, led, applied };
+    (!past.others().is_empty()).then_some(past)
 }
 
 fn engine_config(

@@ -330,9 +330,10 @@ impl Replicas {
 
     /// Takes snapshots of groups whose old entries keep many log segments from being deleted.
     pub(super) async fn free_log(&self) {
-        for group in self.home.holders(SEGMENTS_KEPT) {
+        for (stream, last) in self.home.wal().old_entries(SEGMENTS_KEPT) {
+            let group = GroupId(stream);
             let Some(replica) = group.shard().and_then(|shard| self.get(shard)) else { continue };
-            if let Err(error) = replica.snapshot().await {
+            if let Err(error) = replica.snapshot_to_purge(last).await {
                 tracing::warn!(%group, %error, "could not take a snapshot to free the log");
             }
         }

@@ -274,7 +274,11 @@ pub(super) async fn end_all(cluster: &Cluster) -> Result<()> {
             make_whole(&disk);
         }
         cluster.set_clock_ahead(&node.name, Duration::ZERO).await?;
-        if !node.running {
+        let would_stop = node.running && cluster.has_failed_log(&node.name).await;
+        if would_stop {
+            cluster.crash(&node.name).await?;
+        }
+        if would_stop || !node.running {
             cluster.restart(&node.name).await?;
         }
     }

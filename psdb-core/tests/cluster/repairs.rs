@@ -230,3 +230,42 @@ async fn a_move_that_would_endanger_a_shard_is_refused() {
     let back = client.move_shard(shard.shard, &to, dead).await.expect_err("it is dead");
     assert!(back.to_string().contains("does not answer"), "{back}");
 }
+
+/// A replica works again although none of the replicas that it knew exists any more, also if the
+/// others need it for an election. Seed 837 of the simulation found this.
+#[tokio::test(start_paused = true)]
+async fn a_replica_returns_after_all_others_have_moved() {
+    for has_leader in [true, false] {
+        let cluster = three_and_three(837).shards(1).start().await.expect("starts");
+        let client = cluster.client();
+        let notes = client.create_database("notes").await.expect("creates");
+        cluster.settle(REPLACE_AFTER).await.expect("settles");
+        cluster.add_worker("worker-4").await.expect("starts");
+        cluster.add_worker("worker-5").await.expect("starts");
+        let joined = || async { client.workers().await.expect("the masters answer").len() == 5 };
+        eventually(&cluster, "five workers", joined).await;
+
+        // It still reaches the masters, so it keeps its replica.
+        isolate(&cluster, "worker-3", 5);
+        for (from, to) in [("worker-1", "worker-4"), ("worker-2", "worker-5")] {
+            client.move_shard(psdb_core::ShardId(0), from, to).await.expect("begins");
+            eventually(&cluster, "the move", || async { moving(&cluster).await.is_empty() }).await;
+            cluster.crash(from).await.expect("crashes");
+        }
+        notes.insert_one(&json!({"n": 1})).await.expect("inserts");
+        cluster.crash("worker-3").await.expect("crashes");
+        cluster.heal();
+
+        if !has_leader {
+            let replicas = cluster.shard_status(psdb_core::ShardId(0)).await;
+            let leader = replicas.iter().find(|(_, status)| status.role == Role::Leader);
+            cluster.crash(leader.expect("one leads").0).await.expect("crashes");
+        }
+        cluster.restart("worker-3").await.expect("starts");
+        if has_leader {
+            cluster.settle(REPLACE_AFTER).await.expect("it catches up");
+        }
+        cluster.env().sleep(DEAD_WITHIN).await;
+        assert_eq!(notes.count_all().await.expect("has a majority").count, 1);
+    }
+}

@@ -169,7 +169,16 @@ pub(crate) async fn mixed_workload(world: World) {
 #[test]
 fn promises_hold_under_random_faults() {
     let report = simulate(1..=8, mixed_workload);
-    assert!(report.fired.len() > 4, "only a few classes of faults have happened:\n{report}");
+    // With `PSDB_SEED`, only one seed runs.
+    let is_varied = report.seeds == 1 || report.fired.len() > 4;
+    assert!(is_varied, "only a few classes of faults have happened:\n{report}");
+}
+
+/// In 641 a log fails while nothing waits for it. In 837 all other replicas of a shard are replaced
+/// while one is down.
+#[test]
+fn seeds_that_found_faults_pass() {
+    simulate([225, 641, 837], mixed_workload);
 }
 
 /// Two runs of a seed are equal in every message, and different seeds have different runs.

@@ -408,7 +408,17 @@ impl Wal {
     /// The streams whose live entries keep more than `segments` segments from being removed. Purge
     /// them to reduce the log to that number.
     pub fn holders(&self, segments: usize) -> Vec<u64> {
+        self.old_entries(segments).into_keys().collect()
+    }
+
+    /// For each of the [`Wal::holders`], the last entry that has to be purged.
+    pub(crate) fn old_entries(&self, segments: usize) -> BTreeMap<u64, u64> {
         self.handle.shared.streams.lock().holders(segments)
+    }
+
+    /// Whether a write has failed, so that all later ones are refused.
+    pub(crate) fn is_poisoned(&self) -> bool {
+        self.handle.shared.queue.is_poisoned()
     }
 
     /// Returns the first index from which on all entries up to the end of `indexes` have at most

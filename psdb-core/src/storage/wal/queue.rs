@@ -240,6 +240,10 @@ impl Queue {
         self.end(Phase::Poisoned)
     }
 
+    pub(super) fn is_poisoned(&self) -> bool {
+        matches!(self.state.lock().phase, Phase::Poisoned)
+    }
+
     fn end(&self, phase: Phase) -> Vec<Completion> {
         let mut state = self.state.lock();
         if matches!(state.phase, Phase::Closed | Phase::Poisoned) {

@@ -10,7 +10,7 @@
 //! 2. A segment other than the newest can be removed when no stream has a live entry in it.
 //!    Segments are removed in order, the oldest first, so that the remaining ones are consecutive.
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::{BTreeMap, VecDeque};
 use std::ops::{Range, RangeInclusive};
 
 use bytes::Bytes;
@@ -248,15 +248,17 @@ impl Streams {
         })
     }
 
-    /// The streams with live entries in other segments than the newest `limit`.
-    pub(super) fn holders(&self, limit: usize) -> Vec<u64> {
+    /// The streams with live entries in other segments than the newest `limit`, each with the last
+    /// of these entries.
+    pub(super) fn holders(&self, limit: usize) -> BTreeMap<u64, u64> {
         let surplus = self.segments.len().saturating_sub(limit.max(1));
         let segments = self.segments.iter().take(surplus);
-        let streams: BTreeSet<u64> = segments
-            .flat_map(|segment| self.live_in(segment.number))
-            .map(|(stream, ..)| stream)
-            .collect();
-        streams.into_iter().collect()
+        let mut holders = BTreeMap::new();
+        for (stream, _, entries) in segments.flat_map(|segment| self.live_in(segment.number)) {
+            let last: &mut u64 = holders.entry(stream).or_default();
+            *last = (entries.end - 1).max(*last);
+        }
+        holders
     }
 }
 
@@ -308,13 +310,13 @@ mod tests {
                 streams.apply(&append(index)).unwrap();
             }
         }
-        assert_eq!((streams.removable(), streams.holders(2)), (None, vec![1]));
+        assert_eq!((streams.removable(), streams.holders(2)), (None, [(1, 9)].into()));
         streams.apply(&purge(8)).unwrap();
         assert_eq!(streams.removable(), None);
         streams.apply(&purge(9)).unwrap();
-        assert_eq!((streams.removable(), streams.holders(2)), (Some(1), vec![]));
+        assert_eq!((streams.removable(), streams.holders(2)), (Some(1), [].into()));
         streams.segment_removed();
-        assert_eq!((streams.removable(), streams.holders(1)), (None, vec![1]));
+        assert_eq!((streams.removable(), streams.holders(1)), (None, [(1, 19)].into()));
         streams.apply(&truncate(10)).unwrap();
         assert_eq!(streams.removable(), Some(2));
         streams.segment_removed();

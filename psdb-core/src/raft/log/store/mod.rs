@@ -187,6 +187,11 @@ impl LogStore {
         self.purge_if_allowed()
     }
 
+    /// Returns whether the checkpoints allow to purge the entry at `index`.
+    pub(crate) fn may_purge(&self, index: u64) -> bool {
+        self.log.lock().purge_allowed.is_some_and(|allowed| allowed.index >= index)
+    }
+
     /// Purges the entries that neither the engine nor a checkpoint needs.
     fn purge_if_allowed(&self) -> Result<(), StorageError> {
         let through = {
