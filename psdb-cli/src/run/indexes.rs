@@ -19,7 +19,7 @@ use crate::output::simple::table;
 /// The times between questions for the progress of an index. The last one repeats. The first one is
 /// short, because a small index is built quickly.
 const PROGRESS_INTERVALS: [Duration; 3] =
-    [Duration::from_millis(20), Duration::from_millis(100), Duration::from_millis(300)];
+    [Duration::from_millis(20), Duration::from_millis(50), Duration::from_millis(100)];
 
 impl Runner {
     pub(super) async fn index(&mut self, index: Index) -> Done {
@@ -73,8 +73,8 @@ impl Runner {
             }
 
             self.output.progress(&format!(
-                "index '{name}': {} of {} documents; Ctrl-C stops only the waiting",
-                index.documents_done, index.documents
+                "index '{name}': {} of {} documents read, {} entries; Ctrl-C stops only the waiting",
+                index.documents_done, index.documents, index.entries
             ));
             interval = intervals.next().unwrap_or(interval);
             tokio::time::sleep(interval).await;

@@ -2,7 +2,7 @@
 //!
 //! `Open`, `SetIndexes`, `Clear` and `Close` come from the masters, which repeat them until every
 //! shard has answered. `FillIndex` comes from the shard's leader. Applied a second time, each of
-//! these changes nothing. `Write` comes from clients. `raft` does not apply it again when a client
+//! these does no harm. `Write` comes from clients. `raft` does not apply it again when a client
 //! retries.
 
 use serde::{Deserialize, Serialize};
@@ -55,7 +55,7 @@ pub enum Command {
         /// The index.
         index: IndexName,
         /// The id up to which the index is built. If it is built up to another one, the command
-        /// does nothing.
+        /// does nothing. `None` at the beginning, and while its sorted runs are merged.
         after: Option<DocumentId>,
         /// The most documents to add.
         max_documents: u32,

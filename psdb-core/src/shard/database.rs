@@ -240,7 +240,7 @@ impl Database {
     pub(super) fn drop_trees(&self, trees: &mut Store) -> std::result::Result<(), StateError> {
         trees.drop_tree(&self.documents_tree)?;
         for index in &self.indexes {
-            trees.drop_tree(&index.tree)?;
+            index.drop_trees(trees)?;
         }
         Ok(())
     }

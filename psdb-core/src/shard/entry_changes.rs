@@ -12,6 +12,7 @@
 //! Invariant: the tree becomes the same as if each change had been applied separately. Of several
 //! changes of one entry the last one counts.
 
+use super::runs;
 use crate::codec::entry::id_length;
 use crate::codec::key::head;
 use crate::storage::{StorageError, Store};
@@ -25,13 +26,15 @@ pub(super) struct EntryChanges {
     /// The keys of all changed entries, one behind the other.
     keys: Vec<u8>,
     changes: Vec<Change>,
+    /// What each key has before its entry.
+    prefix: Vec<u8>,
     /// A buffer in which callers build an entry, so that they need not allocate one each time.
     pub(super) entry: Vec<u8>,
 }
 
 #[derive(Debug)]
 struct Change {
-    /// The first bytes of the key as a number, which is enough for most comparisons.
+    /// The first bytes of the entry as a number, which is enough for most comparisons.
     head: u64,
     /// Where the key is in `keys`.
     begin: usize,
@@ -50,6 +53,11 @@ pub(super) struct EntryCounts {
 }
 
 impl EntryChanges {
+    /// Changes for one run in the tree of the runs.
+    pub(super) fn of_run(run: u32) -> EntryChanges {
+        EntryChanges { prefix: runs::key(run, b""), ..EntryChanges::default() }
+    }
+
     /// Notes that an entry should be added.
     pub(super) fn add(&mut self, entry: &[u8], id: &str) {
         self.push(entry, id, true);
@@ -67,6 +75,7 @@ impl EntryChanges {
 
     fn push(&mut self, entry: &[u8], id: &str, adds: bool) {
         let begin = self.keys.len();
+        self.keys.extend_from_slice(&self.prefix);
         self.keys.extend_from_slice(entry);
         let end = self.keys.len();
         let id_length = id_length(id.as_bytes());
@@ -79,12 +88,9 @@ impl EntryChanges {
         trees: &mut Store,
         tree: &[u8],
     ) -> Result<EntryCounts, StorageError> {
+        self.sort();
         let EntryChanges { keys, changes, .. } = self;
         let key = |change: &Change| &keys[change.begin..change.end];
-        let order = |a: &Change, b: &Change| a.head.cmp(&b.head).then_with(|| key(a).cmp(key(b)));
-
-        // The sort is stable, so the last change of an entry stays the last.
-        changes.sort_by(order);
         let same = changes.chunk_by(|a, b| a.head == b.head && key(a) == key(b));
         let last = same.filter_map(<[Change]>::last);
 
@@ -102,6 +108,36 @@ impl EntryChanges {
         keys.clear();
         changes.clear();
         Ok(counts)
+    }
+
+    /// As [`EntryChanges::apply`], while some entries of the index wait in `runs_tree`.
+    pub(super) fn apply_beside_runs(
+        &mut self,
+        trees: &mut Store,
+        tree: &[u8],
+        runs_tree: &[u8],
+    ) -> Result<EntryCounts, StorageError> {
+        // No change can be left out here: an entry that is removed and added again leaves its run.
+        self.sort();
+        let mut counts = EntryCounts { added: 0, removed: 0 };
+        for Change { begin, end, id_length, adds, .. } in self.changes.drain(..) {
+            let entry = &self.keys[begin..end];
+            if adds {
+                counts.added += u64::from(trees.insert(tree, entry, &id_length)?);
+            } else if trees.remove(tree, entry)? {
+                counts.removed += 1;
+            } else {
+                trees.insert(runs_tree, &runs::key(runs::REMOVED, entry), &id_length)?;
+            }
+        }
+        self.keys.clear();
+        Ok(counts)
+    }
+
+    /// Sorts by entries. The changes of one entry keep their order.
+    fn sort(&mut self) {
+        let key = |change: &Change| &self.keys[change.begin..change.end];
+        self.changes.sort_by(|a, b| a.head.cmp(&b.head).then_with(|| key(a).cmp(key(b))));
     }
 }
 

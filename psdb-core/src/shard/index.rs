@@ -12,7 +12,8 @@
 //! Documents behind it get their entries when the building reaches them. So the entries depend only
 //! on the documents and on `up_to`, not on the order of events, and are equal on all replicas.
 //!
-//! Invariant: the tree has exactly the entries of the documents that are covered.
+//! Invariant: the tree has exactly the entries of the documents that are covered, except those that
+//! still wait in sorted runs (`runs`).
 //!
 //! **See also:** `codec/entry.rs`, which defines the entries of a document.
 
@@ -23,6 +24,7 @@ use serde::{Deserialize, Serialize};
 
 use super::entry_changes::EntryChanges;
 use super::persistence::index_tree;
+use super::runs;
 use crate::codec::ObjectRef;
 use crate::codec::digest::Hasher;
 use crate::codec::document::EncodedDocument;
@@ -39,13 +41,34 @@ pub(super) enum Coverage {
     Ready,
     /// The documents up to this id; none yet if it is `None`.
     Building { up_to: Option<DocumentId> },
+    /// The same, with entries that wait in this many runs.
+    Sorting { up_to: Option<DocumentId>, runs: u32 },
+    /// All documents. Entries behind the entry `up_to` wait in this many runs.
+    Merging { up_to: Vec<u8>, runs: u32 },
 }
 
 impl Coverage {
     pub(super) fn covers(&self, id: &DocumentId) -> bool {
         match self {
-            Coverage::Ready => true,
-            Coverage::Building { up_to } => up_to.as_ref().is_some_and(|up_to| id <= up_to),
+            Coverage::Ready | Coverage::Merging { .. } => true,
+            _ => self.last_id().is_some_and(|last| id <= last),
+        }
+    }
+
+    /// The last covered id, while only some documents are covered.
+    pub(super) fn last_id(&self) -> Option<&DocumentId> {
+        match self {
+            Coverage::Building { up_to } | Coverage::Sorting { up_to, .. } => up_to.as_ref(),
+            Coverage::Ready | Coverage::Merging { .. } => None,
+        }
+    }
+
+    /// If there are runs: their number, and the last entry of them that is merged.
+    pub(super) fn runs(&self) -> Option<(u32, &[u8])> {
+        match self {
+            Coverage::Sorting { runs, .. } => Some((*runs, &[])),
+            Coverage::Merging { up_to, runs } => Some((*runs, up_to)),
+            Coverage::Ready | Coverage::Building { .. } => None,
         }
     }
 }
@@ -73,7 +96,7 @@ pub(super) struct Index {
     pub(super) documents: u64,
     /// How many of its entries have a value that was too long and was cut.
     pub(super) cuts: u64,
-    /// How many entries it has.
+    /// How many entries its tree has.
     pub(super) entries: u64,
     /// The name of the tree with its entries.
     pub(super) tree: Bytes,
@@ -107,6 +130,16 @@ impl Index {
         self.documents = 0;
         self.cuts = 0;
         self.entries = 0;
+    }
+
+    /// The name of the tree with its runs.
+    pub(super) fn runs_tree(&self) -> Vec<u8> {
+        runs::tree_of(&self.tree)
+    }
+
+    pub(super) fn drop_trees(&self, trees: &mut Store) -> Result<(), StorageError> {
+        trees.drop_tree(&self.tree)?;
+        trees.drop_tree(&self.runs_tree())
     }
 
     pub(super) fn from_stored(database: DatabaseId, stored: StoredIndex) -> Index {
@@ -146,21 +179,33 @@ impl Index {
         expected.sort_unstable();
 
         let cuts: u64 = expected.iter().map(|(key, _)| u64::from(self.is_cut(key))).sum();
-        let found = (covered, cuts, expected.len() as u64);
+        let found = (covered, cuts, trees.entries(&self.tree));
         let known = (self.documents, self.cuts, self.entries);
         if found != known {
             return Err(format!("documents, cuts and entries are {found:?}, not {known:?}"));
         }
 
         let mut expected = expected.into_iter();
-        for entry in trees.iter(&self.tree) {
-            let entry = entry.map_err(|error| error.to_string())?;
+        for entry in self.all_entries(trees).map_err(|error| error.to_string())? {
             let expected = expected.next();
             if expected.as_ref() != Some(&entry) {
                 return Err(format!("it has {entry:?} where {expected:?} should be"));
             }
         }
         expected.next().map_or(Ok(()), |missing| Err(format!("it lacks {missing:?}")))
+    }
+
+    /// The entries of the tree and of the runs with their values, in order.
+    fn all_entries(&self, trees: &Snapshot) -> Result<Vec<(Bytes, Bytes)>, StorageError> {
+        let mut all: Vec<_> = trees.iter(&self.tree).collect::<Result<_, _>>()?;
+        if let Some((runs, merged)) = self.coverage.runs() {
+            all.retain(|(entry, _)| &entry[..] <= merged);
+            runs::merge(trees, &self.tree, runs, merged, |entry, value| {
+                all.push((Bytes::copy_from_slice(entry), Bytes::copy_from_slice(value)));
+                true
+            })?;
+        }
+        Ok(all)
     }
 
     /// The entries of a document, if it is covered.
@@ -191,10 +236,21 @@ impl Index {
                 hasher.number(2);
                 hasher.bytes(id.as_str().as_bytes());
             }
+            Coverage::Sorting { up_to, .. } => {
+                hasher.number(3);
+                hasher.bytes(up_to.as_ref().map_or("", DocumentId::as_str).as_bytes());
+            }
+            Coverage::Merging { up_to, .. } => {
+                hasher.number(4);
+                hasher.bytes(up_to);
+            }
         }
         hasher.number(self.documents);
         hasher.number(self.cuts);
-        hasher.number(self.entries);
+        // After a repair, entries are in the tree that other replicas still have in runs.
+        if self.coverage.runs().is_none() {
+            hasher.number(self.entries);
+        }
     }
 
     /// Notes in `changes` how the entries of a document change, if the document is covered.
@@ -263,7 +319,10 @@ impl Index {
         trees: &mut Store,
         changes: &mut EntryChanges,
     ) -> Result<(), StorageError> {
-        let counts = changes.apply(trees, &self.tree)?;
+        let counts = match self.coverage.runs() {
+            None => changes.apply(trees, &self.tree)?,
+            Some(_) => changes.apply_beside_runs(trees, &self.tree, &self.runs_tree())?,
+        };
         self.entries = (self.entries + counts.added).saturating_sub(counts.removed);
         Ok(())
     }

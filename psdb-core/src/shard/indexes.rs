@@ -3,13 +3,14 @@
 //! ```text
 //! SetIndexes               adds and drops indexes; without documents a new index is ready at once
 //! FillIndex after None     adds the entries of the first documents
-//! FillIndex after doc-99   adds the entries of the next ones, until none are left: ready
+//! FillIndex after doc-99   adds the entries of the next ones, until none are left
+//! FillIndex after None     if they went to sorted runs: merges the next entries, until it is ready
 //! ```
 //!
 //! `FillIndex` has the id up to which the index was built when the command was proposed. If the
 //! index is not built up to there, the command came late or twice, and does nothing. It reads the
 //! documents as they are when it is applied, so a write between two batches needs no special
-//! treatment.
+//! treatment. During the merge, a command that comes twice takes one more step.
 //!
 //! Invariant: older definitions never replace newer ones. A command with a lower version than the
 //! last one is late, and does nothing.
@@ -22,8 +23,10 @@ use super::database::Database;
 use super::document_scan::visit_documents;
 use super::entry_changes::EntryChanges;
 use super::index::{Coverage, Index};
+use super::runs;
 use crate::codec::ObjectRef;
 use crate::codec::document::{EncodedDocument, ValueRef};
+use crate::codec::entry::id_in;
 use crate::protocol::{IndexDefinition, IndexState, IndexStatus};
 use crate::raft::StateError;
 use crate::storage::{Snapshot, Store};
@@ -35,6 +38,8 @@ type Result<T, E = Error> = std::result::Result<T, E>;
 const FILL_BYTES: usize = 4 << 20;
 /// The most documents of one `FillIndex` for an index on a lambda, which may be slow.
 const LAMBDA_DOCUMENTS: u32 = 1_000;
+/// About the most runs of one index. Each step of the merge reads a page of each.
+const MAX_RUNS: u64 = 256;
 
 impl Database {
     /// Replaces the indexes by those in `definitions`, unless a later version came before. Indexes
@@ -66,30 +71,44 @@ impl Database {
 
         // The indexes that are not in the new definitions.
         for index in known {
-            trees.drop_tree(&index.tree)?;
+            index.drop_trees(trees)?;
         }
         Ok(Ok(()))
     }
 
     /// Adds the entries of the next documents to an index, if it is built exactly up to `after`.
+    /// `has_runs` says whether all replicas know sorted runs.
     pub(super) fn fill_index(
         &mut self,
         trees: &mut Store,
         name: &IndexName,
         after: Option<&DocumentId>,
         max_documents: u32,
+        has_runs: bool,
     ) -> Result<(), StateError> {
         let named = |index: &&mut Index| index.definition.name == *name;
         let Some(index) = self.indexes.iter_mut().find(named) else { return Ok(()) };
-        match &index.coverage {
-            Coverage::Building { up_to } if up_to.as_ref() == after => {}
-            Coverage::Building { .. } | Coverage::Ready => return Ok(()),
+        if index.coverage.last_id() != after {
+            return Ok(());
         }
+
+        let run_documents = u64::from(max_documents).max(self.totals.documents / MAX_RUNS);
+        let is_large = self.totals.documents > run_documents;
+        let run = match index.coverage {
+            Coverage::Ready => return Ok(()),
+            Coverage::Merging { .. } => return merge_runs(trees, index, max_documents),
+            Coverage::Building { up_to: None } if has_runs && is_large => Some(1),
+            Coverage::Building { .. } => None,
+            Coverage::Sorting { runs, .. } => {
+                let is_full = index.documents >= u64::from(runs) * run_documents;
+                Some(runs + u32::from(is_full))
+            }
+        };
 
         let has_lambda = index.fields.paths().iter().any(|path| path.lambda().is_some());
         let most = if has_lambda { LAMBDA_DOCUMENTS } else { u32::MAX };
         let mut budget = Budget { documents: max_documents.clamp(1, most), bytes: FILL_BYTES };
-        let mut changes = EntryChanges::default();
+        let mut changes = run.map(EntryChanges::of_run).unwrap_or_default();
         let mut last = None;
         let add = |documents: &[ObjectRef<'_>]| {
             index.touch(documents);
@@ -109,11 +128,20 @@ impl Database {
         let after = after.map(|id| id.as_str().as_bytes());
         let ended = visit_documents(&trees.snapshot(), &self.documents_tree, after, add)?;
 
-        index.coverage = match ended {
-            ControlFlow::Break(()) => Coverage::Building { up_to: last },
-            ControlFlow::Continue(()) => Coverage::Ready,
+        index.coverage = match (run, ended) {
+            (None, ControlFlow::Break(())) => Coverage::Building { up_to: last },
+            (None, ControlFlow::Continue(())) => Coverage::Ready,
+            (Some(runs), ControlFlow::Break(())) => Coverage::Sorting { up_to: last, runs },
+            (Some(runs), ControlFlow::Continue(())) => {
+                Coverage::Merging { up_to: Vec::new(), runs }
+            }
         };
-        Ok(index.apply_changes(trees, &mut changes)?)
+        if run.is_some() {
+            changes.apply(trees, &index.runs_tree())?;
+        } else {
+            index.apply_changes(trees, &mut changes)?;
+        }
+        Ok(())
     }
 
     /// Builds all indexes again, from the documents in the snapshot `known`.
@@ -124,6 +152,7 @@ impl Database {
     ) -> Result<(), StateError> {
         for index in &mut self.indexes {
             trees.remove_tree(&index.tree)?;
+            trees.remove_tree(&index.runs_tree())?;
             index.reset(index.coverage.clone());
         }
 
@@ -151,7 +180,7 @@ impl Database {
             fields: index.definition.fields.clone(),
             state: match index.coverage {
                 Coverage::Ready => IndexState::Ready,
-                Coverage::Building { .. } => IndexState::Building,
+                _ => IndexState::Building,
             },
             entries: index.entries,
             documents_done: index.documents,
@@ -162,11 +191,28 @@ impl Database {
 
     /// The first incomplete index, with the id up to which it is built.
     pub(super) fn index_to_build(&self) -> Option<(IndexName, Option<DocumentId>)> {
-        self.indexes.iter().find_map(|index| match &index.coverage {
-            Coverage::Ready => None,
-            Coverage::Building { up_to } => Some((index.definition.name.clone(), up_to.clone())),
-        })
+        let index = self.indexes.iter().find(|index| index.coverage != Coverage::Ready)?;
+        Some((index.definition.name.clone(), index.coverage.last_id().cloned()))
     }
+}
+
+/// Adds the next entries of the runs to the index, at most `most`.
+fn merge_runs(trees: &mut Store, index: &mut Index, most: u32) -> Result<(), StateError> {
+    let Some((runs, merged)) = index.coverage.runs() else { return Ok(()) };
+    let mut changes = EntryChanges::default();
+    let mut taken = 0;
+    let last = runs::merge(&trees.snapshot(), &index.tree, runs, merged, |entry, value| {
+        changes.add(entry, id_in(entry, value).unwrap_or_default());
+        taken += 1;
+        taken < most && !changes.is_full()
+    })?;
+    index.entries += changes.apply(trees, &index.tree)?.added;
+
+    index.coverage = last.map_or(Coverage::Ready, |up_to| Coverage::Merging { up_to, runs });
+    if index.coverage == Coverage::Ready {
+        trees.drop_tree(&index.runs_tree())?;
+    }
+    Ok(())
 }
 
 /// How many more documents and bytes one command may read.

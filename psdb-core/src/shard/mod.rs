@@ -33,7 +33,7 @@
 //! 3. A database that was closed here is never opened here again. So a delayed command cannot
 //!    restore a deleted database or write to it, however late it is.
 //! 4. A refused command or operation changes nothing.
-//! 5. `apply` never runs a lambda.
+//! 5. `apply` runs no lambdas but those of indexes.
 
 mod closed_databases;
 mod command;
@@ -44,6 +44,7 @@ mod id_index;
 mod index;
 mod indexes;
 mod persistence;
+mod runs;
 mod size;
 mod snapshot_check;
 #[cfg(test)]
@@ -61,7 +62,7 @@ use crate::codec::digest;
 use crate::protocol::{IndexDefinition, IndexStatus, ShardStats, WriteOp};
 use crate::raft::{Position, StateError, StateMachine};
 use crate::storage::{BPlusTree, Snapshot, Store};
-use crate::types::{DatabaseId, Error, Result};
+use crate::types::{DatabaseId, Error, Result, Timestamp};
 
 use closed_databases::ClosedIds;
 use database::Database;
@@ -73,6 +74,9 @@ pub use size::{body_size, check_body_size};
 pub use snapshot_check::ShardInspector;
 pub use view::{DatabaseView, DocumentsOf, ShardView};
 
+/// The level of a group from which on indexes are built from sorted runs.
+const RUNS_LEVEL: u32 = 3;
+
 /// The replicated state of one shard: the part that is in memory, besides its trees.
 #[derive(Default)]
 pub struct Shard {
@@ -82,6 +86,8 @@ pub struct Shard {
     changed: BTreeSet<DatabaseId>,
     /// Whether the closed ids in the trees are outdated.
     closed_changed: bool,
+    /// The level of its group.
+    level: u32,
 }
 
 impl Shard {
@@ -279,6 +285,10 @@ impl StateMachine for Shard {
         Ok(shard)
     }
 
+    fn raise(&mut self, level: u32, _time: Timestamp) {
+        self.level = level;
+    }
+
     fn apply(
         &mut self,
         trees: &mut Store,
@@ -293,8 +303,9 @@ impl StateMachine for Shard {
                 self.set_indexes(trees, database, version, definitions)
             }
             Command::FillIndex { database, index, after, max_documents } => {
+                let has_runs = self.level >= RUNS_LEVEL;
                 self.change(database, |database| {
-                    database.fill_index(trees, &index, after.as_ref(), max_documents)?;
+                    database.fill_index(trees, &index, after.as_ref(), max_documents, has_runs)?;
                     Ok(Response::Changed { removed: 0 })
                 })
             }

@@ -5,6 +5,7 @@
 //! tree closed               "closed" ─▶ frame: floor, closed ids
 //! tree documents/ID         document id ─▶ encoded document            ID: 16 hexadecimal digits
 //! tree index/ID/N           key of `codec::key` ─▶ document id         N: the number of the index
+//! tree index/ID/N/runs      run, then such a key ─▶ the same            only while it is built
 //! ```
 //!
 //! Documents and index entries are written when they change. The other two trees have copies of
@@ -28,6 +29,7 @@ pub(super) const DATABASES: &[u8] = b"databases";
 const CLOSED: &[u8] = b"closed";
 pub(super) const DOCUMENTS: &[u8] = b"documents/";
 pub(super) const INDEX: &[u8] = b"index/";
+pub(super) const RUNS: &[u8] = b"/runs";
 
 /// The name of the tree of a database's documents.
 pub fn documents_tree(id: DatabaseId) -> Bytes {

@@ -14,7 +14,8 @@ use bytes::Bytes;
 
 use super::Shard;
 use super::database::{Database, Totals};
-use super::persistence::{DATABASES, DOCUMENTS, INDEX, damaged, read_database};
+use super::persistence::{DATABASES, DOCUMENTS, INDEX, RUNS, damaged, read_database};
+use super::runs;
 use crate::codec::digest::Hasher;
 use crate::codec::document::EncodedDocument;
 use crate::codec::entry::id_length;
@@ -30,6 +31,8 @@ pub struct ShardInspector {
     /// For each tree of an index: the sum of the hashes of the entries read so far, minus those of
     /// the entries that the documents should have. It is 0 at the end if the index is right.
     entry_sums: BTreeMap<Vec<u8>, u64>,
+    /// For each tree of runs: the last entry that is merged already.
+    merged: BTreeMap<Vec<u8>, Vec<u8>>,
 }
 
 impl ShardInspector {
@@ -64,9 +67,21 @@ impl Inspector<Shard> for ShardInspector {
     fn entry(&mut self, tree: &[u8], key: &[u8], value: &Bytes) -> Result<(), StateError> {
         if tree == DATABASES {
             let (_, database) = read_database(key, value)?;
+            for index in &database.indexes {
+                let runs = index.coverage.runs();
+                self.merged.extend(runs.map(|(_, merged)| (index.runs_tree(), merged.to_vec())));
+            }
             self.databases.insert(database.documents_tree.to_vec(), database);
         } else if tree.starts_with(DOCUMENTS) {
             self.document(tree, key, value)?;
+        } else if let Some((index, merged)) = tree.strip_suffix(RUNS).zip(self.merged.get(tree)) {
+            let (run, entry) = runs::split(key);
+            if entry > &merged[..] {
+                let sum = self.entry_sums.entry(index.to_vec()).or_default();
+                let hash = hash(entry, value);
+                *sum =
+                    sum.wrapping_add(if run == runs::REMOVED { hash.wrapping_neg() } else { hash });
+            }
         } else if tree.starts_with(INDEX) {
             let sum = self.entry_sums.entry(tree.to_vec()).or_default();
             *sum = sum.wrapping_add(hash(key, value));

@@ -49,6 +49,12 @@ pub(super) fn entries(
 }
 
 impl TestShard {
+    /// The same shard in a group of this level.
+    pub(super) fn at_level(mut self, level: u32) -> TestShard {
+        self.shard.level = level;
+        self
+    }
+
     pub(crate) fn apply(
         &mut self,
         position: Position,
@@ -85,17 +91,24 @@ impl TestShard {
         if report.is_sound() { Ok(()) } else { Err(format!("{:?}", report.damages)) }
     }
 
+    /// Makes all indexes again, as a repair does.
+    pub(super) fn repaired(mut self) -> TestShard {
+        self.shard.flush(&mut self.trees).unwrap();
+        Shard::rebuild(&mut self.trees).unwrap();
+        self.reopen()
+    }
+
     /// Takes a checkpoint and opens the shard again after a power loss.
     pub(super) fn reopen(mut self) -> TestShard {
         self.shard.flush(&mut self.trees).unwrap();
         self.trees.checkpoint(b"").unwrap();
-        let TestShard { disk, trees, .. } = self;
+        let TestShard { disk, trees, shard: Shard { level, .. } } = self;
         drop(trees);
 
         disk.power_loss(7);
         let trees = Store::open(&*disk, Path::new(PATH), cache()).unwrap().0;
         let shard = Shard::open(&trees.snapshot()).unwrap();
-        TestShard { disk, shard, trees }
+        TestShard { disk, shard, trees }.at_level(level)
     }
 
     /// The bytes that are sent to a replica that is far behind.
@@ -129,7 +142,7 @@ impl TestShard {
         let saved = self.saved();
         let (loaded, rest) = TestShard::load(&saved).unwrap();
         assert!(rest.is_empty());
-        loaded
+        loaded.at_level(self.shard.level)
     }
 }
 

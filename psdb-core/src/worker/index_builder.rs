@@ -4,12 +4,12 @@
 //! for each shard led here:  is an index incomplete?  propose its next batch, wait for it, pause
 //! ```
 //! The progress of an index is part of the shard's state. So a new leader continues where the last
-//! one stopped, and a batch that is proposed twice is applied once. A batch is one log entry that
+//! one stopped, and a batch that is proposed twice does no harm. A batch is one log entry that
 //! names no documents: every replica adds the next documents of its own state, and all states are
 //! equal.
 //!
-//! After every batch the builder pauses for as long as the batch took, so that writes get at least
-//! half of the shard's time.
+//! While a shard has other writes, the builder pauses after every batch for as long as the batch
+//! took. So these writes get at least half of the shard's time.
 //!
 //! **See also:** the masters decide which indexes there are; `service` receives their list.
 
@@ -24,9 +24,8 @@ use crate::shard::Shard;
 const MIN_BATCH_DOCUMENTS: u64 = 2_000;
 /// The most documents that one batch adds. Writes wait about 10 ms.
 const MAX_BATCH_DOCUMENTS: u64 = 20_000;
-/// Between these two, a batch adds one in this many documents. The entries of a batch are sorted
-/// before they are added. In a larger index more of them are needed, so that some are next to each
-/// other and change the same page.
+/// Between these two, a batch adds one in this many documents. A batch is a sorted run, and fewer
+/// runs are merged faster.
 const DOCUMENTS_PER_BATCHED: u64 = 100;
 /// How often the builder checks for new work if it is not notified.
 const CHECK_INTERVAL: Duration = Duration::from_millis(500);
@@ -35,8 +34,7 @@ const BATCH_TIMEOUT: Duration = Duration::from_secs(10);
 /// The shortest pause between two batches.
 const MIN_PAUSE: Duration = Duration::from_millis(1);
 
-/// Builds until the worker stops. A stop may interrupt a batch: a later leader proposes it again,
-/// and it is applied once.
+/// Builds until the worker stops. A stop may interrupt a batch: a later leader proposes it again.
 pub(super) async fn run(core: Arc<Core>) {
     let _stopped = core.stop.unless(build(&core)).await;
 }
@@ -61,11 +59,18 @@ async fn build_batch(core: &Core, replica: &Group<Shard>) -> bool {
         shard.next_build(part.clamp(MIN_BATCH_DOCUMENTS, MAX_BATCH_DOCUMENTS) as u32)
     });
     let Some(command) = next else { return false };
+    let before = replica.status().applied;
     let began = core.env.instant();
     if let Err(error) = replica.propose(None, &command, BATCH_TIMEOUT).await {
         tracing::debug!(group = %replica.id(), %error, "could not build a part of an index");
         return false;
     }
-    core.env.sleep(core.env.instant().elapsed_since(began).max(MIN_PAUSE)).await;
+    let taken = core.env.instant().elapsed_since(began);
+
+    core.env.sleep(MIN_PAUSE).await;
+    let has_other_writes = replica.status().last_log.0 > before.0 + 1;
+    if has_other_writes {
+        core.env.sleep(taken.saturating_sub(MIN_PAUSE)).await;
+    }
     true
 }

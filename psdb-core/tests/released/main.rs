@@ -4,6 +4,7 @@
 //! `released/COMMIT/` holds what the build of that commit has written, and a list of its content.
 //! These files never change. A build with other formats adds a folder of its own: `frame-3/` is the
 //! same embedded database after it was used by a build that writes frames of version 3.
+//! `level-N/` has databases that were closed while a build with that level made an index.
 //!
 //! ```text
 //! embedded.tar.xz   embedded/            an embedded database, closed properly
@@ -27,6 +28,7 @@ use std::time::Duration;
 
 use psdb_core::env::Env;
 use psdb_core::metadata::Metadata;
+use psdb_core::protocol::IndexState;
 use psdb_core::raft::Offline;
 use psdb_core::shard::Shard;
 use psdb_core::{Cluster, DocumentId, Error, GroupId, Timestamp};
@@ -158,5 +160,29 @@ async fn a_cluster_has_all_its_content_and_a_lock_is_held_until_its_lease_ends()
     nodes.stop().await;
     for node in ["m1", "m2", "m3", "w1", "w2", "w3"] {
         check_files(&directory.join(node));
+    }
+}
+
+/// An index that was being built is finished. Each database has the numbers below 12,000 as `n`.
+#[tokio::test]
+async fn an_index_of_every_level_is_finished() {
+    for (level, stage) in [(2, "building"), (3, "sorting"), (3, "merging")] {
+        let place = unpack(&format!("level-{level}/index.tar.xz"));
+        let directory = place.path().join(stage);
+        check_files(&directory);
+
+        let cluster = Cluster::open(&directory).await.expect("opens");
+        let numbers = cluster.client().database("numbers");
+        let finished = async {
+            while numbers.list_indexes().await.expect("lists")[0].state != IndexState::Ready {
+                tokio::task::yield_now().await;
+            }
+        };
+        tokio::time::timeout(Duration::from_mins(1), finished).await.expect("is finished");
+        let counted = numbers.count("lambda d: d['n'] >= 500").await.expect("counts");
+        assert_eq!(counted.count, 11_500, "{stage}");
+
+        cluster.close().await.expect("closes");
+        check_files(&directory);
     }
 }
