@@ -9,8 +9,8 @@
 //!
 //! Invariants:
 //! 1. A frame fills its slice exactly. Additional bytes are damage.
-//! 2. A wrong length in the payload cannot make a reader allocate more than a few times the size of
-//!    the frame, because bincode (standard configuration) reads only the frame.
+//! 2. A wrong length in the payload is an error. It makes a reader reserve at most
+//!    `DECODED_BYTES`, and this memory is never touched.
 //!
 //! **See also:** `frames`, for several frames in a stream.
 
@@ -29,6 +29,10 @@ pub(crate) const VERSION: u8 = 2;
 pub(crate) const GROUP_VERSION: u8 = 3;
 /// The highest version that this build reads.
 pub(crate) const NEWEST: u8 = GROUP_VERSION;
+
+/// The most bytes of a decoded payload. bincode reserves the memory for a text before it looks
+/// whether the text is there, and a failed allocation would end the process.
+const DECODED_BYTES: usize = 1 << 30;
 
 /// The largest buffer that a thread keeps for its next frame.
 const KEPT_BUFFER_BYTES: usize = 64 << 10;
@@ -154,7 +158,8 @@ pub(crate) fn decode_as<T: DeserializeOwned>(version: u8, bytes: &[u8]) -> Resul
     }
 
     let payload = &bytes[HEADER_BYTES..];
-    let (value, read) = bincode::serde::decode_from_slice(payload, configuration())
+    let limited = configuration().with_limit::<DECODED_BYTES>();
+    let (value, read) = bincode::serde::decode_from_slice(payload, limited)
         .map_err(|error| FrameError::Payload(error.to_string()))?;
     if read != payload.len() {
         let rest = payload.len() - read;
@@ -213,9 +218,12 @@ mod tests {
     }
 
     #[test]
-    fn a_hostile_length_allocates_nothing() {
-        // A frame whose payload claims a vector of 2^62 bytes.
-        let payload = encode(&(1_u64 << 62));
-        assert!(matches!(decode::<Vec<u8>>(&payload), Err(FrameError::Payload(_))));
+    fn a_wrong_length_is_an_error() {
+        for length in [1_u64, 1 << 20, 1 << 40, 1 << 62, u64::MAX] {
+            let frame = encode(&length);
+            assert!(matches!(decode::<Vec<u8>>(&frame), Err(FrameError::Payload(_))));
+            assert!(matches!(decode::<String>(&frame), Err(FrameError::Payload(_))));
+            assert!(matches!(decode::<bytes::Bytes>(&frame), Err(FrameError::Payload(_))));
+        }
     }
 }

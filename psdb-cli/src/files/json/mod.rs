@@ -276,6 +276,11 @@ impl JsonDocuments {
             }
         };
 
+        if self.window.bytes()[end] == b'}' {
+            self.consume(end);
+            return Ok(self.stop(self.line, "a '}' closes nothing, so nothing after it was read"));
+        }
+
         let text = &self.window.bytes()[..end];
         let document = if is_too_large {
             Err(too_large())

@@ -125,3 +125,18 @@ fn features_are_documents_if_that_is_asked_for() {
         }
     }
 }
+
+#[test]
+fn reading_ends_for_every_order_of_brackets() {
+    let signs = ['[', ']', '{', '}', ',', '"', '\n', '1'];
+    for number in 0..signs.len().pow(4) {
+        let text: String = (0..4).map(|place| signs[number >> (3 * place) & 7]).collect();
+        let window = Window::new(Box::new(Cursor::new(text.clone())));
+        let mut json = JsonDocuments::new(window, false, false, Remarks::default());
+        assert!((0..8).any(|_| json.next_record().expect("no I/O error").is_none()), "{text}");
+    }
+
+    let text = "[{\"a\": 1},\n{\"b\": 2}},\n{\"c\": 3}]";
+    assert_eq!(stored(text), [r#"{"a": 1}"#]);
+    assert!(matches!(&errors(text)[..], [(2, error)] if error.contains("'}' closes nothing")));
+}

@@ -273,8 +273,12 @@ impl<'a> Check<'a> {
         }
     }
 
-    /// Notes that something leads to a page. Returns whether nothing else does.
+    /// Notes that something leads to a page. Returns whether it exists and nothing else does.
     fn mark_reached(&mut self, id: PageId) -> bool {
+        if u64::from(id.0) >= self.report.pages {
+            self.report.add(id.offset(), format!("{id} is behind the last page"));
+            return false;
+        }
         let is_first = self.reached.insert(id);
         if !is_first {
             self.report.add(id.offset(), format!("{id} is used twice"));
