@@ -137,6 +137,7 @@ With -v the number of stored documents is reported.
                                  replace it, or set only the fields that the new one has
   --keep-metadata                keep _version, _created_at and _updated_at of documents that have
                                  all of them; needs the right 'admin'
+  --sort                         sort by _id first: faster for a large file with random ids
   --skip N                       leave out the first N documents, to continue an import
   --stop-on-error                stop at the first document that fails
   --dry-run                      store nothing, and show the fields and their types

@@ -319,3 +319,18 @@ fn a_dump_of_mongodb_becomes_databases() {
     assert_eq!(documents(&one).len(), 2, "{}", one.err);
     assert!(one.out.contains("a_1"), "{}", one.out);
 }
+
+/// With `--sort`, `--skip` counts in the order of the ids, and the advice has both options.
+#[test]
+fn a_sorted_import_can_be_continued() {
+    let place = Place::new();
+    place.write("x.ndjson", "{\"_id\": \"c\"}\n{\"_id\": \"a\"}\n{\"_id\": \"b\"}\n");
+    let stopped =
+        place.run("insert {\"_id\": \"c\"}\nimport FOLDER/x.ndjson --sort --stop-on-error");
+    assert!(stopped.err.contains("x.ndjson:1"), "{}", stopped.err);
+    assert!(stopped.err.contains("--skip 2 --sort"), "{}", stopped.err);
+
+    let rest = place.run("import FOLDER/x.ndjson --skip 2 --sort\nreadall").objects();
+    let ids: Vec<&str> = rest.iter().filter_map(|object| object["_id"].as_str()).collect();
+    assert_eq!(ids, ["c"]);
+}

@@ -298,6 +298,8 @@ pub(crate) struct Import {
     pub(crate) types: Vec<(String, ColumnType)>,
     /// Import the features of a GeoJSON file.
     pub(crate) features: bool,
+    /// Store the documents in the order of their ids.
+    pub(crate) sort: bool,
     /// The number of documents at the beginning that are left out.
     pub(crate) skip: u64,
     pub(crate) on_conflict: OnConflict,

@@ -18,6 +18,7 @@ use super::bson::dump::DumpFolder;
 use super::csv::CsvDocuments;
 use super::document::NewDocument;
 use super::json::JsonDocuments;
+use super::sorted::SortedDocuments;
 
 /// One document of a file.
 #[derive(Debug)]
@@ -43,6 +44,7 @@ pub(crate) enum Records {
     Csv(CsvDocuments),
     Bson(BsonDocuments),
     Folder(DumpFolder),
+    Sorted(Box<SortedDocuments>),
     /// A file that is refused as a whole, for this reason.
     Refused(Option<Record>),
 }
@@ -55,6 +57,7 @@ impl Records {
             Records::Csv(csv) => csv.next_record(),
             Records::Bson(bson) => bson.next_record(),
             Records::Folder(folder) => folder.next_record(),
+            Records::Sorted(sorted) => sorted.next_record(),
             Records::Refused(record) => Ok(record.take()),
         }
     }

@@ -35,6 +35,7 @@ use super::document::NewDocument;
 use super::document_reader::{Record, Records};
 use super::form::Form;
 use super::json::JsonDocuments;
+use super::sorted::{PART_BYTES, SortedDocuments};
 use super::source::{self, Content, Remarks};
 use super::window::Window;
 
@@ -70,6 +71,8 @@ pub(crate) struct ReadOptions {
     pub(crate) csv: CsvOptions,
     /// Read the features of a GeoJSON file.
     pub(crate) features: bool,
+    /// Whether documents come in the order of their ids.
+    pub(crate) sort: bool,
     /// The number of documents at the beginning that are left out.
     pub(crate) skip: u64,
     /// Whether documents keep their versions and times.
@@ -190,8 +193,13 @@ fn read_all(
     current: &CurrentBatch,
     sender: &mpsc::Sender<io::Result<Batch>>,
 ) -> io::Result<()> {
-    let mut left_to_skip = options.skip;
+    let ReadOptions { skip: mut left_to_skip, sort, .. } = options;
     let (mut records, collections) = open(input, options, remarks)?;
+    if sort {
+        let sender = sender.clone();
+        let sorted = SortedDocuments::new(records, PART_BYTES, move || sender.is_closed());
+        records = Records::Sorted(Box::new(sorted));
+    }
     let is_left_out: Vec<bool> = collections.iter().map(|found| found.is_left_out).collect();
     current.lock().collections = collections;
 
@@ -240,7 +248,7 @@ fn open(
     options: ReadOptions,
     remarks: &Remarks,
 ) -> io::Result<(Records, Vec<Collection>)> {
-    let ReadOptions { form, encoding, csv, features, skip: _, keep_metadata } = options;
+    let ReadOptions { form, encoding, csv, features, keep_metadata, .. } = options;
     let is_csv = matches!(form, Some(Form::Csv | Form::Tsv));
 
     // The same bytes once more, for a CSV file.

@@ -1,7 +1,7 @@
 //! Reads and writes files of documents.
 //!
 //! ```text
-//! import:  source ─► window ─► json | csv | bson ─► document ─► batches (import)
+//! import:  source ─► window ─► json | csv | bson ─► document ─► (sorted) ─► batches (import)
 //! export:  documents ─► export_format ─► atomic_file
 //! ```
 
@@ -17,6 +17,7 @@ pub(super) mod form;
 pub(super) mod import;
 mod json;
 pub(super) mod lines;
+mod sorted;
 pub(super) mod source;
 mod window;
 

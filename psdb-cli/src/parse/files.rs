@@ -34,6 +34,7 @@ impl<'a> Parser<'a> {
                 }
                 "--types" => import.types.extend(types(&self.value(name, value)?)?),
                 "--features" => import.features = true,
+                "--sort" => import.sort = true,
                 "--skip" => import.skip = number("--skip", &self.value(name, value)?)?,
                 "--on-conflict" => {
                     import.on_conflict = match self.value(name, value)?.as_str() {
@@ -197,6 +198,7 @@ mod tests {
             skip: 7,
             on_conflict: OnConflict::Merge,
             keep_metadata: false,
+            sort: false,
             stop_on_error: true,
             dry_run: false,
         };

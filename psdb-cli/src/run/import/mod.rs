@@ -7,7 +7,7 @@
 //! Batches are inserted one after the other, so the acknowledged documents are always the first
 //! ones of the file. When an import ends early, it says how many these are, and `--skip` leaves
 //! them out the next time. With `-v` it prints `imported N` when the first N documents that did not
-//! fail are durable.
+//! fail are durable. With `--sort`, all of this counts in the order of the ids.
 //!
 //! A dump of MongoDB can have several collections. Each becomes a database.
 
@@ -64,6 +64,9 @@ impl Runner {
         let mut batches = batches(input, options, remarks.clone());
         let mut report = Report::new(import);
         let mut databases = Vec::new();
+        if import.sort {
+            self.output.progress("reading and sorting all documents");
+        }
         let end = OwnEnd::begin();
         while !report.is_stopped() {
             let batch = tokio::select! {
@@ -279,6 +282,6 @@ fn read_options(import: &Import) -> Result<ReadOptions, Failure> {
         })?),
     };
     let csv = CsvOptions { types: import.types.clone(), has_tabs: form == Some(Form::Tsv) };
-    let Import { features, skip, keep_metadata, .. } = *import;
-    Ok(ReadOptions { form, encoding, csv, features, skip, keep_metadata })
+    let Import { features, sort, skip, keep_metadata, .. } = *import;
+    Ok(ReadOptions { form, encoding, csv, features, sort, skip, keep_metadata })
 }

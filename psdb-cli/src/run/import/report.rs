@@ -20,12 +20,7 @@ const MAX_SHOWN_FAILURES: u64 = 10;
 
 /// The results of an import so far.
 pub(super) struct Report {
-    file: String,
-    on_conflict: OnConflict,
-    keep_metadata: bool,
-    stop_on_error: bool,
-    /// The documents that were left out at the beginning.
-    skipped: u64,
+    import: Import,
     /// The documents of all batches that are acknowledged.
     done: u64,
     inserted: u64,
@@ -46,11 +41,7 @@ pub(super) struct Report {
 impl Report {
     pub(super) fn new(import: &Import) -> Report {
         Report {
-            file: import.file.clone(),
-            on_conflict: import.on_conflict,
-            keep_metadata: import.keep_metadata,
-            stop_on_error: import.stop_on_error,
-            skipped: import.skip,
+            import: import.clone(),
             done: 0,
             inserted: 0,
             changed: 0,
@@ -100,7 +91,7 @@ impl Report {
     /// Reports a document that failed.
     pub(super) fn failed(&mut self, output: &mut Output, line: u64, error: Error) {
         let concerns_one = concerns_one_document(&error);
-        let stops = !concerns_one || self.stop_on_error;
+        let stops = !concerns_one || self.import.stop_on_error;
         let failure = Failure::from(error).of_write();
         if concerns_one && stops && !self.stopped {
             self.done = self.inserted + self.changed + self.kept;
@@ -109,7 +100,7 @@ impl Report {
 
         // An error that stops the import is the same for all its documents, so it is reported once.
         if !self.stopped && self.is_shown(&failure, line) {
-            output.error_text(Some(&format!("{}:{line}", self.file)), &failure);
+            output.error_text(Some(&format!("{}:{line}", self.import.file)), &failure);
         }
         if self.listed.len() < MAX_LISTED_FAILURES {
             self.listed.push(Json::Object(vec![
@@ -140,28 +131,34 @@ impl Report {
         for (count, line) in others {
             let more = count - MAX_SHOWN_FAILURES;
             let text = format!("{more} more documents failed for the same reason as line {line}");
-            output.error_text(Some(&self.file), &Failure::usage(text));
+            output.error_text(Some(&self.import.file), &Failure::usage(text));
         }
     }
 
     /// How an import that ended early can be continued. The next `unknown` documents may be stored.
     pub(super) fn how_to_go_on(&self, unknown: u64) -> String {
-        let (file, imported) = (&self.file, self.imported());
-        let skip = self.skipped + self.done;
+        let (file, imported) = (&self.import.file, self.imported());
+        let skip = self.import.skip + self.done;
         let mut again = format!("import {file} --skip {skip}");
-        if self.keep_metadata {
+        if self.import.keep_metadata {
             again.push_str(" --keep-metadata");
         }
+        if self.import.sort {
+            again.push_str(" --sort");
+        }
+        // A corrected document may have another place in the sorted order.
+        let go_on =
+            if self.import.sort { "To go on, if the file is unchanged" } else { "To go on" };
         if unknown == 0 {
-            return format!("{imported} documents are stored. To go on: {again}");
+            return format!("{imported} documents are stored. {go_on}: {again}");
         }
         let stored =
             format!("{imported} documents are stored, and maybe some of the next {unknown}");
-        if self.keep_metadata {
-            return format!("{stored}. To go on: {again}, which changes nothing in those");
+        if self.import.keep_metadata {
+            return format!("{stored}. {go_on}: {again}, which changes nothing in those");
         }
         format!(
-            "{stored}. To go on: {again} --on-conflict skip, which leaves out documents whose _id is \
+            "{stored}. {go_on}: {again} --on-conflict skip, which leaves out documents whose _id is \
              stored"
         )
     }
@@ -170,7 +167,7 @@ impl Report {
         self.count_others(output);
         let mut text = format!("Imported {} documents", self.imported());
         let mut fields = vec![("imported", self.imported().into()), ("failed", self.failed.into())];
-        match self.on_conflict {
+        match self.import.on_conflict {
             OnConflict::Error => {}
             OnConflict::Skip => {
                 let _ = write!(text, ", {} existed already", self.kept);
