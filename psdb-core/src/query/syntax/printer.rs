@@ -156,7 +156,10 @@ fn print_literal(literal: &Literal, out: &mut String) {
     match literal {
         Literal::None => out.push_str("None"),
         Literal::Bool(value) => out.push_str(if *value { "True" } else { "False" }),
-        Literal::Int(value) => out.push_str(&value.to_string()),
+        Literal::Int(value) => match i64::try_from(value) {
+            Ok(small) => out.push_str(&small.to_string()),
+            Err(_) => out.push_str(&value.to_string()),
+        },
         Literal::Float(value) if value.is_infinite() => out.push_str("1e999"),
         Literal::Float(value) => out.push_str(&float::repr(*value)),
         Literal::Str(text) => quoted(text, out),

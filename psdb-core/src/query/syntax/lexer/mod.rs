@@ -129,6 +129,11 @@ impl<'t> Lexer<'t> {
             Some(c) if c.is_ascii_digit() => self.number()?,
             Some('.') if self.peek(1).is_some_and(|c| c.is_ascii_digit()) => self.number()?,
             Some(c) if c == '_' || c.is_alphabetic() => self.name()?,
+            // Half of the tokens of a long list.
+            Some(',') => {
+                self.at += 1;
+                TokenKind::Op(",")
+            }
             Some(c) => self.operator(c)?,
         };
         Ok(Token { kind, column })

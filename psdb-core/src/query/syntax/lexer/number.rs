@@ -75,6 +75,10 @@ impl Lexer<'_> {
             self.at += 1;
         }
         self.check_number_end(column)?;
+        if let Some(value) = plain_integer(&self.chars[start..self.at], radix) {
+            return Ok(TokenKind::Int(value.into()));
+        }
+
         let text: String = self.chars[start..self.at].iter().collect();
         check_underscores(&text, column)?;
 
@@ -118,6 +122,14 @@ impl Lexer<'_> {
             _ => Ok(()),
         }
     }
+}
+
+/// The value of digits without underscores and leading zeros, if it is small.
+fn plain_integer(digits: &[char], radix: u32) -> Option<u64> {
+    digits.first().filter(|first| **first != '0')?;
+    digits.iter().try_fold(0_u64, |value, digit| {
+        value.checked_mul(radix.into())?.checked_add(digit.to_digit(radix)?.into())
+    })
 }
 
 /// Returns an error unless each underscore is between two digits.
