@@ -1,7 +1,5 @@
 //! Any text either is a lambda or is refused with a column in it; what is printed parses into the
 //! same tree; and a lambda evaluates to a value, an exception or a limit.
-//!
-//! Run it with `cargo +nightly fuzz run query_parse`.
 #![no_main]
 
 use libfuzzer_sys::fuzz_target;
@@ -21,7 +19,7 @@ fuzz_target!(|text: &str| {
         }
         Err(other) => panic!("{other}"),
     }
-    let json = br#"{"a": 3, "s": "Hello", "l": [1, "x", null], "m": {"x": 1.5}}"#;
+    let json = psdb_fuzz::DOCUMENT.as_bytes();
     if let (Ok(program), Ok(document)) =
         (Program::compile(text), EncodedDocument::from_json(json, &Limits::DEFAULT))
     {

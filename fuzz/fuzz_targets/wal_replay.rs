@@ -1,37 +1,44 @@
 //! Opens logs with any content. This must return streams or report damage. The second opening must
 //! return the same streams, and a check must agree.
-//!
-//! The first byte cuts the rest into two segments, so that inputs that begin like real logs are
-//! found soon. Run it with `cargo +nightly fuzz run wal_replay`.
 #![no_main]
 
 use std::path::Path;
+use std::sync::{Arc, LazyLock};
 
 use libfuzzer_sys::fuzz_target;
-use psdb_core::env::{Disk, Env, OpenMode, SimDisk};
-use psdb_core::storage::StorageError;
+use psdb_core::env::{Env, SimDisk};
 use psdb_core::storage::wal::{Wal, WalOptions};
+use psdb_core::storage::{Record, StorageError};
+use psdb_fuzz::{run, with_changed_file};
 
-fn open(disk: &SimDisk) -> Result<(Wal, impl PartialEq + std::fmt::Debug), StorageError> {
-    let env = Env::memory().with_disk(std::sync::Arc::new(disk.clone()));
+async fn open(disk: &SimDisk) -> Result<(Wal, impl PartialEq + std::fmt::Debug), StorageError> {
+    let env = Env::memory().with_disk(Arc::new(disk.clone()));
     let options = WalOptions { segment_bytes: 4_096, ..WalOptions::default() };
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build().expect("one");
-    runtime.block_on(Wal::open(&env, Path::new("/wal"), options))
+    Wal::open(&env, Path::new("/wal"), options).await
+}
+
+/// A log of several segments with records of each kind.
+async fn valid_log() -> SimDisk {
+    let disk = SimDisk::volatile();
+    let (wal, _) = open(&disk).await.expect("a new log");
+    let append = |n: u64| Record::Append { stream: n % 3, index: n / 3, payload: "entry".into() };
+    let others = [
+        Record::Slot { stream: 0, slot: 0, payload: "vote".into() },
+        Record::Truncate { stream: 0, from: 20 },
+        Record::Purge { stream: 1, through: 5, note: "note".into() },
+        Record::Forget { stream: 2 },
+    ];
+    for record in (0..120).map(append).chain(others) {
+        wal.write(vec![record]).await.expect("a write");
+    }
+    disk.clone()
 }
 
 fuzz_target!(|input: &[u8]| {
-    let Some((cut, content)) = input.split_first() else { return };
-    let disk = SimDisk::volatile();
-    disk.create_dir_all(Path::new("/wal")).expect("a directory");
-    let (first, second) = content.split_at(content.len() * usize::from(*cut) / 255);
-    for (name, bytes) in [("00000001.log", first), ("00000002.log", second)] {
-        if !bytes.is_empty() {
-            let file = disk.open(&Path::new("/wal").join(name), OpenMode::Create).expect("a file");
-            file.write_at(bytes, 0).expect("a write");
-        }
-    }
+    static VALID: LazyLock<SimDisk> = LazyLock::new(|| run(valid_log()));
+    let disk = with_changed_file(&VALID, "/wal", input);
     let checked = Wal::check(&disk, Path::new("/wal"));
-    let streams = match open(&disk) {
+    let streams = match run(open(&disk)) {
         Ok((_, streams)) => streams,
         Err(error) => {
             let is_known =
@@ -42,7 +49,7 @@ fuzz_target!(|input: &[u8]| {
         }
     };
     assert!(checked.is_ok(), "a check sees what opening sees");
-    let (wal, again) = open(&disk).expect("it opened before");
+    let (wal, again) = run(open(&disk)).expect("it opened before");
     assert_eq!(again, streams);
     drop(wal);
 });

@@ -1,0 +1,72 @@
+//! The trees that another replica sends are loaded or refused.
+#![no_main]
+#![allow(unexpected_cfgs, reason = "a module has a feature of psdb-core")]
+
+#[path = "../../psdb-core/src/raft/snapshot/tree_stream.rs"]
+mod tree_stream;
+// The private modules that it imports from.
+#[path = "../../psdb-core/src/types/planted_bug.rs"]
+mod types;
+#[path = "../../psdb-core/src/codec"]
+mod codec {
+    pub(crate) mod frames;
+    pub(crate) use psdb_core::codec::{EncodedDocument, frame};
+}
+mod raft {
+    pub(crate) mod state {
+        pub(crate) use psdb_core::raft as state_machine;
+    }
+}
+
+use std::path::Path;
+use std::sync::LazyLock;
+
+use libfuzzer_sys::fuzz_target;
+use psdb_core::env::SimDisk;
+use psdb_core::protocol::{IndexDefinition, WriteOp};
+use psdb_core::raft::{Inspector as _, Position, StateError, StateMachine};
+use psdb_core::shard::{Command, Shard};
+use psdb_core::storage::{self, PageCache, Store};
+use psdb_core::{DatabaseId, Limits, LogIndex, Term, Timestamp};
+use psdb_fuzz::{DOCUMENT, changed};
+
+fn empty_store() -> Store {
+    let opened = Store::open(&SimDisk::volatile(), Path::new("/pages"), PageCache::new(1 << 20));
+    opened.expect("a new store").0
+}
+
+fn valid_snapshot() -> Vec<u8> {
+    let database = DatabaseId(1);
+    let indexes = vec![IndexDefinition::new(None, ["l"]).expect("an index")];
+    let document = codec::EncodedDocument::from_json(DOCUMENT.as_bytes(), &Limits::DEFAULT);
+    let body = document.expect("a document").bytes().clone();
+    let operations = vec![WriteOp::Insert { id: "a".into(), body }];
+
+    let mut store = empty_store();
+    let mut shard = Shard::open(&store.snapshot()).expect("an empty shard");
+    let position = Position { term: Term(1), index: LogIndex(1), time: Timestamp(1) };
+    for command in [Command::Open { database, indexes }, Command::Write { database, operations }] {
+        shard.apply(&mut store, position, command).expect("applies");
+    }
+    shard.flush(&mut store).expect("a write");
+
+    let mut bytes = Vec::new();
+    tree_stream::save(&store.snapshot(), &mut bytes).expect("a write");
+    load(&bytes).expect("it is valid");
+    bytes
+}
+
+fn load(mut bytes: &[u8]) -> Result<(), StateError> {
+    let mut store = empty_store();
+    let mut inspector = <Shard as StateMachine>::Inspector::default();
+    tree_stream::load(&mut bytes, &mut store, &mut inspector)?;
+    let shard = Shard::open(&store.snapshot())?;
+    inspector.finish(&shard)?;
+    drop(shard.view(&store).check_invariants());
+    Ok(())
+}
+
+fuzz_target!(|input: &[u8]| {
+    static VALID: LazyLock<Vec<u8>> = LazyLock::new(valid_snapshot);
+    drop(load(&changed(&VALID, input)));
+});
