@@ -1,5 +1,5 @@
-//! Proves that an index from sorted runs is right at every step, whatever is written meanwhile, also
-//! after a restart, after a repair, and on a replica that gets a snapshot.
+//! Proves that an index from sorted runs is right at every step, whatever is written meanwhile,
+//! also after a restart, after a repair, and on a replica that gets a snapshot.
 
 use proptest::prelude::*;
 use proptest::test_runner::RngSeed;
