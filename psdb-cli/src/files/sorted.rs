@@ -16,17 +16,26 @@ use serde::{Deserialize, Serialize};
 use super::document_reader::{Record, Records};
 
 /// How many bytes of documents are sorted in memory.
-pub(super) const PART_BYTES: usize = 128 << 20;
+pub(super) const PART_BYTES: usize = 64 << 20;
+/// The buffer of each temporary file.
+const BUFFER_BYTES: usize = 128 << 10;
 
 /// A document. The order of the fields is the order of the sort.
 #[derive(PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 struct Item {
     collection: usize,
+    /// The first bytes of the id. They decide most comparisons, and are faster to reach.
+    head: u64,
     id: Option<DocumentId>,
     /// Its position in the source. A line can have several documents.
     position: u64,
     line: u64,
     body: bytes::Bytes,
+}
+
+fn head_of(id: &DocumentId) -> u64 {
+    let bytes = id.as_str().as_bytes();
+    u64::from_be_bytes(std::array::from_fn(|at| bytes.get(at).copied().unwrap_or(0)))
 }
 
 /// Sorted documents.
@@ -37,7 +46,7 @@ enum Part {
 
 impl Part {
     fn in_file(items: &[Item]) -> io::Result<Part> {
-        let mut writer = BufWriter::new(tempfile::tempfile()?);
+        let mut writer = BufWriter::with_capacity(BUFFER_BYTES, tempfile::tempfile()?);
         for item in items {
             let encoded = frame::encode(item);
             writer.write_all(&encoded.len().to_le_bytes())?;
@@ -45,7 +54,7 @@ impl Part {
         }
         let mut file = writer.into_inner()?;
         file.rewind()?;
-        Ok(Part::File(BufReader::new(file)))
+        Ok(Part::File(BufReader::with_capacity(BUFFER_BYTES, file)))
     }
 
     fn next(&mut self) -> io::Result<Option<Item>> {
@@ -110,7 +119,9 @@ impl SortedDocuments {
                     let body = bytes::Bytes::copy_from_slice(body.bytes());
                     self.read += 1;
                     self.unsorted_bytes += size_of::<Item>() + body.len();
-                    self.unsorted.push(Item { collection, id, position: self.read, line, body });
+                    let head = id.as_ref().map_or(0, head_of);
+                    let position = self.read;
+                    self.unsorted.push(Item { collection, head, id, position, line, body });
                 }
                 Some(refused) => return Ok(Some(refused)),
                 None => self.source = None,
