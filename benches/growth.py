@@ -111,12 +111,23 @@ def measure(binary, count, folder):
         with base:
             base.executemany("INSERT INTO docs VALUES (?, ?)", rows)
 
+    def sort_and_insert():
+        all_documents.sort(key=lambda document: document["_id"])
+        insert()
+
     def index():
         with base:
             base.execute(f"CREATE INDEX by_n ON docs ({FIELD})")
 
     assert shell.ask("create docs") and shell.ask("use docs")
     timed_write("import, random ids", f"import {path}", insert)
+    shell.close()
+
+    shell = Shell(binary, os.path.join(folder, "sorted"))
+    with base:
+        base.execute("DELETE FROM docs")
+    assert shell.ask("create docs") and shell.ask("use docs")
+    timed_write("import --sort, random ids", f"import {path} --sort", sort_and_insert)
     timed_write("create an index, random values", "index create n", index)
 
     def compare(name, command, read, sql):
@@ -147,6 +158,14 @@ def measure(binary, count, folder):
             f"SELECT count(*) FROM docs WHERE {FIELD} + 0 IN {among}",
         )
 
+    ids = ",".join(json.dumps(picked.choice(all_documents)["_id"]) for _ in range(10_000))
+    quoted = ids.replace('"', "'")
+    compare(
+        "find 10,000 ids",
+        f"query 'lambda d: d[\"_id\"] in ({ids})'",
+        lambda rows: None,
+        f"SELECT doc FROM docs WHERE id IN ({quoted}) ORDER BY id",
+    )
     compare(
         "sort all documents",
         "query 'lambda d: True' sort 'lambda d: d[\"n\"]' select 'lambda d: d[\"n\"]'",

@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use psdb_benches::Report;
 
-/// Gaps of several contenders, in the order in which these came.
 /// The gaps of several clusters, in the order in which the clusters were added.
+#[derive(Default)]
 pub struct Gaps(Vec<(&'static str, Vec<Duration>)>);
 
 impl Gaps {

@@ -1,4 +1,4 @@
-//! etcd as a rival: three members, each a process. The benchmark uses their HTTP gateway.
+//! etcd as a rival: three members, each a process. This module uses their HTTP gateway.
 
 use std::process::Command;
 use std::time::Duration;
@@ -91,6 +91,11 @@ impl Etcd {
             member = (member + 1) % self.members.len();
         }
         member
+    }
+
+    /// Where a member serves gRPC.
+    pub fn url(&self, member: usize) -> String {
+        format!("http://{}:2379", self.members[member].host)
     }
 
     /// Writes through any member except `dead`.

@@ -1,10 +1,6 @@
 //! What the benchmarks of PSDB and its rivals share. Each benchmark has a folder of its own.
 //!
-//! `cargo bench --manifest-path benches/Cargo.toml --bench storage [-- --quick] [-- --check]`
-//! `cargo bench --manifest-path benches/Cargo.toml --bench query [-- --quick] [-- --check]`
-//! `cargo bench --manifest-path benches/Cargo.toml --bench failover [-- --quick] [-- --check]`
-//! `cargo bench --manifest-path benches/Cargo.toml --bench idle [-- --quick] [-- --check]`
-//! `cargo bench --manifest-path benches/Cargo.toml --bench overload [-- --quick] [-- --check]`
+//! `cargo bench --manifest-path benches/Cargo.toml --bench FOLDER`
 
 mod cpu;
 mod etcd;

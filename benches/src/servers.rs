@@ -33,6 +33,8 @@ pub struct Servers {
     /// Every node by its peer address.
     nodes: BTreeMap<Address, Process>,
     pub client: Client,
+    /// Where the workers serve gRPC.
+    pub worker_urls: Vec<String>,
     shards: u64,
     _directory: tempfile::TempDir,
 }
@@ -74,7 +76,10 @@ impl Servers {
         let client = psdb::connect_with(&format!("psdb://{}", seeds.join(",")), options).await;
         let client = client.expect("a node answers");
 
-        let servers = Servers { nodes, client, shards: shards.into(), _directory: directory };
+        let worker_urls =
+            workers.iter().map(|host| format!("http://{host}:{CLIENT_PORT}")).collect();
+        let shards = shards.into();
+        let servers = Servers { nodes, client, worker_urls, shards, _directory: directory };
         servers.settle().await;
         servers
     }
