@@ -338,3 +338,20 @@ fn verify(page: &Page, pointer: Pointer, level: u8, bounds: Bounds<'_>) -> Resul
     }
     Ok(())
 }
+
+#[cfg(test)]
+mod tests {
+    //! Proves that a wrong page number does not make a check go through all numbers before it.
+
+    use super::*;
+    use crate::env::SimDisk;
+
+    #[test]
+    fn a_page_behind_the_end_is_damage() {
+        let cache = PageCache::new(1 << 20);
+        let (store, _) = Store::open(&SimDisk::new(), Path::new("/store"), cache).unwrap();
+        let mut check = Check::new(&store.shared.pager, 0, 10);
+        check.lists(&[9, 10, u32::MAX].map(PageId));
+        assert_eq!((check.report.damages.len(), check.reached.highest()), (2, Some(PageId(9))));
+    }
+}
