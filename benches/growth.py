@@ -137,7 +137,7 @@ def measure(binary, count, folder):
             figures[name] = (None, theirs)
             return
         expected = read(rows)
-        found = answer["count"] if "count" in answer else answer
+        found = answer.get("count", answer)
         assert found == expected or not isinstance(expected, int), (name, found, expected)
         figures[name] = (ours, theirs)
 
