@@ -66,6 +66,7 @@ impl Engine {
     /// `server` is the program `psdb-server`.
     pub async fn start(kind: Kind, server: &Path) -> Engine {
         match kind {
+            // Clusters of processes.
             Kind::Psdb => {
                 let servers = Servers::start(server, SHARDS).await;
                 let people = filled(&servers.client).await;
@@ -85,6 +86,8 @@ impl Engine {
                 futures_util::stream::iter(0..STORED).map(put).buffer_unordered(256).count().await;
                 Engine::Etcd(etcd, leader)
             }
+
+            // Libraries in this process.
             Kind::Embedded => {
                 let folder = scratch();
                 let cluster = Cluster::open(folder.path()).await.expect("a database");
@@ -95,6 +98,8 @@ impl Engine {
                 let folder = scratch();
                 Engine::Sqlite { connection: Mutex::new(sqlite(folder.path())), _folder: folder }
             }
+
+            // The floors.
             Kind::Echo => Engine::Echo(grpc::echo_server().await),
             Kind::Sync => {
                 // The file has its blocks already, as that of a log has.
@@ -112,7 +117,9 @@ impl Engine {
     pub async fn measure(&self, operation: Operation, clients: usize, time: Duration) -> Measured {
         let text = text();
         let round = Round::begin(self.servers_time());
+
         let latencies = match self {
+            // These clients are tasks.
             Engine::Psdb(_, people) | Engine::Embedded { people, .. } => {
                 let shared = Arc::new((people.clone(), document()));
                 in_tasks(clients, time, move |n| with_client(shared.clone(), operation, n)).await
@@ -139,6 +146,8 @@ impl Engine {
                 };
                 in_tasks(clients, time, call).await
             }
+
+            // These clients block, so they are threads.
             Engine::Sqlite { connection, .. } => {
                 let text = document().to_string();
                 return in_threads(clients, time, |number| {

@@ -7,10 +7,10 @@
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
 use std::fs::File;
-use std::io::{self, BufRead, BufReader, BufWriter, Read, Seek, Write};
+use std::io::{self, BufRead, BufReader, BufWriter, Seek};
 
 use psdb::DocumentId;
-use psdb::codec::{EncodedDocument, frame};
+use psdb::codec::{EncodedDocument, frames};
 use serde::{Deserialize, Serialize};
 
 use super::document_reader::{Record, Records};
@@ -48,9 +48,7 @@ impl Part {
     fn in_file(items: &[Item]) -> io::Result<Part> {
         let mut writer = BufWriter::with_capacity(BUFFER_BYTES, tempfile::tempfile()?);
         for item in items {
-            let encoded = frame::encode(item);
-            writer.write_all(&encoded.len().to_le_bytes())?;
-            writer.write_all(&encoded)?;
+            frames::write(&mut writer, item)?;
         }
         let mut file = writer.into_inner()?;
         file.rewind()?;
@@ -65,12 +63,7 @@ impl Part {
         if file.fill_buf()?.is_empty() {
             return Ok(None);
         }
-
-        let mut length = [0; size_of::<usize>()];
-        file.read_exact(&mut length)?;
-        let mut encoded = vec![0; usize::from_le_bytes(length)];
-        file.read_exact(&mut encoded)?;
-        frame::decode(&encoded).map(Some).map_err(io::Error::other)
+        frames::read(file).map(Some).map_err(io::Error::other)
     }
 }
 

@@ -186,7 +186,14 @@ impl Index {
         }
 
         let mut expected = expected.into_iter();
-        for entry in self.all_entries(trees).map_err(|error| error.to_string())? {
+        let runs = self.coverage.runs();
+        let in_tree = trees.iter(&self.tree).take_while(|entry| match (entry, runs) {
+            (Ok((entry, _)), Some((_, merged))) => &entry[..] <= merged,
+            _ => true,
+        });
+        let unmerged = self.unmerged_entries(trees).map_err(|error| error.to_string())?;
+        for entry in in_tree.chain(unmerged.into_iter().map(Ok)) {
+            let entry = entry.map_err(|error| error.to_string())?;
             let expected = expected.next();
             if expected.as_ref() != Some(&entry) {
                 return Err(format!("it has {entry:?} where {expected:?} should be"));
@@ -195,11 +202,10 @@ impl Index {
         expected.next().map_or(Ok(()), |missing| Err(format!("it lacks {missing:?}")))
     }
 
-    /// The entries of the tree and of the runs with their values, in order.
-    fn all_entries(&self, trees: &Snapshot) -> Result<Vec<(Bytes, Bytes)>, StorageError> {
-        let mut all: Vec<_> = trees.iter(&self.tree).collect::<Result<_, _>>()?;
+    /// The entries that the merge of the runs has not reached, with their values, in order.
+    fn unmerged_entries(&self, trees: &Snapshot) -> Result<Vec<(Bytes, Bytes)>, StorageError> {
+        let mut all = Vec::new();
         if let Some((runs, merged)) = self.coverage.runs() {
-            all.retain(|(entry, _)| &entry[..] <= merged);
             runs::merge(trees, &self.tree, runs, merged, |entry, value| {
                 all.push((Bytes::copy_from_slice(entry), Bytes::copy_from_slice(value)));
                 true

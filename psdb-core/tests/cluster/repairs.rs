@@ -232,7 +232,7 @@ async fn a_move_that_would_endanger_a_shard_is_refused() {
 }
 
 /// A replica works again although none of the replicas that it knew exists any more, also if the
-/// others need it for an election. Seed 837 of the simulation found this.
+/// others need it for an election.
 #[tokio::test(start_paused = true)]
 async fn a_replica_returns_after_all_others_have_moved() {
     for has_leader in [true, false] {
@@ -265,7 +265,7 @@ async fn a_replica_returns_after_all_others_have_moved() {
         if has_leader {
             cluster.settle(REPLACE_AFTER).await.expect("it catches up");
         }
-        cluster.env().sleep(DEAD_WITHIN).await;
+        let notes = client.with_timeout(DEAD_WITHIN).database("notes");
         assert_eq!(notes.count_all().await.expect("has a majority").count, 1);
     }
 }

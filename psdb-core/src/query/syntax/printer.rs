@@ -156,6 +156,7 @@ fn print_literal(literal: &Literal, out: &mut String) {
     match literal {
         Literal::None => out.push_str("None"),
         Literal::Bool(value) => out.push_str(if *value { "True" } else { "False" }),
+        // A small integer is printed faster.
         Literal::Int(value) => match i64::try_from(value) {
             Ok(small) => out.push_str(&small.to_string()),
             Err(_) => out.push_str(&value.to_string()),

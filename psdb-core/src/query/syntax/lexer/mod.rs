@@ -129,7 +129,7 @@ impl<'t> Lexer<'t> {
             Some(c) if c.is_ascii_digit() => self.number()?,
             Some('.') if self.peek(1).is_some_and(|c| c.is_ascii_digit()) => self.number()?,
             Some(c) if c == '_' || c.is_alphabetic() => self.name()?,
-            // Half of the tokens of a long list.
+            // A long list has many commas, and the search among all operators is slow.
             Some(',') => {
                 self.at += 1;
                 TokenKind::Op(",")
