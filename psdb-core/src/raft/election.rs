@@ -19,7 +19,7 @@ use std::time::Duration;
 
 use super::config::RaftConfig;
 use super::engine::Raft;
-use super::status::{Role, StatusWatch};
+use super::role_watch::RoleWatch;
 use crate::env::{Env, Task};
 
 /// How often the time between elections doubles at most.
@@ -33,27 +33,26 @@ pub(crate) struct TieBreaker {
 impl TieBreaker {
     pub(crate) fn start(env: &Env, raft: Raft, config: &RaftConfig) -> TieBreaker {
         let wait = config.heartbeat..config.election_min;
-        let status = StatusWatch::new(raft.metrics());
+        let status = RoleWatch::new(&raft);
         let task = env.spawn(watch(env.clone(), raft, status, wait));
         TieBreaker { _task: task }
     }
 }
 
 /// Starts another election whenever this replica is a candidate for too long.
-async fn watch(env: Env, raft: Raft, mut status: StatusWatch, wait: std::ops::Range<Duration>) {
+async fn watch(env: Env, raft: Raft, mut status: RoleWatch, wait: std::ops::Range<Duration>) {
     let mut failed = 0;
     loop {
-        let is_candidate = |role: Role| role == Role::Candidate;
-        let Some(candidate) = status.until(|status| is_candidate(status.role)).await else {
+        let Some(candidate) = status.until(|status| status.is_candidate).await else {
             return;
         };
 
         let span = wait.end.saturating_sub(wait.start).mul_f64(env.random_unit());
         let timeout = (wait.start + span) * 2_u32.pow(failed);
         let term = candidate.term;
-        let moved = status.until(|status| !is_candidate(status.role) || status.term != term);
+        let moved = status.until(|status| !status.is_candidate || status.term != term);
         match env.timeout(timeout, moved).await {
-            Ok(Some(status)) if is_candidate(status.role) => {}
+            Ok(Some(status)) if status.is_candidate => {}
             Ok(Some(_elected_or_following)) => failed = 0,
             Ok(None) => return,
             Err(_elapsed) => {

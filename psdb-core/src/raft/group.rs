@@ -471,7 +471,7 @@ impl<S: StateMachine> Group<S> {
         let end = tokio::select! {
             biased;
             () = self.0.applier.panicked() => EngineEnd::WithoutError,
-            end = self.watch().ended() => end,
+            end = EngineEnd::of(&self.0.raft) => end,
             refusal = self.0.probation.refused() => return refusal,
         };
         if self.0.is_stopping.load(Ordering::Acquire) {

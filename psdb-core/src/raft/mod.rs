@@ -35,6 +35,7 @@ mod peers;
 mod probation;
 mod proposer;
 mod read_barrier;
+mod role_watch;
 pub(crate) mod snapshot;
 mod start;
 mod state;

@@ -19,11 +19,11 @@ use std::time::Duration;
 use super::account::{self, Account, Inquiry, InquiryResult};
 use super::engine::network::Links;
 use super::engine::{Member, Raft, Request};
-use super::proposer::{Proposer, leads};
+use super::proposer::Proposer;
+use super::role_watch::{RoleStatus, RoleWatch};
 use super::state::applier::Applier;
 use super::state::level::{GroupCommand, NEWEST, Permitted};
 use super::state::state_machine::StateMachine;
-use super::status::{GroupStatus, Role, StatusWatch};
 use crate::env::lock::{Mutex, rank};
 use crate::env::wall_clock::usual;
 use crate::env::{Env, Task};
@@ -60,7 +60,7 @@ pub(crate) struct Peers<S: StateMachine> {
 
 impl<S: StateMachine> Peers<S> {
     pub(crate) async fn run(self) {
-        let mut status = StatusWatch::new(self.raft.metrics());
+        let mut status = RoleWatch::new(&self.raft);
         // By how many milliseconds most clocks are ahead of this node's clock.
         let mut ahead = 0;
         loop {
@@ -81,22 +81,22 @@ impl<S: StateMachine> Peers<S> {
                 self.env.note_clock(-ahead);
             }
             *self.accounts.lock() = answers;
-            if is_understood && self.applier.level() < level && leads(&self.raft) {
+            if is_understood && self.applier.level() < level && status.now().leads {
                 self.raise(level).await;
             }
 
             // If there is no other member and no level to raise, wait for another voter.
             let alone = members.is_empty() && self.applier.level() == NEWEST;
-            let changed =
-                status.until(|status| status.role != Role::Leader || status.voters.len() > 1);
             if alone {
-                if changed.await.is_none() {
+                let has_changed =
+                    |status: &RoleStatus| !status.leads || status.members.voter_ids().count() > 1;
+                if status.until(has_changed).await.is_none() {
                     return;
                 }
             } else {
                 self.env.sleep(ASK_INTERVAL).await;
             }
-            if !leads(&self.raft) {
+            if !status.now().leads {
                 self.accounts.lock().clear();
             }
         }
@@ -104,17 +104,16 @@ impl<S: StateMachine> Peers<S> {
 
     /// Waits until this replica leads, and asks the members while its election takes long. Returns
     /// `None` if the replica has ended.
-    async fn until_leader(&self, status: &mut StatusWatch) -> Option<()> {
-        let is_active =
-            |status: &GroupStatus| matches!(status.role, Role::Leader | Role::Candidate);
-        while status.until(is_active).await?.role == Role::Candidate {
+    async fn until_leader(&self, status: &mut RoleWatch) -> Option<()> {
+        let is_active = |status: &RoleStatus| status.leads || status.is_candidate;
+        while status.until(is_active).await?.is_candidate {
             let asked = async {
                 self.env.sleep(ASK_INTERVAL).await;
                 self.ask_all(&self.members(), None).await;
             };
             tokio::select! {
                 biased;
-                ended = status.until(|status| status.role != Role::Candidate) => drop(ended?),
+                ended = status.until(|status| !status.is_candidate) => drop(ended?),
                 () = asked => {}
             }
         }
@@ -123,10 +122,8 @@ impl<S: StateMachine> Peers<S> {
 
     /// Returns all other members.
     fn members(&self) -> BTreeMap<NodeId, Address> {
-        let metrics = self.raft.metrics();
-        let metrics = metrics.borrow();
-        let members = metrics.membership_config.membership().nodes();
-        let others = members.filter(|(node, _)| **node != self.node);
+        let members = RoleWatch::new(&self.raft).now().members;
+        let others = members.nodes().filter(|(node, _)| **node != self.node);
         others.map(|(node, member): (&NodeId, &Member)| (*node, member.address())).collect()
     }
 
@@ -136,7 +133,7 @@ impl<S: StateMachine> Peers<S> {
         members: &BTreeMap<NodeId, Address>,
         time: Option<Timestamp>,
     ) -> BTreeMap<NodeId, MemberAccount> {
-        let known = self.raft.metrics().borrow().membership_config.as_ref().clone();
+        let known = RoleWatch::new(&self.raft).now().members.as_ref().clone();
         let asked: Vec<(NodeId, Task<InquiryResult>)> = members
             .iter()
             .map(|(node, address)| {

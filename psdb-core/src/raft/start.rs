@@ -140,7 +140,7 @@ fn run<S: StateMachine>(
     // Elections, and the upkeep of the log and of the page file.
     let heartbeats = home.heartbeat_timer().join(env, config.heartbeat, raft.clone());
     let tie_breaker = TieBreaker::start(env, raft.clone(), config);
-    let purges = links.retention.start(raft.clone(), log.clone());
+    let purges = links.retention.start(raft.clone(), log.clone(), applier.snapshots());
     let checkpoints = env.spawn(checkpoint_when_due(applier.clone(), raft.clone()));
     let compactor = compact_when_roomy(env.clone(), applier.clone(), raft.clone());
     let compactor = env.spawn(compactor);

@@ -9,7 +9,8 @@ use openraft::error::Fatal;
 use openraft::{RaftMetrics, ServerState};
 use tokio::sync::watch;
 
-use super::engine::Member;
+use super::engine::{Member, Raft};
+use super::role_watch::RoleWatch;
 use crate::types::{Address, LogIndex, NodeId, Term};
 
 /// The role of a replica in its group.
@@ -93,6 +94,17 @@ pub(crate) enum EngineEnd {
     WithoutError,
 }
 
+impl EngineEnd {
+    /// Waits until the engine has ended.
+    pub(crate) async fn of(raft: &Raft) -> EngineEnd {
+        RoleWatch::new(raft).ended().await;
+        match &raft.metrics().borrow().running_state {
+            Err(Fatal::StorageError(error)) => EngineEnd::Storage(error.to_string()),
+            Err(Fatal::Panicked | Fatal::Stopped) | Ok(()) => EngineEnd::WithoutError,
+        }
+    }
+}
+
 /// Waits for changes of a replica's status.
 #[derive(Clone, Debug)]
 pub struct StatusWatch(watch::Receiver<Metrics>);
@@ -106,20 +118,6 @@ impl StatusWatch {
     pub async fn changed(&mut self) -> Option<GroupStatus> {
         self.0.changed().await.ok()?;
         Some(GroupStatus::of(&self.0.borrow_and_update()))
-    }
-
-    /// Waits until the engine has ended.
-    pub(crate) async fn ended(mut self) -> EngineEnd {
-        loop {
-            match &self.0.borrow_and_update().running_state {
-                Err(Fatal::StorageError(error)) => return EngineEnd::Storage(error.to_string()),
-                Err(Fatal::Panicked | Fatal::Stopped) => return EngineEnd::WithoutError,
-                Ok(()) => {}
-            }
-            if self.0.changed().await.is_err() {
-                return EngineEnd::WithoutError;
-            }
-        }
     }
 
     /// Waits until there is a checkpoint with later entries than `seen`; `None` if the replica has

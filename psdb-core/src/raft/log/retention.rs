@@ -24,7 +24,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use tokio::sync::Notify;
+use tokio::sync::{Notify, watch};
 
 use super::store::LogStore;
 use crate::env::lock::{Mutex, rank};
@@ -100,8 +100,13 @@ impl Retention {
     }
 
     /// Starts the task that requests purges of the log.
-    pub(crate) fn start(self: &Arc<Self>, raft: Raft, log: LogStore) -> Task<()> {
-        self.env.spawn(purge_when_due(self.clone(), raft, log))
+    pub(crate) fn start(
+        self: &Arc<Self>,
+        raft: Raft,
+        log: LogStore,
+        snapshots: watch::Receiver<LogIndex>,
+    ) -> Task<()> {
+        self.env.spawn(purge_when_due(self.clone(), raft, log, snapshots))
     }
 
     fn first_kept(&self, log: &LogStore, status: &GroupStatus) -> FirstKept {
@@ -155,7 +160,12 @@ impl Drop for Sending {
     }
 }
 
-async fn purge_when_due(retention: Arc<Retention>, raft: Raft, log: LogStore) {
+async fn purge_when_due(
+    retention: Arc<Retention>,
+    raft: Raft,
+    log: LogStore,
+    mut snapshots: watch::Receiver<LogIndex>,
+) {
     let mut watch = StatusWatch::new(raft.metrics());
     loop {
         let status = GroupStatus::of(&raft.metrics().borrow());
@@ -163,10 +173,16 @@ async fn purge_when_due(retention: Arc<Retention>, raft: Raft, log: LogStore) {
         if upto > status.purged && raft.trigger().purge_log(upto.0).await.is_err() {
             return;
         }
+
+        // The status changes at each step of the engine. So wait for the applier first.
+        let next_checkpoint = async {
+            snapshots.wait_for(|reached| *reached > status.snapshot).await.ok()?;
+            watch.snapshot_after(status.snapshot).await
+        };
         let holding = retention.is_holding();
         tokio::select! {
             biased;
-            checkpoint = watch.snapshot_after(status.snapshot) => {
+            checkpoint = next_checkpoint => {
                 if checkpoint.is_none() {
                     return;
                 }

@@ -42,7 +42,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use openraft::storage::RaftStateMachine;
 use openraft::{AnyError, OptionalSend, RaftSnapshotBuilder, StorageIOError};
-use tokio::sync::{Mutex as Turn, Notify};
+use tokio::sync::{Mutex as Turn, Notify, watch};
 
 use super::panic_guard::PanicGuard;
 use super::replica::{CompactionNeed, FrozenState, ReplicaPlace, ReplicaState, Round};
@@ -80,6 +80,8 @@ struct Shared<S: StateMachine> {
     last_checkpoint: Mutex<Option<(SnapshotMeta, storage::Snapshot)>, rank::LastCheckpoint>,
     /// Held while a checkpoint is written or a snapshot is installed.
     checkpoint_turn: Arc<Turn<()>>,
+    /// The last entry in the newest snapshot that the engine was given.
+    snapshots: watch::Sender<LogIndex>,
     /// Notified when a checkpoint is due because of its bytes.
     checkpoint_due: Notify,
     /// Notified when the page file should be compacted.
@@ -209,6 +211,7 @@ impl<S: StateMachine> Applier<S> {
             is_closed: RwLock::new(false),
             last_checkpoint: Mutex::new(last_checkpoint),
             checkpoint_turn: Arc::new(Turn::new(())),
+            snapshots: watch::Sender::new(index_of(checkpointed)),
             checkpoint_due: Notify::new(),
             compaction_due: Notify::new(),
             place,
@@ -307,6 +310,11 @@ impl<S: StateMachine> Applier<S> {
     /// Waits for a panic of the state machine.
     pub(crate) async fn panicked(&self) {
         self.0.panic_guard.panicked().await;
+    }
+
+    /// Returns a watch of the last entry in the newest snapshot that the engine was given.
+    pub(crate) fn snapshots(&self) -> watch::Receiver<LogIndex> {
+        self.0.snapshots.subscribe()
     }
 
     /// Waits until a checkpoint is due because of its bytes.
@@ -613,6 +621,7 @@ impl<S: StateMachine> Shared<S> {
         drop(former);
         let old = self.change(|present| std::mem::replace(present, replica));
         self.numbers.set_checkpointed(checkpointed);
+        self.snapshots.send_replace(index_of(meta.last_log_id));
         if let Some(Err(error)) = old.draft.map(storage::Draft::discard) {
             tracing::debug!(%error, "could not remove a page file; a restart will");
         }
@@ -727,6 +736,7 @@ impl<S: StateMachine> RaftSnapshotBuilder<Engine> for Applier<S> {
             self.set_failure(&error);
             StorageIOError::write_snapshot(None, AnyError::new(&error))
         })?;
+        self.0.snapshots.send_replace(index_of(meta.last_log_id));
         Ok(Snapshot { meta, snapshot: Box::new(SnapshotBody::Kept(trees)) })
     }
 }
