@@ -16,7 +16,9 @@ use super::{Engine, LogId, Vote};
 use crate::env::Instant;
 
 /// A follower is busy if it gets entries at least this many times in one heartbeat interval.
-const BUSY_ENTRIES: u32 = 8;
+const BUSY_ENTRIES: u32 = 2;
+/// A notice comes within the heartbeat interval divided by this. A later message is a heartbeat.
+const NOTICE_PART: u32 = 8;
 
 /// What one follower has acknowledged last.
 #[derive(Default)]
@@ -29,7 +31,7 @@ pub(super) struct CommitNotices {
 impl CommitNotices {
     /// Notes that the follower has all entries up to `last`.
     pub(super) fn acknowledged(&mut self, last: (Vote, LogId), now: Instant, heartbeat: Duration) {
-        self.expected = self.is_busy(now, heartbeat).then_some(last);
+        self.expected = self.was_within(now, heartbeat / BUSY_ENTRIES).then_some(last);
         self.acknowledged_at = Some(now);
     }
 
@@ -43,11 +45,11 @@ impl CommitNotices {
         let Some((vote, last)) = self.expected.take() else { return false };
         message.entries.is_empty()
             && (message.vote, message.prev_log_id) == (vote, Some(last))
-            && self.is_busy(now, heartbeat)
+            && self.was_within(now, heartbeat / NOTICE_PART)
     }
 
-    fn is_busy(&self, now: Instant, heartbeat: Duration) -> bool {
-        self.acknowledged_at.is_some_and(|at| now.elapsed_since(at) < heartbeat / BUSY_ENTRIES)
+    fn was_within(&self, now: Instant, time: Duration) -> bool {
+        self.acknowledged_at.is_some_and(|at| now.elapsed_since(at) < time)
     }
 }
 
@@ -75,7 +77,9 @@ mod tests {
             (vec![0], 0, false),
             (vec![0, 100], 100, false),
             (vec![0, 1], 100, false),
+            (vec![0, 50], 80, false),
             (vec![0, 1], 1, true),
+            (vec![0, 50], 51, true),
         ] {
             let mut notices = CommitNotices::default();
             for millis in &entries {

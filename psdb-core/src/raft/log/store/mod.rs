@@ -10,7 +10,7 @@
 //! ```
 //! The *tail* is the newest entries, as many as fit into a bound. It serves the applier and the
 //! followers that keep up. Older entries are read from the segments when a slow follower needs
-//! them, one message at a time.
+//! them, one message at a time. Only a leader with followers keeps the entries of earlier commits.
 //!
 //! Invariants:
 //! 1. Entries are consecutive: the first follows `purged`, and appending follows the last.
@@ -67,6 +67,8 @@ struct Log {
     tail_bytes: usize,
     /// Entries below this index are durable.
     durable_below: u64,
+    /// Whether entries were read for a follower since the last vote.
+    has_followers: bool,
 }
 
 /// What other replicas are told about a log.
@@ -284,8 +286,18 @@ impl Log {
 
     fn set_vote(&mut self, vote: Vote) {
         self.vote = Some(vote);
+        self.has_followers = false;
         if vote.committed {
             self.leader = vote.leader_id.voted_for.map(|leader| (vote.leader_id.term, leader));
+        }
+    }
+
+    fn set_committed(&mut self, committed: Option<LogId>) {
+        // The applier has got the entries that were committed before.
+        if let Some(before) = std::mem::replace(&mut self.committed, committed)
+            && !self.has_followers
+        {
+            self.trim_tail_below(before.index + 1, 0);
         }
     }
 
@@ -297,11 +309,14 @@ impl Log {
 
     /// Drops the oldest durable entries of the tail until it has no more than `limit` bytes.
     fn trim_tail(&mut self, limit: usize) {
+        self.trim_tail_below(u64::MAX, limit);
+    }
+
+    /// As [`Log::trim_tail`], but keeps the entries from `index` on.
+    fn trim_tail_below(&mut self, index: u64, limit: usize) {
+        let kept = index.min(self.durable_below);
         while self.tail_bytes > limit {
-            let durable_below = self.durable_below;
-            let Some(oldest) =
-                self.tail.first_entry().filter(|oldest| *oldest.key() < durable_below)
-            else {
+            let Some(oldest) = self.tail.first_entry().filter(|oldest| *oldest.key() < kept) else {
                 break;
             };
             self.tail_bytes -= oldest.remove().size_bytes();
@@ -346,6 +361,7 @@ impl RaftLogReader<Engine> for LogStore {
         start: u64,
         end: u64,
     ) -> Result<Vec<Entry>, EngineError> {
+        self.log.lock().has_followers = true;
         self.entries(start..end, self.bounds.message).await
     }
 }
@@ -386,7 +402,7 @@ impl RaftLogStorage<Engine> for LogStore {
                 .submit_lazy(self.slot(COMMITTED_SLOT, frame::encode(&committed)))
                 .map_err(|error| write_failed(&error))?;
         }
-        self.log.lock().committed = committed;
+        self.log.lock().set_committed(committed);
         Ok(())
     }
 

@@ -74,6 +74,25 @@ fn a_slow_follower_reads_old_entries_a_message_at_a_time_without_filling_memory(
     });
 }
 
+#[test]
+fn applied_entries_stay_in_memory_only_for_followers() {
+    run(async {
+        for (has_followers, kept) in [(false, 1), (true, 5)] {
+            let (_wal, mut store) = open(&SimDisk::new()).await;
+            let all: Vec<Entry> = (0..5).map(|index| entry(1, index, 100)).collect();
+            for entry in &all {
+                store.blocking_append([entry.clone()]).await.unwrap();
+                if has_followers {
+                    store.limited_get_log_entries(0, 1).await.unwrap();
+                }
+                store.save_committed(Some(entry.log_id)).await.unwrap();
+            }
+            assert_eq!(store.log.lock().tail.len(), kept);
+            assert_eq!(store.try_get_log_entries(..).await.unwrap(), all);
+        }
+    });
+}
+
 #[derive(Clone, Debug)]
 enum Step {
     Append(usize, usize),
