@@ -13,7 +13,7 @@ use crate::support::lost_replies::lossy_client;
 use crate::{TIMEOUT, eventually};
 
 /// One node of each kind, with an empty database.
-async fn one_and_one(seed: u64) -> Cluster {
+pub(crate) async fn one_and_one(seed: u64) -> Cluster {
     let builder = Cluster::builder().masters(1).workers(1).replicas(1).shards(1).seed(seed);
     let cluster = builder.start().await.expect("starts");
     cluster.client().create_database("notes").await.expect("creates");
@@ -25,12 +25,14 @@ fn named(retry: bool) -> NamedRequest {
 }
 
 /// Fills the disk of the worker until it accepts only deletions.
-async fn fill_disk(cluster: &Cluster) {
+pub(crate) async fn fill_disk(cluster: &Cluster) {
     let disk = cluster.fail_disk("worker-1").await.expect("a simulated disk");
     disk.set_capacity(Some(1 << 20));
     let notes = cluster.client().database("notes");
     let is_refused = || async {
-        matches!(notes.insert_one(&json!({"n": 0})).await, Err(Error::DiskFull { .. }))
+        // With smaller documents this takes longer than a write may wait.
+        let note = json!({"text": "x".repeat(500)});
+        matches!(notes.insert_one(&note).await, Err(Error::DiskFull { .. }))
     };
     eventually(cluster, "a full disk", is_refused).await;
 }

@@ -157,7 +157,8 @@ impl Page {
     /// Splits a leaf into two that also hold an entry for which it has no room.
     ///
     /// If the entry is the last one of its tree (`is_last`), the left page is left full. So entries
-    /// that arrive in ascending order fill their pages.
+    /// that arrive in ascending order fill their pages. In the middle of a tree, ascending entries
+    /// leave their pages almost full.
     pub(in crate::storage) fn split_leaf(
         &self,
         at: usize,
@@ -171,7 +172,17 @@ impl Page {
         }
         cells.insert(at, &cell.0);
 
-        let cut = cells.cut(is_last);
+        let cut = if is_last || replaces || !self.has_run_before(at) {
+            cells.cut(is_last)
+        } else if at == self.count() {
+            // The right page begins with an old entry. Otherwise each of many descending keys would
+            // come to the end of the full left page, and get a page of its own.
+            at - 1
+        } else {
+            // The entries after the ascending ones go to the right page.
+            cells.cut(true).min(at + 1)
+        };
+
         let left = self.with_cells(&cells, 0..cut, None);
         let right = self.with_cells(&cells, cut..cells.len(), None);
         let separator = separator(left.key(left.count() - 1), right.key(0)).to_vec();

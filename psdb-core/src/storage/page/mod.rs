@@ -155,21 +155,21 @@ impl Kind {
 
 /// One page.
 pub(super) struct Page {
-    /// Not boxed: pages are shared as a whole, and a lookup should not follow two pointers.
-    bytes: [u8; PAGE_BYTES],
+    /// In a block of its own: allocators round a block of a little over 8 KiB up to 10 KiB.
+    bytes: Box<[u8; PAGE_BYTES]>,
     /// Only in memory, and dropped when the page changes.
     hints: Option<Hints>,
 }
 
 impl Clone for Page {
     fn clone(&self) -> Page {
-        Page { bytes: self.bytes, hints: None }
+        Page { bytes: self.bytes.clone(), hints: None }
     }
 }
 
 impl Page {
     fn new(kind: Kind, level: u8, generation: u64) -> Page {
-        let mut page = Page { bytes: [0; PAGE_BYTES], hints: None };
+        let mut page = Page { bytes: Box::new([0; PAGE_BYTES]), hints: None };
         page.bytes[KIND] = kind.code();
         page.bytes[LEVEL] = level;
         page.put_u64(GENERATION, generation);
@@ -179,17 +179,17 @@ impl Page {
 
     /// Decodes the page that `pointer` means, or returns why the bytes are not that page.
     pub(super) fn decode(bytes: &[u8], pointer: Pointer) -> Result<Page, String> {
-        let Ok(bytes) = bytes.try_into() else {
+        let Ok(bytes) = Box::<[u8]>::from(bytes).try_into() else {
             return Err(format!("{} bytes are not a page", bytes.len()));
         };
         let page = Page { bytes, hints: None };
-        let stored = u32_at(&page.bytes, CHECKSUM);
+        let stored = u32_at(page.bytes(), CHECKSUM);
         let computed = page.computed_checksum();
         if stored != computed && !is_planted(PlantedBug::ChecksumIgnored) {
             return Err(format!("checksum {stored:#010x}, expected {computed:#010x}"));
         }
 
-        let found = (PageId(u32_at(&page.bytes, ID)), page.generation());
+        let found = (PageId(u32_at(page.bytes(), ID)), page.generation());
         if found != (pointer.id, pointer.generation) {
             let (id, generation) = found;
             return Err(format!(
@@ -257,11 +257,11 @@ impl Page {
 
     /// The checksum that [`Page::seal`] filled in.
     pub(super) fn sealed_checksum(&self) -> u32 {
-        u32_at(&self.bytes, CHECKSUM)
+        u32_at(self.bytes(), CHECKSUM)
     }
 
     pub(super) fn bytes(&self) -> &[u8] {
-        &self.bytes
+        &*self.bytes
     }
 
     #[inline]
@@ -274,7 +274,7 @@ impl Page {
     }
 
     pub(super) fn generation(&self) -> u64 {
-        u64_at(&self.bytes, GENERATION)
+        u64_at(self.bytes(), GENERATION)
     }
 
     pub(super) fn set_generation(&mut self, generation: u64) {
@@ -284,7 +284,7 @@ impl Page {
     /// How many cells there are. A branch has one child more.
     #[inline]
     pub(super) fn count(&self) -> usize {
-        usize::from(u16_at(&self.bytes, COUNT))
+        usize::from(u16_at(self.bytes(), COUNT))
     }
 
     fn computed_checksum(&self) -> u32 {

@@ -115,15 +115,15 @@ impl Page {
 
     #[inline]
     pub(super) fn slot(&self, at: usize) -> usize {
-        usize::from(u16_at(&self.bytes, self.slots() + at * SLOT_BYTES))
+        usize::from(u16_at(self.bytes(), self.slots() + at * SLOT_BYTES))
     }
 
     fn heap(&self) -> usize {
-        usize::from(u16_at(&self.bytes, HEAP))
+        usize::from(u16_at(self.bytes(), HEAP))
     }
 
     fn garbage(&self) -> usize {
-        usize::from(u16_at(&self.bytes, GARBAGE))
+        usize::from(u16_at(self.bytes(), GARBAGE))
     }
 
     #[inline]
@@ -175,7 +175,8 @@ impl Page {
         let skip = self.key_offset();
         while low < high {
             let middle = usize::midpoint(low, high);
-            let cell = &self.bytes[usize::from(u16_at(&self.bytes, slots + middle * SLOT_BYTES))..];
+            let cell =
+                &self.bytes[usize::from(u16_at(self.bytes(), slots + middle * SLOT_BYTES))..];
             match cell[skip..skip + key_length(cell)].cmp(key) {
                 std::cmp::Ordering::Less => low = middle + 1,
                 std::cmp::Ordering::Equal => return Ok(middle),
@@ -192,6 +193,20 @@ impl Page {
 
     /// The most bytes that these may take.
     pub(in crate::storage) const ROOM: usize = PAGE_BYTES - BODY;
+
+    /// Whether the newest third of the cells came in ascending order, and ends before the `at`-th.
+    /// The heap shows this, because each new cell is put below the one before.
+    pub(super) fn has_run_before(&self, at: usize) -> bool {
+        let Some(first) = at.checked_sub((self.count() / 3).max(2)) else { return false };
+        let mut offset = self.heap();
+        for cell in (first..at).rev() {
+            if self.slot(cell) != offset {
+                return false;
+            }
+            offset += self.cell_length(offset);
+        }
+        true
+    }
 
     /// Inserts a cell before the `at`-th. Returns `false` if there is no room.
     pub(super) fn insert_cell(&mut self, at: usize, cell: &[u8]) -> bool {

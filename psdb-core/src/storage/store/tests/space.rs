@@ -15,6 +15,34 @@ fn fill(store: &mut Store, count: u32, seed: u32) {
 }
 
 #[test]
+fn pages_are_well_filled_in_every_order_of_keys() {
+    const COUNT: u32 = 3_000;
+    type Order = fn(u32) -> u32;
+    let orders: [(&str, Order, usize); 5] = [
+        ("ascending", |n| n, 70),
+        ("three ascending runs", |n| n % 3 * COUNT + n, 70),
+        ("descending", |n| COUNT - n, 45),
+        ("descending behind a run", |n| if n < 100 { n } else { 2 * COUNT - n }, 45),
+        ("random", |n| crc32fast::hash(n.to_string().as_bytes()), 55),
+    ];
+
+    for (name, key, least_percent) in orders {
+        for bytes in [200, 1_100] {
+            let (mut store, _) = open(&disk()).unwrap();
+            store.insert(b"t", &[0xff; 5], b"behind all others").unwrap();
+            for n in 0..COUNT {
+                store.insert(b"t", &key(n).to_be_bytes(), &vec![1; bytes]).unwrap();
+            }
+            check(&store);
+
+            let used = store.stats().pages - store.stats().available_pages;
+            let percent = 100 * COUNT as usize * bytes / (used as usize * PAGE_BYTES);
+            assert!(percent >= least_percent, "{name}, {bytes} bytes: {percent} %");
+        }
+    }
+}
+
+#[test]
 fn overwriting_needs_a_bounded_file() {
     let (mut store, _) = open(&disk()).unwrap();
     let mut sizes = Vec::new();
