@@ -63,6 +63,9 @@ use crate::shell::interrupt::or_interrupted;
 /// How long to wait until the database is closed. Acknowledged writes are durable before that.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(5);
 
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+
 fn main() -> ExitCode {
     let arguments = Arguments::parse();
     let terminal = Terminal {

@@ -37,6 +37,9 @@ use exit::Failure;
 use psdb::env::descriptors;
 use settings::{Role, Settings};
 
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+
 fn main() -> ExitCode {
     let ended = match args::Arguments::parse().role {
         RoleArguments::Master(arguments) => start("master", arguments),
