@@ -165,7 +165,7 @@ impl EncodedDocument {
     pub fn merged(&self, patch: &EncodedDocument) -> EncodedDocument {
         let old = self.root();
         let new = patch.root();
-        let mut builder = Builder::new();
+        let mut builder = Builder::with_capacity(self.0.len() + patch.0.len());
         for (name, value) in old.iter() {
             builder.name(name);
             builder.value_ref(new.get(name).unwrap_or(value));

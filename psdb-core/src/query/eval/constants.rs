@@ -82,7 +82,8 @@ impl Table {
         // Of equal constants, keep the last one.
         let mut entries: Vec<(u64, u32)> = Vec::with_capacity(hashes.len());
         for (hash, at) in hashes {
-            let same_hash = entries.partition_point(|(other, _)| *other < hash);
+            let same_hash =
+                entries.iter().rposition(|(other, _)| *other < hash).map_or(0, |lower| lower + 1);
             let mut equal = None;
             for place in same_hash..entries.len() {
                 let other = &objects[entries[place].1 as usize];
@@ -98,7 +99,11 @@ impl Table {
 
         let first_bits = (usize::BITS - entries.len().leading_zeros()).max(1);
         let shift = u64::BITS - first_bits;
-        let start = |first: u64| entries.partition_point(|(hash, _)| hash >> shift < first) as u32;
+        let mut next = 0;
+        let start = |first: u64| {
+            next += entries[next..].iter().take_while(|(hash, _)| hash >> shift < first).count();
+            next as u32
+        };
         let starts = (0..=1 << first_bits).map(start).collect();
 
         let longest_text = values.iter().map(longest_text).max().unwrap_or(0);

@@ -13,7 +13,7 @@ impl Lexer<'_> {
             return Ok(self.raw_text(start, end));
         }
         let mut inside = Lexer::new(self.chars, start, end);
-        let mut text = String::new();
+        let mut text = String::with_capacity(end - start);
         while let Some(c) = inside.peek(0) {
             inside.character(c, &mut text)?;
         }
