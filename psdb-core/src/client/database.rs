@@ -409,13 +409,7 @@ impl<T: FromDocument> Database<T> {
         let deadline = self.router.deadline(self.timeout);
         let found = self.router.with_route(&self.name, deadline, |route| async move {
             let shard = shard_of(&route, id)?;
-            let request = ShardRequest::Get { database: route.info.id, ids: vec![id.clone()] };
-            match self.router.ask_shard(shard, &request, deadline).await? {
-                ShardResponse::Documents(mut documents) if documents.len() == 1 => {
-                    Ok(documents.pop().flatten())
-                }
-                _ => Err(Error::unexpected_response(&format!("shard {shard}"))),
-            }
+            self.router.read_single((shard, route.info.id), id, deadline).await
         });
         found.await
     }
@@ -674,22 +668,13 @@ impl<T: FromDocument> Database<T> {
         let written = self.router.with_route(&self.name, deadline, |route| {
             let operation = operation.clone();
             async move {
-                let shard = shard_of(&route, id)?;
-                let database = route.info.id;
-                let name = self.named.map(|named| (named, 1));
-                let written =
-                    self.router.write(shard, database, vec![operation], deadline, name).await;
-                Ok((shard, written?))
+                let place = (shard_of(&route, id)?, route.info.id);
+                self.router.write_single(place, operation, deadline, self.named).await
             }
         });
 
         let attempts = attempts_before(self.named);
-        let (shard, mut receipt) = written.await.map_err(|error| attempts.unsent(error))?;
-        let term = receipt.term;
-        let index = receipt.index;
-        let result =
-            receipt.results.pop().unwrap_or_else(|| Err(Error::unexpected_response("a shard")));
-        result.map(|written| Updated { version: written.version, shard, term, index })
+        written.await.map_err(|error| attempts.unsent(error))?
     }
 }
 

@@ -27,6 +27,7 @@ use super::idempotency::NamedRequest;
 use super::long_poll::{ReplicaAnswer, SILENCE_TIMEOUT};
 use super::map_cache::{MapCache, Route};
 use super::session::Session;
+use super::single::Combiners;
 use super::write_id::WriteId;
 use crate::codec::{EncodedDocument, PageKey, frame};
 use crate::env::lock::{Mutex, rank};
@@ -71,15 +72,17 @@ pub(super) struct RouterCore {
     session: Session,
     page_key: Mutex<Option<PageKey>, rank::PageKey>,
     programs: Programs,
+    pub(super) combiners: Combiners,
 }
 
 /// How long one attempt may take. A large document needs time on a slow link, so only the caller's
 /// deadline limits it; the transport notices a silent node.
 fn attempt_timeout(request: &ShardRequest) -> Duration {
     match request {
-        ShardRequest::Write { .. } | ShardRequest::Change { .. } | ShardRequest::Get { .. } => {
-            Duration::MAX
-        }
+        ShardRequest::Write { .. }
+        | ShardRequest::Change { .. }
+        | ShardRequest::Get { .. }
+        | ShardRequest::GetFirst { .. } => Duration::MAX,
         _ => PAGE_ATTEMPT_TIMEOUT,
     }
 }
@@ -98,6 +101,11 @@ impl Router {
     /// The same router, which also keeps `owner` alive.
     pub(super) fn keeping(&self, owner: Arc<dyn Send + Sync>) -> Router {
         Router { core: self.core.clone(), keeps_open: Some(owner) }
+    }
+
+    /// The router for a task that must not keep an embedded database open.
+    pub(super) fn core(&self) -> Arc<RouterCore> {
+        self.core.clone()
     }
 
     /// Whether this is a client of an embedded database.
@@ -124,6 +132,7 @@ impl RouterCore {
         let caller = LeaderCaller::new(env.clone(), transport);
         let session = Session::new(&env);
         RouterCore {
+            combiners: Combiners::new(&env, options),
             env,
             caller,
             masters: Mutex::new(masters),

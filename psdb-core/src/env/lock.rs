@@ -124,6 +124,7 @@ order_of_locks! {
     Session: "The numbers of a client's writes.",
     ClientMap: "The shard map by which a client finds shards.",
     Routes: "The databases that a client knows.",
+    NewestBatches: "The single requests that a client will send together.",
 
     // Transport.
     KnownLeaders: "The last known leader of each group.",

@@ -48,6 +48,14 @@ pub(super) fn has_runtime() -> bool {
     tokio::runtime::Handle::try_current().is_ok()
 }
 
+/// Tells runtimes apart.
+pub(crate) type RuntimeId = tokio::runtime::Id;
+
+/// The runtime of the caller.
+pub(crate) fn runtime_id() -> RuntimeId {
+    tokio::runtime::Handle::current().id()
+}
+
 /// Lets all other tasks run that are ready.
 pub async fn yield_now() {
     tokio::task::yield_now().await;

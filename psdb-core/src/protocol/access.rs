@@ -438,6 +438,7 @@ impl ShardRequest {
                 ShardNeed::Database(Role::Write, *database)
             }
             ShardRequest::Get { database, .. }
+            | ShardRequest::GetFirst { database, .. }
             | ShardRequest::Query { database, .. }
             | ShardRequest::Group { database, .. }
             | ShardRequest::Select { database, .. }

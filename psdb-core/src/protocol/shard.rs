@@ -219,6 +219,14 @@ pub enum ShardRequest {
         /// The change.
         change: DocumentChange,
     },
+    /// As [`ShardRequest::Get`], but the answer ends after the document with which it reaches
+    /// 1 MiB. Leaders of earlier releases do not know this request, and refuse it.
+    GetFirst {
+        /// The database.
+        database: DatabaseId,
+        /// The ids. The documents are returned in this order.
+        ids: Vec<DocumentId>,
+    },
 }
 
 impl ShardRequest {

@@ -17,9 +17,11 @@ use crate::protocol::{
     IndexDefinition, MasterResponse, Reply, ShardRequest, ShardResponse, WriteOp, WriteReceipt,
 };
 use crate::raft::{Applied, Group, ProposeError, Reconfigured};
-use crate::shard::{Command, Response, Shard};
+use crate::shard::{Command, DatabaseView, Response, Shard};
 use crate::transport::{Message, Service};
-use crate::types::{DatabaseId, Error, Limits, NodeId, Result, ShardId, validate_document_id};
+use crate::types::{
+    DatabaseId, DocumentId, Error, Limits, NodeId, Result, ShardId, validate_document_id,
+};
 
 /// How long the request to a replica to start an election may take.
 const TAKE_OVER_TIMEOUT: Duration = Duration::from_millis(500);
@@ -27,6 +29,8 @@ const TAKE_OVER_TIMEOUT: Duration = Duration::from_millis(500);
 const QUOTED_NAMES: &str = "an index on a lambda or on a field whose name needs quotes";
 /// The most operations in one write request.
 const WRITE_OPERATIONS: usize = 10_000;
+/// After how many bytes the answer to [`ShardRequest::GetFirst`] ends.
+const FIRST_BYTES: usize = 1 << 20;
 
 pub(super) type Answer<T> = std::result::Result<T, ProposeError>;
 
@@ -108,6 +112,7 @@ impl Core {
                 Box::pin(self.change(shard, replica, to, change, timeout)).await
             }
             request @ (ShardRequest::Get { .. }
+            | ShardRequest::GetFirst { .. }
             | ShardRequest::Indexes { .. }
             | ShardRequest::Stats { .. }) => {
                 replica.read_barrier(timeout).await?;
@@ -186,17 +191,10 @@ impl Core {
         let state = replica.state();
         match request {
             ShardRequest::Get { database, ids } => {
-                let view = state.database(database)?;
-                let read = move || {
-                    let found = ids.iter().map(|id| view.get(id));
-                    let bytes = found.map(|found| Ok(found?.map(|found| found.bytes().clone())));
-                    bytes.collect::<Result<Vec<_>>>()
-                };
-                // If no page has to be read from disk, the work is shorter than a change of
-                // threads.
-                let may_wait = replica.reads_may_wait();
-                let documents = if may_wait { self.env.blocking(read).await } else { read() };
-                Ok(ShardResponse::Documents(documents?))
+                self.get(replica, state.database(database)?, ids, usize::MAX).await
+            }
+            ShardRequest::GetFirst { database, ids } => {
+                self.get(replica, state.database(database)?, ids, FIRST_BYTES).await
             }
             ShardRequest::Stats { database } => {
                 Ok(ShardResponse::Stats(state.database(database)?.stats()))
@@ -210,6 +208,32 @@ impl Core {
             }
             _ => Err(Error::InvalidRequest { reason: "this is no simple read".into() }.into()),
         }
+    }
+
+    /// Reads documents by their ids, until they have `limit` bytes together.
+    async fn get(
+        &self,
+        replica: &Group<Shard>,
+        view: DatabaseView,
+        ids: Vec<DocumentId>,
+        limit: usize,
+    ) -> Answer<ShardResponse> {
+        let read = move || {
+            let mut documents = Vec::with_capacity(ids.len());
+            let mut bytes = 0;
+            for id in &ids {
+                let found = view.get(id)?.map(|found| found.bytes().clone());
+                bytes += found.as_ref().map_or(0, Bytes::len);
+                documents.push(found);
+                if bytes >= limit {
+                    break;
+                }
+            }
+            Ok(ShardResponse::Documents(documents))
+        };
+
+        // If no page has to be read from disk, the work is shorter than a change of threads.
+        if replica.reads_may_wait() { self.env.blocking(read).await } else { read() }
     }
 
     /// Makes another member of a shard's group the leader.

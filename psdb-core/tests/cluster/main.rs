@@ -6,6 +6,7 @@
 
 mod backups;
 mod bootstrap;
+mod busy_clients;
 mod clocks;
 mod computed_changes;
 mod databases;

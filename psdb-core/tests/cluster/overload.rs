@@ -107,10 +107,11 @@ async fn one_request_too_many_is_refused_at_once_and_for_certain() {
     cluster.partition(&["worker-1"], &["worker-2", "worker-3"]);
     cluster.partition(&["worker-2"], &["worker-3"]);
 
-    let impatient = cluster.client().with_timeout(Duration::from_millis(900));
+    // One client would combine its calls into few requests.
+    let impatient = || cluster.new_client().with_timeout(Duration::from_millis(900));
     let tasks: Vec<_> = (0..20)
         .map(|_| {
-            let notes = impatient.database("notes");
+            let notes = impatient().database("notes");
             cluster.env().spawn(async move { notes.insert_one(&json!({})).await })
         })
         .collect();
@@ -256,10 +257,11 @@ async fn one_read_too_many_is_refused_at_once() {
     cluster.partition(&["worker-1"], &["worker-2", "worker-3"]);
     cluster.partition(&["worker-2"], &["worker-3"]);
 
-    let impatient = cluster.client().with_timeout(Duration::from_millis(400));
+    // One client would combine its calls into few requests.
+    let impatient = || cluster.new_client().with_timeout(Duration::from_millis(400));
     let reads: Vec<_> = (0..20)
         .map(|_| {
-            let notes = impatient.database("notes");
+            let notes = impatient().database("notes");
             let id = id.clone();
             cluster.env().spawn(async move { notes.get(&id).await })
         })

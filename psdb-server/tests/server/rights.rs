@@ -562,6 +562,7 @@ fn shard_messages(database: DatabaseId) -> Vec<(ShardRequest, &'static str)> {
             "write admin",
         ),
         (ShardRequest::Get { database, ids: Vec::new() }, readers),
+        (ShardRequest::GetFirst { database, ids: Vec::new() }, readers),
         (ShardRequest::Query { database, handle: 1, query: query() }, readers),
         (ShardRequest::Group { database, handle: 2, grouping }, readers),
         (
