@@ -3,9 +3,10 @@
 //!
 //! In each round every engine starts with new files, and runs alone.
 //!
-//! `--quick` measures one short round. `--check` exits with 1 when a goal is missed. The last line
-//! is `goals met: N of M`. Other arguments select the rows that contain one of them, for a profile:
-//! `'insert | 256 | PSDB |'`. Only full runs write the page.
+//! `--quick` measures one round. With `--long` each row takes 10 s, not 2 s. `--check` exits with 1
+//! when a goal is missed. The last line is `goals met: N of M`. Other arguments select the rows
+//! that contain one of them, for a profile: `'insert | 256 | PSDB |'`. Only full runs write the
+//! page.
 
 mod engines;
 mod grpc;
@@ -91,13 +92,14 @@ async fn main() {
         std::env::args().skip(1).partition(|argument| argument.starts_with("--"));
     let has = |wanted: &str| flags.iter().any(|flag| flag == wanted);
     let rounds = if has("--quick") { 1 } else { 3 };
+    let time = Duration::from_secs(if has("--long") { 10 } else { 2 });
 
     let etcd = Etcd::version().expect("etcd is installed; Debian has it as etcd-server");
     let server = psdb_server();
     let load_before = psdb_benches::load();
     let mut rows = all_rows();
     rows.retain(|row| selected.is_empty() || selected.iter().any(|part| row.name().contains(part)));
-    unless_stopped(measure(&mut rows, rounds, &server)).await;
+    unless_stopped(measure(&mut rows, rounds, time, &server)).await;
 
     let lines: Vec<String> = rows.iter().map(Row::line).collect();
     let table = format!("{COLUMNS}\n{}\n", lines.join("\n"));
@@ -106,7 +108,7 @@ async fn main() {
     report.figure("rivals", format!("{etcd}, SQLite {}", rusqlite::version()));
     report.print_goals();
 
-    if !has("--quick") && selected.is_empty() {
+    if !has("--quick") && !has("--long") && selected.is_empty() {
         let pages = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/benchmarks");
         report.write(
             &pages.join("cluster.md"),
@@ -141,14 +143,13 @@ fn all_rows() -> Vec<Row> {
     rows
 }
 
-async fn measure(rows: &mut [Row], rounds: usize, server: &Path) {
-    const TIME: Duration = Duration::from_secs(2);
+async fn measure(rows: &mut [Row], rounds: usize, time: Duration, server: &Path) {
     let kinds: std::collections::BTreeSet<Kind> = rows.iter().map(|row| row.kind).collect();
     for _ in 0..rounds {
         for &kind in &kinds {
             let engine = Engine::start(kind, server).await;
             for row in rows.iter_mut().filter(|row| row.kind == kind) {
-                row.rounds.push(engine.measure(row.operation, row.clients, TIME).await);
+                row.rounds.push(engine.measure(row.operation, row.clients, time).await);
             }
             engine.stop().await;
         }
