@@ -15,6 +15,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::stream::{Stream, unfold};
@@ -34,6 +35,8 @@ pub const QUEUE: usize = 1_024;
 const BATCH_MESSAGES: usize = 256;
 /// A batch is full when its messages have this size together.
 const BATCH_BYTES: usize = 1 << 20;
+/// A stream is busy for this time after a batch of several messages. Heartbeats are further apart.
+const BUSY_TIME: Duration = Duration::from_millis(20);
 
 /// Turns a queue into a stream of batches made by `wrap`. The stream ends when all senders are
 /// gone.
@@ -57,14 +60,15 @@ pub fn wanted_in_batches<Q: Send, T: Send, B>(
     size: fn(&T) -> usize,
     wrap: fn(Vec<T>) -> B,
 ) -> impl Stream<Item = B> + Send {
-    unfold((queue, take, false), move |(mut queue, take, was_shared)| async move {
+    unfold((queue, take, None), move |(mut queue, take, shared_at)| async move {
         let first = loop {
             if let Some(first) = take(queue.recv().await?) {
                 break first;
             }
         };
 
-        if was_shared {
+        let now = Instant::now();
+        if shared_at.is_some_and(|at| now.elapsed_since(at) < BUSY_TIME) {
             // Tasks that are ready may have messages too, which then share one system call.
             tokio::task::yield_now().await;
         }
@@ -77,8 +81,8 @@ pub fn wanted_in_batches<Q: Send, T: Send, B>(
                 batch.push(next);
             }
         }
-        let is_shared = batch.len() > 1;
-        Some((wrap(batch), (queue, take, is_shared)))
+        let shared_at = (batch.len() > 1).then_some(now);
+        Some((wrap(batch), (queue, take, shared_at)))
     })
 }
 
