@@ -20,6 +20,7 @@
 //! | 1 | documents get the leader's time without correction; sessions are kept for an hour; leases of locks are measured in elapsed time; definitions of indexes may have names in quotes, and lambdas |
 //! | 2 | the metadata may have users |
 //! | 3 | a new index of more than one batch is built from sorted runs |
+//! | 4 | the name of a request belongs to its user; PSDB may have databases of its own |
 //!
 //! Invariant: the level of a group never falls.
 
@@ -33,7 +34,7 @@ use super::state_machine::StateError;
 use crate::codec::frame::{self, FrameError};
 
 /// The newest level that this build understands.
-pub(crate) const NEWEST: u32 = 3;
+pub(crate) const NEWEST: u32 = 4;
 
 /// The highest level to which the groups of one node may be raised. Without masters this is the
 /// newest level.
