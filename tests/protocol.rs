@@ -13,7 +13,10 @@ use prost::Message as _;
 use prost_types::field_descriptor_proto::{Label, Type};
 use prost_types::{DescriptorProto, EnumDescriptorProto, FieldDescriptorProto, FileDescriptorSet};
 
-const RELEASED: &[(&str, &str)] = &[("9e68155", include_str!("released/9e68155.txt"))];
+const RELEASED: &[(&str, &str)] = &[
+    ("9e68155", include_str!("released/9e68155.txt")),
+    ("16d7c18", include_str!("released/16d7c18.txt")),
+];
 
 /// What programs speak, and what nodes speak among themselves.
 const DESCRIPTORS: [&[u8]; 2] = [

@@ -11,3 +11,8 @@ mod promises;
 fn scripts_for_9e68155_go_on_working() {
     promises::check(env!("CARGO_BIN_EXE_psdb"), include_str!("9e68155.txt"));
 }
+
+#[test]
+fn scripts_for_16d7c18_go_on_working() {
+    promises::check(env!("CARGO_BIN_EXE_psdb"), include_str!("16d7c18.txt"));
+}

@@ -8,7 +8,8 @@ use std::path::Path;
 use psdb_core::Cluster;
 use psdb_core::client::IndexDefinition;
 
-use crate::expected::{check_database, lines};
+use crate::archive::unpack;
+use crate::expected::{check_database, check_definitions, lines};
 
 #[tokio::test]
 async fn a_backup_of_version_1_is_restored() {
@@ -29,4 +30,18 @@ async fn a_backup_of_version_1_is_restored() {
     client.delete_database("notes").await.expect("deletes");
     cluster.restore_from(&saved).number(1).databases(["notes"]).await.expect("restores one");
     check_database(&client.database("notes"), &lines(&saved, "notes")[..1]).await;
+}
+
+#[tokio::test]
+async fn a_backup_of_16d7c18_is_restored() {
+    let place = unpack("16d7c18/embedded.tar.xz");
+    let expected = place.path().join("embedded-expected");
+    let cluster = Cluster::memory().await.expect("opens");
+    let client = cluster.client();
+
+    cluster.restore_from(place.path().join("backup")).await.expect("restores");
+    for database in ["films", "guarded", "odd", "emptied"] {
+        check_database(&client.database(database), &lines(&expected, database)).await;
+    }
+    check_definitions(&client, &expected).await;
 }

@@ -4,7 +4,8 @@
 //! `released/COMMIT/` holds what the build of that commit has written, and a list of its content.
 //! These files never change. A build with other formats adds a folder of its own: `frame-3/` is the
 //! same embedded database after it was used by a build that writes frames of version 3.
-//! `level-N/` has databases that were closed while a build with that level made an index.
+//! `level-2/` and `level-3/` have databases that were closed while a build with that level made an
+//! index. `level-4/` is the embedded database of 16d7c18 after it was used by a build of level 4.
 //!
 //! ```text
 //! embedded.tar.xz   embedded/            an embedded database, closed properly
@@ -12,6 +13,7 @@
 //!                   embedded-expected/   every document of each database, one a line; its indexes
 //!                   killed.acknowledged  the ids that the killed database had acknowledged; it may
 //!                                        have one more document
+//!                   backup/              a backup of `embedded/`, from 16d7c18 on
 //! cluster.tar.xz    cluster/             m1 to m3 and w1 to w3, all killed at the same time
 //!                   cluster-expected/    as above
 //!                   cluster.lock.json    a lock that was held at that time
@@ -52,7 +54,12 @@ fn check_files(directory: &Path) {
 }
 
 /// One archive for each version of the formats.
-const EMBEDDED: [&str; 2] = ["9e68155/embedded.tar.xz", "frame-3/embedded.tar.xz"];
+const EMBEDDED: [&str; 4] = [
+    "9e68155/embedded.tar.xz",
+    "frame-3/embedded.tar.xz",
+    "16d7c18/embedded.tar.xz",
+    "level-4/embedded.tar.xz",
+];
 
 /// A database that was closed properly has all its documents, indexes and settings, also after this
 /// build has written to it.
@@ -126,11 +133,17 @@ async fn check_killed(archive: &str) {
 /// How long before the end of a lock's lease the cluster is started.
 const LEASE_LEFT: Duration = Duration::from_secs(20);
 
-/// A cluster whose nodes were killed has all its documents and settings. A lock that was held then
-/// is still held until its lease ends.
+/// A cluster whose nodes were killed has all its documents, settings and users. A lock that was
+/// held then is still held until its lease ends.
 #[tokio::test(start_paused = true)]
 async fn a_cluster_has_all_its_content_and_a_lock_is_held_until_its_lease_ends() {
-    let place = unpack("9e68155/cluster.tar.xz");
+    for (commit, users) in [("9e68155", &[][..]), ("16d7c18", &["reader"])] {
+        check_cluster(commit, users).await;
+    }
+}
+
+async fn check_cluster(commit: &str, users: &[&str]) {
+    let place = unpack(&format!("{commit}/cluster.tar.xz"));
     let directory = place.path().join("cluster");
     let expected = place.path().join("cluster-expected");
 
@@ -151,6 +164,8 @@ async fn a_cluster_has_all_its_content_and_a_lock_is_held_until_its_lease_ends()
         check_database(&client.database(database), &lines(&expected, database)).await;
     }
     check_definitions(&client, &expected).await;
+    let rules = client.access().await.expect("lists the users");
+    assert_eq!(rules.users.keys().collect::<Vec<_>>(), users);
 
     let nightly = client.lock("nightly").holder("tomorrow").wait(LEASE_LEFT * 2);
     let granted = nightly.acquire().await.expect("its lease ends");

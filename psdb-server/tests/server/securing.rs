@@ -22,7 +22,8 @@ use tokio::task::JoinHandle;
 use super::support::certificates::Certificates;
 use super::support::deadline::eventually;
 use super::support::processes::{BINARY, Processes, channel};
-use super::upgrade::{Released, check_documents, insert};
+use super::support::released::Released;
+use super::upgrade::{check_documents, insert};
 
 const STEP_TIMEOUT: Duration = Duration::from_mins(1);
 const ALL: [&str; 6] = ["m1", "m2", "m3", "w1", "w2", "w3"];
@@ -71,7 +72,7 @@ async fn roll(cluster: &mut Processes, client: &Client, change: impl Fn(&str) ->
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_running_cluster_gets_tls_and_users_while_clients_write() {
-    let released = match Released::unpack() {
+    let released = match Released::unpack("9e68155") {
         Ok(released) => released,
         Err(reason) => return println!("SKIPPED securing: {reason}"),
     };

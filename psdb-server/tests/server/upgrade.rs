@@ -11,70 +11,23 @@
 //! skipped and prints that.
 
 use std::collections::BTreeSet;
-use std::io::{BufRead as _, BufReader, ErrorKind, Read as _, Write as _};
-use std::os::unix::fs::PermissionsExt as _;
-use std::path::{Path, PathBuf};
+use std::io::{BufRead as _, BufReader, Write as _};
+use std::path::Path;
 use std::process::{Command, Stdio};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
-use lzma_rust2::XzReader;
 use psdb::{Address, Client, Database, Document, Error, ShardId};
 use serde_json::{Value, json};
 
 use super::support::deadline::eventually;
 use super::support::processes::{BINARY, Processes};
+use super::support::released::Released;
 
-/// The name of the test, for the message that it is skipped.
-const TEST_NAME: &str = "upgrade::a_cluster_is_upgraded_node_by_node_and_back_while_clients_write";
-/// The released build.
-const COMMIT: &str = "9e68155";
 /// How long a step of the upgrade may take.
 const STEP_TIMEOUT: Duration = Duration::from_mins(1);
 const SHARDS: u32 = 4;
-
-/// The programs of a release, in a directory of their own.
-pub(crate) struct Released {
-    pub(crate) server: String,
-    shell: String,
-    _place: tempfile::TempDir,
-}
-
-impl Released {
-    /// Unpacks the programs, and returns an error if they are missing or do not run.
-    pub(crate) fn unpack() -> Result<Released, String> {
-        let root = PathBuf::from(env!("CARGO_MANIFEST_DIR"));
-        let packed = root.join(format!("../../shared/released/{COMMIT}/bin"));
-        let place = tempfile::tempdir().expect("a directory for the test");
-        let unpack = |name: &str| {
-            let path = packed.join(format!("{name}.xz"));
-            let packed =
-                std::fs::read(&path).map_err(|error| format!("{}: {error}", path.display()))?;
-            let mut program = Vec::new();
-            XzReader::new(&packed[..], false).read_to_end(&mut program).expect("it is whole");
-            let path = place.path().join(name);
-            std::fs::write(&path, program).expect("it can be written");
-            let executable = std::fs::Permissions::from_mode(0o755);
-            std::fs::set_permissions(&path, executable).expect("it is ours");
-            let ran = loop {
-                match Command::new(&path).arg("--version").output() {
-                    // Another test may start a process at this moment, which then has the file
-                    // open, too.
-                    Err(error) if error.kind() == ErrorKind::ExecutableFileBusy => {}
-                    ran => break ran,
-                }
-            };
-            match ran {
-                Ok(output) if output.status.success() => Ok(path.display().to_string()),
-                other => Err(format!("{} does not run here: {other:?}", path.display())),
-            }
-        };
-        let server = unpack("psdb-server")?;
-        let shell = unpack("psdb")?;
-        Ok(Released { server, shell, _place: place })
-    }
-}
 
 /// Clients that insert documents until they are stopped, and the ids that were acknowledged to
 /// them.
@@ -329,12 +282,21 @@ impl Upgrade {
     }
 }
 
-/// A cluster is upgraded while clients write, goes back in part, and is then completely upgraded.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_cluster_is_upgraded_node_by_node_and_back_while_clients_write() {
-    let released = match Released::unpack() {
+async fn a_cluster_of_9e68155_is_upgraded_node_by_node_and_back_while_clients_write() {
+    upgrade_from("9e68155").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_cluster_of_16d7c18_is_upgraded_node_by_node_and_back_while_clients_write() {
+    upgrade_from("16d7c18").await;
+}
+
+/// A cluster is upgraded while clients write, goes back in part, and is then completely upgraded.
+async fn upgrade_from(commit: &str) {
+    let released = match Released::unpack(commit) {
         Ok(released) => released,
-        Err(reason) => return println!("SKIPPED {TEST_NAME}: {reason}"),
+        Err(reason) => return println!("SKIPPED the upgrade from {commit}: {reason}"),
     };
     let old = released.server.as_str();
     let new = BINARY;

@@ -6,4 +6,5 @@ pub(super) mod deadline;
 pub(crate) mod faults;
 pub(super) mod namespaces;
 pub(super) mod processes;
+pub(super) mod released;
 pub(crate) mod small_disks;
