@@ -11,6 +11,7 @@
 //! `tls` encrypts the connections and checks who is on the other side.
 
 mod access;
+mod answer_end;
 mod api;
 mod args;
 mod dev;

@@ -1,5 +1,8 @@
 //! Idempotency keys: a caller names its write, and can send it again through any client.
 //!
+//! A key belongs to its user. The key of a write of documents also belongs to the database. Other
+//! users, and writes to other databases, can use the same key for something else.
+//!
 //! A key is a session of its own with one write in it (or one for each batch, if a write is sent in
 //! several batches). The groups remember this session like any other. A group may have forgotten it
 //! when a retry comes, and then cannot distinguish the retry from a new write. So the caller must
@@ -12,17 +15,17 @@
 //! - Longer ago, or the caller does not say: the retry fails with [`Error::SessionEvicted`], and
 //!   its outcome is unknown.
 //! - The write only inserts documents whose `_id` is made from the key: the retry is applied at any
-//!   time. A document that exists is from an earlier attempt. A document that was deleted since is
-//!   inserted again.
+//!   time. A document that exists counts as inserted if it has the same fields (`reinsert`). A
+//!   document that was deleted since is inserted again.
 //!
 //! Invariant: a retry is never applied as a new write, except for these insertions.
 //!
-//! **Not supported:** detecting two different writes with one key. The second gets the answer of
-//! the first.
+//! **Not supported:** detecting two different writes of one user and database with one key. The
+//! second gets the answer of the first.
 
 use std::time::Duration;
 
-use crate::protocol::WriteOp;
+use crate::protocol::{RequestOwner, UserKey, WriteOp};
 use crate::sharding::HashVersion;
 use crate::types::{ClientId, Error, LogIndex, RequestId, Result};
 
@@ -33,6 +36,7 @@ const NAME_BYTES: usize = 64;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct NamedRequest {
     session: ClientId,
+    user: Option<UserKey>,
     retry: bool,
     sent_ago: Option<Duration>,
     names_documents: bool,
@@ -40,7 +44,7 @@ pub struct NamedRequest {
 
 impl NamedRequest {
     /// Makes a key from `name`: 1 to 64 of `A-Z a-z 0-9 _ -`, such as a UUID. Use it for no other
-    /// write.
+    /// write of this user to this database.
     ///
     /// Set `retry` if the write may have been sent before with this key.
     ///
@@ -58,6 +62,7 @@ impl NamedRequest {
         }
         Ok(NamedRequest {
             session: session_of(name),
+            user: None,
             retry,
             sent_ago: None,
             names_documents: false,
@@ -70,10 +75,21 @@ impl NamedRequest {
         NamedRequest { retry: true, sent_ago: Some(age), ..self }
     }
 
-    /// Declares that each inserted document has an `_id` made from this key, which no other write
-    /// uses. Such documents can be inserted again at any time.
+    /// Declares that each inserted document has an `_id` made from this key. Such documents can be
+    /// inserted again at any time. If another document has the `_id`, the insertion fails with
+    /// [`Error::DocumentExists`].
     pub fn with_ids_from_name(self) -> NamedRequest {
         NamedRequest { names_documents: true, ..self }
+    }
+
+    /// The same key, as one of this user.
+    pub(super) fn of_user(self, user: Option<UserKey>) -> NamedRequest {
+        NamedRequest { user, ..self }
+    }
+
+    /// Who sends the write.
+    pub(super) fn owner(self) -> RequestOwner {
+        RequestOwner { user: self.user, is_first: !self.retry }
     }
 
     /// How long ago the write was first sent, if that is known.

@@ -35,6 +35,7 @@ mod page_token;
 mod paging;
 mod query_handle;
 mod quoted_fields;
+mod reinsert;
 mod restore;
 mod router;
 mod saved_users;
@@ -52,6 +53,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use crate::env::Env;
+use crate::protocol::UserKey;
 use crate::transport::Transport;
 use crate::types::Address;
 use router::Router;
@@ -111,6 +113,8 @@ pub struct Client {
     router: Arc<Router>,
     timeout: Duration,
     named: Option<NamedRequest>,
+    /// The user to whom idempotency keys belong, if this is the client of a node.
+    user: Option<UserKey>,
 }
 
 impl Client {
@@ -125,7 +129,7 @@ impl Client {
         options: ClientOptions,
     ) -> Client {
         let router = Router::new(env, transport, masters, options);
-        Client { router: Arc::new(router), timeout: options.timeout, named: None }
+        Client { router: Arc::new(router), timeout: options.timeout, named: None, user: None }
     }
 
     /// The same client, which also keeps `owner` alive, as does everything that it makes.
@@ -135,7 +139,7 @@ impl Client {
 
     /// The same client with another time limit for each request, retries included.
     pub fn with_timeout(&self, timeout: Duration) -> Client {
-        Client { router: self.router.clone(), timeout, named: self.named }
+        Client { timeout, ..self.clone() }
     }
 
     /// The same client for one write, which is sent under an idempotency key of the caller.
@@ -144,8 +148,18 @@ impl Client {
     /// when the caller itself sends the write again, perhaps through another client: the write is
     /// applied once, and each answer is the first one. The caller must give a document without an
     /// `_id` the same `_id` each time.
+    ///
+    /// The key belongs to the client's user, and for a write of documents also to the database.
     pub fn named(&self, request: NamedRequest) -> Client {
-        Client { router: self.router.clone(), timeout: self.timeout, named: Some(request) }
+        Client { named: Some(request.of_user(self.user)), ..self.clone() }
+    }
+
+    /// The same client for a server that writes on behalf of a user: the keys that are given to
+    /// [`Client::named`] from now on belong to this user.
+    ///
+    /// Applications do not need this. A node knows the user of each of their requests.
+    pub fn on_behalf_of(&self, user: UserKey) -> Client {
+        Client { user: Some(user), ..self.clone() }
     }
 
     /// The database called `name`, which need not exist yet; nothing is sent.

@@ -34,10 +34,12 @@ use crate::env::lock::{Mutex, rank};
 use crate::env::{Env, Instant};
 use crate::protocol::{
     ChangeOutcome, DatabaseInfo, DatabaseState, DocumentChange, MasterRequest, MasterResponse,
-    Reply, ShardRequest, ShardResponse, WriteOp, WriteReceipt, Written,
+    Reply, ShardRequest, ShardResponse, WriteOp, WriteReceipt,
 };
 use crate::query::Programs;
-use crate::transport::leader_caller::{Attempts, CallError, LeaderCaller, Target};
+use crate::transport::leader_caller::{
+    Attempts, CallError, LeaderCaller, Target, is_unknown_request,
+};
 use crate::transport::{BoxFuture, Found, Message, Service, Transport};
 use crate::types::{
     Address, DatabaseId, DocumentId, Error, GroupId, Outcome, RequestId, Result, ShardId,
@@ -81,6 +83,7 @@ fn attempt_timeout(request: &ShardRequest) -> Duration {
     match request {
         ShardRequest::Write { .. }
         | ShardRequest::Change { .. }
+        | ShardRequest::Owned { .. }
         | ShardRequest::Get { .. }
         | ShardRequest::GetFirst { .. } => Duration::MAX,
         _ => PAGE_ATTEMPT_TIMEOUT,
@@ -279,7 +282,8 @@ impl RouterCore {
         let mut id = self.masters_write_id(named);
         let mut is_renewed = false;
         loop {
-            let answer = self.command_masters(&request(id.request), deadline, &mut attempts).await;
+            let request = request(id.request);
+            let answer = self.command_masters(&id.message(&request), deadline, &mut attempts).await;
             match answer {
                 // The first refusal only means that the masters do not know this client (any more).
                 // Their answers have no log index, so the client could not observe one before.
@@ -502,7 +506,7 @@ impl RouterCore {
         let what = format!("shard {shard}");
         let group = GroupId::of_shard(shard);
         let target = Target { what: &what, service: Service::Shard, group };
-        let body = frame::encode_sized(request, request.size_bytes());
+        let body = frame::encode_sized(frame::VERSION, request, request.size_bytes());
         let attempt = attempt_timeout(request);
 
         loop {
@@ -549,12 +553,14 @@ impl RouterCore {
 
         loop {
             request = ShardRequest::Write { request: id.request, database, operations };
-            let answer = self.ask_leader_with(shard, &request, deadline, &mut attempts).await;
+            let message = id.message(&request);
+            let answer = self.ask_leader_with(shard, &message, deadline, &mut attempts).await;
             match answer {
                 Ok((_, ShardResponse::Written(mut receipt))) => {
                     self.session.observe(group, receipt.index);
-                    if is_repeated {
-                        receipt.results.iter_mut().for_each(accept_existing);
+                    if is_repeated && let ShardRequest::Write { operations, .. } = &request {
+                        let (place, results) = ((shard, database), &mut receipt.results);
+                        Box::pin(self.judge_existing(place, operations, results, deadline)).await;
                     }
                     return Ok(receipt);
                 }
@@ -575,7 +581,7 @@ impl RouterCore {
                         id.request.observed = index;
                     }
                 }
-                // These documents can be inserted again: one that exists is of an earlier attempt.
+                // These documents can be inserted again: none of them can be stored twice.
                 Err(Error::SessionEvicted { horizon, .. })
                     if !is_repeated && only_inserts_ids_from_key(named, &request) =>
                 {
@@ -612,7 +618,8 @@ impl RouterCore {
             let change = change.clone();
             let request = ShardRequest::Change { request: id.request, database, change };
             let before = std::mem::take(&mut attempts.uncertain);
-            let answer = self.ask_leader_with(shard, &request, deadline, &mut attempts).await;
+            let message = id.message(&request);
+            let answer = self.ask_leader_with(shard, &message, deadline, &mut attempts).await;
             may_arrive |= attempts.uncertain;
             attempts.uncertain |= before;
 
@@ -624,8 +631,9 @@ impl RouterCore {
                     let operations = vec![marker(self.env.document_id())];
                     let request = id.request;
                     let request = ShardRequest::Write { request, database, operations };
+                    let message = id.message(&request);
                     let taken =
-                        self.ask_leader_with(shard, &request, deadline, &mut attempts).await;
+                        self.ask_leader_with(shard, &message, deadline, &mut attempts).await;
                     taken.map_err(|error| attempts.conclude(error))?;
                 }
                 Ok((_, ShardResponse::Changed(outcome))) => {
@@ -698,13 +706,6 @@ fn only_inserts_ids_from_key(named: Option<NamedRequest>, request: &ShardRequest
     named.makes_ids_of(operations)
 }
 
-/// Counts a document that exists as inserted: an earlier attempt did it.
-fn accept_existing(result: &mut Result<Written>) {
-    if let Err(Error::DocumentExists { .. }) = result {
-        *result = Ok(Written { version: 1 });
-    }
-}
-
 /// Returns the error if no answer came. A refusal is an answer: nodes of the first release do not
 /// understand some requests.
 fn require_answer<T>(answer: Result<T>, attempts: &Attempts) -> Result<Result<T>> {
@@ -717,7 +718,7 @@ fn require_answer<T>(answer: Result<T>, attempts: &Attempts) -> Result<Result<T>
 /// Explains the refusal of a node that does not know changes which it has to compute.
 fn name_old_release(error: Error) -> Error {
     match error {
-        Error::InvalidRequest { reason } if reason.contains("does not decode") => Error::NotReady {
+        error if is_unknown_request(&error) => Error::NotReady {
             what: "a change that the database computes".into(),
             reason: "the shard's leader is of an earlier release; upgrade all workers first".into(),
         },

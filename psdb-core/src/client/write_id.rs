@@ -10,11 +10,13 @@
 //!
 //! [`Error::SessionEvicted`]: crate::Error::SessionEvicted
 
+use std::borrow::Cow;
 use std::time::Duration;
 
 use super::idempotency::NamedRequest;
 use super::session::{Session, Ticket};
 use crate::env::{Env, Instant};
+use crate::protocol::{Ownable, RequestOwner};
 use crate::types::{GroupId, LogIndex, RequestId};
 
 /// The request id of a write: a number of the client's session, or made from an idempotency key.
@@ -25,6 +27,8 @@ pub(super) struct WriteId<'a> {
     pub(super) request: RequestId,
     /// `None` for a write with an idempotency key.
     ticket: Option<Ticket>,
+    /// `None` for a write without an idempotency key. Its id is random, so no other write has it.
+    owner: Option<RequestOwner>,
     begun: Instant,
     /// How long before `begun` the write was first sent; `None` if not known, or after
     /// [`WriteId::take_age`].
@@ -50,6 +54,7 @@ impl<'a> WriteId<'a> {
                 group,
                 request,
                 ticket: Some(ticket),
+                owner: None,
                 begun,
                 sent_ago: None,
             };
@@ -59,7 +64,16 @@ impl<'a> WriteId<'a> {
         let observed = if named.is_retry() { LogIndex(0) } else { session.observed(group) };
         let sent_ago = if named.is_retry() { named.sent_ago() } else { Some(Duration::ZERO) };
         let request = named.request(number, observed);
-        WriteId { env, session, group, request, ticket: None, begun, sent_ago }
+        let owner = Some(named.owner());
+        WriteId { env, session, group, request, ticket: None, owner, begun, sent_ago }
+    }
+
+    /// The message for `request`, which has this id.
+    pub(super) fn message<'r, R: Ownable + Clone>(&self, request: &'r R) -> Cow<'r, R> {
+        match self.owner {
+            Some(owner) => Cow::Owned(request.clone().with_owner(owner)),
+            None => Cow::Borrowed(request),
+        }
     }
 
     /// Makes this the id of a new write that has observed `horizon`. Call it only if no attempt

@@ -98,14 +98,14 @@ pub(crate) fn encode_as<T: Serialize>(version: u8, value: &T) -> Bytes {
     frame
 }
 
-/// As [`encode`], for a value that takes about `size_bytes` bytes. A long frame gets its memory at
-/// once. Otherwise it would be copied each time when it grows.
-pub(crate) fn encode_sized<T: Serialize>(value: &T, size_bytes: usize) -> Bytes {
+/// As [`encode_as`], for a value that takes about `size_bytes` bytes. A long frame gets its memory
+/// at once. Otherwise it would be copied each time when it grows.
+pub(crate) fn encode_sized<T: Serialize>(version: u8, value: &T, size_bytes: usize) -> Bytes {
     if size_bytes <= KEPT_BUFFER_BYTES {
-        return encode(value);
+        return encode_as(version, value);
     }
     let mut bytes = Vec::with_capacity(HEADER_BYTES + size_bytes);
-    write(VERSION, value, &mut bytes);
+    write(version, value, &mut bytes);
     Bytes::from(bytes)
 }
 
@@ -184,7 +184,7 @@ mod tests {
     //! Proves that a decoded frame has the encoded value, and that every flipped, missing or added
     //! byte is an error.
 
-    use super::{FrameError, KEPT_BUFFER_BYTES, decode, encode, encode_sized};
+    use super::{FrameError, KEPT_BUFFER_BYTES, VERSION, decode, encode, encode_sized};
 
     #[test]
     fn round_trips() {
@@ -197,7 +197,11 @@ mod tests {
         for length in [0, 1_000, 2 * KEPT_BUFFER_BYTES] {
             let value = "x".repeat(length);
             for expected in [0, length, KEPT_BUFFER_BYTES + 1, 4 * KEPT_BUFFER_BYTES] {
-                assert_eq!(encode_sized(&value, expected), encode(&value), "{length} {expected}");
+                assert_eq!(
+                    encode_sized(VERSION, &value, expected),
+                    encode(&value),
+                    "{length} {expected}"
+                );
             }
         }
     }

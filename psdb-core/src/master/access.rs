@@ -18,10 +18,11 @@ use crate::env::lock::{Mutex, rank};
 use crate::env::{Env, Instant};
 use crate::metadata::{Command, Metadata, Response};
 use crate::protocol::{
-    AccessChange, AccessRequest, AccessResponse, AccessRules, Hidden, NodeProblem, Right,
-    SavedUser, SavedUsers, UserRecord,
+    AccessChange, AccessRequest, AccessResponse, AccessRules, Hidden, NodeProblem, RequestOwner,
+    Right, SavedUser, SavedUsers, UserRecord,
 };
-use crate::types::{Error, RequestId, Result, validate_database_name};
+use crate::raft::ScopedId;
+use crate::types::{Error, Result, validate_database_name};
 
 /// The level of the masters' group from which on there can be users (`raft::level`).
 const LEVEL: u32 = 2;
@@ -101,6 +102,7 @@ impl Core {
         &self,
         metadata: &Metadata,
         request: AccessRequest,
+        owner: RequestOwner,
         timeout: Duration,
     ) -> Answer<AccessResponse> {
         match request {
@@ -116,7 +118,7 @@ impl Core {
                 Ok(self.newer_rules(known, wait.min(timeout / 3 * 2)).await)
             }
             AccessRequest::Change { request, change } => {
-                self.change_access(request, change, timeout).await?;
+                self.change_access(ScopedId::new(request, owner, None), change, timeout).await?;
                 Ok(AccessResponse::Changed)
             }
         }
@@ -142,7 +144,7 @@ impl Core {
 
     async fn change_access(
         &self,
-        request: RequestId,
+        request: ScopedId,
         change: AccessChange,
         timeout: Duration,
     ) -> Answer<()> {
@@ -162,7 +164,7 @@ impl Core {
             part.copy_from_slice(&self.env.random_u64().to_le_bytes());
         }
         let command = Command::ChangeAccess { change, key: Hidden(key) };
-        let applied = self.group.propose(Some(request), &command, timeout).await?;
+        let applied = self.group.propose_in_scope(Some(request), &command, timeout).await?;
         if let Response::Refused(error) = applied.response {
             return Err(error.into());
         }

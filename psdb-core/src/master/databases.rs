@@ -12,7 +12,8 @@ use std::time::Duration;
 use super::service::{Answer, Loads, incomplete};
 use super::{Core, placement};
 use crate::metadata::{Command, Metadata, Response};
-use crate::protocol::{DatabaseInfo, IndexDefinition, MasterRequest};
+use crate::protocol::{DatabaseInfo, IndexDefinition, MasterRequest, RequestOwner};
+use crate::raft::ScopedId;
 use crate::sharding::RingSpec;
 use crate::types::{Error, Outcome, RequestId, Result, ShardId, validate_database_name};
 
@@ -25,9 +26,11 @@ impl Core {
         &self,
         metadata: &Metadata,
         request: MasterRequest,
+        owner: RequestOwner,
         timeout: Duration,
     ) -> Answer<DatabaseInfo> {
         let (id, command) = self.command_for(metadata, request)?;
+        let id = ScopedId::new(id, owner, None);
         let database = self.propose_definition(id, &command, timeout).await?;
         match command {
             Command::CreateDatabase { .. } => {
@@ -72,11 +75,11 @@ impl Core {
 
     async fn propose_definition(
         &self,
-        request: RequestId,
+        request: ScopedId,
         command: &Command,
         timeout: Duration,
     ) -> Answer<DatabaseInfo> {
-        match self.group.propose(Some(request), command, timeout).await?.response {
+        match self.group.propose_in_scope(Some(request), command, timeout).await?.response {
             Response::Database(database) => Ok(database),
             Response::Refused(error) => Err(error.into()),
             _ => Err(Error::unexpected_response("the metadata").into()),

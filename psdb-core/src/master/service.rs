@@ -18,11 +18,11 @@ use crate::codec::{PageKey, frame};
 use crate::metadata::{Command, Metadata, Registration, Response, moving_of};
 use crate::protocol::{
     DatabaseInfo, DatabaseState, Heartbeat, HeartbeatReply, MasterInfo, MasterRequest,
-    MasterResponse, Reply, ShardInfo, ShardLoad, WorkerInfo, WorkerStatus,
+    MasterResponse, Ownable as _, Reply, ShardInfo, ShardLoad, WorkerInfo, WorkerStatus,
 };
-use crate::raft::ProposeError;
+use crate::raft::{ProposeError, ScopedId};
 use crate::sharding::Placement;
-use crate::types::{Error, LogIndex, NodeId, Outcome, RequestId, Result, ShardId};
+use crate::types::{Error, LogIndex, NodeId, Outcome, Result, ShardId};
 
 pub(super) type Answer<T> = std::result::Result<T, ProposeError>;
 
@@ -48,13 +48,15 @@ impl Core {
         // The barrier comes first: every decision below uses the state that it confirms.
         self.group.read_barrier(timeout).await?;
         let metadata = self.group.state();
+        let (owner, request) = request.split_owner();
+        let owner = owner.unwrap_or_default();
 
         match request {
             request @ (MasterRequest::CreateDatabase { .. }
             | MasterRequest::CreateIndex { .. }
             | MasterRequest::DropIndex { .. }
             | MasterRequest::ConfigureDatabase { .. }) => {
-                Ok(MasterResponse::Database(self.define(&metadata, request, timeout).await?))
+                Ok(MasterResponse::Database(self.define(&metadata, request, owner, timeout).await?))
             }
             MasterRequest::GetDatabase { name } => {
                 Ok(MasterResponse::Database(find_database(&metadata, &name)?))
@@ -65,11 +67,12 @@ impl Core {
                 Ok(MasterResponse::Databases(living.collect()))
             }
             MasterRequest::ClearDatabase { request, name } => {
-                let removed = self.clear(request, name, timeout).await?;
+                let removed =
+                    self.clear(ScopedId::new(request, owner, None), name, timeout).await?;
                 Ok(MasterResponse::Cleared { removed })
             }
             MasterRequest::DeleteDatabase { request, name } => {
-                self.delete(request, name, timeout).await?;
+                self.delete(ScopedId::new(request, owner, None), name, timeout).await?;
                 Ok(MasterResponse::Deleted)
             }
             MasterRequest::GetPageKey => Ok(MasterResponse::PageKey(page_key(&metadata)?)),
@@ -105,7 +108,7 @@ impl Core {
             MasterRequest::ListMasters => Ok(MasterResponse::Masters(self.masters())),
             MasterRequest::ListShards => Ok(MasterResponse::Shards(self.shards(&metadata))),
             MasterRequest::Lock(request) => {
-                Ok(MasterResponse::Lock(self.lock(&metadata, request, timeout).await?))
+                Ok(MasterResponse::Lock(self.lock(&metadata, request, owner, timeout).await?))
             }
             MasterRequest::ReportCondition(condition) => {
                 self.note_condition(condition, &metadata);
@@ -115,18 +118,20 @@ impl Core {
                 Ok(MasterResponse::Index(self.group.index_before(age)))
             }
             MasterRequest::Access(request) => {
-                Ok(MasterResponse::Access(self.access(&metadata, request, timeout).await?))
+                Ok(MasterResponse::Access(self.access(&metadata, request, owner, timeout).await?))
             }
             MasterRequest::ListProblems => Ok(MasterResponse::Problems(self.problems())),
             // Every master answers this itself, so it is answered before
-            // (`Shared::master_message`).
-            MasterRequest::Introduce(_) => Err(Error::unexpected_response("the metadata").into()),
+            // (`Shared::master_message`). The owner was taken off above.
+            MasterRequest::Introduce(_) | MasterRequest::Owned { .. } => {
+                Err(Error::unexpected_response("the metadata").into())
+            }
         }
     }
 
-    async fn clear(&self, request: RequestId, name: String, timeout: Duration) -> Answer<u64> {
+    async fn clear(&self, request: ScopedId, name: String, timeout: Duration) -> Answer<u64> {
         let command = Command::BeginClear { name };
-        match self.group.propose(Some(request), &command, timeout).await?.response {
+        match self.group.propose_in_scope(Some(request), &command, timeout).await?.response {
             Response::Clearing { database, token } => {
                 self.reconciler.clear(&database, token, timeout).await.map_err(incomplete)
             }
@@ -135,9 +140,9 @@ impl Core {
         }
     }
 
-    async fn delete(&self, request: RequestId, name: String, timeout: Duration) -> Answer<()> {
+    async fn delete(&self, request: ScopedId, name: String, timeout: Duration) -> Answer<()> {
         let command = Command::BeginDelete { name };
-        match self.group.propose(Some(request), &command, timeout).await?.response {
+        match self.group.propose_in_scope(Some(request), &command, timeout).await?.response {
             Response::Database(database) => {
                 self.reconciler.delete(&database, timeout).await.map_err(incomplete)
             }

@@ -17,6 +17,9 @@ use crate::protocol::{
 };
 use crate::types::{Error, Limits, Result, Timestamp};
 
+/// The level of the group from which on each user has its own limit of tokens.
+const USER_TOKENS_LEVEL: u32 = 4;
+
 impl Metadata {
     /// Who may do what.
     pub fn access(&self) -> &Arc<AccessRules> {
@@ -37,7 +40,12 @@ impl Metadata {
         rules.version += 1;
         rules.tokens.retain(|_, token| token.expires_at > time);
 
+        let token_for = match &change {
+            AccessChange::CreateToken { user, .. } => Some(user.clone()),
+            _ => None,
+        };
         apply(&mut rules, time, change)?;
+        self.check_tokens(&rules, token_for.as_deref())?;
         if rules.is_required && !rules.users.values().any(may_administer) {
             return Err(invalid(
                 "no user would have the role 'cluster', so nobody could change users any more",
@@ -45,6 +53,30 @@ impl Metadata {
         }
         self.access = Arc::new(rules);
         Ok(Response::Done)
+    }
+
+    /// Checks the number of tokens after a change, which may have made one for `token_for`. A user
+    /// keeps the tokens that it got under the earlier limit, also in a restore.
+    fn check_tokens(&self, rules: &AccessRules, token_for: Option<&str>) -> Result<()> {
+        let has_user_limit = self.level >= USER_TOKENS_LEVEL;
+        if let Some(user) = token_for.filter(|_| has_user_limit)
+            && rules.tokens.values().filter(|token| token.user == user).count()
+                > Limits::USER_TOKENS
+        {
+            let limit = Limits::USER_TOKENS;
+            return Err(invalid(format!(
+                "user '{user}' may have {limit} tokens; revoke one first"
+            )));
+        }
+
+        // With a limit for each user, only a restore can reach this one.
+        let of_users = if has_user_limit { Limits::USERS * Limits::USER_TOKENS } else { 0 };
+        let limit = Limits::TOKENS + of_users;
+        match (rules.tokens.len(), token_for) {
+            (count, _) if count <= limit => Ok(()),
+            (_, Some(_)) => Err(invalid(format!("there are {limit} tokens, the limit"))),
+            (count, None) => Err(too_many_restored(count, limit, "tokens")),
+        }
     }
 }
 
@@ -88,9 +120,6 @@ fn apply(rules: &mut AccessRules, time: Timestamp, change: AccessChange) -> Resu
             if rules.tokens.values().any(|token| token.user == owner && token.name == name) {
                 return Err(invalid(format!("user '{owner}' has a token '{name}' already")));
             }
-            if rules.tokens.len() >= Limits::TOKENS {
-                return Err(invalid(format!("there are {} tokens, the limit", Limits::TOKENS)));
-            }
             let lifetime = u64::try_from(lifetime.as_millis()).unwrap_or(u64::MAX);
             let expires_at = Timestamp(time.0.saturating_add(lifetime));
             rules.tokens.insert(hash.0, TokenRecord { name, user: owner, expires_at });
@@ -124,17 +153,16 @@ fn restore(rules: &mut AccessRules, time: Timestamp, saved: SavedUsers) -> Resul
         }
     }
 
-    for (count, limit, things) in [
-        (rules.users.len(), Limits::USERS, "users"),
-        (rules.tokens.len(), Limits::TOKENS, "tokens"),
-    ] {
-        if count > limit {
-            return Err(invalid(format!(
-                "with those of the backup there would be {count} {things}; the limit is {limit}"
-            )));
-        }
+    if rules.users.len() > Limits::USERS {
+        return Err(too_many_restored(rules.users.len(), Limits::USERS, "users"));
     }
     Ok(())
+}
+
+fn too_many_restored(count: usize, limit: usize, things: &str) -> Error {
+    invalid(format!(
+        "with those of the backup there would be {count} {things}; the limit is {limit}"
+    ))
 }
 
 fn user<'a>(rules: &'a mut AccessRules, name: &str) -> Result<&'a mut UserRecord> {
@@ -145,7 +173,8 @@ fn user<'a>(rules: &'a mut AccessRules, name: &str) -> Result<&'a mut UserRecord
 #[cfg(test)]
 mod tests {
     //! Proves that no change locks out all administrators, that deleted users have no tokens, that
-    //! a snapshot keeps the rules, and that a restore changes no user.
+    //! each user has its own limit of them, that a snapshot keeps the rules, and that a restore
+    //! changes no user.
 
     use std::collections::BTreeSet;
     use std::time::Duration;
@@ -154,14 +183,14 @@ mod tests {
     use crate::protocol::{
         AccessChange, Hidden, Right, Role, SavedToken, SavedUser, SavedUsers, TokenRecord,
     };
-    use crate::raft::Position;
+    use crate::raft::{Position, StateMachine as _};
     use crate::types::{LogIndex, Term, Timestamp};
 
     /// Applies a change at this time. Returns the code of a refusal.
     fn change(metadata: &mut Metadata, millis: u64, change: AccessChange) -> &'static str {
         let position = Position { term: Term(1), index: LogIndex(1), time: Timestamp(millis) };
         let command = Command::ChangeAccess { change, key: Hidden([millis as u8; 32]) };
-        match metadata.apply(position, command).expect("it is applied") {
+        match Metadata::apply(metadata, position, command).expect("it is applied") {
             Response::Refused(error) => error.code().as_str(),
             _ => "OK",
         }
@@ -172,8 +201,8 @@ mod tests {
         AccessChange::CreateUser { name: name.into(), password: Hidden("h".into()), rights }
     }
 
-    fn token(user: &str, number: u8) -> AccessChange {
-        let hash = Hidden([number; 32]);
+    fn token(user: &str, number: u16) -> AccessChange {
+        let hash = Hidden(std::array::from_fn(|at| number.to_le_bytes()[at % 2]));
         let lifetime = Duration::from_millis(100);
         AccessChange::CreateToken { user: user.into(), name: format!("t{number}"), hash, lifetime }
     }
@@ -222,6 +251,21 @@ mod tests {
         assert_eq!(change(metadata, 200, AccessChange::Require(false)), "OK");
         assert!(metadata.access().tokens.is_empty());
         assert_eq!(change(metadata, 201, delete("ada")), "OK");
+    }
+
+    /// Below level 4 all users share one limit, as they do on replicas of release 0.1.1.
+    #[test]
+    fn a_user_cannot_use_up_the_tokens_of_others() {
+        for (level, most, for_others) in [(3, 1_000, "INVALID_ARGUMENT"), (4, 100, "OK")] {
+            let metadata = &mut Metadata::default();
+            metadata.raise(level, Timestamp(0));
+            assert_eq!(change(metadata, 1, create("eve", "read")), "OK");
+            assert_eq!(change(metadata, 1, create("ada", "cluster")), "OK");
+
+            let made = (0..2_000).take_while(|n| change(metadata, 1, token("eve", *n)) == "OK");
+            assert_eq!(made.count(), most, "level {level}");
+            assert_eq!(change(metadata, 1, token("ada", 2_000)), for_others, "level {level}");
+        }
     }
 
     /// A restore adds users that are missing. Those that exist stay as they are, and their revoked

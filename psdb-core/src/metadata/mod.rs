@@ -118,6 +118,8 @@ pub struct Metadata {
     page_key: Option<PageKey>,
     /// Who may do what.
     access: Arc<AccessRules>,
+    /// The level of the group. It is not stored here: the group sets it after each opening.
+    level: u32,
 }
 
 impl Metadata {
@@ -281,7 +283,8 @@ impl StateMachine for Metadata {
         }
     }
 
-    fn raise(&mut self, _level: u32, time: Timestamp) {
+    fn raise(&mut self, level: u32, time: Timestamp) {
+        self.level = level;
         // Leases that were judged by clocks continue from this time.
         self.lease_time.get_or_insert(time);
     }

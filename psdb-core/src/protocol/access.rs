@@ -119,7 +119,7 @@ impl fmt::Display for Right {
 }
 
 /// A text that stays out of logs, such as the hash of a password.
-#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Hidden<T>(pub T);
 
 impl<T> fmt::Debug for Hidden<T> {
@@ -367,6 +367,7 @@ impl MasterRequest {
             MasterRequest::CreateIndex { database, .. }
             | MasterRequest::DropIndex { database, .. } => Need::Database(Role::Admin, database),
             MasterRequest::Lock(request) => request.need(),
+            MasterRequest::Owned { request, .. } => request.need(),
             // The first two are filtered. The others have no names of users or databases.
             MasterRequest::ListDatabases
             | MasterRequest::ListShards
@@ -446,7 +447,9 @@ impl ShardRequest {
             | ShardRequest::Explain { database, .. }
             | ShardRequest::Stats { database }
             | ShardRequest::Indexes { database } => ShardNeed::Database(Role::Read, *database),
-            ShardRequest::Stale { request, .. } => request.need(),
+            ShardRequest::Stale { request, .. } | ShardRequest::Owned { request, .. } => {
+                request.need()
+            }
             ShardRequest::NextPage { handle, .. } | ShardRequest::CloseCursor { handle } => {
                 ShardNeed::Query(*handle)
             }

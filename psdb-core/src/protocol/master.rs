@@ -11,6 +11,7 @@ use super::IndexDefinition;
 use super::access::{AccessRequest, AccessResponse};
 use super::introduction::{Introduction, Stage};
 use super::lock::{LockRequest, LockResponse};
+use super::owner::RequestOwner;
 use crate::codec::PageKey;
 use crate::sharding::{RingSpec, ShardMap};
 use crate::types::{
@@ -357,6 +358,14 @@ pub enum MasterRequest {
     },
     /// A request about users. Masters of earlier releases cannot read it.
     Access(AccessRequest),
+    /// A change, with the owner of its request id. Masters of earlier releases cannot read it.
+    Owned {
+        /// Who sends the change.
+        owner: RequestOwner,
+        /// The change.
+        #[serde(deserialize_with = "crate::types::nested")]
+        request: Box<MasterRequest>,
+    },
 }
 
 /// The answer to a [`MasterRequest`], inside a [`super::Reply`].

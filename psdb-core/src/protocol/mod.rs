@@ -12,6 +12,7 @@ mod index;
 mod introduction;
 mod lock;
 mod master;
+mod owner;
 mod saved_users;
 mod shard;
 
@@ -28,6 +29,8 @@ pub use master::{
     Condition, DatabaseInfo, DatabaseState, Heartbeat, HeartbeatReply, MasterInfo, MasterRequest,
     MasterResponse, NodeProblem, ShardInfo, ShardLoad, WorkerInfo, WorkerStatus, WorkerTraits,
 };
+pub(crate) use owner::without_owner;
+pub use owner::{Ownable, RequestOwner, UserKey};
 pub use saved_users::{SavedToken, SavedUser, SavedUsers};
 pub use shard::{
     After, Among, GroupPage, GroupQuery, IndexState, IndexStatus, Order, Page, Query, Row,

@@ -23,7 +23,7 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 use super::backup::{DatabaseTotals, DocumentBlock};
-use super::{ChangeOutcome, DocumentChange, IndexDefinition};
+use super::{ChangeOutcome, DocumentChange, IndexDefinition, RequestOwner};
 use crate::query::{Aggregate, Groups, PlanTree};
 use crate::types::{
     Address, DatabaseId, DocumentId, Epoch, Error, IndexName, LogIndex, NodeId, RequestId, Term,
@@ -227,6 +227,15 @@ pub enum ShardRequest {
         /// The ids. The documents are returned in this order.
         ids: Vec<DocumentId>,
     },
+    /// A write, with the owner of its request id. Workers of earlier releases do not know this
+    /// request, and refuse it.
+    Owned {
+        /// Who sends the write.
+        owner: RequestOwner,
+        /// The write.
+        #[serde(deserialize_with = "crate::types::nested")]
+        request: Box<ShardRequest>,
+    },
 }
 
 impl ShardRequest {
@@ -248,6 +257,7 @@ impl ShardRequest {
             ShardRequest::Write { operations, .. } => {
                 operations.iter().map(WriteOp::size_bytes).sum()
             }
+            ShardRequest::Owned { request, .. } => request.size_bytes(),
             _ => 0,
         }
     }

@@ -39,7 +39,8 @@ use super::proposer::{Gate, ProposeError, Proposer, Written, group_name, known_l
 use super::read_barrier::ReadBarrier;
 use super::snapshot::transfer::Receiver;
 use super::state::applier::Applier;
-use super::state::level;
+use super::state::level::{self, GroupCommand};
+use super::state::scope::{SCOPES_LEVEL, ScopedId};
 use super::state::state_machine::StateMachine;
 use super::status::{EngineEnd, GroupStatus, StatusWatch};
 use crate::codec::frame;
@@ -63,7 +64,7 @@ pub struct GroupOptions {
 }
 
 /// A command, with the request id that makes it apply once.
-type NamedCommand<C> = (Option<RequestId>, C);
+type NamedCommand<C> = (Option<ScopedId>, C);
 
 /// Computes the commands of a log entry from its time.
 type LateCommands<C> = Box<dyn FnOnce(Timestamp) -> Vec<NamedCommand<C>> + Send>;
@@ -167,14 +168,24 @@ impl<S: StateMachine> Group<S> {
         command: &S::Command,
         timeout: Duration,
     ) -> Result<Applied<S::Response>, ProposeError> {
+        self.propose_in_scope(request.map(ScopedId::unowned), command, timeout).await
+    }
+
+    /// As [`Group::propose`], for a request id that belongs to a user or a database.
+    pub(crate) async fn propose_in_scope(
+        &self,
+        request: Option<ScopedId>,
+        command: &S::Command,
+        timeout: Duration,
+    ) -> Result<Applied<S::Response>, ProposeError> {
         self.propose_one(request, command, false, timeout).await
     }
 
-    /// As [`Group::propose`], for a command that the caller has checked as
+    /// As [`Group::propose_in_scope`], for a command that the caller has checked as
     /// [`StateMachine::apply_checked`] requires. This replica then need not check it again.
     pub(crate) async fn propose_checked(
         &self,
-        request: Option<RequestId>,
+        request: Option<ScopedId>,
         command: &S::Command,
         timeout: Duration,
     ) -> Result<Applied<S::Response>, ProposeError> {
@@ -183,7 +194,7 @@ impl<S: StateMachine> Group<S> {
 
     async fn propose_one(
         &self,
-        request: Option<RequestId>,
+        request: Option<ScopedId>,
         command: &S::Command,
         is_checked: bool,
         timeout: Duration,
@@ -194,17 +205,40 @@ impl<S: StateMachine> Group<S> {
         if S::grows(command)
             && let Err(full) = self.check_room()
         {
-            return self.answered_before(request.as_ref(), full, timeout).await;
+            return self.answered_in_scope(request, full, timeout).await;
         }
 
-        let command = frame::encode_sized(command, S::size_bytes(command));
-        let request = Request { id: request, command, is_checked };
-        let (log_id, answer) = self.0.proposer.propose(request, timeout).await?;
-        match answer {
-            Answer::Applied(response) => Ok(self.response(log_id, &response)?),
-            Answer::Evicted(horizon) => {
-                Err(Error::SessionEvicted { what: group_name(self.id()), horizon }.into())
+        let mut has_scopes = self.level() >= SCOPES_LEVEL;
+        loop {
+            let encoded = Request { is_checked, ..Self::encode(request, command, has_scopes) };
+            match self.0.proposer.propose(encoded, timeout).await? {
+                (_, Answer::NeedsScope) if !has_scopes => has_scopes = true,
+                (log_id, answer) => return Ok(self.outcome(log_id, answer)?),
             }
+        }
+    }
+
+    /// Encodes a request for the log. `has_scopes` says whether all members understand scopes.
+    fn encode(request: Option<ScopedId>, command: &S::Command, has_scopes: bool) -> Request {
+        let size_bytes = S::size_bytes(command);
+        let command = match request {
+            Some(request) if has_scopes => GroupCommand::Scoped(request.scope, command),
+            _ => GroupCommand::Plain(command),
+        };
+        Request::new(request.map(|request| request.id), command.encode(size_bytes))
+    }
+
+    /// The response to a request of the entry `log_id`, or why it was not applied.
+    fn outcome(&self, log_id: LogId, answer: Answer) -> Result<Applied<S::Response>> {
+        let what = || group_name(self.id());
+        match answer {
+            Answer::Applied(response) => self.response(log_id, &response),
+            Answer::Evicted(horizon) => Err(Error::SessionEvicted { what: what(), horizon }),
+            Answer::NeedsScope => Err(Error::Unavailable {
+                what: what(),
+                reason: "it has just been upgraded".into(),
+                outcome: Outcome::NotApplied,
+            }),
         }
     }
 
@@ -223,9 +257,9 @@ impl<S: StateMachine> Group<S> {
             return Err(ProposeError::NotLeader(known_leader(&self.0.raft)));
         }
 
-        let encode = |(id, command): (Option<RequestId>, S::Command)| {
-            Request::new(id, frame::encode(&command))
-        };
+        let has_scopes = self.level() >= SCOPES_LEVEL;
+        let encode =
+            move |(id, command): NamedCommand<S::Command>| Self::encode(id, &command, has_scopes);
         let written = match commands {
             Commands::Ready(commands) => {
                 let requests = commands.into_iter().map(encode).collect();
@@ -239,17 +273,12 @@ impl<S: StateMachine> Group<S> {
 
         let Written { log_id, time, answers } = written;
         let log_id = log_id.unwrap_or_default();
-        let response = |answer| match answer {
-            Answer::Applied(response) => self.response(log_id, &response),
-            Answer::Evicted(horizon) => {
-                Err(Error::SessionEvicted { what: group_name(self.id()), horizon })
-            }
-        };
-        Ok(AppliedTogether { time, answers: answers.into_iter().map(response).collect() })
+        let answers = answers.into_iter().map(|answer| self.outcome(log_id, answer));
+        Ok(AppliedTogether { time, answers: answers.collect() })
     }
 
     /// Returns the first response to a request, if this replica has applied it and remembers it.
-    pub(crate) fn first_answer(&self, request: &RequestId) -> Result<Option<Applied<S::Response>>> {
+    pub(crate) fn first_answer(&self, request: &ScopedId) -> Result<Option<Applied<S::Response>>> {
         let known = self.0.applier.answer_to(request)?;
         known.map(|(log_id, response)| self.response(log_id, &response)).transpose()
     }
@@ -267,10 +296,20 @@ impl<S: StateMachine> Group<S> {
         refusal: Error,
         timeout: Duration,
     ) -> Result<Applied<S::Response>, ProposeError> {
+        self.answered_in_scope(request.copied().map(ScopedId::unowned), refusal, timeout).await
+    }
+
+    /// As [`Group::answered_before`], for a request id that belongs to a user or a database.
+    pub(crate) async fn answered_in_scope(
+        &self,
+        request: Option<ScopedId>,
+        refusal: Error,
+        timeout: Duration,
+    ) -> Result<Applied<S::Response>, ProposeError> {
         let Some(request) = request else { return Err(refusal.into()) };
         // After this, everything that any leader committed before this call is applied.
         self.read_barrier(timeout).await?;
-        self.first_answer(request)?.ok_or_else(|| refusal.into())
+        self.first_answer(&request)?.ok_or_else(|| refusal.into())
     }
 
     /// Returns an index up to which everything had been applied `age` ago. A request that was first

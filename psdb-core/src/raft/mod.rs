@@ -52,5 +52,6 @@ pub use membership::Reconfigured;
 pub use offline::{Findings, Mended, Offline, Salvaged};
 pub use proposer::ProposeError;
 pub(crate) use state::level::{NEWEST as NEWEST_LEVEL, Permitted};
+pub(crate) use state::scope::{SCOPES_LEVEL, ScopedId};
 pub use state::state_machine::{Inspector, Position, RESERVED_TREES, StateError, StateMachine};
 pub use status::{GroupStatus, Role, StatusWatch};

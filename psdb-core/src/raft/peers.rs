@@ -156,7 +156,7 @@ impl<S: StateMachine> Peers<S> {
 
     /// Proposes to raise the group to this level.
     async fn raise(&self, level: u32) {
-        let command = GroupCommand::Raise(level).encode();
+        let command = GroupCommand::<()>::Raise(level).encode(0);
         match self.proposer.propose(Request::new(None, command), RAISE_TIMEOUT).await {
             Ok(_) => {}
             // The next round tries again.

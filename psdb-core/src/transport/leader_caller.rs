@@ -26,7 +26,7 @@ use super::{Message, Service, Transport, TransportError};
 use crate::codec::frame;
 use crate::env::lock::{Mutex, rank};
 use crate::env::{Env, Instant};
-use crate::protocol::Reply;
+use crate::protocol::{MasterRequest, Reply, ShardRequest, without_owner};
 use crate::types::{Address, Error, GroupId, Outcome, PlantedBug, Result, is_planted};
 
 /// The first pause after no candidate has answered.
@@ -247,12 +247,40 @@ impl LeaderCaller {
         others.cloned().chain(known.clone()).collect()
     }
 
-    /// Sends the request to one node, and notes the result.
+    /// Sends the request to one node, and notes the result. A node that does not know owners gets
+    /// the request without its owner. This is decided again for each attempt, because the node may
+    /// be upgraded before the next one.
     async fn attempt<A: DeserializeOwned>(
         &self,
         target: Target<'_>,
         to: &Address,
         body: &Bytes,
+        deadline: Instant,
+        attempt: Duration,
+        attempts: &mut Attempts,
+    ) -> Step<A> {
+        let mut body = body.clone();
+        loop {
+            let step = self.send(target, to, body.clone(), deadline, attempt, attempts).await;
+            let plain = match (&step, target.service) {
+                (Step::Failed(error), _) if !is_unknown_request(error) => None,
+                (Step::Failed(_), Service::Master) => without_owner::<MasterRequest>(&body),
+                (Step::Failed(_), Service::Shard) => without_owner::<ShardRequest>(&body),
+                _ => None,
+            };
+            match plain {
+                Some(plain) => body = plain,
+                None => return step,
+            }
+        }
+    }
+
+    /// Sends one message, and notes the result.
+    async fn send<A: DeserializeOwned>(
+        &self,
+        target: Target<'_>,
+        to: &Address,
+        body: Bytes,
         deadline: Instant,
         attempt: Duration,
         attempts: &mut Attempts,
@@ -266,7 +294,7 @@ impl LeaderCaller {
             service: target.service,
             group: target.group,
             timeout: left.min(attempt),
-            body: body.clone(),
+            body,
         };
         let reply = match self.transport.call(to, message).await {
             Ok(reply) => reply,
@@ -337,6 +365,12 @@ impl LeaderCaller {
         self.env.sleep(pause).await;
         Ok(())
     }
+}
+
+/// Returns whether `error` is the refusal of a node of an earlier release that does not know the
+/// request.
+pub(crate) fn is_unknown_request(error: &Error) -> bool {
+    matches!(error, Error::InvalidRequest { reason } if reason.contains("does not decode"))
 }
 
 /// Returns whether `error` is a state machine's answer to a request, and never a refusal before the

@@ -45,8 +45,10 @@ impl Limits {
     pub const LOCK_QUEUE: usize = 256;
     /// The largest number of users.
     pub const USERS: usize = 1_000;
-    /// The largest number of tokens of all users together.
+    /// The largest number of tokens of all users together, while a node is of release 0.1.1.
     pub const TOKENS: usize = 1_000;
+    /// The largest number of tokens of one user.
+    pub const USER_TOKENS: usize = 100;
     /// The largest number of claims that wait for all locks together.
     pub const LOCK_CLAIMS: usize = 10_000;
 }

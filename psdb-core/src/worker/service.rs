@@ -14,9 +14,10 @@ use bytes::Bytes;
 use super::Core;
 use crate::codec::{EncodedDocument, frame};
 use crate::protocol::{
-    IndexDefinition, MasterResponse, Reply, ShardRequest, ShardResponse, WriteOp, WriteReceipt,
+    IndexDefinition, MasterResponse, Ownable as _, Reply, ShardRequest, ShardResponse, WriteOp,
+    WriteReceipt,
 };
-use crate::raft::{Applied, Group, ProposeError, Reconfigured};
+use crate::raft::{Applied, Group, ProposeError, Reconfigured, ScopedId};
 use crate::shard::{Command, DatabaseView, Response, Shard};
 use crate::transport::{Message, Service};
 use crate::types::{
@@ -76,6 +77,9 @@ impl Core {
         request: ShardRequest,
         timeout: Duration,
     ) -> Answer<ShardResponse> {
+        let (owner, request) = request.split_owner();
+        let scoped = |id, database| ScopedId::new(id, owner.unwrap_or_default(), Some(database));
+
         match request {
             ShardRequest::OpenDatabase { database, indexes } => {
                 check_quoted_names(replica, &indexes)?;
@@ -100,15 +104,15 @@ impl Core {
                 if operations.iter().any(WriteOp::is_restore) {
                     check_rules(replica, "storing documents with their versions and times")?;
                 }
+                let request = Some(scoped(request, database));
                 if let Err(refusal) = check_operations(&operations) {
-                    let answered = replica.answered_before(Some(&request), refusal, timeout);
-                    return written(answered.await?);
+                    return written(replica.answered_in_scope(request, refusal, timeout).await?);
                 }
                 let command = Command::Write { database, operations };
-                written(replica.propose_checked(Some(request), &command, timeout).await?)
+                written(replica.propose_checked(request, &command, timeout).await?)
             }
             ShardRequest::Change { request, database, change } => {
-                let to = (request, database);
+                let to = (scoped(request, database), database);
                 Box::pin(self.change(shard, replica, to, change, timeout)).await
             }
             request @ (ShardRequest::Get { .. }
@@ -160,6 +164,8 @@ impl Core {
             ShardRequest::NextBlocks { handle, cursor, known } => {
                 Box::pin(self.next_page(shard, (handle, cursor), known, timeout)).await
             }
+            // The owner was taken off above.
+            ShardRequest::Owned { .. } => Err(Error::unexpected_response("a client").into()),
         }
     }
 

@@ -14,6 +14,7 @@ mod disk_full;
 mod failover;
 mod group_and_select;
 mod health;
+mod idempotency_keys;
 mod identity;
 mod idle;
 mod index_builds;

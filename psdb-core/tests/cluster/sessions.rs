@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use psdb_core::client::{Inserted, NamedRequest};
 use psdb_core::raft::RaftConfig;
-use psdb_core::{Cluster, DocumentId, Error, Outcome, Result};
+use psdb_core::{Cluster, Code, DocumentId, Error, Outcome, Result};
 use serde_json::json;
 
 use crate::support::lost_replies::lossy_client;
@@ -132,4 +132,22 @@ async fn a_document_with_its_id_from_the_key_can_be_inserted_again_at_any_time()
     let counters = named.database("counters");
     let error = counters.insert_one(&json!({"_id": "arrived"})).await.expect_err("is another's");
     assert!(matches!(error, Error::SessionEvicted { .. }), "{error}");
+}
+
+/// After the shard has forgotten a key, a document with its `_id` may be that of another write.
+#[tokio::test(start_paused = true)]
+async fn an_id_that_another_write_has_taken_is_not_reported_as_inserted() {
+    let (cluster, _) = forgetful(94).await;
+    let counters = cluster.client().database("counters");
+    for id in ["taken", "changed"] {
+        counters.insert_one(&json!({"_id": id, "n": 7})).await.expect("inserts");
+    }
+    counters.update_one(&"changed".into(), &json!({"n": 8})).await.expect("updates");
+    write_for(&cluster, 120, 0).await;
+
+    // The changed one could have been the caller's own.
+    for (name, outcome) in [("taken", Outcome::NotApplied), ("changed", Outcome::Unknown)] {
+        let error = insert(&cluster, name, true).await.expect_err("it has other fields");
+        assert_eq!((error.code(), error.outcome()), (Code::AlreadyExists, outcome), "{error}");
+    }
 }

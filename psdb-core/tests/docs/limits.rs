@@ -58,6 +58,7 @@ fn the_limits_in_the_manual_are_those_of_the_source() {
         ("writes that wait, on each shard", grouped(raft.waiting_requests as u64)),
         ("time", format!("as long as the caller waits: {timeout}")),
         ("time", timeout),
+        ("tokens of one user", Limits::USER_TOKENS.to_string()),
         ("locks that are held", grouped(Limits::LOCKS as u64)),
         ("requests that wait for one lock", Limits::LOCK_QUEUE.to_string()),
         ("requests that wait for all locks", grouped(Limits::LOCK_CLAIMS as u64)),

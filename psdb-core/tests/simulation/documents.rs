@@ -1,11 +1,13 @@
 //! Clients insert documents, most of them with an idempotency key. They try again through other
-//! nodes while the outcome is unknown, and record each outcome.
+//! nodes while the outcome is unknown, and record each outcome. Each client is another user, and
+//! all of them use the same keys.
 
 use std::time::Duration;
 
 use psdb_core::client::NamedRequest;
 use psdb_core::cluster::invariants::Ledger;
 use psdb_core::env::Task;
+use psdb_core::protocol::Hidden;
 use psdb_core::{Client, DocumentId, Outcome};
 use serde_json::json;
 
@@ -38,10 +40,15 @@ impl Documents {
 
 /// Inserts one document with an idempotency key. While the outcome is unknown, it tries again
 /// through the client of another node.
-async fn insert_with_key(setting: &Setting, clients: &[Client], id: &str) -> Result<u64, Outcome> {
+async fn insert_with_key(
+    setting: &Setting,
+    clients: &[Client],
+    key: &str,
+    id: &str,
+) -> Result<u64, Outcome> {
     let mut outcome = Outcome::NotApplied;
     for (attempt, client) in clients.iter().cycle().take(6).enumerate() {
-        let name = NamedRequest::new(id, attempt > 0).expect("a name");
+        let name = NamedRequest::new(key, attempt > 0).expect("a name");
         let wait = Duration::from_millis([40, 150, 1_000][setting.world.random_below(3) as usize]);
         let client = client.with_timeout(wait).named(name);
         match client.database(DATABASE).insert_one(&json!({"_id": id})).await {
@@ -57,7 +64,7 @@ async fn insert_with_key(setting: &Setting, clients: &[Client], id: &str) -> Res
 
 async fn write(setting: Setting, writer: u64) -> Ledger {
     let mut ledger = Ledger::default();
-    let clients = [(); 3].map(|()| setting.new_client());
+    let clients = [(); 3].map(|()| setting.new_client().on_behalf_of(Hidden([writer as u8; 16])));
     for number in 0.. {
         if setting.is_over() {
             break;
@@ -65,7 +72,7 @@ async fn write(setting: Setting, writer: u64) -> Ledger {
 
         let id = DocumentId::from(format!("w{writer}-{number}"));
         let outcome = if number % 4 > 0 {
-            insert_with_key(&setting, &clients, id.as_str()).await
+            insert_with_key(&setting, &clients, &format!("order-{number}"), id.as_str()).await
         } else {
             let database = clients[0].database(DATABASE);
             let inserted = database.insert_one(&json!({"_id": id.as_str()})).await;

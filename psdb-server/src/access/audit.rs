@@ -4,14 +4,21 @@
 //! node is told so. The lines are a part of the node's log, with the target `psdb_server::audit`,
 //! so `PSDB_LOG` can send them elsewhere or leave them out.
 //!
-//! Invariant: a line has no password, no token and no document.
+//! Invariants:
+//! 1. A line has no password, no token and no document.
+//! 2. The line of a gRPC request has the code with which its answer ends, also that of a stream.
 
 use std::net::SocketAddr;
 use std::sync::{Arc, OnceLock};
 
 use clap::ValueEnum;
+use http::HeaderMap;
 use psdb::protocol::{Need, Role};
 use serde::{Deserialize, Serialize};
+use tonic::Code;
+
+use crate::answer_end::{self, Watcher};
+use crate::metrics::name_of;
 
 /// The longest text of an action, in characters.
 const LONGEST: usize = 300;
@@ -45,7 +52,7 @@ impl AuditMode {
 }
 
 /// Whether a request of this name changes nothing.
-pub(super) fn is_reading(name: &str) -> bool {
+fn is_reading(name: &str) -> bool {
     ["Get", "List", "Access(List"].iter().any(|begin| name.starts_with(begin))
 }
 
@@ -57,9 +64,81 @@ pub(crate) struct Record {
     pub(super) action: String,
 }
 
-/// The record of a request. Its service fills it, and the layer writes it down.
-#[derive(Clone, Debug, Default)]
-pub(crate) struct Slot(pub(super) Arc<OnceLock<Record>>);
+impl Default for Record {
+    /// The record of a request of which nothing is known.
+    fn default() -> Record {
+        Record { mode: AuditMode::All, user: None, action: String::new() }
+    }
+}
+
+/// What a service has found out about its request.
+#[derive(Debug, Default)]
+pub(crate) struct Slot {
+    pub(super) record: OnceLock<Record>,
+    /// The database of a stream, which only its first message names.
+    database: OnceLock<String>,
+}
+
+impl Slot {
+    /// Notes the database of a stream.
+    pub(crate) fn note_database(&self, name: &str) {
+        self.database.get_or_init(|| name.chars().take(LONGEST).collect());
+    }
+}
+
+/// The line of a gRPC request. It is written when the answer has its code, or when the caller has
+/// gone.
+pub(super) struct OpenLine {
+    mode: AuditMode,
+    from: Option<SocketAddr>,
+    /// The path of the method; `None` when the line is written.
+    path: Option<String>,
+    pub(super) slot: Arc<Slot>,
+}
+
+impl OpenLine {
+    pub(super) fn new(mode: AuditMode, path: String, from: Option<SocketAddr>) -> OpenLine {
+        OpenLine { mode, from, path: Some(path), slot: Arc::default() }
+    }
+
+    fn end(&mut self, code: Code) {
+        let Some(path) = self.path.take() else { return };
+        let name = method_of(&path);
+        let mut record = self.slot.record.get().cloned().unwrap_or_default();
+        if is_reading(name) {
+            record.mode = AuditMode::All;
+        }
+        record.action = match self.slot.database.get() {
+            Some(database) => format!("{name} {} into database '{database}'", record.action),
+            None => format!("{name} {}", record.action),
+        };
+        write(self.mode, &record, self.from, name_of(code));
+    }
+}
+
+impl Watcher for OpenLine {
+    fn note(&mut self, headers: &HeaderMap) {
+        if let Some(code) = answer_end::code_in(headers) {
+            self.end(code);
+        }
+    }
+}
+
+impl Drop for OpenLine {
+    fn drop(&mut self) {
+        self.end(Code::Cancelled);
+    }
+}
+
+fn method_of(path: &str) -> &str {
+    path.rsplit('/').next().unwrap_or_default()
+}
+
+/// Writes the line of a request to `path` that is refused because its user is not known.
+pub(crate) fn write_refusal(path: &str, from: Option<SocketAddr>, refusal: &psdb::Error) {
+    let record = Record { action: format!("{} ", method_of(path)), ..Record::default() };
+    write(AuditMode::Admin, &record, from, refusal.code().as_str());
+}
 
 /// Writes a line, if the node is to write down such requests. `result` is a code such as `OK`.
 pub(crate) fn write(mode: AuditMode, record: &Record, from: Option<SocketAddr>, result: &str) {

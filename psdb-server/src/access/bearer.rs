@@ -12,12 +12,14 @@ use std::sync::Arc;
 use http::HeaderMap;
 use http::header::AUTHORIZATION;
 use psdb::access::hash_of_token;
-use psdb::protocol::{AccessRules, TokenHash};
+use psdb::protocol::{AccessRules, Hidden, TokenHash, UserKey};
 use psdb::{Error, Timestamp};
 use ring::hmac;
 
 const LOGIN: &str = "login.";
 const PROGRAM: &str = "psdb_";
+/// Separates the keys of users from the signatures of logins.
+const OWNER: &str = "owner.";
 
 /// Who sends a request.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -110,6 +112,12 @@ fn read_login(token: &str, rules: &AccessRules) -> Option<Bearer> {
     let since = parts.next()?.parse().ok()?;
     let expires_at = Timestamp(parts.next()?.parse().ok()?);
     Some(Bearer::Login { user, since, expires_at })
+}
+
+/// The key that stands for a user in its request ids. It is equal on all nodes, and never changes.
+pub(super) fn key_of_user(rules: &AccessRules, user: &str) -> UserKey {
+    let tag = hmac::sign(&key(rules), format!("{OWNER}{user}").as_bytes());
+    Hidden(*tag.as_ref().first_chunk().expect("SHA-256 has 32 bytes"))
 }
 
 fn key(rules: &AccessRules) -> hmac::Key {

@@ -4,7 +4,6 @@
 //! do. Health checks and logins need no user. The handshake of a Rust client needs one, so that the
 //! client learns at once that it has to log in.
 
-use std::net::SocketAddr;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
@@ -14,14 +13,13 @@ use http::{HeaderMap, Request, Response};
 use psdb::protocol::Need;
 use psdb::wire::status;
 use psdb::{Error, Outcome};
-use tonic::Status;
 use tonic::body::Body;
 use tower::{Layer, Service};
 
-use super::audit::{self, AuditMode, Record, Slot};
+use super::audit::{AuditMode, OpenLine, Record, Slot};
 use super::{Access, Bearer, check_with};
+use crate::answer_end;
 use crate::guard::time_left;
-use crate::metrics::name_of;
 use crate::tls::Caller;
 
 /// How the paths of health checks begin.
@@ -73,10 +71,11 @@ where
         let mut inner = std::mem::replace(&mut self.inner, clone);
         Box::pin(async move {
             let from = request.extensions().get().and_then(|caller: &Caller| caller.address);
-            let slot = Slot::default();
-            request.extensions_mut().insert(slot.clone());
+            let is_login = path == LOGIN;
+            let line = OpenLine::new(access.audit, path, from);
+            request.extensions_mut().insert(line.slot.clone());
 
-            let bearer = if path == LOGIN {
+            let bearer = if is_login {
                 Ok(Bearer::Unknown)
             } else {
                 // A node that has just started does not know the rules yet.
@@ -97,35 +96,12 @@ where
                 }
                 Err(refusal) => status::from_error(&refusal).into_http(),
             };
-            access.note_end(&path, slot, from, &answer);
-            Ok(answer)
+            Ok(answer_end::watch(answer, line))
         })
     }
 }
 
 impl Access {
-    /// Writes down the end of a request.
-    fn note_end(
-        &self,
-        path: &str,
-        Slot(record): Slot,
-        from: Option<SocketAddr>,
-        answer: &Response<Body>,
-    ) {
-        let code = Status::from_header_map(answer.headers()).map(|status| status.code());
-        let name = path.rsplit('/').next().unwrap_or_default();
-        let mut record = record.get().cloned().unwrap_or_else(|| Record {
-            mode: AuditMode::All,
-            user: None,
-            action: String::new(),
-        });
-        if audit::is_reading(name) {
-            record.mode = AuditMode::All;
-        }
-        record.action = format!("{name} {}", record.action);
-        audit::write(self.audit, &record, from, name_of(code.unwrap_or(tonic::Code::Ok)));
-    }
-
     /// The user in the headers of a request.
     ///
     /// # Errors
@@ -144,14 +120,15 @@ impl Access {
         need: Need<'_>,
         action: String,
     ) {
-        let Some(Slot(slot)) = request.extensions().get() else { return };
-        if slot.get().is_some() {
+        let Some(slot) = request.extensions().get::<Arc<Slot>>() else { return };
+        if slot.record.get().is_some() {
             return;
         }
         let bearer = request.extensions().get().unwrap_or(&Bearer::Unknown);
         let user = self.name_of_user(bearer).await;
-        let _first = slot.set(Record { mode: AuditMode::of(need, ""), user, action });
+        let _first = slot.record.set(Record { mode: AuditMode::of(need, ""), user, action });
     }
+
     /// Checks whether the metrics may be read. With users, this needs the right `cluster`.
     ///
     /// # Errors

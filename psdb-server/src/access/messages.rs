@@ -3,8 +3,10 @@
 //! A message names a database by its id, and a page of results only by the handle of its query. So
 //! the node remembers the database of each query that a client has begun here.
 //!
-//! Invariant: a handle belongs to one database. A client that knows the handle of another one's
-//! query cannot read its results with a right for a different database.
+//! Invariants:
+//! 1. A handle belongs to one database. A client that knows the handle of another one's query
+//!    cannot read its results with a right for a different database.
+//! 2. The owner of a write is the user of its connection, whatever the message says.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -14,12 +16,13 @@ use psdb::codec::frame;
 use psdb::env::lock::{Mutex, rank};
 use psdb::protocol::{
     AccessRequest, AccessRules, LockRequest, LockResponse, MasterRequest, MasterResponse, Need,
-    Reply, Role, ShardNeed, ShardRequest, need_of_lock,
+    Ownable, Reply, RequestOwner, Role, ShardNeed, ShardRequest, need_of_lock,
 };
 use psdb::transport::{Message, Service};
 use psdb::{DatabaseId, Error};
 
 use super::audit::{self, AuditMode, Record};
+use super::bearer::key_of_user;
 use super::{Access, Bearer, check_with, named};
 
 /// How many queries are remembered. It is more than a worker runs at the same time.
@@ -88,8 +91,27 @@ fn denied(user: Option<&str>) -> Error {
     Error::PermissionDenied { user: named(user), action: Need::Node.action() }
 }
 
+/// Makes `user` the owner of a write, and returns the request without its owner. `body` is the
+/// encoded request.
+fn set_owner<R: Ownable>(
+    request: R,
+    body: &mut Bytes,
+    rules: &AccessRules,
+    user: Option<&str>,
+) -> R {
+    let (claimed, request) = request.split_owner();
+    if !request.has_request_id() || (claimed.is_none() && user.is_none()) {
+        return request;
+    }
+    let user = user.map(|user| key_of_user(rules, user));
+    let request = request.with_owner(RequestOwner { user, ..claimed.unwrap_or_default() });
+    *body = frame::encode(&request);
+    request.split_owner().1
+}
+
 impl Access {
-    /// Checks a message from this address. Without users, everything is allowed.
+    /// Checks a message from this address, and sets its owner. Without users, everything is
+    /// allowed.
     ///
     /// # Errors
     ///
@@ -99,12 +121,11 @@ impl Access {
         &self,
         bearer: &Bearer,
         from: Option<SocketAddr>,
-        message: &Message,
+        message: &mut Message,
     ) -> Result<Checked, Error> {
         let rules = self.rules().await?;
         let user = self.user(&rules, bearer)?;
-        let mut record =
-            Record { mode: AuditMode::All, user: user.map(str::to_owned), action: String::new() };
+        let mut record = Record { user: user.map(str::to_owned), ..Record::default() };
 
         let checked = match message.service {
             // The listener for clients refuses them before.
@@ -114,6 +135,7 @@ impl Access {
                 let Ok(request) = frame::decode::<MasterRequest>(&message.body) else {
                     return Ok(Checked::default());
                 };
+                let request = set_owner(request, &mut message.body, &rules, user);
                 record.action = format!("{request:?}");
                 record.mode = AuditMode::of(request.need(), &record.action);
                 let allowed = match &request {
@@ -125,6 +147,9 @@ impl Access {
                     {
                         let action = Need::Cluster.action();
                         Err(Error::PermissionDenied { user: named(user), action })
+                    }
+                    MasterRequest::Access(AccessRequest::Change { change, .. }) => {
+                        self.check_change(bearer, change).await
                     }
                     request => check_with(&rules, user, request.need()),
                 };
@@ -145,6 +170,7 @@ impl Access {
                 let Ok(request) = frame::decode::<ShardRequest>(&message.body) else {
                     return Ok(Checked::default());
                 };
+                let request = set_owner(request, &mut message.body, &rules, user);
                 if let ShardNeed::Database(role, database) = request.need() {
                     record.mode = AuditMode::of(Need::Database(role, ""), "");
                     record.action = format!("{} database {database}", role.as_str());

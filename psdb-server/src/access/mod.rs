@@ -22,6 +22,8 @@
 //! 1. [`Access::check`] uses the newest rules that this node has, also for an old connection.
 //! 2. What a user may not see has the same answer whether it exists or not.
 //! 3. No client can send what only nodes send, once there are users.
+//! 4. A token makes nothing that outlives it, unless its user has the right `cluster`.
+//! 5. The request id of a write belongs to the user that this node has found.
 
 mod audit;
 mod bearer;
@@ -37,11 +39,11 @@ use std::sync::Arc;
 use std::time::SystemTime;
 
 use psdb::env::lock::{Mutex, rank};
-use psdb::protocol::{AccessRules, Need};
+use psdb::protocol::{AccessChange, AccessRules, Need, UserKey};
 use psdb::{Client, DatabaseId, Error, Outcome, Timestamp};
 use tokio::sync::watch;
 
-pub(crate) use audit::AuditMode;
+pub(crate) use audit::{AuditMode, Slot, write_refusal};
 pub(crate) use bearer::Bearer;
 pub(crate) use exposure::Exposure;
 pub(crate) use first_user::FirstUser;
@@ -122,6 +124,53 @@ impl Access {
         let rules = self.rules().await?;
         let user = self.user(&rules, bearer)?;
         check_with(&rules, user, need)
+    }
+
+    /// Checks whether a request may be answered, as [`Access::check`] does. Returns the key of its
+    /// user, to whom its idempotency key belongs.
+    pub(crate) async fn admit(
+        &self,
+        bearer: &Bearer,
+        need: Need<'_>,
+    ) -> Result<Option<UserKey>, Error> {
+        let rules = self.rules().await?;
+        let user = self.user(&rules, bearer)?;
+        check_with(&rules, user, need)?;
+        Ok(user.map(|user| bearer::key_of_user(&rules, user)))
+    }
+
+    /// Checks whether a request may make a new password or token.
+    ///
+    /// # Errors
+    ///
+    /// [`Error::Unauthenticated`], [`Error::PermissionDenied`].
+    pub(crate) async fn check_new_secret(&self, bearer: &Bearer) -> Result<(), Error> {
+        let rules = self.rules().await?;
+        let user = self.user(&rules, bearer)?;
+        if !matches!(bearer, Bearer::Token(_)) || check_with(&rules, user, Need::Cluster).is_ok() {
+            return Ok(());
+        }
+        let action = "create a token or set a password with a token; log in with the password";
+        Err(Error::PermissionDenied { user: named(user), action: action.into() })
+    }
+
+    /// Checks whether a request may make this change of users.
+    ///
+    /// # Errors
+    ///
+    /// [`Error::Unauthenticated`], [`Error::PermissionDenied`].
+    pub(crate) async fn check_change(
+        &self,
+        bearer: &Bearer,
+        change: &AccessChange,
+    ) -> Result<(), Error> {
+        self.check(bearer, change.need()).await?;
+        match change {
+            AccessChange::SetPassword { .. } | AccessChange::CreateToken { .. } => {
+                self.check_new_secret(bearer).await
+            }
+            _ => Ok(()),
+        }
     }
 
     /// How many ports of this node others can misuse.

@@ -24,6 +24,7 @@ impl Api {
         let change = change.map_err(failed)?;
         self.access.describe(request, change.need(), format!("{change:?}")).await;
         let client = self.client(request, change.need()).await?;
+        self.access.check_change(&self.permit(request).bearer, &change).await.map_err(failed)?;
         let client = idempotency::with_key(client, name).map_err(failed)?;
         client.change_access(change).await.map_err(failed)
     }
@@ -90,7 +91,9 @@ impl AccessService for Api {
         request: Request<v1::SetPasswordRequest>,
     ) -> Answer<v1::SetPasswordResponse> {
         let v1::SetPasswordRequest { name, password, request_id } = request.get_ref();
+        // The hash costs time, so it is made only for those who may use it.
         self.client(&request, Need::Own(name)).await?;
+        self.access.check_new_secret(&self.permit(&request).bearer).await.map_err(failed)?;
         let password = self.access.hash(password).await;
         let change =
             password.map(|password| AccessChange::SetPassword { name: name.clone(), password });

@@ -1,7 +1,8 @@
 //! Idempotency keys: the `request_id` of a write, with which a caller can send the write again.
 //!
 //! A document without an `_id` gets an `_id` made from the key, since a retry has to insert the
-//! same document on the same shard.
+//! same document on the same shard. The key belongs to the request's user (`Api::client`), but
+//! this `_id` does not: if another write has taken it, the insertion fails.
 //!
 //! **See also:** `psdb::client::NamedRequest`.
 

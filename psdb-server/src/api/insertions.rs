@@ -15,7 +15,6 @@ use futures_util::stream::unfold;
 use psdb::client::Inserted;
 use psdb::codec::EncodedDocument;
 use psdb::proto::v1;
-use psdb::protocol::{Need, Role};
 use psdb::wire::document::{self, FITTING_RESULTS};
 use psdb::{Client, DocumentId, Error, Limits, Outcome, Result};
 use tonic::{Code, Status, Streaming};
@@ -125,7 +124,7 @@ impl Insertions {
 
         let written = match check(&mut self.database, &request, room) {
             // The right may be taken away while the stream lasts.
-            Ok(()) => match self.permit.check(Need::Database(Role::Write, &self.database)).await {
+            Ok(()) => match self.permit.check_stream_into(&self.database).await {
                 Ok(()) => message(&self.client, &self.database, &request).await,
                 Err(refusal) => Err(refusal),
             },

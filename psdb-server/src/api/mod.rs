@@ -96,13 +96,18 @@ impl Api {
         HealthServer::new(self.clone())
     }
 
-    /// A client for a request, if its user may do what the request needs.
+    /// A client for a request, if its user may do what the request needs. Idempotency keys that
+    /// are given to the client belong to this user.
     ///
     /// This is the only way to a client, so no request can be answered without such a check.
     async fn client<T>(&self, request: &Request<T>, need: Need<'_>) -> Result<Client, Status> {
         self.access.describe(request, need, need.action()).await;
-        self.permit(request).check(need).await.map_err(failed)?;
-        Ok(self.client_in_time(request))
+        let user = self.access.admit(&self.permit(request).bearer, need).await.map_err(failed)?;
+        let client = self.client_in_time(request);
+        Ok(match user {
+            Some(user) => client.on_behalf_of(user),
+            None => client,
+        })
     }
 
     /// A client whose time limit ends shortly before the deadline of the caller.

@@ -9,7 +9,7 @@ use psdb::protocol::{Need, Role};
 use tonic::{Request, Status};
 
 use super::{Api, failed};
-use crate::access::{Access, Bearer};
+use crate::access::{Access, Bearer, Slot};
 
 type Messages<T> = Pin<Box<dyn Stream<Item = Result<T, Status>> + Send>>;
 
@@ -17,21 +17,30 @@ type Messages<T> = Pin<Box<dyn Stream<Item = Result<T, Status>> + Send>>;
 #[derive(Clone)]
 pub(super) struct Permit {
     access: Arc<Access>,
-    bearer: Bearer,
+    pub(super) bearer: Bearer,
+    /// For the audit log.
+    slot: Arc<Slot>,
 }
 
 impl Api {
     /// The user of this request.
     pub(super) fn permit<T>(&self, request: &Request<T>) -> Permit {
         let bearer = request.extensions().get().cloned().unwrap_or(Bearer::Unknown);
-        Permit { access: self.access.clone(), bearer }
+        let slot = request.extensions().get().cloned().unwrap_or_default();
+        Permit { access: self.access.clone(), bearer, slot }
     }
 }
 
 impl Permit {
     /// Checks whether the user may do this now.
-    pub(super) async fn check(&self, need: Need<'_>) -> psdb::Result<()> {
+    async fn check(&self, need: Need<'_>) -> psdb::Result<()> {
         self.access.check(&self.bearer, need).await
+    }
+
+    /// Checks whether the user may write now to the database that a stream has named.
+    pub(super) async fn check_stream_into(&self, database: &str) -> psdb::Result<()> {
+        self.slot.note_database(database);
+        self.check(Need::Database(Role::Write, database)).await
     }
 
     /// Whether the user may see something, for lists.

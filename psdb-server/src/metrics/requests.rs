@@ -15,15 +15,14 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
-use bytes::Bytes;
 use http::{HeaderMap, Request, Response};
-use http_body::{Frame, SizeHint};
 use psdb::env::Instant;
+use psdb::env::lock::{Mutex, rank};
+use tonic::Code;
 use tonic::body::Body;
-use tonic::{Code, Status};
 use tower::{Layer, Service};
 
-use psdb::env::lock::{Mutex, rank};
+use crate::answer_end::{self, Watcher};
 
 /// The upper limits of the histogram's steps; the last one has no limit.
 pub(super) const STEPS_SECONDS: [f64; 8] =
@@ -127,7 +126,7 @@ where
             return Box::pin(self.inner.call(request));
         }
 
-        let mut call = Call {
+        let call = Call {
             #[cfg(feature = "opentelemetry")]
             span: crate::traces::RequestSpan::begin(&method, request.headers()),
             requests: self.requests.clone(),
@@ -136,11 +135,7 @@ where
             code: None,
         };
         let answer = self.inner.call(request);
-        Box::pin(async move {
-            let answer = answer.await?;
-            call.read_code(answer.headers());
-            Ok(answer.map(|body| Body::new(Counted { body, call })))
-        })
+        Box::pin(async move { Ok(answer_end::watch(answer.await?, call)) })
     }
 }
 
@@ -155,14 +150,11 @@ struct Call {
     span: crate::traces::RequestSpan,
 }
 
-impl Call {
-    /// Notes the code if these headers or trailers have one.
-    fn read_code(&mut self, headers: &HeaderMap) {
+impl Watcher for Call {
+    fn note(&mut self, headers: &HeaderMap) {
         #[cfg(feature = "opentelemetry")]
         self.span.note(headers);
-        if let Some(code) = headers.get("grpc-status") {
-            self.code = Some(Code::from_bytes(code.as_bytes()));
-        }
+        self.code = answer_end::code_in(headers).or(self.code);
     }
 }
 
@@ -175,38 +167,6 @@ impl Drop for Call {
     }
 }
 
-/// The body of an answer, with its request.
-struct Counted {
-    body: Body,
-    call: Call,
-}
-
-impl http_body::Body for Counted {
-    type Data = Bytes;
-    type Error = Status;
-
-    fn poll_frame(
-        mut self: Pin<&mut Self>,
-        context: &mut Context<'_>,
-    ) -> Poll<Option<Result<Frame<Bytes>, Status>>> {
-        let polled = Pin::new(&mut self.body).poll_frame(context);
-        if let Poll::Ready(Some(Ok(frame))) = &polled
-            && let Some(trailers) = frame.trailers_ref()
-        {
-            self.call.read_code(trailers);
-        }
-        polled
-    }
-
-    fn is_end_stream(&self) -> bool {
-        self.body.is_end_stream()
-    }
-
-    fn size_hint(&self) -> SizeHint {
-        self.body.size_hint()
-    }
-}
-
 #[cfg(test)]
 mod tests {
     //! Proves that each request is counted once, by its code, and that all methods that do not
@@ -214,6 +174,7 @@ mod tests {
 
     use std::convert::Infallible;
 
+    use tonic::Status;
     use tower::service_fn;
 
     use super::*;

@@ -32,7 +32,7 @@ use super::exchange::{self, refused};
 use super::target::Target;
 use super::under_way::UnderWay;
 use super::waiting_message::WaitingMessage;
-use crate::access::{Access, Bearer, Checked};
+use crate::access::{Access, Bearer, Checked, write_refusal};
 use crate::metrics::Counts;
 use crate::tls::Caller;
 
@@ -83,7 +83,9 @@ impl NodeService {
     /// again.
     pub(super) async fn refusal(&self) -> Option<Error> {
         let access = self.access.as_ref()?;
-        access.check(&self.bearer, Need::User).await.err()
+        let refusal = access.check(&self.bearer, Need::User).await.err()?;
+        write_refusal("Exchange", self.from, &refusal);
+        Some(refusal)
     }
 
     /// The requests for which a stopping node waits.
@@ -137,7 +139,7 @@ impl NodeService {
         self.counts.traffic.count(service, message.body.len());
 
         let to = Address::from(message.to);
-        let message = Message {
+        let mut message = Message {
             service,
             group: GroupId(message.group),
             timeout: Duration::from_millis(message.timeout_millis.into()),
@@ -145,8 +147,9 @@ impl NodeService {
         };
         let checked = match &self.access {
             Some(access) => {
-                let checked = access.check_message(&self.bearer, self.from, &message);
-                match tokio::time::timeout(message.timeout, checked).await {
+                let timeout = message.timeout;
+                let checked = access.check_message(&self.bearer, self.from, &mut message);
+                match tokio::time::timeout(timeout, checked).await {
                     Ok(Ok(checked)) => checked,
                     Ok(Err(refusal)) => return Err(failed(refusal)),
                     Err(_elapsed) => return Err(refused("this node does not know the users yet")),

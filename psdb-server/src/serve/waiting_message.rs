@@ -17,7 +17,9 @@ use psdb::codec::frame;
 use psdb::env::task::caught;
 use psdb::proto::internal as proto;
 use psdb::proto::internal::reply::Result as Answer;
-use psdb::protocol::{LockRequest, MasterRequest, Reply, ShardRequest, ShardResponse};
+use psdb::protocol::{
+    LockRequest, MasterRequest, Ownable as _, Reply, ShardRequest, ShardResponse,
+};
 use psdb::transport::BoxFuture;
 use psdb::{Address, Error};
 use tokio::sync::watch;
@@ -69,8 +71,8 @@ impl WaitingMessage {
     fn is_claim(&self) -> bool {
         self.service == proto::Service::Master
             && matches!(
-                frame::decode(&self.request),
-                Ok(MasterRequest::Lock(LockRequest::Acquire { wait, .. })) if !wait.is_zero()
+                frame::decode(&self.request).map(MasterRequest::split_owner),
+                Ok((_, MasterRequest::Lock(LockRequest::Acquire { wait, .. }))) if !wait.is_zero()
             )
     }
 

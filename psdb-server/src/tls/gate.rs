@@ -18,6 +18,7 @@ use tonic::body::Body;
 use tower::{Layer, Service};
 
 use super::caller::{Caller, Certificate};
+use crate::access::write_refusal;
 use crate::serve::Callers;
 
 /// The rules of one port.
@@ -100,10 +101,14 @@ where
     }
 
     fn call(&mut self, request: Request<Body>) -> Self::Future {
-        match self.gate.refusal(request.extensions().get()) {
-            Some(refusal) => Either::Right(ready(Ok(status::from_error(&refusal).into_http()))),
-            None => Either::Left(self.inner.call(request)),
+        let caller: Option<&Caller> = request.extensions().get();
+        let Some(refusal) = self.gate.refusal(caller) else {
+            return Either::Left(self.inner.call(request));
+        };
+        if matches!(self.gate, Gate::Tls { callers: Callers::Clients, .. }) {
+            write_refusal(request.uri().path(), caller.and_then(|caller| caller.address), &refusal);
         }
+        Either::Right(ready(Ok(status::from_error(&refusal).into_http())))
     }
 }
 

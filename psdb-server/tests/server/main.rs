@@ -20,6 +20,9 @@
 //! - `members` proves that workers and masters can be added and removed over gRPC.
 //! - `metrics` proves that Prometheus can read the state of a node.
 //! - `rights` proves who may do what, for every call and every message.
+//! - `idempotency_keys` proves that the key of a write is its user's own, also across an upgrade.
+//! - `tokens` proves that a token makes nothing that outlives it.
+//! - `audit` proves that the audit log has the true result of each stream.
 //! - `securing` proves that a running cluster gets TLS and users while clients write.
 //! - `rolling_membership` proves that no document is lost while workers are replaced, either.
 //! - `partition` proves what happens when the network is cut.
@@ -39,6 +42,7 @@
 
 mod answers;
 mod api;
+mod audit;
 mod backups;
 mod building;
 mod conformance;
@@ -46,6 +50,7 @@ mod cost;
 mod descriptors;
 mod encryption;
 mod health;
+mod idempotency_keys;
 mod import_under_crashes;
 mod indexing;
 mod members;
@@ -65,6 +70,7 @@ mod slow_queries;
 mod soak;
 mod stopping;
 mod support;
+mod tokens;
 #[cfg(feature = "opentelemetry")]
 mod traces;
 mod unopened;

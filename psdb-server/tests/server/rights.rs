@@ -10,162 +10,31 @@ use std::path::Path;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use bytes::{Buf as _, BufMut as _, Bytes};
-use futures_util::stream;
+use bytes::Bytes;
 use prost::Message as _;
 use prost_types::FileDescriptorSet;
-use psdb::access::{NewToken, hash_password};
+use psdb::access::NewToken;
 use psdb::codec::frame;
 use psdb::proto::internal::transport_service_client::TransportServiceClient;
 use psdb::proto::internal::{self, CallRequest};
 use psdb::proto::v1;
 use psdb::protocol::{
     AccessChange, AccessRequest, Among, Condition, DocumentChange, Edit, GroupQuery, Heartbeat,
-    IndexDefinition, Introduction, LockRequest, MasterRequest, Query, Reply, Returned, Right,
-    ShardRequest, Stage, Target, WorkerTraits,
+    IndexDefinition, Introduction, LockRequest, MasterRequest, Ownable as _, Query, Reply,
+    RequestOwner, Returned, Right, ShardRequest, Stage, Target, WorkerTraits,
 };
 use psdb::query::Aggregate;
 use psdb::{
-    Address, Client, ClientId, Code, DatabaseId, DocumentId, Epoch, GroupId, LogIndex, NodeId,
-    RequestId, ShardId, Timestamp,
+    Address, ClientId, Code, DatabaseId, DocumentId, Epoch, GroupId, LogIndex, NodeId, RequestId,
+    ShardId, Timestamp,
 };
-use tonic::codec::{Codec, DecodeBuf, Decoder, EncodeBuf, Encoder};
 use tonic::transport::Channel;
-use tonic::{Request, Status};
 
-use super::support::deadline::eventually;
-use super::support::processes::{BINARY, Process, channel};
+use super::support::processes::channel;
+use super::support::users::{RIGHTS, Served, call, create_user, with_token};
 
-/// The users of the test, by their only right. The first has none.
-const RIGHTS: [&str; 5] = ["", "read:films", "write:films", "admin:films", "cluster"];
-/// The columns of the table for these users.
+/// The columns of the table for the users of [`RIGHTS`].
 const COLUMNS: &str = "no right | `read` | `write` | `admin` | `cluster`";
-
-/// Sends and receives messages without reading them.
-#[derive(Default)]
-struct Unread;
-
-impl Codec for Unread {
-    type Encode = Bytes;
-    type Decode = Bytes;
-    type Encoder = Unread;
-    type Decoder = Unread;
-
-    fn encoder(&mut self) -> Unread {
-        Unread
-    }
-
-    fn decoder(&mut self) -> Unread {
-        Unread
-    }
-}
-
-impl Encoder for Unread {
-    type Item = Bytes;
-    type Error = Status;
-
-    fn encode(&mut self, item: Bytes, buffer: &mut EncodeBuf<'_>) -> Result<(), Status> {
-        buffer.put(item);
-        Ok(())
-    }
-}
-
-impl Decoder for Unread {
-    type Item = Bytes;
-    type Error = Status;
-
-    fn decode(&mut self, buffer: &mut DecodeBuf<'_>) -> Result<Option<Bytes>, Status> {
-        Ok(Some(buffer.copy_to_bytes(buffer.remaining())))
-    }
-}
-
-/// A cluster in one process with a user for each of [`RIGHTS`], and a token for each user.
-struct Served {
-    address: String,
-    tokens: Vec<String>,
-    _process: Process,
-    _directory: tempfile::TempDir,
-}
-
-impl Served {
-    async fn start() -> Served {
-        let directory = tempfile::tempdir().expect("a directory for the test");
-        let words = [BINARY, "dev", "--listen", "127.0.0.1:0", "--shards", "2", "--workers", "1"];
-        let command = words.map(str::to_owned).to_vec();
-        let mut process = Process::new(command, directory.path().join("errors"));
-        process.start().await;
-        let address = process.address("clients");
-
-        let client = psdb::connect(&address).await.expect("it answers");
-        // Everything is allowed before there are users, but no client gets the nodes' secrets.
-        let secrets = client.follow_access("eve", 0, Duration::ZERO, Vec::new()).await;
-        assert_eq!(secrets.expect_err("eve is no node").code(), Code::PermissionDenied);
-        let mut tokens = Vec::new();
-        for (number, right) in RIGHTS.into_iter().enumerate() {
-            let name = format!("user{number}");
-            tokens.push(create_user(&client, &name, right).await);
-        }
-        client.change_access(AccessChange::Require(true)).await.expect("there is an administrator");
-        Served { address, tokens, _process: process, _directory: directory }
-    }
-}
-
-/// Creates a user and returns a token for it.
-async fn create_user(client: &Client, name: &str, right: &str) -> String {
-    let rights = (!right.is_empty()).then(|| Right::parse(right).expect("a right"));
-    let create = || AccessChange::CreateUser {
-        name: name.to_owned(),
-        password: hash_password("correct horse").expect("it is long enough"),
-        rights: rights.clone().into_iter().collect(),
-    };
-    // The first change waits until the masters follow the rules that know users.
-    eventually("users can be created", Duration::from_secs(30), || async {
-        match client.change_access(create()).await {
-            Err(psdb::Error::UserExists { .. }) => Ok(()),
-            created => created,
-        }
-    })
-    .await;
-
-    let token = NewToken::random().expect("the system has random numbers");
-    let change = AccessChange::CreateToken {
-        user: name.to_owned(),
-        name: "test".into(),
-        hash: token.hash,
-        lifetime: Duration::from_hours(1),
-    };
-    client.change_access(change).await.expect("the user exists");
-    token.text.0
-}
-
-fn with_token<T>(message: T, token: Option<&str>) -> Request<T> {
-    let mut request = Request::new(message);
-    request.set_timeout(Duration::from_secs(5));
-    if let Some(token) = token {
-        let value = format!("Bearer {token}").parse().expect("a header");
-        request.metadata_mut().insert("authorization", value);
-    }
-    request
-}
-
-/// Calls a method, whatever its kind is, and returns the code of its end.
-async fn call(channel: &Channel, method: &str, body: &Bytes, token: Option<&str>) -> tonic::Code {
-    let mut client = tonic::client::Grpc::new(channel.clone());
-    client.ready().await.expect("it is connected");
-    let request = with_token(stream::iter([body.clone()]), token);
-    let path = method.parse().expect("a path");
-    let ended = async {
-        let mut answers = client.streaming(request, path, Unread).await?.into_inner();
-        while answers.message().await?.is_some() {}
-        Ok::<_, Status>(())
-    };
-    match tokio::time::timeout(Duration::from_secs(5), ended).await {
-        Ok(Ok(())) => tonic::Code::Ok,
-        Ok(Err(status)) => status.code(),
-        // A stream such as `Watch` goes on, so it was allowed.
-        Err(_elapsed) => tonic::Code::Ok,
-    }
-}
 
 /// A request for each method of the API, about the database or the lock `films`.
 fn calls() -> BTreeMap<&'static str, Vec<u8>> {
@@ -528,6 +397,8 @@ fn master_messages() -> Vec<(MasterRequest, &'static str)> {
         (MasterRequest::Access(AccessRequest::ListWarnings), "cluster"),
         (MasterRequest::Access(AccessRequest::Save), "cluster"),
         (MasterRequest::Access(change), "cluster"),
+        // An owner changes nothing about who may send a request.
+        (MasterRequest::ListProblems.with_owner(RequestOwner::default()), "cluster"),
     ]
 }
 
@@ -596,6 +467,7 @@ fn shard_messages(database: DatabaseId) -> Vec<(ShardRequest, &'static str)> {
         (ShardRequest::Snapshot { handle: 6, databases: vec![database], saved: Vec::new() }, ""),
         (ShardRequest::NextBlocks { handle: 6, cursor: 1, known: Vec::new() }, ""),
         (ShardRequest::Change { request: request_id(), database, change }, "write admin"),
+        (ShardRequest::TakeOver.with_owner(RequestOwner::default()), ""),
     ]
 }
 

@@ -33,10 +33,10 @@ use crate::env::Instant;
 use crate::metadata::{
     ClaimState, Command, LockAnswer, LockCommand, Metadata, PRESENCE_MILLIS, Response,
 };
-use crate::protocol::{LockClaim, LockInfo, LockLease, LockRequest, LockResponse};
-use crate::raft::ProposeError;
+use crate::protocol::{LockClaim, LockInfo, LockLease, LockRequest, LockResponse, RequestOwner};
+use crate::raft::{ProposeError, SCOPES_LEVEL, ScopedId};
 use crate::types::{
-    Error, RequestId, Term, Timestamp, validate_lock_holder, validate_lock_name, validate_lock_ttl,
+    Error, Term, Timestamp, validate_lock_holder, validate_lock_name, validate_lock_ttl,
     validate_lock_wait,
 };
 
@@ -77,8 +77,10 @@ impl Core {
         &self,
         metadata: &Metadata,
         request: LockRequest,
+        owner: RequestOwner,
         timeout: Duration,
     ) -> Answer<LockResponse> {
+        let scoped = |id| ScopedId::new(id, owner, None);
         match request {
             LockRequest::Acquire { request, name, holder, ttl, wait } => {
                 validate_lock_name(&name)?;
@@ -88,7 +90,8 @@ impl Core {
 
                 // The answer has to arrive before the client's timeout.
                 let until = self.env.instant() + timeout / 3 * 2;
-                let claim = LockClaim::from(&request);
+                let request = scoped(request);
+                let mut claim = self.claim_of(metadata, &name, &request);
                 let mut first_answer = None;
                 if metadata.lock_claim(&name, claim).is_none() {
                     let command = LockCommand::Acquire {
@@ -99,6 +102,8 @@ impl Core {
                         wait_millis: millis(wait),
                     };
                     first_answer = Some(self.change_locks(Some(request), command, timeout).await?);
+                    // An earlier attempt may have come first.
+                    claim = self.claim_of(&self.group.state(), &name, &request);
                 }
                 self.keep_place(&name, claim, timeout).await.map_err(claim_error)?;
                 self.await_claim(&name, claim, first_answer, until).await.map_err(claim_error)
@@ -107,7 +112,7 @@ impl Core {
                 validate_lock_name(&name)?;
                 validate_lock_ttl(ttl)?;
                 let command = LockCommand::Renew { name, token, ttl_millis: millis(ttl) };
-                match self.change_locks(Some(request), command, timeout).await? {
+                match self.change_locks(Some(scoped(request)), command, timeout).await? {
                     LockAnswer::Granted(lease) => Ok(LockResponse::Granted(self.with_date(lease))),
                     _ => Err(Error::unexpected_response("the metadata").into()),
                 }
@@ -115,7 +120,7 @@ impl Core {
             LockRequest::Release { request, name, token } => {
                 validate_lock_name(&name)?;
                 let command = LockCommand::Release { name, token };
-                self.change_locks(Some(request), command, timeout).await?;
+                self.change_locks(Some(scoped(request)), command, timeout).await?;
                 Ok(LockResponse::Released)
             }
             LockRequest::List => {
@@ -127,6 +132,16 @@ impl Core {
                 Ok(LockResponse::Locks(metadata.locks().map(with_dates).collect()))
             }
         }
+    }
+
+    /// The claim that a request makes to the lock `name`. It belongs to the request's user, unless
+    /// it was made before request ids had scopes.
+    fn claim_of(&self, metadata: &Metadata, name: &str, request: &ScopedId) -> LockClaim {
+        let earlier = LockClaim::from(&request.id);
+        if self.group.level() < SCOPES_LEVEL || metadata.lock_claim(name, earlier).is_some() {
+            return earlier;
+        }
+        LockClaim::from(&request.in_scope())
     }
 
     /// Waits until a proposed claim is granted or gone, but at most until `until`.
@@ -213,7 +228,7 @@ impl Core {
     /// Proposes a change of locks, with the current lease time.
     async fn change_locks(
         &self,
-        request: Option<RequestId>,
+        request: Option<ScopedId>,
         command: LockCommand,
         timeout: Duration,
     ) -> Answer<LockAnswer> {
@@ -221,7 +236,7 @@ impl Core {
             Some(time) => Command::LockAt { time, command },
             None => Command::Lock(command),
         };
-        match self.group.propose(request, &command, timeout).await?.response {
+        match self.group.propose_in_scope(request, &command, timeout).await?.response {
             Response::Lock(LockAnswer::Failed(error)) => Err(error.into()),
             Response::Lock(answer) => Ok(answer),
             _ => Err(Error::unexpected_response("the metadata").into()),

@@ -60,6 +60,9 @@ pub(crate) enum Answer {
     /// Nothing was applied, because the session of the client is forgotten. See
     /// [`Verdict::Evicted`](crate::raft::state::sessions::Verdict::Evicted) for the index.
     Evicted(crate::types::LogIndex),
+    /// Nothing was applied, because the group was raised to a level at which a request id needs a
+    /// scope, and the leader did not know that yet.
+    NeedsScope,
 }
 
 /// The answers of a batch, in its order.

@@ -46,6 +46,7 @@ use tokio::sync::{Mutex as Turn, Notify, watch};
 
 use super::panic_guard::PanicGuard;
 use super::replica::{CompactionNeed, FrozenState, ReplicaPlace, ReplicaState, Round};
+use super::scope::ScopedId;
 use super::sessions::SessionLimits;
 use super::state_machine::{StateError, StateMachine};
 use crate::env::lock::{Mutex, RwLock, RwLockReadGuard, rank};
@@ -56,7 +57,7 @@ use crate::raft::log::home::HomeLock;
 use crate::raft::log::store::LogStore;
 use crate::raft::snapshot::file::SnapshotBody;
 use crate::storage::{self, Claim, StorageError, Store};
-use crate::types::{Error, LogIndex, RequestId, Timestamp};
+use crate::types::{Error, LogIndex, Timestamp};
 
 /// After this many changes in a row that read no page, the next change probably reads none.
 const CHANGES_WITHOUT_READS: u32 = 64;
@@ -276,7 +277,7 @@ impl<S: StateMachine> Applier<S> {
 
     /// Returns the first answer to `request`, if it was applied and its answer is remembered,
     /// together with the last applied entry.
-    pub(crate) fn answer_to(&self, request: &RequestId) -> Result<Option<(LogId, Bytes)>, Error> {
+    pub(crate) fn answer_to(&self, request: &ScopedId) -> Result<Option<(LogId, Bytes)>, Error> {
         let answer = self.0.wait(|| self.0.replica.read()).answer_to(request);
         answer.map_err(|error| public_error(&self.0.place, &error))
     }

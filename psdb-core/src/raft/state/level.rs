@@ -20,7 +20,7 @@
 //! | 1 | documents get the leader's time without correction; sessions are kept for an hour; leases of locks are measured in elapsed time; definitions of indexes may have names in quotes, and lambdas |
 //! | 2 | the metadata may have users |
 //! | 3 | a new index of more than one batch is built from sorted runs |
-//! | 4 | the name of a request belongs to its user; PSDB may have databases of its own |
+//! | 4 | a request id belongs to its user and database; tokens are limited for each user; PSDB may have databases of its own |
 //!
 //! Invariant: the level of a group never falls.
 
@@ -28,8 +28,10 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 
 use bytes::Bytes;
+use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
+use super::scope::Scope;
 use super::state_machine::StateError;
 use crate::codec::frame::{self, FrameError};
 
@@ -72,28 +74,44 @@ pub(crate) fn check(level: u32) -> Result<(), StateError> {
     Err(StateError::Newer { what: "the state of a group" })
 }
 
-/// A command to the group itself, and not to its state machine.
+/// What a request in the log has besides its id. `C` is a command to the state machine.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) enum GroupCommand {
+pub(crate) enum GroupCommand<C> {
     /// All later entries follow the rules of this level.
     Raise(u32),
+    /// A command, with the scope of its request id (`scope`). From level 4 on.
+    Scoped(Scope, C),
+    /// A command alone. Its frame has only the command, in the version of the first release.
+    #[serde(skip)]
+    Plain(C),
 }
 
-impl GroupCommand {
-    pub(crate) fn encode(self) -> Bytes {
-        frame::encode_as(frame::GROUP_VERSION, &self)
-    }
-
-    /// Decodes `bytes` if they are such a command; `None` for a command to the state machine.
-    pub(crate) fn read(bytes: &[u8]) -> Result<Option<GroupCommand>, StateError> {
-        if frame::version_of(bytes) != Some(frame::GROUP_VERSION) {
-            return Ok(None);
+impl<C: Serialize> GroupCommand<C> {
+    /// Encodes a frame of about `size_bytes` bytes.
+    pub(crate) fn encode(&self, size_bytes: usize) -> Bytes {
+        match self {
+            GroupCommand::Plain(command) => {
+                frame::encode_sized(frame::VERSION, command, size_bytes)
+            }
+            command => frame::encode_sized(frame::GROUP_VERSION, command, size_bytes),
         }
-        let command = frame::decode_as(frame::GROUP_VERSION, bytes);
-        command.map(Some).map_err(|error| match error {
-            FrameError::Payload(_) => StateError::Newer { what: "an entry of the log" },
+    }
+}
+
+impl<C: DeserializeOwned> GroupCommand<C> {
+    pub(crate) fn decode(bytes: &[u8]) -> Result<GroupCommand<C>, StateError> {
+        let command = if frame::version_of(bytes) == Some(frame::GROUP_VERSION) {
+            frame::decode_as(frame::GROUP_VERSION, bytes)
+        } else {
+            frame::decode(bytes).map(GroupCommand::Plain)
+        };
+        command.map_err(|error| match error {
+            // The checksum is right, so these are the proposed bytes: a newer build made them.
+            FrameError::Payload(_) | FrameError::Version(_) => {
+                StateError::Newer { what: "an entry of the log" }
+            }
             damage => {
-                StateError::Decode { what: "a command to a group", reason: damage.to_string() }
+                StateError::Decode { what: "a command of the log", reason: damage.to_string() }
             }
         })
     }
@@ -110,13 +128,13 @@ mod tests {
         assert!(check(NEWEST).is_ok());
         assert!(matches!(check(NEWEST + 1), Err(StateError::Newer { .. })));
 
-        let known = GroupCommand::Raise(NEWEST).encode();
-        let command = GroupCommand::read(&known).expect("it is whole");
-        assert_eq!(command, Some(GroupCommand::Raise(NEWEST)));
+        let decode = GroupCommand::<()>::decode;
+        let known = GroupCommand::<()>::Raise(NEWEST).encode(0);
+        assert_eq!(decode(&known).expect("it is whole"), GroupCommand::Raise(NEWEST));
         let unknown = frame::encode_as(frame::GROUP_VERSION, &77_u32);
-        assert!(matches!(GroupCommand::read(&unknown), Err(StateError::Newer { .. })));
+        assert!(matches!(decode(&unknown), Err(StateError::Newer { .. })));
         let mut damaged = known.to_vec();
         *damaged.last_mut().expect("it has bytes") ^= 1;
-        assert!(matches!(GroupCommand::read(&damaged), Err(StateError::Decode { .. })));
+        assert!(matches!(decode(&damaged), Err(StateError::Decode { .. })));
     }
 }

@@ -6,6 +6,7 @@ pub(super) mod level;
 pub(super) mod panic_guard;
 pub(super) mod raft_state;
 pub(super) mod replica;
+pub(super) mod scope;
 pub(super) mod sessions;
 pub(super) mod shelves;
 pub(super) mod state_machine;

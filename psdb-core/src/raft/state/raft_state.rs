@@ -12,10 +12,13 @@
 //!
 //! **See also:** `shelves` for the trees of evicted sessions.
 
+use std::borrow::Cow;
+
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 use super::level;
+use super::scope::{Inherits, SCOPES_LEVEL, ScopedId};
 use super::sessions::{Session, SessionLimits, Sessions, Verdict};
 use super::shelves::Shelves;
 use super::state_machine::StateError;
@@ -143,13 +146,51 @@ impl RaftState {
         trees: &Store,
         request: &RequestId,
     ) -> Result<Verdict, StateError> {
-        let client = request.client;
-        if self.sessions.get(client).is_none()
-            && let Some(session) = self.shelves.find(trees, client)?
-        {
-            self.sessions.take_back(client, session);
-        }
+        self.recall(trees, request.client)?;
         Ok(self.sessions.check(request))
+    }
+
+    /// Returns whether `request` is new in its scope.
+    pub(crate) fn check_in_scope(
+        &mut self,
+        trees: &Store,
+        request: &ScopedId,
+    ) -> Result<Verdict, StateError> {
+        let id = request.in_scope();
+        if !self.recall(trees, id.client)?
+            && let Some(earlier) = self.session(trees, request.id.client)?
+        {
+            match request.inherits(&earlier) {
+                Inherits::Yes => self.sessions.take_back(id.client, earlier.into_owned()),
+                Inherits::No => {}
+                Inherits::Unclear => {
+                    return Ok(Verdict::Evicted(self.sessions.last_use().max(earlier.used())));
+                }
+            }
+        }
+        Ok(self.sessions.check(&id))
+    }
+
+    /// Takes the session of a client into memory, if it is on a shelf. Returns whether it has one.
+    fn recall(&mut self, trees: &Store, client: ClientId) -> Result<bool, StateError> {
+        if self.sessions.get(client).is_some() {
+            return Ok(true);
+        }
+        let Some(session) = self.shelves.find(trees, client)? else { return Ok(false) };
+        self.sessions.take_back(client, session);
+        Ok(true)
+    }
+
+    /// Returns the session of a client, from memory or from a shelf.
+    fn session(
+        &self,
+        trees: &Store,
+        client: ClientId,
+    ) -> Result<Option<Cow<'_, Session>>, StateError> {
+        match self.sessions.get(client) {
+            Some(session) => Ok(Some(Cow::Borrowed(session))),
+            None => Ok(self.shelves.find(trees, client)?.map(Cow::Owned)),
+        }
     }
 
     /// Stores the answer to a new request that was applied at `index`.
@@ -173,13 +214,16 @@ impl RaftState {
     pub(crate) fn answer_to(
         &self,
         trees: &Store,
-        request: &RequestId,
+        request: &ScopedId,
     ) -> Result<Option<Bytes>, StateError> {
-        if let Some(session) = self.sessions.get(request.client) {
-            return Ok(session.answer(request.sequence).cloned());
-        }
-        let session = self.shelves.find(trees, request.client)?;
-        Ok(session.and_then(|session| session.answer(request.sequence).cloned()))
+        let is_own = |earlier: &Cow<'_, Session>| {
+            self.level < SCOPES_LEVEL || request.inherits(earlier) == Inherits::Yes
+        };
+        let session = match self.session(trees, request.in_scope().client)? {
+            Some(session) => Some(session),
+            None => self.session(trees, request.id.client)?.filter(is_own),
+        };
+        Ok(session.and_then(|session| session.answer(request.id.sequence).cloned()))
     }
 
     /// Returns an index up to which everything was applied before `time`.

@@ -24,16 +24,17 @@ use openraft::EntryPayload;
 use super::compactor::{ONE_HALF, ONE_SIXTEENTH};
 use super::level::{self, GroupCommand};
 use super::raft_state::{RaftState, applied_of};
+use super::scope::{SCOPES_LEVEL, ScopedId};
 use super::sessions::{SessionLimits, Verdict};
 use super::state_machine::{Inspector, Position, StateError, StateMachine};
-use crate::codec::frame::{self, FrameError};
+use crate::codec::frame;
 use crate::env::Env;
 use crate::env::lock::{Mutex, rank};
 use crate::raft::engine::{Answer, Answers, Batch, Entry, LogId, Request, SnapshotMeta};
 use crate::raft::snapshot::file::{self, SnapshotFile};
 use crate::raft::snapshot::tree_stream;
 use crate::storage::{Checkpoint, Draft, PAGE_BYTES, PageCache, Snapshot, StorageError, Store};
-use crate::types::{GroupId, LogIndex, RequestId, Term, Timestamp};
+use crate::types::{GroupId, LogIndex, Term, Timestamp};
 
 /// How many pages of dropped trees are freed with each round of entries, and before each
 /// checkpoint.
@@ -303,29 +304,30 @@ impl<S: StateMachine> ReplicaState<S> {
         limits: SessionLimits,
     ) -> Result<Answer, StateError> {
         self.command_bytes += request.command.len() as u64;
-        if let Some(GroupCommand::Raise(level)) = GroupCommand::read(&request.command)? {
-            self.raise(level)?;
-            return Ok(Answer::Applied(Bytes::new()));
-        }
+        let (scope, command) = match GroupCommand::decode(&request.command)? {
+            GroupCommand::Raise(level) => {
+                self.raise(level)?;
+                return Ok(Answer::Applied(Bytes::new()));
+            }
+            GroupCommand::Scoped(scope, command) => (Some(scope), command),
+            GroupCommand::Plain(command) => (None, command),
+        };
 
         // A retry gets the first answer again.
-        if let Some(id) = &request.id {
-            match self.raft_state.check(&self.trees, id)? {
-                Verdict::Duplicate(first) => return Ok(Answer::Applied(first)),
-                Verdict::Evicted(horizon) => return Ok(Answer::Evicted(horizon)),
-                Verdict::New => {}
+        let (id, verdict) = match (request.id, scope) {
+            (None, _) => (None, Verdict::New),
+            (Some(id), Some(scope)) => {
+                let scoped = ScopedId { id, scope };
+                (Some(scoped.in_scope()), self.raft_state.check_in_scope(&self.trees, &scoped)?)
             }
+            (Some(_), None) if self.level() >= SCOPES_LEVEL => return Ok(Answer::NeedsScope),
+            (Some(id), None) => (Some(id), self.raft_state.check(&self.trees, &id)?),
+        };
+        match verdict {
+            Verdict::Duplicate(first) => return Ok(Answer::Applied(first)),
+            Verdict::Evicted(horizon) => return Ok(Answer::Evicted(horizon)),
+            Verdict::New => {}
         }
-
-        let command = frame::decode(&request.command).map_err(|error| match error {
-            // The checksum is right, so these are the proposed bytes: a newer build made them.
-            FrameError::Payload(_) | FrameError::Version(_) => {
-                StateError::Newer { what: "an entry of the log" }
-            }
-            damage => {
-                StateError::Decode { what: "a command of the log", reason: damage.to_string() }
-            }
-        })?;
 
         let response = if request.is_checked {
             self.machine.apply_checked(&mut self.trees, position, command)?
@@ -333,7 +335,7 @@ impl<S: StateMachine> ReplicaState<S> {
             self.machine.apply(&mut self.trees, position, command)?
         };
         let answer: Bytes = frame::encode(&response);
-        if let Some(id) = &request.id {
+        if let Some(id) = &id {
             let place = (id, position.index);
             self.raft_state.record(&mut self.trees, place, answer.clone(), limits)?;
         }
@@ -344,7 +346,7 @@ impl<S: StateMachine> ReplicaState<S> {
     /// together with the last applied entry.
     pub(crate) fn answer_to(
         &self,
-        request: &RequestId,
+        request: &ScopedId,
     ) -> Result<Option<(LogId, Bytes)>, StateError> {
         let answer = self.raft_state.answer_to(&self.trees, request)?;
         Ok(self.raft_state.applied.zip(answer))

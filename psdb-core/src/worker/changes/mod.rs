@@ -40,9 +40,9 @@ use crate::codec::frame;
 use crate::env::Instant;
 use crate::env::lock::{Mutex, rank};
 use crate::protocol::{DocumentChange, Edit, Fields, ShardResponse, Target};
-use crate::raft::{Commands, Group, ProposeError};
+use crate::raft::{Commands, Group, ProposeError, ScopedId};
 use crate::shard::Shard;
-use crate::types::{DatabaseId, Error, Outcome, RequestId, ShardId, validate_document_id};
+use crate::types::{DatabaseId, Error, Outcome, ShardId, validate_document_id};
 use plan::Pace;
 use round::Round;
 
@@ -53,7 +53,7 @@ const ROUND_CHANGES: usize = 256;
 
 /// A change that waits for its answer.
 pub(super) struct Waiting {
-    pub(super) request: RequestId,
+    pub(super) request: ScopedId,
     pub(super) database: DatabaseId,
     pub(super) change: DocumentChange,
     pub(super) deadline: Instant,
@@ -151,7 +151,7 @@ impl Core {
         self: &Arc<Self>,
         shard: ShardId,
         replica: &Group<Shard>,
-        (request, database): (RequestId, DatabaseId),
+        (request, database): (ScopedId, DatabaseId),
         change: DocumentChange,
         timeout: Duration,
     ) -> Answer<ShardResponse> {

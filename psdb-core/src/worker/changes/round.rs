@@ -10,15 +10,15 @@ use crate::protocol::{
     ChangeOutcome, ChangedDocument, Returned, ShardResponse, Target, WriteOp, Written,
 };
 use crate::query::Programs;
-use crate::raft::{Applied, AppliedTogether, Group, ProposeError};
+use crate::raft::{Applied, AppliedTogether, Group, ProposeError, ScopedId};
 use crate::shard::{Command, Response, Shard};
-use crate::types::{DatabaseId, DocumentId, Error, RequestId, Result, Timestamp};
+use crate::types::{DatabaseId, DocumentId, Error, Result, Timestamp};
 
 /// The most bytes of documents that a round writes, unless a single one is larger.
 const ROUND_BYTES: usize = 4 << 20;
 
 /// Commands, each with the request id that makes it apply once.
-type Requests = Vec<(Option<RequestId>, Command)>;
+type Requests = Vec<(Option<ScopedId>, Command)>;
 
 /// The changes of one round, and how far they are.
 pub(super) struct Round {
@@ -63,7 +63,7 @@ impl Round {
         let mut bytes = 0;
 
         for waiting in waiting {
-            let is_repeated = |(other, _): &(Waiting, _)| other.request == waiting.request;
+            let is_repeated = |(other, _): &(Waiting, _)| other.request.is_same(&waiting.request);
             if bytes > ROUND_BYTES || self.planned.iter().any(is_repeated) {
                 self.later.push(waiting);
                 continue;
@@ -181,7 +181,7 @@ impl Round {
 /// The answer to a command is all that is known when its request is repeated. It does not name the
 /// document. So a change that has searched for its document ends with an operation that changes
 /// nothing: no document has version 0, and the refusal names the document.
-fn command(waiting: &Waiting, planned: &Planned) -> (Option<RequestId>, Command) {
+fn command(waiting: &Waiting, planned: &Planned) -> (Option<ScopedId>, Command) {
     let mut operations = vec![planned.operation.clone()];
     if let Target::First { .. } = &waiting.change.target {
         operations.push(WriteOp::Delete { id: planned.id.clone(), if_version: Some(0) });

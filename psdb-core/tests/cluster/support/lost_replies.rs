@@ -5,7 +5,7 @@ use std::sync::{Arc, Mutex};
 
 use bytes::Bytes;
 use psdb_core::codec::frame;
-use psdb_core::protocol::{MasterRequest, ShardRequest};
+use psdb_core::protocol::{MasterRequest, Ownable as _, ShardRequest};
 use psdb_core::transport::{BoxFuture, Message, Service, Transport, TransportError};
 use psdb_core::{Address, Client, ClientOptions, Cluster};
 use tokio::sync::Notify;
@@ -62,10 +62,8 @@ struct LossyTransport {
 
 fn is_change(message: &Message) -> bool {
     match message.service {
-        Service::Shard => {
-            let request = frame::decode(&message.body);
-            matches!(request, Ok(ShardRequest::Write { .. } | ShardRequest::Change { .. }))
-        }
+        Service::Shard => frame::decode::<ShardRequest>(&message.body)
+            .is_ok_and(|request| request.has_request_id()),
         Service::Master => !matches!(
             frame::decode(&message.body),
             Ok(MasterRequest::GetDatabase { .. } | MasterRequest::GetMap)

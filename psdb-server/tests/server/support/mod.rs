@@ -8,3 +8,4 @@ pub(super) mod namespaces;
 pub(super) mod processes;
 pub(super) mod released;
 pub(crate) mod small_disks;
+pub(super) mod users;

@@ -425,7 +425,7 @@ impl RaftLogStorage<Engine> for LogStore {
             let mut log = self.log.lock();
             for entry in entries {
                 let index = entry.log_id.index;
-                let payload = frame::encode_sized(&entry, entry.size_bytes());
+                let payload = frame::encode_sized(frame::VERSION, &entry, entry.size_bytes());
                 records.push(Record::Append { stream: self.stream, index, payload });
                 next = index + 1;
                 log.push(entry);

@@ -27,7 +27,8 @@
 //! This follows the Raft thesis, section 6.3. There each client registers first, which would cost a
 //! new client one round trip to each shard. The horizon makes that unnecessary.
 //!
-//! **See also:** `shelves` for evicted sessions; `raft_state`, which evicts them.
+//! **See also:** `shelves` for evicted sessions; `raft_state`, which evicts them; `scope` for
+//! the sessions of different users and databases.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -133,12 +134,17 @@ impl Sessions {
         self.horizon = self.horizon.max(index);
     }
 
+    /// Returns the index at which any session was last used, also a forgotten one.
+    pub(crate) fn last_use(&self) -> LogIndex {
+        let newest = self.by_use.last().map_or(LogIndex(0), |(used, _)| *used);
+        newest.max(self.horizon)
+    }
+
     /// Returns whether `request` is new.
     pub(crate) fn check(&mut self, request: &RequestId) -> Verdict {
         let Some(session) = self.clients.get_mut(&request.client) else {
             return if request.observed < self.horizon {
-                let newest = self.by_use.last().map_or(LogIndex(0), |(used, _)| *used);
-                Verdict::Evicted(newest.max(self.horizon))
+                Verdict::Evicted(self.last_use())
             } else {
                 Verdict::New
             };
@@ -204,6 +210,11 @@ impl Session {
     /// Returns the answer to the request with this sequence number, if it is known.
     pub(crate) fn answer(&self, sequence: u64) -> Option<&Bytes> {
         self.answers.get(&sequence)
+    }
+
+    /// Returns whether the request with this sequence number was answered or is settled.
+    pub(crate) fn has_seen(&self, sequence: u64) -> bool {
+        sequence < self.floor || self.answers.contains_key(&sequence)
     }
 
     /// Returns the index at which the session was last used.

@@ -1,0 +1,97 @@
+//! The owner of a request id.
+//!
+//! Callers choose their idempotency keys, so two users may choose the same one. A write is
+//! therefore sent together with its owner, and its group keeps the ids of different owners apart.
+//! The node that has checked the user sets [`RequestOwner::user`], whatever a client has put there.
+//!
+//! Nodes of earlier releases cannot decode such a request. They get the request without its owner,
+//! which loses nothing: as long as there is such a node, no group looks at owners.
+//!
+//! **See also:** `raft::state::scope` for the group's half.
+
+use bytes::Bytes;
+use serde::{Deserialize, Serialize};
+
+use super::{AccessRequest, Hidden, LockRequest, MasterRequest, ShardRequest};
+use crate::codec::frame;
+
+/// A secret that stands for one user. Only nodes know it, so a client cannot compute a request id
+/// that equals one of another user.
+pub type UserKey = Hidden<[u8; 16]>;
+
+/// Who sends a write. The default is a client without a user that may have sent it before.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RequestOwner {
+    /// The user; `None` for a request without a user.
+    pub user: Option<UserKey>,
+    /// Whether the caller has said that it sends this idempotency key for the first time.
+    pub is_first: bool,
+}
+
+/// A request that can be sent with its owner.
+pub trait Ownable: Serialize + Sized {
+    /// Returns the request together with its owner.
+    fn with_owner(self, owner: RequestOwner) -> Self;
+
+    /// Returns the owner, if the request has one, and the request itself.
+    fn split_owner(self) -> (Option<RequestOwner>, Self);
+
+    /// Whether the request has a request id. The owner of other requests has no meaning.
+    fn has_request_id(&self) -> bool;
+}
+
+impl Ownable for ShardRequest {
+    fn with_owner(self, owner: RequestOwner) -> Self {
+        ShardRequest::Owned { owner, request: Box::new(self) }
+    }
+
+    fn split_owner(self) -> (Option<RequestOwner>, Self) {
+        match self {
+            ShardRequest::Owned { owner, request } => (Some(owner), request.split_owner().1),
+            request => (None, request),
+        }
+    }
+
+    fn has_request_id(&self) -> bool {
+        match self {
+            ShardRequest::Owned { request, .. } => request.has_request_id(),
+            request => matches!(request, ShardRequest::Write { .. } | ShardRequest::Change { .. }),
+        }
+    }
+}
+
+impl Ownable for MasterRequest {
+    fn with_owner(self, owner: RequestOwner) -> Self {
+        MasterRequest::Owned { owner, request: Box::new(self) }
+    }
+
+    fn split_owner(self) -> (Option<RequestOwner>, Self) {
+        match self {
+            MasterRequest::Owned { owner, request } => (Some(owner), request.split_owner().1),
+            request => (None, request),
+        }
+    }
+
+    fn has_request_id(&self) -> bool {
+        match self {
+            MasterRequest::Owned { request, .. } => request.has_request_id(),
+            MasterRequest::Lock(request) => !matches!(request, LockRequest::List),
+            request => matches!(
+                request,
+                MasterRequest::CreateDatabase { .. }
+                    | MasterRequest::ClearDatabase { .. }
+                    | MasterRequest::DeleteDatabase { .. }
+                    | MasterRequest::CreateIndex { .. }
+                    | MasterRequest::DropIndex { .. }
+                    | MasterRequest::ConfigureDatabase { .. }
+                    | MasterRequest::Access(AccessRequest::Change { .. })
+            ),
+        }
+    }
+}
+
+/// Encodes the request in `body` without its owner; `None` if it has none.
+pub(crate) fn without_owner<R: Ownable + for<'de> Deserialize<'de>>(body: &[u8]) -> Option<Bytes> {
+    let (owner, request) = frame::decode::<R>(body).ok()?.split_owner();
+    owner.map(|_| frame::encode(&request))
+}

@@ -1,0 +1,125 @@
+//! Proves that an idempotency key belongs to its user, and that of a write of documents also to its
+//! database: the same key elsewhere is another write, and a retry is still applied once.
+
+use psdb_core::client::NamedRequest;
+use psdb_core::protocol::Hidden;
+use psdb_core::query::lambda;
+use psdb_core::{Client, Cluster, Database, Document, DocumentId, Error, Result};
+use serde_json::json;
+
+/// Every call that writes documents.
+const WRITES: [&str; 10] = [
+    "insert_one",
+    "insert_many",
+    "update_one",
+    "count_up",
+    "replace_one",
+    "delete_one",
+    "update_many",
+    "delete_many",
+    "find_one_and_update",
+    "find_one_and_delete",
+];
+
+/// A client of a user, for a write with the key `name`.
+fn writer(cluster: &Cluster, user: u8, name: &str, retry: bool) -> Client {
+    let key = NamedRequest::new(name, retry).expect("a name");
+    cluster.client().on_behalf_of(Hidden([user; 16])).named(key)
+}
+
+/// Changes the document `id` with one of [`WRITES`]; the insertions make the document `id+`.
+async fn write(call: &str, database: &Database, id: &str) -> Result<()> {
+    let new = json!({"_id": format!("{id}+")});
+    let patch = json!({"n": 1});
+    let only = || lambda("lambda d: d['_id'] == id").bind("id", id);
+    let id = DocumentId::from(id);
+    match call {
+        "insert_one" => database.insert_one(&new).await.map(drop),
+        "insert_many" => database.insert_many([new]).await?.remove(0).map(drop),
+        "update_one" => database.update_one(&id, &patch).await.map(drop),
+        "count_up" => database.update_one(&id, "lambda d: {'n': d['n'] + 1}").await.map(drop),
+        "replace_one" => database.replace_one(&id, &patch).await.map(drop),
+        "delete_one" => database.delete_one(&id).await.map(drop),
+        "update_many" => database.update_many(only(), &patch).await.map(drop),
+        "delete_many" => database.delete_many(only()).await.map(drop),
+        "find_one_and_update" => database.find_one_and_update(only(), &patch).await.map(drop),
+        "find_one_and_delete" => database.find_one_and_delete(only()).await.map(drop),
+        _ => unreachable!("{call} is no write"),
+    }
+}
+
+/// The ids and versions of all documents.
+async fn versions(database: &Database) -> Vec<(String, u64)> {
+    let found = database.find_all().await.expect("opens a cursor");
+    let found: Vec<Document> = found.try_collect().await.expect("reads");
+    found.iter().map(|found| (found.id().to_string(), found.version())).collect()
+}
+
+/// Two users write to two databases of one shard, all with the same key.
+#[tokio::test(start_paused = true)]
+async fn the_same_key_of_another_user_or_database_is_another_write() {
+    let cluster = Cluster::builder().masters(1).workers(1).replicas(1).shards(1).start().await;
+    let cluster = cluster.expect("starts");
+    let users = [(1, "ada"), (2, "bob")];
+
+    for call in WRITES {
+        let mut databases = Vec::new();
+        for name in ["plain", "first", "second"] {
+            let database = cluster.client().create_database(&format!("{call}-{name}")).await;
+            let database = database.expect("creates");
+            let documents = users.map(|(_, id)| json!({"_id": id, "n": 0}));
+            database.insert_many(documents).await.expect("inserts");
+            databases.push(database);
+        }
+
+        // What the writes do without a key.
+        let before = versions(&databases[0]).await;
+        for (_, id) in users {
+            write(call, &databases[0], id).await.expect(call);
+        }
+        let expected = versions(&databases[0]).await;
+        assert_ne!(expected, before, "{call}");
+
+        for retry in [false, true] {
+            for database in &databases[1..] {
+                for (user, id) in users {
+                    let named = writer(&cluster, user, "order-1", retry).database(database.name());
+                    match write(call, &named, id).await {
+                        // The deleted document cannot be returned again.
+                        Err(Error::ContentLost { .. }) if retry => {}
+                        written => written.expect(call),
+                    }
+                }
+                assert_eq!(versions(database).await, expected, "{call}, retry: {retry}");
+            }
+        }
+    }
+}
+
+/// The keys of other changes belong to the user alone.
+#[tokio::test(start_paused = true)]
+async fn a_repeated_deletion_spares_the_next_database_of_that_name() {
+    let cluster = Cluster::memory().await.expect("opens");
+    let client = cluster.client();
+    for (user, name) in [(1, "films"), (2, "cars")] {
+        writer(&cluster, user, "create", false).create_database(name).await.expect("creates");
+        client.get_database(name).await.expect("it was created");
+        writer(&cluster, user, "delete", false).delete_database(name).await.expect("deletes");
+        client.create_database(name).await.expect("it was deleted");
+    }
+
+    writer(&cluster, 1, "delete", true).delete_database("films").await.expect("it was done");
+    client.get_database("films").await.expect("this is another database");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_user_does_not_get_the_lock_of_another_one_with_the_same_key() {
+    let cluster = Cluster::memory().await.expect("opens");
+    let acquire =
+        async |user, retry| writer(&cluster, user, "claim", retry).lock("job").acquire().await;
+
+    let held = acquire(1, false).await.expect("it is free");
+    let refused = acquire(2, false).await.expect_err("the first user holds it");
+    assert!(matches!(refused, Error::LockHeld { .. }), "{refused}");
+    assert_eq!(acquire(1, true).await.expect("it is its own").token(), held.token());
+}

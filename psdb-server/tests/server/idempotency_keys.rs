@@ -1,0 +1,229 @@
+//! Proves that the idempotency key of a write belongs to the user that the node has found, over
+//! gRPC and from Rust, and that a retry which crosses an upgrade is applied once.
+//!
+//! **See also:** the core's test of the same name, which tries every kind of write of documents.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use prost::Message as _;
+use psdb::client::NamedRequest;
+use psdb::proto::v1;
+use psdb::protocol::Hidden;
+use psdb::{Client, Connector};
+use serde_json::json;
+use tonic::Code;
+
+use super::support::deadline::eventually;
+use super::support::processes::{BINARY, Processes, channel};
+use super::support::released::Released;
+use super::support::users::{Served, call, create_user};
+
+#[allow(clippy::unnecessary_wraps, reason = "it is the value of an optional field")]
+fn key(id: &str, retry: bool) -> Option<v1::RequestId> {
+    Some(v1::RequestId { id: id.into(), retry, first_sent_millis_ago: 0 })
+}
+
+/// A method, and the encoded request for it.
+type Call = (&'static str, Vec<u8>);
+
+async fn send(address: &str, token: &str, (method, body): Call) -> Code {
+    let path = format!("/psdb.v1.{method}");
+    call(&channel(address).await, &path, &Bytes::from(body), Some(token)).await
+}
+
+async fn client(address: &str, token: &str) -> Client {
+    Connector::new(address).token(token).connect().await.expect("the token is valid")
+}
+
+fn insert(database: &str, document: &'static str, request_id: Option<v1::RequestId>) -> Call {
+    let request = v1::InsertDocumentRequest {
+        database: database.into(),
+        document: document.into(),
+        request_id,
+    };
+    ("DocumentService/InsertDocument", request.encode_to_vec())
+}
+
+/// Counts up in the document `counter` of `films`.
+fn count_up(request_id: Option<v1::RequestId>) -> Call {
+    let request = v1::UpdateDocumentRequest {
+        database: "films".into(),
+        id: "counter".into(),
+        patch_lambda: "lambda d: {'n': d['n'] + 1}".into(),
+        request_id,
+        ..Default::default()
+    };
+    ("DocumentService/UpdateDocument", request.encode_to_vec())
+}
+
+fn create_database(name: &str, request_id: Option<v1::RequestId>) -> Call {
+    let request = v1::CreateDatabaseRequest { name: name.into(), request_id, ..Default::default() };
+    ("DatabaseService/CreateDatabase", request.encode_to_vec())
+}
+
+fn acquire(request_id: Option<v1::RequestId>) -> Call {
+    let name = "films/job".to_owned();
+    let request =
+        v1::AcquireLockRequest { name, ttl_millis: 600_000, request_id, ..Default::default() };
+    ("LockService/AcquireLock", request.encode_to_vec())
+}
+
+async fn counted(client: &Client) -> u64 {
+    let found = client.database("films").get(&"counter".into()).await.expect("reads");
+    found.expect("it is there").version() - 1
+}
+
+#[tokio::test]
+async fn users_with_the_same_key_do_not_disturb_each_other() {
+    let served = Served::start().await;
+    let (at, ada, bob) = (&served.address, &served.tokens[2], &served.tokens[3]);
+    let films = client(at, bob).await.create_database("films").shards(1).await.expect("creates");
+    films.insert_one(&json!({"_id": "counter", "n": 0})).await.expect("inserts");
+
+    // A user can repeat over gRPC what it has sent from Rust. What a client says about its user
+    // does not count.
+    for token in [ada, bob] {
+        let named = NamedRequest::new("count", false).expect("a name");
+        let named = client(at, token).await.on_behalf_of(Hidden([7; 16])).named(named);
+        let (films, counter) = (named.database("films"), "counter".into());
+        films.update_one(&counter, "lambda d: {'n': d['n'] + 1}").await.expect("counts");
+        assert_eq!(send(at, token, count_up(key("count", true))).await, Code::Ok);
+    }
+    assert_eq!(counted(&client(at, ada).await).await, 2);
+
+    // The `_id` is made from the key alone, so the second user finds it taken.
+    for retry in [false, true] {
+        let order = || insert("films", "{}", key("order-1", retry));
+        assert_eq!(send(at, ada, order()).await, Code::Ok);
+        assert_eq!(send(at, bob, order()).await, Code::AlreadyExists);
+    }
+
+    // Streams.
+    for (token, document) in [(ada, r#"{"_id": "a"}"#), (bob, r#"{"_id": "b"}"#)] {
+        let request = v1::InsertDocumentsRequest {
+            database: "films".into(),
+            documents: vec![document.into()],
+            request_id: key("batch", false),
+        };
+        let import = ("DocumentService/ImportDocuments", request.encode_to_vec());
+        assert_eq!(send(at, token, import).await, Code::Ok);
+    }
+    assert_eq!(films.count_all().await.expect("counts").count, 4);
+
+    // Locks.
+    assert_eq!(send(at, ada, acquire(key("claim", false))).await, Code::Ok);
+    assert_ne!(send(at, bob, acquire(key("claim", false))).await, Code::Ok);
+    assert_eq!(send(at, ada, acquire(key("claim", true))).await, Code::Ok);
+}
+
+#[tokio::test]
+async fn the_key_of_a_user_does_not_swallow_a_change_of_the_administrator() {
+    let served = Served::start().await;
+    let (at, reader, administrator) = (&served.address, &served.tokens[1], &served.tokens[4]);
+    let request_id = key("ticket-7", false);
+
+    let revoke = v1::RevokeTokenRequest {
+        user: "user1".into(),
+        name: "test".into(),
+        request_id: request_id.clone(),
+    };
+    let revoke = ("AccessService/RevokeToken", revoke.encode_to_vec());
+    assert_eq!(send(at, reader, revoke).await, Code::Ok);
+
+    let delete = v1::DeleteUserRequest { name: "user0".into(), request_id };
+    let delete = ("AccessService/DeleteUser", delete.encode_to_vec());
+    assert_eq!(send(at, administrator, delete).await, Code::Ok);
+    let rules = client(at, administrator).await.access().await.expect("lists");
+    assert!(!rules.users.contains_key("user0"), "{:?}", rules.users.keys());
+}
+
+/// Starts a node again with this build.
+async fn upgrade(cluster: &mut Processes, name: &str) {
+    let node = cluster.node(name);
+    assert_eq!(node.stop("-TERM").await.code(), Some(0), "{}", node.errors());
+    node.replace_program(BINARY);
+    node.start().await;
+}
+
+/// Writes are sent to released nodes, and to a cluster with nodes of both builds. They are repeated
+/// at every stage of the upgrade, through old and new nodes.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_retry_that_crosses_the_upgrade_is_applied_once() {
+    let released = match Released::unpack("16d7c18") {
+        Ok(released) => released,
+        Err(reason) => return println!("SKIPPED a retry across the upgrade: {reason}"),
+    };
+    for order in [["m1", "w1"], ["w1", "m1"]] {
+        let mut cluster = Processes::describe(1, 1, 1);
+        for node in cluster.nodes.values_mut() {
+            node.replace_program(&released.server);
+        }
+        cluster.start_all().await;
+        let open = cluster.serving(&order, |client| client.create_database("films")).await;
+        let counter = json!({"_id": "counter", "n": 0});
+        open.database("films").insert_one(&counter).await.expect("inserts");
+        let ada = create_user(&open, "ada", "admin").await;
+        let bob = create_user(&open, "bob", "admin").await;
+        let nodes = order.map(|name| cluster.clients[name].clone());
+
+        let mut stages = Vec::new();
+        for (stage, next) in [("old", Some(order[0])), ("mixed", Some(order[1])), ("new", None)] {
+            if next.is_none() {
+                wait_for_scopes(&open, &nodes[0], [&ada, &bob]).await;
+            }
+
+            // The first attempt goes through the node that is upgraded first.
+            let calls = |stage: &str, retry| {
+                let create = create_database(stage, key(&format!("create-{stage}"), retry));
+                [
+                    count_up(key(stage, retry)),
+                    create,
+                    acquire(key("claim", retry || stage != "old")),
+                ]
+            };
+            for call in calls(stage, false) {
+                assert_eq!(send(&nodes[0], &ada, call).await, Code::Ok, "{stage}");
+            }
+            stages.push(stage);
+            for node in &nodes {
+                for call in stages.iter().flat_map(|stage| calls(stage, true)) {
+                    let method = call.0;
+                    assert_eq!(send(node, &ada, call).await, Code::Ok, "{method} at {stage}");
+                }
+            }
+            assert_eq!(counted(&open).await, stages.len() as u64, "{stage}");
+
+            if let Some(name) = next {
+                upgrade(&mut cluster, name).await;
+                counted(&open).await;
+                open.list_databases().await.expect("the master is back");
+            }
+        }
+
+        // A key from before the upgrade does not swallow the new write of another user.
+        assert_eq!(send(&nodes[0], &bob, count_up(key("old", false))).await, Code::Ok);
+        assert_eq!(counted(&open).await, 4);
+        let create = create_database("cars", key("create-old", false));
+        assert_eq!(send(&nodes[0], &bob, create).await, Code::Ok);
+        open.get_database("cars").await.expect("it was created");
+    }
+}
+
+/// Waits until the shard keeps the keys of two users apart. The masters do that before it.
+async fn wait_for_scopes(client: &Client, node: &str, tokens: [&str; 2]) {
+    let probes = client.create_database("probes").await.expect("creates");
+    let mut round = 0;
+    eventually("keys belong to their users", Duration::from_mins(1), || {
+        round += 1;
+        let (name, probes) = (format!("probe-{round}"), &probes);
+        async move {
+            send(node, tokens[0], insert(probes.name(), "{}", key(&name, false))).await;
+            match send(node, tokens[1], insert(probes.name(), "{}", key(&name, false))).await {
+                Code::AlreadyExists => Ok(()),
+                code => Err(code),
+            }
+        }
+    })
+    .await;
+}
