@@ -13,6 +13,7 @@
 //! **See also:** `psdb::tls`, which begins connections.
 
 mod accept;
+mod authority;
 mod caller;
 pub(crate) mod certs;
 mod expiry;

@@ -43,6 +43,7 @@
 mod answers;
 mod api;
 mod audit;
+mod authorities;
 mod backups;
 mod building;
 mod conformance;
