@@ -297,11 +297,12 @@ pub(crate) const TOPICS: &[Topic] = &[
     ),
     topic(
         "export",
-        "export FILE [--format ndjson|json|csv] [--for-spreadsheets]",
+        "export FILE [--format ndjson|json|csv|tsv] [--for-spreadsheets]",
         "write all documents to a file: NDJSON, a JSON array or CSV; '-' is a pipe",
-        "The end of the file name decides the form: *.ndjson, *.json or *.csv, also with .gz or .zst \
-         to pack the file. --format decides for other names. The file is written completely or not \
-         at all. An existing file is replaced.\n\n\
+        "The end of the file name decides the form: *.ndjson, *.json, *.csv or *.tsv, also with .gz \
+         or .zst to pack the file. Other names get NDJSON, unless they promise another format, such \
+         as *.xlsx. --format decides for any name. The file is written completely or not at all. \
+         An existing file is replaced.\n\n\
          --for-spreadsheets writes CSV for people: null is an empty cell, and text that begins with \
          = + - or @ is no formula. To import the documents again, export them without it.",
     ),

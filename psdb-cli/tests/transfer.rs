@@ -262,3 +262,58 @@ fn mistakes_in_arrays_and_csv_are_reported_with_their_lines() {
         assert_eq!(objects[3]["count"], 2, "{name}");
     }
 }
+
+/// `export`, `into` and `export --offline` write NDJSON to a name that promises no format, and say
+/// so. They refuse a name that promises another one.
+#[test]
+fn other_names_get_ndjson() {
+    let directory = tempfile::tempdir().expect("a temporary directory");
+    let path = |name: &str| directory.path().join(name).display().to_string();
+    let data = path("data");
+    let ran = run(&["--data-dir", &data], "create a\nuse a\ninsert {\"_id\": \"x\"}\n");
+    assert_eq!(ran.code, 0, "{}", ran.err);
+
+    let export = ["--data-dir", &data, "-d", "a", "export"];
+    let into = ["--data-dir", &data, "-d", "a", "query", "lambda d: True", "into"];
+    let offline = ["-d", "a", "export", "--offline", &data];
+    for (command, ending) in [(&export[..], "txt"), (&into, "bak"), (&offline, "ndjson.tmp")] {
+        let file = path(&format!("x.{ending}"));
+        let ran = run(&[command, &[&file]].concat(), "");
+        assert!(ran.code == 0 && ran.err.contains("is written as NDJSON"), "{ran:?}");
+        let written = documents(&std::fs::read_to_string(file).expect("a file"));
+        assert_eq!(written.keys().collect::<Vec<_>>(), ["x"]);
+
+        let file = path("x.parquet");
+        let ran = run(&[command, &[&file]].concat(), "");
+        assert!(ran.code == 2 && !std::path::Path::new(&file).exists(), "{ran:?}");
+    }
+}
+
+/// TSV has tabs between its values, and comes back unchanged.
+#[test]
+fn tsv_is_written_and_imported_again() {
+    let directory = tempfile::tempdir().expect("a temporary directory");
+    let script = r#"create a
+use a
+insert {"_id": "1", "n": "36", "s": "a,b", "t\tu": "tab\there\n\"q\"", "l": [1, "\t"]}
+insert {"_id": "2", "n": 36, "l": " ", "e": ""}
+export DIR/a.tsv
+export DIR/people.tsv --for-spreadsheets
+query 'lambda d: True' into DIR/into.tsv
+export DIR/a.ndjson
+create b
+use b
+import DIR/a.tsv --keep-metadata
+export DIR/b.ndjson
+"#;
+    let ran = run(&[], script.replace("DIR", &directory.path().display().to_string()));
+    assert_eq!(ran.code, 0, "{}", ran.err);
+
+    let read = |name| std::fs::read_to_string(directory.path().join(name)).expect("an export");
+    let tsv = read("a.tsv");
+    assert!(tsv.starts_with("_id\tn\ts\t\"t\tu\"\tl\te\t_version\t"), "{tsv}");
+    assert!(tsv.contains("\n\"1\"\t\"36\"\ta,b\t"), "{tsv}");
+    assert_eq!(read("into.tsv"), tsv);
+    assert!(read("people.tsv").starts_with("\u{feff}_id\tn\t"));
+    assert_eq!(read("b.ndjson"), read("a.ndjson"));
+}

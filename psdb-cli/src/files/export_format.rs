@@ -1,4 +1,4 @@
-//! Writes exported documents as NDJSON, as a JSON array, or as CSV.
+//! Writes exported documents as NDJSON, as a JSON array, or as CSV with commas or tabs.
 //!
 //! For CSV the names of all columns must be known first, and whether a string is the text of an
 //! array or an object. So all documents are read once before. If a document changes so that this is
@@ -20,8 +20,8 @@ pub(crate) enum Shape {
     Lines,
     /// A JSON array.
     Array,
-    /// CSV with these columns.
-    Csv(Vec<String>, Style),
+    /// CSV with these columns and this delimiter.
+    Csv(Vec<String>, char, Style),
 }
 
 /// Finds the columns and the style of a CSV file.
@@ -40,13 +40,13 @@ impl CsvSurvey {
     }
 
     /// The shape in which all documents can be written.
-    pub(crate) fn shape(self, for_spreadsheets: bool) -> Shape {
+    pub(crate) fn shape(self, delimiter: char, for_spreadsheets: bool) -> Shape {
         let style = match (for_spreadsheets, self.has_json_text) {
             (true, _) => Style::Spreadsheet,
             (false, true) => Style::JsonStrings,
             (false, false) => Style::Plain,
         };
-        Shape::Csv(self.columns.in_order(), style)
+        Shape::Csv(self.columns.in_order(), delimiter, style)
     }
 }
 
@@ -98,7 +98,7 @@ impl Shape {
         match self {
             Shape::Lines => Ok(()),
             Shape::Array => target.write_all(b"["),
-            Shape::Csv(names, style) => style.write_names(target, names),
+            Shape::Csv(names, delimiter, style) => style.write_names(target, *delimiter, names),
         }
     }
 
@@ -109,7 +109,7 @@ impl Shape {
             Shape::Array => {
                 write!(target, "{}{document}", if written > 0 { ",\n" } else { "\n" })
             }
-            Shape::Csv(names, style) => {
+            Shape::Csv(names, delimiter, style) => {
                 let fields = fields(document);
                 if let Some(new) = fields.keys().find(|name| !names.contains(name)) {
                     return Err(io::Error::other(format!(
@@ -120,7 +120,7 @@ impl Shape {
                     let reason = "a document was changed while it was exported; try again";
                     return Err(io::Error::other(reason));
                 }
-                style.write_record(target, names.iter().map(|name| fields.get(name)))
+                style.write_record(target, *delimiter, names.iter().map(|name| fields.get(name)))
             }
         }
     }

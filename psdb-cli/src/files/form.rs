@@ -4,6 +4,15 @@
 
 use std::path::Path;
 
+/// Endings that promise a format that `export` does not write. Other programs would fail on NDJSON
+/// with such a name.
+const OTHER_FORMATS: [&str; 46] = [
+    "7z", "accdb", "arrow", "avro", "br", "bz2", "cbor", "dbf", "doc", "docx", "duckdb", "feather",
+    "geojson", "h5", "hdf5", "htm", "html", "lz4", "lzma", "mdb", "msgpack", "numbers", "ods",
+    "odt", "orc", "parquet", "pdf", "pickle", "pkl", "psv", "rar", "sql", "sqlite", "sqlite3",
+    "tar", "tgz", "toml", "xls", "xlsb", "xlsm", "xlsx", "xml", "xz", "yaml", "yml", "zip",
+];
+
 /// The form of a file of documents.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Form {
@@ -12,7 +21,7 @@ pub(crate) enum Form {
     /// JSON in any arrangement. It is written as an array.
     Json,
     Csv,
-    /// CSV with tabs between the values. It is not written.
+    /// CSV with tabs between the values.
     Tsv,
     /// What `mongodump` writes. It is not written.
     Bson,
@@ -47,27 +56,41 @@ impl Form {
         }
     }
 
-    /// The form in which `export` writes a file. `given` is the form that the user named.
+    /// The form in which `export` writes a file. `given` is the form that the user named. Also
+    /// returns a note for the user, if the ending of the name does not say the form.
     ///
     /// # Errors
     ///
-    /// A text that says what is written, for an ending that stands for another form.
-    pub(crate) fn to_write(file: &str, given: Option<Form>) -> Result<Form, String> {
+    /// A text that says what is written, for an ending that promises another format.
+    pub(crate) fn to_write(
+        file: &str,
+        given: Option<Form>,
+    ) -> Result<(Form, Option<String>), String> {
+        let ending = ending(Packing::of(file).1);
+        let is_other = OTHER_FORMATS.iter().any(|other| other.eq_ignore_ascii_case(ending));
         match given.or_else(|| Form::of(file)) {
-            Some(form @ (Form::Ndjson | Form::Json | Form::Csv)) => return Ok(form),
-            Some(Form::Tsv | Form::Bson) => {}
-            None => {
-                // A device, a name without an ending, or one that ends with a date.
-                let ending = ending(Packing::of(file).1);
-                if !ending.starts_with(|c: char| c.is_ascii_alphabetic()) {
-                    return Ok(Form::Ndjson);
-                }
+            Some(form) if form != Form::Bson => Ok((form, None)),
+            None if !is_other => {
+                // A device, a name without an ending, or one that ends with a date needs no note.
+                let is_word = ending.starts_with(|c: char| c.is_ascii_alphabetic());
+                let note =
+                    format!("note: {file} is written as NDJSON, one JSON value on each line");
+                Ok((Form::Ndjson, is_word.then_some(note)))
             }
+            _ => Err(format!(
+                "this format is not written: {file}. Use a name with .ndjson, .json, .csv or .tsv, \
+                 also with .gz or .zst; 'export' also takes --format ndjson, json, csv or tsv"
+            )),
         }
-        Err(format!(
-            "'export' does not write this form of file: {file}. It writes .ndjson, .json and .csv, \
-             also with .gz or .zst; for another name add --format ndjson, json or csv"
-        ))
+    }
+
+    /// The character between the values of a row; `None` for a form without rows.
+    pub(crate) fn delimiter(self) -> Option<char> {
+        match self {
+            Form::Csv => Some(','),
+            Form::Tsv => Some('\t'),
+            Form::Ndjson | Form::Json | Form::Bson => None,
+        }
     }
 }
 
@@ -113,22 +136,27 @@ mod tests {
     }
 
     #[test]
-    fn an_export_refuses_endings_that_it_does_not_write() {
+    fn an_export_refuses_only_endings_that_promise_another_format() {
         for (file, form) in [
             ("-", Form::Ndjson),
             ("backup", Form::Ndjson),
             ("/dev/stdout", Form::Ndjson),
             ("films.2026-12-22", Form::Ndjson),
             ("x.json.gz", Form::Json),
+            ("x.tsv", Form::Tsv),
         ] {
-            assert_eq!(Form::to_write(file, None), Ok(form), "{file}");
+            assert_eq!(Form::to_write(file, None), Ok((form, None)), "{file}");
         }
-        for file in ["x.xlsx", "x.parquet", "x.tsv", "x.txt", "x.bson.gz"] {
+        for file in ["x.txt", "x.BAK", "x.dump.gz", "x.csv.tmp"] {
+            let (form, note) = Form::to_write(file, None).expect(file);
+            assert!(form == Form::Ndjson && note.is_some(), "{file}");
+        }
+        for file in ["x.xlsx", "x.parquet", "x.XML", "x.tar.gz", "x.bson.gz"] {
             assert!(
                 Form::to_write(file, None).is_err_and(|error| error.contains(".ndjson")),
                 "{file}"
             );
-            assert_eq!(Form::to_write(file, Some(Form::Csv)), Ok(Form::Csv));
+            assert_eq!(Form::to_write(file, Some(Form::Csv)), Ok((Form::Csv, None)));
         }
     }
 }

@@ -6,7 +6,7 @@
 //! The directory of a worker has the numbers of databases, but not their names, so `-d` also takes
 //! a number.
 //!
-//! **Not supported:** CSV, because all documents would have to be read twice.
+//! **Not supported:** CSV and TSV, because all documents would have to be read twice.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -35,12 +35,14 @@ pub(super) fn export(
     if file == "-" && output.format() == Format::Json {
         return Err(Failure::documents_as_json());
     }
-    let shape = match Form::to_write(file, None).map_err(Failure::usage)? {
+    let (form, note) = Form::to_write(file, None).map_err(Failure::usage)?;
+    let shape = match form {
         Form::Json => Shape::Array,
         Form::Ndjson => Shape::Lines,
         _ => {
             return Err(Failure::usage(
-                "export --offline cannot write CSV: use a file name that ends with .ndjson or .json",
+                "export --offline cannot write CSV or TSV: use a file name that ends with .ndjson \
+                 or .json",
             ));
         }
     };
@@ -58,6 +60,9 @@ pub(super) fn export(
     let mut lines = vec![source.summary(written)];
     if written > 0 || source.damages.is_empty() {
         target.finish().map_err(write_failure)?;
+        if let Some(note) = note {
+            output.note(&note);
+        }
     } else {
         lines.push(format!("{file} was not changed"));
     }

@@ -25,14 +25,17 @@ impl Runner {
         if file == "-" && self.output.format() == Format::Json {
             return Err(Failure::documents_as_json());
         }
-        let given = if *for_spreadsheets { form.or(Some(Form::Csv)) } else { *form };
-        let shape = match Form::to_write(file, given).map_err(Failure::usage)? {
-            Form::Csv => self.survey(&database).await?.shape(*for_spreadsheets),
-            _ if *for_spreadsheets => {
-                return Err(Failure::usage("'--for-spreadsheets' writes CSV, and no other form"));
+        let with_rows = Form::of(file).filter(|form| *form == Form::Tsv).unwrap_or(Form::Csv);
+        let given = form.or(for_spreadsheets.then_some(with_rows));
+        let (form, note) = Form::to_write(file, given).map_err(Failure::usage)?;
+        let shape = match form.delimiter() {
+            Some(delimiter) => self.survey(&database).await?.shape(delimiter, *for_spreadsheets),
+            None if *for_spreadsheets => {
+                let message = "'--for-spreadsheets' writes CSV or TSV, and no other form";
+                return Err(Failure::usage(message));
             }
-            Form::Json => Shape::Array,
-            _ => Shape::Lines,
+            None if form == Form::Json => Shape::Array,
+            None => Shape::Lines,
         };
         let mut cursor = self.backend.find(&database, Find::default()).await?;
 
@@ -51,6 +54,9 @@ impl Runner {
         target.finish().map_err(write_failure)?;
 
         self.output.clear_progress();
+        if let Some(note) = note {
+            self.output.note(&note);
+        }
         let fields = vec![("exported", exported.into()), ("file", Json::text(file))];
         self.output.answer("export", &format!("Exported {exported} documents"), fields)
     }

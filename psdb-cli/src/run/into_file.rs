@@ -26,14 +26,15 @@ impl Runner {
             ));
         }
 
-        let shape = match Form::to_write(file, None).map_err(Failure::usage)? {
-            Form::Csv => {
+        let (form, note) = Form::to_write(file, None).map_err(Failure::usage)?;
+        let shape = match form.delimiter() {
+            Some(delimiter) => {
                 let cursor = self.backend.find(&database, find.clone()).await;
                 let survey = survey(&mut *cursor.map_err(to_failure)?).await;
-                survey.map_err(to_failure)?.shape(false)
+                survey.map_err(to_failure)?.shape(delimiter, false)
             }
-            Form::Json => Shape::Array,
-            _ => Shape::Lines,
+            None if form == Form::Json => Shape::Array,
+            None => Shape::Lines,
         };
         let mut cursor = self.backend.find(&database, find).await.map_err(to_failure)?;
 
@@ -46,6 +47,9 @@ impl Runner {
         }
         let written = sink.end()?;
         target.finish().map_err(write_failure)?;
+        if let Some(note) = note {
+            self.output.note(&note);
+        }
 
         let skipped = cursor.skipped();
         let mut fields = vec![("written", written.into()), ("file", Json::text(file))];

@@ -8,7 +8,7 @@
 //! 1;Anna;12,5
 //! ```
 //! A file that PSDB exported is known by its names: `_id` is the first, `_version`, `_created_at`
-//! and `_updated_at` are the last, with commas between them.
+//! and `_updated_at` are the last, with commas or tabs between them.
 
 use super::rows::{Cell, Row, first_rows};
 use psdb::codec::RESERVED_FIELDS;
@@ -113,7 +113,9 @@ fn find_names(rows: &[Row]) -> (u64, bool) {
 pub(super) fn is_exported(names: &Row, separator: u8) -> bool {
     let names: Vec<&[u8]> = names.cells().map(|cell| cell.text).collect();
     let ends = RESERVED_FIELDS.map(str::as_bytes);
-    separator == b',' && names.first() == Some(&&b"_id"[..]) && names.ends_with(&ends)
+    matches!(separator, b',' | b'\t')
+        && names.first() == Some(&&b"_id"[..])
+        && names.ends_with(&ends)
 }
 
 #[cfg(test)]

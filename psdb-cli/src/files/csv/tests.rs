@@ -132,18 +132,18 @@ fn wrong_rows_are_reported_and_the_next_ones_are_read() {
 }
 
 /// The CSV of some rows with the columns `_id`, `a`, `b c` and the metadata.
-fn exported(rows: &[[Option<Value>; 2]]) -> String {
+fn exported(rows: &[[Option<Value>; 2]], delimiter: char) -> String {
     let is_text =
         |value: &Option<Value>| value.as_ref().and_then(Value::as_str).is_some_and(is_json_text);
     let has_text = rows.iter().flatten().any(is_text);
     let style = if has_text { Style::JsonStrings } else { Style::Plain };
     let names = ["_id", "a", "b,c", "_version", "_created_at", "_updated_at"].map(String::from);
     let mut text = Vec::new();
-    style.write_names(&mut text, &names).expect("memory");
+    style.write_names(&mut text, delimiter, &names).expect("memory");
     for (number, [a, b]) in rows.iter().enumerate() {
         let (id, version, time) = (json!(number.to_string()), json!(1), json!("2026-01-01"));
         let cells = [Some(&id), a.as_ref(), b.as_ref(), Some(&version), Some(&time), Some(&time)];
-        style.write_record(&mut text, cells.into_iter()).expect("memory");
+        style.write_record(&mut text, delimiter, cells.into_iter()).expect("memory");
     }
     String::from_utf8(text).expect("text")
 }
@@ -175,6 +175,7 @@ fn an_export_comes_back_unchanged() {
         json!("-"),
         json!("[not json"),
         json!("=1+1"),
+        json!("\ta\tb\t"),
     ];
     let ambiguous = [
         json!("[1,2]"),
@@ -188,14 +189,16 @@ fn an_export_comes_back_unchanged() {
     let mut sets = vec![values.to_vec(), [&values[..], &ambiguous[..]].concat()];
     // Without a string that is JSON, a string in quotes stays as it is.
     sets.push(vec![json!("\"quoted\""), json!("\"[1]\"")]);
-    for values in sets {
+    for (values, delimiter) in sets.iter().flat_map(|values| [(values, ','), (values, '\t')]) {
         let rows: Vec<[Option<Value>; 2]> = values
             .iter()
             .enumerate()
             .map(|(at, value)| [Some(value.clone()), (at % 2 == 0).then(|| value.clone())])
             .collect();
-        let text = exported(&rows);
-        let read = documents(&text);
+        let text = exported(&rows, delimiter);
+        let options = CsvOptions { has_tabs: delimiter == '\t', ..CsvOptions::default() };
+        let read = read_with(&text, &options).into_iter();
+        let read: Vec<Value> = read.map(|(_, document)| document.expect(&text)).collect();
         assert_eq!(read.len(), rows.len());
         for (document, [a, b]) in read.iter().zip(&rows) {
             assert_eq!(

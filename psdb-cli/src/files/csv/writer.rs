@@ -1,4 +1,4 @@
-//! Writes documents as CSV.
+//! Writes documents as CSV, with commas or tabs between the values.
 //!
 //! Values that are written here are equal when they are read again, except for
 //! [`Style::Spreadsheet`]. The header of [`csv`](super) has the rules.
@@ -24,12 +24,12 @@ pub(crate) fn write_record<'a>(
     out: &mut (dyn Write + Send),
     cells: impl Iterator<Item = Option<&'a Value>>,
 ) -> io::Result<()> {
-    Style::Plain.write_record(out, cells)
+    Style::Plain.write_record(out, ',', cells)
 }
 
 /// Writes the record that names the fields.
 pub(crate) fn write_names(out: &mut (dyn Write + Send), names: &[String]) -> io::Result<()> {
-    Style::Plain.write_names(out, names)
+    Style::Plain.write_names(out, ',', names)
 }
 
 impl Style {
@@ -37,11 +37,16 @@ impl Style {
     pub(crate) fn write_record<'a>(
         self,
         out: &mut (dyn Write + Send),
+        delimiter: char,
         cells: impl Iterator<Item = Option<&'a Value>>,
     ) -> io::Result<()> {
         for (position, value) in cells.enumerate() {
-            let comma = if position > 0 { "," } else { "" };
-            write!(out, "{comma}{}", value.map(|value| self.cell(value)).unwrap_or_default())?;
+            if position > 0 {
+                write!(out, "{delimiter}")?;
+            }
+            if let Some(value) = value {
+                out.write_all(self.cell(value, delimiter).as_bytes())?;
+            }
         }
         writeln!(out)
     }
@@ -50,31 +55,36 @@ impl Style {
     pub(crate) fn write_names(
         self,
         out: &mut (dyn Write + Send),
+        delimiter: char,
         names: &[String],
     ) -> io::Result<()> {
         // Programs for spreadsheets read UTF-8 only after this mark.
         let mark = if self == Style::Spreadsheet { "\u{feff}" } else { "" };
-        let mut names: Vec<String> = names.iter().map(|name| self.name(name)).collect();
+        let mut names: Vec<String> = names.iter().map(|name| self.name(name, delimiter)).collect();
         if self == Style::JsonStrings
             && let Some(first) = names.first_mut()
         {
             *first = quote("_id");
         }
-        writeln!(out, "{mark}{}", names.join(","))
+        writeln!(out, "{mark}{}", names.join(&delimiter.to_string()))
     }
 
-    fn name(self, name: &str) -> String {
-        if self == Style::Spreadsheet { spreadsheet_text(name) } else { text_cell(name) }
+    fn name(self, name: &str, delimiter: char) -> String {
+        if self == Style::Spreadsheet {
+            spreadsheet_text(name, delimiter)
+        } else {
+            text_cell(name, delimiter)
+        }
     }
 
-    fn cell(self, value: &Value) -> String {
+    fn cell(self, value: &Value, delimiter: char) -> String {
         match (self, value) {
             (Style::Spreadsheet, Value::Null) => String::new(),
-            (Style::Spreadsheet, Value::String(text)) => spreadsheet_text(text),
+            (Style::Spreadsheet, Value::String(text)) => spreadsheet_text(text, delimiter),
             (Style::JsonStrings, Value::String(text)) if could_be_json(text) => {
                 quote(&value.to_string())
             }
-            (_, Value::String(text)) => text_cell(text),
+            (_, Value::String(text)) => text_cell(text, delimiter),
             (_, Value::Array(_) | Value::Object(_)) => quote(&value.to_string()),
             (_, Value::Null | Value::Bool(_) | Value::Number(_)) => value.to_string(),
         }
@@ -120,24 +130,24 @@ pub(super) fn is_number(text: &str) -> bool {
 }
 
 /// A string as a cell. It gets quotes if it would be read as something else without them.
-fn text_cell(text: &str) -> String {
+fn text_cell(text: &str, delimiter: char) -> String {
     let plain = !text.is_empty()
-        && !text.contains(has_to_be_quoted)
+        && !has_to_be_quoted(text, delimiter)
         && !is_bare_json(text)
         // Readers drop a byte order mark at the start of a file.
         && !text.starts_with('\u{feff}');
     if plain { text.to_owned() } else { quote(text) }
 }
 
-fn has_to_be_quoted(c: char) -> bool {
-    matches!(c, ',' | '"' | '\n' | '\r')
+fn has_to_be_quoted(text: &str, delimiter: char) -> bool {
+    text.contains([delimiter, '"', '\n', '\r'])
 }
 
 /// A string for a spreadsheet. An apostrophe in front keeps a formula as text.
-fn spreadsheet_text(text: &str) -> String {
+fn spreadsheet_text(text: &str, delimiter: char) -> String {
     let is_formula = text.starts_with(['=', '+', '-', '@', '\t', '\r']);
     let text = if is_formula { format!("'{text}") } else { text.to_owned() };
-    if text.contains(has_to_be_quoted) { quote(&text) } else { text }
+    if has_to_be_quoted(&text, delimiter) { quote(&text) } else { text }
 }
 
 fn quote(text: &str) -> String {
@@ -165,9 +175,11 @@ mod tests {
     #[test]
     fn spreadsheets_get_no_formulas() {
         let mut out = Vec::new();
-        Style::Spreadsheet.write_names(&mut out, &["_id".into(), "-x".into()]).expect("memory");
+        Style::Spreadsheet
+            .write_names(&mut out, ',', &["_id".into(), "-x".into()])
+            .expect("memory");
         let row = [json!("=1+1"), json!(null), json!(-5), json!("@a,b"), json!("é"), json!("007")];
-        Style::Spreadsheet.write_record(&mut out, row.iter().map(Some)).expect("memory");
+        Style::Spreadsheet.write_record(&mut out, ',', row.iter().map(Some)).expect("memory");
         let text = String::from_utf8(out).expect("text");
         assert_eq!(text, "\u{feff}_id,'-x\n'=1+1,,-5,\"'@a,b\",é,007\n");
     }
