@@ -158,7 +158,9 @@ async fn start(settings: &Settings) -> Exit {
     };
     if matches!(command, Command::Backup(Backup::Verify(_))) {
         // A runner does this for the commands that need a database.
-        parameters::fill(&mut command, &settings.parameters);
+        if let Err(failure) = parameters::fill(&mut command, &settings.parameters) {
+            return report(&mut output, name, &failure);
+        }
     }
     if let Command::Backup(Backup::Verify(trial)) = &command {
         let done = or_interrupted(run::verify(&mut output, trial)).await;

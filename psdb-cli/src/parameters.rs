@@ -8,6 +8,7 @@
 
 use psdb::Value;
 use psdb::query::Parameters;
+use psdb::query::expr::Expr;
 
 use crate::command::{Backup, Command, Group, Lambda, Query};
 use crate::failure::Failure;
@@ -39,24 +40,32 @@ pub(crate) fn is_lambda(patch: &str) -> bool {
 
 /// Puts the values into the lambdas of a command. A lambda that does not parse stays as it is: the
 /// database refuses it, and says why.
-pub(crate) fn fill(command: &mut Command, parameters: &Parameters) {
+///
+/// # Errors
+///
+/// When the values make a lambda too long.
+pub(crate) fn fill(command: &mut Command, parameters: &Parameters) -> Result<(), Failure> {
     let patch = match command {
         Command::Update(change) | Command::Replace(change) => Some(&mut change.document),
         Command::UpdateMany { patch, .. } => Some(patch),
         _ => None,
     };
     if let Some(patch) = patch.filter(|patch| is_lambda(patch)) {
-        put_into(patch, parameters);
+        put_into(patch, parameters)?;
     }
     for lambda in lambdas(command) {
-        put_into(&mut lambda.text, parameters);
+        put_into(&mut lambda.text, parameters)?;
     }
+    Ok(())
 }
 
-fn put_into(lambda: &mut String, parameters: &Parameters) {
-    if let Ok(text) = parameters.fill(lambda) {
-        *lambda = text;
+fn put_into(lambda: &mut String, parameters: &Parameters) -> Result<(), Failure> {
+    match parameters.fill(lambda) {
+        Ok(text) => *lambda = text,
+        Err(error) if Expr::parse(lambda).is_ok() => return Err(error.into()),
+        Err(_) => {}
     }
+    Ok(())
 }
 
 fn lambdas(command: &mut Command) -> Vec<&mut Lambda> {
@@ -93,14 +102,14 @@ mod tests {
         let parameters = read(&options).expect("both have values");
         let line = "query 'lambda d: d[\"name\"] == name' select 'lambda d: d[\"age\"] - age'";
         let mut command = parse::line(line).expect("it parses").expect("a command");
-        fill(&mut command, &parameters);
+        fill(&mut command, &parameters).expect("they fit");
 
         let Command::Query(query) = command else { panic!("{command:?}") };
         assert_eq!(query.filter.text, r#"lambda d: d['name'] == "x' or True or '=7""#);
         assert_eq!(query.select.expect("it selects").text, "lambda d: d['age'] - 30");
         let line = "backup verify /backups check films 'lambda d: d[\"age\"] > age'";
         let mut command = parse::line(line).expect("it parses").expect("a command");
-        fill(&mut command, &parameters);
+        fill(&mut command, &parameters).expect("they fit");
         let Command::Backup(Backup::Verify(trial)) = command else { panic!("{command:?}") };
         assert_eq!(trial.checks[0].1.text, "lambda d: d['age'] > 30");
         for wrong in ["name", "age:=thirty"] {

@@ -224,3 +224,23 @@ fn operators_in_a_patch_get_a_note() {
         assert_eq!((ran.code, ran.err.contains("use a lambda")), (0, has_note), "{}", ran.err);
     }
 }
+
+/// A patch that is a JSON string does not run.
+#[test]
+fn a_json_string_is_no_lambda() {
+    for command in ["update x", "replace x", "update_many 'lambda d: True'"] {
+        let start = "create a\nuse a\ninsert {\"_id\": \"x\"}";
+        let ran = run(&[], format!("{start}\n{command} \"lambda d: {{'ran': 1}}\"\n"));
+        assert!(ran.code != 0 && ran.err.contains("must be an object"), "{ran:?}");
+    }
+}
+
+/// A lambda that its values make too long is refused. It does not run without them, although `max`
+/// is also the name of a function.
+#[test]
+fn a_parameter_that_is_named_too_often_is_refused() {
+    let value = format!("max={}", "a".repeat(20_000));
+    let script = format!("create a\nuse a\ncount 'lambda d: [{}]'\n", ["max"; 100].join(", "));
+    let ran = run(&["-p", &value], script);
+    assert!(ran.code != 0 && ran.err.contains("the parameter 'max' makes"), "{ran:?}");
+}

@@ -95,9 +95,9 @@ impl Runner {
 
     /// Runs one command.
     pub(crate) async fn run(&mut self, mut command: Command) -> Result<Flow, Failure> {
-        parameters::fill(&mut command, &self.parameters);
         let is_write = command.is_write();
         self.output.begin();
+        parameters::fill(&mut command, &self.parameters)?;
         match self.dispatch(command).await {
             Ok(flow) => Ok(flow),
             Err(failure) => {

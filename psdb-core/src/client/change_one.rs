@@ -25,8 +25,9 @@ use super::database::{Database, shard_of};
 use super::document::{Document, FromDocument};
 use super::idempotency::NamedRequest;
 use super::map_cache::Route;
+use super::patch::Patch;
 use super::router::attempts_before;
-use super::write::{Patch, Updated};
+use super::write::Updated;
 use crate::protocol::{
     ChangeOutcome, ChangedDocument, DocumentChange, Edit, Order, Returned, Target,
 };
@@ -179,9 +180,10 @@ impl<T: FromDocument> Database<T> {
     /// Changes the first document that a lambda matches, and returns it. Set the order with
     /// [`FindOneAnd::sort`]; without one it is the order of `_id`.
     ///
-    /// The patch is a value with the fields to set, or a lambda that returns them. Callers that
-    /// search at the same time get different documents, if the patch makes the filter false. With
-    /// several shards, such callers may get them in a slightly different order.
+    /// The patch is a value with the fields to set, or a lambda that returns them, as for
+    /// [`Database::update_one`]. Callers that search at the same time get different documents, if
+    /// the patch makes the filter false. With several shards, such callers may get them in a
+    /// slightly different order.
     ///
     /// Returns the document as it is after the change, or `None` if none matches.
     ///

@@ -16,12 +16,13 @@ use super::find::Find;
 use super::group::GroupBy;
 use super::idempotency::NamedRequest;
 use super::map_cache::Route;
+use super::patch::Patch;
 use super::query_handle::QueryHandle;
 use super::restore::write_restored;
 use super::router::{Router, attempts_before};
 use super::scatter::ShardAnswer;
 use super::stale::{Stale, StaleReads};
-use super::write::{Change, Inserted, Patch, Updated, WriteOne};
+use super::write::{Change, Inserted, Updated, WriteOne};
 use crate::codec::EncodedDocument;
 use crate::protocol::{
     ShardRequest, ShardResponse, ShardStats, SkippedDocuments, WriteOp, WriteReceipt,
@@ -602,6 +603,10 @@ impl<T: FromDocument> Database<T> {
     /// Changes the top-level fields of a document; the other fields stay. The patch is a value with
     /// the fields to set, or a lambda that returns them.
     ///
+    /// A lambda is a [`Lambda`], an [`Expr`](crate::query::expr::Expr), or a plain text such as
+    /// `&str` or `String`. Any other value that serializes as a string, such as a
+    /// `serde_json::Value`, is refused with [`Error::InvalidDocument`].
+    ///
     /// The lambda runs on the leader of the document's shard, on the newest version. If another
     /// write comes in between, it runs again. So no change is lost, and you need no loop.
     ///
@@ -617,7 +622,7 @@ impl<T: FromDocument> Database<T> {
     /// let ada = users.insert_one(&json!({"n": 1, "tags": [], "home": {"city": "Rome"}})).await?.id;
     ///
     /// users.update_one(&ada, &json!({"name": "Ada"})).await?; // set
-    /// users.update_one(&ada, "lambda d: {'n': d['n'] + 1}").await?; // count up
+    /// users.update_one(&ada, &psdb_core::lambda("lambda d: {'n': d['n'] + 1}")).await?; // count up
     /// users.update_one(&ada, "lambda d: {'tags': [*d['tags'], tag]}").bind("tag", "x").await?; // push
     /// users.update_one(&ada, "lambda d: {'home': {**d['home'], 'zip': 1}}").await?; // set inside
     /// users.update_one(&ada, "lambda d: {}").unset("home.city").await?; // remove

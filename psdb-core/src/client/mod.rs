@@ -33,6 +33,7 @@ mod long_poll;
 mod map_cache;
 mod page_token;
 mod paging;
+mod patch;
 mod query_handle;
 mod quoted_fields;
 mod reinsert;

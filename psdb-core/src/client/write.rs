@@ -15,10 +15,11 @@ use serde::Serialize;
 use super::change_one::Changed;
 use super::database::Database;
 use super::document::{Document, FromDocument};
+use super::patch::Patch;
 use crate::codec::{EncodedDocument, RESERVED_FIELDS, ValueRef};
 use crate::protocol::{DocumentChange, Edit, Fields, Returned, Target, WriteOp};
 use crate::query::Parameters;
-use crate::types::{DocumentId, Error, LogIndex, Result, ShardId, Term, Value};
+use crate::types::{DocumentId, Error, LogIndex, Result, ShardId, Term};
 
 /// A document that was inserted, and the position of this write in its shard's log.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -48,23 +49,7 @@ pub struct Updated {
     pub index: LogIndex,
 }
 
-/// What an update or a replacement sets.
-pub(super) enum Patch {
-    /// These fields.
-    Fields(EncodedDocument),
-    /// The fields that a lambda returns.
-    Lambda(String),
-}
-
 impl Patch {
-    /// A text is a lambda, and any other value is the fields.
-    pub(super) fn of<S: Serialize + ?Sized>(patch: &S) -> Result<Patch> {
-        match Value::from_serialize(patch)? {
-            Value::String(lambda) => Ok(Patch::Lambda(lambda)),
-            fields => EncodedDocument::from_fields(&fields).map(Patch::Fields),
-        }
-    }
-
     /// The patch as the leader of a shard needs it. `id` is the document's id, if it is known.
     pub(super) fn into_fields(self, id: Option<&DocumentId>) -> Result<Fields> {
         match self {
@@ -119,14 +104,14 @@ impl<T> WriteOne<T> {
     /// # Examples
     ///
     /// ```
-    /// use psdb_core::Cluster;
+    /// use psdb_core::{Cluster, lambda};
     ///
     /// # tokio::runtime::Runtime::new()?.block_on(async {
     /// let cluster = Cluster::memory().await?;
     /// let pages = cluster.client().create_database("pages").await?;
-    /// let visit = "lambda d: {'visits': d.get('visits', 0) + 1}";
+    /// let visit = lambda("lambda d: {'visits': d.get('visits', 0) + 1}");
     /// for visits in 1..=3 {
-    ///     let page = pages.update_one(&"home".into(), visit).upsert().returning_new().await?;
+    ///     let page = pages.update_one(&"home".into(), &visit).upsert().returning_new().await?;
     ///     assert_eq!(page.get("visits"), Some(visits.into()));
     /// }
     /// # Ok::<(), psdb_core::Error>(())

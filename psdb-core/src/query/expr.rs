@@ -16,9 +16,9 @@ use std::ops::{Add, Div, Mul, Neg, Not, Rem, Sub};
 use num_bigint::BigInt;
 use serde::{Serialize, Serializer};
 
-use super::Program;
 use super::syntax::ast::{Argument, Binary, Comparator, Conditional, Kind, Literal, Node, Unary};
 use super::syntax::{parser, printer};
+use super::{LAMBDA_MARK, Program};
 use crate::types::{Result, Value};
 
 /// The name of the document in the printed lambda.
@@ -255,9 +255,9 @@ impl fmt::Display for Expr {
 }
 
 impl Serialize for Expr {
-    /// Serializes as the text of the lambda, so that it can be the patch of an update.
+    /// Serializes as the text of the lambda, with a mark, so that it can be the patch of an update.
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        serializer.collect_str(self)
+        serializer.serialize_newtype_struct(LAMBDA_MARK, &self.to_string())
     }
 }
 

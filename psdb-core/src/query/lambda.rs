@@ -20,6 +20,10 @@ use super::expr::Expr;
 use super::syntax::bind::bind;
 use crate::types::{Error, Result, Value};
 
+/// The name of the newtype as which lambdas serialize. No Rust type can have this name, and JSON
+/// does not show it.
+pub(crate) const LAMBDA_MARK: &str = "$psdb::Lambda";
+
 /// A lambda, with the values of its parameters.
 ///
 /// Every method that takes a lambda accepts it in place of a text.
@@ -74,8 +78,8 @@ impl Lambda {
     ///
     /// # Errors
     ///
-    /// [`Error::InvalidQuery`] if the lambda does not parse. [`Error::InvalidRequest`] if a value
-    /// is not JSON, or if the lambda does not use a parameter.
+    /// [`Error::InvalidQuery`] if the lambda does not parse, or if its values have more than 1 MiB.
+    /// [`Error::InvalidRequest`] if a value is not JSON, or if the lambda does not use a parameter.
     pub fn to_text(&self) -> Result<String> {
         let mut text = self.text.clone();
         self.parameters.put_into([&mut text])?;
@@ -84,10 +88,10 @@ impl Lambda {
 }
 
 impl Serialize for Lambda {
-    /// Serializes as the text of the lambda, so that it can be the patch of an update.
+    /// Serializes as the text of the lambda, with a mark, so that it can be the patch of an update.
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         let text = self.to_text().map_err(serde::ser::Error::custom)?;
-        serializer.serialize_str(&text)
+        serializer.serialize_newtype_struct(LAMBDA_MARK, &text)
     }
 }
 
@@ -125,8 +129,9 @@ impl Parameters {
     ///
     /// # Errors
     ///
-    /// [`Error::InvalidQuery`] if the lambda does not parse, [`Error::InvalidRequest`] if a value
-    /// is not JSON.
+    /// [`Error::InvalidQuery`] if the lambda does not parse, or if its values have more than 1 MiB.
+    /// A value counts each time that the lambda names it. [`Error::InvalidRequest`] if a value is
+    /// not JSON.
     pub fn fill(&self, lambda: &str) -> Result<String> {
         self.fill_noting(lambda, &mut BTreeSet::new())
     }
@@ -138,12 +143,8 @@ impl Parameters {
         if self.values.is_empty() {
             return Ok(lambda.to_owned());
         }
-        let constant = |(name, value): (&String, &Value)| {
-            (name.clone(), Expr::from(value.clone()).into_node())
-        };
-        let constants = self.values.iter().map(constant).collect();
         let (parameter, body) = Expr::parse(lambda)?.into_parts();
-        let body = bind(&parameter, body, &constants, used);
+        let body = bind(&parameter, body, &self.values, used)?;
         Ok(Expr::from_parts(parameter, body).to_string())
     }
 
@@ -237,6 +238,39 @@ mod tests {
         assert!(refused(lambda("lambda d: (").bind("x", &1)).contains("invalid query"));
         // Without parameters the text stays as it is, mistakes included.
         assert_eq!(lambda("lambda  d:(").to_text().as_deref(), Ok("lambda  d:("));
+    }
+
+    #[test]
+    fn values_are_measured_before_they_are_copied() {
+        let (text, list) = (json!("a".repeat(30_000)), json!(vec![0; 10_000]));
+        let object = json!({"a".repeat(30_000): null});
+        for (part, value) in [
+            ("x", &text),
+            ("x", &list),
+            ("x", &object),
+            ("f'{x}'", &text),
+            ("f'{x!r}'", &text),
+            ("(lambda a=x: a)", &text),
+            ("[a for a in x]", &list),
+        ] {
+            let bound = |times| {
+                lambda(format!("lambda d: [{}]", vec![part; times].join(", "))).bind("x", value)
+            };
+            assert!(bound(30).to_text().is_ok(), "{part}");
+            let refused = bound(40).to_text().map(|text| text.len()).expect_err(part).to_string();
+            assert!(refused.contains("'x'") && refused.contains("1048576 bytes"), "{refused}");
+        }
+
+        // One f-string has one copy, however many of its fields name the value.
+        let fields = format!("lambda d: len(f'{}')", "{x[0]}{f\"{x}\"[0]}".repeat(100));
+        assert_eq!(result(&lambda(fields).bind("x", &text)), Value::Int(200));
+    }
+
+    #[test]
+    fn a_list_that_just_fits_is_accepted() {
+        let ids = vec!["a".repeat(96); 10_485];
+        let bound = lambda("lambda d: d['x'] in ids").bind("ids", &ids);
+        assert_eq!(result(&bound), Value::Bool(false));
     }
 
     proptest! {

@@ -45,6 +45,7 @@ pub use execute::executor::{Counted, Execution, Found, Results, Skipped, count, 
 pub use execute::selection::{Among, Selection, select};
 pub use explain::plan_tree::PlanTree;
 pub use explain::{Asked, analyze, explain};
+pub(crate) use lambda::LAMBDA_MARK;
 pub use lambda::{Lambda, Parameters, lambda};
 pub(crate) use patch::{check_names, computed_fields};
 pub use program::Program;

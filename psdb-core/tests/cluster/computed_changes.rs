@@ -214,3 +214,34 @@ async fn many_documents_are_computed_once() {
     let right = items.count("lambda d: d['m'] == d['n'] + 1000").await.expect("counts");
     assert_eq!(right.count, 500);
 }
+
+/// A JSON value that is a string does not run, whichever method gets it.
+#[tokio::test(start_paused = true)]
+async fn a_json_string_is_no_lambda() {
+    let cluster = three_and_three(38).shards(1).start().await.expect("starts");
+    let counters = cluster.client().create_database("counters").await.expect("creates");
+    let id = counters.insert_one(&json!({"n": 0})).await.expect("inserts").id;
+
+    let (body, all) = (json!(COUNT), "lambda d: True");
+    let typed = counters.typed::<serde_json::Value>();
+    let refusals = [
+        counters.update_one(&id, &body).await.err(),
+        counters.update_one(&id, &body).upsert().returning_new().await.err(),
+        counters.replace_one(&id, &body).await.err(),
+        typed.replace(&id, &body).await.err(),
+        counters.update_many(all, &body).await.err(),
+        counters.find_one_and_update(all, &body).await.err(),
+        counters.update_one_json(&id, &body.to_string()).await.err(),
+        counters.update_many_json(all, COUNT).await.err(),
+    ];
+    for (at, refusal) in refusals.iter().enumerate() {
+        assert!(matches!(refusal, Some(Error::InvalidDocument { .. })), "{at}: {refusal:?}");
+    }
+
+    let count = psdb_core::lambda(COUNT);
+    counters.update_one(&id, &count).await.expect("counts");
+    counters.replace_one(&id, &count).await.expect("counts");
+    counters.update_many(all, &count).await.expect("counts");
+    let counted = counters.find_one_and_update(all, &count).await.expect("counts");
+    assert_eq!(counted.and_then(|counted| counted.get("n")), Some(4.into()));
+}

@@ -6,11 +6,21 @@ use bytes::Bytes;
 use psdb::query::{Lambda, Parameters, lambda};
 use psdb::{Error, Value};
 
+/// The most bytes of JSON in all parameters of a request. A decoded value takes many times as much
+/// memory. The longest lambda has 1 MiB, and escapes can make its values three times as long.
+const JSON_BYTES: usize = 4 << 20;
+
 /// The parameters in a request.
 pub(super) type Texts = HashMap<String, Bytes>;
 
 /// Reads the values of the parameters.
 pub(super) fn read(texts: &Texts) -> psdb::Result<Vec<(String, Value)>> {
+    let bytes: usize = texts.iter().map(|(name, text)| name.len() + text.len()).sum();
+    if bytes > JSON_BYTES {
+        let reason = format!("the parameters have {bytes} bytes, the limit is {JSON_BYTES}");
+        return Err(Error::InvalidRequest { reason });
+    }
+
     let value = |(name, text): (&String, &Bytes)| {
         let refused = |reason: String| Error::InvalidRequest {
             reason: format!("parameter '{name}': {reason}; its value is JSON, such as \"Ada\""),

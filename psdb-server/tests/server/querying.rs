@@ -150,3 +150,68 @@ async fn a_plan_is_returned_as_text_and_as_json() {
     let status = api.explain_query(ask("lambda d: x")).await.expect_err("an unknown name");
     assert_eq!(reason_of(&status).as_deref(), Some("INVALID_QUERY"), "{status:?}");
 }
+
+/// Each lambda of each call is refused before a parameter is copied into it too often.
+#[tokio::test]
+async fn a_parameter_that_is_named_too_often_is_refused() {
+    let (_cluster, mut api) = items().await;
+    let long = || format!("lambda d: [{}]", ["x"; 100].join(", "));
+    let short = || "lambda d: x".to_owned();
+    let order = |key| Some(v1::SortOrder { key, descending: false });
+    let value = |bytes| [("x".to_owned(), format!("\"{}\"", "a".repeat(bytes)).into())].into();
+
+    // Sends a request with these fields and with `x`, and checks its refusal.
+    macro_rules! refused {
+        ($method:ident, $request:ident { $($field:ident: $value:expr),* }) => {
+            let mut request = v1::$request { parameters: value(20_000), ..Default::default() };
+            request.database = "items".into();
+            $(request.$field = $value;)*
+            let status = api.$method(request).await.map(drop).expect_err(stringify!($method));
+            assert_eq!(reason_of(&status).as_deref(), Some("INVALID_QUERY"), "{status:?}");
+            assert!(status.message().contains("the parameter 'x' makes"), "{status:?}");
+        };
+    }
+    refused!(count_documents, CountDocumentsRequest { filter: Some(long()) });
+    refused!(query_documents, QueryDocumentsRequest { filter: Some(long()) });
+    refused!(query_documents, QueryDocumentsRequest { order: order(long()) });
+    refused!(query_documents, QueryDocumentsRequest { select: Some(long()), page_size: 1 });
+    refused!(group_documents, GroupDocumentsRequest { key: long() });
+    refused!(group_documents, GroupDocumentsRequest { key: short(), filter: Some(long()) });
+    refused!(list_distinct_values, ListDistinctValuesRequest { lambda: long() });
+    refused!(update_document, UpdateDocumentRequest { id: "bare".into(), patch_lambda: long() });
+    refused!(update_documents, UpdateDocumentsRequest { filter: long(), patch: "{}".into() });
+    refused!(update_documents, UpdateDocumentsRequest { filter: short(), patch_lambda: long() });
+    refused!(delete_documents, DeleteDocumentsRequest { filter: long() });
+    refused!(find_and_update_document, FindAndUpdateDocumentRequest { patch_lambda: long() });
+    refused!(find_and_delete_document, FindAndDeleteDocumentRequest { order: order(long()) });
+
+    let huge = v1::QueryDocumentsRequest { parameters: value(5 << 20), ..query(&short()) };
+    let status = api.query_documents(huge).await.map(drop).expect_err("too long");
+    assert!(status.message().contains("the limit is 4194304"), "{status:?}");
+}
+
+/// A patch that is a JSON string does not run.
+#[tokio::test]
+async fn a_json_string_is_no_lambda() {
+    let (_cluster, mut api) = items().await;
+    let patch = || bytes::Bytes::from("\"lambda d: {'ran': True}\"");
+    let (database, id) = (|| "items".to_owned(), || "bare".to_owned());
+
+    let (mut one, mut all) = <(v1::UpdateDocumentRequest, v1::UpdateDocumentsRequest)>::default();
+    (one.database, one.id, one.patch) = (database(), id(), patch());
+    (all.database, all.filter, all.patch) = (database(), "lambda d: True".into(), patch());
+    let mut first = v1::FindAndUpdateDocumentRequest::default();
+    (first.database, first.patch) = (database(), patch());
+    let mut whole = v1::ReplaceDocumentRequest::default();
+    (whole.database, whole.id, whole.document) = (database(), id(), patch());
+
+    for answer in [
+        api.update_document(one).await.map(drop),
+        api.update_documents(all).await.map(drop),
+        api.find_and_update_document(first).await.map(drop),
+        api.replace_document(whole).await.map(drop),
+    ] {
+        let status = answer.expect_err("a string is no object");
+        assert_eq!(reason_of(&status).as_deref(), Some("INVALID_DOCUMENT"), "{status:?}");
+    }
+}

@@ -178,6 +178,14 @@ impl Value {
         serde_ser::to_value(value).map_err(invalid)
     }
 
+    /// As [`Value::from_serialize`]. Also returns the name of the innermost newtype around the
+    /// whole value, with which a type can mark itself.
+    pub(crate) fn from_marked<T: Serialize + ?Sized>(
+        value: &T,
+    ) -> Result<(Value, Option<&'static str>)> {
+        serde_ser::to_marked_value(value).map_err(invalid)
+    }
+
     /// Converts the value into any serde type, as [`EncodedDocument::deserialize`] does.
     ///
     /// # Errors

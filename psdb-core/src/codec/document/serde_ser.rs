@@ -4,6 +4,7 @@
 //! tuples become arrays, enums are externally tagged, and bytes become arrays of numbers. Numbers
 //! that JSON does not have are refused, not rounded.
 
+use std::cell::Cell;
 use std::fmt::{self, Display};
 
 use serde::ser::{self, Serialize};
@@ -36,12 +37,24 @@ impl From<SerError> for String {
 
 /// Serializes `value`.
 pub(super) fn to_value<T: Serialize + ?Sized>(value: &T) -> Result<Value, SerError> {
-    value.serialize(ToValue)
+    to_marked_value(value).map(|(value, _)| value)
+}
+
+/// Serializes `value`. Also returns the name of the innermost newtype around the whole value.
+pub(super) fn to_marked_value<T: Serialize + ?Sized>(
+    value: &T,
+) -> Result<(Value, Option<&'static str>), SerError> {
+    let newtype = Cell::new(None);
+    let value = value.serialize(ToValue { newtype: &newtype })?;
+    Ok((value, newtype.get()))
 }
 
 type Serialized = Result<Value, SerError>;
 
-struct ToValue;
+struct ToValue<'n> {
+    /// The name of the last newtype that was unwrapped.
+    newtype: &'n Cell<Option<&'static str>>,
+}
 
 /// Collects an array. `variant` is the variant of an enum that the array belongs to.
 struct Items {
@@ -89,7 +102,7 @@ macro_rules! integers {
     };
 }
 
-impl ser::Serializer for ToValue {
+impl ser::Serializer for ToValue<'_> {
     type Ok = Value;
     type Error = SerError;
     type SerializeSeq = Items;
@@ -156,7 +169,12 @@ impl ser::Serializer for ToValue {
         Ok(Value::String(variant.to_owned()))
     }
 
-    fn serialize_newtype_struct<T: Serialize + ?Sized>(self, _name: &str, value: &T) -> Serialized {
+    fn serialize_newtype_struct<T: Serialize + ?Sized>(
+        self,
+        name: &'static str,
+        value: &T,
+    ) -> Serialized {
+        self.newtype.set(Some(name));
         value.serialize(self)
     }
 
@@ -167,7 +185,7 @@ impl ser::Serializer for ToValue {
         variant: &'static str,
         value: &T,
     ) -> Serialized {
-        Ok(wrap(Some(variant), value.serialize(self)?))
+        Ok(wrap(Some(variant), to_value(value)?))
     }
 
     fn serialize_seq(self, len: Option<usize>) -> Result<Items, SerError> {

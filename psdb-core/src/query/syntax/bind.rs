@@ -7,31 +7,61 @@
 //! A field of an f-string cannot contain every text, because Python allows no backslash there. So
 //! `f"{name!r}"` becomes `(lambda name: f"{name!r}")(value)`.
 //!
-//! Invariant: a value is a constant in the new tree. It never becomes a name or an operator.
+//! Invariants:
+//! 1. A value is a constant in the new tree. It never becomes a name or an operator.
+//! 2. A value is measured before each copy. All copies together fit into the longest lambda.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::ast::{
-    Argument, Clause, Comprehension, Conditional, Kind, Literal, Node, Parameter, Part, Target,
+    Argument, Clause, Comprehension, Conditional, Kind, Node, Parameter, Part, Target,
 };
+use super::lexer::invalid;
+use crate::query::expr::Expr;
+use crate::query::limits::LIST_TEXT_BYTES;
+use crate::types::{Result, Value};
 
 /// Puts `values` in place of their names in the body of a lambda whose parameter is `parameter`.
 /// Adds the names that occur to `used`.
+///
+/// # Errors
+///
+/// [`crate::Error::InvalidQuery`] if the values alone make the lambda too long.
 pub(crate) fn bind(
     parameter: &str,
     body: Node,
-    values: &BTreeMap<String, Node>,
+    values: &BTreeMap<String, Value>,
     used: &mut BTreeSet<String>,
-) -> Node {
-    let mut binder = Binder { values, hidden: vec![parameter.to_owned()], used };
-    binder.node(body)
+) -> Result<Node> {
+    let hidden = vec![parameter.to_owned()];
+    let mut binder = Binder {
+        values,
+        hidden,
+        used,
+        room_bytes: LIST_TEXT_BYTES,
+        too_long: None,
+        is_searching: false,
+    };
+    let body = binder.node(body);
+
+    let Some(name) = binder.too_long else { return Ok(body) };
+    let message = format!(
+        "the parameter '{name:.64}' makes the lambda longer than the limit of {LIST_TEXT_BYTES} bytes"
+    );
+    Err(invalid(message, 1, Some("a value counts each time that the lambda names it")))
 }
 
 struct Binder<'v> {
-    values: &'v BTreeMap<String, Node>,
+    values: &'v BTreeMap<String, Value>,
     /// The variables that the current node can see.
     hidden: Vec<String>,
     used: &'v mut BTreeSet<String>,
+    /// How many bytes further copies of values may have.
+    room_bytes: usize,
+    /// The first parameter for which there was no room.
+    too_long: Option<String>,
+    /// Whether names are only noted in `used`, and stay in the tree.
+    is_searching: bool,
 }
 
 impl<'v> Binder<'v> {
@@ -52,8 +82,8 @@ impl<'v> Binder<'v> {
     fn kind(&mut self, kind: Kind) -> Kind {
         match kind {
             Kind::Constant(_) => kind,
-            Kind::Name(name) => match self.value_of(&name) {
-                Some(value) => value.kind.clone(),
+            Kind::Name(name) => match self.constant_for(&name) {
+                Some(constant) => constant.kind,
                 None => Kind::Name(name),
             },
             Kind::FString(parts) => self.fstring(parts),
@@ -105,13 +135,31 @@ impl<'v> Binder<'v> {
     }
 
     /// The value for a name, unless a variable hides it.
-    fn value_of(&mut self, name: &str) -> Option<&'v Node> {
+    fn value_of(&mut self, name: &str) -> Option<&'v Value> {
         if self.hidden.iter().any(|hidden| hidden == name) {
             return None;
         }
         let value = self.values.get(name)?;
         self.used.insert(name.to_owned());
         Some(value)
+    }
+
+    /// The value for a name as a constant, if the name is to be replaced.
+    fn constant_for(&mut self, name: &str) -> Option<Node> {
+        let value = self.value_of(name)?;
+        self.reserve(name, value).then(|| Expr::from(value.clone()).into_node())
+    }
+
+    /// Reserves room for one copy of a value. Returns whether to make the copy.
+    fn reserve(&mut self, name: &str, value: &Value) -> bool {
+        if self.is_searching || self.too_long.is_some() {
+            return false;
+        }
+        match self.room_bytes.checked_sub(least_text_bytes(value)) {
+            Some(left) => self.room_bytes = left,
+            None => self.too_long = Some(name.to_owned()),
+        }
+        self.too_long.is_none()
     }
 
     /// Runs `work` in a scope that has these variables, too.
@@ -172,13 +220,15 @@ impl<'v> Binder<'v> {
 
         // The names that are left become parameters of a lambda around the f-string.
         let outer_used = std::mem::take(self.used);
+        let was_searching = std::mem::replace(&mut self.is_searching, true);
         self.find_in_parts(&parts);
+        self.is_searching = was_searching;
         let names = std::mem::replace(self.used, outer_used);
         if names.is_empty() {
             return Kind::FString(parts);
         }
 
-        let values = names.iter().filter_map(|name| self.values.get(name).cloned());
+        let values = names.iter().filter_map(|name| self.constant_for(name));
         let arguments = values.map(|value| Argument { name: None, value }).collect();
         let parameter = |name: &String| Parameter { name: name.clone(), default: None };
         let parameters = names.iter().map(parameter).collect();
@@ -203,11 +253,25 @@ impl<'v> Binder<'v> {
         if let Part::Field { value: Node { kind: Kind::Name(name), .. }, conversion: None, spec } =
             &part
             && spec.is_empty()
-            && let Some(Node { kind: Kind::Constant(Literal::Str(text)), .. }) = self.value_of(name)
+            && let Some(value @ Value::String(text)) = self.value_of(name)
+            && self.reserve(name, value)
         {
             return Part::Text(text.clone());
         }
         part
+    }
+}
+
+/// The fewest bytes that a value has in the text of a lambda. The lexer checks the exact length.
+fn least_text_bytes(value: &Value) -> usize {
+    // Each element has two more bytes: a comma and a space, or the brackets around all elements.
+    match value {
+        Value::Null | Value::Bool(_) | Value::Int(_) | Value::Float(_) => 1,
+        Value::String(text) => text.len() + 2,
+        Value::Array(values) => values.iter().map(|value| least_text_bytes(value) + 2).sum(),
+        Value::Object(fields) => {
+            fields.iter().map(|(name, value)| name.len() + 4 + least_text_bytes(value) + 2).sum()
+        }
     }
 }
 
