@@ -8,10 +8,12 @@
 //!   next batch, next page ... until there is no next page
 //! ```
 //! Lambdas run where documents are read. They never run while an entry is applied: that step only
-//! compares versions. If the patch is a lambda, this client reads each batch and computes its
-//! changes. Each page begins after the last id of the page before. So a document is
+//! compares versions. Each page begins after the last id of the page before. So a document is
 //! changed once, even if it matches again afterwards. And no cursor is needed: the next page may
 //! come from another leader.
+//!
+//! If the patch is a lambda, this client reads each batch and computes its changes, until they fill
+//! a write. The documents that are left get a conflict, and so they are selected again.
 //!
 //! # When the caller sends the call again
 //!
@@ -34,6 +36,7 @@
 //!
 //! **Not supported:** all or nothing. Readers see some documents changed before the others.
 
+use std::collections::BTreeMap;
 use std::future::Future;
 use std::sync::Arc;
 
@@ -43,9 +46,9 @@ use serde::Serialize;
 use super::cursor::merge_skipped;
 use super::database::Database;
 use super::document::FromDocument;
+use super::patch::Patch;
 use super::query_handle::{QueryHandle, Responder};
 use super::router::attempts_before;
-use super::write::Patch;
 use crate::codec::EncodedDocument;
 use crate::protocol::{
     Among, DatabaseInfo, Selection, ShardRequest, ShardResponse, SkippedDocuments, WriteOp,
@@ -56,7 +59,7 @@ use crate::types::{DatabaseId, DocumentId, Error, Limits, Outcome, Result, Shard
 
 /// How often a document is tried while other clients keep changing it.
 const MAX_ROUNDS: u32 = 16;
-/// The assumed size of a computed change. It limits how many documents are read at once.
+/// The assumed size of a computed change. It limits how many documents a batch has.
 const COMPUTED_BYTES: usize = 32 << 10;
 
 /// The result of [`Database::update_many`].
@@ -85,8 +88,9 @@ pub struct DeletedMany {
 
 impl<T: FromDocument> Database<T> {
     /// Sets top-level fields in every document that a lambda matches; the other fields stay. The
-    /// patch is a value with the fields, or a lambda that returns them for each document. A
-    /// document on which that lambda raises stays as it is, and is counted as skipped.
+    /// patch is a value with the fields, or a lambda that returns them for each document, as for
+    /// [`Database::update_one`]. A document on which that lambda raises stays as it is, and is
+    /// counted as skipped.
     ///
     /// Each document is updated once, in a version in which it matched. A document that another
     /// client changes at the same time is checked again. Not all or nothing: readers see some
@@ -101,7 +105,7 @@ impl<T: FromDocument> Database<T> {
     /// # Examples
     ///
     /// ```
-    /// use psdb_core::Cluster;
+    /// use psdb_core::{Cluster, lambda};
     /// use serde_json::json;
     ///
     /// # tokio::runtime::Runtime::new()?.block_on(async {
@@ -110,8 +114,8 @@ impl<T: FromDocument> Database<T> {
     /// users.insert_many([json!({"age": 36}), json!({"age": 17}), json!({})]).await?;
     /// let done = users.update_many("lambda d: d['age'] >= 18", &json!({"adult": true})).await?;
     /// assert_eq!((done.matched, done.modified, done.skipped.count), (1, 1, 1));
-    /// let older = "lambda d: {'age': d['age'] + 1}";
-    /// assert_eq!(users.update_many("lambda d: True", older).await?.modified, 2);
+    /// let older = lambda("lambda d: {'age': d['age'] + 1}");
+    /// assert_eq!(users.update_many("lambda d: True", &older).await?.modified, 2);
     /// # Ok::<(), psdb_core::Error>(())
     /// # })?;
     /// # Ok::<(), Box<dyn std::error::Error>>(())
@@ -349,19 +353,26 @@ impl ShardJob {
         let Some(last) = last else { return Ok(()) };
 
         let mut versions = versions;
-        for _ in 0..MAX_ROUNDS {
-            if versions.is_empty() {
-                return Ok(());
-            }
-            let conflicts = self.write(&versions, &last).await?;
+        let mut rounds: BTreeMap<DocumentId, u32> = BTreeMap::new();
+        while !versions.is_empty() {
+            let (operations, tried) = match &self.change {
+                Change::Compute(lambda) => self.computed(&versions, lambda.clone()).await?,
+                change => (given(change, &versions), versions.len()),
+            };
+            let conflicts = self.write(operations, &last).await?;
             if conflicts.is_empty() {
-                return Ok(());
+                break;
             }
-            versions = self.select(Among::Ids(conflicts)).await?.versions;
-        }
+            for (id, _) in versions.drain(..tried) {
+                *rounds.entry(id).or_default() += 1;
+            }
 
-        // These matched, but other clients changed them each time.
-        self.tally.matched += versions.len() as u64;
+            // Leave out those that matched, but other clients changed them each time.
+            versions = self.select(Among::Ids(conflicts)).await?.versions;
+            let matched = versions.len();
+            versions.retain(|(id, _)| rounds.get(id).is_none_or(|rounds| *rounds < MAX_ROUNDS));
+            self.tally.matched += (matched - versions.len()) as u64;
+        }
         Ok(())
     }
 
@@ -390,11 +401,11 @@ impl ShardJob {
     }
 
     /// Writes a batch and returns the documents that had changed since they were selected.
-    async fn write(&mut self, versions: &Versions, last: &DocumentId) -> Result<Vec<DocumentId>> {
-        let mut operations = match &self.change {
-            Change::Compute(lambda) => self.computed(versions, lambda.clone()).await?,
-            change => given(change, versions),
-        };
+    async fn write(
+        &mut self,
+        mut operations: Vec<WriteOp>,
+        last: &DocumentId,
+    ) -> Result<Vec<DocumentId>> {
         let count = operations.len();
         if count == 0 {
             return Ok(Vec::new());
@@ -413,53 +424,34 @@ impl ShardJob {
         self.count_results(receipt)
     }
 
-    /// Reads the documents of a batch and computes the change of each.
-    async fn computed(&mut self, versions: &Versions, lambda: Program) -> Result<Vec<WriteOp>> {
+    /// Reads the documents of a batch and computes their changes, until these fill a write. Returns
+    /// the operations, and how many documents at the start of the batch were tried.
+    async fn computed(
+        &mut self,
+        versions: &Versions,
+        lambda: Program,
+    ) -> Result<(Vec<WriteOp>, usize)> {
         let router = self.database.router().clone();
-        let deadline = router.deadline(self.database.timeout());
-        let ids = versions.iter().map(|(id, _)| id.clone()).collect();
-        let request = ShardRequest::Get { database: self.id, ids };
-        let answer = router.ask_shard(self.shard, &request, deadline).await?;
-        let ShardResponse::Documents(documents) = answer else {
-            return Err(Error::unexpected_response(&format!("shard {}", self.shard)));
-        };
+        let mut batch = Computed::new(router.options.batch_bytes);
+        while batch.tried < versions.len() && !batch.is_full() {
+            let rest = &versions[batch.tried..];
+            let ids: Vec<DocumentId> = rest.iter().map(|(id, _)| id.clone()).collect();
+            let deadline = router.deadline(self.database.timeout());
+            let documents = router.read_first((self.shard, self.id), ids, deadline).await?;
 
-        let mut present = Vec::with_capacity(documents.len());
-        let mut conflicts = Vec::new();
-        for ((id, version), document) in versions.iter().zip(documents) {
-            let Some(document) = document else { continue };
-            let document = router.received(document)?;
-            if document.metadata()?.version == *version {
-                present.push((id.clone(), *version, document));
-            } else {
-                // The refusal is a conflict in the log, where a repeated call finds it (`replay`).
-                conflicts.push(marker(id.clone()));
+            let mut read = Vec::with_capacity(documents.len());
+            for ((id, version), document) in rest.iter().zip(documents) {
+                let document = document.map(|bytes| router.received(bytes)).transpose()?;
+                read.push((id.clone(), *version, document));
             }
+            let lambda = lambda.clone();
+            batch = router.env().blocking(move || batch.with(&lambda, read)).await?;
         }
 
-        let compute = move || {
-            let mut operations = Vec::with_capacity(present.len());
-            let mut skipped = SkippedDocuments::default();
-            for (id, version, document) in present {
-                match computed_fields(&lambda, &document, &Meter::default()) {
-                    Ok(fields) => {
-                        check_names(&fields, &document)?;
-                        let patch = fields.bytes().clone();
-                        operations.push(WriteOp::Update { id, patch, if_version: Some(version) });
-                    }
-                    Err(Error::LambdaRaised { id, raised }) => {
-                        skipped.count += 1;
-                        skipped.first.get_or_insert((id, raised));
-                    }
-                    Err(error) => return Err(error),
-                }
-            }
-            Ok((operations, skipped))
-        };
-        let (mut operations, skipped) = router.env().blocking(compute).await?;
+        let Computed { mut operations, tried, skipped, .. } = batch;
+        operations.extend(versions[tried..].iter().map(|(id, _)| marker(id.clone())));
         self.tally.skip(skipped);
-        operations.extend(conflicts);
-        Ok(operations)
+        Ok((operations, tried))
     }
 
     async fn send(&mut self, operations: Vec<WriteOp>) -> Result<WriteReceipt> {
@@ -512,6 +504,63 @@ impl ShardJob {
                 pending = self.count_results(receipt)?;
             }
         }
+    }
+}
+
+/// The changes that a lambda has computed for one write.
+struct Computed {
+    operations: Vec<WriteOp>,
+    /// How many more bytes of patches the write takes. The last patch may be larger.
+    room_bytes: usize,
+    /// How many documents were looked at.
+    tried: usize,
+    skipped: SkippedDocuments,
+}
+
+impl Computed {
+    fn new(room_bytes: usize) -> Computed {
+        let skipped = SkippedDocuments::default();
+        Computed { operations: Vec::new(), room_bytes, tried: 0, skipped }
+    }
+
+    fn is_full(&self) -> bool {
+        self.room_bytes == 0 && self.tried > 0
+    }
+
+    /// Adds the changes of documents until the write is full. Each document comes with the version
+    /// in which it matched.
+    fn with(
+        mut self,
+        lambda: &Program,
+        documents: Vec<(DocumentId, u64, Option<EncodedDocument>)>,
+    ) -> Result<Computed> {
+        for (id, version, document) in documents {
+            if self.is_full() {
+                break;
+            }
+            self.tried += 1;
+            let Some(document) = document else { continue };
+            if document.metadata()?.version != version {
+                // The refusal is a conflict in the log, where a repeated call finds it (`replay`).
+                self.operations.push(marker(id));
+                continue;
+            }
+
+            match computed_fields(lambda, &document, &Meter::default()) {
+                Ok(fields) => {
+                    check_names(&fields, &document)?;
+                    let patch = fields.bytes().clone();
+                    self.room_bytes = self.room_bytes.saturating_sub(patch.len());
+                    self.operations.push(WriteOp::Update { id, patch, if_version: Some(version) });
+                }
+                Err(Error::LambdaRaised { id, raised }) => {
+                    self.skipped.count += 1;
+                    self.skipped.first.get_or_insert((id, raised));
+                }
+                Err(error) => return Err(error),
+            }
+        }
+        Ok(self)
     }
 }
 

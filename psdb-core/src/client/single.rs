@@ -55,6 +55,23 @@ impl Router {
         alone.pop().flatten().ok_or_else(|| unexpected(place))
     }
 
+    /// Reads the first of these documents from the leader of their shard: at least one, and about
+    /// 1 MiB.
+    pub(super) async fn read_first(
+        &self,
+        place: Place,
+        ids: Vec<DocumentId>,
+        deadline: Instant,
+    ) -> Result<Vec<Found>> {
+        let Some(first) = ids.first().cloned() else { return Ok(Vec::new()) };
+        let answers = read(self.core(), place, ids, deadline).await?;
+        let found: Vec<Found> = answers.into_iter().map_while(|answer| answer).collect();
+        if found.is_empty() {
+            return Ok(vec![self.read_single(place, &first, deadline).await?]);
+        }
+        Ok(found)
+    }
+
     /// Applies one operation. The inner error is the shard's answer to it.
     pub(super) async fn write_single(
         &self,

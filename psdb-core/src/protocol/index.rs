@@ -45,6 +45,9 @@ impl IndexDefinition {
         name: Option<&str>,
         fields: impl IntoIterator<Item = F>,
     ) -> Result<IndexDefinition> {
+        let fields: Vec<F> = fields.into_iter().collect();
+        check_field_count(fields.len())?;
+
         let mut definitions = Vec::new();
         let mut names = Vec::new();
         for field in fields {
@@ -69,13 +72,7 @@ impl IndexDefinition {
     pub(crate) fn checked(self) -> Result<IndexDefinition> {
         let IndexDefinition { name, fields } = &self;
         let refuse = |reason: String| Err(Error::InvalidRequest { reason });
-        if fields.is_empty() || fields.len() > Limits::INDEX_FIELDS {
-            return refuse(format!(
-                "an index on {} fields; 1 to {} are allowed",
-                fields.len(),
-                Limits::INDEX_FIELDS
-            ));
-        }
+        check_field_count(fields.len())?;
         for (position, field) in fields.iter().enumerate() {
             validate_defined_path(field)?;
             FieldPath::lambda_in(field).map(index_lambda::path).transpose()?;
@@ -126,6 +123,14 @@ impl IndexDefinition {
     }
 }
 
+fn check_field_count(count: usize) -> Result<()> {
+    if (1..=Limits::INDEX_FIELDS).contains(&count) {
+        return Ok(());
+    }
+    let reason = format!("an index on {count} fields; 1 to {} are allowed", Limits::INDEX_FIELDS);
+    Err(Error::InvalidRequest { reason })
+}
+
 #[cfg(test)]
 mod tests {
     //! Proves that a definition means the same fields on every node, in every release.
@@ -155,5 +160,11 @@ mod tests {
         }
         let damaged = IndexDefinition { name: "q".into(), fields: vec!["\"a\0".into()] };
         assert!(damaged.checked().is_err());
+    }
+
+    #[test]
+    fn fields_are_counted_before_any_is_compiled() {
+        let refused = IndexDefinition::new(None, ["lambda d: ("; 17]).expect_err("too many");
+        assert!(refused.to_string().contains("an index on 17 fields"), "{refused}");
     }
 }

@@ -15,6 +15,11 @@ pub(crate) const LIST_TEXT_BYTES: usize = 1 << 20;
 /// How many characters of such a lambda may be anything else. Compiling cannot be cancelled, and
 /// computes the operators between constants.
 pub(crate) const LIST_CODE_CHARS: u32 = 8 << 10;
+/// The most bytes of texts that compiling one lambda computes from constants, as in `'a' * 9`. The
+/// lambda of an index is too short to reach it.
+pub(crate) const FOLDED_BYTES: usize = 1 << 20;
+/// The longest message of an exception, in bytes. It may quote a value of any length.
+pub(crate) const MESSAGE_BYTES: usize = 4 << 10;
 /// How deep brackets, chained operators and calls of lambdas may nest in the text.
 pub(crate) const NESTING: usize = 64;
 /// How deep the evaluation may nest, with calls of lambdas.

@@ -32,6 +32,9 @@ const QUOTED_NAMES: &str = "an index on a lambda or on a field whose name needs 
 const WRITE_OPERATIONS: usize = 10_000;
 /// After how many bytes the answer to [`ShardRequest::GetFirst`] ends.
 const FIRST_BYTES: usize = 1 << 20;
+/// The most bytes of documents for a [`ShardRequest::Get`], which may name one id many times. No
+/// message between processes is longer.
+const GET_BYTES: usize = 64 << 20;
 
 pub(super) type Answer<T> = std::result::Result<T, ProposeError>;
 
@@ -197,7 +200,17 @@ impl Core {
         let state = replica.state();
         match request {
             ShardRequest::Get { database, ids } => {
-                self.get(replica, state.database(database)?, ids, usize::MAX).await
+                let count = ids.len();
+                match self.get(replica, state.database(database)?, ids, GET_BYTES).await? {
+                    ShardResponse::Documents(documents) if documents.len() < count => {
+                        let reason = format!(
+                            "{count} documents have more than the limit of {GET_BYTES} bytes; read \
+                             fewer at once"
+                        );
+                        Err(Error::InvalidRequest { reason }.into())
+                    }
+                    documents => Ok(documents),
+                }
             }
             ShardRequest::GetFirst { database, ids } => {
                 self.get(replica, state.database(database)?, ids, FIRST_BYTES).await

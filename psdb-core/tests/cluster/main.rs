@@ -20,6 +20,7 @@ mod idle;
 mod index_builds;
 mod indexes;
 mod lambda_indexes;
+mod large_batches;
 mod lifecycle;
 mod locks;
 mod long_queries;

@@ -162,6 +162,14 @@ fn check(database: &mut String, request: &v1::InsertDocumentsRequest, room: usiz
         );
         return Err(Error::InvalidRequest { reason });
     }
+    if request.documents.len() > FITTING_RESULTS {
+        let count = request.documents.len();
+        let reason = format!(
+            "a message has {count} documents, the limit is {FITTING_RESULTS}; send several messages \
+             to ImportDocuments"
+        );
+        return Err(Error::InvalidRequest { reason });
+    }
     if request.documents.len() > room {
         let reason = format!(
             "InsertDocuments accepts at most {FITTING_RESULTS} documents in one stream, since a \
@@ -180,6 +188,8 @@ async fn message(
 ) -> Result<Vec<Result<Inserted>>> {
     let key = request.request_id.as_ref();
     let documents = &request.documents;
+    // The key is copied into the `_id` of each document, so its length is checked first.
+    key.map(|key| psdb::client::NamedRequest::new(&key.id, key.retry)).transpose()?;
 
     let mut results: Vec<Result<Inserted>> = Vec::with_capacity(documents.len());
     // The valid documents, and their positions in the message.
@@ -246,5 +256,13 @@ mod tests {
 
         let others = v1::InsertDocumentsRequest { database: "others".into(), ..request };
         check(&mut database, &others, 2).expect_err("a stream has one database");
+    }
+
+    #[test]
+    fn a_message_of_an_import_has_a_limit_too() {
+        let documents = vec![bytes::Bytes::new(); FITTING_RESULTS + 1];
+        let request = v1::InsertDocumentsRequest { documents, ..Default::default() };
+        let refused = check(&mut String::new(), &request, usize::MAX).expect_err("too many");
+        assert!(refused.to_string().contains("the limit is 1000000"), "{refused}");
     }
 }

@@ -5,6 +5,7 @@
 //!
 //! **See also:** [`crate::Error::InvalidQuery`] for errors in the text of a lambda.
 
+use crate::query::limits::MESSAGE_BYTES;
 use crate::types::PyError;
 
 /// Why the evaluation of a lambda on a document ended without a value.
@@ -22,7 +23,7 @@ pub(crate) type Eval<T> = Result<T, EvalError>;
 
 /// A Python exception of class `kind`.
 pub(crate) fn raised(kind: &'static str, message: impl Into<String>) -> EvalError {
-    EvalError::Raised(PyError { kind, message: message.into() })
+    EvalError::Raised(PyError { kind, message: shortened(message.into()) })
 }
 
 pub(crate) fn type_error(message: impl Into<String>) -> EvalError {
@@ -35,5 +36,13 @@ pub(crate) fn value_error(message: impl Into<String>) -> EvalError {
 
 /// The error for an operation that PSDB refuses. `message` tells the user what to do instead.
 pub(crate) fn refused(message: impl Into<String>) -> EvalError {
-    EvalError::Limit(message.into())
+    EvalError::Limit(shortened(message.into()))
+}
+
+/// Cuts a message that quotes a long value. Each shard sends its first one to the client.
+fn shortened(message: String) -> String {
+    if message.len() <= MESSAGE_BYTES {
+        return message;
+    }
+    format!("{}...", &message[..message.floor_char_boundary(MESSAGE_BYTES)])
 }

@@ -20,6 +20,10 @@ use super::spans::Spans;
 use crate::query::source::SourceIndex;
 use crate::types::FieldPath;
 
+/// The most bytes of ranges over several fields, in all paths for a condition. Their number is a
+/// product of the numbers of constants. Further paths use only the first field of their index.
+const COMBINED_BYTES: usize = 8 << 20;
+
 /// All access paths for a condition.
 #[derive(Debug, Default)]
 pub(crate) struct AccessPaths {
@@ -62,6 +66,15 @@ pub(crate) fn usable(indexes: &[SourceIndex]) -> impl Iterator<Item = &SourceInd
 impl AccessPaths {
     /// The paths for `condition`.
     pub(crate) fn of(condition: &Condition, indexes: &[SourceIndex]) -> AccessPaths {
+        AccessPaths::counting(condition, indexes, &mut 0)
+    }
+
+    /// As [`AccessPaths::of`]. Adds the ranges over several fields to `combined_bytes`.
+    fn counting(
+        condition: &Condition,
+        indexes: &[SourceIndex],
+        combined_bytes: &mut usize,
+    ) -> AccessPaths {
         let conditions = condition.conditions();
         let constraints = constraints_by_field(conditions);
         if let Some(empty) = constraints.iter().find(|constraint| constraint.values.is_empty()) {
@@ -73,7 +86,8 @@ impl AccessPaths {
         let mut paths = AccessPaths::default();
         for condition in conditions {
             let Condition::Any(parts) = condition else { continue };
-            let parts: Vec<_> = parts.iter().map(|part| AccessPaths::of(part, indexes)).collect();
+            let of_part = |part| AccessPaths::counting(part, indexes, combined_bytes);
+            let parts: Vec<_> = parts.iter().map(of_part).collect();
             if !parts.iter().any(AccessPaths::is_empty) {
                 paths.unions.push(parts);
             }
@@ -85,7 +99,11 @@ impl AccessPaths {
             for first in
                 constraints.iter().filter(|constraint| Some(constraint.path) == first_field)
             {
-                let (ranges, used) = ranges(index, first, &constraints);
+                let others = if *combined_bytes < COMBINED_BYTES { &constraints[..] } else { &[] };
+                let (ranges, used) = ranges(index, first, others);
+                if ranges.bounded > 1 {
+                    *combined_bytes += ranges.size_bytes();
+                }
                 let is_complete = used == conditions.len();
                 paths.indexes.push(IndexPath { ranges: Arc::new(ranges), is_complete });
             }

@@ -297,7 +297,7 @@ fn prefixes(code: &Code) -> Option<Spans> {
     };
     let Code::Tuple(items) = code else { return one_prefix(code) };
     let spans = items.iter().map(|item| if item.spread { None } else { one_prefix(&item.code) });
-    spans.collect::<Option<Vec<_>>>()?.into_iter().reduce(Spans::union)
+    spans.collect::<Option<Vec<_>>>().filter(|spans| !spans.is_empty()).map(Spans::union_of)
 }
 
 /// The value of a constant, if a document can hold it or be compared with it.

@@ -130,6 +130,13 @@ impl IndexRanges {
         }
     }
 
+    /// About how much memory the ranges take.
+    pub(crate) fn size_bytes(&self) -> usize {
+        let size =
+            |range: &KeyRange| size_of::<KeyRange>() + range.low.capacity() + range.high.capacity();
+        self.ranges.iter().map(size).sum()
+    }
+
     /// Whether every entry belongs to a document that satisfies the conditions, unless a value in
     /// it was cut.
     pub(crate) fn is_exact(&self) -> bool {
@@ -178,8 +185,10 @@ fn merge_overlapping(ranges: Vec<KeyRange>) -> Vec<KeyRange> {
 /// The ends of a span in an index whose keys are cut after `cut` bytes.
 fn cut_ends(span: &Span, cut: usize) -> (Vec<u8>, Vec<u8>) {
     let cut = cut + usize::from(span.is_element());
-    let mut low = span.low.clone();
-    let mut high = span.high.clone();
+    // A long constant may be in thousands of ranges, so only its beginning is copied.
+    let beginning = |key: &[u8]| key[..key.len().min(cut + 1)].to_vec();
+    let mut low = beginning(&span.low);
+    let mut high = beginning(&span.high);
 
     if low.len() > cut {
         low.truncate(cut);

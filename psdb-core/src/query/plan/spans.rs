@@ -212,7 +212,12 @@ impl Spans {
 
     /// The values that are in either set.
     pub(crate) fn union(self, other: Spans) -> Spans {
-        let mut all: Vec<Span> = self.0.into_iter().chain(other.0).collect();
+        Spans::union_of([self, other])
+    }
+
+    /// The values that are in any of the sets.
+    pub(crate) fn union_of(sets: impl IntoIterator<Item = Spans>) -> Spans {
+        let mut all: Vec<Span> = sets.into_iter().flat_map(|set| set.0).collect();
         all.sort_by(|a, b| a.low.cmp(&b.low).then_with(|| a.high.cmp(&b.high)));
         let mut united: Vec<Span> = Vec::new();
         for span in all {
@@ -225,7 +230,7 @@ impl Spans {
                     let covered = last.exact && last.high >= span.high;
                     last.exact = covered || (last.exact && span.exact);
                     last.point = false;
-                    last.high = last.high.clone().max(span.high);
+                    last.high = std::mem::take(&mut last.high).max(span.high);
                 }
                 _ => united.push(span),
             }

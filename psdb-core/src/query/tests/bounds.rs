@@ -7,8 +7,9 @@ use std::sync::mpsc::channel;
 use std::time::{Duration, Instant};
 
 use crate::codec::EncodedDocument;
+use crate::query::eval::code::Code;
 use crate::query::execute::executor::tests::Memory;
-use crate::query::{EvalError, Meter, Program, count_within};
+use crate::query::{EvalError, Meter, Program, Source, count_within};
 use crate::types::Limits;
 
 fn document(json: &str) -> EncodedDocument {
@@ -138,6 +139,66 @@ fn constants_are_not_computed_at_any_price() {
     let begun = Instant::now();
     compile(&many);
     assert!(begun.elapsed() < Duration::from_secs(5), "{:?}", begun.elapsed());
+}
+
+#[test]
+fn computed_constants_take_little_memory() {
+    let program = compile(&vec!["'a' * 4096"; 3_000].join(" and "));
+    let Code::And(operands) = program.code() else { panic!("it is no 'and'") };
+    let computed = operands.iter().filter(|code| matches!(code, Code::Str(_))).count();
+    assert_eq!(computed, (1 << 20) / 4_096);
+    assert_eq!(program.matches(&document("{}")), Ok(true));
+}
+
+/// The numbers below `count`, with commas.
+fn numbers(count: usize) -> String {
+    (0..count).map(|n| n.to_string()).collect::<Vec<_>>().join(",")
+}
+
+#[test]
+fn ranges_of_indexes_take_little_memory() {
+    let bodies: Vec<String> = (0..50).map(|n| format!("\"a\": [{n}], \"b\": {n}")).collect();
+    let source = Memory::new(&bodies, Some("a,b"));
+    let size = |filter: &Program| {
+        let paths = filter.access_paths(&source.indexes()).expect("it has conditions");
+        let parts = paths.unions.iter().flatten().chain([&*paths]);
+        parts.flat_map(|part| &part.indexes).map(|path| path.ranges.size_bytes()).sum::<usize>()
+    };
+
+    let long = format!("d.a in ({}) and d.b == '{}'", numbers(2_000), "x".repeat(30_000));
+    let elements = format!("{}d.b in ({})", "7 in d.a and ".repeat(60), numbers(8_000));
+    let part = format!("d.a in ({0}) and d.b in ({0}) or ", numbers(128));
+    let parts = format!("{}7 in d.a", part.repeat(60));
+    for (filter, matches) in [(long, 0), (elements, 1), (parts, 1)] {
+        let filter = compile(&filter);
+        assert!(size(&filter) < 16 << 20, "{} bytes: {:.60}", size(&filter), filter.text());
+        let counted = count_within(&source, Some(&filter), &Meter::default());
+        assert_eq!(counted.map(|counted| counted.count), Ok(matches), "{:.60}", filter.text());
+    }
+}
+
+#[test]
+fn long_lambdas_are_compiled_and_planned_in_linear_time() {
+    let prefixes: Vec<String> = (0..40_000).map(|n| format!("'{n:05}',")).collect();
+    for (what, body) in [
+        ("line ends at the end", format!("d.a == 1{}", "\n".repeat(60_000))),
+        ("line ends in brackets", format!("d.a in [1,{}]", "\n".repeat(500_000))),
+        ("prefixes", format!("d.a.startswith(({}))", prefixes.concat())),
+    ] {
+        let (ends, ended) = channel();
+        std::thread::spawn(move || ends.send(compile(&body).known_condition().is_some()));
+        assert_eq!(ended.recv_timeout(Duration::from_secs(10)), Ok(true), "{what}");
+    }
+}
+
+#[test]
+fn the_message_of_an_exception_is_short() {
+    for body in ["d['é' * 100000]", "float('x' * 100000)", "[].index('x' * 100000)"] {
+        let Err(EvalError::Raised(raised)) = compile(body).evaluate(&document("{}")) else {
+            panic!("{body} does not raise");
+        };
+        assert!(raised.to_string().len() < 5_000, "{body}");
+    }
 }
 
 #[test]

@@ -365,23 +365,35 @@ fn without(body: EncodedDocument, unset: &[String]) -> Result<EncodedDocument> {
     if unset.is_empty() {
         return Ok(body);
     }
+    let parse = |path: &String| {
+        FieldPath::parse(path)
+            .map_err(|reason| Error::InvalidRequest { reason: format!("unset {path:?}: {reason}") })
+    };
+    let paths = unset.iter().map(parse).collect::<Result<Vec<_>>>()?;
+    let mut paths: Vec<Vec<&str>> = paths.iter().map(|path| path.names().collect()).collect();
+    paths.sort_unstable();
+
     let mut value = body.to_value();
-    for path in unset {
-        let refused =
-            |reason| Error::InvalidRequest { reason: format!("unset {path:?}: {reason}") };
-        let path = FieldPath::parse(path).map_err(refused)?;
-        let names: Vec<&str> = path.names().collect();
-        remove(&mut value, &names);
-    }
+    remove(&mut value, &paths, 0);
     EncodedDocument::from_value(&value)
 }
 
-/// Removes the field at a path, if there is one.
-fn remove(value: &mut Value, path: &[&str]) {
-    let (Value::Object(fields), [name, rest @ ..]) = (value, path) else { return };
-    if rest.is_empty() {
-        fields.retain(|(field, _)| field != name);
-    } else if let Some((_, inner)) = fields.iter_mut().find(|(field, _)| field == name) {
-        remove(inner, rest);
-    }
+/// Removes the fields at sorted paths, whose first `depth` names lead to `value`. It looks at each
+/// field once, however many paths there are.
+fn remove(value: &mut Value, paths: &[Vec<&str>], depth: usize) {
+    let Value::Object(fields) = value else { return };
+    fields.retain_mut(|(name, inner)| {
+        let name = Some(name.as_str());
+        let start = paths.partition_point(|path| path.get(depth).copied() < name);
+        let end = paths.partition_point(|path| path.get(depth).copied() <= name);
+        // A path that ends here is sorted before those that go on.
+        match &paths[start..end] {
+            [] => true,
+            [first, ..] if first.len() == depth + 1 => false,
+            deeper => {
+                remove(inner, deeper, depth + 1);
+                true
+            }
+        }
+    });
 }

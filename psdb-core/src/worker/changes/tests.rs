@@ -194,3 +194,29 @@ fn later_changes_do_not_see_a_refused_one() {
     assert!(matches!(planned, Ok(Step::Write(_))), "{planned:?}");
     assert!(planner.guard().is_empty());
 }
+
+#[test]
+fn paths_are_removed_in_any_order_and_number() {
+    let document = r#"{"a": {"b": {"c": 1, "d": 2}, "e": 3}, "ab": 4, "f": [5], "g": {"h": 6}}"#;
+    let mut entries = Entries::with(&[("a", document)]);
+    let paths = ["g.h", "a.b.c", "f.0", "g", "a.b.c", "a.e.x", "missing.y", "g.z"];
+    let (_, operations) = entries.plan(&[by_id("lambda d: {}", &paths)]);
+    assert_eq!(entries.write(operations), [true]);
+    let left = r#"{"a": {"b": {"d": 2}, "e": 3}, "ab": 4, "f": [5]}"#;
+    assert_eq!(entries.read("a").as_deref(), Some(left));
+}
+
+#[test]
+fn many_paths_and_many_fields_take_the_sum_of_their_times() {
+    let (ends, ended) = std::sync::mpsc::channel();
+    std::thread::spawn(move || {
+        let fields: Vec<String> = (0..60_000).map(|n| format!("\"f{n:05}\": 0")).collect();
+        let entries = Entries::with(&[("a", &format!("{{{}}}", fields.join(", ")))]);
+        let edit = Edit::Update {
+            fields: Fields::Given(body("{}")),
+            unset: (0..100_000).map(|n| format!("g{n:05}")).collect(),
+        };
+        ends.send(entries.plan(&[DocumentChange { edit, ..by_id("", &[]) }]).1.len())
+    });
+    assert_eq!(ended.recv_timeout(std::time::Duration::from_secs(10)), Ok(1));
+}

@@ -17,13 +17,14 @@ use super::code::{
 use super::constants::Constants;
 use super::object::{Builtin, Method, Type};
 use crate::query::eval;
+use crate::query::limits::FOLDED_BYTES;
 use crate::query::syntax::ast::{self, Comparator, Kind, Literal, Made, Node};
 use crate::query::syntax::lexer::invalid;
 use crate::types::Result;
 
 /// Compiles the body of a lambda whose parameter is called `parameter`.
 pub(crate) fn compile(parameter: &str, body: &Node) -> Result<Code> {
-    let mut compiler = Compiler { parameter, scopes: Vec::new() };
+    let mut compiler = Compiler { parameter, scopes: Vec::new(), folded_bytes: 0 };
     compiler.node(body)
 }
 
@@ -33,6 +34,8 @@ struct Compiler<'t> {
     parameter: &'t str,
     /// The lambdas and comprehensions around the current node, outermost first.
     scopes: Vec<Scope>,
+    /// The bytes of the texts that were computed from constants.
+    folded_bytes: usize,
 }
 
 /// The variables of one lambda or comprehension.
@@ -96,10 +99,12 @@ impl Compiler<'_> {
             }
             Kind::Call(function, arguments) => self.call(function, arguments, node.column)?,
             Kind::Unary(operator, operand) => {
-                fold_constants(Code::Unary(*operator, self.boxed(operand)?))
+                let code = Code::Unary(*operator, self.boxed(operand)?);
+                self.fold_constants(code)
             }
             Kind::Binary(operator, left, right) => {
-                fold_constants(Code::Binary(*operator, self.boxed(left)?, self.boxed(right)?))
+                let code = Code::Binary(*operator, self.boxed(left)?, self.boxed(right)?);
+                self.fold_constants(code)
             }
             Kind::And(operands) => Code::And(self.nodes(operands)?),
             Kind::Or(operands) => Code::Or(self.nodes(operands)?),
@@ -112,6 +117,32 @@ impl Compiler<'_> {
             Kind::Lambda(parameters, body) => self.lambda(parameters, body)?,
         };
         Ok(code)
+    }
+
+    /// Computes an operation on constants once, at compile time. An operation that raises an exception
+    /// stays as it is and raises it on every document.
+    fn fold_constants(&mut self, code: Code) -> Code {
+        let constants = match &code {
+            Code::Unary(_, operand) => operand.is_constant(),
+            Code::Binary(_, left, right) => left.is_constant() && right.is_constant(),
+            Code::Compare(first, rest) => {
+                first.is_constant() && rest.iter().all(|(_, operand)| operand.is_constant())
+            }
+            _ => false,
+        };
+        if !constants {
+            return code;
+        }
+
+        let Some(constant) = eval::constant(&code) else { return code };
+        if let Code::Str(text) = &constant {
+            self.folded_bytes += text.len();
+            // Further texts are computed for each document, where the meter counts them.
+            if self.folded_bytes > FOLDED_BYTES {
+                return code;
+            }
+        }
+        constant
     }
 
     fn fstring_parts(&mut self, parts: &[ast::Part]) -> Result<Box<[Part]>> {
@@ -173,7 +204,7 @@ impl Compiler<'_> {
             let constants = Box::new(constants);
             return Ok(Code::Among { value: first, constants, container, negated });
         }
-        Ok(fold_constants(Code::Compare(first, rest)))
+        Ok(self.fold_constants(Code::Compare(first, rest)))
     }
 
     /// Refuses `is` unless one side is `None`, a truth value or a type. Each of these exists only
@@ -459,21 +490,4 @@ fn constant(literal: &Literal) -> Code {
         Literal::Float(value) => Code::Float(*value),
         Literal::Str(text) => Code::Str(text.as_str().into()),
     }
-}
-
-/// Computes an operation on constants once, at compile time. An operation that raises an exception
-/// stays as it is and raises it on every document.
-fn fold_constants(code: Code) -> Code {
-    let constants = match &code {
-        Code::Unary(_, operand) => operand.is_constant(),
-        Code::Binary(_, left, right) => left.is_constant() && right.is_constant(),
-        Code::Compare(first, rest) => {
-            first.is_constant() && rest.iter().all(|(_, operand)| operand.is_constant())
-        }
-        _ => false,
-    };
-    if !constants {
-        return code;
-    }
-    eval::constant(&code).unwrap_or(code)
 }

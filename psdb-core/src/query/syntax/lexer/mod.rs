@@ -100,14 +100,15 @@ impl<'t> Lexer<'t> {
         loop {
             match self.peek(0) {
                 Some(' ' | '\t' | '\x0c') => self.at += 1,
+                Some('\n' | '\r') if self.brackets > 0 || self.in_field => self.at += 1,
                 Some('\n' | '\r') => {
                     let rest = &self.chars[self.at..self.end];
                     let ends = rest.iter().all(|c| matches!(c, ' ' | '\t' | '\x0c' | '\n' | '\r'));
-                    if self.brackets == 0 && !self.in_field && !ends {
+                    if !ends {
                         let hint = Some("write it on one line, or in brackets");
                         return Err(invalid("a line ends here", self.column(), hint));
                     }
-                    self.at += 1;
+                    self.at = self.end;
                 }
                 Some('\\') if matches!(self.peek(1), Some('\n')) => self.at += 2,
                 Some('#') if !self.in_field => {
