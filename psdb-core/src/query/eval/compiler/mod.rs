@@ -119,8 +119,8 @@ impl Compiler<'_> {
         Ok(code)
     }
 
-    /// Computes an operation on constants once, at compile time. An operation that raises an exception
-    /// stays as it is and raises it on every document.
+    /// Computes an operation on constants once, at compile time. An operation that raises an
+    /// exception stays as it is and raises it on every document.
     fn fold_constants(&mut self, code: Code) -> Code {
         let constants = match &code {
             Code::Unary(_, operand) => operand.is_constant(),
