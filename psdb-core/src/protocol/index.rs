@@ -164,7 +164,7 @@ mod tests {
 
     #[test]
     fn fields_are_counted_before_any_is_compiled() {
-        let refused = IndexDefinition::new(None, ["lambda d: ("; 17]).expect_err("too many");
+        let refused = IndexDefinition::new(None, ["lambda d: (d"; 17]).expect_err("too many");
         assert!(refused.to_string().contains("an index on 17 fields"), "{refused}");
     }
 }
