@@ -55,7 +55,7 @@ impl Acquaintance for KnownNodes {
     }
 
     fn met(&self, hello: &Hello) {
-        self.book.learn(hello.node.clone());
+        self.book.meet(hello.node.clone());
         self.book.learn_masters(hello.masters.iter().cloned());
     }
 }

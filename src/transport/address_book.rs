@@ -8,9 +8,14 @@
 //! A node that was a member of the cluster and no longer is was removed, and the book forgets it. A
 //! dead node stays in the book, since it may come back.
 //!
+//! A worker may start at the peer address that another one had. The incarnations of two nodes
+//! cannot be compared, and a copied book may be old. So the book keeps both entries until a
+//! handshake shows which node is there.
+//!
 //! Invariants:
-//! 1. Of two entries with the same peer address, the one with the higher incarnation stays.
-//! 2. A removed master is added again only when it is a member again, not because another node
+//! 1. Of two entries of one node at one peer address, the one with the higher incarnation stays.
+//! 2. A peer address belongs to the node that had it in the last handshake.
+//! 3. A removed master is added again only when it is a member again, not because another node
 //!    still has it in its book.
 //!
 //! **See also:** the masters know which nodes are members ([`AddressBook::follow`]).
@@ -45,7 +50,8 @@ pub struct AddressBook {
 
 #[derive(Debug, Default)]
 struct State {
-    nodes: BTreeMap<Address, NodeEntry>,
+    /// The nodes that claim each peer address. The first one counts.
+    nodes: BTreeMap<Address, Vec<NodeEntry>>,
     masters: BTreeSet<Address>,
     /// The members of the cluster, from the last update.
     members: BTreeSet<Address>,
@@ -53,18 +59,35 @@ struct State {
     removed: BTreeSet<Address>,
 }
 
+impl State {
+    fn add(&mut self, entry: NodeEntry) {
+        let is_master = matches!(entry.role, NodeRole::Master | NodeRole::Both);
+        if is_master && !self.removed.contains(&entry.peer) {
+            self.masters.insert(entry.peer.clone());
+        }
+        let claims = self.nodes.entry(entry.peer.clone()).or_default();
+        match claims.iter_mut().find(|known| known.name == entry.name) {
+            Some(known) if known.incarnation <= entry.incarnation => *known = entry,
+            Some(_newer) => {}
+            None => claims.push(entry),
+        }
+    }
+}
+
 impl AddressBook {
     /// Adds a node, unless there is a newer entry.
     pub fn learn(&self, entry: NodeEntry) {
+        self.state.lock().add(entry);
+    }
+
+    /// Adds a node that has introduced itself in a handshake. It replaces any other node at its
+    /// peer address.
+    pub fn meet(&self, entry: NodeEntry) {
         let mut state = self.state.lock();
-        let is_master = matches!(entry.role, NodeRole::Master | NodeRole::Both);
-        if is_master && !state.removed.contains(&entry.peer) {
-            state.masters.insert(entry.peer.clone());
+        if let Some(claims) = state.nodes.get_mut(&entry.peer) {
+            claims.retain(|known| known.name == entry.name);
         }
-        let known = state.nodes.get(&entry.peer);
-        if known.is_none_or(|known| known.incarnation <= entry.incarnation) {
-            state.nodes.insert(entry.peer.clone(), entry);
-        }
+        state.add(entry);
     }
 
     /// Adds addresses of masters, also of masters without an entry.
@@ -99,12 +122,12 @@ impl AddressBook {
 
     /// The entry of the node with the peer address `peer`.
     pub fn entry(&self, peer: &Address) -> Option<NodeEntry> {
-        self.state.lock().nodes.get(peer).cloned()
+        self.state.lock().nodes.get(peer)?.first().cloned()
     }
 
-    /// All nodes, sorted by peer address.
+    /// All nodes, sorted by peer address. Several may claim the same one.
     pub fn nodes(&self) -> Vec<NodeEntry> {
-        self.state.lock().nodes.values().cloned().collect()
+        self.state.lock().nodes.values().flatten().cloned().collect()
     }
 
     /// The peer addresses of the masters.
@@ -138,6 +161,22 @@ mod tests {
         book.learn(entry("h:30", 3));
         assert_eq!(book.entry(&"h:1".into()).map(|e| e.client), Some("h:30".into()));
         assert_eq!(book.masters(), ["h:1".into()]);
+    }
+
+    #[test]
+    fn a_handshake_decides_which_node_has_an_address() {
+        let book = AddressBook::default();
+        let former = entry("h:10", 7);
+        let present = NodeEntry { name: "w2".into(), ..entry("h:20", 2) };
+        book.meet(former.clone());
+        book.learn(present.clone());
+        assert_eq!(book.nodes(), [former.clone(), present.clone()], "a client has to try both");
+
+        book.meet(present.clone());
+        assert_eq!(book.nodes(), std::slice::from_ref(&present));
+        // Other nodes may still have the former one in their books.
+        book.learn(former);
+        assert_eq!(book.entry(&"h:1".into()), Some(present));
     }
 
     #[test]

@@ -71,7 +71,7 @@ impl Acquaintance for Local {
     }
 
     fn met(&self, hello: &Hello) {
-        self.book.learn(hello.node.clone());
+        self.book.meet(hello.node.clone());
         self.book.learn_masters(hello.masters.iter().cloned());
     }
 }
@@ -90,7 +90,7 @@ impl Target for Local {
     }
 
     fn introduced(&self, node: NodeEntry) {
-        self.book.learn(node);
+        self.book.meet(node);
     }
 
     fn handle(
