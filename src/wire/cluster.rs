@@ -4,7 +4,7 @@ use psdb_core::protocol::{MasterInfo, ShardInfo, WorkerInfo, WorkerStatus};
 
 use crate::proto::v1;
 
-/// Encodes a master.
+/// Encodes a master, without its release.
 pub fn from_master(master: &MasterInfo) -> v1::Master {
     v1::Master {
         name: master.name.clone(),
@@ -13,10 +13,11 @@ pub fn from_master(master: &MasterInfo) -> v1::Master {
         leads: master.leads,
         term: master.term.0,
         matched: master.matched.0,
+        release: None,
     }
 }
 
-/// Encodes a worker.
+/// Encodes a worker, without its release.
 pub fn from_worker(worker: &WorkerInfo) -> v1::Worker {
     let status = match worker.status {
         WorkerStatus::Alive => v1::WorkerStatus::Alive,
@@ -33,6 +34,7 @@ pub fn from_worker(worker: &WorkerInfo) -> v1::Worker {
         bytes: worker.bytes,
         draining: worker.draining,
         zone: worker.zone.clone(),
+        release: None,
     }
 }
 

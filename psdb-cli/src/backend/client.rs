@@ -24,7 +24,7 @@ use crate::settings::{Location, Settings};
 
 use super::{
     Backend, Change, ChangedMany, Cursor, DatabaseSummary, Faults, Find, Group, Groups, Inserted,
-    Reply, Stored,
+    Releases, Reply, Stored,
 };
 
 /// How many existing documents an import changes at the same time.
@@ -370,6 +370,10 @@ impl Backend for ClientBackend {
 
     fn status(&self) -> Reply<'_, ClusterStatus> {
         Box::pin(self.client.status())
+    }
+
+    fn releases(&self) -> Reply<'_, Releases> {
+        Box::pin(self.client.releases())
     }
 
     fn drain_worker<'a>(&'a self, worker: &'a str, draining: bool) -> Reply<'a, ()> {

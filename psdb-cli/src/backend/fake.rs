@@ -15,7 +15,7 @@ use psdb::{Error, Result, ShardId, Value};
 
 use super::{
     Backend, Change, ChangedMany, Cursor, DatabaseSummary, Faults, Find, Group, Groups, Inserted,
-    Node, Reply, Stored,
+    Node, Releases, Reply, Stored,
 };
 use crate::command::{OnConflict, Page};
 use crate::files::NewDocument;
@@ -367,6 +367,11 @@ impl Backend for FakeBackend {
                 state.problems.clone(),
             ))
         })
+    }
+
+    fn releases(&self) -> Reply<'_, Releases> {
+        let master = (samples::master().name, Some("0.1.1".to_owned()));
+        Box::pin(async move { Ok([master, ("worker-1".to_owned(), None)].into()) })
     }
 
     fn drain_worker<'a>(&'a self, worker: &'a str, draining: bool) -> Reply<'a, ()> {

@@ -11,6 +11,7 @@ mod open;
 #[cfg(test)]
 mod tests;
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use psdb::client::{ClusterStatus, Group as ComputedGroup, IndexInfo, ResultPage};
@@ -26,6 +27,9 @@ use crate::command::{OnConflict, Page};
 use crate::files::NewDocument;
 
 pub(crate) use open::open;
+
+/// The release of each node by its name; `None` if it is not known.
+pub(crate) type Releases = BTreeMap<String, Option<String>>;
 
 /// The answer of the backend, once it is there.
 pub(crate) type Reply<'a, T> = BoxFuture<'a, Result<T>>;
@@ -183,6 +187,8 @@ pub(crate) trait Backend: Send + Sync {
     fn shards(&self) -> Reply<'_, Vec<ShardInfo>>;
     /// Asks every node, and returns all members and shards with their problems.
     fn status(&self) -> Reply<'_, ClusterStatus>;
+    /// Asks every node for its release.
+    fn releases(&self) -> Reply<'_, Releases>;
 
     /// Begins to move all replicas off a worker, or allows replicas on it again.
     fn drain_worker<'a>(&'a self, worker: &'a str, draining: bool) -> Reply<'a, ()>;

@@ -4,6 +4,7 @@
 //! it lists the nodes of this process. It waits at most [`STATUS_TIMEOUT`] for each part of its
 //! answer.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use psdb::Address;
@@ -11,13 +12,17 @@ use psdb::client::{ClusterStatus, Problem};
 use psdb::protocol::{MasterInfo, ShardInfo, WorkerInfo, WorkerStatus};
 
 use super::{Done, Runner};
-use crate::backend::{Backend, DatabaseSummary, Node, Reply};
+use crate::backend::{Backend, DatabaseSummary, Node, Releases, Reply};
 use crate::output::Json;
 use crate::output::simple::{bytes, table};
+
+/// What stands for the release of a node that has not told it.
+const UNKNOWN: &str = "unknown";
 
 impl Runner {
     pub(super) async fn workers(&mut self) -> Done {
         let workers = self.backend.workers().await?;
+        let releases = self.backend.releases().await?;
         let rows: Vec<Vec<String>> = workers
             .iter()
             .map(|worker| {
@@ -30,17 +35,28 @@ impl Runner {
                     worker.leaders.to_string(),
                     worker.documents.to_string(),
                     bytes(worker.bytes),
+                    release(&releases, &worker.name).unwrap_or(UNKNOWN).to_owned(),
                 ]
             })
             .collect();
-        let head =
-            ["worker", "address", "status", "zone", "shards", "leaders", "documents", "size"];
-        let objects = workers.iter().map(worker_object).collect();
+        let head = [
+            "worker",
+            "address",
+            "status",
+            "zone",
+            "shards",
+            "leaders",
+            "documents",
+            "size",
+            "release",
+        ];
+        let objects = workers.iter().map(|worker| worker_object(worker, &releases)).collect();
         self.output.answer("workers", &table(&head, &rows), vec![("workers", Json::List(objects))])
     }
 
     pub(super) async fn masters(&mut self) -> Done {
         let mut masters = self.backend.masters().await?;
+        let releases = self.backend.releases().await?;
         masters.sort_by(|one, other| one.name.cmp(&other.name));
         let rows: Vec<Vec<String>> = masters
             .iter()
@@ -51,11 +67,12 @@ impl Runner {
                     role(master).to_string(),
                     master.term.to_string(),
                     master.matched.to_string(),
+                    release(&releases, &master.name).unwrap_or(UNKNOWN).to_owned(),
                 ]
             })
             .collect();
-        let head = ["master", "address", "role", "term", "log"];
-        let objects = masters.iter().map(master_object).collect();
+        let head = ["master", "address", "role", "term", "log", "release"];
+        let objects = masters.iter().map(|master| master_object(master, &releases)).collect();
         self.output.answer("masters", &table(&head, &rows), vec![("masters", Json::List(objects))])
     }
 
@@ -136,6 +153,7 @@ async fn with_timeout<T>(what: &str, reply: Reply<'_, T>) -> psdb::Result<T> {
 /// The state of the cluster, from which `status` makes its answer.
 struct Summary {
     cluster: ClusterStatus,
+    releases: Releases,
     /// An error if a shard does not answer, because every shard counts its own documents.
     databases: psdb::Result<Vec<DatabaseSummary>>,
     /// How many nodes of this process are stopped. The masters notice that some seconds later.
@@ -144,8 +162,14 @@ struct Summary {
 
 impl Summary {
     async fn gather(backend: &dyn Backend, stopped: usize) -> psdb::Result<Summary> {
+        // Both wait for nodes that do not answer, so they do it at the same time.
+        let (cluster, releases) = tokio::try_join!(
+            with_timeout("the masters", backend.status()),
+            with_timeout("the masters", backend.releases()),
+        )?;
         Ok(Summary {
-            cluster: with_timeout("the masters", backend.status()).await?,
+            cluster,
+            releases,
             databases: with_timeout("the shards", backend.list_databases()).await,
             stopped,
         })
@@ -224,6 +248,7 @@ impl Summary {
             }
             Err(error) => lines.push(format!("databases  not counted: {error}")),
         }
+        lines.push(format!("releases   {}", releases_text(&self.releases)));
 
         for problem in problems {
             lines.push(format!("problem    {problem}"));
@@ -282,6 +307,10 @@ impl Summary {
         if !warnings.is_empty() {
             fields.push(("warnings", Json::List(warnings)));
         }
+        let releases = self.releases.keys().map(|name| {
+            Json::Object(vec![("id", Json::text(name)), release_field(&self.releases, name)])
+        });
+        fields.push(("releases", Json::List(releases.collect())));
         fields
     }
 }
@@ -296,6 +325,27 @@ fn totals(databases: &[DatabaseSummary]) -> (u64, u64) {
     databases.iter().fold((0, 0), |(documents, bytes), database| {
         (documents + database.documents, bytes + database.bytes)
     })
+}
+
+fn release<'a>(releases: &'a Releases, node: &str) -> Option<&'a str> {
+    releases.get(node)?.as_deref()
+}
+
+fn release_field(releases: &Releases, node: &str) -> (&'static str, Json) {
+    ("release", release(releases, node).map_or(Json::Null, Json::text))
+}
+
+/// The release that all nodes have, or else each release with its nodes.
+fn releases_text(releases: &Releases) -> String {
+    let mut nodes: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
+    for (node, release) in releases {
+        nodes.entry(release.as_deref().unwrap_or(UNKNOWN)).or_default().push(node);
+    }
+    let describe = |(release, names): (&&str, &Vec<&str>)| match nodes.len() {
+        1 => format!("{release} on all nodes"),
+        _ => format!("{release} on {}", names.join(", ")),
+    };
+    nodes.iter().map(describe).collect::<Vec<_>>().join("; ")
 }
 
 fn role(master: &MasterInfo) -> &'static str {
@@ -326,7 +376,7 @@ fn worker_status(worker: &WorkerInfo) -> String {
     format!("{}{draining}", worker.status.as_str())
 }
 
-fn worker_object(worker: &WorkerInfo) -> Json {
+fn worker_object(worker: &WorkerInfo, releases: &Releases) -> Json {
     Json::Object(vec![
         ("id", Json::text(&worker.name)),
         ("address", Json::text(worker.address.as_str())),
@@ -337,16 +387,18 @@ fn worker_object(worker: &WorkerInfo) -> Json {
         ("leaders", worker.leaders.into()),
         ("documents", worker.documents.into()),
         ("bytes", worker.bytes.into()),
+        release_field(releases, &worker.name),
     ])
 }
 
-fn master_object(master: &MasterInfo) -> Json {
+fn master_object(master: &MasterInfo, releases: &Releases) -> Json {
     Json::Object(vec![
         ("id", Json::text(&master.name)),
         ("address", Json::text(master.address.as_str())),
         ("role", Json::text(role(master))),
         ("term", master.term.0.into()),
         ("matched", master.matched.0.into()),
+        release_field(releases, &master.name),
     ])
 }
 

@@ -37,6 +37,7 @@ mod patch;
 mod query_handle;
 mod quoted_fields;
 mod reinsert;
+mod releases;
 mod restore;
 mod router;
 mod saved_users;

@@ -16,10 +16,10 @@ use crate::env::{Env, SimDisk, random};
 use crate::raft::{NEWEST_LEVEL, RaftConfig};
 use crate::storage::PageCache;
 use crate::transport::in_process::Network;
-use crate::types::{Address, Error, Result};
+use crate::types::{Address, Error, Result, ShardId};
 use crate::worker::QueryBounds;
 
-/// How long a new cluster may take until its shards are placed.
+/// How long a new cluster may take until it is ready.
 pub(super) const READY_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The settings of a cluster in this process, which [`ClusterBuilder::start`] starts.
@@ -153,7 +153,8 @@ impl ClusterBuilder {
         self
     }
 
-    /// Starts the cluster and waits until it can answer requests.
+    /// Starts the cluster and waits until it can answer requests. A new cluster then has all
+    /// features of this release.
     ///
     /// # Errors
     ///
@@ -176,14 +177,15 @@ impl ClusterBuilder {
             nodes.insert(name, node);
         }
 
+        let is_new = nodes.values().all(Node::is_in_first_start);
         let cluster = assemble(env, network, settings, nodes);
         if let Some((_, roster)) = &self.place {
             roster.add(&cluster);
         }
         cluster.wait_until_placed().await?;
-        if self.place.is_some() {
-            // Until then the clocks judge leases, and the faults of a world change clocks.
-            cluster.wait_until(|| cluster.has_newest_rules()).await?;
+        // A cluster with earlier data has to start also if a worker or a shard is missing.
+        if is_new {
+            cluster.wait_until(|| async { Ok(cluster.has_newest_rules().await) }).await?;
         }
         Ok(cluster)
     }
@@ -258,12 +260,17 @@ impl Cluster {
         self.wait_until(|| async { Ok(!client.shards().await?.is_empty()) }).await
     }
 
-    /// Whether the masters have left the rules of the first release (`raft::state::level`).
-    async fn has_newest_rules(&self) -> Result<bool> {
+    /// Whether the masters and all shards follow the newest rules (`raft::state::level`).
+    pub(super) async fn has_newest_rules(&self) -> bool {
         let nodes = self.0.nodes.lock().await;
-        let mut masters =
-            nodes.values().filter_map(|node| node.handler()?.master.as_ref()?.group());
-        Ok(masters.any(|master| master.level() == NEWEST_LEVEL))
+        let handlers = || nodes.values().filter_map(Node::handler);
+        let mut masters = handlers().filter_map(|handler| handler.master.as_ref()?.group());
+        let is_raised = |shard| {
+            let mut replicas = handlers().filter_map(|node| node.worker.as_ref()?.replica(shard));
+            replicas.any(|replica| replica.level() == NEWEST_LEVEL)
+        };
+        masters.any(|master| master.level() == NEWEST_LEVEL)
+            && (0..self.0.settings.shards).map(ShardId).all(is_raised)
     }
 
     async fn wait_until<F: Future<Output = Result<bool>>>(

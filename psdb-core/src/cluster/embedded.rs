@@ -59,13 +59,16 @@ pub(super) async fn start(env: Env, path: &Path, cache_bytes: Option<u64>) -> Re
 }
 
 impl Cluster {
-    /// Waits until the replicas of all shards can answer. The error says why one cannot.
+    /// Waits until the replicas of all shards can answer, with all features of this release. The
+    /// error says why one cannot.
     async fn wait_until_served(&self) -> Result<()> {
         self.wait_until_placed().await?;
         let shards: Vec<ShardId> = self.client().shards().await?.iter().map(|s| s.shard).collect();
         let deadline = self.env().instant() + READY_TIMEOUT;
         // Replaying a long log may take longer than this. Then the first requests wait for it.
-        while !self.serves_all(&shards).await? && self.env().instant() < deadline {
+        while !(self.serves_all(&shards).await? && self.has_newest_rules().await)
+            && self.env().instant() < deadline
+        {
             self.env().sleep(CHECK_INTERVAL).await;
         }
         Ok(())

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 
-use super::{Cluster, find};
+use super::{Cluster, NodeRole, check_unused, find};
 use crate::env::SimDisk;
 use crate::types::{Address, Error, Result};
 
@@ -38,11 +38,39 @@ impl Cluster {
     /// # Errors
     ///
     /// [`Error::NodeNotFound`]; [`Error::Corrupt`] or [`Error::Storage`] when its data cannot be
-    /// used.
+    /// used; [`Error::InvalidRequest`] when another node runs at its address.
     pub async fn restart(&self, node: &str) -> Result<()> {
         let mut nodes = self.0.nodes.lock().await;
+        check_unused(&nodes, node, find(&nodes, node)?.address())?;
         let found = nodes.get_mut(node).ok_or_else(|| Error::NodeNotFound { name: node.into() })?;
-        self.0.network.resume(&Address::from(node));
+        self.0.network.resume(found.address());
+        found.start(&self.0.settings, &self.0.network).await
+    }
+
+    /// Starts a worker at another address, as a new container with the old disk would. If the
+    /// worker runs, it crashes first.
+    ///
+    /// [`Cluster::partition`] and [`Cluster::cut`] then know the worker by that address. All other
+    /// methods keep taking its name.
+    ///
+    /// # Errors
+    ///
+    /// As [`Cluster::restart`]; [`Error::InvalidRequest`] for a master, which has to keep its
+    /// address.
+    pub async fn restart_at(&self, worker: &str, address: &str) -> Result<()> {
+        let address = Address::from(address);
+        let mut nodes = self.0.nodes.lock().await;
+        check_unused(&nodes, worker, &address)?;
+        let found =
+            nodes.get_mut(worker).ok_or_else(|| Error::NodeNotFound { name: worker.into() })?;
+        if found.state().role != NodeRole::Worker {
+            let reason = format!("node '{worker}' is a master, and has to keep its address");
+            return Err(Error::InvalidRequest { reason });
+        }
+
+        found.crash(&self.0.network).await;
+        self.0.network.resume(&address);
+        found.move_to(address);
         found.start(&self.0.settings, &self.0.network).await
     }
 
@@ -95,8 +123,7 @@ impl Cluster {
     ///
     /// [`Error::NodeNotFound`].
     pub async fn pause(&self, node: &str) -> Result<()> {
-        find(&*self.0.nodes.lock().await, node)?;
-        self.0.network.pause(&Address::from(node));
+        self.0.network.pause(find(&*self.0.nodes.lock().await, node)?.address());
         Ok(())
     }
 

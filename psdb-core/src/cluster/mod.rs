@@ -263,6 +263,7 @@ impl Cluster {
         if nodes.contains_key(name) {
             return Err(Error::InvalidRequest { reason: format!("node '{name}' exists already") });
         }
+        check_unused(&nodes, name, node.address())?;
         let started = node.start(&self.0.settings, &self.0.network).await;
         nodes.insert(name.to_owned(), node);
         started
@@ -286,6 +287,18 @@ impl Cluster {
 impl Drop for Inner {
     fn drop(&mut self) {
         self.network.unbind_all();
+    }
+}
+
+/// Refuses an address for the node `name` that another node has since its start.
+fn check_unused(nodes: &BTreeMap<String, Node>, name: &str, address: &Address) -> Result<()> {
+    let mut started =
+        nodes.iter().filter(|(other, node)| *other != name && node.handler().is_some());
+    match started.find(|(_, node)| node.address() == address) {
+        Some((other, _)) => {
+            Err(Error::InvalidRequest { reason: format!("node '{other}' runs at {address}") })
+        }
+        None => Ok(()),
     }
 }
 

@@ -62,7 +62,7 @@ impl NodeRole {
 /// A node's name, role and state.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct NodeState {
-    /// Its name, which is also its address.
+    /// Its name, which is also its address unless [`super::Cluster::restart_at`] has changed that.
     pub name: String,
     /// Its role.
     pub role: NodeRole,
@@ -96,6 +96,7 @@ pub(super) struct ClusterSettings {
 /// A node that runs or can be started.
 pub(super) struct Node {
     name: String,
+    address: Address,
     role: NodeRole,
     env: Env,
     directory: PathBuf,
@@ -204,6 +205,7 @@ impl Node {
         };
         Node {
             name: name.to_owned(),
+            address: Address::from(name),
             role,
             env,
             directory,
@@ -227,6 +229,21 @@ impl Node {
     pub(super) fn state(&self) -> NodeState {
         let running = self.running.is_some() && self.failure().is_none();
         NodeState { name: self.name.clone(), role: self.role, running }
+    }
+
+    pub(super) fn address(&self) -> &Address {
+        &self.address
+    }
+
+    /// Sets the address for its next start. It must not run.
+    pub(super) fn move_to(&mut self, address: Address) {
+        assert!(self.running.is_none(), "a running node keeps its address");
+        self.address = address;
+    }
+
+    /// Whether it runs, and its directory was created for this start.
+    pub(super) fn is_in_first_start(&self) -> bool {
+        self.running.as_ref().is_some_and(|running| running.directory.identity().incarnation == 1)
     }
 
     pub(super) fn disk_stats(&self) -> DiskStats {
@@ -298,7 +315,7 @@ impl Node {
             }
         };
 
-        let address = Address::from(self.name.as_str());
+        let address = self.address.clone();
         network.bind(address.clone(), handler.clone());
 
         let failure = Arc::new(OnceLock::new());
@@ -319,7 +336,7 @@ impl Node {
         let options = WalOptions::default();
         let cache = settings.cache.clone();
         let home = LogHome::open_with(&self.env, &self.directory, options, cache).await?;
-        let transport = network.transport(Address::from(self.name.as_str()));
+        let transport = network.transport(self.address.clone());
         let mut handler = NodeHandler::default();
         let env = self.env.clone();
         let name = self.name.as_str();
@@ -346,7 +363,7 @@ impl Node {
                 raft: settings.raft.clone(),
                 queries: settings.queries,
                 traits: self.traits.clone(),
-                ..WorkerOptions::new(name, Address::from(name), masters)
+                ..WorkerOptions::new(name, self.address.clone(), masters)
             };
             let worker = Worker::start(options, env, directory.clone(), home.clone(), transport);
             handler.worker = Some(worker.await?);
@@ -357,14 +374,14 @@ impl Node {
     /// Stops the node cleanly and seals its log.
     pub(super) async fn stop(&mut self, network: &Network) -> Result<()> {
         let Some(running) = self.running.take() else { return Ok(()) };
-        network.unbind_since(&Address::from(self.name.as_str()), CLOSED);
+        network.unbind_since(&self.address, CLOSED);
         self.shut_down(running).await
     }
 
     /// Stops the node as a power cut would. Data that its disk has not synced are lost.
     pub(super) async fn crash(&mut self, network: &Network) {
         let Some(running) = self.running.take() else { return };
-        network.unbind(&Address::from(self.name.as_str()));
+        network.unbind(&self.address);
         if let Some(disk) = &self.disk {
             disk.power_loss(self.env.random_u64());
         }

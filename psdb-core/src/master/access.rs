@@ -148,15 +148,7 @@ impl Core {
         change: AccessChange,
         timeout: Duration,
     ) -> Answer<()> {
-        if self.group.level() < LEVEL {
-            return Err(Error::NotReady {
-                what: "changing users".into(),
-                reason: "some nodes are of an older release, which does not know them; upgrade \
-                         all nodes first"
-                    .into(),
-            }
-            .into());
-        }
+        self.require_level(LEVEL, "changing users", timeout).await?;
 
         let change = checked(change)?;
         let mut key = [0; 32];

@@ -57,6 +57,11 @@ impl Core {
         self.permitted.allow(levels.min().flatten().unwrap_or(0));
     }
 
+    /// The highest level that a worker understands, if it has reported that.
+    pub(super) fn reported_level(&self, worker: &str) -> Option<u32> {
+        self.conditions.lock().get(worker).map(|report| report.level)
+    }
+
     /// The problems of all nodes, sorted by node.
     pub(super) fn problems(&self) -> Vec<NodeProblem> {
         let now = self.env.instant();

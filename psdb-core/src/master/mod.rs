@@ -26,6 +26,7 @@ mod admission;
 mod conditions;
 mod databases;
 mod health;
+mod levels;
 mod locks;
 mod membership;
 mod mover;
@@ -46,7 +47,7 @@ use crate::codec::frame;
 use crate::env::lock::{Mutex, rank};
 use crate::env::{Env, Stop, Task};
 use crate::metadata::Metadata;
-use crate::protocol::{MasterRequest, MasterResponse, Reply, ShardResponse};
+use crate::protocol::{MasterRequest, MasterResponse, NodeRelease, Reply, ShardResponse};
 use crate::raft::{Group, GroupOptions, LogHome, Permitted, ProposeError, RaftConfig};
 use crate::storage::Directory;
 use crate::transport::{BoxFuture, Handler, Message, Service, Transport};
@@ -276,12 +277,16 @@ impl Handler for Master {
 }
 
 impl Shared {
-    /// Answers a request to the masters. Introductions are answered before this master is admitted,
-    /// too.
+    /// Answers a request to the masters. Introductions and the question for its release are
+    /// answered before this master is admitted, too.
     async fn master_message(&self, message: &Message) -> Bytes {
         let request = frame::decode::<MasterRequest>(&message.body);
         match (request, self.core.get()) {
             (Ok(MasterRequest::Introduce(who)), _) => self.admission.answer(&who).await,
+            (Ok(MasterRequest::GetRelease), _) => {
+                let release = NodeRelease::own(&self.options.name);
+                frame::encode(&Reply::Done(MasterResponse::Release(release)))
+            }
             (request, Some(core)) => core.master_message(request, message.timeout).await,
             (_, None) => frame::encode(&Reply::<MasterResponse>::NotLeader(None)),
         }

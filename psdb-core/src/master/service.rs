@@ -112,6 +112,8 @@ impl Core {
             }
             MasterRequest::ReportCondition(condition) => {
                 self.note_condition(condition, &metadata);
+                // This may be the report that the raise has waited for.
+                self.group.finish_raise().await;
                 Ok(MasterResponse::Level(self.group.level()))
             }
             MasterRequest::IndexBefore { age } => {
@@ -121,11 +123,11 @@ impl Core {
                 Ok(MasterResponse::Access(self.access(&metadata, request, owner, timeout).await?))
             }
             MasterRequest::ListProblems => Ok(MasterResponse::Problems(self.problems())),
-            // Every master answers this itself, so it is answered before
+            // Every master answers the first two itself, so they are answered before
             // (`Shared::master_message`). The owner was taken off above.
-            MasterRequest::Introduce(_) | MasterRequest::Owned { .. } => {
-                Err(Error::unexpected_response("the metadata").into())
-            }
+            MasterRequest::Introduce(_)
+            | MasterRequest::GetRelease
+            | MasterRequest::Owned { .. } => Err(Error::unexpected_response("the metadata").into()),
         }
     }
 

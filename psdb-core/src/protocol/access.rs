@@ -382,6 +382,7 @@ impl MasterRequest {
             | MasterRequest::ListWorkers
             | MasterRequest::ListMasters
             | MasterRequest::ListProblems
+            | MasterRequest::GetRelease
             | MasterRequest::Access(
                 AccessRequest::List | AccessRequest::ListWarnings | AccessRequest::Save,
             ) => Need::Cluster,

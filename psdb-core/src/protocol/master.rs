@@ -12,6 +12,7 @@ use super::access::{AccessRequest, AccessResponse};
 use super::introduction::{Introduction, Stage};
 use super::lock::{LockRequest, LockResponse};
 use super::owner::RequestOwner;
+use super::release::NodeRelease;
 use crate::codec::PageKey;
 use crate::sharding::{RingSpec, ShardMap};
 use crate::types::{
@@ -234,7 +235,7 @@ pub struct NodeProblem {
 }
 
 /// A request to the masters. Their leader answers it, and its answer is linearizable. Only an
-/// introduction is answered by every master.
+/// introduction is answered by every master, and the question for its release by every node.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub enum MasterRequest {
     /// Creates a database on the shards with the least load, and opens it there.
@@ -366,6 +367,8 @@ pub enum MasterRequest {
         #[serde(deserialize_with = "crate::types::nested")]
         request: Box<MasterRequest>,
     },
+    /// Returns the release of the node that is asked. Nodes before 0.1.2 cannot read it.
+    GetRelease,
 }
 
 /// The answer to a [`MasterRequest`], inside a [`super::Reply`].
@@ -408,4 +411,6 @@ pub enum MasterResponse {
     Level(u32),
     /// The answer to a request about users.
     Access(AccessResponse),
+    /// The release of the node that answers.
+    Release(NodeRelease),
 }

@@ -13,6 +13,7 @@ mod introduction;
 mod lock;
 mod master;
 mod owner;
+mod release;
 mod saved_users;
 mod shard;
 
@@ -31,6 +32,7 @@ pub use master::{
 };
 pub(crate) use owner::without_owner;
 pub use owner::{Ownable, RequestOwner, UserKey};
+pub use release::NodeRelease;
 pub use saved_users::{SavedToken, SavedUser, SavedUsers};
 pub use shard::{
     After, Among, GroupPage, GroupQuery, IndexState, IndexStatus, Order, Page, Query, Row,

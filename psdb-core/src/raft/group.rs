@@ -36,6 +36,7 @@ use super::log::store::LogStore;
 use super::peers::{Accounts, MemberAccount};
 use super::probation::Probation;
 use super::proposer::{Gate, ProposeError, Proposer, Written, group_name, known_leader, leads};
+use super::raising::Raising;
 use super::read_barrier::ReadBarrier;
 use super::snapshot::transfer::Receiver;
 use super::state::applier::Applier;
@@ -109,6 +110,7 @@ pub(super) struct Parts<S: StateMachine> {
     pub(super) log: LogStore,
     pub(super) probation: Probation,
     pub(super) accounts: Accounts,
+    pub(super) raising: Arc<Raising>,
     pub(super) proposer: Arc<Proposer>,
     pub(super) barrier: ReadBarrier,
     pub(super) receiver: Receiver,

@@ -23,6 +23,7 @@
 //! **Not supported:** leader leases.
 
 mod account;
+mod addresses;
 mod config;
 mod election;
 mod engine;
@@ -34,6 +35,7 @@ mod offline;
 mod peers;
 mod probation;
 mod proposer;
+mod raising;
 mod read_barrier;
 mod role_watch;
 pub(crate) mod snapshot;
@@ -51,6 +53,7 @@ pub use log::home::LogHome;
 pub use membership::Reconfigured;
 pub use offline::{Findings, Mended, Offline, Salvaged};
 pub use proposer::ProposeError;
+pub(crate) use raising::Obstacle;
 pub(crate) use state::level::{NEWEST as NEWEST_LEVEL, Permitted};
 pub(crate) use state::scope::{SCOPES_LEVEL, ScopedId};
 pub use state::state_machine::{Inspector, Position, RESERVED_TREES, StateError, StateMachine};

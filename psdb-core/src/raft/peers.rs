@@ -4,13 +4,16 @@
 //! level that is permitted, it raises the group to that level (`level`). It also compares their
 //! clocks, and tells the members the time that most clocks show.
 //!
+//! When a level has just been permitted, the leader asks at once and then more often for a moment:
+//! the last replica of a new group starts a little after the others have elected a leader.
+//!
 //! A candidate asks too. A restarted member learns from that who the members are now, and it may
 //! need this before it can vote (`probation`).
 //!
 //! Invariant: a level is proposed only after every member, with or without a vote, has reported
 //! that it understands the level.
 //!
-//! **See also:** `account` for the reports of replicas.
+//! **See also:** `account` for the reports of replicas; `raising` for requests that need a level.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -20,17 +23,20 @@ use super::account::{self, Account, Inquiry, InquiryResult};
 use super::engine::network::Links;
 use super::engine::{Member, Raft, Request};
 use super::proposer::Proposer;
+use super::raising::{Obstacle, Raising, Round};
 use super::role_watch::{RoleStatus, RoleWatch};
 use super::state::applier::Applier;
-use super::state::level::{GroupCommand, NEWEST, Permitted};
+use super::state::level::{GroupCommand, NEWEST};
 use super::state::state_machine::StateMachine;
 use crate::env::lock::{Mutex, rank};
 use crate::env::wall_clock::usual;
-use crate::env::{Env, Task};
+use crate::env::{Env, Instant, Task};
 use crate::types::{Address, NodeId, Timestamp};
 
 /// How often a leader asks the members.
 const ASK_INTERVAL: Duration = Duration::from_secs(1);
+/// How often it asks in the first [`ASK_INTERVAL`] after a level was permitted.
+const FIRST_ASK_INTERVAL: Duration = Duration::from_millis(40);
 /// How long raising the level may take.
 const RAISE_TIMEOUT: Duration = Duration::from_secs(10);
 
@@ -55,7 +61,7 @@ pub(crate) struct Peers<S: StateMachine> {
     pub(crate) applier: Applier<S>,
     pub(crate) proposer: Arc<Proposer>,
     pub(crate) accounts: Accounts,
-    pub(crate) permitted: Permitted,
+    pub(super) raising: Arc<Raising>,
 }
 
 impl<S: StateMachine> Peers<S> {
@@ -63,6 +69,8 @@ impl<S: StateMachine> Peers<S> {
         let mut status = RoleWatch::new(&self.raft);
         // By how many milliseconds most clocks are ahead of this node's clock.
         let mut ahead = 0;
+        // The level that is permitted, and since when this leader knows that.
+        let mut goal: Option<(u32, Instant)> = None;
         loop {
             if self.until_leader(&mut status).await.is_none() {
                 return;
@@ -70,10 +78,10 @@ impl<S: StateMachine> Peers<S> {
 
             let members = self.members();
             let time = Timestamp(self.env.now().0.saturating_add_signed(ahead));
-            let answers = self.ask_all(&members, Some(time)).await;
-            let level = self.permitted.get();
-            let is_understood = answers.len() == members.len()
-                && answers.values().all(|known| known.account.level >= level);
+            let (answers, understood) = self.ask_all(&members, Some(time)).await;
+            let level = self.raising.permitted.get();
+            let mut round = Round { goal: level, is_imminent: false, members: understood };
+            let obstacle = round.obstacle(level);
 
             if !answers.is_empty() {
                 let others = answers.values().map(|known| known.ahead_millis);
@@ -81,9 +89,19 @@ impl<S: StateMachine> Peers<S> {
                 self.env.note_clock(-ahead);
             }
             *self.accounts.lock() = answers;
-            if is_understood && self.applier.level() < level && status.now().leads {
+            if obstacle.is_none() && self.applier.level() < level && status.now().leads {
                 self.raise(level).await;
             }
+
+            // Tell the requests that wait for a level.
+            let now = self.env.instant();
+            goal = goal.filter(|(known, _)| *known == level);
+            let (_, since) = *goal.get_or_insert((level, now));
+            round.is_imminent = self.applier.level() < level
+                && now.elapsed_since(since) < ASK_INTERVAL
+                && !matches!(obstacle, Some(Obstacle::Older(_)));
+            let pause = if round.is_imminent { FIRST_ASK_INTERVAL } else { ASK_INTERVAL };
+            self.raising.last_round.send_replace(round);
 
             // If there is no other member and no level to raise, wait for another voter.
             let alone = members.is_empty() && self.applier.level() == NEWEST;
@@ -94,10 +112,12 @@ impl<S: StateMachine> Peers<S> {
                     return;
                 }
             } else {
-                self.env.sleep(ASK_INTERVAL).await;
+                let _elapsed = self.env.timeout(pause, self.raising.wake.notified()).await;
             }
             if !status.now().leads {
                 self.accounts.lock().clear();
+                self.raising.last_round.send_replace(Round::default());
+                goal = None;
             }
         }
     }
@@ -127,12 +147,13 @@ impl<S: StateMachine> Peers<S> {
         others.map(|(node, member): (&NodeId, &Member)| (*node, member.address())).collect()
     }
 
-    /// Asks all members at the same time. Returns the accounts of those that answer.
+    /// Asks all members at the same time. Returns the accounts of those that answer, and the level
+    /// that each member understands, if it answers.
     async fn ask_all(
         &self,
         members: &BTreeMap<NodeId, Address>,
         time: Option<Timestamp>,
-    ) -> BTreeMap<NodeId, MemberAccount> {
+    ) -> (BTreeMap<NodeId, MemberAccount>, Vec<(Address, Option<u32>)>) {
         let known = RoleWatch::new(&self.raft).now().members.as_ref().clone();
         let asked: Vec<(NodeId, Task<InquiryResult>)> = members
             .iter()
@@ -145,13 +166,21 @@ impl<S: StateMachine> Peers<S> {
             .collect();
 
         let mut accounts = BTreeMap::new();
+        let mut levels = Vec::new();
         for (node, answer) in asked {
-            if let Ok(InquiryResult::Account(account)) = answer.await {
-                let ahead_millis = account.time.0.wrapping_sub(self.env.now().0) as i64;
-                accounts.insert(node, MemberAccount { account, ahead_millis });
-            }
+            let level = match answer.await {
+                Ok(InquiryResult::Account(account)) => {
+                    let level = account.level;
+                    let ahead_millis = account.time.0.wrapping_sub(self.env.now().0) as i64;
+                    accounts.insert(node, MemberAccount { account, ahead_millis });
+                    Some(level)
+                }
+                Ok(InquiryResult::OldRelease) => Some(0),
+                Ok(InquiryResult::NoAnswer) | Err(_) => None,
+            };
+            levels.push((members[&node].clone(), level));
         }
-        accounts
+        (accounts, levels)
     }
 
     /// Proposes to raise the group to this level.

@@ -25,6 +25,7 @@ use super::log::store::{LogBounds, LogStore};
 use super::peers::{Accounts, Peers};
 use super::probation::{Probation, Recovered};
 use super::proposer::{Gate, Proposer, group_name};
+use super::raising::Raising;
 use super::read_barrier::ReadBarrier;
 use super::snapshot::transfer::Receiver;
 use super::state::applier::Applier;
@@ -59,6 +60,7 @@ impl<S: StateMachine> Group<S> {
             env: options.env.clone(),
             place: home.place(group),
             transport,
+            addresses: home.addresses().clone(),
             chunk_bytes: config.chunk_bytes,
             pause: config.heartbeat,
             retention,
@@ -147,6 +149,7 @@ fn run<S: StateMachine>(
 
     // Reports of the other members.
     let accounts = Accounts::default();
+    let raising = Arc::new(Raising::new(home.permitted().clone()));
     let peers = Peers {
         env: env.clone(),
         node: options.node,
@@ -155,7 +158,7 @@ fn run<S: StateMachine>(
         applier: applier.clone(),
         proposer: proposer.clone(),
         accounts: accounts.clone(),
-        permitted: home.permitted().clone(),
+        raising: raising.clone(),
     };
     let peers = env.spawn(peers.run());
 
@@ -166,6 +169,7 @@ fn run<S: StateMachine>(
         log,
         probation,
         accounts,
+        raising,
         proposer,
         barrier,
         receiver: Receiver::new(links.place),

@@ -2,7 +2,8 @@
 //!
 //! Every 500 ms the worker sends the leading master the load of its replicas and the epoch of its
 //! map. The answer has a newer map, if there is one. While the worker has no map yet, it sends
-//! heartbeats more often, so that a new cluster is ready soon.
+//! heartbeats more often, so that a new cluster is ready soon. It continues so for a moment if the
+//! masters have not permitted the newest level by then.
 //!
 //! Invariants:
 //! 1. Before the worker follows a map, it writes the id of the map's cluster to its directory. So a
@@ -31,10 +32,11 @@ use crate::types::{Address, Error, GroupId, Result, ShardId};
 
 /// How often a worker without a map sends a heartbeat.
 const FIRST_MAP_INTERVAL: Duration = Duration::from_millis(25);
-/// How often a worker reports its problems and its release.
+/// How many more heartbeats a worker with a map sends so often while it waits for the newest level.
+const FIRST_LEVEL_HEARTBEATS: u32 = 40;
+/// How often a worker reports its problems and its level. Until all nodes of the cluster understand
+/// that level, it reports after every heartbeat.
 const CONDITION_INTERVAL: Duration = Duration::from_secs(5);
-/// How often it does so until all nodes of the cluster have its release.
-const FIRST_CONDITION_INTERVAL: Duration = Duration::from_secs(1);
 /// How long one heartbeat may take, with the search for the leading master.
 const HEARTBEAT_TIMEOUT: Duration = Duration::from_secs(2);
 
@@ -58,6 +60,8 @@ impl Heartbeats {
     pub(super) async fn run(mut self) {
         let core = self.core.clone();
         let mut last_report = None;
+        let mut level_heartbeats = FIRST_LEVEL_HEARTBEATS;
+        let is_settled = || core.permitted.get() == NEWEST_LEVEL;
         loop {
             let Some(answer) = core.stop.unless(self.send_heartbeat()).await else { return };
             let joined = match answer {
@@ -70,8 +74,7 @@ impl Heartbeats {
             }
 
             let now = core.env.instant();
-            let is_settled = core.permitted.get() == NEWEST_LEVEL;
-            let every = if is_settled { CONDITION_INTERVAL } else { FIRST_CONDITION_INTERVAL };
+            let every = if is_settled() { CONDITION_INTERVAL } else { Duration::ZERO };
             if last_report.is_none_or(|last| now.elapsed_since(last) >= every) {
                 last_report = Some(now);
                 if core.stop.unless(self.report_condition()).await.is_none() {
@@ -82,8 +85,14 @@ impl Heartbeats {
             core.cursors.sweep();
             core.replicas.free_log().await;
 
-            let placed = core.replicas.epoch().0 > 0;
-            let pause = if placed { core.options.heartbeat } else { FIRST_MAP_INTERVAL };
+            let pause = if core.replicas.epoch().0 == 0 {
+                FIRST_MAP_INTERVAL
+            } else if !is_settled() && level_heartbeats > 0 {
+                level_heartbeats -= 1;
+                FIRST_MAP_INTERVAL
+            } else {
+                core.options.heartbeat
+            };
             if core.stop.unless(core.env.sleep(pause)).await.is_none() {
                 return;
             }
@@ -127,7 +136,10 @@ impl Heartbeats {
             HEARTBEAT_TIMEOUT,
         );
         match reply.await {
-            Ok(MasterResponse::Level(level)) => self.core.permitted.allow(level),
+            Ok(MasterResponse::Level(level)) => {
+                self.core.permitted.allow(level);
+                self.core.replicas.all().values().for_each(Group::begin_raise);
+            }
             Ok(_) => {}
             // Masters of an earlier release do not know this request.
             Err(error) => {

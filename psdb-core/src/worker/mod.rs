@@ -46,9 +46,10 @@ use std::time::Duration;
 use bytes::Bytes;
 use tokio::sync::{Notify, watch};
 
+use crate::codec::frame;
 use crate::env::lock::{Mutex, RwLock, rank};
 use crate::env::{Env, Instant, Stop, Task};
-use crate::protocol::WorkerTraits;
+use crate::protocol::{MasterRequest, MasterResponse, NodeRelease, Reply, WorkerTraits};
 use crate::query::Programs;
 use crate::raft::{Group, LogHome, Permitted, RaftConfig};
 use crate::shard::Shard;
@@ -329,7 +330,7 @@ impl Handler for Worker {
                 Box::pin(async move { core.raft_message(message.group, &message.body).await })
             }
             Service::Shard => Box::pin(async move { core.shard_message(&message).await }),
-            Service::Master => Box::pin(async move { core.not_a_master() }),
+            Service::Master => Box::pin(async move { core.master_message(&message.body) }),
         }
     }
 
@@ -345,6 +346,13 @@ impl Handler for Worker {
 }
 
 impl Core {
+    /// Answers a request to the masters. A worker can only tell its own release.
+    fn master_message(&self, body: &[u8]) -> Bytes {
+        let Ok(MasterRequest::GetRelease) = frame::decode(body) else { return self.not_a_master() };
+        let release = NodeRelease::own(&self.options.name);
+        frame::encode(&Reply::Done(MasterResponse::Release(release)))
+    }
+
     async fn raft_message(&self, group: GroupId, body: &[u8]) -> Bytes {
         match group.shard().and_then(|shard| self.replicas.get(shard)) {
             Some(replica) => replica.handle(body).await,

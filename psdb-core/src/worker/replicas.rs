@@ -11,6 +11,9 @@
 //! Replicas in the log are started only after the masters have accepted this start of the worker: a
 //! directory that was restored from an old copy must not vote, because it lacks its later votes.
 //!
+//! The map also has the present address of each worker. The replicas use it, so they find each
+//! other when workers have started at other addresses than their logs have.
+//!
 //! If a replica cannot be started, the worker runs the others. After an error of the operating
 //! system, each heartbeat tries the start again, from the same log. After damage to a file it does
 //! not, because a repair needs the worker to be stopped.
@@ -191,8 +194,14 @@ impl Replicas {
     /// `map` if it is new, and creates groups.
     pub(super) async fn follow(&self, map: Option<ShardMap>) {
         let _changes = self.changes.lock().await;
+        let map = map.filter(|map| map.epoch >= self.epoch());
+        // A replica asks the other members as soon as it starts.
+        if let Some(newer) = &map {
+            self.home.addresses().set(member_addresses(newer));
+        }
+
         self.restart_known().await;
-        match map.filter(|map| map.epoch >= self.epoch()) {
+        match map {
             Some(newer) => self.apply_map(Arc::new(newer)).await,
             // Apply the known map again, for replicas that could not be created.
             None if !self.unusable.read().is_empty() => {
@@ -368,6 +377,17 @@ impl Replicas {
             tracing::warn!("replicas did not stop in time; the next start replays their log");
         }
     }
+}
+
+/// The address of every replica in a map, also of those that a move brings to a worker.
+fn member_addresses(map: &ShardMap) -> BTreeMap<(GroupId, NodeId), Address> {
+    let mut addresses = BTreeMap::new();
+    for (shard, placement) in &map.shards {
+        let group = GroupId::of_shard(*shard);
+        let members = placement.members().into_iter().chain(placement.moved().members());
+        addresses.extend(members.map(|(node, address)| ((group, node), address)));
+    }
+    addresses
 }
 
 /// Waits until a replica has failed, and records the failure. This cannot use the replica's status:

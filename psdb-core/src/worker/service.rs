@@ -85,7 +85,7 @@ impl Core {
 
         match request {
             ShardRequest::OpenDatabase { database, indexes } => {
-                check_quoted_names(replica, &indexes)?;
+                check_quoted_names(replica, &indexes, timeout).await?;
                 let command = Command::Open { database, indexes };
                 database_changed(replica, &command, timeout).await
             }
@@ -105,7 +105,8 @@ impl Core {
             }
             ShardRequest::Write { request, database, operations } => {
                 if operations.iter().any(WriteOp::is_restore) {
-                    check_rules(replica, "storing documents with their versions and times")?;
+                    let what = "storing documents with their versions and times";
+                    check_rules(replica, what, timeout).await?;
                 }
                 let request = Some(scoped(request, database));
                 if let Err(refusal) = check_operations(&operations) {
@@ -126,6 +127,8 @@ impl Core {
                 self.read(replica, request).await
             }
             ShardRequest::ReadIndex => {
+                // `status` asks this, and a new shard is ready only with all its features.
+                Box::pin(replica.finish_raise()).await;
                 replica.read_barrier(timeout).await?;
                 Ok(ShardResponse::ReadIndex(replica.applied()))
             }
@@ -188,6 +191,9 @@ impl Core {
                 self.stale_query(shard, replica, request, max_age, timeout).await?
             }
             request => {
+                if request == ShardRequest::ReadIndex {
+                    check_rules(replica, QUOTED_NAMES, timeout).await?;
+                }
                 let age = self.fresh_within(shard, replica, max_age, timeout).await?;
                 (self.read(replica, request).await?, age)
             }
@@ -221,10 +227,7 @@ impl Core {
             ShardRequest::Indexes { database } => {
                 Ok(ShardResponse::Indexes(replica.look(|shard| shard.indexes(database)).1?))
             }
-            ShardRequest::ReadIndex => {
-                check_rules(replica, QUOTED_NAMES)?;
-                Ok(ShardResponse::ReadIndex(replica.applied()))
-            }
+            ShardRequest::ReadIndex => Ok(ShardResponse::ReadIndex(replica.applied())),
             _ => Err(Error::InvalidRequest { reason: "this is no simple read".into() }.into()),
         }
     }
@@ -292,27 +295,22 @@ async fn database_changed(
 
 /// Returns an error for indexes that some replicas could read differently
 /// (`client::quoted_fields`).
-fn check_quoted_names(replica: &Group<Shard>, indexes: &[IndexDefinition]) -> Result<()> {
+async fn check_quoted_names(
+    replica: &Group<Shard>,
+    indexes: &[IndexDefinition],
+    timeout: Duration,
+) -> Answer<()> {
     if indexes.iter().any(IndexDefinition::needs_new_nodes) {
-        check_rules(replica, QUOTED_NAMES)
+        check_rules(replica, QUOTED_NAMES, timeout).await
     } else {
         Ok(())
     }
 }
 
 /// Returns an error if a member of the group may be of the first release, which does not know
-/// `what`.
-fn check_rules(replica: &Group<Shard>, what: &str) -> Result<()> {
-    if replica.level() > 0 {
-        return Ok(());
-    }
-    Err(Error::NotReady {
-        what: what.into(),
-        reason:
-            "some replicas are of an older release, which does not know this; upgrade all workers \
-                 first"
-                .into(),
-    })
+/// `what`. A new group needs a moment to find that out.
+async fn check_rules(replica: &Group<Shard>, what: &str, timeout: Duration) -> Answer<()> {
+    Box::pin(replica.reach_level(1, timeout)).await.map_err(|obstacle| obstacle.refusal(what))
 }
 
 /// Sets the indexes of a database, unless it has these or later ones already.
@@ -326,7 +324,7 @@ async fn ensure_indexes(
     replica.read_barrier(timeout).await?;
     let has_them = |shard: &Shard| shard.has_indexes(database, version, &definitions);
     if !replica.look(has_them).1? {
-        check_quoted_names(replica, &definitions)?;
+        check_quoted_names(replica, &definitions, timeout).await?;
         let command = Command::SetIndexes { database, version, definitions };
         database_changed(replica, &command, timeout).await?;
     }

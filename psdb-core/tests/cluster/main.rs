@@ -4,6 +4,7 @@
 //! Time is virtual: the runtime is paused and single-threaded, so a test of a minute takes a
 //! second. The tests wait for conditions, each with a deadline.
 
+mod addresses;
 mod backups;
 mod bootstrap;
 mod busy_clients;
@@ -33,6 +34,7 @@ mod partitions;
 mod placement;
 mod quoted_fields;
 mod reads;
+mod releases;
 mod repairs;
 mod retries;
 mod sessions;

@@ -2,9 +2,11 @@
 //!
 //! A change such as a move continues after the answer. The lists show its progress.
 
+use std::collections::BTreeMap;
+
 use psdb::proto::v1;
 use psdb::proto::v1::cluster_service_server::ClusterService;
-use psdb::protocol::Need;
+use psdb::protocol::{MasterInfo, Need, WorkerInfo};
 use psdb::transport::VERSION;
 use psdb::wire::cluster;
 use psdb::{Address, ShardId};
@@ -13,6 +15,8 @@ use tonic::{Request, Response, Status};
 use super::{Api, failed};
 
 type Answer<T> = Result<Response<T>, Status>;
+/// The release of each node, by its name.
+type Releases = BTreeMap<String, Option<String>>;
 
 #[tonic::async_trait]
 impl ClusterService for Api {
@@ -20,10 +24,12 @@ impl ClusterService for Api {
         &self,
         request: Request<v1::GetStatusRequest>,
     ) -> Answer<v1::GetStatusResponse> {
-        let status = self.client(&request, Need::Cluster).await?.status().await.map_err(failed)?;
+        let client = self.client(&request, Need::Cluster).await?;
+        let (status, releases) =
+            tokio::try_join!(client.status(), client.releases()).map_err(failed)?;
         Ok(Response::new(v1::GetStatusResponse {
-            masters: status.masters.iter().map(cluster::from_master).collect(),
-            workers: status.workers.iter().map(cluster::from_worker).collect(),
+            masters: encode_masters(&status.masters, &releases),
+            workers: encode_workers(&status.workers, &releases),
             shards: status.shards.iter().map(cluster::from_shard).collect(),
             node: self.node.to_string(),
             version: VERSION.to_owned(),
@@ -34,9 +40,10 @@ impl ClusterService for Api {
         &self,
         request: Request<v1::ListMastersRequest>,
     ) -> Answer<v1::ListMastersResponse> {
-        let masters =
-            self.client(&request, Need::Cluster).await?.masters().await.map_err(failed)?;
-        let masters = masters.iter().map(cluster::from_master).collect();
+        let client = self.client(&request, Need::Cluster).await?;
+        let (masters, releases) =
+            tokio::try_join!(client.masters(), client.releases()).map_err(failed)?;
+        let masters = encode_masters(&masters, &releases);
         Ok(Response::new(v1::ListMastersResponse { masters }))
     }
 
@@ -44,9 +51,10 @@ impl ClusterService for Api {
         &self,
         request: Request<v1::ListWorkersRequest>,
     ) -> Answer<v1::ListWorkersResponse> {
-        let workers =
-            self.client(&request, Need::Cluster).await?.workers().await.map_err(failed)?;
-        let workers = workers.iter().map(cluster::from_worker).collect();
+        let client = self.client(&request, Need::Cluster).await?;
+        let (workers, releases) =
+            tokio::try_join!(client.workers(), client.releases()).map_err(failed)?;
+        let workers = encode_workers(&workers, &releases);
         Ok(Response::new(v1::ListWorkersResponse { workers }))
     }
 
@@ -108,4 +116,20 @@ impl ClusterService for Api {
         client.move_shard(shard, &request.from, &request.to).await.map_err(failed)?;
         Ok(Response::new(v1::MoveShardResponse {}))
     }
+}
+
+fn encode_masters(masters: &[MasterInfo], releases: &Releases) -> Vec<v1::Master> {
+    let encode = |master: &MasterInfo| v1::Master {
+        release: releases.get(&master.name).cloned().flatten(),
+        ..cluster::from_master(master)
+    };
+    masters.iter().map(encode).collect()
+}
+
+fn encode_workers(workers: &[WorkerInfo], releases: &Releases) -> Vec<v1::Worker> {
+    let encode = |worker: &WorkerInfo| v1::Worker {
+        release: releases.get(&worker.name).cloned().flatten(),
+        ..cluster::from_worker(worker)
+    };
+    workers.iter().map(encode).collect()
 }

@@ -18,6 +18,8 @@
 //!   names.
 //! - `shell` proves that the shell prints the same on a cluster and on an embedded database.
 //! - `members` proves that workers and masters can be added and removed over gRPC.
+//! - `addresses` proves that workers can start at other addresses.
+//! - `releases` proves that a new cluster has all features, and that each node shows its release.
 //! - `metrics` proves that Prometheus can read the state of a node.
 //! - `rights` proves who may do what, for every call and every message.
 //! - `idempotency_keys` proves that the key of a write is its user's own, also across an upgrade.
@@ -40,6 +42,7 @@
 //!
 //! **See also:** the core's simulated clusters, which have seeded faults.
 
+mod addresses;
 mod answers;
 mod api;
 mod audit;
@@ -62,6 +65,7 @@ mod partition;
 mod program;
 mod python;
 mod querying;
+mod releases;
 mod rights;
 mod rolling_membership;
 mod securing;

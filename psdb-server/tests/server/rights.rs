@@ -391,6 +391,7 @@ fn master_messages() -> Vec<(MasterRequest, &'static str)> {
         (MasterRequest::Introduce(introduction), ""),
         (MasterRequest::ReportCondition(condition), ""),
         (MasterRequest::ListProblems, "cluster"),
+        (MasterRequest::GetRelease, "cluster"),
         (MasterRequest::IndexBefore { age: Duration::ZERO }, "all"),
         (MasterRequest::Access(follow), ""),
         (MasterRequest::Access(AccessRequest::List), "cluster"),

@@ -476,10 +476,10 @@ async fn the_state_of_the_cluster_is_shown() {
     ];
     let simple = run(&double, &["-o", "simple"], script).await;
     let expected = "\
-worker    address   status   zone  shards  leaders  documents  size
-worker-1  worker-1  suspect  -          4        2          7  2.0 KiB
-master    address   role    term  log
-master-1  master-1  leader     3    9
+worker    address   status   zone  shards  leaders  documents  size     release
+worker-1  worker-1  suspect  -          4        2          7  2.0 KiB  unknown
+master    address   role    term  log  release
+master-1  master-1  leader     3    9  0.1.1
 shard  leader  replicas           moving  term  databases  documents  size
     0  -       worker-1,worker-2  -          1          1          7  2.0 KiB
 unhealthy
@@ -488,6 +488,7 @@ workers    1, alive 0
 shards     1, with a leader 0
 databases  1
 documents  2, 10 B
+releases   0.1.1 on master-1; unknown on worker-1
 problem    master 'm2' does not answer
            start it; if its machine is lost, remove it and add a master with a new name
 problem    worker 'worker-1' is suspect
@@ -502,7 +503,7 @@ problem    worker 'worker-2' cannot run its replica of shard 3; its log says why
     let first = json.out.lines().next().expect("a line");
     assert_eq!(
         first,
-        r#"{"ok":true,"command":"workers","workers":[{"id":"worker-1","address":"worker-1","status":"suspect","draining":false,"zone":null,"shards":4,"leaders":2,"documents":7,"bytes":2048}]}"#
+        r#"{"ok":true,"command":"workers","workers":[{"id":"worker-1","address":"worker-1","status":"suspect","draining":false,"zone":null,"shards":4,"leaders":2,"documents":7,"bytes":2048,"release":null}]}"#
     );
     for line in json.out.lines() {
         let object: serde_json::Value = serde_json::from_str(line).expect("an object");
@@ -510,6 +511,9 @@ problem    worker 'worker-2' cannot run its replica of shard 3; its log says why
     }
     let status = r#"{"ok":true,"command":"status","status":{"healthy":false,"masters":{"total":1,"leader":"master-1","alive":0},"workers":{"total":1,"alive":0,"draining":0},"shards":{"total":1,"led":0,"moving":0,"behind":0,"leaderless":[0]},"problems":["master 'm2' does not answer","#;
     assert!(json.out.lines().any(|line| line.starts_with(status)), "{}", json.out);
+
+    let releases = r#"[{"id":"master-1","release":"0.1.1"},{"id":"worker-1","release":null}]"#;
+    assert!(json.out.contains(&format!(r#""releases":{releases}"#)), "{}", json.out);
 
     state(&double).problems.clear();
     let healthy = run(&double, &["-o", "simple"], "status").await;

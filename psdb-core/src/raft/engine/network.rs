@@ -4,6 +4,9 @@
 //! call the engine tries again at once. So a link waits a short time before it reports a failure,
 //! and a dead follower costs only a few messages each second.
 //!
+//! If the shard map has another address for a member than the log (`addresses`), a request goes to
+//! both. Either may be the newer one, and only the member itself answers.
+//!
 //! Invariant: a failed call is reported as a network error, and never as *unreachable*. After
 //! *unreachable* the engine waits for a random time, and no seed determines it.
 //!
@@ -11,9 +14,12 @@
 
 use std::future::Future;
 use std::io;
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
+use bytes::Bytes;
+use futures_util::future::{Either, select};
 use openraft::error::{
     Fatal, NetworkError, RPCError, RaftError, ReplicationClosed, StreamingError,
 };
@@ -29,6 +35,7 @@ use super::message::{RaftMessage, RaftReply, RaftRequest};
 use super::{Engine, Member, Snapshot, Vote};
 use crate::codec::frame;
 use crate::env::Env;
+use crate::raft::addresses::Addresses;
 use crate::raft::log::retention::Retention;
 use crate::raft::snapshot::transfer;
 use crate::raft::state::replica::ReplicaPlace;
@@ -41,6 +48,7 @@ pub(crate) struct Links {
     pub(crate) env: Env,
     pub(crate) place: ReplicaPlace,
     pub(crate) transport: Arc<dyn Transport>,
+    pub(crate) addresses: Addresses,
     pub(crate) chunk_bytes: usize,
     pub(crate) pause: Duration,
     pub(crate) retention: Arc<Retention>,
@@ -50,6 +58,7 @@ pub(crate) struct Links {
 pub(crate) struct Link {
     links: Links,
     to: NodeId,
+    /// Its address in the log.
     address: Address,
 }
 
@@ -73,7 +82,7 @@ impl RaftNetworkFactory<Engine> for Links {
 }
 
 impl Links {
-    /// Returns a link to the replica `to`, which has this `address`.
+    /// Returns a link to the replica `to`, which has this `address` in the log.
     pub(crate) fn link(&self, to: NodeId, address: Address) -> Link {
         Link { links: self.clone(), to, address }
     }
@@ -103,13 +112,37 @@ impl Link {
         request: RaftRequest,
         timeout: Duration,
     ) -> io::Result<RaftReply> {
-        let message = Message {
-            service: Service::Raft,
-            group: self.links.place.group,
-            timeout,
-            body: frame::encode(&RaftMessage { to: self.to, request }),
-        };
-        let reply = self.links.transport.call(&self.address, message).await;
+        let body = frame::encode(&RaftMessage { to: self.to, request });
+        match self.links.addresses.moved(self.links.place.group, self.to, &self.address) {
+            None => self.send(&self.address, body, timeout).await,
+            Some(moved) => Box::pin(self.send_to_both(&moved, body, timeout)).await,
+        }
+    }
+
+    /// Sends a request to `moved` and to the address in the log. Returns the first answer of the
+    /// member, or else the result from `moved`.
+    async fn send_to_both(
+        &self,
+        moved: &Address,
+        body: Bytes,
+        timeout: Duration,
+    ) -> io::Result<RaftReply> {
+        let at_moved = pin!(self.send(moved, body.clone(), timeout));
+        let at_logged = pin!(self.send(&self.address, body, timeout));
+        match select(at_moved, at_logged).await {
+            Either::Left((reply, _)) | Either::Right((reply, _)) if is_answer(&reply) => reply,
+            Either::Left((failed, at_logged)) => {
+                let reply = at_logged.await;
+                if is_answer(&reply) { reply } else { failed }
+            }
+            Either::Right((_failed, at_moved)) => at_moved.await,
+        }
+    }
+
+    async fn send(&self, to: &Address, body: Bytes, timeout: Duration) -> io::Result<RaftReply> {
+        let group = self.links.place.group;
+        let message = Message { service: Service::Raft, group, timeout, body };
+        let reply = self.links.transport.call(to, message).await;
         let reply = reply.map_err(io::Error::other)?;
         frame::decode(&reply).map_err(io::Error::other)
     }
@@ -128,6 +161,11 @@ impl Link {
         self.pause().await;
         RPCError::Network(NetworkError::new(error))
     }
+}
+
+/// Returns whether a reply certainly comes from the member. Any other node refuses the request.
+fn is_answer(reply: &io::Result<RaftReply>) -> bool {
+    !matches!(reply, Err(_) | Ok(RaftReply::Refused(_)))
 }
 
 fn unexpected(what: &'static str) -> CallError {

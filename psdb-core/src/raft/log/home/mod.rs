@@ -43,6 +43,7 @@ use super::store::REPLICA_SLOT;
 use crate::codec::frame;
 use crate::env::lock::{Mutex, rank};
 use crate::env::{Disk, Env};
+use crate::raft::addresses::Addresses;
 use crate::raft::heartbeats::HeartbeatTimer;
 use crate::raft::snapshot::file;
 use crate::raft::state::level::Permitted;
@@ -69,6 +70,7 @@ pub struct LogHome {
     replicas: Arc<Mutex<BTreeMap<GroupId, KnownReplica>, rank::KnownGroups>>,
     heartbeat_timer: HeartbeatTimer,
     permitted: Permitted,
+    addresses: Addresses,
 }
 
 /// A replica that this node has.
@@ -139,6 +141,7 @@ impl LogHome {
             replicas: Arc::new(Mutex::new(replicas)),
             heartbeat_timer: HeartbeatTimer::default(),
             permitted: Permitted::default(),
+            addresses: Addresses::default(),
         };
 
         // A crash may have happened between the record of a removal and the removal itself.
@@ -299,6 +302,11 @@ impl LogHome {
     /// Returns the highest level to which the groups of this process may be raised.
     pub(crate) fn permitted(&self) -> &Permitted {
         &self.permitted
+    }
+
+    /// Returns the present addresses of the members of this process's groups.
+    pub(crate) fn addresses(&self) -> &Addresses {
+        &self.addresses
     }
 
     pub(crate) fn lock(&self) -> HomeLock {
