@@ -17,7 +17,7 @@ use crate::protocol::{
     IndexDefinition, MasterResponse, Ownable as _, Reply, ShardRequest, ShardResponse, WriteOp,
     WriteReceipt,
 };
-use crate::raft::{Applied, Group, ProposeError, Reconfigured, ScopedId};
+use crate::raft::{Applied, Group, ProposeError, Reconfigured, SCOPES_LEVEL, ScopedId};
 use crate::shard::{Command, DatabaseView, Response, Shard};
 use crate::transport::{Message, Service};
 use crate::types::{
@@ -82,6 +82,10 @@ impl Core {
     ) -> Answer<ShardResponse> {
         let (owner, request) = request.split_owner();
         let scoped = |id, database| ScopedId::new(id, owner.unwrap_or_default(), Some(database));
+        if owner.is_some() && replica.level() < SCOPES_LEVEL {
+            // A new shard keeps the ids of different owners apart from its first write on.
+            Box::pin(replica.finish_raise()).await;
+        }
 
         match request {
             ShardRequest::OpenDatabase { database, indexes } => {

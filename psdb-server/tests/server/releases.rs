@@ -37,7 +37,7 @@ async fn a_user_is_created_before_the_first_worker_starts() {
 /// A master and a worker of the first release, and a worker of this one.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_mixed_cluster_shows_the_release_of_each_node() {
-    let released = match Released::unpack() {
+    let released = match Released::unpack("9e68155") {
         Ok(released) => released,
         Err(reason) => return println!("SKIPPED releases: {reason}"),
     };
@@ -64,7 +64,7 @@ async fn a_mixed_cluster_shows_the_release_of_each_node() {
 /// A worker of the first release reports no level, and neither does one that is down.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_refusal_names_the_worker_that_has_not_confirmed_its_release() {
-    let released = match Released::unpack() {
+    let released = match Released::unpack("9e68155") {
         Ok(released) => released,
         Err(reason) => return println!("SKIPPED releases: {reason}"),
     };
