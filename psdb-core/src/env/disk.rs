@@ -12,7 +12,7 @@
 //!
 //! All methods block; async callers use [`Env::blocking`](super::Env::blocking).
 //!
-//! **Not supported:** memory maps, permissions, links.
+//! **Not supported:** memory maps, links, a choice of permissions.
 
 use std::fmt::Debug;
 use std::io;

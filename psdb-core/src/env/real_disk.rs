@@ -4,6 +4,9 @@
 //! time. Directories are synced with `fsync` on the directory itself. New directories are created
 //! and synced one by one, from the top. So no file can be durable in a directory that is not.
 //!
+//! Data directories and backups have documents and hashes of passwords. So only the owner can use a
+//! new directory or file. One that exists keeps its mode, and so does a file that is replaced.
+//!
 //! Invariant: no operation runs while the caller holds a lock that must not be held then
 //! (`lock::before_io`).
 //!
@@ -11,13 +14,18 @@
 
 use std::fs::{self, TryLockError};
 use std::io::{self, Read as _, Write as _};
-use std::os::unix::fs::FileExt;
+use std::os::unix::fs::{DirBuilderExt as _, FileExt, OpenOptionsExt as _};
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 
 use super::disk::{Counters, Disk, DiskStats, File, OpenMode, Space};
 use super::lock::before_io;
+
+/// The mode of a new directory.
+const DIRECTORY_MODE: u32 = 0o700;
+/// The mode of a new file.
+const FILE_MODE: u32 = 0o600;
 
 /// The operating system's files.
 #[derive(Debug, Default)]
@@ -41,7 +49,7 @@ impl Disk for RealDisk {
         if let Some(parent) = path.parent() {
             self.create_dir_all(parent)?;
         }
-        match fs::create_dir(path) {
+        match fs::DirBuilder::new().mode(DIRECTORY_MODE).create(path) {
             Err(error) if error.kind() == io::ErrorKind::AlreadyExists && path.is_dir() => Ok(()),
             Err(error) => Err(error),
             Ok(()) => self.sync_dir(parent_of(path)),
@@ -64,7 +72,7 @@ impl Disk for RealDisk {
     fn open(&self, path: &Path, mode: OpenMode) -> io::Result<Arc<dyn File>> {
         before_io();
         let mut options = fs::OpenOptions::new();
-        options.read(true);
+        options.read(true).mode(FILE_MODE);
         match mode {
             OpenMode::Read => {}
             OpenMode::Write => {
@@ -79,6 +87,10 @@ impl Disk for RealDisk {
 
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
         before_io();
+        if let Ok(replaced) = fs::metadata(to) {
+            // Some file systems refuse this. The file is then only closed to others.
+            let _unchanged = fs::set_permissions(from, replaced.permissions());
+        }
         fs::rename(from, to)
     }
 
@@ -101,7 +113,8 @@ impl Disk for RealDisk {
     fn lock(&self, path: &Path) -> io::Result<Box<dyn Send + Sync>> {
         before_io();
         let mut options = fs::OpenOptions::new();
-        let mut file = options.read(true).write(true).create(true).truncate(false).open(path)?;
+        options.read(true).write(true).create(true).truncate(false).mode(FILE_MODE);
+        let mut file = options.open(path)?;
         match file.try_lock() {
             Ok(()) => {
                 // The number only helps to find this process. So it does not matter if it is lost.

@@ -12,8 +12,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use psdb::Client;
-use psdb::env::Instant;
 use psdb::env::lock::Mutex;
+use psdb::env::{Disk as _, Instant, OpenMode, RealDisk};
 use psdb::protocol::AccessRules;
 use tokio::sync::watch;
 
@@ -158,7 +158,8 @@ async fn follow(
 fn note(marker: Option<&Path>, has_no_users: bool) {
     let Some(marker) = marker.filter(|marker| marker.exists() != has_no_users) else { return };
     let noted = if has_no_users {
-        std::fs::write(marker, "This node had no users at its last contact with the masters.\n")
+        let text = b"This node had no users at its last contact with the masters.\n";
+        RealDisk::new().open(marker, OpenMode::Create).and_then(|file| file.write_at(text, 0))
     } else {
         std::fs::remove_file(marker)
     };
