@@ -311,9 +311,10 @@ pub(crate) const TOPICS: &[Topic] = &[
         "backup DIR | verify DIR [number=N] [in=SCRATCH] [check DATABASE LAMBDA]",
         "write a backup of all databases to a directory, or prove that one can be restored",
         "The database serves meanwhile. Each shard is saved as it was at one moment. The directory \
-         can have earlier backups of the same cluster: then only documents in changed blocks are \
-         written. A backup that was interrupted continues when the command is repeated. Users are saved \
-         if you have the right 'cluster'.\n\n\
+         can have earlier backups of the same cluster: then only documents in changed or damaged \
+         blocks are written. A backup that was interrupted continues when the command is repeated. \
+         It needs the right 'read' for all databases. Without the right 'cluster' it has no users, \
+         and is partial.\n\n\
          'verify' reads every byte of the newest backup, or of backup N, restores it in this \
          process, and compares all documents. 'check', which can be repeated, names a lambda that \
          has to match every document of a database. A large backup needs in=SCRATCH, a new \
@@ -323,11 +324,13 @@ pub(crate) const TOPICS: &[Topic] = &[
     ),
     topic(
         "restore",
-        "restore DIR [number=N] [DATABASE ...]",
+        "restore DIR [number=N] [DATABASE ...] | --abandon [--yes]",
         "restore the newest backup of a directory, or backup N: all databases, or only some",
         "The databases must not exist yet. The cluster can have any number of nodes and shards. \
          Documents keep their versions and times. Users that are missing are added, unless you name \
-         databases. A restore that was interrupted continues when the command is repeated.\n\n  restore /backups/films\n  restore /backups/films number=3 films",
+         databases. A restore that was interrupted continues when the command is repeated. \
+         --abandon ends it instead, and deletes the databases that it has created.\n\n  \
+         restore /backups/films\n  restore /backups/films number=3 films\n  restore --abandon",
     ),
     topic("workers", "workers", "show the workers and how much data they have", ""),
     topic("masters", "masters", "show the masters, and which one is the leader", ""),

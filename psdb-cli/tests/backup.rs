@@ -136,3 +136,32 @@ fn a_killed_backup_and_a_killed_restore_continue() {
     assert_eq!(documents(&restored, "large"), documents(&data, "large"));
     assert_eq!(run(&["backup", "verify", saved_text], "").code, 0);
 }
+
+/// A restore fails because a file is lost. `status` shows it, `restore --abandon` ends it, and the
+/// next backup names the file and does without it.
+#[test]
+fn a_lost_file_is_reported_and_its_restore_is_abandoned() {
+    let folder = tempfile::tempdir().expect("a folder for the test");
+    let [data, saved, restored] =
+        ["data", "saved", "restored"].map(|name| folder.path().join(name));
+    let saved_text = saved.to_str().expect("a path that is text");
+    import_films(&data);
+    assert_eq!(embedded(&data, &["backup", saved_text]).objects()[0]["partial"], false);
+    let mut files = fs::read_dir(&saved).expect("lists").map(|file| file.expect("lists").path());
+    let lost = files.find(|file| file.to_string_lossy().contains("documents-")).expect("a file");
+    fs::remove_file(&lost).expect("removes");
+
+    assert_eq!(embedded(&restored, &["restore", saved_text]).code, 65);
+    let status = embedded(&restored, &["status"]).out;
+    assert!(status.contains("a restore is not complete: films"), "{status}");
+    let abandoned = &embedded(&restored, &["restore", "--abandon"]).objects()[0];
+    assert_eq!(abandoned["deleted"], serde_json::json!(["films"]), "{abandoned}");
+    let again = &embedded(&restored, &["restore", "--abandon", "--yes"]).objects()[0];
+    assert_eq!(again["abandoned"], false, "{again}");
+
+    let backup = embedded(&data, &["backup", saved_text]);
+    assert_eq!(backup.objects()[0]["damaged_files"], serde_json::json!([lost]));
+    assert!(backup.err.contains("is missing or damaged"), "{}", backup.err);
+    assert_eq!(embedded(&restored, &["restore", saved_text]).code, 0);
+    assert_eq!(documents(&restored, "films"), documents(&data, "films"));
+}

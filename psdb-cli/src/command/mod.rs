@@ -140,6 +140,10 @@ pub(crate) enum Backup {
         number: Option<u64>,
         databases: Vec<String>,
     },
+    /// Abandons a restore that is not complete.
+    Abandon {
+        yes: bool,
+    },
     Verify(Verify),
 }
 
@@ -388,7 +392,7 @@ impl Command {
             self,
             Command::Create { .. }
                 | Command::Delete { .. }
-                | Command::Backup(Backup::Restore { .. })
+                | Command::Backup(Backup::Restore { .. } | Backup::Abandon { .. })
         )
     }
 
@@ -417,7 +421,9 @@ impl Command {
             | Command::Member(_) => true,
             Command::Index(index) => !matches!(index, Index::List),
             Command::Lock(lock) => !matches!(lock, Lock::List),
-            Command::Backup(backup) => matches!(backup, Backup::Restore { .. }),
+            Command::Backup(backup) => {
+                matches!(backup, Backup::Restore { .. } | Backup::Abandon { .. })
+            }
             Command::User(user) => !matches!(user, User::List),
             Command::Use { .. }
             | Command::List

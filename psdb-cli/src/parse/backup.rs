@@ -34,6 +34,9 @@ impl Parser<'_> {
     }
 
     pub(super) fn restore(&mut self) -> Parsed<Backup> {
+        if self.flag("--abandon")? {
+            return Ok(Backup::Abandon { yes: self.flag("--yes")? });
+        }
         let directory = self.word("the directory of a backup")?;
         let mut chosen = None;
         let mut databases = Vec::new();

@@ -1,4 +1,4 @@
-//! `backup`, `backup verify` and `restore`.
+//! `backup`, `backup verify`, `restore` and `restore --abandon`.
 //!
 //! **See also:** `psdb::client::Backup` and `psdb::client::Restore`, which do the work.
 
@@ -19,6 +19,10 @@ use crate::failure::Failure;
 use crate::output::simple::plural;
 use crate::output::{Json, Output};
 
+/// What all answers about a partial backup end with.
+const PARTIAL: &str =
+    "; the backup is partial: without users, since saving them needs the right 'cluster'";
+
 impl Runner {
     pub(super) async fn backup(&mut self, backup: Backup) -> Done {
         match backup {
@@ -26,6 +30,7 @@ impl Runner {
             Backup::Restore { directory, number, databases } => {
                 self.restore(&directory, number, databases).await
             }
+            Backup::Abandon { .. } => self.abandon_restore().await,
             Backup::Verify(trial) => verify(&mut self.output, &trial).await,
         }
     }
@@ -42,8 +47,17 @@ impl Runner {
         });
         let done = show(&mut self.output, "saved", progress, backup.into_future()).await?;
 
+        let damaged: Vec<String> =
+            done.damaged_files.iter().map(|file| file.display().to_string()).collect();
+        for file in &damaged {
+            self.output.note(&format!(
+                "{file} is missing or damaged: the new backup does not use it, but earlier ones \
+                 that do cannot be restored"
+            ));
+        }
+
         let users = match done.users {
-            None => "; without users, since saving them needs the right 'cluster'".to_owned(),
+            None => PARTIAL.to_owned(),
             Some(0) => String::new(),
             Some(users) => format!("; with {}", plural(users, "users")),
         };
@@ -61,11 +75,13 @@ impl Runner {
         let fields = vec![
             ("directory", Json::text(directory)),
             ("number", done.number.into()),
+            ("partial", Json::Bool(done.is_partial)),
             ("databases", done.databases.into()),
             ("users", done.users.map_or(Json::Null, Json::from)),
             ("documents", done.documents.into()),
             ("bytes", done.bytes.into()),
             ("written_bytes", done.written_bytes.into()),
+            ("damaged_files", Json::List(damaged.iter().map(Json::text).collect())),
             ("spread_ms", millis(done.spread)),
             ("took_ms", millis(done.took)),
         ];
@@ -95,6 +111,9 @@ impl Runner {
         if let Some(reason) = done.users_left_out {
             users = format!("{users}; without the users of the backup, since {reason}");
         }
+        if done.is_partial {
+            users.push_str(PARTIAL);
+        }
         if done.requires_users {
             users.push_str("; requests without a user are refused from now on");
         }
@@ -108,6 +127,7 @@ impl Runner {
         );
         let fields = vec![
             ("number", done.number.into()),
+            ("partial", Json::Bool(done.is_partial)),
             ("databases", Json::List(done.databases.iter().map(Json::text).collect())),
             ("users", done.users.into()),
             (
@@ -118,6 +138,20 @@ impl Runner {
             ("documents", done.documents.into()),
             ("bytes", done.bytes.into()),
             ("took_ms", millis(done.took)),
+        ];
+        self.output.answer("restore", &text, fields)
+    }
+
+    async fn abandon_restore(&mut self) -> Done {
+        let deleted = self.client()?.abandon_restore().await?;
+        let text = match &deleted {
+            None => "No restore is unfinished".to_owned(),
+            Some(names) if names.is_empty() => "Abandoned the restore".to_owned(),
+            Some(names) => format!("Abandoned the restore, and deleted {}", names.join(", ")),
+        };
+        let fields = vec![
+            ("abandoned", Json::Bool(deleted.is_some())),
+            ("deleted", Json::List(deleted.iter().flatten().map(Json::text).collect())),
         ];
         self.output.answer("restore", &text, fields)
     }
@@ -152,19 +186,21 @@ pub(crate) async fn verify(output: &mut Output, trial: &Verify) -> Done {
 fn answer(output: &mut Output, verified: &VerifiedBackup) -> Done {
     let documents: u64 = verified.databases.iter().map(|(_, documents)| documents).sum();
     let text = format!(
-        "Backup {} of {} can be restored: {}, {}, {} in {}",
+        "Backup {} of {} can be restored: {}, {}, {} in {}{}",
         verified.number,
         verified.began_at,
         plural(verified.databases.len() as u64, "databases"),
         plural(documents, "documents"),
         size(verified.bytes),
-        time(verified.restored_in)
+        time(verified.restored_in),
+        if verified.is_partial { PARTIAL } else { "" }
     );
     let database = |(name, documents): &(String, u64)| {
         Json::Object(vec![("name", Json::text(name)), ("documents", (*documents).into())])
     };
     let fields = vec![
         ("number", verified.number.into()),
+        ("partial", Json::Bool(verified.is_partial)),
         ("began_at", Json::text(verified.began_at.to_string())),
         ("databases", Json::List(verified.databases.iter().map(database).collect())),
         ("documents", documents.into()),

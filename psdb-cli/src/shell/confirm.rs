@@ -6,7 +6,7 @@
 use std::io::{self, BufRead, Write};
 
 use super::interrupt::or_interrupted;
-use crate::command::{Command, MemberChange, User};
+use crate::command::{Backup, Command, MemberChange, User};
 use crate::failure::{Failure, printable};
 use crate::output::simple::plural;
 use crate::run::Runner;
@@ -49,6 +49,9 @@ pub(crate) fn question(command: &Command, database: Option<&str>) -> Option<Stri
         )),
         (Command::User(User::Delete { name, yes: false }), _) => {
             Some(format!("Delete user '{name}' with its tokens? [y/N] "))
+        }
+        (Command::Backup(Backup::Abandon { yes: false }), _) => {
+            Some("Delete the databases of the unfinished restore permanently? [y/N] ".into())
         }
         _ => None,
     }
@@ -98,6 +101,7 @@ mod tests {
         assert!(asked("clear", Some("films")));
         assert!(!asked("clear --yes", Some("films")));
         assert!(!asked("clear", None), "there is nothing to clear");
+        assert!(asked("restore --abandon", None) && !asked("restore --abandon --yes", None));
         assert!(!asked("delete_doc a", Some("films")));
         assert!(asked("worker remove w1", None) && asked("master remove m1", None));
         assert!(!asked("worker remove --yes w1", None) && !asked("master remove m1 --yes", None));

@@ -6,9 +6,9 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use super::documents::{DocumentFile, check_file};
-use super::manifest::{Manifest, SavedBlock};
+use super::manifest::{Manifest, SavedBackup, SavedBlock};
 use super::record::{corrupt, storage_error};
-use crate::env::{Disk, OpenMode};
+use crate::env::{Disk, Env, OpenMode};
 use crate::types::{Error, Result, ShardId};
 
 const LOCK: &str = "lock";
@@ -20,9 +20,18 @@ pub(crate) struct BackupDirectory {
     path: PathBuf,
     /// The number of the backup that is written.
     number: u64,
-    /// The last complete backup.
-    previous: Option<Manifest>,
+    /// What the last backup offers. Its files with documents are not checked yet.
+    previous: Reusable,
     _lock: Box<dyn Send + Sync>,
+}
+
+/// What a backup can use of the earlier ones.
+#[derive(Default)]
+pub(crate) struct Reusable {
+    /// Blocks of the last backup whose manifest can be read.
+    pub(crate) blocks: Vec<SavedBlock>,
+    /// The files that are missing or damaged.
+    pub(crate) damaged: Vec<PathBuf>,
 }
 
 impl BackupDirectory {
@@ -31,7 +40,7 @@ impl BackupDirectory {
     /// # Errors
     ///
     /// [`Error::InvalidRequest`] when it has other files or backups of another cluster,
-    /// [`Error::DirectoryInUse`], [`Error::Corrupt`], [`Error::NewerFormat`], [`Error::Storage`].
+    /// [`Error::DirectoryInUse`], [`Error::NewerFormat`], [`Error::Storage`].
     pub(crate) fn open(disk: Arc<dyn Disk>, path: &Path, cluster: u64) -> Result<BackupDirectory> {
         let failed = |error: io::Error| storage_error("write to", path, &error);
         disk.create_dir_all(path).map_err(failed)?;
@@ -44,14 +53,27 @@ impl BackupDirectory {
             io::ErrorKind::WouldBlock => Error::DirectoryInUse { path: path.display().to_string() },
             _ => failed(error),
         })?;
-        let previous = match numbers(&names).max() {
-            Some(number) => Some(read_manifest(&*disk, path, number)?),
-            None => None,
-        };
-        if previous.as_ref().is_some_and(|previous| previous.cluster != cluster) {
-            return refuse(path, "it has backups of another cluster; name a new one");
+
+        // Another backup may have been completed before the lock was taken.
+        let names = disk.list(path).map_err(failed)?;
+        let mut earlier: Vec<u64> = numbers(&names).collect();
+        earlier.sort_unstable();
+        let number = earlier.last().map_or(1, |last| last.saturating_add(1));
+
+        let mut previous = Reusable::default();
+        for number in earlier.into_iter().rev() {
+            match read_manifest(&*disk, path, number) {
+                Ok(SavedBackup { manifest, .. }) if manifest.cluster == cluster => {
+                    previous.blocks = manifest.blocks;
+                    break;
+                }
+                Ok(_) => return refuse(path, "it has backups of another cluster; name a new one"),
+                Err(error @ Error::Corrupt { .. }) => {
+                    previous.note_damage(path.join(manifest_name(number)), &error);
+                }
+                Err(error) => return Err(error),
+            }
         }
-        let number = previous.as_ref().map_or(1, |previous| previous.number + 1);
         Ok(BackupDirectory { disk, path: path.to_owned(), number, previous, _lock: lock })
     }
 
@@ -60,9 +82,21 @@ impl BackupDirectory {
         self.number
     }
 
-    /// Takes the blocks of the last complete backup.
-    pub(crate) fn take_previous_blocks(&mut self) -> Vec<SavedBlock> {
-        self.previous.take().map(|previous| previous.blocks).unwrap_or_default()
+    /// Reads the files of the last backup, and takes the blocks of those that have no damage.
+    ///
+    /// One damaged block excludes its whole file, because [`check_files`] reads all of it.
+    pub(crate) async fn take_reusable(&mut self, env: &Env) -> Reusable {
+        let mut reusable = std::mem::take(&mut self.previous);
+        for (path, blocks) in by_file(&self.path, std::mem::take(&mut reusable.blocks)) {
+            let (disk, file) = (self.disk.clone(), path.clone());
+            match env.blocking(move || check_file(&*disk, &file, &blocks).map(|()| blocks)).await {
+                Ok(blocks) => reusable.blocks.extend(blocks),
+                Err(error) => reusable.note_damage(path, &error),
+            }
+        }
+        // The new manifest has the blocks of a database in the order of their ids, too.
+        reusable.blocks.sort_by(|one, other| one.last.cmp(&other.last));
+        reusable
     }
 
     /// Opens the file for the documents of one shard. Also returns the blocks that it has.
@@ -80,12 +114,12 @@ impl BackupDirectory {
     /// # Errors
     ///
     /// [`Error::Storage`].
-    pub(crate) fn finish(&self, manifest: &Manifest) -> Result<()> {
+    pub(crate) fn finish(&self, backup: &SavedBackup) -> Result<()> {
         let path = self.path.join(manifest_name(self.number));
         let unfinished = path.with_extension(UNFINISHED.trim_start_matches('.'));
         let write = || {
             let file = self.disk.open(&unfinished, OpenMode::Create)?;
-            file.write_at(&manifest.encode(), 0)?;
+            file.write_at(&backup.encode(), 0)?;
             file.sync()?;
             // The names of the files with documents have to be durable first.
             self.disk.sync_dir(&self.path)?;
@@ -96,17 +130,21 @@ impl BackupDirectory {
     }
 }
 
+impl Reusable {
+    fn note_damage(&mut self, path: PathBuf, error: &Error) {
+        tracing::warn!(%error, "a backup cannot use a file of an earlier one");
+        self.damaged.push(path);
+    }
+}
+
 /// Reads every byte of all files that a backup uses.
 ///
 /// # Errors
 ///
 /// [`Error::Corrupt`] with the first damaged place, [`Error::Storage`].
 pub(crate) fn check_files(disk: &dyn Disk, path: &Path, manifest: &Manifest) -> Result<()> {
-    let mut files: BTreeMap<PathBuf, BTreeMap<u64, &SavedBlock>> = BTreeMap::new();
-    for block in &manifest.blocks {
-        files.entry(path_of(path, block)).or_default().insert(block.offset, block);
-    }
-    files.into_iter().try_for_each(|(path, blocks)| check_file(disk, &path, blocks))
+    let files = by_file(path, manifest.blocks.clone());
+    files.iter().try_for_each(|(path, blocks)| check_file(disk, path, blocks))
 }
 
 /// Reads what a backup of a directory has: the backup with this number, or the newest one.
@@ -115,7 +153,7 @@ pub(crate) fn check_files(disk: &dyn Disk, path: &Path, manifest: &Manifest) -> 
 ///
 /// [`Error::InvalidRequest`] when there is none, [`Error::Corrupt`], [`Error::NewerFormat`],
 /// [`Error::Storage`].
-pub(crate) fn read(disk: &dyn Disk, path: &Path, number: Option<u64>) -> Result<Manifest> {
+pub(crate) fn read(disk: &dyn Disk, path: &Path, number: Option<u64>) -> Result<SavedBackup> {
     let names = disk.list(path).map_err(|error| storage_error("read", path, &error))?;
     let known: Vec<u64> = numbers(&names).collect();
     match number.or_else(|| known.iter().copied().max()) {
@@ -137,15 +175,24 @@ pub(crate) fn path_of(directory: &Path, block: &SavedBlock) -> PathBuf {
     directory.join(documents_name(block.backup, block.shard))
 }
 
-fn read_manifest(disk: &dyn Disk, directory: &Path, number: u64) -> Result<Manifest> {
+/// Groups blocks by their files.
+fn by_file(directory: &Path, blocks: Vec<SavedBlock>) -> BTreeMap<PathBuf, Vec<SavedBlock>> {
+    let mut files: BTreeMap<PathBuf, Vec<SavedBlock>> = BTreeMap::new();
+    for block in blocks {
+        files.entry(path_of(directory, &block)).or_default().push(block);
+    }
+    files
+}
+
+fn read_manifest(disk: &dyn Disk, directory: &Path, number: u64) -> Result<SavedBackup> {
     let path = directory.join(manifest_name(number));
     let file = disk.open(&path, OpenMode::Read);
     let file = file.map_err(|error| storage_error("read", &path, &error))?;
-    let manifest = Manifest::read(&*file, &path)?;
-    if manifest.number != number {
-        return Err(corrupt(&path, 0, &format!("it is backup {}", manifest.number)));
+    let backup = SavedBackup::read(&*file, &path)?;
+    if backup.manifest.number != number {
+        return Err(corrupt(&path, 0, &format!("it is backup {}", backup.manifest.number)));
     }
-    Ok(manifest)
+    Ok(backup)
 }
 
 fn refuse<T>(path: &Path, reason: &str) -> Result<T> {

@@ -84,14 +84,20 @@ impl DocumentFile {
         Ok(offset)
     }
 
-    /// Makes the file durable.
+    /// Makes the file durable. If that fails, it removes the file.
     ///
     /// # Errors
     ///
     /// [`crate::Error::Storage`].
     pub(crate) fn sync(&self) -> Result<()> {
         let synced = self.file.as_ref().map_or(Ok(()), |file| file.sync());
-        synced.map_err(|error| storage_error("write", &self.path, &error))
+        synced.map_err(|error| {
+            // The next backup could read blocks from the system's cache that never reach the disk.
+            if let Err(error) = self.disk.remove(&self.path) {
+                tracing::warn!(path = %self.path.display(), %error, "could not remove the file");
+            }
+            storage_error("write", &self.path, &error)
+        })
     }
 
     /// The backup that writes it.
@@ -113,16 +119,14 @@ pub(crate) fn read_block(disk: &dyn Disk, path: &Path, saved: &SavedBlock) -> Re
     Ok(block.documents)
 }
 
-/// Reads a whole file. `saved` are the blocks that a manifest names, by their offsets.
+/// Reads a whole file. `blocks` are those of its blocks that a manifest names.
 ///
 /// # Errors
 ///
 /// As [`read_block`].
-pub(super) fn check_file(
-    disk: &dyn Disk,
-    path: &Path,
-    mut saved: BTreeMap<u64, &SavedBlock>,
-) -> Result<()> {
+pub(super) fn check_file(disk: &dyn Disk, path: &Path, blocks: &[SavedBlock]) -> Result<()> {
+    let mut saved: BTreeMap<u64, &SavedBlock> =
+        blocks.iter().map(|block| (block.offset, block)).collect();
     let file = open(disk, path)?;
     let length = file.len().map_err(|error| storage_error("read", path, &error))?;
     let mut offset = 0;

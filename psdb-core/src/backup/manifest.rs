@@ -5,6 +5,9 @@
 //! ```
 //! An item has a kind, such as `database`. A build that does not know a kind refuses the backup,
 //! because a restore without that item would lose something.
+//!
+//! A cluster without users has no item `users`. An item `users` that is empty marks a partial
+//! backup. Release 0.1.1 reads it as a backup without users, so the format keeps its version.
 
 use std::path::Path;
 use std::time::Duration;
@@ -40,6 +43,14 @@ pub struct Manifest {
     pub users: SavedUsers,
     /// All documents, in blocks.
     pub blocks: Vec<SavedBlock>,
+}
+
+/// A backup as its file describes it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct SavedBackup {
+    pub(crate) manifest: Manifest,
+    /// Whether the users were left out, because the client was not allowed to read them.
+    pub(crate) is_partial: bool,
 }
 
 /// A database in a backup.
@@ -98,16 +109,19 @@ impl Manifest {
     pub fn documents(&self) -> u64 {
         self.databases.iter().map(|database| database.totals.documents).sum()
     }
+}
 
+impl SavedBackup {
     /// The bytes of its file.
     pub(super) fn encode(&self) -> Vec<u8> {
-        let databases = self.databases.iter().map(|one| item(DATABASE, one));
-        let blocks = self.blocks.chunks(BLOCKS_PER_ITEM).map(|some| item(BLOCKS, &some));
-        // Without users, earlier builds can read the backup.
-        let users = (!self.users.users.is_empty()).then(|| item(USERS, &self.users));
+        let SavedBackup { manifest, is_partial } = self;
+        let databases = manifest.databases.iter().map(|one| item(DATABASE, one));
+        let blocks = manifest.blocks.chunks(BLOCKS_PER_ITEM).map(|some| item(BLOCKS, &some));
+        let has_users = !manifest.users.users.is_empty();
+        let users = (has_users || *is_partial).then(|| item(USERS, &manifest.users));
         let items: Vec<Bytes> = databases.chain(users).chain(blocks).collect();
 
-        let Manifest { number, cluster, began_at, spread, .. } = *self;
+        let Manifest { number, cluster, began_at, spread, .. } = *manifest;
         let head = Head { number, cluster, began_at, spread, items: items.len() as u64 };
         let mut bytes = record::encode(&head).to_vec();
         for item in &items {
@@ -122,18 +136,18 @@ impl Manifest {
     ///
     /// [`crate::Error::Corrupt`] when any byte is damaged or missing,
     /// [`crate::Error::NewerFormat`] when a newer build has written it.
-    pub(super) fn read(file: &dyn File, path: &Path) -> Result<Manifest> {
+    pub(super) fn read(file: &dyn File, path: &Path) -> Result<SavedBackup> {
         let (head, mut offset) = record::read::<Head>(file, path, 0)?;
         let Head { number, cluster, began_at, spread, items } = head;
         let mut databases = Vec::new();
-        let mut users = SavedUsers::default();
+        let mut users: Option<SavedUsers> = None;
         let mut blocks = Vec::new();
 
         for _ in 0..items {
             let (Item { kind, content }, next) = record::read::<Item>(file, path, offset)?;
             match kind.as_str() {
                 DATABASE => databases.push(record::decode(&content, path, offset)?),
-                USERS => users = record::decode(&content, path, offset)?,
+                USERS => users = Some(record::decode(&content, path, offset)?),
                 BLOCKS => blocks.extend(record::decode::<Vec<SavedBlock>>(&content, path, offset)?),
                 _ => {
                     return Err(newer(path, &format!("it has items of the unknown kind {kind:?}")));
@@ -146,7 +160,11 @@ impl Manifest {
         if length != offset {
             return Err(corrupt(path, offset, "there are bytes behind the last record"));
         }
-        Ok(Manifest { number, cluster, began_at, spread, databases, users, blocks })
+
+        let is_partial = users.as_ref().is_some_and(|saved| saved.users.is_empty());
+        let users = users.unwrap_or_default();
+        let manifest = Manifest { number, cluster, began_at, spread, databases, users, blocks };
+        Ok(SavedBackup { manifest, is_partial })
     }
 }
 

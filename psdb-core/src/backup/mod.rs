@@ -19,6 +19,7 @@
 //!    interrupted does not count, and the next one uses what it has written.
 //! 2. A checksum covers every byte that a reader uses.
 //! 3. A file that a manifest names never changes.
+//! 4. A backup names a file of an earlier one only after it has read all of it without an error.
 //!
 //! **See also:** `client::backup` and `client::restore`; `docs/format.md` describes every byte.
 
@@ -29,6 +30,7 @@ mod record;
 #[cfg(test)]
 mod tests;
 
-pub(crate) use directory::{BackupDirectory, check_files, path_of, read};
+pub(crate) use directory::{BackupDirectory, Reusable, check_files, path_of, read};
 pub(crate) use documents::{DocumentFile, read_block};
+pub(crate) use manifest::SavedBackup;
 pub use manifest::{Manifest, SavedBlock, SavedDatabase};

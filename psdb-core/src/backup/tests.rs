@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use serde::Serialize;
 
-use super::manifest::Manifest;
+use super::manifest::{Manifest, SavedBackup};
 use super::{BackupDirectory, read, record};
 use crate::codec::frame;
 use crate::env::{Disk, OpenMode, SimDisk};
@@ -29,9 +29,10 @@ fn empty_backup(disk: &SimDisk) -> Vec<u8> {
         users: SavedUsers::default(),
         blocks: Vec::new(),
     };
-    directory.finish(&manifest).expect("writes");
-    assert_eq!(read(disk, Path::new(DIRECTORY), None), Ok(manifest.clone()));
-    manifest.encode()
+    let backup = SavedBackup { manifest, is_partial: false };
+    directory.finish(&backup).expect("writes");
+    assert_eq!(read(disk, Path::new(DIRECTORY), None), Ok(backup.clone()));
+    backup.encode()
 }
 
 fn error_of(disk: &SimDisk, bytes: &[u8]) -> Error {
@@ -61,10 +62,11 @@ fn users_come_back() {
     };
     let directory = BackupDirectory::open(Arc::new(disk.clone()), Path::new(DIRECTORY), 7);
     let directory = directory.expect("it has one backup");
-    let empty = read(&disk, Path::new(DIRECTORY), None).expect("reads");
+    let empty = read(&disk, Path::new(DIRECTORY), None).expect("reads").manifest;
     let manifest = Manifest { number: directory.number(), users: saved, ..empty };
-    directory.finish(&manifest).expect("writes");
-    assert_eq!(read(&disk, Path::new(DIRECTORY), None), Ok(manifest));
+    let backup = SavedBackup { manifest, is_partial: false };
+    directory.finish(&backup).expect("writes");
+    assert_eq!(read(&disk, Path::new(DIRECTORY), None), Ok(backup));
 }
 
 #[test]
@@ -75,6 +77,10 @@ fn a_newer_format_is_refused() {
     let error = error_of(&disk, &newer);
     assert!(matches!(error, Error::NewerFormat { .. }), "{error}");
     assert!(error.to_string().contains("version 2, this PSDB reads 1"), "{error}");
+
+    // It is no damage, so the next backup does not continue without it.
+    let next = BackupDirectory::open(Arc::new(disk), Path::new(DIRECTORY), 7);
+    assert_eq!(next.err(), Some(error));
 }
 
 #[test]

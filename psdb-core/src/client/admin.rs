@@ -5,6 +5,7 @@
 use std::future::{Future, IntoFuture};
 use std::pin::Pin;
 
+use super::own_databases::hide_own;
 use super::quoted_fields::clarify_error;
 use super::{Client, Database};
 use crate::env::virtual_time::processors;
@@ -202,6 +203,7 @@ impl Client {
     ///
     /// [`crate::Error::DatabaseNotFound`], [`crate::Error::Unavailable`].
     pub async fn get_database(&self, name: &str) -> Result<DatabaseInfo> {
+        hide_own(name)?;
         match self.ask(&MasterRequest::GetDatabase { name: name.to_owned() }).await? {
             MasterResponse::Database(info) => Ok(shown(info)),
             _ => Err(Error::unexpected_response("the masters")),
@@ -214,6 +216,12 @@ impl Client {
     ///
     /// [`crate::Error::DatabaseNotFound`], [`crate::Error::Unavailable`].
     pub async fn delete_database(&self, name: &str) -> Result<()> {
+        hide_own(name)?;
+        self.delete_any_database(name).await
+    }
+
+    /// Deletes a database of a user, or one of PSDB's own.
+    pub(super) async fn delete_any_database(&self, name: &str) -> Result<()> {
         let request = |request| MasterRequest::DeleteDatabase { request, name: name.to_owned() };
         let deadline = self.router.deadline(self.timeout);
         match self.router.command_masters_once(request, deadline, self.named).await? {
@@ -231,6 +239,7 @@ impl Client {
     ///
     /// [`crate::Error::DatabaseNotFound`], [`crate::Error::Unavailable`].
     pub async fn clear_database(&self, name: &str) -> Result<u64> {
+        hide_own(name)?;
         let request = |request| MasterRequest::ClearDatabase { request, name: name.to_owned() };
         let deadline = self.router.deadline(self.timeout);
         match self.router.command_masters_once(request, deadline, self.named).await? {

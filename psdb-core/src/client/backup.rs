@@ -1,6 +1,7 @@
 //! Writes a backup of a running cluster or an open embedded database to a directory.
 //!
 //! ```text
+//! files   ─► the blocks of the last backup that have no damage
 //! masters ─► the databases and users
 //! shards  ─► a snapshot of each, all requested at once       one moment for each shard
 //!         ─► blocks of documents ─► the shard's file          known blocks are not sent again
@@ -27,10 +28,12 @@ use futures_util::future::try_join_all;
 use tokio::sync::Semaphore;
 
 use super::Client;
-use super::restore::UNFINISHED_RESTORE;
 use super::saved_users;
 use super::snapshot::ShardSnapshot;
-use crate::backup::{BackupDirectory, DocumentFile, Manifest, SavedBlock, SavedDatabase};
+use super::unfinished_restore::{UnfinishedRestore, denied_as};
+use crate::backup::{
+    BackupDirectory, DocumentFile, Manifest, Reusable, SavedBackup, SavedBlock, SavedDatabase,
+};
 use crate::codec::{PageKey, digest};
 use crate::env::{Disk, RealDisk};
 use crate::protocol::{
@@ -72,6 +75,8 @@ pub struct BackupProgress {
 pub struct BackupSummary {
     /// Its number in the directory, from 1.
     pub number: u64,
+    /// Whether it is partial: it has all databases, but the client may not read the users.
+    pub is_partial: bool,
     /// How many databases it has.
     pub databases: u64,
     /// How many users it has; `None` if they were left out, because reading them needs the right
@@ -86,6 +91,9 @@ pub struct BackupSummary {
     pub read_bytes: u64,
     /// How many of these bytes were written now. The others were in the directory already.
     pub written_bytes: u64,
+    /// Files of earlier backups that are missing or damaged. This backup does not use them, but the
+    /// earlier backups that do cannot be restored.
+    pub damaged_files: Vec<PathBuf>,
     /// Each shard is as it was at one moment. All these moments are within this time.
     pub spread: Duration,
     /// How long it took.
@@ -112,14 +120,16 @@ impl Client {
     /// Writes a backup of all databases to a directory of this machine, while the cluster serves.
     ///
     /// Each shard is saved as it was at one moment. The directory can have earlier backups of the
-    /// same cluster; then only blocks of documents that have changed are written. A backup that was
-    /// interrupted continues when this is called again. Locks are not saved. Users are saved with
-    /// their rights and tokens if the client has the right `cluster`.
+    /// same cluster; then the files of the last one are checked, and only blocks of documents that
+    /// have changed or are damaged are written. A backup that was interrupted continues when this
+    /// is called again. Locks are not saved. Users are saved with their rights and tokens if the
+    /// client has the right `cluster`; otherwise the backup is partial.
     ///
     /// # Errors
     ///
     /// Awaiting it returns [`Error::InvalidRequest`] when the directory has other files or belongs
     /// to another cluster, [`Error::DirectoryInUse`] when another backup is written to it,
+    /// [`Error::PermissionDenied`] without the right `read` for all databases,
     /// [`Error::NotReady`] when a worker is of an older release or a restore is not complete,
     /// [`Error::Storage`] when the disk is full or fails, [`Error::Unavailable`] with the shard
     /// that did not answer.
@@ -162,6 +172,8 @@ impl Backup {
         let router = &self.client.router;
         let begun = router.env().instant();
         let key = router.page_key(router.deadline(self.client.timeout)).await?;
+        // A backup that is refused leaves the directory as it is.
+        self.check_possible().await?;
 
         let mut deleted = 0;
         loop {
@@ -182,7 +194,8 @@ impl Backup {
         let (disk, path) = (self.disk.clone(), self.directory.clone());
         let mut directory =
             env.blocking(move || BackupDirectory::open(disk, &path, cluster)).await?;
-        let previous = Previous::new(directory.take_previous_blocks());
+        let Reusable { blocks, damaged } = directory.take_reusable(env).await;
+        let previous = Previous::new(blocks);
         let directory = Arc::new(directory);
 
         let began_at = env.now();
@@ -198,6 +211,7 @@ impl Backup {
         let read_bytes = shards.iter().map(|shard| shard.read_bytes).sum();
         let written_bytes = shards.iter().map(|shard| shard.written_bytes).sum();
         let saved = users.as_ref().map(|saved| saved.users.len() as u64);
+        let is_partial = users.is_none();
         let manifest = Manifest {
             number: directory.number(),
             cluster,
@@ -209,17 +223,30 @@ impl Backup {
         };
         let summary = BackupSummary {
             number: manifest.number,
+            is_partial,
             databases: manifest.databases.len() as u64,
             users: saved,
             documents: manifest.documents(),
             bytes: manifest.bytes(),
             read_bytes,
             written_bytes,
+            damaged_files: damaged,
             spread: manifest.spread,
             took: Duration::ZERO,
         };
-        env.blocking(move || directory.finish(&manifest)).await?;
+        env.blocking(move || directory.finish(&SavedBackup { manifest, is_partial })).await?;
         Ok(summary)
+    }
+
+    /// Refuses a backup that would lack documents: while a restore is not complete, and for a
+    /// client that may not read all databases. The masters list only those that it may read.
+    async fn check_possible(&self) -> Result<()> {
+        let action = "write a backup: that needs the right 'read' for all databases";
+        match UnfinishedRestore::find(&self.client).await {
+            Ok(None) => Ok(()),
+            Ok(Some(unfinished)) => Err(unfinished.refusal("a backup")),
+            Err(error) => Err(denied_as(action, error)),
+        }
     }
 
     /// All databases that can be used.
@@ -228,12 +255,9 @@ impl Backup {
         let MasterResponse::Databases(mut databases) = answer else {
             return Err(Error::unexpected_response("the masters"));
         };
-        if databases.iter().any(|database| database.name == UNFINISHED_RESTORE) {
-            return Err(Error::NotReady {
-                what: "a backup".into(),
-                reason: "a restore is not complete; run it again to complete it".into(),
-            });
-        }
+        // A restore may have begun, or a right may have been taken away, before this list was made.
+        self.check_possible().await?;
+
         databases.retain(|database| {
             matches!(database.state, DatabaseState::Ready | DatabaseState::Clearing)
         });
@@ -424,7 +448,7 @@ struct SavedShard {
     written_bytes: u64,
 }
 
-/// The blocks of the last complete backup.
+/// The blocks of the last complete backup that can be used again.
 struct Previous(BTreeMap<(ShardId, DatabaseId), Vec<SavedBlock>>);
 
 impl Previous {

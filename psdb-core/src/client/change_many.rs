@@ -254,7 +254,7 @@ impl Database {
     where
         F: Future<Output = (Tally, Result<()>)> + Send + 'static,
     {
-        crate::types::validate_database_name(self.name())?;
+        self.check_name()?;
         let deadline = self.router().deadline(self.timeout());
         let attempts = attempts_before(self.named());
         let route = self.router().fresh_route(self.name(), deadline).await;

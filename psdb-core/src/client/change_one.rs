@@ -32,7 +32,7 @@ use crate::protocol::{
     ChangeOutcome, ChangedDocument, DocumentChange, Edit, Order, Returned, Target,
 };
 use crate::query::{Lambda, Parameters};
-use crate::types::{DocumentId, Error, Outcome, Result, ShardId, validate_database_name};
+use crate::types::{DocumentId, Error, Outcome, Result, ShardId};
 
 /// A changed document, and the position of the change.
 pub(super) struct Changed {
@@ -64,7 +64,7 @@ impl Database {
     where
         F: Future<Output = Result<Option<Changed>>>,
     {
-        validate_database_name(self.name())?;
+        self.check_name()?;
         let deadline = self.router().deadline(self.timeout());
         let attempts = attempts_before(self.named());
         let changed = self.router().with_route(self.name(), deadline, work).await;

@@ -51,6 +51,8 @@ pub struct Database<T = Document> {
     timeout: Duration,
     named: Option<NamedRequest>,
     name: Arc<str>,
+    /// Whether PSDB keeps this database for itself. Only then its name may be a reserved one.
+    is_own: bool,
     _type: PhantomData<fn() -> T>,
 }
 
@@ -61,6 +63,7 @@ impl<T> Clone for Database<T> {
             timeout: self.timeout,
             named: self.named,
             name: self.name.clone(),
+            is_own: self.is_own,
             _type: PhantomData,
         }
     }
@@ -79,7 +82,19 @@ impl Database {
         named: Option<NamedRequest>,
         name: &str,
     ) -> Database {
-        Database { router, timeout, named, name: Arc::from(name), _type: PhantomData }
+        Database {
+            router,
+            timeout,
+            named,
+            name: Arc::from(name),
+            is_own: false,
+            _type: PhantomData,
+        }
+    }
+
+    /// The same database, as one that PSDB keeps for itself.
+    pub(super) fn into_own(self) -> Database {
+        Database { is_own: true, ..self }
     }
 }
 
@@ -96,8 +111,14 @@ impl<T> Database<T> {
             timeout: self.timeout,
             named: self.named,
             name: self.name.clone(),
+            is_own: self.is_own,
             _type: PhantomData,
         }
+    }
+
+    /// Refuses a name that no database of a user can have.
+    pub(super) fn check_name(&self) -> Result<()> {
+        if self.is_own { Ok(()) } else { validate_database_name(&self.name) }
     }
 
     pub(super) fn router(&self) -> &Arc<Router> {
@@ -289,7 +310,7 @@ impl<T: FromDocument> Database<T> {
 
     /// Stores new documents, those of all shards at the same time.
     async fn store(&self, documents: Vec<NewDocument>) -> Result<Vec<Result<Inserted>>> {
-        validate_database_name(&self.name)?;
+        self.check_name()?;
         for document in &documents {
             validate_document_id(document.id.as_str())?;
         }
@@ -398,6 +419,7 @@ impl<T: FromDocument> Database<T> {
     /// [`Error::DatabaseNotFound`], [`Error::Unavailable`].
     pub async fn get(&self, id: &DocumentId) -> Result<Option<T>> {
         validate_document_id(id.as_str())?;
+        self.check_name()?;
         let found = match self.router.get_at_once(&self.name, id) {
             Some(found) => found,
             None => self.get_from_leader(id).await?,
@@ -406,7 +428,6 @@ impl<T: FromDocument> Database<T> {
     }
 
     async fn get_from_leader(&self, id: &DocumentId) -> Result<Option<Bytes>> {
-        validate_database_name(&self.name)?;
         let deadline = self.router.deadline(self.timeout);
         let found = self.router.with_route(&self.name, deadline, |route| async move {
             let shard = shard_of(&route, id)?;
@@ -668,7 +689,7 @@ impl<T: FromDocument> Database<T> {
 
     pub(super) async fn write_one(&self, id: &DocumentId, operation: WriteOp) -> Result<Updated> {
         validate_document_id(id.as_str())?;
-        validate_database_name(&self.name)?;
+        self.check_name()?;
         let deadline = self.router.deadline(self.timeout);
         let written = self.router.with_route(&self.name, deadline, |route| {
             let operation = operation.clone();

@@ -21,7 +21,7 @@ use crate::protocol::{
     DatabaseInfo, IndexDefinition, IndexState, MasterRequest, MasterResponse, ShardRequest,
     ShardResponse,
 };
-use crate::types::{Error, IndexName, Outcome, Result, validate_database_name};
+use crate::types::{Error, IndexName, Outcome, Result};
 
 /// The first pause before the shards are asked again whether an index is ready.
 const FIRST_PAUSE: Duration = Duration::from_millis(5);
@@ -215,7 +215,7 @@ impl<T: FromDocument> Database<T> {
     ///
     /// [`Error::DatabaseNotFound`], [`Error::Unavailable`] with the shard that did not answer.
     pub async fn list_indexes(&self) -> Result<Vec<IndexInfo>> {
-        validate_database_name(self.name())?;
+        self.check_name()?;
         let request = MasterRequest::GetDatabase { name: self.name().to_owned() };
         let deadline = self.router().deadline(self.timeout());
         let answer = self.router().ask_masters(&request, deadline).await?;
@@ -285,7 +285,7 @@ impl<T: FromDocument> Database<T> {
         &self,
         request: impl Fn(crate::types::RequestId) -> MasterRequest,
     ) -> Result<DatabaseInfo> {
-        validate_database_name(self.name())?;
+        self.check_name()?;
         let deadline = self.router().deadline(self.timeout());
         match self.router().command_masters_once(request, deadline, self.named()).await? {
             MasterResponse::Database(info) => {

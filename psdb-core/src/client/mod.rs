@@ -31,6 +31,7 @@ mod indexes;
 mod lock;
 mod long_poll;
 mod map_cache;
+mod own_databases;
 mod page_token;
 mod paging;
 mod patch;
@@ -48,6 +49,7 @@ mod snapshot;
 mod stale;
 mod status;
 mod typed;
+mod unfinished_restore;
 mod write;
 mod write_id;
 

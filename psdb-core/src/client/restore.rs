@@ -1,7 +1,7 @@
 //! Restores databases from a backup, into a cluster with any number of nodes and shards.
 //!
 //! ```text
-//! 1. note in the database `psdb-restore` which backup is being restored
+//! 1. note in the cluster which backup is being restored (`unfinished_restore`)
 //! 2. create the databases with their indexes and settings
 //! 3. write the documents, exactly as they were, each to the shard where it now belongs
 //! 4. compare counts and digests with the backup
@@ -22,29 +22,25 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::future::{join, try_join_all};
-use serde::{Deserialize, Serialize};
 
 use super::Client;
 use super::backup::{BackupProgress, Report};
-use super::database::{Database, shard_of};
+use super::database::shard_of;
 use super::idempotency::NamedRequest;
 use super::map_cache::Route;
 use super::router::Router;
 use super::saved_users::{self, UsersLeftOut};
 use super::snapshot::ShardSnapshot;
-use crate::backup::{self, Manifest, SavedBlock, SavedDatabase};
+use super::unfinished_restore::{Note, UnfinishedRestore, denied_as};
+use crate::backup::{self, Manifest, SavedBackup, SavedBlock, SavedDatabase};
 use crate::codec::EncodedDocument;
 use crate::env::{Disk, Instant, RealDisk};
 use crate::protocol::{
     DatabaseTotals, MasterRequest, MasterResponse, SavedUsers, WriteOp, WriteReceipt,
 };
 use crate::query::id_of;
-use crate::types::{DatabaseId, DocumentId, Error, Result, ShardId};
+use crate::types::{DatabaseId, DocumentId, Error, Result, ShardId, validate_database_name};
 
-/// The database that exists while a restore is not complete.
-pub(super) const UNFINISHED_RESTORE: &str = "psdb-restore";
-/// The id of the only document in it.
-const NOTE: &str = "restore";
 /// How many bytes of documents are read and written at once.
 const BYTES_AT_ONCE: u64 = 4 << 20;
 /// How often the note is brought up to date.
@@ -71,6 +67,9 @@ pub struct Restore {
 pub struct RestoreSummary {
     /// The number of the backup in its directory.
     pub number: u64,
+    /// Whether the backup is partial: it has all databases, but its user was not allowed to save
+    /// the users.
+    pub is_partial: bool,
     /// The restored databases.
     pub databases: Vec<String>,
     /// How many documents they have.
@@ -87,20 +86,6 @@ pub struct RestoreSummary {
     pub took: Duration,
 }
 
-/// The note of an unfinished restore.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-struct Note {
-    _id: String,
-    /// Which backup of which cluster.
-    backup: String,
-    databases: Vec<String>,
-    /// Whether requests without a user are to be refused at the end.
-    #[serde(default)]
-    requires_users: bool,
-    /// How many blocks are done.
-    blocks: u64,
-}
-
 impl Client {
     /// Restores the newest backup of a directory: its databases with their documents, indexes and
     /// settings. Documents keep their versions and times.
@@ -110,18 +95,19 @@ impl Client {
     /// `cluster`. An embedded database has no users, and leaves them out.
     ///
     /// No database may have the name of one that is restored. A restore that was interrupted
-    /// continues when this is called again; until it is complete there is a database
-    /// `psdb-restore`.
+    /// continues when this is called again, or is abandoned with [`Client::abandon_restore`]. Until
+    /// then [`Client::status`] reports it, and backups are refused.
     ///
     /// # Errors
     ///
     /// Awaiting it returns [`Error::DatabaseExists`], [`Error::Corrupt`] when the backup is
     /// damaged, [`Error::NewerFormat`] when a newer PSDB has written it, [`Error::InvalidRequest`]
     /// when the directory has no backup, [`Error::NotReady`] when another restore is not complete
-    /// or a worker is of an older release, and errors of writes.
+    /// or a worker is of an older release, [`Error::PermissionDenied`] without the right `admin`
+    /// for all databases, and errors of writes.
     pub fn restore_from(&self, directory: impl AsRef<Path>) -> Restore {
         Restore {
-            client: self.clone(),
+            client: self.for_many_writes(),
             directory: directory.as_ref().to_owned(),
             disk: Arc::new(RealDisk::new()),
             number: None,
@@ -172,30 +158,37 @@ impl Restore {
         let env = self.client.router.env();
         let begun = env.instant();
         let (disk, path, number) = (self.disk.clone(), self.directory.clone(), self.number);
-        let manifest = env.blocking(move || backup::read(&*disk, &path, number)).await?;
+        let SavedBackup { manifest, is_partial } =
+            env.blocking(move || backup::read(&*disk, &path, number)).await?;
 
         let databases = self.chosen(&manifest)?;
+        let names: Vec<String> = databases.iter().map(|database| database.name.clone()).collect();
+        names.iter().try_for_each(|name| validate_database_name(name))?;
         let is_whole = self.databases.is_empty();
         let users = if is_whole { manifest.users.clone() } else { SavedUsers::default() };
         let requires_users = saved_users::will_be_required(&self.client, &users).await?;
-        let mut note = self.begin(&manifest, &databases, requires_users).await?;
+        let note = Note::new(&manifest, names.clone(), requires_users);
+        let action = "restore a backup: that needs the right 'admin' for all databases";
+        let mut unfinished = self.begin(note).await.map_err(|error| denied_as(action, error))?;
+
         for database in &databases {
             self.create(database).await?;
         }
-        self.write_documents(&manifest, &databases, &mut note).await?;
+        self.write_documents(&manifest, &databases, &mut unfinished).await?;
         for database in &databases {
             self.check(database).await?;
         }
         let (added, left_out) = saved_users::add(&self.client, &users).await?;
-        self.client.delete_database(UNFINISHED_RESTORE).await?;
-        let requires_users = is_whole && left_out.is_none() && note.requires_users;
+        let requires_users = is_whole && left_out.is_none() && unfinished.note.requires_users;
+        unfinished.end().await?;
         if requires_users {
             saved_users::require(&self.client).await?;
         }
 
         Ok(RestoreSummary {
             number: manifest.number,
-            databases: databases.iter().map(|database| database.name.clone()).collect(),
+            is_partial,
+            databases: names,
             documents: databases.iter().map(|database| database.totals.documents).sum(),
             bytes: databases.iter().map(|database| database.totals.bytes).sum(),
             users: added,
@@ -217,61 +210,27 @@ impl Restore {
         self.databases.iter().map(find).collect()
     }
 
-    /// Notes that a restore has begun, or finds the note of this restore.
-    async fn begin(
-        &self,
-        manifest: &Manifest,
-        databases: &[&SavedDatabase],
-        requires_users: bool,
-    ) -> Result<Note> {
-        let Manifest { cluster, number, began_at, .. } = manifest;
-        let mut names: Vec<String> = databases.iter().map(|one| one.name.clone()).collect();
-        names.sort_unstable();
-        let backup = format!("{number} of {began_at} from cluster {cluster:016x}");
-        let note = Note { _id: NOTE.into(), backup, databases: names, requires_users, blocks: 0 };
-
-        let notes = self.notes();
-        match notes.get(&DocumentId::from(NOTE)).await {
-            Ok(Some(found)) if found.backup == note.backup && found.databases == note.databases => {
-                return Ok(found);
-            }
-            Ok(Some(found)) => {
-                return Err(Error::NotReady {
-                    what: "a restore".into(),
-                    reason: format!(
-                        "the restore of backup {} is not complete: complete it, or delete its \
-                         databases ({}) and the database {UNFINISHED_RESTORE}",
-                        found.backup,
-                        found.databases.join(", ")
-                    ),
-                });
-            }
-            // Without a note, no database was restored yet.
-            Ok(None) => self.check_names(databases).await?,
-            Err(error) if error.is_not_found() => {
-                self.check_names(databases).await?;
-                self.client.create_database(UNFINISHED_RESTORE).shards(1).await?;
-            }
-            Err(error) => return Err(error),
+    /// Notes that a restore has begun, or finds the note of this restore. Refuses it if a database
+    /// of a user has the name of one that is restored.
+    async fn begin(&self, note: Note) -> Result<UnfinishedRestore> {
+        let found = UnfinishedRestore::find(&self.client).await?;
+        if let Some(other) = &found
+            && (other.note.backup != note.backup || other.note.databases != note.databases)
+        {
+            return Err(other.refusal("another restore"));
         }
-        notes.insert_one(&note).await?;
-        Ok(note)
-    }
 
-    fn notes(&self) -> Database<Note> {
-        self.client.database(UNFINISHED_RESTORE).typed()
-    }
-
-    /// Checks that no database has the name of one that is restored.
-    async fn check_names(&self, databases: &[&SavedDatabase]) -> Result<()> {
-        let answer = self.client.ask(&MasterRequest::ListDatabases).await?;
-        let MasterResponse::Databases(existing) = answer else {
-            return Err(Error::unexpected_response("the masters"));
-        };
-        let is_taken = |one: &&&SavedDatabase| existing.iter().any(|info| info.name == one.name);
-        match databases.iter().find(is_taken) {
-            Some(taken) => Err(Error::DatabaseExists { name: taken.name.clone() }),
-            None => Ok(()),
+        for existing in self.client.databases_named(&note.databases).await? {
+            // The client may remember an earlier database of this name.
+            self.client.router.forget(&existing.name);
+            match &found {
+                Some(unfinished) if unfinished.owns(&existing).await? => {}
+                _ => return Err(Error::DatabaseExists { name: existing.name }),
+            }
+        }
+        match found {
+            Some(unfinished) => Ok(unfinished),
+            None => UnfinishedRestore::begin(&self.client, note).await,
         }
     }
 
@@ -304,13 +263,15 @@ impl Restore {
         &self,
         manifest: &Manifest,
         databases: &[&SavedDatabase],
-        note: &mut Note,
+        unfinished: &mut UnfinishedRestore,
     ) -> Result<()> {
         let targets = self.targets(databases).await?;
+        note_targets(unfinished, &targets).await?;
+
         let is_wanted = |block: &&SavedBlock| targets.contains_key(&block.totals.database);
         let wanted: Vec<&SavedBlock> = manifest.blocks.iter().filter(is_wanted).collect();
         let of_documents = wanted.iter().map(|block| block.totals.documents).sum();
-        let (done, mut left) = wanted.split_at(wanted.len().min(note.blocks as usize));
+        let (done, mut left) = wanted.split_at(wanted.len().min(unfinished.note.blocks as usize));
         let mut documents: u64 = done.iter().map(|block| block.totals.documents).sum();
 
         let env = self.client.router.env();
@@ -326,10 +287,10 @@ impl Restore {
             written?;
             current = next?;
 
-            note.blocks += blocks;
+            unfinished.note.blocks += blocks;
             self.report.progress(documents, of_documents);
             if env.instant().elapsed_since(noted) >= NOTE_INTERVAL {
-                self.notes().replace_one(&DocumentId::from(NOTE), note).await?;
+                unfinished.save().await?;
                 noted = env.instant();
             }
         }
@@ -434,7 +395,7 @@ impl Restore {
             what: format!("completing the restore of database '{}'", saved.name),
             reason: format!(
                 "it has {} documents and the backup has {}, or some differ: it was changed during \
-                 the restore; delete it and the database {UNFINISHED_RESTORE}, and restore again",
+                 the restore; run 'psdb restore --abandon', and restore again",
                 found.documents, saved.totals.documents
             ),
         })
@@ -467,6 +428,23 @@ pub(super) async fn write_restored(
 /// The place of a restored database.
 type Target = Arc<Route>;
 
+/// Notes which databases get the documents.
+async fn note_targets(
+    unfinished: &mut UnfinishedRestore,
+    targets: &BTreeMap<DatabaseId, Target>,
+) -> Result<()> {
+    let ids: Vec<DatabaseId> = targets.values().map(|target| target.info.id).collect();
+    let note = &mut unfinished.note;
+    match &note.created {
+        Some(created) if *created == ids => return Ok(()),
+        // A database may have been deleted and created again, so no block counts as done.
+        Some(_) => note.blocks = 0,
+        None => {}
+    }
+    note.created = Some(ids);
+    unfinished.save().await
+}
+
 /// Takes the next blocks to read at once.
 fn take_blocks(left: &mut &[&SavedBlock]) -> Vec<SavedBlock> {
     let mut bytes = 0;
@@ -487,7 +465,8 @@ fn changed_meanwhile(error: Error) -> Error {
     match error {
         Error::DocumentExists { id } => Error::NotReady {
             what: format!("restoring document '{id}'"),
-            reason: "it was changed during the restore; delete the database and restore again"
+            reason: "it was changed during the restore; run 'psdb restore --abandon', and restore \
+                     again"
                 .into(),
         },
         error => error,

@@ -18,7 +18,7 @@ use super::document::FromDocument;
 use super::long_poll::ReplicaAnswer;
 use super::query_handle::{QueryHandle, Responder};
 use crate::protocol::{DatabaseInfo, ShardRequest, ShardResponse};
-use crate::types::{Address, PlantedBug, Result, ShardId, is_planted, validate_database_name};
+use crate::types::{Address, PlantedBug, Result, ShardId, is_planted};
 
 /// One shard's answer to a request that was sent to all shards.
 pub(super) struct ShardAnswer {
@@ -41,7 +41,7 @@ impl<T: FromDocument> Database<T> {
         handle: Option<&QueryHandle>,
         request: impl Fn(&DatabaseInfo) -> ShardRequest,
     ) -> Result<Vec<ShardAnswer>> {
-        validate_database_name(self.name())?;
+        self.check_name()?;
         let deadline = self.router().deadline(self.timeout());
         self.router().fresh_route(self.name(), deadline).await?;
         let asked = self.router().with_route(self.name(), deadline, |route| {

@@ -11,7 +11,7 @@ use super::find::Find;
 use super::group::GroupBy;
 use crate::protocol::{ShardRequest, ShardResponse};
 use crate::query::{Aggregate, Lambda};
-use crate::types::{DocumentId, Error, Result, validate_database_name, validate_document_id};
+use crate::types::{DocumentId, Error, Result, validate_document_id};
 
 /// An answer, and how old it may be.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -39,7 +39,7 @@ impl<T: FromDocument> StaleReads<T> {
     pub async fn get(&self, id: &DocumentId) -> Result<Stale<Option<T>>> {
         let database = &self.database;
         validate_document_id(id.as_str())?;
-        validate_database_name(database.name())?;
+        database.check_name()?;
 
         let deadline = database.router().deadline(database.timeout());
         let found = database.router().with_route(database.name(), deadline, |route| async move {

@@ -98,6 +98,11 @@ pub enum Problem {
         /// What is wrong, in one sentence.
         problem: String,
     },
+    /// A restore runs, or was interrupted. Its databases lack documents, and backups are refused.
+    UnfinishedRestore {
+        /// The databases that it restores; empty if the client could not read their names.
+        databases: Vec<String>,
+    },
 }
 
 impl ClusterStatus {
@@ -143,6 +148,9 @@ impl Problem {
                 "look at its log, or move the replicas to another worker with 'shard move'"
             }
             Problem::Reported { .. } => "follow the text; the log of the node has details",
+            Problem::UnfinishedRestore { .. } => {
+                "if it does not run any more, run it again, or abandon it with 'restore --abandon'"
+            }
         }
     }
 
@@ -153,6 +161,7 @@ impl Problem {
             self,
             Problem::Worker { status: WorkerStatus::Suspect | WorkerStatus::Dead, .. }
                 | Problem::Reported { .. }
+                | Problem::UnfinishedRestore { .. }
         )
     }
 }
@@ -190,6 +199,12 @@ impl fmt::Display for Problem {
                 ShardList(shards)
             ),
             Problem::Reported { node, problem } => write!(f, "node '{node}': {problem}"),
+            Problem::UnfinishedRestore { databases } if databases.is_empty() => {
+                write!(f, "a restore is not complete")
+            }
+            Problem::UnfinishedRestore { databases } => {
+                write!(f, "a restore is not complete: {}", databases.join(", "))
+            }
         }
     }
 }
@@ -299,6 +314,7 @@ impl Client {
             problems.push(Problem::ShardsAtRisk { shards: at_risk });
         }
 
+        problems.extend(self.restore_problem(NODE_TIMEOUT).await?);
         let reported = self.reported_problems().await?.into_iter();
         problems.extend(reported.map(Problem::from));
         let warnings = self.warnings().await?.into_iter().map(Problem::from).collect();

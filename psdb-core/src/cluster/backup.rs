@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::Cluster;
-use crate::backup::{self, Manifest};
+use crate::backup::{self, Manifest, SavedBackup};
 use crate::client::{Backup, BackupProgress, Restore};
 use crate::env::{Disk, Env, RealDisk};
 use crate::protocol::SkippedDocuments;
@@ -35,6 +35,8 @@ pub struct VerifyBackup {
 pub struct VerifiedBackup {
     /// Its number in the directory.
     pub number: u64,
+    /// Whether it is partial: it has all databases, but its user was not allowed to save the users.
+    pub is_partial: bool,
     /// When it was begun.
     pub began_at: Timestamp,
     /// Each shard is as it was at one moment. All these moments are within this time.
@@ -163,7 +165,7 @@ impl VerifyBackup {
         let env = Env::real();
         let (disk, path, number) = (self.disk.clone(), self.directory.clone(), self.number);
         let read = move || {
-            let manifest = backup::read(&*disk, &path, number)?;
+            let SavedBackup { manifest, .. } = backup::read(&*disk, &path, number)?;
             backup::check_files(&*disk, &path, &manifest)?;
             Ok::<Manifest, Error>(manifest)
         };
@@ -224,6 +226,7 @@ impl VerifyBackup {
         let count = |saved: &backup::SavedDatabase| (saved.name.clone(), saved.totals.documents);
         Ok(VerifiedBackup {
             number: manifest.number,
+            is_partial: restored.is_partial,
             began_at: manifest.began_at,
             spread: manifest.spread,
             databases: manifest.databases.iter().map(count).collect(),

@@ -1,4 +1,4 @@
-//! Creates databases, and changes their indexes and how they may be read.
+//! Creates and lists databases, and changes their indexes and how they may be read.
 //!
 //! A change is checked and proposed, and the shards that it concerns are told, before the client
 //! gets its answer. If this is interrupted, the leader's tick continues it (`reconciler`). Shards
@@ -11,11 +11,15 @@ use std::time::Duration;
 
 use super::service::{Answer, Loads, incomplete};
 use super::{Core, placement};
-use crate::metadata::{Command, Metadata, Response};
-use crate::protocol::{DatabaseInfo, IndexDefinition, MasterRequest, RequestOwner};
+use crate::metadata::{Command, DatabaseRecord, Metadata, Response};
+use crate::protocol::{
+    DatabaseInfo, DatabaseState, IndexDefinition, MasterRequest, MasterResponse, RequestOwner,
+};
 use crate::raft::ScopedId;
 use crate::sharding::RingSpec;
-use crate::types::{Error, Outcome, RequestId, Result, ShardId, validate_database_name};
+use crate::types::{
+    Error, Outcome, OwnDatabase, RequestId, Result, ShardId, validate_database_name,
+};
 
 /// How long the answer to a change of indexes waits until the shards know of it.
 const TELL_TIMEOUT: Duration = Duration::from_secs(2);
@@ -29,6 +33,9 @@ impl Core {
         owner: RequestOwner,
         timeout: Duration,
     ) -> Answer<DatabaseInfo> {
+        if let MasterRequest::CreateDatabase { name, .. } = &request {
+            self.check_new_name(name, timeout).await?;
+        }
         let (id, command) = self.command_for(metadata, request)?;
         let id = ScopedId::new(id, owner, None);
         let database = self.propose_definition(id, &command, timeout).await?;
@@ -43,6 +50,14 @@ impl Core {
         }
     }
 
+    /// Checks the name of a new database. One of PSDB's own needs masters that know it.
+    async fn check_new_name(&self, name: &str, timeout: Duration) -> Answer<()> {
+        match OwnDatabase::named(name) {
+            Some(own) => self.require_level(own.level(), "a database of PSDB's own", timeout).await,
+            None => Ok(validate_database_name(name)?),
+        }
+    }
+
     /// Checks a request and returns the command that carries it out.
     fn command_for(
         &self,
@@ -51,7 +66,6 @@ impl Core {
     ) -> Result<(RequestId, Command)> {
         Ok(match request {
             MasterRequest::CreateDatabase { request, name, indexes, shards, deny_full_scan } => {
-                validate_database_name(&name)?;
                 let indexes =
                     indexes.into_iter().map(IndexDefinition::checked).collect::<Result<_>>()?;
                 let shards = self.choose_shards(metadata, shards)?;
@@ -137,6 +151,12 @@ impl Core {
         });
         Ok(placement::home_shards(count as usize, &loads.collect::<Vec<_>>()))
     }
+}
+
+/// The answer that lists these databases, except those that are being deleted.
+pub(super) fn list<'m>(records: impl Iterator<Item = &'m DatabaseRecord>) -> MasterResponse {
+    let living = records.filter(|record| record.info.state != DatabaseState::Deleting);
+    MasterResponse::Databases(living.map(|record| record.info.clone()).collect())
 }
 
 /// The documents and bytes of every shard. Replicas differ only by the entries that some have not

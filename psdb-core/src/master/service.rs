@@ -13,6 +13,7 @@ use std::time::Duration;
 use bytes::Bytes;
 
 use super::Core;
+use super::databases::list;
 use super::health::Health;
 use crate::codec::{PageKey, frame};
 use crate::metadata::{Command, Metadata, Registration, Response, moving_of};
@@ -61,11 +62,8 @@ impl Core {
             MasterRequest::GetDatabase { name } => {
                 Ok(MasterResponse::Database(find_database(&metadata, &name)?))
             }
-            MasterRequest::ListDatabases => {
-                let living = metadata.databases().map(|record| record.info.clone());
-                let living = living.filter(|info| info.state != DatabaseState::Deleting);
-                Ok(MasterResponse::Databases(living.collect()))
-            }
+            MasterRequest::ListDatabases => Ok(list(metadata.databases())),
+            MasterRequest::ListOwnDatabases => Ok(list(metadata.own_databases())),
             MasterRequest::ClearDatabase { request, name } => {
                 let removed =
                     self.clear(ScopedId::new(request, owner, None), name, timeout).await?;

@@ -24,7 +24,7 @@ use serde::{Deserialize, Serialize};
 use super::indexes::IndexNews;
 use super::{Metadata, Response, Settings, invalid, not_yet};
 use crate::protocol::{DatabaseInfo, DatabaseState, IndexDefinition};
-use crate::types::{DatabaseId, Error, Result, ShardId, Timestamp};
+use crate::types::{DatabaseId, Error, OwnDatabase, Result, ShardId, Timestamp};
 
 /// The result of a clearing.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -86,8 +86,17 @@ impl Metadata {
         self.databases.get(&id).map(Arc::as_ref)
     }
 
-    /// All databases in any state, sorted by name.
+    /// All databases of users in any state, sorted by name.
     pub fn databases(&self) -> impl Iterator<Item = &DatabaseRecord> {
+        self.by_name().filter(|record| !OwnDatabase::is_reserved(&record.info.name))
+    }
+
+    /// The databases that PSDB keeps for itself, in any state, sorted by name.
+    pub(crate) fn own_databases(&self) -> impl Iterator<Item = &DatabaseRecord> {
+        self.by_name().filter(|record| OwnDatabase::is_reserved(&record.info.name))
+    }
+
+    fn by_name(&self) -> impl Iterator<Item = &DatabaseRecord> {
         self.names.iter().filter_map(|(_, id)| self.database_by_id(*id))
     }
 

@@ -383,6 +383,7 @@ impl MasterRequest {
             | MasterRequest::ListMasters
             | MasterRequest::ListProblems
             | MasterRequest::GetRelease
+            | MasterRequest::ListOwnDatabases
             | MasterRequest::Access(
                 AccessRequest::List | AccessRequest::ListWarnings | AccessRequest::Save,
             ) => Need::Cluster,

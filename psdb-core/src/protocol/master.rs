@@ -256,7 +256,7 @@ pub enum MasterRequest {
         /// Its name.
         name: String,
     },
-    /// Returns all databases.
+    /// Returns all databases of users.
     ListDatabases,
     /// Removes all documents of a database.
     ClearDatabase {
@@ -369,6 +369,9 @@ pub enum MasterRequest {
     },
     /// Returns the release of the node that is asked. Nodes before 0.1.2 cannot read it.
     GetRelease,
+    /// Returns the databases that PSDB keeps for itself. Masters of earlier releases cannot read
+    /// it.
+    ListOwnDatabases,
 }
 
 /// The answer to a [`MasterRequest`], inside a [`super::Reply`].

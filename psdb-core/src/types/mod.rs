@@ -7,6 +7,7 @@
 //! - `value`: JSON values, with Python's equality and ordering. `value_serde`: how serde sees them.
 //! - `field_path`: the path to a field in a document.
 //! - `limits`: limits for documents and names, and their checks.
+//! - `own_database`: the databases that PSDB keeps for itself.
 //! - `error`: the one public error.
 //! - `planted_bug`: bugs that prove that tests find them.
 //!
@@ -17,6 +18,7 @@ mod field_path;
 mod ids;
 mod limits;
 mod nesting;
+mod own_database;
 mod planted_bug;
 mod timestamp;
 mod value;
@@ -36,6 +38,7 @@ pub use limits::{
 };
 pub(crate) use limits::{read_field_path, validate_defined_path};
 pub(crate) use nesting::nested;
+pub(crate) use own_database::OwnDatabase;
 #[cfg(feature = "planted-bugs")]
 pub use planted_bug::PlantedBug;
 #[cfg(not(feature = "planted-bugs"))]

@@ -1,5 +1,9 @@
 //! Proves that a backup of a running cluster can be restored into any other one, whatever happens
 //! meanwhile, and that a damaged or foreign one is refused.
+//!
+//! **See also:** `unfinished` for restores that are not complete.
+
+mod unfinished;
 
 use std::collections::BTreeMap;
 use std::future::IntoFuture;
@@ -247,21 +251,6 @@ async fn an_interrupted_restore_continues() {
     assert_eq!(refused, Error::DatabaseExists { name: "notes".into() });
 }
 
-/// A restore that was interrupted before it wrote its note has created no database. So it is not
-/// the owner of one that exists.
-#[tokio::test(start_paused = true)]
-async fn a_restore_without_a_note_changes_no_database() {
-    let disk = SimDisk::new();
-    backup(&small().await, &disk).await.expect("writes");
-    let target = Cluster::memory().await.expect("opens");
-    target.client().create_database("psdb-restore").await.expect("creates");
-    let notes = target.client().create_database("notes").await.expect("creates");
-
-    let refused = restore(&target, &disk).await.expect_err("the name is taken");
-    assert_eq!(refused, Error::DatabaseExists { name: "notes".into() });
-    assert_eq!(notes.count("lambda d: True").await.expect("counts").count, 0);
-}
-
 /// Creates a user, as soon as the cluster can have one.
 async fn create_user(cluster: &Cluster, name: &str, password: &str, rights: &[&str]) {
     let rights = rights.iter().map(|right| Right::parse(right).expect("a right")).collect();
@@ -476,4 +465,130 @@ async fn unchanged_databases_are_not_read_again() {
     let restored = Cluster::memory().await.expect("opens");
     restore(&restored, &disk).await.expect("restores");
     assert_eq!(content(&restored).await, content(&cluster).await);
+}
+
+/// The ways in which a file can be lost.
+#[derive(Clone, Copy, Debug)]
+enum Damage {
+    Removed,
+    Emptied,
+    Cut,
+    FirstByte,
+    LastByte,
+    Longer,
+}
+
+impl Damage {
+    const ALL: [Damage; 6] = [
+        Damage::Removed,
+        Damage::Emptied,
+        Damage::Cut,
+        Damage::FirstByte,
+        Damage::LastByte,
+        Damage::Longer,
+    ];
+
+    fn apply(self, disk: &SimDisk, path: &Path) {
+        let file = disk.open(path, OpenMode::Write).expect("opens");
+        let length = file.len().expect("has a length");
+        let change = |at| {
+            let mut byte = [0];
+            file.read_exact_at(&mut byte, at)?;
+            file.write_at(&[byte[0] ^ 0x10], at)
+        };
+        let applied = match self {
+            Damage::Removed => disk.remove(path),
+            Damage::Emptied => file.set_len(0),
+            Damage::Cut => file.set_len(length / 2),
+            Damage::FirstByte => change(0),
+            Damage::LastByte => change(length - 1),
+            Damage::Longer => file.set_len(length + 3),
+        };
+        applied.expect("the disk works");
+    }
+}
+
+/// Checks that the newest backup passes the verification, and has what the cluster has.
+async fn assert_restorable(cluster: &Cluster, disk: &SimDisk, case: &str) {
+    let verified = Cluster::verify_backup(DIRECTORY).on_disk(Arc::new(disk.clone())).await;
+    assert!(verified.is_ok(), "{case}: {verified:?}");
+    let restored = Cluster::memory().await.expect("opens");
+    restore(&restored, disk).await.expect("restores");
+    assert_eq!(content(&restored).await, content(cluster).await, "{case}");
+}
+
+/// Whatever happens to whichever file of earlier backups, the next backup can be restored: with
+/// unchanged databases, with unchanged blocks of a changed one, and after an interruption.
+#[tokio::test(start_paused = true)]
+async fn damaged_files_are_not_used_again() {
+    let cluster = Cluster::memory().await.expect("opens");
+    let client = cluster.client();
+    let quiet = client.create_database("quiet").shards(1).await.expect("creates");
+    quiet.insert_one(&json!({"n": 1})).await.expect("inserts");
+    // Each of these large documents is a block.
+    let busy = client.create_database("busy").shards(1).await.expect("creates");
+    for id in ["a", "b"] {
+        busy.insert_one(&json!({"_id": id, "text": "x".repeat(270_000)})).await.expect("inserts");
+    }
+
+    // The file of backup 1 has a block that backup 2 does not use. Backup 3 has no manifest.
+    let sound = SimDisk::new();
+    for number in 1..=3 {
+        busy.update_one(&"b".into(), &json!({"n": number})).await.expect("updates");
+        assert!(backup(&cluster, &sound).await.expect("writes").damaged_files.is_empty());
+    }
+    sound.remove(&Path::new(DIRECTORY).join("backup-000003.psdb")).expect("removes");
+
+    for path in files(&sound) {
+        for damage in Damage::ALL {
+            let case = format!("{} {damage:?}", path.display());
+            let disk = sound.backup();
+            damage.apply(&disk, &path);
+            let written = backup(&cluster, &disk).await;
+            let written = written.unwrap_or_else(|error| panic!("{case}: {error}"));
+            assert_restorable(&cluster, &disk, &case).await;
+
+            assert!(written.damaged_files.iter().all(|file| *file == path), "{case}: {written:?}");
+            if case.contains("documents-000001") {
+                assert_eq!(written.damaged_files.len(), 1, "{case}");
+            }
+        }
+    }
+}
+
+/// A damaged manifest does not stop backups, and does not open the directory to another cluster.
+#[tokio::test(start_paused = true)]
+async fn a_backup_follows_a_damaged_manifest() {
+    let cluster = small().await;
+    let disk = SimDisk::new();
+    backup(&cluster, &disk).await.expect("writes");
+    backup(&cluster, &disk).await.expect("writes");
+    let manifest = Path::new(DIRECTORY).join("backup-000002.psdb");
+    Damage::LastByte.apply(&disk, &manifest);
+
+    let other = backup(&small().await, &disk).await.expect_err("backup 1 names the cluster");
+    assert!(other.to_string().contains("another cluster"), "{other}");
+    let written = backup(&cluster, &disk).await.expect("uses backup 1");
+    assert_eq!((written.number, written.written_bytes), (3, 0));
+    assert_eq!(written.damaged_files, [manifest]);
+    assert_restorable(&cluster, &disk, "after a damaged manifest").await;
+}
+
+/// After a failed sync a file can be read, but the disk does not have all of it. The next backup
+/// does not rely on it.
+#[tokio::test(start_paused = true)]
+async fn blocks_of_a_failed_sync_are_not_used_again() {
+    let cluster = small().await;
+    for seed in 1..=8 {
+        let disk = SimDisk::with_seed(seed);
+        disk.create_dir_all(Path::new(DIRECTORY)).expect("creates");
+        disk.fail_at(1, Fault::SyncError);
+        backup(&cluster, &disk).await.expect_err("its documents are not durable");
+
+        let written = backup(&cluster, &disk).await.expect("writes");
+        assert!(written.written_bytes > 0, "{written:?}");
+        disk.power_loss(seed);
+        disk.power_on();
+        assert_restorable(&cluster, &disk, &format!("seed {seed}")).await;
+    }
 }

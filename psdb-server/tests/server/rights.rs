@@ -386,6 +386,7 @@ fn master_messages() -> Vec<(MasterRequest, &'static str)> {
         (MasterRequest::ListWorkers, "cluster"),
         (MasterRequest::ListMasters, "cluster"),
         (MasterRequest::ListShards, "all"),
+        (MasterRequest::ListOwnDatabases, "cluster"),
         (MasterRequest::Lock(release), "write admin"),
         (MasterRequest::Lock(LockRequest::List), "all"),
         (MasterRequest::Introduce(introduction), ""),

@@ -1,0 +1,241 @@
+//! Proves that an unfinished restore is hidden in lists, shown by `status`, continued or abandoned,
+//! and that it never harms a database of a user.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use psdb_core::client::Problem;
+use psdb_core::codec::frame;
+use psdb_core::env::{Disk as _, SimDisk};
+use psdb_core::protocol::{MasterRequest, MasterResponse, Reply};
+use psdb_core::transport::{BoxFuture, Message, Service, Transport, TransportError};
+use psdb_core::{Address, Client, ClientOptions, Cluster, Error, validate_database_name};
+use serde_json::{Value, json};
+
+use super::{DIRECTORY, backup, content, files, restore, small};
+use crate::three_and_three;
+
+/// The name that release 0.1.1 uses for the note of a restore.
+const OLD_NAME: &str = "psdb-restore";
+/// The name that PSDB uses for it.
+const OWN_NAME: &str = "$restore";
+
+/// A transport to masters that check names as release 0.1.1 does.
+#[derive(Debug)]
+struct OlderMasters(Arc<dyn Transport>);
+
+impl Transport for OlderMasters {
+    fn call(&self, to: &Address, message: Message) -> BoxFuture<'_, Result<Bytes, TransportError>> {
+        if message.service == Service::Master
+            && let Ok(MasterRequest::CreateDatabase { name, .. }) = frame::decode(&message.body)
+            && let Err(error) = validate_database_name(&name)
+        {
+            let reply = frame::encode(&Reply::<MasterResponse>::Failed(error));
+            return Box::pin(std::future::ready(Ok(reply)));
+        }
+        self.0.call(to, message)
+    }
+}
+
+fn client_of_older_masters(cluster: &Cluster) -> Client {
+    let transport = Arc::new(OlderMasters(cluster.transport("older")));
+    let masters = vec![Address::from("master-1")];
+    Client::new(cluster.env().clone(), transport, masters, ClientOptions::default())
+}
+
+/// A small database, and a disk with its backup.
+async fn saved() -> (Cluster, SimDisk) {
+    let source = small().await;
+    let disk = SimDisk::new();
+    backup(&source, &disk).await.expect("writes");
+    (source, disk)
+}
+
+/// Begins a restore that fails after it has created its databases.
+async fn interrupt_restore(client: &Client, disk: &SimDisk) {
+    let broken = disk.backup();
+    for path in files(disk).iter().filter(|path| path.to_string_lossy().contains("documents-")) {
+        broken.remove(path).expect("removes");
+    }
+    let failed = client.restore_from(DIRECTORY).on_disk(Arc::new(broken)).await;
+    assert!(matches!(failed, Err(Error::Corrupt { .. })), "{failed:?}");
+}
+
+async fn names(cluster: &Cluster) -> Vec<String> {
+    content(cluster).await.into_keys().collect()
+}
+
+async fn problems(cluster: &Cluster) -> Vec<Problem> {
+    cluster.client().status().await.expect("answers").problems
+}
+
+fn of_notes() -> Problem {
+    Problem::UnfinishedRestore { databases: vec!["notes".into()] }
+}
+
+/// A database `psdb-restore` of a user is saved and restored, and other restores leave it alone.
+#[tokio::test(start_paused = true)]
+async fn a_database_called_psdb_restore_belongs_to_its_user() {
+    let (_, disk) = saved().await;
+    let similar = json!({"_id": "restore", "backup": "mine", "databases": ["notes"], "blocks": 0});
+    for document in [None, Some(json!({"_id": "restore", "n": 1})), Some(similar)] {
+        let cluster = Cluster::memory().await.expect("opens");
+        let mine = cluster.client().create_database(OLD_NAME).shards(1).await.expect("creates");
+        if let Some(document) = &document {
+            mine.insert_one(document).await.expect("inserts");
+        }
+        let before = content(&cluster).await;
+
+        restore(&cluster, &disk).await.expect("restores");
+        assert_eq!(problems(&cluster).await, []);
+        assert_eq!(cluster.client().abandon_restore().await, Ok(None));
+        assert_eq!(content(&cluster).await.get(OLD_NAME), before.get(OLD_NAME), "{document:?}");
+
+        let second = SimDisk::new();
+        backup(&cluster, &second).await.expect("writes");
+        let restored = Cluster::memory().await.expect("opens");
+        restore(&restored, &second).await.expect("restores");
+        assert_eq!(content(&restored).await, content(&cluster).await);
+    }
+}
+
+/// No public method creates, lists, counts, reads or changes a database of PSDB's own.
+#[tokio::test(start_paused = true)]
+async fn the_database_of_the_note_is_hidden() {
+    let (_, disk) = saved().await;
+    let cluster = Cluster::memory().await.expect("opens");
+    let client = cluster.client();
+    let created = client.create_database(OWN_NAME).await;
+    assert!(matches!(created, Err(Error::InvalidName { .. })), "{created:?}");
+    interrupt_restore(&client, &disk).await;
+
+    assert_eq!(names(&cluster).await, ["notes"]);
+    assert_eq!(client.database_names().await.expect("lists").len(), 1);
+    let shards = client.shards().await.expect("lists");
+    let notes = client.get_database("notes").await.expect("exists");
+    assert_eq!(shards.iter().map(|shard| shard.databases).sum::<u64>(), notes.shards.len() as u64);
+
+    let missing = Some(Error::DatabaseNotFound { name: OWN_NAME.into() });
+    assert_eq!(client.get_database(OWN_NAME).await.err(), missing);
+    assert_eq!(client.clear_database(OWN_NAME).await.err(), missing);
+    assert_eq!(client.delete_database(OWN_NAME).await.err(), missing);
+    let own = client.database(OWN_NAME);
+    for refusal in [
+        client.open_or_create(OWN_NAME).await.err(),
+        own.get(&"restore".into()).await.err(),
+        own.count_all().await.err(),
+        own.insert_one(&json!({})).await.err(),
+        own.delete_one(&"restore".into()).await.err(),
+        own.set_deny_full_scan(true).await.err(),
+    ] {
+        assert!(matches!(refusal, Some(Error::InvalidName { .. })), "{refusal:?}");
+    }
+    assert_eq!(problems(&cluster).await, [of_notes()]);
+}
+
+/// A restore that is abandoned leaves nothing behind, and deletes nothing else.
+#[tokio::test(start_paused = true)]
+async fn an_unfinished_restore_is_abandoned() {
+    let (source, disk) = saved().await;
+    let cluster = three_and_three(950).start().await.expect("starts");
+    let client = cluster.client();
+    client.create_database("films").await.expect("creates");
+    interrupt_restore(&client, &disk).await;
+    assert!(problems(&cluster).await.contains(&of_notes()));
+
+    let deleted = cluster.new_client().abandon_restore().await;
+    assert_eq!(deleted, Ok(Some(vec!["notes".to_owned()])));
+    assert_eq!(names(&cluster).await, ["films"]);
+    assert!(!problems(&cluster).await.contains(&of_notes()));
+    assert_eq!(client.abandon_restore().await, Ok(None));
+    backup(&cluster, &SimDisk::new()).await.expect("it is possible again");
+    restore(&cluster, &disk).await.expect("it begins again");
+    assert_eq!(content(&cluster).await["notes"], content(&source).await["notes"]);
+}
+
+/// A user deletes a database of an unfinished restore, and creates another one of its name.
+#[tokio::test(start_paused = true)]
+async fn a_later_database_of_the_same_name_is_not_touched() {
+    let (_, disk) = saved().await;
+    let cluster = Cluster::memory().await.expect("opens");
+    let client = cluster.client();
+    interrupt_restore(&client, &disk).await;
+    client.delete_database("notes").await.expect("deletes");
+    let mine = client.create_database("notes").await.expect("creates");
+    mine.insert_one(&json!({"_id": "mine"})).await.expect("inserts");
+    let before = content(&cluster).await;
+
+    let refused = restore(&cluster, &disk).await.expect_err("the name is taken");
+    assert_eq!(refused, Error::DatabaseExists { name: "notes".into() });
+    assert_eq!(client.abandon_restore().await, Ok(Some(Vec::new())));
+    assert_eq!(content(&cluster).await, before);
+}
+
+/// A note that a user has copied into `psdb-restore` does not delete an older database.
+#[tokio::test(start_paused = true)]
+async fn an_older_database_is_not_abandoned() {
+    let cluster = small().await;
+    let before = content(&cluster).await;
+    let old = cluster.client().create_database(OLD_NAME).shards(1).await.expect("creates");
+    let backup = "1 of 2026-01-01T00:00:00.000Z from cluster 0123456789abcdef";
+    let note = json!({"_id": "restore", "backup": backup, "databases": ["notes"], "blocks": 0});
+    old.insert_one(&note).await.expect("inserts");
+
+    assert_eq!(cluster.client().abandon_restore().await, Ok(Some(Vec::new())));
+    assert_eq!(content(&cluster).await, before);
+}
+
+/// A restore that release 0.1.1 has begun is shown, continued and abandoned. That release may have
+/// put its note among the documents of a user, which stay.
+#[tokio::test(start_paused = true)]
+async fn an_unfinished_restore_of_release_0_1_1_is_recognized() {
+    let (source, disk) = saved().await;
+    for (is_shared, is_abandoned) in [(false, false), (false, true), (true, false), (true, true)] {
+        let cluster = three_and_three(960).start().await.expect("starts");
+        let client = cluster.client();
+        interrupt_restore(&client_of_older_masters(&cluster), &disk).await;
+
+        // The note has exactly the fields of that release.
+        let old = client.database(OLD_NAME).typed::<Value>();
+        let note = old.get(&"restore".into()).await.expect("reads").expect("there is a note");
+        let note = json!({
+            "backup": note["backup"], "databases": ["notes"], "requires_users": false, "blocks": 0
+        });
+        old.replace_one(&"restore".into(), &note).await.expect("replaces");
+        if is_shared {
+            old.insert_one(&json!({"_id": "mine"})).await.expect("inserts");
+        }
+
+        assert!(problems(&cluster).await.contains(&of_notes()));
+        let refused = backup(&cluster, &SimDisk::new()).await.expect_err("documents are missing");
+        assert!(matches!(refused, Error::NotReady { .. }), "{refused}");
+        if is_abandoned {
+            assert_eq!(client.abandon_restore().await, Ok(Some(vec!["notes".to_owned()])));
+        } else {
+            restore(&cluster, &disk).await.expect("continues");
+        }
+
+        let mut found = content(&cluster).await;
+        assert_eq!(found.remove(OLD_NAME).map(|old| old.documents.len()), is_shared.then_some(1));
+        let expected = content(&source).await.remove("notes").filter(|_| !is_abandoned);
+        assert_eq!(found.remove("notes"), expected);
+        assert!(!problems(&cluster).await.contains(&of_notes()));
+    }
+}
+
+/// A cluster of release 0.1.1 can be restored into, but not at the cost of a user's database.
+#[tokio::test(start_paused = true)]
+async fn a_restore_works_with_older_masters() {
+    let (source, disk) = saved().await;
+    let cluster = three_and_three(970).start().await.expect("starts");
+    let client = client_of_older_masters(&cluster);
+    let restore = || client.restore_from(DIRECTORY).on_disk(Arc::new(disk.clone()));
+
+    client.create_database(OLD_NAME).await.expect("creates");
+    let refused = restore().await.expect_err("there is no place for the note");
+    assert!(refused.to_string().contains("upgrade all nodes"), "{refused}");
+    client.delete_database(OLD_NAME).await.expect("it is still there");
+
+    restore().await.expect("restores");
+    assert_eq!(content(&cluster).await, content(&source).await);
+}
