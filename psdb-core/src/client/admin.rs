@@ -87,6 +87,7 @@ impl CreateDatabase {
 
     async fn create(self) -> Result<Database> {
         validate_database_name(&self.name)?;
+        IndexDefinition::check_count(self.indexes.len())?;
         let define = |fields: &Vec<String>| IndexDefinition::new(None, fields.iter().cloned());
         let indexes = self.indexes.iter().map(define).collect::<Result<Vec<_>>>()?;
 

@@ -66,6 +66,7 @@ impl Core {
     ) -> Result<(RequestId, Command)> {
         Ok(match request {
             MasterRequest::CreateDatabase { request, name, indexes, shards, deny_full_scan } => {
+                IndexDefinition::check_count(indexes.len())?;
                 let indexes =
                     indexes.into_iter().map(IndexDefinition::checked).collect::<Result<_>>()?;
                 let shards = self.choose_shards(metadata, shards)?;

@@ -97,15 +97,22 @@ impl IndexDefinition {
         IndexDefinition { fields, ..self }
     }
 
+    /// Checks the number of the indexes of one database. Call it before their lambdas are compiled.
+    pub(crate) fn check_count(count: usize) -> Result<()> {
+        let limit = Limits::INDEXES;
+        if count <= limit {
+            return Ok(());
+        }
+        Err(Error::InvalidRequest {
+            reason: format!("{count} indexes; a database has at most {limit}"),
+        })
+    }
+
     /// Checks all indexes of one database: their number, that each has fields, and that no name is
     /// used twice.
     pub(crate) fn check_all(indexes: &[IndexDefinition]) -> Result<()> {
         let refuse = |reason: String| Err(Error::InvalidRequest { reason });
-        if indexes.len() > Limits::INDEXES {
-            let count = indexes.len();
-            let limit = Limits::INDEXES;
-            return refuse(format!("{count} indexes; a database has at most {limit}"));
-        }
+        IndexDefinition::check_count(indexes.len())?;
         for (position, IndexDefinition { name, fields }) in indexes.iter().enumerate() {
             if fields.is_empty() {
                 return refuse(format!("index '{name}' has no fields"));

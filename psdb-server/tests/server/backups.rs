@@ -15,6 +15,7 @@ use serde_json::json;
 
 use super::support::deadline::eventually;
 use super::support::processes::{Process, Processes};
+use super::support::released::Released;
 
 const TIMEOUT: Duration = Duration::from_mins(1);
 /// The exit code of a node whose folder belongs to another cluster.
@@ -164,13 +165,7 @@ async fn only_an_administrator_abandons_a_restore() {
     let single = user(&cluster, "single", &["admin:notes"]).await;
     let owner = user(&cluster, "owner", &["admin"]).await;
 
-    owner.delete_database("notes").await.expect("deletes");
-    for file in fs::read_dir(&saved).expect("lists").map(|file| file.expect("lists")) {
-        if file.file_name().to_string_lossy().starts_with("documents-") {
-            fs::remove_file(file.path()).expect("removes");
-        }
-    }
-    owner.restore_from(&saved).await.expect_err("a file is missing");
+    fail_to_restore(&owner, &saved).await;
     let problems = operator.status().await.expect("answers").problems;
     assert!(problems.contains(&Problem::UnfinishedRestore { databases: Vec::new() }));
     assert!(Right::parse("read:$restore").is_err());
@@ -179,6 +174,38 @@ async fn only_an_administrator_abandons_a_restore() {
         assert!(refusal.to_string().contains("'admin' for all databases"), "{refusal}");
     }
     assert_eq!(owner.abandon_restore().await, Ok(Some(vec!["notes".to_owned()])));
+}
+
+/// A node of 0.1.1 would show a database of PSDB's own to users, so there is none while it runs.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_restore_beside_a_node_of_0_1_1_has_its_note_where_that_release_looks() {
+    let released = match Released::unpack("16d7c18") {
+        Ok(released) => released,
+        Err(reason) => return println!("SKIPPED backups: {reason}"),
+    };
+    let mut cluster = Processes::describe(1, 1, 2);
+    cluster.node("w1").replace_program(&released.server);
+    cluster.start_all().await;
+    let client = cluster.serving(&["m1"], |client| client.create_database("notes")).await;
+    client.database("notes").insert_one(&json!({"n": 1})).await.expect("inserts");
+
+    let saved = cluster.directory().join("saved");
+    client.backup_to(&saved).await.expect("writes");
+    fail_to_restore(&client, &saved).await;
+    client.get_database("psdb-restore").await.expect("it has the note");
+    assert_eq!(client.abandon_restore().await, Ok(Some(vec!["notes".to_owned()])));
+    assert_eq!(client.list_databases().await, Ok(Vec::new()));
+}
+
+/// Deletes the database `notes`, and restores it from a backup that has lost its documents.
+async fn fail_to_restore(client: &Client, saved: &Path) {
+    client.delete_database("notes").await.expect("deletes");
+    for file in fs::read_dir(saved).expect("lists").map(|file| file.expect("lists")) {
+        if file.file_name().to_string_lossy().starts_with("documents-") {
+            fs::remove_file(file.path()).expect("removes");
+        }
+    }
+    client.restore_from(saved).await.expect_err("a file is missing");
 }
 
 fn mode(path: &Path) -> u32 {
