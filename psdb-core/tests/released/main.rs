@@ -6,6 +6,7 @@
 //! same embedded database after it was used by a build that writes frames of version 3.
 //! `level-2/` and `level-3/` have databases that were closed while a build with that level made an
 //! index. `level-4/` is the embedded database of 16d7c18 after it was used by a build of level 4.
+//! It also has `restoring/`, where the restore of a database `notes` has failed.
 //!
 //! ```text
 //! embedded.tar.xz   embedded/            an embedded database, closed properly
@@ -200,4 +201,12 @@ async fn an_index_of_every_level_is_finished() {
         cluster.close().await.expect("closes");
         check_files(&directory);
     }
+}
+
+#[tokio::test]
+async fn an_unfinished_restore_of_level_4_is_recognized() {
+    let place = unpack("level-4/embedded.tar.xz");
+    let cluster = Cluster::open(place.path().join("restoring")).await.expect("opens");
+    assert_eq!(cluster.client().abandon_restore().await, Ok(Some(vec!["notes".to_owned()])));
+    cluster.close().await.expect("closes");
 }
