@@ -89,7 +89,7 @@ impl NamedRequest {
 
     /// Who sends the write.
     pub(super) fn owner(self) -> RequestOwner {
-        RequestOwner { user: self.user, is_first: !self.retry }
+        RequestOwner { user: self.user, has_key: true, is_first: !self.retry }
     }
 
     /// How long ago the write was first sent, if that is known.

@@ -19,11 +19,13 @@ use crate::codec::frame;
 /// that equals one of another user.
 pub type UserKey = Hidden<[u8; 16]>;
 
-/// Who sends a write. The default is a client without a user that may have sent it before.
+/// Who sends a write. The default is a client without a user and without an idempotency key.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RequestOwner {
     /// The user; `None` for a request without a user.
     pub user: Option<UserKey>,
+    /// Whether the request id is made from an idempotency key of the caller.
+    pub has_key: bool,
     /// Whether the caller has said that it sends this idempotency key for the first time.
     pub is_first: bool,
 }

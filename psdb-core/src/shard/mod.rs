@@ -91,6 +91,11 @@ pub struct Shard {
 }
 
 impl Shard {
+    /// Whether a database was closed here permanently.
+    pub(crate) fn has_closed(&self, id: DatabaseId) -> bool {
+        self.databases.get(&id).is_none() && self.closed.contains(id)
+    }
+
     /// The size of one database.
     ///
     /// # Errors

@@ -81,10 +81,13 @@ impl Core {
         timeout: Duration,
     ) -> Answer<ShardResponse> {
         let (owner, request) = request.split_owner();
-        let scoped = |id, database| ScopedId::new(id, owner.unwrap_or_default(), Some(database));
-        if owner.is_some() && replica.level() < SCOPES_LEVEL {
-            // A new shard keeps the ids of different owners apart from its first write on.
-            Box::pin(replica.finish_raise()).await;
+        let owner = owner.unwrap_or_default();
+        let scoped = |id, database| ScopedId::new(id, owner, Some(database));
+        if owner.has_key
+            && let ShardRequest::Write { database, .. } | ShardRequest::Change { database, .. } =
+                &request
+        {
+            Box::pin(admit_key(replica, *database)).await?;
         }
 
         match request {
@@ -283,6 +286,21 @@ impl Core {
         replica.hand_over(to, take_over).await?;
         Ok(ShardResponse::HandedOver)
     }
+}
+
+/// Prepares a write with an idempotency key.
+async fn admit_key(replica: &Group<Shard>, database: DatabaseId) -> Result<()> {
+    // A new shard keeps the keys of different owners apart from its first write on.
+    if replica.level() < SCOPES_LEVEL {
+        replica.finish_raise().await;
+    }
+
+    // The client has the id of a deleted database, and the key may have an answer from there. It
+    // has to learn that, since the write is for the database that has this name now.
+    if replica.look(|shard| shard.has_closed(database)).1 {
+        return Err(Error::DatabaseGone { database });
+    }
+    Ok(())
 }
 
 async fn database_changed(

@@ -96,6 +96,28 @@ async fn the_same_key_of_another_user_or_database_is_another_write() {
     }
 }
 
+/// The writer does not know that its database was deleted, and that another one has the name now.
+#[tokio::test(start_paused = true)]
+async fn a_key_of_a_deleted_database_does_not_swallow_a_write_to_the_next_one() {
+    let cluster = Cluster::builder().masters(1).workers(1).replicas(1).shards(1).start().await;
+    let cluster = cluster.expect("starts");
+    let administrator = cluster.new_client();
+
+    for call in WRITES {
+        let mut expected = None;
+        for retry in [false, false, true] {
+            let database = administrator.create_database(call).await.expect("creates");
+            database.insert_one(&json!({"_id": "ada", "n": 0})).await.expect("inserts");
+            let named = writer(&cluster, 1, "order-1", retry).database(call);
+            write(call, &named, "ada").await.expect(call);
+
+            let found = versions(&database).await;
+            assert_eq!(expected.get_or_insert(found.clone()), &found, "{call}, retry: {retry}");
+            administrator.delete_database(call).await.expect("deletes");
+        }
+    }
+}
+
 /// The keys of other changes belong to the user alone.
 #[tokio::test(start_paused = true)]
 async fn a_repeated_deletion_spares_the_next_database_of_that_name() {

@@ -66,7 +66,7 @@ fn id(client: u64, sequence: u64, observed: u64) -> RequestId {
 }
 
 fn scoped(id: RequestId, user: u8, database: u64, is_first: bool) -> ScopedId {
-    let owner = RequestOwner { user: Some(Hidden([user; 16])), is_first };
+    let owner = RequestOwner { user: Some(Hidden([user; 16])), has_key: true, is_first };
     ScopedId::new(id, owner, Some(DatabaseId(database)))
 }
 
