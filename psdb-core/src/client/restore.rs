@@ -13,7 +13,7 @@
 //!
 //! Invariant: a restore that succeeds leaves exactly the documents of the backup.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::future::{Future, IntoFuture};
 use std::path::{Path, PathBuf};
 use std::pin::Pin;
@@ -171,12 +171,9 @@ impl Restore {
         let action = "restore a backup: that needs the right 'admin' for all databases";
         let mut unfinished = self.begin(note).await.map_err(|error| denied_as(action, error))?;
 
-        for database in &databases {
-            self.create(database).await?;
-        }
-        self.write_documents(&manifest, &databases, &mut unfinished).await?;
-        for database in &databases {
-            self.check(database).await?;
+        let mut created = Vec::new();
+        if let Err(error) = self.fill(&manifest, &databases, &mut unfinished, &mut created).await {
+            return Err(unfinished.failure(error, &created).await);
         }
         let (added, left_out) = saved_users::add(&self.client, &users).await?;
         let requires_users = is_whole && left_out.is_none() && unfinished.note.requires_users;
@@ -198,6 +195,25 @@ impl Restore {
         })
     }
 
+    /// Creates, fills and checks the databases. Adds the ids of those that it creates to `created`.
+    async fn fill(
+        &self,
+        manifest: &Manifest,
+        databases: &[&SavedDatabase],
+        unfinished: &mut UnfinishedRestore,
+        created: &mut Vec<DatabaseId>,
+    ) -> Result<()> {
+        for database in databases {
+            created.extend(self.create(database).await?);
+        }
+        self.write_documents(manifest, databases, unfinished).await?;
+        for database in databases {
+            self.check(database).await?;
+        }
+        // This fails if another call has begun to abandon the restore.
+        unfinished.save().await
+    }
+
     /// The databases to restore.
     fn chosen<'m>(&self, manifest: &'m Manifest) -> Result<Vec<&'m SavedDatabase>> {
         if self.databases.is_empty() {
@@ -207,7 +223,8 @@ impl Restore {
             let found = manifest.databases.iter().find(|database| database.name == *name);
             found.ok_or_else(|| Error::DatabaseNotFound { name: name.clone() })
         };
-        self.databases.iter().map(find).collect()
+        let mut named = BTreeSet::new();
+        self.databases.iter().filter(|name| named.insert(*name)).map(find).collect()
     }
 
     /// Notes that a restore has begun, or finds the note of this restore. Refuses it if a database
@@ -234,8 +251,9 @@ impl Restore {
         }
     }
 
-    /// Creates a database with its indexes and settings, unless an interrupted restore did it.
-    async fn create(&self, saved: &SavedDatabase) -> Result<()> {
+    /// Creates a database with its indexes and settings, and returns its id; `None` if an earlier
+    /// call has created it.
+    async fn create(&self, saved: &SavedDatabase) -> Result<Option<DatabaseId>> {
         let router = &self.client.router;
         let deadline = router.deadline(self.client.timeout);
         router.check_quoted_names(&saved.indexes, deadline).await?;
@@ -250,12 +268,15 @@ impl Restore {
             deny_full_scan: saved.deny_full_scan,
         };
         match router.command_masters_once(request, deadline, None).await {
-            Ok(MasterResponse::Database(info)) => router.learn(info),
-            Ok(_) => return Err(Error::unexpected_response("the masters")),
-            Err(Error::DatabaseExists { .. }) => {}
-            Err(error) => return Err(error),
+            Ok(MasterResponse::Database(info)) => {
+                let id = info.id;
+                router.learn(info);
+                Ok(Some(id))
+            }
+            Ok(_) => Err(Error::unexpected_response("the masters")),
+            Err(Error::DatabaseExists { .. }) => Ok(None),
+            Err(error) => Err(error),
         }
-        Ok(())
     }
 
     /// Writes all documents that are not written yet. While some are written, the next are read.
@@ -435,12 +456,11 @@ async fn note_targets(
 ) -> Result<()> {
     let ids: Vec<DatabaseId> = targets.values().map(|target| target.info.id).collect();
     let note = &mut unfinished.note;
-    match &note.created {
-        Some(created) if *created == ids => return Ok(()),
-        // A database may have been deleted and created again, so no block counts as done.
-        Some(_) => note.blocks = 0,
-        None => {}
+    // A database may have been deleted and created again. Then no block counts as done.
+    if note.is_abandoned || note.created.as_ref().is_some_and(|created| *created != ids) {
+        note.blocks = 0;
     }
+    note.is_abandoned = false;
     note.created = Some(ids);
     unfinished.save().await
 }

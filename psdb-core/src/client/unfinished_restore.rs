@@ -4,8 +4,10 @@
 //! keeps the note in an ordinary database `psdb-restore`. Such a note is recognized by its content.
 //! A restore also writes one there while nodes of that release are in the cluster.
 //!
-//! Invariant: documents of users are never deleted with the note, whatever their database is
-//! called.
+//! Invariants:
+//! 1. Documents of users are never deleted with the note, whatever their database is called.
+//! 2. A call changes the note only in the version that it knows. So a restore that still runs
+//!    notices when another call continues or abandons it, before it fills a new database.
 //!
 //! **See also:** `restore`, which continues where the note says.
 
@@ -13,7 +15,7 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use super::{Client, Database, Problem};
+use super::{Client, Database, Problem, Stored};
 use crate::backup::Manifest;
 use crate::protocol::{DatabaseInfo, MasterRequest, MasterResponse};
 use crate::types::{DatabaseId, DocumentId, Error, OwnDatabase, Result};
@@ -39,6 +41,9 @@ pub(super) struct Note {
     /// Whether requests without a user are to be refused at the end.
     #[serde(default)]
     pub(super) requires_users: bool,
+    /// Whether a call has begun to abandon the restore.
+    #[serde(default)]
+    pub(super) is_abandoned: bool,
     /// How many blocks are done.
     pub(super) blocks: u64,
 }
@@ -48,6 +53,8 @@ pub(super) struct UnfinishedRestore {
     client: Client,
     place: Place,
     pub(super) note: Note,
+    /// The version of the stored note.
+    version: u64,
 }
 
 /// The database that has the note.
@@ -68,7 +75,15 @@ impl Note {
         let backup = format!("{number} of {began_at}{FROM_CLUSTER}{cluster:016x}");
         databases.sort_unstable();
         let created = Some(Vec::new());
-        Note { _id: NOTE.into(), backup, databases, created, requires_users, blocks: 0 }
+        Note {
+            _id: NOTE.into(),
+            backup,
+            databases,
+            created,
+            requires_users,
+            is_abandoned: false,
+            blocks: 0,
+        }
     }
 
     /// Whether a restore has written it. A document of a user may have the same fields.
@@ -80,7 +95,7 @@ impl Note {
 }
 
 impl Place {
-    fn database(self, client: &Client) -> Database<Note> {
+    fn database(self, client: &Client) -> Database<Stored<Note>> {
         match self {
             Place::Own => client.own_database(OwnDatabase::Restore).typed(),
             Place::Ordinary => client.database(ORDINARY_NAME).typed(),
@@ -124,8 +139,9 @@ impl UnfinishedRestore {
     pub(super) async fn find(client: &Client) -> Result<Option<UnfinishedRestore>> {
         for place in [Place::Own, Place::Ordinary] {
             match place.database(client).get(&DocumentId::from(NOTE)).await {
-                Ok(Some(note)) if note.is_of_a_restore() => {
-                    return Ok(Some(UnfinishedRestore { client: client.clone(), place, note }));
+                Ok(Some(Stored { value: note, version, .. })) if note.is_of_a_restore() => {
+                    let client = client.clone();
+                    return Ok(Some(UnfinishedRestore { client, place, note, version }));
                 }
                 // There is no document with this id, or it belongs to a user.
                 Ok(_) | Err(Error::InvalidDocument { .. }) => {}
@@ -138,15 +154,61 @@ impl UnfinishedRestore {
 
     /// Notes that a restore begins.
     pub(super) async fn begin(client: &Client, note: Note) -> Result<UnfinishedRestore> {
-        let place = Place::create(client, &note).await?;
-        place.database(client).insert_one(&note).await?;
-        Ok(UnfinishedRestore { client: client.clone(), place, note })
+        let write = async {
+            let place = Place::create(client, &note).await?;
+            Ok::<_, Error>((place, place.database(client).insert_one(&note).await?.version))
+        };
+        let (place, version) = match write.await {
+            Ok(written) => written,
+            Err(error) if error.is_not_found() || matches!(error, Error::DocumentExists { .. }) => {
+                return Err(overtaken("another call has begun or abandoned a restore"));
+            }
+            Err(error) => return Err(error),
+        };
+        Ok(UnfinishedRestore { client: client.clone(), place, note, version })
     }
 
-    /// Stores the note as it is now.
-    pub(super) async fn save(&self) -> Result<()> {
+    /// Stores the note as it is now, unless another call has changed or removed it.
+    pub(super) async fn save(&mut self) -> Result<()> {
         let notes = self.place.database(&self.client);
-        notes.replace_one(&DocumentId::from(NOTE), &self.note).await.map(|_| ())
+        let saved = notes.replace_one(&DocumentId::from(NOTE), &self.note);
+        self.version = saved.if_version(self.version).await?.version;
+        Ok(())
+    }
+
+    /// Returns the error of a restore that has failed with `error`, and names another call if that
+    /// was the cause. If that call has abandoned the restore, it may have missed some of the
+    /// databases in `created`. They are still empty, and are deleted here.
+    pub(super) async fn failure(&self, error: Error, created: &[DatabaseId]) -> Error {
+        if !error.is_not_found() && !matches!(error, Error::VersionConflict { .. }) {
+            return error;
+        }
+        match UnfinishedRestore::find(&self.client).await {
+            Ok(Some(now)) if now.version == self.version => error,
+            Ok(Some(now)) if !now.note.is_abandoned => overtaken("another call continues it"),
+            Ok(_) => match self.delete_empty(created).await {
+                Ok(()) => overtaken("another call has abandoned or completed it"),
+                Err(error) => error,
+            },
+            Err(_unread) => error,
+        }
+    }
+
+    /// Deletes those of these databases that have no documents.
+    async fn delete_empty(&self, ids: &[DatabaseId]) -> Result<()> {
+        let client = &self.client;
+        for info in client.databases_named(&self.note.databases).await? {
+            let delete = async {
+                if ids.contains(&info.id)
+                    && client.database(&info.name).stats().await?.documents == 0
+                {
+                    client.delete_database(&info.name).await?;
+                }
+                Ok(())
+            };
+            unless_gone(delete.await)?;
+        }
+        Ok(())
     }
 
     /// Removes the note.
@@ -225,18 +287,32 @@ impl Client {
     }
 
     async fn abandon(&self) -> Result<Option<Vec<String>>> {
-        let Some(unfinished) = UnfinishedRestore::find(self).await? else {
-            // A restore may have been interrupted before it wrote its note.
-            self.delete_own_database(OwnDatabase::Restore).await?;
-            return Ok(None);
+        // Mark the note first. A restore that still runs then fills no further database.
+        let unfinished = loop {
+            let Some(mut unfinished) = UnfinishedRestore::find(self).await? else {
+                // A restore may have been interrupted before it wrote its note.
+                self.delete_own_database(OwnDatabase::Restore).await?;
+                return Ok(None);
+            };
+            unfinished.note.is_abandoned = true;
+            match unfinished.save().await {
+                Ok(()) => break unfinished,
+                Err(error) if error.is_not_found() => return Ok(None),
+                Err(Error::VersionConflict { .. }) => {}
+                Err(error) => return Err(error),
+            }
         };
 
         let mut deleted = Vec::new();
         for database in self.databases_named(&unfinished.note.databases).await? {
-            if unfinished.owns(&database).await? {
-                self.delete_database(&database.name).await?;
-                deleted.push(database.name);
-            }
+            let delete = async {
+                if unfinished.owns(&database).await? {
+                    self.delete_database(&database.name).await?;
+                    deleted.push(database.name.clone());
+                }
+                Ok(())
+            };
+            unless_gone(delete.await)?;
         }
         unfinished.end().await?;
         Ok(Some(deleted))
@@ -273,6 +349,16 @@ impl Client {
     pub(super) fn for_many_writes(&self) -> Client {
         Client { named: None, ..self.clone() }
     }
+}
+
+/// The error of a restore that another call has stopped.
+fn overtaken(reason: &str) -> Error {
+    Error::NotReady { what: "this restore".into(), reason: reason.into() }
+}
+
+/// Accepts that another call has deleted a database first.
+fn unless_gone(result: Result<()>) -> Result<()> {
+    result.or_else(|error| if error.is_not_found() { Ok(()) } else { Err(error) })
 }
 
 /// Replaces the action of a refusal, which would name the database of the note.

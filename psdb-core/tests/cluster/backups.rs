@@ -1,8 +1,10 @@
 //! Proves that a backup of a running cluster can be restored into any other one, whatever happens
 //! meanwhile, and that a damaged or foreign one is refused.
 //!
-//! **See also:** `unfinished` for restores that are not complete.
+//! **See also:** `unfinished` for restores that are not complete, `overlapping` for those that meet
+//! another call.
 
+mod overlapping;
 mod unfinished;
 
 use std::collections::BTreeMap;
