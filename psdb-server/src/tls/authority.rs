@@ -25,7 +25,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
-use psdb::tls::{provider, read_authorities};
+use psdb::tls::{provider, read_authorities, read_expiry};
 use rcgen::{
     BasicConstraints, CertificateParams, DnType, IsCa, Issuer, KeyIdMethod, KeyPair,
     KeyUsagePurpose, PublicKeyData, SignatureAlgorithm, SigningKey,
@@ -139,7 +139,11 @@ impl Authority {
             ));
         }
 
-        Ok(Authority { certificate, signer, algorithm, verifier, opened_at: UnixTime::now() })
+        let opened_at = UnixTime::now();
+        if read_expiry(certificate_file)? < opened_at {
+            return Err(format!("a certificate in {shown} has expired; renew or remove it"));
+        }
+        Ok(Authority { certificate, signer, algorithm, verifier, opened_at })
     }
 
     /// Returns a certificate for `key`, as PEM.

@@ -48,8 +48,13 @@ pub(crate) struct CertsArguments {
     )]
     pub(crate) hosts: Vec<String>,
     /// How many days the certificates are valid.
-    #[arg(long, value_name = "N", default_value_t = 365)]
+    #[arg(long, value_name = "N", default_value_t = 365, value_parser = days())]
     pub(crate) days: u32,
+}
+
+/// The numbers of days that a certificate can have. Its dates end with the year 9999.
+fn days() -> clap::builder::RangedI64ValueParser<u32> {
+    clap::value_parser!(u32).range(..=2_900_000)
 }
 
 /// Makes the files, and returns what it has made.

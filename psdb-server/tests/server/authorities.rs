@@ -129,3 +129,17 @@ fn an_authority_that_cannot_sign_is_refused() {
     fs::write(made.path("ca-key.pem"), "no key").expect("it is written");
     is_refused(&made.path(""), "m2", "has no private key");
 }
+
+#[test]
+fn an_expired_authority_is_refused() {
+    let key = rcgen::KeyPair::generate().expect("a key");
+    let mut params = rcgen::CertificateParams::default();
+    params.is_ca = rcgen::IsCa::Ca(rcgen::BasicConstraints::Unconstrained);
+    params.not_after = rcgen::date_time_ymd(2001, 1, 1);
+    let authority = params.self_signed(&key).expect("signs");
+
+    let directory = tempfile::tempdir().expect("a directory for the test");
+    fs::write(directory.path().join("ca.pem"), authority.pem()).expect("it is written");
+    fs::write(directory.path().join("ca-key.pem"), key.serialize_pem()).expect("it is written");
+    is_refused(directory.path(), "m1", "has expired");
+}
