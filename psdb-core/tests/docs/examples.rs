@@ -115,18 +115,22 @@ async fn documents_are_read_as_a_type_of_the_program() -> Result<(), Error> {
 
 /// The examples that change documents run.
 #[tokio::test]
+#[allow(clippy::items_after_statements, reason = "the example begins with its import")]
 async fn changes_say_what_they_mean() -> Result<(), Error> {
     let cluster = Cluster::memory().await?;
     let pages = cluster.client().create_database("pages").await?;
+
+    use psdb_core::lambda;
 
     let page =
         pages.insert_one(&json!({"title": "Home", "tags": [], "by": {"name": "Ada"}})).await?.id;
 
     pages.update_one(&page, &json!({"title": "Start"})).await?; // set
-    pages.update_one(&page, "lambda d: {'n': d.get('n', 0) + 1}").await?; // count up
-    pages.update_one(&page, "lambda d: {'tags': [*d['tags'], tag]}").bind("tag", "new").await?; // push
-    pages.update_one(&page, "lambda d: {'by': {**d['by'], 'age': 36}}").await?; // set inside
-    pages.update_one(&page, "lambda d: {}").unset("by.name").await?; // remove
+    pages.update_one(&page, &lambda("lambda d: {'n': d.get('n', 0) + 1}")).await?; // count up
+    let push = lambda("lambda d: {'tags': [*d['tags'], tag]}").bind("tag", "new");
+    pages.update_one(&page, &push).await?; // push
+    pages.update_one(&page, &lambda("lambda d: {'by': {**d['by'], 'age': 36}}")).await?; // set inside
+    pages.update_one(&page, &json!({})).unset("by.name").await?; // remove
 
     let page = pages.get(&page).await?.expect("it was inserted").to_json();
     assert!(

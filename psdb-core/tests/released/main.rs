@@ -138,12 +138,19 @@ const LEASE_LEFT: Duration = Duration::from_secs(20);
 /// held then is still held until its lease ends.
 #[tokio::test(start_paused = true)]
 async fn a_cluster_has_all_its_content_and_a_lock_is_held_until_its_lease_ends() {
-    for (commit, users) in [("9e68155", &[][..]), ("16d7c18", &["reader"])] {
-        check_cluster(commit, users).await;
-    }
+    check_cluster("9e68155", &[], Lease::EndsByClock).await;
+    check_cluster("16d7c18", &["reader"], Lease::RestsWhileDown).await;
 }
 
-async fn check_cluster(commit: &str, users: &[&str]) {
+/// What the time in which a cluster is down means for a lease.
+#[derive(PartialEq)]
+enum Lease {
+    EndsByClock,
+    /// From level 1 on, a lease passes only while a master leads.
+    RestsWhileDown,
+}
+
+async fn check_cluster(commit: &str, users: &[&str], lease: Lease) {
     let place = unpack(&format!("{commit}/cluster.tar.xz"));
     let directory = place.path().join("cluster");
     let expected = place.path().join("cluster-expected");
@@ -169,6 +176,10 @@ async fn check_cluster(commit: &str, users: &[&str]) {
     assert_eq!(rules.users.keys().collect::<Vec<_>>(), users);
 
     let nightly = client.lock("nightly").holder("tomorrow").wait(LEASE_LEFT * 2);
+    if lease == Lease::RestsWhileDown {
+        // Most of its hour is left, so its holder shortens it.
+        client.lock("nightly").ttl(LEASE_LEFT).renew(token).await.expect("it is still held");
+    }
     let granted = nightly.acquire().await.expect("its lease ends");
     assert!(granted.token() > token, "token {} after {token}", granted.token());
     assert!(nodes.now() >= expires_at, "granted at {:?}, before {expires_at:?}", nodes.now());
