@@ -22,7 +22,7 @@
 //! 1. [`Access::check`] uses the newest rules that this node has, also for an old connection.
 //! 2. What a user may not see has the same answer whether it exists or not.
 //! 3. No client can send what only nodes send, once there are users.
-//! 4. A token makes nothing that outlives it, unless its user has the right `cluster`.
+//! 4. A token makes no secret that outlives it, unless its user has the right `cluster`.
 //! 5. The request id of a write belongs to the user that this node has found.
 
 mod audit;
