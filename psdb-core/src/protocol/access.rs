@@ -119,7 +119,7 @@ impl fmt::Display for Right {
 }
 
 /// A text that stays out of logs, such as the hash of a password.
-#[derive(Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Hidden<T>(pub T);
 
 impl<T> fmt::Debug for Hidden<T> {

@@ -9,6 +9,8 @@
 //!
 //! **See also:** `raft::state::scope` for the group's half.
 
+use std::fmt;
+
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
@@ -17,7 +19,14 @@ use crate::codec::frame;
 
 /// A secret that stands for one user. Only nodes know it, so a client cannot compute a request id
 /// that equals one of another user.
-pub type UserKey = Hidden<[u8; 16]>;
+#[derive(Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct UserKey(pub [u8; 16]);
+
+impl fmt::Debug for UserKey {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        Hidden(self.0).fmt(f)
+    }
+}
 
 /// Who sends a write. The default is a client without a user and without an idempotency key.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

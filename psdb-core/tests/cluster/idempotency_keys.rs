@@ -2,7 +2,7 @@
 //! database: the same key elsewhere is another write, and a retry is still applied once.
 
 use psdb_core::client::NamedRequest;
-use psdb_core::protocol::Hidden;
+use psdb_core::protocol::UserKey;
 use psdb_core::query::lambda;
 use psdb_core::{Client, Cluster, Database, Document, DocumentId, Error, Result};
 use serde_json::json;
@@ -24,7 +24,7 @@ const WRITES: [&str; 10] = [
 /// A client of a user, for a write with the key `name`.
 fn writer(cluster: &Cluster, user: u8, name: &str, retry: bool) -> Client {
     let key = NamedRequest::new(name, retry).expect("a name");
-    cluster.client().on_behalf_of(Hidden([user; 16])).named(key)
+    cluster.client().on_behalf_of(UserKey([user; 16])).named(key)
 }
 
 /// Changes the document `id` with one of [`WRITES`]; the insertions make the document `id+`.

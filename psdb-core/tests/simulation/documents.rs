@@ -7,7 +7,7 @@ use std::time::Duration;
 use psdb_core::client::NamedRequest;
 use psdb_core::cluster::invariants::Ledger;
 use psdb_core::env::Task;
-use psdb_core::protocol::Hidden;
+use psdb_core::protocol::UserKey;
 use psdb_core::{Client, DocumentId, Outcome};
 use serde_json::json;
 
@@ -64,7 +64,7 @@ async fn insert_with_key(
 
 async fn write(setting: Setting, writer: u64) -> Ledger {
     let mut ledger = Ledger::default();
-    let clients = [(); 3].map(|()| setting.new_client().on_behalf_of(Hidden([writer as u8; 16])));
+    let clients = [(); 3].map(|()| setting.new_client().on_behalf_of(UserKey([writer as u8; 16])));
     for number in 0.. {
         if setting.is_over() {
             break;

@@ -12,7 +12,7 @@ use std::sync::Arc;
 use http::HeaderMap;
 use http::header::AUTHORIZATION;
 use psdb::access::hash_of_token;
-use psdb::protocol::{AccessRules, Hidden, TokenHash, UserKey};
+use psdb::protocol::{AccessRules, TokenHash, UserKey};
 use psdb::{Error, Timestamp};
 use ring::hmac;
 
@@ -117,7 +117,7 @@ fn read_login(token: &str, rules: &AccessRules) -> Option<Bearer> {
 /// The key that stands for a user in its request ids. It is equal on all nodes, and never changes.
 pub(super) fn key_of_user(rules: &AccessRules, user: &str) -> UserKey {
     let tag = hmac::sign(&key(rules), format!("{OWNER}{user}").as_bytes());
-    Hidden(*tag.as_ref().first_chunk().expect("SHA-256 has 32 bytes"))
+    UserKey(*tag.as_ref().first_chunk().expect("SHA-256 has 32 bytes"))
 }
 
 fn key(rules: &AccessRules) -> hmac::Key {

@@ -9,7 +9,7 @@ use bytes::Bytes;
 use prost::Message as _;
 use psdb::client::NamedRequest;
 use psdb::proto::v1;
-use psdb::protocol::Hidden;
+use psdb::protocol::UserKey;
 use psdb::{Client, Connector};
 use serde_json::json;
 use tonic::Code;
@@ -85,7 +85,7 @@ async fn users_with_the_same_key_do_not_disturb_each_other() {
     // does not count.
     for token in [ada, bob] {
         let named = NamedRequest::new("count", false).expect("a name");
-        let named = client(at, token).await.on_behalf_of(Hidden([7; 16])).named(named);
+        let named = client(at, token).await.on_behalf_of(UserKey([7; 16])).named(named);
         let (films, counter) = (named.database("films"), "counter".into());
         films.update_one(&counter, "lambda d: {'n': d['n'] + 1}").await.expect("counts");
         assert_eq!(send(at, token, count_up(key("count", true))).await, Code::Ok);

@@ -7,7 +7,7 @@ use bytes::Bytes;
 
 use super::ScopedId;
 use crate::env::SimDisk;
-use crate::protocol::{Hidden, RequestOwner};
+use crate::protocol::{RequestOwner, UserKey};
 use crate::raft::state::raft_state::RaftState;
 use crate::raft::state::sessions::{SessionLimits, Verdict};
 use crate::storage::{PageCache, Store};
@@ -66,7 +66,7 @@ fn id(client: u64, sequence: u64, observed: u64) -> RequestId {
 }
 
 fn scoped(id: RequestId, user: u8, database: u64, is_first: bool) -> ScopedId {
-    let owner = RequestOwner { user: Some(Hidden([user; 16])), has_key: true, is_first };
+    let owner = RequestOwner { user: Some(UserKey([user; 16])), has_key: true, is_first };
     ScopedId::new(id, owner, Some(DatabaseId(database)))
 }
 
