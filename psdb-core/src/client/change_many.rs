@@ -7,10 +7,10 @@
 //!   conflicts  documents that changed in between are selected again, at most MAX_ROUNDS times
 //!   next batch, next page ... until there is no next page
 //! ```
-//! Lambdas run where documents are read. They never run while an entry is applied: that step only
-//! compares versions. Each page begins after the last id of the page before. So a document is
-//! changed once, even if it matches again afterwards. And no cursor is needed: the next page may
-//! come from another leader.
+//! The filter and the patch are evaluated before a write is proposed. Applying its entry compares
+//! versions, and runs no lambdas except those of indexes. Each page begins after the last id of the
+//! page before. So a document is changed once, even if it matches again afterwards. And no cursor
+//! is needed: the next page may come from another leader.
 //!
 //! If the patch is a lambda, this client reads each batch and computes its changes, until they fill
 //! a write. The documents that are left get a conflict, and so they are selected again.

@@ -1,9 +1,12 @@
 //! How nodes and clients reach each other: one request, one reply.
 //!
-//! A [`Transport`] carries bytes that it does not read, so an implementation for another network
-//! does not depend on databases or Raft. The receiving half is a [`Handler`]. The layers above
-//! split large data: query results into pages that the client requests one by one, snapshots into
-//! chunks that are acknowledged one by one. So a slow receiver delays only its sender.
+//! An implementation for another network needs only [`Transport::call`], which carries bytes that
+//! it does not read. The other methods have defaults, and are shortcuts for a cluster inside this
+//! process: [`Transport::get_at_once`], for example, reads a document without a message.
+//!
+//! The receiving half is a [`Handler`]. The layers above split large data: query results into pages
+//! that the client requests one by one, snapshots into chunks that are acknowledged one by one. So
+//! a slow receiver delays only its sender.
 //!
 //! - `leader_caller`: finds a group's leader among its replicas.
 //! - `in_process`: a network inside one process.

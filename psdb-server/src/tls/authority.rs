@@ -73,7 +73,7 @@ pub(super) struct Authority {
 }
 
 impl Authority {
-    /// The authority in this directory, which is made if there is none.
+    /// Opens the authority in this directory, or creates one if the directory has neither file.
     pub(super) fn open(directory: &Path) -> Result<Authority, Failure> {
         let certificate_file = directory.join(CERTIFICATE_FILE);
         let key_file = directory.join(KEY_FILE);
