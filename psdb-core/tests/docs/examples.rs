@@ -42,7 +42,7 @@ async fn a_program_of_the_page_on_rust_runs() -> Result<(), Error> {
     let folder = tempfile::tempdir().expect("a folder for the test");
     std::env::set_current_dir(folder.path()).expect("it exists");
 
-    let cluster = Cluster::open("films-data").await?; // kept in a folder
+    let cluster = Cluster::open("films-data").await?; // stored in a directory
     let client = cluster.client();
 
     let films = client.open_or_create("films").index("director").await?;
@@ -90,6 +90,23 @@ async fn a_program_of_the_page_on_rust_runs() -> Result<(), Error> {
     assert_eq!(films.count_all().await?.count, 1);
 
     cluster.close().await
+}
+
+/// The example without async runs, although the test has no runtime.
+#[test]
+fn a_program_without_async_runs() -> Result<(), Error> {
+    use psdb_core::Wait;
+
+    let cluster = Cluster::memory().wait()?;
+    let films = cluster.client().create_database("films").wait()?;
+    films.insert_one(&json!({"title": "Alien", "year": 1979})).wait()?;
+
+    let mut found = films.find("lambda d: d['year'] < 1980").wait()?;
+    while let Some(film) = found.next().wait() {
+        println!("{}", film?);
+    }
+    cluster.close().wait()?;
+    Ok(())
 }
 
 /// The example with a type of the program runs.
