@@ -26,12 +26,13 @@ import time
 
 HEAD = """# Ten and a hundred times the data
 
-Written by `python3 benches/growth.py BINARY --write docs/benchmarks/growth.md`, where `BINARY` is a
-release build of `psdb`; do not edit above the last heading. Documents have about 100 bytes, random
-ids, and a number `n` in random order with an index. `psdb` is a shell on an embedded database in a
-folder. Its time includes the way of the command and of the answer through a pipe. SQLite runs inside
-Python, on a file, with the same documents as JSON texts and an index on `json_extract`. Reads are
-medians of three.
+`python3 benches/growth.py BINARY --write docs/benchmarks/growth.md` writes this page, down to the last
+heading. `BINARY` is a release build of `psdb`.
+
+Documents have about 100 bytes, random ids, and an indexed number `n` in random order. PSDB is a shell
+on an embedded database in a directory; its time includes sending the command and the answer through a
+pipe. SQLite runs inside Python, on a file, with the same documents as JSON text and an index on
+`json_extract`. Reads are medians of three runs, and writes run once.
 """
 LAST_HEADING = "## What the figures say\n"
 
@@ -200,6 +201,13 @@ def table(sizes, results):
     return "\n".join(lines)
 
 
+def processor():
+    """The cores, the model and the architecture of this machine."""
+    with open("/proc/cpuinfo", encoding="utf-8") as lines:
+        models = [line.split(":", 1)[1].strip() for line in lines if line.startswith("model name")]
+    return f"{os.cpu_count()} cores, {models[0] if models else 'unknown model'}, {platform.machine()}"
+
+
 def main():
     parser = argparse.ArgumentParser(description=__doc__.split("\n", maxsplit=1)[0])
     parser.add_argument("binary")
@@ -219,8 +227,8 @@ def main():
         if os.path.exists(arguments.write):
             with open(arguments.write, encoding="utf-8") as page:
                 _, _, text = page.read().partition(LAST_HEADING)
-        machine = f"{os.cpu_count()} cores, {platform.machine()}, SQLite {sqlite3.sqlite_version}"
-        figures = f"- machine: {machine}\n\n{table(sizes, results)}\n"
+        machine = f"- processor: {processor()}\n- sqlite: {sqlite3.sqlite_version}"
+        figures = f"{machine}\n\n{table(sizes, results)}\n"
         with open(arguments.write, "w", encoding="utf-8") as page:
             page.write(f"{HEAD}\n{figures}\n{LAST_HEADING}{text}")
 

@@ -9,10 +9,12 @@ use serde_json::json;
 
 const HEAD: &str = "# Bytes on five workers
 
-Written by `cargo bench --manifest-path benches/Cargo.toml --bench balance`; do not edit above the last
-heading. Three workers in one process have 16 shards with three replicas, on real files. One database
-uses 4 of the shards, and the others are empty. Then two workers join. The figures are those when no
-replica has moved for 10 seconds.
+`cargo bench --manifest-path benches/Cargo.toml --bench balance` writes this page, down to the last
+heading.
+
+Three workers in one process have 16 shards with three replicas, on real files. One database uses 4
+of the shards, and the others are empty. Then two workers join. The bytes are counted when no replica
+has moved for 10 seconds.
 ";
 
 const DOCUMENT_BYTES: usize = 5_000;
@@ -30,7 +32,7 @@ async fn main() -> Result<(), Error> {
         let most = bytes.iter().copied().fold(0.0, f64::max);
         let average = bytes.iter().sum::<f64>() / bytes.len() as f64;
         // Twelve equal replicas on five workers allow 1.25 at best.
-        report.at_most(
+        report.ratio_at_most(
             &format!("{megabytes} MB, fullest worker, times the average"),
             most / average,
             1.4,

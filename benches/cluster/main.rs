@@ -23,9 +23,11 @@ use psdb_benches::{Etcd, Report, machine, psdb_server, unless_stopped};
 
 const HEAD: &str = "# Single reads and writes, beside etcd and SQLite
 
-Written by `cargo bench --manifest-path benches/Cargo.toml --bench cluster`; do not edit above the last
-heading. Documents have 1 KB. Writes are synced and reads are linearizable. Figures are those of the
-median round of three, in which the engines took turns. Servers and clients share the processor.
+`cargo bench --manifest-path benches/Cargo.toml --bench cluster` writes this page, down to the last
+heading.
+
+Documents have 1 KB. Writes are synced and reads are linearizable. The engines take turns, and the
+figures are those of the median round of three. Servers and clients share the processor.
 
 | engine | what runs |
 |---|---|
@@ -167,13 +169,14 @@ fn goals(rows: &[Row]) -> Report {
     for (operation, clients, ours, rival, goal) in GOALS {
         let found = [ours, rival].map(|kind| find(rows, operation, clients, kind));
         let [Some(our), Some(their)] = found else { continue };
-        let what = format!("{}, {clients} at once, times {}", operation.name(), rival.name());
-        report.at_least(&what, our.per_second / their.per_second, goal);
+        let engines = format!("{}, times {}", ours.name(), rival.name());
+        let what = format!("{}, {clients} at once: {engines}", operation.name());
+        report.ratio_at_least(&what, our.per_second / their.per_second, goal);
     }
 
     if let [Some(our), Some(their)] = [Kind::Psdb, Kind::Etcd].map(|k| find(rows, Insert, 256, k)) {
-        let what = "processor time of the servers for an insert, times etcd";
-        report.at_most(what, our.servers_micros / their.servers_micros, 0.4);
+        let what = "processor time of the servers for an insert, 256 at once: PSDB, times etcd";
+        report.ratio_at_most(what, our.servers_micros / their.servers_micros, 0.4);
     }
     report
 }

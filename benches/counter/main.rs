@@ -7,14 +7,16 @@ use psdb_benches::{Rate, Report, load, machine, rate, scratch};
 use psdb_core::{Cluster, Database, Error, Value};
 use serde_json::json;
 
-const HEAD: &str = "# Counting up one document
+const HEAD: &str = "# Incrementing one document
 
-Written by `cargo bench --manifest-path benches/Cargo.toml --bench counter`; do not edit above the last
-heading. 32 clients count up one field 100,000 times, and each count is synced. PSDB is embedded, and gets
-a lambda as the patch. SQLite has WAL and `synchronous = FULL`, and gets one `UPDATE` with `json_set`.
-*By hand* is PSDB with the loop that MongoDB users know as \"update if current\": read, write if the version
-is the same, and begin again if not. It counts only 3,200 times. Figures are counts per second of one run,
-and in brackets the processor time of one count in microseconds.
+`cargo bench --manifest-path benches/Cargo.toml --bench counter` writes this page, down to the last
+heading.
+
+32 clients increment one field 100,000 times in all, and each increment is synced. PSDB is embedded,
+and gets a lambda as the patch. SQLite has WAL and `synchronous = FULL`, and gets one `UPDATE` with
+`json_set`. *By hand* is PSDB with the loop that MongoDB users know as \"update if current\": read, write
+if the version is the same, and retry if not. It increments only 3,200 times. Figures are increments
+per second of one run, and in brackets the processor time of one increment in microseconds.
 ";
 
 const CLIENTS: u64 = 32;
@@ -28,8 +30,8 @@ fn main() {
     let rates = [("PSDB", ours), ("SQLite", sqlite()), ("by hand", psdb(COUNTS_BY_HAND, by_hand))];
 
     let mut report = Report::default();
-    report.rates("count up", rates.into());
-    report.at_least("counts per second", ours.per_second, 5_000.0);
+    report.rates("increment", rates.into());
+    report.at_least("increments per second", ours.per_second, 5_000.0);
     report.print_goals();
     let page = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/benchmarks/counter.md");
     report.write(&page, HEAD, &machine(&load_before));

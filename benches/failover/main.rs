@@ -24,10 +24,13 @@ use psdb_benches::{Etcd, Report, load, machine, psdb_server, unless_stopped};
 
 const HEAD: &str = "# Failover
 
-Written by `cargo bench --manifest-path benches/Cargo.toml --bench failover`; do not edit above the last
-heading. PSDB is three masters and three workers, in one process or as processes of `psdb-server`; etcd is
-three processes. Everybody has default timers and takes turns in real time. A gap is the time from the kill
-of a leader to the next acknowledged write of a client that writes without pause.
+`cargo bench --manifest-path benches/Cargo.toml --bench failover` writes this page, down to the last
+heading.
+
+PSDB is three masters and three workers, in one process or as processes of `psdb-server`; etcd is
+three processes. All have default timers, and take turns in real time. A gap is the time from the kill
+of a leader to the next acknowledged write of a client that writes without pause. For *new databases*,
+the leading master is killed.
 ";
 
 /// How many clusters of each kind run at the same time.

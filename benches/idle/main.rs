@@ -15,12 +15,14 @@ use psdb_benches::{
 };
 use psdb_core::Cluster;
 
-const HEAD: &str = "# Idling
+const HEAD: &str = "# An idle cluster
 
-Written by `cargo bench --manifest-path benches/Cargo.toml --bench idle`; do not edit above the last heading.
+`cargo bench --manifest-path benches/Cargo.toml --bench idle` writes this page, down to the last
+heading.
+
 PSDB is three masters and three workers with 16 shards, three replicas each, in one process or as six
-processes of `psdb-server`; etcd is three processes. Everybody has default timers and files on a real disk.
-The figures are processor time, user and system, per time that has passed while nobody asked for anything.
+processes of `psdb-server`; etcd is three processes. All have default timers and files on a real disk.
+The figures are processor time, user and system, while no client sends a request.
 ";
 
 const SHARDS: u32 = 16;

@@ -15,8 +15,8 @@ const WRITE_TIMEOUT: Duration = Duration::from_secs(5);
 pub struct Served {
     /// Writes acknowledged per second.
     pub acknowledged: f64,
-    /// Writes refused or given up per second.
-    pub refused: f64,
+    /// Writes per second that ended with an error, after the retries of the client.
+    pub failed: f64,
 }
 
 #[derive(Default)]
@@ -24,7 +24,7 @@ struct Counts {
     /// How many clients have had a write acknowledged. These know where the shards are.
     ready: AtomicU64,
     acknowledged: AtomicU64,
-    refused: AtomicU64,
+    failed: AtomicU64,
     stop: AtomicBool,
 }
 
@@ -43,7 +43,7 @@ pub async fn serve(cluster: &Cluster, clients: usize, time: Duration) -> Served 
     })
     .await;
 
-    let count = || [&counts.acknowledged, &counts.refused].map(|count| count.load(Relaxed));
+    let count = || [&counts.acknowledged, &counts.failed].map(|count| count.load(Relaxed));
     let begun = Instant::now();
     let before = count();
     tokio::time::sleep(time).await;
@@ -56,7 +56,7 @@ pub async fn serve(cluster: &Cluster, clients: usize, time: Duration) -> Served 
     }
 
     let rate = |which: usize| (after[which] - before[which]) as f64 / passed;
-    Served { acknowledged: rate(0), refused: rate(1) }
+    Served { acknowledged: rate(0), failed: rate(1) }
 }
 
 async fn insert(notes: Database, counts: Arc<Counts>) {
@@ -72,7 +72,7 @@ async fn insert(notes: Database, counts: Arc<Counts>) {
             Err(
                 Error::Overloaded { .. } | Error::Unavailable { .. } | Error::SessionEvicted { .. },
             ) => {
-                counts.refused.fetch_add(1, Relaxed);
+                counts.failed.fetch_add(1, Relaxed);
             }
             Err(error) => panic!("{error}"),
         }

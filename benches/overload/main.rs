@@ -20,10 +20,16 @@ use psdb_core::Cluster;
 
 const HEAD: &str = "# Overload
 
-Written by `cargo bench --manifest-path benches/Cargo.toml --bench overload`; do not edit above the last
-heading. Three masters and three workers in one process, on real files, with the bounds they have by default.
-Every client inserts one small document after the other, without a pause, and has a session of its own.
-Figures are medians of rounds in which both numbers of clients took turns.
+`cargo bench --manifest-path benches/Cargo.toml --bench overload` writes this page, down to the last
+heading.
+
+Three masters and three workers run in the process of the clients, on real files, with default limits.
+Each client has its own session, and inserts small documents without a pause. A write has *failed* if
+it ends with an error, after up to 5 seconds of retries.
+
+Phase 1 runs each number of clients once, to find the peak. In phase 2, the smallest number that
+reached 90 % of the peak takes turns with 64 times as many clients. Its figures are medians of five
+rounds, on the database that phase 1 has filled.
 ";
 
 /// The numbers of clients that are tried, in ascending order.
@@ -47,33 +53,35 @@ async fn main() {
 
     let mut report = Report::default();
 
-    // Find the best number of clients.
+    // Phase 1: find the best number of clients.
     let mut found = Vec::new();
     for clients in CLIENTS {
         let served = serve(&cluster, clients, time).await;
-        report_served(&mut report, clients, served);
+        report_served(&mut report, 1, clients, served);
         found.push((clients, served.acknowledged));
     }
     let most = found.iter().map(|(_, rate)| *rate).fold(0.0, f64::max);
     let best =
         found.iter().find(|(_, rate)| *rate >= NEARLY_ALL * most).expect("one has the most").0;
 
-    // Let the best number of clients and the overload take turns.
-    let mut peak = Vec::new();
+    // Phase 2: let the best number of clients and the overload take turns.
+    let mut normal = Vec::new();
     let mut over = Vec::new();
     for _ in 0..rounds {
-        peak.push(serve(&cluster, best, time).await);
+        normal.push(serve(&cluster, best, time).await);
         over.push(serve(&cluster, OVERLOAD * best, time).await);
         cluster.settle(TIMEOUT).await.expect("a settled cluster");
     }
-    let peak = median(peak);
+    let normal = median(normal);
     let over = median(over);
 
-    report_served(&mut report, best, peak);
-    report_served(&mut report, OVERLOAD * best, over);
+    report_served(&mut report, 2, best, normal);
+    report_served(&mut report, 2, OVERLOAD * best, over);
 
-    let kept = over.acknowledged / peak.acknowledged;
-    report.at_least("writes acknowledged at 64 times the load, times the peak", kept, 0.8);
+    let what = format!("writes acknowledged for {} clients", OVERLOAD * best);
+    let kept = over.acknowledged / normal.acknowledged;
+    report.ratio_at_least(&format!("{what}, times those for {best} in phase 2"), kept, 0.8);
+    report.ratio(&format!("{what}, times the peak of phase 1"), over.acknowledged / most);
     report.print_goals();
 
     cluster.close().await.expect("a close");
@@ -89,10 +97,10 @@ async fn main() {
     }
 }
 
-fn report_served(report: &mut Report, clients: usize, served: Served) {
-    let Served { acknowledged, refused } = served;
-    let text = format!("{acknowledged:.0} writes/s acknowledged, {refused:.0}/s refused");
-    report.figure(format!("{clients} clients"), text);
+fn report_served(report: &mut Report, phase: u32, clients: usize, served: Served) {
+    let Served { acknowledged, failed } = served;
+    let text = format!("{acknowledged:.0} writes/s acknowledged, {failed:.0}/s failed");
+    report.figure(format!("phase {phase}, {clients} clients"), text);
 }
 
 /// The round with the median of acknowledged writes.

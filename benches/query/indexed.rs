@@ -157,19 +157,17 @@ pub fn run(report: &mut Report, texts: &[String], embedded: &Embedded, rounds: u
     for (question, goal) in [(COUNT, 5.0), (LOOKUP, 5.0), (FIRST, 5.0), (BUILD, 3.0)] {
         let ratio =
             report.rate(question, "psdb, one thread") / report.rate(question, "sqlite, text");
-        report.at_least(&format!("{question}, times SQLite"), ratio, goal);
+        report.ratio_at_least(&format!("{question}: psdb, one thread, times SQLite"), ratio, goal);
     }
 
     let engine = "psdb, one thread";
     let cost = report.rate(INSERT_PLAIN, engine) / report.rate(INSERT_INDEXED, engine);
-    report.at_most("time of an insert with one index, times that with none", cost, 1.4);
+    let what = "time of an insert with one index, times that with none";
+    report.ratio_at_most(&format!("{what}, {engine}"), cost, 1.4);
 
     let theirs =
         report.rate(INSERT_PLAIN, "sqlite, text") / report.rate(INSERT_INDEXED, "sqlite, text");
-    report.figure(
-        "time of an insert with one index, times that with none, SQLite",
-        format!("{theirs:.2}"),
-    );
+    report.ratio(&format!("{what}, SQLite"), theirs);
 }
 
 /// Asks only the questions whose names contain `part`.

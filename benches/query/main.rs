@@ -31,13 +31,19 @@ use rusqlite::Connection;
 
 const HEAD: &str = "# Queries beside SQLite
 
-Written by `cargo bench --manifest-path benches/Cargo.toml --bench query`; do not edit above the last
-heading. Documents of about 1 KB. `psdb` is an embedded database in a folder, asked through its client,
-with four shards that are scanned side by side; `psdb, one thread` is the query engine alone, over
-documents in memory; SQLite's tables are in memory. Every figure is the median of rounds in which all
-engines took turns. Documents looked at per second, and in brackets CPU-µs per document. Rows with
-`index` are queries per second unless they say documents: `psdb, one thread` is one shard on pages in
-memory, beside SQLite with an index on `json_extract` of the field.
+`cargo bench --manifest-path benches/Cargo.toml --bench query` writes this page, down to the last
+heading.
+
+Documents have about 1 KB. The engines take turns, and each figure is the median of the rounds.
+
+| engine | what runs |
+|---|---|
+| psdb | an embedded database in a directory, through its client. Its four shards are scanned in parallel |
+| psdb, one thread | the query engine alone, on documents in memory. For indexes and inserts: one shard on pages in memory |
+| sqlite | one thread, on a table in memory with binary JSON or JSON text. Indexes are on `json_extract` of the field |
+
+Figures are documents scanned or written per second. Rows that begin with `index` are queries per
+second, unless they say *documents*. In brackets are the CPU-µs for one document or query.
 ";
 
 const EQUALITY: &str = "count: d[\"role\"] == \"Dev\"";
@@ -211,7 +217,7 @@ fn goals(report: &mut Report, table: &Table) {
 
     for (question, goal) in [(EQUALITY, 5.0), (GROUPS, 3.0)] {
         let ratio = ratio(report, question);
-        report.at_least(&format!("{question}, times the faster SQLite"), ratio, goal);
+        report.ratio_at_least(&format!("{question}: psdb, times the faster SQLite"), ratio, goal);
     }
 
     // Measure one comparison alone: the same predicate on the same document, many times.

@@ -1,4 +1,5 @@
-//! The report of a run: its table, its goals, and its page in `docs/benchmarks`.
+//! The report of a run. Its figures go to the terminal and to a page in `docs/benchmarks`. Its
+//! goals go to the terminal only.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
@@ -14,6 +15,8 @@ pub struct Report {
     rates: Vec<(&'static str, BTreeMap<&'static str, Rate>)>,
     /// Other figures, each with its name.
     figures: Vec<(String, String)>,
+    /// Figures divided by other figures, each with its name.
+    ratios: Vec<(String, f64)>,
     goals: Vec<(String, bool)>,
 }
 
@@ -34,12 +37,30 @@ impl Report {
         self.figures.push((name, value));
     }
 
-    /// Records whether a ratio reaches its goal.
-    pub fn at_least(&mut self, what: &str, ratio: f64, goal: f64) {
-        self.goals.push((format!("{what}: {ratio:.2}, goal at least {goal}"), ratio >= goal));
+    /// Records a ratio for the page.
+    pub fn ratio(&mut self, what: &str, ratio: f64) {
+        println!("{what}: {ratio:.2}");
+        self.ratios.push((what.to_owned(), ratio));
     }
 
-    /// Records whether a figure stays within its goal.
+    /// Records a ratio for the page, and whether it reaches its goal.
+    pub fn ratio_at_least(&mut self, what: &str, ratio: f64, goal: f64) {
+        self.ratios.push((what.to_owned(), ratio));
+        self.at_least(what, ratio, goal);
+    }
+
+    /// Records a ratio for the page, and whether it stays within its goal.
+    pub fn ratio_at_most(&mut self, what: &str, ratio: f64, goal: f64) {
+        self.ratios.push((what.to_owned(), ratio));
+        self.at_most(what, ratio, goal);
+    }
+
+    /// Records whether a figure reaches its goal. This adds nothing to the page.
+    pub fn at_least(&mut self, what: &str, figure: f64, goal: f64) {
+        self.goals.push((format!("{what}: {figure:.2}, goal at least {goal}"), figure >= goal));
+    }
+
+    /// Records whether a figure stays within its goal. This adds nothing to the page.
     pub fn at_most(&mut self, what: &str, figure: f64, goal: f64) {
         self.goals.push((format!("{what}: {figure:.2}, goal at most {goal}"), figure <= goal));
     }
@@ -98,20 +119,22 @@ impl Report {
                 .collect();
             writeln!(page, "| {question} | {} |", cells.join(" | ")).expect("a string");
         }
-        page.push('\n');
 
+        if !self.figures.is_empty() {
+            page.push('\n');
+        }
         for (name, value) in &self.figures {
             writeln!(page, "- {name}: {value}").expect("a string");
         }
 
-        page.push_str("\n## Goals\n\n");
-        for (goal, met) in &self.goals {
-            writeln!(page, "- {} {goal}", if *met { "met:" } else { "**missed:**" })
-                .expect("a string");
+        if !self.ratios.is_empty() {
+            page.push_str("\n## Ratios\n\n");
+        }
+        for (name, ratio) in &self.ratios {
+            writeln!(page, "- {name}: {ratio:.2}").expect("a string");
         }
 
-        let (met, all) = self.met();
-        writeln!(page, "\ngoals met: {met} of {all}\n").expect("a string");
+        page.push('\n');
         page
     }
 }

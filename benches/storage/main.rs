@@ -39,11 +39,15 @@ struct Plan {
 const FULL: Plan = Plan { rounds: 5, time: Duration::from_secs(4), entries: 1_000_000 };
 const QUICK: Plan = Plan { rounds: 1, time: Duration::from_millis(600), entries: 50_000 };
 
-const HEAD: &str = "# Storage beside its rivals
+const HEAD: &str = "# Storage beside other key-value stores
 
-Written by `cargo bench --manifest-path benches/Cargo.toml --bench storage`; do not edit above the last
-heading. Keys of 24 bytes, values of 150. Every figure is the median of rounds in which all engines took
-turns. Operations per second, and in brackets CPU-µs per operation of the whole process.
+`cargo bench --manifest-path benches/Cargo.toml --bench storage` writes this page, down to the last
+heading.
+
+`psdb` is the write-ahead log and the store, without Raft and without documents. Keys have 24 bytes,
+and values 150. The engines take turns, and each figure of the table is the median of the rounds:
+operations per second, and in brackets CPU-µs per operation of the whole process. Ratios are those of
+`psdb`.
 ";
 
 const ONE: &str = "1 thread, each put durable";
@@ -188,7 +192,7 @@ fn durable(plan: &Plan, dir: &Path, report: &mut Report) {
         "median of a single durable put, and of an fdatasync of a preallocated 512-byte append",
         format!("{put:.0} µs, {sync:.0} µs"),
     );
-    report.at_most("single durable put, times an fdatasync", put / sync, 1.3);
+    report.ratio_at_most("time of a single durable put, times an fdatasync", put / sync, 1.3);
 }
 
 /// The medians of a durable put and of a sync alone, in microseconds, measured in short turns.
@@ -252,7 +256,7 @@ fn loaded(plan: &Plan, dir: &Path, report: &mut Report) {
     }
 
     let ratio = sizes["psdb"] as f64 / sizes["sqlite"] as f64;
-    report.at_most("size on disk, times SQLite's", ratio, 1.3);
+    report.ratio_at_most("size on disk, times SQLite's", ratio, 1.3);
 }
 
 /// Measures the latency of durable puts during a checkpoint, and without one.
@@ -293,7 +297,7 @@ fn checkpoints(plan: &Plan, dir: &Path, report: &mut Report) {
         "p99 of durable puts during a checkpoint, and without one",
         format!("{with:.0} µs, {without:.0} µs"),
     );
-    report.at_most("p99 during a checkpoint, times that without", with / without, 3.0);
+    report.ratio_at_most("p99 during a checkpoint, times that without", with / without, 3.0);
 }
 
 fn processes(plan: &Plan, dir: &Path, report: &mut Report) {
@@ -309,11 +313,9 @@ fn processes(plan: &Plan, dir: &Path, report: &mut Report) {
         ),
         mebibytes(resident as u64),
     );
-    report.at_most(
-        "resident beyond the cache, MiB",
-        (resident - budget) / f64::from(1 << 20),
-        64.0,
-    );
+    let beyond = (resident - budget) / f64::from(1 << 20);
+    report.figure("resident beyond the cache", format!("{beyond:.1} MiB"));
+    report.at_most("resident beyond the cache, MiB", beyond, 64.0);
 
     let kill_dir = tempfile::tempdir_in(dir).expect("a directory");
     let killed = recovery::kill(kill_dir.path(), plan.entries, plan.time * 4);
@@ -327,7 +329,7 @@ fn processes(plan: &Plan, dir: &Path, report: &mut Report) {
     );
     report.at_most("log to replay after kill -9, MiB", replayed, 64.0);
     let ratio = killed.replayed_per_second / killed.written_per_second;
-    report.at_least("replaying, times the rate of writing", ratio, 0.5);
+    report.ratio_at_least("replaying, times the rate of writing", ratio, 0.5);
 }
 
 /// Measures inserts through Raft: an embedded database, whose groups have one voter each.
@@ -383,11 +385,11 @@ fn goals(report: &mut Report) {
         (SCAN, "lmdb", 1.0),
     ] {
         let ratio = ratio(report, question, rival);
-        report.at_least(&format!("{question}, times {rival}"), ratio, goal);
+        report.ratio_at_least(&format!("{question}, times {rival}"), ratio, goal);
     }
 
     let scaling = report.rate(READ_4, "psdb") / report.rate(READ, "psdb");
-    report.at_least("4 reader threads, times one", scaling, 1.6);
+    report.ratio_at_least("4 reader threads, times one", scaling, 1.6);
 }
 
 fn mebibytes(bytes: u64) -> String {
