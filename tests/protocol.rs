@@ -39,6 +39,22 @@ fn everything_of_a_released_protocol_is_still_there() {
     }
 }
 
+/// Go's generator refuses a file without `go_package`. The import path has no host, so the code
+/// compiles in any module only while no file imports one of another Go package.
+#[test]
+fn every_file_names_the_go_package_of_its_directory() {
+    for (encoded, expected) in
+        DESCRIPTORS.into_iter().zip(["psdb/v1;psdbv1", "psdb/internal/v1;internalv1"])
+    {
+        let set = FileDescriptorSet::decode(encoded).expect("it was compiled");
+        assert!(!set.file.is_empty());
+        for file in &set.file {
+            let named = file.options.as_ref().and_then(|options| options.go_package.as_deref());
+            assert_eq!(named, Some(expected), "{}", file.name());
+        }
+    }
+}
+
 fn today() -> BTreeSet<String> {
     let mut lines = BTreeSet::new();
     for encoded in DESCRIPTORS {
