@@ -63,6 +63,11 @@ fn main() -> ExitCode {
 /// Runs a node or a cluster, or prints its settings.
 fn start(kind: &str, arguments: NodeArguments) -> Result<(), Failure> {
     let settings = Settings::resolve(kind, arguments)?;
+    log::start(settings.log_format);
+    for warning in &settings.warnings {
+        tracing::warn!("{warning}");
+    }
+
     match &settings.print {
         Some(text) => {
             print!("{text}");
@@ -74,7 +79,6 @@ fn start(kind: &str, arguments: NodeArguments) -> Result<(), Failure> {
 
 /// Runs the node or the cluster until it ends.
 fn run(settings: &Settings) -> Result<(), Failure> {
-    log::start(settings.log_format);
     if let Err(error) = descriptors::raise_limit() {
         tracing::warn!(%error, "could not raise the limit of open files");
     }

@@ -1,5 +1,6 @@
 //! The settings of the process. Flags override the environment, the environment overrides the
-//! file, and the file overrides the defaults. The result is checked.
+//! file, and the file overrides the defaults. The result is checked. A setting of another role is
+//! a warning and no error, so that all nodes can share one file or one environment.
 //!
 //! **Not supported:** settings that change while a node runs. Only certificates do (`tls`).
 
@@ -75,6 +76,8 @@ pub(crate) struct Settings {
     pub(crate) log_format: LogFormat,
     /// What to print instead of running.
     pub(crate) print: Option<String>,
+    /// One warning for each setting that has no effect on this role.
+    pub(crate) warnings: Vec<String>,
 }
 
 impl Settings {
@@ -88,7 +91,9 @@ impl Settings {
         let NodeArguments { config, print_config, values } = arguments;
 
         let file = config.as_deref().map(read_file).transpose()?.unwrap_or_default();
-        let values = with_defaults(kind, values.over(file));
+        let values = values.over(file);
+        let warnings = of_other_roles(kind, &values);
+        let values = with_defaults(kind, values);
         let print = print_config.then(|| to_toml(&values)).transpose()?;
 
         let mut settings = match kind {
@@ -97,6 +102,7 @@ impl Settings {
             _ => dev(values)?,
         };
         settings.print = print;
+        settings.warnings = warnings;
         Ok(settings)
     }
 }
@@ -118,6 +124,36 @@ fn read_file(path: &Path) -> Result<Values, Failure> {
     })?;
     toml::from_str(&text)
         .map_err(|error| Failure::configuration(format!("{}: {error}", path.display())))
+}
+
+/// Returns a warning for each setting in `values` that this kind of process does not use.
+fn of_other_roles(kind: &str, values: &Values) -> Vec<String> {
+    let settings: [(&str, bool, &[&str]); 14] = [
+        ("peer-listen", values.peer_listen.is_some(), &["master", "worker"]),
+        ("peer-advertise", values.peer_advertise.is_some(), &["master", "worker"]),
+        ("peers", values.peers.is_some(), &["master"]),
+        ("join", values.join.is_some(), &["master"]),
+        ("masters", values.masters.is_some(), &["worker", "dev"]),
+        ("workers", values.workers.is_some(), &["dev"]),
+        ("zone", values.zone.is_some(), &["worker"]),
+        ("capacity", values.capacity.is_some(), &["worker"]),
+        ("shards", values.shards.is_some(), &["master", "dev"]),
+        ("replicas", values.replicas.is_some(), &["master", "dev"]),
+        ("replace-after", values.replace_after.is_some(), &["master", "dev"]),
+        ("slow-query", values.slow_query.is_some(), &["worker"]),
+        ("ca", values.ca.is_some(), &["master", "worker"]),
+        ("first-user", values.first_user.is_some(), &["master", "worker"]),
+    ];
+
+    let unused =
+        settings.into_iter().filter(|(_, is_set, kinds)| *is_set && !kinds.contains(&kind));
+    let warnings = unused.map(|(name, _, kinds)| {
+        format!(
+            "--{name} has no effect on '{kind}'; it is a setting of '{}'",
+            kinds.join("' and '")
+        )
+    });
+    warnings.collect()
 }
 
 /// Adds the defaults of this kind of process. No other function has defaults.
@@ -209,6 +245,7 @@ fn node(role: Role, values: Values) -> Result<Settings, Failure> {
         protection,
         log_format: values.log_format.unwrap_or_default(),
         print: None,
+        warnings: Vec::new(),
     };
 
     let advertise = settings.advertise.as_deref();
@@ -289,6 +326,7 @@ fn dev(values: Values) -> Result<Settings, Failure> {
         protection,
         log_format: values.log_format.unwrap_or_default(),
         print: None,
+        warnings: Vec::new(),
     })
 }
 

@@ -43,6 +43,57 @@ fn all_options_and_variables_are_in_the_manual() {
     assert_eq!(names(&table, "PSDB_"), names(&help, "PSDB_"));
 }
 
+/// Each role warns of exactly the settings that the manual lists for other roles, and accepts them.
+#[test]
+fn a_role_warns_of_the_settings_of_other_roles() {
+    let page = read("docs/configuration.md");
+    let (_, table) = page.split_once("## psdb-server").expect("a section on nodes");
+    let (table, _) = table.split_once("\n## ").expect("a section on the shell");
+    let mut settings = Vec::new();
+    for row in table.lines().filter_map(|line| line.strip_prefix("| `")) {
+        let cells: Vec<&str> = row.split(" |").collect();
+        let option = cells[0].split([' ', '`']).next().expect("a first word");
+        if !["--config", "--print-config"].contains(&option) {
+            settings.push((option, cells[2]));
+        }
+    }
+    let all: BTreeSet<&str> = settings.iter().map(|(option, _)| *option).collect();
+    assert!(all.len() > 20, "{all:?}");
+
+    for role in ["master", "worker", "dev"] {
+        let value = |option: &str| match option {
+            "--join" | "--insecure" => None,
+            "--node-id" => Some("n1"),
+            "--peers" => Some("n1=127.0.0.1:1,n2=127.0.0.1:2"),
+            "--masters" if role == "dev" => Some("1"),
+            "--workers" | "--capacity" | "--shards" | "--replicas" | "--cache-bytes" => Some("1"),
+            "--replace-after" | "--slow-query" => Some("1s"),
+            "--tls" | "--users" => Some("optional"),
+            "--audit" => Some("all"),
+            "--log-format" => Some("text"),
+            // An address, or the name of a file that `--print-config` does not open.
+            _ => Some("127.0.0.1:1"),
+        };
+        let warned_of = |options: &BTreeSet<&str>| -> Vec<String> {
+            let mut command = Command::new(env!("CARGO_BIN_EXE_psdb-server"));
+            command.env_remove("PSDB_LOG").args([role, "--print-config"]);
+            for option in options {
+                command.arg(option).args(value(option));
+            }
+            let output = command.output().expect("it runs");
+            let errors = String::from_utf8(output.stderr).expect("it is text");
+            assert!(output.status.success(), "{role}: {errors}");
+            names(&errors, "--").into_iter().map(str::to_owned).collect()
+        };
+
+        let own = settings.iter().filter(|(_, roles)| roles.contains(&role[..1]));
+        let own: BTreeSet<&str> = own.map(|(option, _)| *option).collect();
+        let others: Vec<&str> = all.difference(&own).copied().collect();
+        assert_eq!(warned_of(&all), others, "{role}");
+        assert_eq!(warned_of(&own), [""; 0], "{role}");
+    }
+}
+
 /// The exit codes in the manual are those in the source.
 #[test]
 fn exit_codes_are_those_of_the_manual() {
