@@ -18,6 +18,8 @@ use crate::output::simple::{bytes, table};
 
 /// What stands for the release of a node that has not told it.
 const UNKNOWN: &str = "unknown";
+/// What stands for the name of a worker that its address does not identify. No name has it.
+const NO_NAME: &str = "?";
 
 impl Runner {
     pub(super) async fn workers(&mut self) -> Done {
@@ -78,24 +80,43 @@ impl Runner {
 
     pub(super) async fn shards(&mut self) -> Done {
         let shards = self.backend.shards().await?;
+        let workers = self.backend.workers().await?;
+        let name = |address: &Address| name_at(&workers, address).unwrap_or(NO_NAME);
         let rows: Vec<Vec<String>> = shards
             .iter()
             .map(|shard| {
+                let replicas = replicas(shard);
+                let moving_names =
+                    shard.moving.as_ref().map(|(from, to)| format!("{}>{}", name(from), name(to)));
                 vec![
                     shard.shard.to_string(),
                     shard.leader.as_ref().map_or("-".to_string(), ToString::to_string),
-                    replicas(shard).join(","),
+                    replicas.iter().copied().map(Address::as_str).collect::<Vec<_>>().join(","),
                     moving(shard),
                     shard.term.to_string(),
                     shard.databases.to_string(),
                     shard.documents.to_string(),
                     bytes(shard.bytes),
+                    shard.leader.as_ref().map_or("-", name).to_owned(),
+                    replicas.into_iter().map(name).collect::<Vec<_>>().join(","),
+                    moving_names.unwrap_or("-".to_string()),
                 ]
             })
             .collect();
-        let head =
-            ["shard", "leader", "replicas", "moving", "term", "databases", "documents", "size"];
-        let objects = shards.iter().map(shard_object).collect();
+        let head = [
+            "shard",
+            "leader",
+            "replicas",
+            "moving",
+            "term",
+            "databases",
+            "documents",
+            "size",
+            "leader_name",
+            "replica_names",
+            "moving_names",
+        ];
+        let objects = shards.iter().map(|shard| shard_object(shard, &workers)).collect();
         self.output.answer("shards", &table(&head, &rows), vec![("shards", Json::List(objects))])
     }
 
@@ -357,10 +378,24 @@ fn state(node: &Node) -> &'static str {
 }
 
 /// The addresses of a shard's replicas, sorted.
-fn replicas(shard: &ShardInfo) -> Vec<&str> {
-    let mut replicas: Vec<&str> = shard.replicas.iter().map(Address::as_str).collect();
-    replicas.sort_unstable();
+fn replicas(shard: &ShardInfo) -> Vec<&Address> {
+    let mut replicas: Vec<&Address> = shard.replicas.iter().collect();
+    replicas.sort_unstable_by(|one, other| one.as_str().cmp(other.as_str()));
     replicas
+}
+
+/// The name of the worker that has replicas at `address`; `None` if that is not certain.
+///
+/// A new worker may have the address of a dead one that is not removed yet.
+fn name_at<'a>(workers: &'a [WorkerInfo], address: &Address) -> Option<&'a str> {
+    let mut found: Vec<_> = workers.iter().filter(|worker| worker.address == *address).collect();
+    if found.len() > 1 {
+        found.retain(|worker| worker.shards > 0);
+    }
+    match found[..] {
+        [worker] => Some(&worker.name),
+        _ => None,
+    }
 }
 
 /// The move of one replica as `FROM>TO`, with the number of log entries that the new replica lacks.
@@ -402,9 +437,10 @@ fn master_object(master: &MasterInfo, releases: &Releases) -> Json {
     ])
 }
 
-fn shard_object(shard: &ShardInfo) -> Json {
+fn shard_object(shard: &ShardInfo, workers: &[WorkerInfo]) -> Json {
     let leader = shard.leader.as_ref().map_or(Json::Null, |leader| Json::text(leader.as_str()));
-    let replicas = replicas(shard).into_iter().map(Json::text).collect();
+    let replicas = replicas(shard);
+    let addresses = replicas.iter().map(|address| Json::text(address.as_str())).collect();
     let moving = shard.moving.as_ref().map_or(Json::Null, |(from, to)| {
         Json::Object(vec![
             ("from", Json::text(from.as_str())),
@@ -412,16 +448,25 @@ fn shard_object(shard: &ShardInfo) -> Json {
             ("behind", shard.behind.map_or(Json::Null, Json::from)),
         ])
     });
+
+    let name = |address: &Address| name_at(workers, address).map_or(Json::Null, Json::text);
+    let moving_names = shard.moving.as_ref().map_or(Json::Null, |(from, to)| {
+        Json::Object(vec![("from", name(from)), ("to", name(to))])
+    });
+
     Json::Object(vec![
         ("id", u64::from(shard.shard.0).into()),
         ("leader", leader),
-        ("replicas", Json::List(replicas)),
+        ("replicas", Json::List(addresses)),
         ("moving", moving),
         ("term", shard.term.0.into()),
         ("applied", shard.applied.0.into()),
         ("databases", shard.databases.into()),
         ("documents", shard.documents.into()),
         ("bytes", shard.bytes.into()),
+        ("leader_name", shard.leader.as_ref().map_or(Json::Null, name)),
+        ("replica_names", Json::List(replicas.into_iter().map(name).collect())),
+        ("moving_names", moving_names),
     ])
 }
 

@@ -189,3 +189,39 @@ async fn lists_show_zones_drains_and_moves() {
     let ran = run(&double, &["-o", "table"], "workers").await;
     assert!(ran.out.lines().next().is_some_and(|head| head.contains("draining  zone")));
 }
+
+/// `shards` has the names that `shard move` takes, in the order of the addresses. It does not guess
+/// between two workers with replicas at one address.
+#[tokio::test]
+async fn shards_have_the_names_of_their_workers() {
+    let at = |name: &str, address: &str, shards: u64| WorkerInfo {
+        address: address.into(),
+        ..worker(name, shards, false)
+    };
+    let workers = vec![
+        at("w1", "b:1", 1),
+        at("w2", "a:1", 1),
+        at("empty", "c:1", 0),
+        at("w3", "c:1", 1),
+        at("dead", "d:1", 1),
+        at("new", "d:1", 1),
+    ];
+    let moving = shard(&["b:1", "d:1", "a:1"], Some(("a:1", "c:1")));
+    let double = films();
+    state(&double).workers = [workers].into();
+    state(&double).shards = [vec![ShardInfo { leader: Some("b:1".into()), ..moving }]].into();
+
+    let ran = run(&double, &["-o", "simple"], "shards").await;
+    let row: Vec<&str> = ran.out.lines().nth(1).expect("a row").split_whitespace().collect();
+    assert_eq!(row[..4], ["0", "b:1", "a:1,b:1,d:1", "a:1>c:1"]);
+    assert_eq!(row[row.len() - 3..], ["w1", "w2,w1,?", "w2>w3"]);
+
+    let ran = run(&double, &["-o", "json"], "shards").await;
+    for part in [
+        r#""leader":"b:1","replicas":["a:1","b:1","d:1"],"#,
+        r#""leader_name":"w1","replica_names":["w2","w1",null],"#,
+        r#""moving_names":{"from":"w2","to":"w3"}"#,
+    ] {
+        assert!(ran.out.contains(part), "{part}: {}", ran.out);
+    }
+}

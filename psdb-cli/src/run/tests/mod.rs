@@ -480,8 +480,8 @@ worker    address   status   zone  shards  leaders  documents  size     release
 worker-1  worker-1  suspect  -          4        2          7  2.0 KiB  unknown
 master    address   role    term  log  release
 master-1  master-1  leader     3    9  0.1.1
-shard  leader  replicas           moving  term  databases  documents  size
-    0  -       worker-1,worker-2  -          1          1          7  2.0 KiB
+shard  leader  replicas           moving  term  databases  documents  size     leader_name  replica_names  moving_names
+    0  -       worker-1,worker-2  -          1          1          7  2.0 KiB  -            worker-1,?     -
 unhealthy
 masters    1, alive 0, leader master-1
 workers    1, alive 0
