@@ -132,6 +132,13 @@ async fn start(settings: &Settings) -> Exit {
     };
 
     let name = words.first().map_or("", String::as_str);
+    let dev = matches!(settings.location, Location::Dev(_));
+    if let Some(help) = parse::help_request(&words.iter().map(String::as_str).collect::<Vec<_>>())
+        && let Some(done) = run::without_database(&mut output, &help, dev)
+    {
+        return done.map_or_else(|failure| report(&mut output, name, &failure), |()| Exit::DONE);
+    }
+
     if let Some(task) = offline::Task::of(words) {
         let done = task.and_then(|task| task.run(&mut output, settings.database.as_deref()));
         return done.map_or_else(|failure| report(&mut output, name, &failure), |()| Exit::DONE);
@@ -166,7 +173,6 @@ async fn start(settings: &Settings) -> Exit {
         let done = or_interrupted(run::verify(&mut output, trial)).await;
         return done.map_or_else(|failure| report(&mut output, name, &failure), |()| Exit::DONE);
     }
-    let dev = matches!(settings.location, Location::Dev(_));
     match run::without_database(&mut output, &command, dev) {
         Some(Ok(())) => return Exit::DONE,
         Some(Err(failure)) => return report(&mut output, name, &failure),

@@ -148,3 +148,47 @@ fn psdb_describes_itself() {
         assert!(script.contains(part) && script.contains("delete_many"), "{shell}: {script}");
     }
 }
+
+/// No command takes `--help` as a name, or an unknown option as a path. Nothing is created.
+#[test]
+fn an_option_is_not_taken_as_a_name() {
+    let place = tempfile::tempdir().expect("a temporary directory");
+    let run_there = |words: &[&str]| {
+        let mut command = psdb();
+        command.current_dir(place.path()).args(["--data-dir", "data"]).args(words);
+        let output = command.output().expect("the binary starts");
+        let text = |bytes| String::from_utf8(bytes).expect("text");
+        (output.status.code(), text(output.stdout), text(output.stderr))
+    };
+
+    for (words, topic) in [
+        (&["backup", "--help"][..], &["backup"][..]),
+        (&["backup", "-h"], &["backup"]),
+        (&["backup", "verify", "--help"], &["backup"]),
+        (&["restore", "--help"], &["restore"]),
+        (&["create", "--help"], &["create"]),
+        (&["user", "create", "--help"], &["user"]),
+        (&["lock", "acquire", "--help"], &["lock"]),
+        (&["check", "--help"], &["check"]),
+        (&["verify", "--help"], &["verify"]),
+        (&["export", "--offline", "--help"], &["export", "--offline"]),
+    ] {
+        let (code, out, err) = run_there(words);
+        assert_eq!(code, Some(0), "{words:?}: {err}");
+        assert_eq!(out, run_there(&[&["help"][..], topic].concat()).1, "{words:?}");
+    }
+
+    for words in [
+        &["backup", "--force"][..],
+        &["backup", "verify", "--force"],
+        &["restore", "--force"],
+        &["query", "lambda d: True", "into", "--force"],
+        &["check", "--force"],
+        &["export", "--offline", ".", "--force"],
+    ] {
+        let (code, out, err) = run_there(words);
+        assert_eq!(code, Some(2), "{words:?}: {out}{err}");
+        assert!(err.contains("there is no option '--force'"), "{words:?}: {err}");
+    }
+    assert_eq!(std::fs::read_dir(place.path()).expect("a directory").count(), 0);
+}

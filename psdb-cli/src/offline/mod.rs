@@ -21,6 +21,7 @@ use psdb::storage::store;
 
 use crate::failure::Failure;
 use crate::output::{Json, Output};
+use crate::parse;
 use crate::settings::Format;
 
 /// A command for a data directory.
@@ -48,7 +49,7 @@ impl Task {
                     [directory] => Ok(Task::Check { directory: directory.into(), repair }),
                     _ => Err(wrong_number_of_names(&names, 1, CHECK_USAGE)),
                 };
-                Some(checked)
+                Some(check_paths(&names, CHECK_USAGE).and(checked))
             }
             ["export", "--offline", names @ ..] => {
                 let exported = match *names {
@@ -56,9 +57,8 @@ impl Task {
                     [directory, file] => Ok((directory, file)),
                     _ => Err(wrong_number_of_names(names, 2, EXPORT_USAGE)),
                 };
-                Some(exported.map(|(directory, file)| Task::Export {
-                    directory: directory.into(),
-                    file: file.into(),
+                Some(check_paths(names, EXPORT_USAGE).and(exported).map(|(directory, file)| {
+                    Task::Export { directory: directory.into(), file: file.into() }
                 }))
             }
             _ => None,
@@ -80,6 +80,12 @@ impl Task {
             }
         }
     }
+}
+
+/// Refuses unknown options among the names of a command.
+fn check_paths(names: &[&str], usage: &'static str) -> Result<(), Failure> {
+    let checked = names.iter().copied().try_for_each(parse::check_path);
+    checked.map_err(|message| Failure::Usage { message, usage: Some(usage) })
 }
 
 /// The mistake in a command that has no name, or more than `max_names`.

@@ -8,11 +8,11 @@ impl Parser<'_> {
         if self.flag("verify")? {
             return Ok(Backup::Verify(self.verify()?));
         }
-        Ok(Backup::Write { directory: self.word("a directory")? })
+        Ok(Backup::Write { directory: self.path("a directory")? })
     }
 
     fn verify(&mut self) -> Parsed<Verify> {
-        let directory = self.word("the directory of a backup")?;
+        let directory = self.path("the directory of a backup")?;
         let mut chosen = None;
         let mut scratch = None;
         let mut checks = Vec::new();
@@ -37,7 +37,7 @@ impl Parser<'_> {
         if self.flag("--abandon")? {
             return Ok(Backup::Abandon { yes: self.flag("--yes")? });
         }
-        let directory = self.word("the directory of a backup")?;
+        let directory = self.path("the directory of a backup")?;
         let mut chosen = None;
         let mut databases = Vec::new();
         while let Some(word) = self.tokens.word()? {

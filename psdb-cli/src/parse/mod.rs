@@ -4,6 +4,8 @@
 //! form of a command: its words, numbers and options. Documents, names and lambdas are kept as
 //! written.
 //!
+//! `COMMAND --help` is `help COMMAND`, so that no command takes `--help` as a name.
+//!
 //! A mistake is a [`Failure::Usage`] with the reason and the usage of the command.
 //!
 //! **See also:** [`statement`](crate::shell::statement), which finds the end of a document that
@@ -34,12 +36,39 @@ pub(crate) fn line(text: &str) -> Result<Option<Command>, Failure> {
     if text.is_empty() || text.starts_with('#') {
         return Ok(None);
     }
+    if let Some(help) = help_request(&text.split_ascii_whitespace().collect::<Vec<_>>()) {
+        return Ok(Some(help));
+    }
     command(Tokens::Line(text)).map(Some)
 }
 
 /// Parses the arguments of a one-shot command, of which there is at least one.
 pub(crate) fn arguments(arguments: &[String]) -> Result<Command, Failure> {
     command(Tokens::Arguments(arguments))
+}
+
+/// Returns the command `help` for a command whose last word is `--help` or `-h`.
+///
+/// The word keeps its meaning as the id of a document, which a script may get from anywhere, and at
+/// the end of a lambda.
+pub(crate) fn help_request(words: &[&str]) -> Option<Command> {
+    let [name, between @ .., "--help" | "-h"] = words else { return None };
+    let is_id = matches!(*name, "read" | "delete_doc") && between.is_empty();
+    if is_id || between.contains(&"lambda") {
+        return None;
+    }
+
+    let offline = if between.first() == Some(&"--offline") { " --offline" } else { "" };
+    let topic = help::topic_of(&format!("{name}{offline}"))?;
+    Some(Command::Help { topic: Some(topic.name.to_owned()) })
+}
+
+/// Refuses an unknown option where the name of a file or a directory is expected.
+pub(crate) fn check_path(path: &str) -> Parsed<()> {
+    if path.starts_with("--") {
+        return Err(format!("there is no option '{path}'; for a path, write './{path}'"));
+    }
+    Ok(())
 }
 
 /// The first word of a line. An answer uses it as the name of a command that cannot be parsed.
@@ -188,6 +217,13 @@ impl Parser<'_> {
         }
     }
 
+    /// Takes the name of a file or a directory.
+    fn path(&mut self, what: &str) -> Parsed<String> {
+        let path = self.word(what)?;
+        check_path(&path)?;
+        Ok(path)
+    }
+
     fn document(&mut self) -> Parsed<String> {
         match self.tokens.document() {
             Some(document) => Ok(document.to_string()),
@@ -285,7 +321,7 @@ impl Parser<'_> {
                 "select" => once(&mut select, self.lambda()?, "'select'")?,
                 "strict" => strict = true,
                 "page" => once(&mut page, self.page()?, "'page'")?,
-                "into" => once(&mut into, self.word("a file after 'into'")?, "'into'")?,
+                "into" => once(&mut into, self.path("a file after 'into'")?, "'into'")?,
                 other => {
                     return Err(format!(
                         "unexpected '{other}'; after the lambda come sort, skip, limit, select, \

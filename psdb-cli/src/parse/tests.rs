@@ -551,3 +551,14 @@ fn no_line_makes_the_parser_panic() {
     }
     assert_eq!(lines.len(), 2 * PARTS.len().pow(3));
 }
+
+#[test]
+fn help_after_a_command_is_help_unless_it_is_data() {
+    assert_eq!(parsed("backup --help"), Command::Help { topic: Some("backup".into()) });
+    assert_eq!(parsed("index create -h"), Command::Help { topic: Some("index".into()) });
+
+    assert_eq!(parsed("read --help"), Command::Read { id: "--help".into() });
+    assert_eq!(parsed("use '--help'"), Command::Use { name: "--help".into() });
+    let filter = Some(bare("lambda d: d['n'] -h"));
+    assert_eq!(parsed("count lambda d: d['n'] -h"), Command::Count { filter });
+}
