@@ -136,7 +136,63 @@ fn a_database_without_a_name_is_exported_by_its_number() {
     assert_eq!(run(&["--data-dir", &empty, "list"], "").code, 0);
     let ran = run(&["export", "--offline", &empty], "");
     assert_eq!(ran.code, 2, "{}", ran.err);
-    assert!(ran.err.contains("give the number") && !ran.err.contains("there are"), "{}", ran.err);
+    assert!(
+        ran.err.contains("no database was found") && !ran.err.contains("there are"),
+        "{}",
+        ran.err
+    );
+}
+
+/// The directory of a worker has no names. Without the right number, the command lists the
+/// databases in it. The directory of a master has the number of each name.
+#[test]
+fn the_databases_of_a_worker_are_listed_with_their_numbers() {
+    let place = tempfile::tempdir().expect("a temporary directory");
+    let path = place.path().to_str().expect("UTF-8");
+    let script = r#"create films shards=2
+        create gone
+        create users
+        use films
+        insert {"title": "Alien", "year": 1979}
+        insert {"title": "Jaws", "year": 1975}
+        insert {"title": "Heat", "year": 1995}
+        use users
+        insert {"name": "Ada"}
+        delete gone --yes"#;
+    let dev = ["dev", "--masters", "1", "--workers", "1", "--shards", "2", "--data-dir", path];
+    let ran = run(&dev, script);
+    assert_eq!(ran.code, 0, "{}", ran.err);
+
+    let worker = format!("{path}/worker-1");
+    for (chosen, code) in [(&[][..], 2), (&["-d", "films"], 3), (&["-d", "7"], 3)] {
+        let ran = run(&[chosen, &["export", "--offline", &worker]].concat(), "");
+        assert_eq!((ran.code, &*ran.out), (code, ""), "{chosen:?}: {}", ran.err);
+        for line in [
+            "database 1: 3 documents, with fields such as title, year\n",
+            "database 3: 1 documents, with fields such as name\n",
+        ] {
+            assert!(ran.err.contains(line), "{chosen:?}: {}", ran.err);
+        }
+    }
+    let ran = run(&["-d", "3", "export", "--offline", &worker], "");
+    assert_eq!((ran.code, &ran.objects()[0]["name"]), (0, &"Ada".into()), "{}", ran.err);
+    assert!(!ran.err.contains("database 1"), "{}", ran.err);
+
+    let ran = run(&["export", "--offline", &format!("{path}/master-1")], "");
+    for line in ["database 1: films\n", "database 3: users\n"] {
+        assert!(ran.err.contains(line), "{}", ran.err);
+    }
+}
+
+/// A database is listed also when its only shard is damaged.
+#[test]
+fn a_database_in_a_damaged_shard_is_listed() {
+    let (_place, path) = directory();
+    damage(&path);
+    let ran = run(&["-d", "7", "export", "--offline", &path], "");
+    assert_eq!((ran.code, &*ran.out), (65, ""), "{}", ran.err);
+    let line = ran.err.lines().find(|line| line.starts_with("database 1: "));
+    assert!(line.is_some_and(|line| line.ends_with("fields such as n, text")), "{}", ran.err);
 }
 
 /// An export that can read no document leaves the existing target file as it was.

@@ -4,7 +4,7 @@
 //! complete. If no document of a damaged directory can be read, an existing file is not changed.
 //!
 //! The directory of a worker has the numbers of databases, but not their names, so `-d` also takes
-//! a number.
+//! a number. If `-d` is missing or matches nothing, the command lists the databases that it finds.
 //!
 //! **Not supported:** CSV and TSV, because all documents would have to be read twice.
 
@@ -18,6 +18,7 @@ use psdb::shard::{Shard, documents_tree};
 use psdb::storage::RecoveredStream;
 use psdb::{DatabaseId, Error, GroupId};
 
+use super::contents::Contents;
 use super::{Damage, answer, collect_damage, open};
 use crate::failure::Failure;
 use crate::files::atomic_file::Target;
@@ -46,17 +47,22 @@ pub(super) fn export(
             ));
         }
     };
-    let mut source = Source::open(directory, database)?;
+    let mut source = Source::open(directory)?;
+    let database = source.choose(output, database)?;
 
     if file == "-" {
-        let written = source.write(&mut Sink::new(output.raw(), &shape, &Failure::from))?;
+        let written = source.write(database, &mut Sink::new(output.raw(), &shape, &Failure::from));
+        source.list_unless_found(output, database);
+        let written = written?;
         output.flush()?;
         return source.report(output, written);
     }
 
     let write_failure = |error| Failure::file("write", file, error);
     let mut target = Target::open(file).map_err(write_failure)?;
-    let written = source.write(&mut Sink::new(&mut target, &shape, &write_failure))?;
+    let written = source.write(database, &mut Sink::new(&mut target, &shape, &write_failure));
+    source.list_unless_found(output, database);
+    let written = written?;
     let mut lines = vec![source.summary(written)];
     if written > 0 || source.damages.is_empty() {
         target.finish().map_err(write_failure)?;
@@ -71,14 +77,13 @@ pub(super) fn export(
     answer(output, "export", lines, fields, &source.damages)
 }
 
-/// A data directory, and the database to read from it.
+/// A data directory. Its shards can be read once.
 struct Source {
     offline: Offline,
-    database: DatabaseId,
-    /// The database as the user named it.
-    name: String,
-    /// Whether the directory has the database, as far as it has been read.
-    is_found: bool,
+    /// The databases that have a name in this directory.
+    names: BTreeMap<String, DatabaseId>,
+    /// The databases of the shards, as far as they have been read.
+    contents: Contents,
     /// The log of each group.
     log: BTreeMap<GroupId, RecoveredStream>,
     /// Whether the log could be read.
@@ -87,7 +92,7 @@ struct Source {
 }
 
 impl Source {
-    fn open(directory: &Path, database: Option<&str>) -> Result<Source, Failure> {
+    fn open(directory: &Path) -> Result<Source, Failure> {
         let offline = open(directory)?;
         let mut damages = Vec::new();
         let log = collect_damage(offline.log(), &mut damages)?.map(|(_, streams)| streams);
@@ -97,11 +102,42 @@ impl Source {
         let stream = log.remove(&GroupId::METADATA).unwrap_or_default();
         let metadata = offline.salvage::<Metadata>(GroupId::METADATA, &stream);
         let metadata = metadata.ok().and_then(|salvaged| salvaged.state.ok());
-        let name = database.ok_or_else(|| missing_name(metadata.as_ref()))?.to_owned();
-        let database = find_database(metadata.as_ref(), &name)?;
-        let is_found = metadata.is_some_and(|known| known.database_by_id(database).is_some());
+        let records = metadata.iter().flat_map(Metadata::databases);
+        let names = records.map(|record| (record.info.name.clone(), record.info.id)).collect();
 
-        Ok(Source { offline, database, name, is_found, log, has_log, damages })
+        Ok(Source { offline, names, contents: Contents::default(), log, has_log, damages })
+    }
+
+    /// Finds a database by its name, or else by its number. Otherwise it lists the choices.
+    fn choose(&mut self, output: &mut Output, name: Option<&str>) -> Result<DatabaseId, Failure> {
+        let by_name = name.and_then(|name| self.names.get(name).copied());
+        if let Some(database) = by_name.or_else(|| name?.parse().ok().map(DatabaseId)) {
+            return Ok(database);
+        }
+
+        if !self.names.is_empty() {
+            // The user needs these numbers for the directories of the workers.
+            for (name, database) in &self.names {
+                output.note(&format!("database {}: {name}", database.0));
+            }
+            let names = self.names.keys().map(String::as_str).collect::<Vec<_>>().join(", ");
+            return Err(match name {
+                Some(name) => Error::DatabaseNotFound { name: name.to_owned() }.into(),
+                None => Failure::usage(format!("name the database with -d; there are: {names}")),
+            });
+        }
+
+        self.read_shards(&mut |_| Ok(()))?;
+        self.list(output);
+        for damage in &self.damages {
+            output.note(&damage.line());
+        }
+        let advice = if self.contents.is_empty() {
+            "no database was found in this directory"
+        } else {
+            "this directory has no names of databases; give the number of one with -d"
+        };
+        Err(name.map_or_else(|| Failure::usage(advice), |name| not_found(name.to_owned(), advice)))
     }
 
     /// Writes the documents of all shards, and returns their number.
@@ -109,8 +145,22 @@ impl Source {
     /// # Errors
     ///
     /// [`Error::DatabaseNotFound`] if the user gave a number that no shard here knows.
-    fn write(&mut self, sink: &mut Sink<'_>) -> Result<u64, Failure> {
+    fn write(&mut self, database: DatabaseId, sink: &mut Sink<'_>) -> Result<u64, Failure> {
         sink.begin()?;
+        self.read_shards(&mut |shard| write_shard(shard, database, sink))?;
+
+        // With damage the database may be in a part that cannot be read.
+        if !self.has(database) && self.damages.is_empty() {
+            return Err(not_found(database.0.to_string(), "no shard in this directory has it"));
+        }
+        sink.end()
+    }
+
+    /// Reads each shard, notes its damage and its databases, and passes it to `visit`.
+    fn read_shards(
+        &mut self,
+        visit: &mut dyn FnMut(&Salvaged<Shard>) -> Result<(), Failure>,
+    ) -> Result<(), Failure> {
         let groups = self.offline.groups().map_err(Error::from)?;
         let groups: BTreeSet<GroupId> =
             groups.into_iter().chain(self.log.keys().copied()).collect();
@@ -118,50 +168,44 @@ impl Source {
             let stream = self.log.remove(&group).unwrap_or_default();
             let path = self.offline.path(group).display().to_string();
             match self.offline.salvage::<Shard>(group, &stream) {
-                Ok(salvaged) => self.write_shard(&path, salvaged, sink)?,
+                Ok(shard) => {
+                    self.note_shard(&path, &shard);
+                    visit(&shard)?;
+                }
                 Err(StateError::Storage(error)) => {
                     collect_damage::<()>(Err(error), &mut self.damages)?;
                 }
                 Err(error) => self.damages.push(Damage::new(&path, 0, error.to_string())),
             }
         }
-
-        // With damage the database may be in a part that cannot be read.
-        if !self.is_found && self.damages.is_empty() {
-            return Err(Failure::Database {
-                error: Error::DatabaseNotFound { name: self.name.clone() },
-                lambda: None,
-                hint: Some("no shard in this directory has it"),
-                is_write: false,
-            });
-        }
-        sink.end()
+        Ok(())
     }
 
-    fn write_shard(
-        &mut self,
-        path: &str,
-        salvaged: Salvaged<Shard>,
-        sink: &mut Sink<'_>,
-    ) -> Result<(), Failure> {
-        self.damages.extend(Damage::of_pages(path, salvaged.store.damages));
-        match salvaged.state {
-            Ok(view) => {
-                let Ok(database) = view.database(self.database) else { return Ok(()) };
-                self.is_found = true;
-                database.documents(None).try_for_each(|document| sink.put(&document?.to_json()))
-            }
-            // The trees are not a complete state, so the log cannot be applied to them.
+    fn note_shard(&mut self, path: &str, shard: &Salvaged<Shard>) {
+        self.damages.extend(Damage::of_pages(path, shard.store.damages.clone()));
+        match &shard.state {
+            Ok(view) => self.contents.add_shard(view),
             Err((trees, reason)) => {
-                self.damages.push(Damage::new(path, 0, reason));
-                for entry in trees.iter(&documents_tree(self.database)) {
-                    let (_, value) = entry.map_err(Error::from)?;
-                    if let Ok(document) = EncodedDocument::from_bytes(value) {
-                        sink.put(&document.to_json())?;
-                    }
-                }
-                Ok(())
+                self.damages.push(Damage::new(path, 0, reason.clone()));
+                self.contents.add_trees(trees);
             }
+        }
+    }
+
+    /// Whether the directory has the database, as far as it has been read.
+    fn has(&self, database: DatabaseId) -> bool {
+        self.contents.has(database) || self.names.values().any(|named| *named == database)
+    }
+
+    fn list(&self, output: &mut Output) {
+        for line in self.contents.lines() {
+            output.note(&line);
+        }
+    }
+
+    fn list_unless_found(&self, output: &mut Output, database: DatabaseId) {
+        if !self.has(database) {
+            self.list(output);
         }
     }
 
@@ -184,23 +228,30 @@ impl Source {
     }
 }
 
-/// The mistake of a command without `-d`, with the names to choose from if the directory has some.
-fn missing_name(metadata: Option<&Metadata>) -> Failure {
-    let names: Vec<&str> = metadata
-        .into_iter()
-        .flat_map(|known| known.databases().map(|record| record.info.name.as_str()))
-        .collect();
-    Failure::usage(if names.is_empty() {
-        "this directory has no names of databases; give the number of one, such as -d 1".to_owned()
-    } else {
-        format!("name the database with -d; there are: {}", names.join(", "))
-    })
+fn write_shard(
+    shard: &Salvaged<Shard>,
+    database: DatabaseId,
+    sink: &mut Sink<'_>,
+) -> Result<(), Failure> {
+    match &shard.state {
+        Ok(view) => {
+            let Ok(database) = view.database(database) else { return Ok(()) };
+            database.documents(None).try_for_each(|document| sink.put(&document?.to_json()))
+        }
+        // The trees are not a complete state, so the log cannot be applied to them.
+        Err((trees, _)) => {
+            for entry in trees.iter(&documents_tree(database)) {
+                let (_, value) = entry.map_err(Error::from)?;
+                if let Ok(document) = EncodedDocument::from_bytes(value) {
+                    sink.put(&document.to_json())?;
+                }
+            }
+            Ok(())
+        }
+    }
 }
 
-/// Finds a database by its name, or else by its number.
-fn find_database(metadata: Option<&Metadata>, name: &str) -> Result<DatabaseId, Failure> {
-    let by_name = metadata.and_then(|known| known.database(name)).map(|record| record.info.id);
-    let by_number = || name.parse().ok().map(DatabaseId);
-    let not_found = || Error::DatabaseNotFound { name: name.to_owned() }.into();
-    by_name.or_else(by_number).ok_or_else(not_found)
+fn not_found(name: String, hint: &'static str) -> Failure {
+    let error = Error::DatabaseNotFound { name };
+    Failure::Database { error, lambda: None, hint: Some(hint), is_write: false }
 }

@@ -9,6 +9,7 @@
 //! **Not supported:** the directories of several nodes in one command.
 
 mod check;
+mod contents;
 mod export;
 
 use std::path::Path;
