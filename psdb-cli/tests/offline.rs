@@ -212,6 +212,42 @@ fn a_target_stays_as_it_was_when_nothing_can_be_read() {
     assert_eq!(fs::read_dir(&folder).expect("a folder").count(), 1, "nothing else was left");
 }
 
+/// An export leaves no temporary file, neither at its end nor after Ctrl-C.
+#[cfg(unix)]
+#[test]
+fn an_export_leaves_no_temporary_file() {
+    use std::time::{Duration, Instant};
+
+    let (place, path) = directory();
+    let names = |folder: &Path| {
+        let entries = fs::read_dir(folder).expect("a folder");
+        let names = entries.map(|entry| entry.expect("an entry").file_name());
+        names.collect::<std::collections::BTreeSet<_>>()
+    };
+    let groups = Path::new(&path).join("groups");
+    let folder = place.path().join("out");
+    fs::create_dir(&folder).expect("writable");
+    let target = folder.join("saved.ndjson");
+    let export = ["-d", "notes", "export", "--offline", &path, target.to_str().expect("UTF-8")];
+
+    let before = names(&groups);
+    assert_eq!(run(&export, "").code, 0);
+    assert_eq!(names(&groups), before);
+    fs::remove_file(&target).expect("it was written");
+
+    let running = support::Conversation::start(&export);
+    let begun = Instant::now();
+    while names(&folder).is_empty() {
+        assert!(begun.elapsed() < Duration::from_mins(1), "the export has not begun");
+        std::thread::yield_now();
+    }
+    let ran = running.interrupt_to_the_end();
+    // The export may have ended before the signal.
+    assert!(matches!(ran.code, 0 | 130), "{ran:?}");
+    let left = names(&folder);
+    assert!(left.iter().all(|name| name == "saved.ndjson"), "{left:?}");
+}
+
 /// The target of an export can be a named pipe.
 #[cfg(unix)]
 #[test]

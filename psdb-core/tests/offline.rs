@@ -8,7 +8,7 @@ use std::path::Path;
 
 use bytes::Bytes;
 use psdb_core::codec::frame;
-use psdb_core::env::{Disk, Env, OpenMode, SimDisk};
+use psdb_core::env::{Disk, Env, Fault, OpenMode, SimDisk};
 use psdb_core::metadata::{Command, Metadata};
 use psdb_core::raft::{Mended, Offline, RaftConfig};
 use psdb_core::shard::Shard;
@@ -120,6 +120,51 @@ async fn documents_are_read_with_what_only_the_log_has() {
     assert_eq!(notes.stats().documents, 400);
     let last = notes.get(&DocumentId::from("0399")).expect("can be read");
     assert!(last.expect("it is only in the log").get("text").is_some());
+}
+
+/// Reading and repairing leave no temporary file, also when the disk is full at any write.
+#[tokio::test(start_paused = true)]
+async fn no_temporary_file_is_left_when_the_disk_is_full() {
+    let (env, disk) = directory(3).await;
+    let offline = offline(&env);
+    let group = shard_with_documents(&offline);
+    let path = offline.path(group);
+    let log = offline.log().expect("whole").1.remove(&group).unwrap_or_default();
+
+    // Find damage for which a repair makes a new file.
+    let bytes = read_file(&disk, &path);
+    let damage = |page: u64| {
+        let file = disk.open(&path, OpenMode::Create).expect("opens");
+        file.write_at(&bytes, 0).expect("writes");
+        overwrite(&disk, &path, page * PAGE_BYTES + 4_000);
+    };
+    let page = (2..bytes.len() as u64 / PAGE_BYTES).find(|page| {
+        damage(*page);
+        matches!(offline.repair::<Shard>(group), Ok(Mended::Anew(_)))
+    });
+    let page = page.expect("a page of the index");
+
+    for is_repair in [false, true] {
+        for write in 1.. {
+            damage(page);
+            disk.fail_at(write, Fault::NoSpace);
+            let is_done = if is_repair {
+                offline.repair::<Shard>(group).is_ok()
+            } else {
+                offline.salvage::<Shard>(group, &log).is_ok()
+            };
+            let had_room = disk.has_planned_faults();
+            disk.clear_faults();
+
+            let names = disk.list(&Path::new(DIR).join("groups")).expect("lists");
+            let is_left = names.iter().any(|name| name.contains(".part"));
+            assert!(!is_left, "repair: {is_repair}, write {write}: {names:?}");
+            if had_room {
+                assert!(is_done && write > 1, "repair: {is_repair}, write {write}");
+                break;
+            }
+        }
+    }
 }
 
 /// Damages one page after the other. Damaged indexes are built again from the documents. If pages

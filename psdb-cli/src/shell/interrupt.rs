@@ -15,12 +15,14 @@
 
 use std::future::Future;
 use std::io;
+use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, LazyLock, Once};
 
 use signal_hook::consts::SIGINT;
 use tokio::sync::Notify;
 
+use crate::exit::Exit;
 use crate::failure::Failure;
 
 /// Keeps one interrupt until a command takes it.
@@ -84,6 +86,18 @@ pub(crate) fn check() -> io::Result<()> {
         return Err(io::Error::other(WriteInterrupted));
     }
     Ok(())
+}
+
+/// From now on, Ctrl-C removes `file` and ends the process. This is for a one-shot command that
+/// blocks its thread, so that [`or_interrupted`] cannot stop it.
+pub(crate) fn remove_and_exit(file: PathBuf) {
+    listen();
+    tokio::spawn(async move {
+        PENDING.notified().await;
+        // The command may have renamed the file already.
+        let _ = std::fs::remove_file(file);
+        std::process::exit(Exit::INTERRUPTED.0.into());
+    });
 }
 
 /// Waits for `work`, or until Ctrl-C.

@@ -289,7 +289,7 @@ impl Offline {
 
         // Otherwise copy all readable entries into a new file. The group's own trees must be whole.
         let (mut trees, draft) = place.draft("mended")?;
-        let report = copy_readable_entries(&place, &mut trees)?;
+        let report = copy_readable_entries(&place, &mut trees).inspect_err(|_| draft.abandon())?;
         let reserved = |tree: &&TreeReport| tree.name.starts_with(RESERVED_TREES.as_bytes());
         if report.trees.iter().filter(reserved).any(|tree| tree.missing > 0) {
             return discard_draft(draft, "the Raft state of the group cannot be read".into());
@@ -305,8 +305,8 @@ impl Offline {
             Err(error) => return discard_draft(draft, error.to_string()),
         };
         let note = raft_state.note();
-        trees.checkpoint(&note)?;
-        trees.checkpoint(&note)?;
+        trees.checkpoint(&note).inspect_err(|_| draft.abandon())?;
+        trees.checkpoint(&note).inspect_err(|_| draft.abandon())?;
 
         // Keep the old file under another name, and give the new one its name.
         let mut kept = path.clone().into_os_string();

@@ -64,9 +64,11 @@ impl Store {
     ) -> Result<(Store, Draft), StorageError> {
         let failed = |error| StorageError::io("create", part, error);
         let file = disk.open(part, OpenMode::Create).map_err(failed)?;
-        write_empty(&*file).map_err(failed)?;
-        let store = Store::newest(Pager::new(file, path, cache))?;
-        Ok((store, Draft { disk: disk.clone(), part: part.to_owned(), path: path.to_owned() }))
+        let draft = Draft { disk: disk.clone(), part: part.to_owned(), path: path.to_owned() };
+
+        let written = write_empty(&*file).map_err(failed);
+        let store = written.and_then(|()| Store::newest(Pager::new(file, path, cache)));
+        Ok((store.inspect_err(|_| draft.abandon())?, draft))
     }
 }
 
@@ -83,6 +85,13 @@ impl Draft {
         let parent = super::open::parent_of(&self.path);
         let synced = self.disk.sync_dir(parent);
         synced.map_err(|error| StorageError::io("sync", parent, error))
+    }
+
+    /// Removes the file after an error, which the caller reports instead of a second one.
+    pub(crate) fn abandon(&self) {
+        if let Err(error) = self.disk.remove(&self.part) {
+            tracing::debug!(%error, "could not remove a temporary file; the next start will");
+        }
     }
 
     /// Removes the file, which is not needed any more.
