@@ -80,7 +80,11 @@ impl Runner {
 
     pub(super) async fn shards(&mut self) -> Done {
         let shards = self.backend.shards().await?;
-        let workers = self.backend.workers().await?;
+        let workers = match self.backend.workers().await {
+            // Every user may list the shards, but not the workers.
+            Err(psdb::Error::PermissionDenied { .. }) => Vec::new(),
+            workers => workers?,
+        };
         let name = |address: &Address| name_at(&workers, address).unwrap_or(NO_NAME);
         let rows: Vec<Vec<String>> = shards
             .iter()

@@ -225,3 +225,13 @@ async fn shards_have_the_names_of_their_workers() {
         assert!(ran.out.contains(part), "{part}: {}", ran.out);
     }
 }
+
+#[tokio::test]
+async fn shards_are_shown_to_a_user_who_may_not_list_workers() {
+    let double = films();
+    let denied = Error::PermissionDenied { user: "ada".into(), action: "list workers".into() };
+    state(&double).failures = [None, Some(denied)].into();
+    let ran = run(&double, &["-o", "json"], "shards").await;
+    assert_eq!(ran.exit, 0, "{}{}", ran.out, ran.err);
+    assert!(ran.out.contains(r#""replica_names":[null,null]"#), "{}", ran.out);
+}
