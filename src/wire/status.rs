@@ -57,6 +57,13 @@ const CUT: &str = " [...] ";
 /// assert_eq!(status::outcome_of(&status), psdb::Outcome::NotApplied);
 /// ```
 pub fn from_error(error: &Error) -> Status {
+    from_error_in(error, None)
+}
+
+/// As [`from_error`], for a server that knows which field of its request is wrong. Without `field`
+/// the status names the field in which most requests have such a mistake.
+#[doc(hidden)]
+pub fn from_error_in(error: &Error, field: Option<&str>) -> Status {
     let text = error.to_string();
     cut_to_fit(|text_bytes| {
         let cut = |text: &str| cut(text, text_bytes).into_owned();
@@ -69,8 +76,8 @@ pub fn from_error(error: &Error) -> Status {
         if error.is_retryable() {
             details.set_retry_info(Some(RETRY_AFTER));
         }
-        if let Some((field, description)) = violation(error) {
-            details.add_bad_request_violation(field, cut(&description));
+        if let Some((usual, description)) = violation(error) {
+            details.add_bad_request_violation(field.unwrap_or(usual), cut(&description));
         }
         Status::with_error_details(grpc_code(error.code()), cut(&text), details)
     })
@@ -242,7 +249,14 @@ fn violation(error: &Error) -> Option<(&'static str, String)> {
         Error::InvalidDocument { reason } => Some(("document", reason.clone())),
         Error::ReservedField { .. } => Some(("document", error.to_string())),
         Error::InvalidPageToken { reason } => Some(("page_token", reason.clone())),
-        Error::InvalidName { kind, reason, .. } => Some(("name", format!("{kind}: {reason}"))),
+        Error::InvalidName { kind, reason, .. } => {
+            let field = match kind.as_str() {
+                "request id" => "request_id.id",
+                "lock holder" => "holder",
+                _ => "name",
+            };
+            Some((field, format!("{kind}: {reason}")))
+        }
         Error::InvalidQuery { message, column, hint } => {
             let hint = hint.as_ref().map(|hint| format!("; {hint}")).unwrap_or_default();
             Some(("filter", format!("column {column}: {message}{hint}")))

@@ -7,7 +7,7 @@ use psdb::protocol::{Need, Role};
 use psdb::wire::database;
 use tonic::{Request, Response, Status};
 
-use super::{Api, failed, idempotency};
+use super::{Api, failed, fields, idempotency};
 
 type Answer<T> = Result<Response<T>, Status>;
 
@@ -23,8 +23,8 @@ impl DatabaseService for Api {
         let client = idempotency::with_key(client, request.request_id.as_ref()).map_err(failed)?;
 
         let mut creation = client.create_database(&request.name);
-        for index in request.indexes {
-            creation = creation.index_on(index.fields);
+        for index in &request.indexes {
+            creation = creation.index_on(index.fields.clone());
         }
         if let Some(shards) = request.shards {
             creation = creation.shards(shards);
@@ -32,7 +32,7 @@ impl DatabaseService for Api {
         if request.deny_full_scan {
             creation = creation.deny_full_scan();
         }
-        creation.await.map_err(failed)?;
+        creation.await.map_err(|error| fields::failed_database(&error, &request.indexes))?;
 
         let info = client.get_database(&request.name).await.map_err(failed)?;
         let database = Some(database::from_info(&info, psdb::protocol::ShardStats::default()));
@@ -120,15 +120,16 @@ impl DatabaseService for Api {
         let request = request.into_inner();
         let client = idempotency::with_key(client, request.request_id.as_ref()).map_err(failed)?;
 
-        let fields = request.index.unwrap_or_default().fields;
-        let mut creation = client.database(&request.database).create_index_on(fields);
+        let indexed = request.index.unwrap_or_default().fields;
+        let mut creation = client.database(&request.database).create_index_on(indexed.clone());
         if !request.name.is_empty() {
             creation = creation.name(request.name);
         }
         if request.background {
             creation = creation.background();
         }
-        let index = Some(database::from_index_info(&creation.await.map_err(failed)?));
+        let created = creation.await.map_err(|error| fields::failed_index(&error, &indexed))?;
+        let index = Some(database::from_index_info(&created));
         Ok(Response::new(v1::CreateIndexResponse { index }))
     }
 
@@ -139,7 +140,7 @@ impl DatabaseService for Api {
         let client =
             self.client(&request, Need::Database(Role::Read, &request.get_ref().database)).await?;
         let database = client.database(&request.into_inner().database);
-        let indexes = database.list_indexes().await.map_err(failed)?;
+        let indexes = database.list_indexes().await.map_err(fields::failed)?;
         let indexes = indexes.iter().map(database::from_index_info).collect();
         Ok(Response::new(v1::ListIndexesResponse { indexes }))
     }
@@ -152,7 +153,11 @@ impl DatabaseService for Api {
             self.client(&request, Need::Database(Role::Admin, &request.get_ref().database)).await?;
         let request = request.into_inner();
         let client = idempotency::with_key(client, request.request_id.as_ref()).map_err(failed)?;
-        client.database(&request.database).drop_index(&request.name).await.map_err(failed)?;
+        client
+            .database(&request.database)
+            .drop_index(&request.name)
+            .await
+            .map_err(fields::failed)?;
         Ok(Response::new(v1::DeleteIndexResponse {}))
     }
 }

@@ -9,7 +9,8 @@ use psdb::wire::document;
 use psdb::{Client, DocumentId, Error};
 use tonic::{Request, Response, Status, Streaming};
 
-use super::{Api, changes, failed, groups, idempotency, insertions, parameters, queries};
+use super::fields::{Fields, failed};
+use super::{Api, changes, groups, idempotency, insertions, parameters, queries};
 
 type Answer<T> = Result<Response<T>, Status>;
 
@@ -32,7 +33,8 @@ impl DocumentService for Api {
     ) -> Answer<v1::InsertDocumentResponse> {
         let client =
             self.client(&request, Need::Database(Role::Write, &request.get_ref().database)).await?;
-        let inserted = insertions::one(&client, request.into_inner()).await.map_err(failed)?;
+        let inserted = insertions::one(&client, request.into_inner()).await;
+        let inserted = inserted.map_err(|error| Fields::of_insert().status(&error))?;
         Ok(Response::new(document::from_inserted(&inserted)))
     }
 
@@ -77,7 +79,9 @@ impl DocumentService for Api {
             self.client(&request, Need::Database(Role::Write, &request.get_ref().database)).await?;
         let request = request.into_inner();
         let client = idempotency::with_key(client, request.request_id.as_ref()).map_err(failed)?;
-        let (receipt, document) = changes::update(&client, request).await.map_err(failed)?;
+        let fields = Fields::of_update(&request);
+        let (receipt, document) =
+            changes::update(&client, request).await.map_err(|error| fields.status(&error))?;
         let receipt = Some(receipt);
         Ok(Response::new(v1::UpdateDocumentResponse { receipt, document }))
     }
@@ -103,7 +107,10 @@ impl DocumentService for Api {
             self.client(&request, Need::Database(Role::Write, &request.get_ref().database)).await?;
         let request = request.into_inner();
         let client = idempotency::with_key(client, request.request_id.as_ref()).map_err(failed)?;
-        let document = changes::find_and_update(&client, request).await.map_err(failed)?;
+        let fields = Fields::of_find_and_update(&request);
+        let document = changes::find_and_update(&client, request)
+            .await
+            .map_err(|error| fields.status(&error))?;
         Ok(Response::new(v1::FindAndUpdateDocumentResponse { document }))
     }
 
@@ -115,7 +122,10 @@ impl DocumentService for Api {
             self.client(&request, Need::Database(Role::Write, &request.get_ref().database)).await?;
         let request = request.into_inner();
         let client = idempotency::with_key(client, request.request_id.as_ref()).map_err(failed)?;
-        let document = changes::find_and_delete(&client, request).await.map_err(failed)?;
+        let fields = Fields::of_find_and_delete(&request);
+        let document = changes::find_and_delete(&client, request)
+            .await
+            .map_err(|error| fields.status(&error))?;
         Ok(Response::new(v1::FindAndDeleteDocumentResponse { document }))
     }
 
@@ -143,7 +153,10 @@ impl DocumentService for Api {
         let database = request.get_ref().database.clone();
         let client =
             self.client(&request, Need::Database(Role::Read, &request.get_ref().database)).await?;
-        let results = queries::find(&client, request.into_inner()).await.map_err(failed)?;
+        let fields = Fields::of_query(request.get_ref());
+        let results = queries::find(&client, request.into_inner())
+            .await
+            .map_err(|error| fields.status(&error))?;
         Ok(Response::new(permit.guard(database, results)))
     }
 
@@ -175,7 +188,9 @@ impl DocumentService for Api {
             self.client(&request, Need::Database(Role::Write, &request.get_ref().database)).await?;
         let request = request.into_inner();
         let client = idempotency::with_key(client, request.request_id.as_ref()).map_err(failed)?;
-        let done = changes::update_many(&client, request).await.map_err(failed)?;
+        let fields = Fields::of_update_many(&request);
+        let done =
+            changes::update_many(&client, request).await.map_err(|error| fields.status(&error))?;
         let skipped = Some(document::from_skipped(&done.skipped));
         Ok(Response::new(v1::UpdateDocumentsResponse {
             matched: done.matched,
@@ -213,7 +228,10 @@ impl DocumentService for Api {
         let database = request.get_ref().database.clone();
         let client =
             self.client(&request, Need::Database(Role::Read, &request.get_ref().database)).await?;
-        let groups = groups::group(&client, request.into_inner()).await.map_err(failed)?;
+        let fields = Fields::of_group(request.get_ref());
+        let groups = groups::group(&client, request.into_inner())
+            .await
+            .map_err(|error| fields.status(&error))?;
         Ok(Response::new(permit.guard(database, groups)))
     }
 
@@ -227,7 +245,10 @@ impl DocumentService for Api {
         let database = request.get_ref().database.clone();
         let client =
             self.client(&request, Need::Database(Role::Read, &request.get_ref().database)).await?;
-        let values = groups::distinct(&client, request.into_inner()).await.map_err(failed)?;
+        let fields = Fields::of_distinct(request.get_ref());
+        let values = groups::distinct(&client, request.into_inner())
+            .await
+            .map_err(|error| fields.status(&error))?;
         Ok(Response::new(permit.guard(database, values)))
     }
 
@@ -238,7 +259,10 @@ impl DocumentService for Api {
         let query = request.get_ref().query.as_ref();
         let database = query.map(|query| query.database.as_str()).unwrap_or_default();
         let client = self.client(&request, Need::Database(Role::Read, database)).await?;
-        let plan = queries::explain(&client, request.into_inner()).await.map_err(failed)?;
+        let fields = Fields::of_explain(request.get_ref());
+        let plan = queries::explain(&client, request.into_inner())
+            .await
+            .map_err(|error| fields.status(&error))?;
         Ok(Response::new(plan))
     }
 }

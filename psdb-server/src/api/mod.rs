@@ -12,6 +12,7 @@ mod changes;
 mod clusters;
 mod databases;
 mod documents;
+mod fields;
 mod groups;
 mod health;
 mod idempotency;

@@ -7,6 +7,7 @@ use psdb::proto::internal;
 use psdb::proto::internal::transport_service_client::TransportServiceClient;
 use psdb::proto::v1;
 use psdb::proto::v1::cluster_service_client::ClusterServiceClient;
+use psdb::proto::v1::database_service_client::DatabaseServiceClient;
 use psdb::proto::v1::document_service_client::DocumentServiceClient;
 use psdb::proto::v1::lock_service_client::LockServiceClient;
 use psdb::wire::status::{outcome_of, reason_of};
@@ -113,6 +114,151 @@ async fn wrong_documents_are_refused_with_the_field_that_is_wrong() {
 
     let largest = format!(r#"{{"text":"{}"}}"#, "x".repeat(Limits::DEFAULT.document_bytes - 4_096));
     api.insert_document(insert(&largest, None)).await.expect("the largest fits everywhere");
+}
+
+/// The field that the `BadRequest` of a refused request names.
+fn wrong_field<T>(answer: Result<T, Status>) -> String {
+    let status = refused(answer.map(drop));
+    let bad = status.get_details_bad_request().unwrap_or_else(|| panic!("no field: {status:?}"));
+    bad.field_violations[0].field.clone()
+}
+
+/// A mistake in a lambda is reported with the field that has this lambda. The other lambdas of the
+/// request are valid only with its parameters.
+#[tokio::test]
+async fn a_wrong_lambda_is_refused_with_its_own_field() {
+    let cluster = small_cluster().await;
+    let mut api = documents(&cluster, "w1").await;
+    let database = || "notes".to_owned();
+    let parameters = || [("least".to_owned(), "1".into())].into();
+
+    // The first mistake is found by the parser, the second one only when names are resolved.
+    for mistake in ["lambda d: d[", "lambda d: unknown + least"] {
+        for wrong in
+            ["filter", "order.key", "select", "key", "aggregate.lambda", "lambda", "patch_lambda"]
+        {
+            let text = |field: &str| {
+                if field == wrong { mistake } else { "lambda d: {'n': least}" }.to_owned()
+            };
+            let filter = || Some(text("filter"));
+            let order = || Some(v1::SortOrder { key: text("order.key"), descending: false });
+            let mut named = Vec::new();
+
+            if ["filter", "order.key", "select"].contains(&wrong) {
+                let query = v1::QueryDocumentsRequest {
+                    database: database(),
+                    filter: filter(),
+                    order: order(),
+                    select: Some(text("select")),
+                    parameters: parameters(),
+                    ..Default::default()
+                };
+                named.push(wrong_field(api.query_documents(query.clone()).await));
+                let explain = v1::ExplainQueryRequest { query: Some(query), analyze: false };
+                assert_eq!(wrong_field(api.explain_query(explain).await), format!("query.{wrong}"));
+            }
+            if ["filter", "key", "aggregate.lambda"].contains(&wrong) {
+                let function = v1::AggregateFunction::Collect.into();
+                let aggregate = v1::Aggregate { function, lambda: Some(text("aggregate.lambda")) };
+                let group = v1::GroupDocumentsRequest {
+                    database: database(),
+                    key: text("key"),
+                    aggregate: Some(aggregate),
+                    filter: filter(),
+                    strict: false,
+                    parameters: parameters(),
+                };
+                named.push(wrong_field(api.group_documents(group).await));
+            }
+            if ["filter", "lambda"].contains(&wrong) {
+                let distinct = v1::ListDistinctValuesRequest {
+                    database: database(),
+                    lambda: text("lambda"),
+                    filter: filter(),
+                    strict: false,
+                    parameters: parameters(),
+                };
+                named.push(wrong_field(api.list_distinct_values(distinct).await));
+            }
+            if ["filter", "order.key"].contains(&wrong) {
+                let delete = v1::FindAndDeleteDocumentRequest {
+                    database: database(),
+                    filter: filter(),
+                    order: order(),
+                    parameters: parameters(),
+                    request_id: None,
+                };
+                named.push(wrong_field(api.find_and_delete_document(delete).await));
+            }
+            if ["filter", "order.key", "patch_lambda"].contains(&wrong) {
+                let update = v1::FindAndUpdateDocumentRequest {
+                    database: database(),
+                    filter: filter(),
+                    order: order(),
+                    patch_lambda: text("patch_lambda"),
+                    parameters: parameters(),
+                    ..Default::default()
+                };
+                named.push(wrong_field(api.find_and_update_document(update).await));
+            }
+            if ["filter", "patch_lambda"].contains(&wrong) {
+                let update = v1::UpdateDocumentsRequest {
+                    database: database(),
+                    filter: text("filter"),
+                    patch_lambda: text("patch_lambda"),
+                    parameters: parameters(),
+                    ..Default::default()
+                };
+                named.push(wrong_field(api.update_documents(update).await));
+            }
+            assert!(
+                !named.is_empty() && named.iter().all(|field| field == wrong),
+                "{wrong}, {mistake}: {named:?}"
+            );
+        }
+    }
+}
+
+/// Mistakes in patches, names and indexes are reported with a field that their request has.
+#[tokio::test]
+async fn wrong_patches_names_and_indexes_are_refused_with_their_own_field() {
+    let cluster = small_cluster().await;
+    let mut api = documents(&cluster, "w1").await;
+
+    for (patch, lambda, field) in [("[1]", "", "patch"), ("", "lambda d: d[", "patch_lambda")] {
+        let update = v1::UpdateDocumentRequest {
+            database: "notes".into(),
+            id: "a".into(),
+            patch: patch.into(),
+            patch_lambda: lambda.into(),
+            ..Default::default()
+        };
+        assert_eq!(wrong_field(api.update_document(update).await), field);
+    }
+    for (database, id, field) in [("a b", "a", "database"), ("notes", "", "id")] {
+        let get = v1::GetDocumentRequest { database: database.into(), id: id.into() };
+        assert_eq!(wrong_field(api.get_document(get).await), field);
+    }
+    let key = v1::RequestId { id: "a b".into(), ..Default::default() };
+    assert_eq!(wrong_field(api.insert_document(insert("{}", Some(key))).await), "request_id.id");
+
+    let mut api = DatabaseServiceClient::new(channel(&cluster.clients["w1"]).await);
+    for wrong in ["lambda d: d[", ""] {
+        let right = v1::IndexFields { fields: vec!["n".into()] };
+        let wrong = v1::IndexFields { fields: vec!["n".into(), wrong.into()] };
+        let index = v1::CreateIndexRequest {
+            database: "notes".into(),
+            index: Some(wrong.clone()),
+            ..Default::default()
+        };
+        assert_eq!(wrong_field(api.create_index(index).await), "index.fields[1]");
+        let database = v1::CreateDatabaseRequest {
+            name: "more".into(),
+            indexes: vec![right, wrong],
+            ..Default::default()
+        };
+        assert_eq!(wrong_field(api.create_database(database).await), "indexes[1].fields[1]");
+    }
 }
 
 /// A write with an idempotency key that is sent again through another node is applied once and has
