@@ -2,7 +2,8 @@
 //! lost, that a retry is applied once, and that the invariants (`cluster::invariants`) always hold.
 //!
 //! Time is virtual: the runtime is paused and single-threaded, so a test of a minute takes a
-//! second. The tests wait for conditions, each with a deadline.
+//! second. The tests wait for conditions, each with a deadline. Only tests that need real threads
+//! or real files, such as `slow_disk` and `released`, run in real time.
 
 mod addresses;
 mod backups;
@@ -26,18 +27,23 @@ mod lifecycle;
 mod locks;
 mod long_queries;
 mod masters;
+mod newer_formats;
+mod offline;
 mod outcomes;
 mod overload;
 mod page_files;
 mod pages;
 mod partitions;
 mod placement;
+mod power_loss;
 mod quoted_fields;
 mod reads;
+mod released;
 mod releases;
 mod repairs;
 mod retries;
 mod sessions;
+mod slow_disk;
 mod slow_links;
 mod snapshots;
 mod space;

@@ -6,8 +6,8 @@
 //! - `shop`: the application of the tutorial on tests.
 //! - `limits`: the tables of `docs/limits.md`.
 //!
-//! **See also:** `tests/docs.rs` of `psdb-cli` and `psdb-server`, for commands, options, errors and
-//! exit codes.
+//! **See also:** `psdb-cli/tests/cli/docs.rs` and `psdb-server/tests/server/docs.rs`, for commands,
+//! options, errors and exit codes.
 
 mod examples;
 mod limits;

@@ -38,6 +38,7 @@
 //! - `slow_queries` proves that slow queries are logged with their plans and requests.
 //! - `traces` proves that an OpenTelemetry collector gets the spans of requests.
 //! - `slow_link` proves that large documents go through a slow link.
+//! - `docs` proves that the manual has every option, exit code and metric.
 //! - `soak` runs all kinds of requests at the same time, for as long as you choose.
 //!
 //! **See also:** the core's simulated clusters, which have seeded faults.
@@ -52,6 +53,7 @@ mod building;
 mod conformance;
 mod cost;
 mod descriptors;
+mod docs;
 mod encryption;
 mod health;
 mod idempotency_keys;

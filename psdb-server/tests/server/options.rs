@@ -4,7 +4,7 @@
 //! **See also:** `promises`, which the tests of `psdb` share. It says how to read and write the
 //! list.
 
-#[path = "../../../psdb-cli/tests/released/promises.rs"]
+#[path = "../../../psdb-cli/tests/cli/released/promises.rs"]
 mod promises;
 
 /// Today's node lists every option, variable and default that the released one listed.

@@ -1,9 +1,9 @@
 //! Proves that this build reads what released builds have written: every document with its
 //! metadata, every index and definition, every lock.
 //!
-//! `released/COMMIT/` holds what the build of that commit has written, and a list of its content.
-//! These files never change. A build with other formats adds a folder of its own: `frame-3/` is the
-//! same embedded database after it was used by a build that writes frames of version 3.
+//! `tests/released/COMMIT/` holds what the build of that commit has written, and a list of its
+//! content. These files never change. A build with other formats adds a folder of its own:
+//! `frame-3/` is the same embedded database after a build that writes frames of version 3 used it.
 //! `level-2/` and `level-3/` have databases that were closed while a build with that level made an
 //! index. `level-4/` is the embedded database of 16d7c18 after it was used by a build of level 4.
 //! It also has `restoring/`, where the restore of a database `notes` has failed.
@@ -37,9 +37,9 @@ use psdb_core::shard::Shard;
 use psdb_core::{Cluster, DocumentId, Error, GroupId, Timestamp};
 use serde_json::Value;
 
-use crate::archive::{read, unpack};
-use crate::expected::{check_database, check_definitions, lines};
-use crate::nodes::Nodes;
+use self::archive::{read, unpack};
+use self::expected::{check_database, check_definitions, lines};
+use self::nodes::Nodes;
 
 /// Checks that every page and entry is undamaged, and that the indexes match the documents.
 fn check_files(directory: &Path) {

@@ -1,15 +1,13 @@
 //! Proves that `backup`, `backup verify` and `restore` do what their help says, also after a kill,
 //! and that they refuse wrong directories and damaged backups with the right exit code.
 
-mod support;
-
 use std::fs;
 use std::path::Path;
 
-use support::{Conversation, run};
+use crate::support::{Conversation, Ran, run};
 
 /// Runs a command on an embedded database, and returns its answer.
-fn embedded(data: &Path, command: &[&str]) -> support::Ran {
+fn embedded(data: &Path, command: &[&str]) -> Ran {
     let data = data.to_str().expect("a path that is text");
     let arguments = [&["--data-dir", data, "-o", "json"], command].concat();
     run(&arguments, "")

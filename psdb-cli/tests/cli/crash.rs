@@ -1,12 +1,10 @@
 //! Proves that `kill -9` of `psdb --data-dir` loses no acknowledged write, and that two processes
 //! never use one directory at the same time.
 
-mod support;
-
 use std::collections::BTreeSet;
 
-use support::films::{COUNT, films};
-use support::{Conversation, run};
+use crate::support::films::{COUNT, films};
+use crate::support::{Conversation, run};
 
 /// A data directory that does not exist yet, below one that is removed at the end.
 fn place() -> (tempfile::TempDir, String) {

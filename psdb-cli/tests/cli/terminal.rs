@@ -1,14 +1,9 @@
 //! Proves what a person sees and can do at a terminal: lines typed ahead, Ctrl-C, questions,
 //! colours, tables that fit, completion, and suggestions.
 
-#![cfg(unix)]
-
-#[path = "support/terminal.rs"]
-mod terminal;
-
 use std::fmt::Write as _;
 
-use terminal::Terminal;
+use crate::support::terminal::Terminal;
 
 /// A shell on the films of the examples.
 fn films(columns: u16, variables: &[(&str, &str)]) -> Terminal {

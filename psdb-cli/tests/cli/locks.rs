@@ -3,9 +3,7 @@
 //! The next process can renew and release the lock with its token, and every new token is larger
 //! than all earlier ones.
 
-mod support;
-
-use support::{Conversation, run};
+use crate::support::{Conversation, run};
 
 /// The next process on the same directory finds the lock held, and can renew and release it with
 /// its token.

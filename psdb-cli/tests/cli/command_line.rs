@@ -1,9 +1,7 @@
 //! Proves what the binary answers before it needs a database: help, versions, and mistakes in the
 //! command line, each with its documented exit code and nothing on the wrong stream.
 
-mod support;
-
-use support::{psdb, run};
+use crate::support::{psdb, run};
 
 /// Help and version go to standard output with exit code 0.
 #[test]

@@ -104,7 +104,7 @@ fn exit_codes_are_those_of_the_manual() {
         let rows = text.lines().filter_map(|line| line.strip_prefix(begin));
         rows.filter_map(|row| row.split(' ').next()?.parse().ok()).collect()
     };
-    let source = codes(include_str!("../src/exit.rs"), "//! | ");
+    let source = codes(include_str!("../../src/exit.rs"), "//! | ");
 
     assert!(source.len() > 5, "{source:?}");
     assert_eq!(codes(table, "| "), source);

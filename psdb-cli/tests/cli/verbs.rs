@@ -1,15 +1,13 @@
 //! Proves that `select`, `distinct`, `group`, `update_many` and `delete_many` have the right answer
 //! in each form, and that their results on the films are those of an independent computation.
 
-mod support;
-
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use serde_json::{Value, json};
 
-use support::films::{COUNT, films};
-use support::{Conversation, run};
+use crate::support::films::{COUNT, films};
+use crate::support::{Conversation, run};
 
 /// The films, to compute the expected results in another way.
 fn originals() -> Vec<Value> {

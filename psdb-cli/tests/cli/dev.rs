@@ -1,14 +1,12 @@
 //! Proves that the shell can break and repair the cluster of `psdb dev`, that the cluster loses no
 //! acknowledged write meanwhile, and that `status` is right from the first moment.
 
-mod support;
-
 use std::time::{Duration, Instant};
 
 use serde_json::Value;
 
-use support::films::{COUNT, films};
-use support::{Conversation, run};
+use crate::support::films::{COUNT, films};
+use crate::support::{Conversation, run};
 
 /// How long the cluster may take to notice a fault, or to recover from it.
 const RECOVERY_TIMEOUT: Duration = Duration::from_mins(1);

@@ -1,12 +1,10 @@
 //! Proves that `index`, `configure` and `page` have the right answers, that a denied scan says what
 //! would help, and that pages together have every result once.
 
-mod support;
-
 use serde_json::{Value, json};
 
-use support::films::{COUNT, films};
-use support::{Conversation, psdb, run};
+use crate::support::films::{COUNT, films};
+use crate::support::{Conversation, psdb, run};
 
 /// A database with an index and two documents.
 const BEGIN: &str = r#"create c ["k"] shards=2

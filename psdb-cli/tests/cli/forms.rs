@@ -1,9 +1,7 @@
 //! Proves what a tour of commands prints in each output format, on the real database, and that a
 //! program can send commands and read answers through a pipe.
 
-mod support;
-
-use support::{Conversation, run};
+use crate::support::{Conversation, run};
 
 /// One database from its creation to its deletion.
 const TOUR: &str = r#"create users ["role"]

@@ -1,9 +1,7 @@
 //! Proves that every kind of bad input has one clear message and the documented exit code, changes
 //! nothing, and never makes `psdb` panic.
 
-mod support;
-
-use support::{Ran, run};
+use crate::support::{Ran, run};
 
 /// Runs `line` on a database with one document, and reads the database before and after it.
 fn try_input(line: &[u8]) -> Ran {

@@ -1,8 +1,8 @@
 //! Runs the real binary in tests, without the variables of the developer's shell.
 
-#![allow(dead_code)] // Each test program uses only a part of this.
-
 pub(crate) mod films;
+#[cfg(unix)]
+pub(crate) mod terminal;
 
 use std::io::{BufRead, BufReader, Write};
 use std::process::{Child, ChildStdin, Command, Stdio};

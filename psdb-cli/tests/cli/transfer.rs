@@ -1,11 +1,9 @@
 //! Proves that imports and exports keep every document, report what failed, and need few syncs.
 
-mod support;
-
 use std::collections::BTreeMap;
 
-use support::films::{COUNT, films};
-use support::{Conversation, run};
+use crate::support::films::{COUNT, films};
+use crate::support::{Conversation, run};
 
 /// The most syncs that an import of the films may need, including opening and closing the database.
 const MAX_SYNCS: u64 = 300;

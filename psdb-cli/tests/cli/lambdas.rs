@@ -1,12 +1,10 @@
 //! Proves that lambdas find in the films what Python would find, with an index and without, and
 //! that a lambda outside the query language is refused with its column and changes nothing.
 
-mod support;
-
 use serde_json::Value;
 
-use support::films::{COUNT, films};
-use support::run;
+use crate::support::films::{COUNT, films};
+use crate::support::run;
 
 /// The films, to compute the expected results in another way.
 fn originals() -> Vec<Value> {

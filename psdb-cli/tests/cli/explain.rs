@@ -1,11 +1,9 @@
 //! Proves that `explain` shows the plan in every form, without running the query, and that its
 //! mistakes are those of `query`.
 
-mod support;
-
 use serde_json::json;
 
-use support::run;
+use crate::support::run;
 
 /// Enough documents for the index to be worth using.
 fn begin() -> String {

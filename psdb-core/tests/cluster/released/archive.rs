@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use lzma_rust2::XzReader;
 use tempfile::TempDir;
 
-/// Unpacks an archive of this folder into a temporary directory.
+/// Unpacks an archive of `tests/released` into a temporary directory.
 pub(crate) fn unpack(name: &str) -> TempDir {
     let path = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("tests/released").join(name);
     let packed = std::fs::read(&path).unwrap_or_else(|error| panic!("{}: {error}", path.display()));

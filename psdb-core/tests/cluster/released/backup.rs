@@ -8,8 +8,8 @@ use std::path::Path;
 use psdb_core::Cluster;
 use psdb_core::client::IndexDefinition;
 
-use crate::archive::unpack;
-use crate::expected::{check_database, check_definitions, lines};
+use super::archive::unpack;
+use super::expected::{check_database, check_definitions, lines};
 
 #[tokio::test]
 async fn a_backup_of_version_1_is_restored() {

@@ -1,14 +1,13 @@
 //! Proves that files are imported as a person reads them, that an import can be repeated and
 //! continued, and that exports come back unchanged.
 
-mod support;
-
 use std::fs;
 use std::path::PathBuf;
 
 use serde_json::{Value, json};
-use support::{Conversation, Ran, run};
 use tempfile::TempDir;
+
+use crate::support::{Conversation, Ran, run};
 
 /// A folder with files and a database.
 struct Place {

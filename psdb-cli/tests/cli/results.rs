@@ -1,9 +1,7 @@
 //! Proves what `group` with several functions, `describe`, and a query into a file return, on the
 //! films of the examples.
 
-mod support;
-
-use support::{Ran, run};
+use crate::support::{Ran, run};
 
 /// Runs commands on the films.
 fn on_films(options: &[&str], commands: &str) -> Ran {

@@ -7,7 +7,7 @@ use psdb_core::protocol::IndexState;
 use psdb_core::{Client, Database, Document, Error};
 use serde_json::{Value, json};
 
-use crate::archive::read;
+use super::archive::read;
 
 /// The documents of a database, sorted, as the released build has exported them.
 pub(crate) fn lines(expected: &Path, database: &str) -> Vec<String> {

@@ -1,9 +1,7 @@
 //! Proves that `psdb` returns each documented exit code when it should: 0 done, 1 failed, 2 usage,
 //! 3 not found, 4 conflict, 5 unavailable, 6 not allowed, 130 interrupted.
 
-mod support;
-
-use support::{Conversation, run};
+use crate::support::{Conversation, run};
 
 /// A script's exit code is that of its first failure, or 0.
 #[test]

@@ -2,13 +2,11 @@
 //! damage has exit code 65 and is reported with file and offset, and undamaged documents can be
 //! read.
 
-mod support;
-
 use std::fmt::Write as _;
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use support::run;
+use crate::support::run;
 
 /// The documents in the database `notes`.
 const DOCUMENTS: usize = 300;

@@ -2,13 +2,11 @@
 //! whole cluster, that no document is lost, and that refused commands have the documented exit
 //! codes.
 
-mod support;
-
 use std::time::{Duration, Instant};
 
 use serde_json::Value;
 
-use support::{Conversation, run};
+use crate::support::{Conversation, run};
 
 /// How long the cluster may take to become healthy.
 const HEALTH_TIMEOUT: Duration = Duration::from_mins(1);

@@ -4,10 +4,9 @@
 //! Lines that begin with `psdb>` are run, page by page, and what follows them is compared with what
 //! `psdb` prints. `...` stands for any text.
 
-#[path = "../src/exit.rs"]
+#[path = "../../src/exit.rs"]
 #[allow(dead_code, reason = "only the exit codes of errors are compared")]
 mod exit;
-mod support;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, File};
@@ -18,6 +17,8 @@ use std::time::Duration;
 
 use psdb::wire::status;
 use psdb::{Error, Outcome};
+
+use crate::support;
 
 fn repository() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("..")

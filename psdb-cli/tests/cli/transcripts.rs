@@ -1,25 +1,24 @@
 //! Proves that scripts and pipes get the same bytes as before, for each command in each form of
 //! output.
 //!
-//! `commands.txt` has the commands. A file such as `json.txt` has each command after a `>`, and
-//! below it the lines that `psdb -o json` printed, on both of its outputs. `FILMS` and `OUT` stand
-//! for files. Times, page tokens and the numbers of lines are replaced, and all numbers in the
-//! state of the cluster. The usage after a mistake is left out, because a command may get more
-//! options.
+//! `tests/transcripts/commands.txt` has the commands. A file such as `json.txt` has each command
+//! after a `>`, and below it the lines that `psdb -o json` printed, on both of its outputs. `FILMS`
+//! and `OUT` stand for files. Times, page tokens and the numbers of lines are replaced, and all
+//! numbers in the state of the cluster. The usage after a mistake is left out, because a command
+//! may get more options.
 //!
 //! After a change that a user should see, write the files again with
-//! `PSDB_UPDATE_SCRIPTS=1 cargo test --test transcripts`, and review the difference.
+//! `PSDB_UPDATE_SCRIPTS=1 cargo test --test cli transcripts`, and review the difference.
 //! `PSDB_PROGRAM=FILE` runs another build.
-
-#[path = "../support/mod.rs"]
-mod support;
 
 use std::fmt::Write as _;
 use std::io::{Read as _, Write as _};
 use std::path::Path;
 use std::process::{Command, Stdio};
 
-const COMMANDS: &str = include_str!("commands.txt");
+use crate::support;
+
+const COMMANDS: &str = include_str!("../transcripts/commands.txt");
 /// The commands that run after each one. Their answers separate the answers of the others.
 const SEPARATOR: [&str; 2] = ["use separator", "use films"];
 /// The commands whose answers have other numbers in each run.

@@ -1,0 +1,28 @@
+//! Tests of `psdb` as its users run it: a real process, on pipes or at a terminal.
+//!
+//! The header of each module says what it proves. `support` starts the program. All tests share one
+//! process, so a test sets variables and the current directory only for the program that it starts.
+
+mod backup;
+mod bad_input;
+mod command_line;
+mod crash;
+mod dev;
+mod docs;
+mod exit_codes;
+mod explain;
+mod forms;
+mod import;
+mod indexes;
+mod lambdas;
+mod locks;
+mod members;
+mod offline;
+mod released;
+mod results;
+mod support;
+#[cfg(unix)]
+mod terminal;
+mod transcripts;
+mod transfer;
+mod verbs;
