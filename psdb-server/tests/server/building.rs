@@ -1,6 +1,7 @@
 //! Proves that an index is completed when all processes are killed while it is built, and that it
 //! has exactly the entries of its documents.
 
+use std::ops::Range;
 use std::time::Duration;
 
 use psdb::Database;
@@ -12,6 +13,8 @@ use super::support::processes::Processes;
 
 /// Enough for many batches of every shard's builder.
 const DOCUMENTS: u64 = 96_000;
+/// How often a build is started. Each attempt adds [`DOCUMENTS`] documents.
+const MAX_ATTEMPTS: u64 = 5;
 /// How many documents one request has.
 const DOCUMENTS_PER_REQUEST: u64 = 1_000;
 /// How many different values the indexed field has.
@@ -23,16 +26,12 @@ fn document(n: u64) -> serde_json::Value {
     serde_json::json!({"_id": format!("d{n:06}"), "k": n % KINDS, "n": n})
 }
 
-/// The database `items` with all documents.
-async fn filled(cluster: &Processes) -> Database {
-    let nodes = ["m1", "w1", "w2", "w3"];
-    let client = cluster.serving(&nodes, |client| client.create_database("items").shards(2)).await;
-    let items = client.database("items");
-    for first in (0..DOCUMENTS).step_by(DOCUMENTS_PER_REQUEST as usize) {
+/// Inserts the documents with these numbers.
+async fn fill(items: &Database, numbers: Range<u64>) {
+    for first in numbers.step_by(DOCUMENTS_PER_REQUEST as usize) {
         let results = items.insert_many((first..first + DOCUMENTS_PER_REQUEST).map(document)).await;
         assert!(results.expect("it answers").iter().all(Result::is_ok));
     }
-    items
 }
 
 /// The state of the database's only index.
@@ -42,40 +41,63 @@ async fn only_index(items: &Database) -> Result<IndexInfo, String> {
     Ok(index.clone())
 }
 
-/// Waits until more than `done` documents are in the index, but not all. Returns their number.
-async fn under_way(items: &Database, done: u64) -> u64 {
+/// Waits until more than `done` documents are in the index. Returns their number, or `None` if all
+/// are in it already.
+async fn under_way(items: &Database, done: u64) -> Option<u64> {
     let index = eventually("a part of the index is built", BUILD_TIMEOUT, || async {
         let index = only_index(items).await?;
         if index.documents_done > done { Ok(index) } else { Err(format!("{index:?}")) }
     })
     .await;
-    assert_eq!(index.state, IndexState::Building, "it was built too fast: {index:?}");
-    assert!(index.documents_done < index.documents, "{index:?}");
-    index.documents_done
+    if index.documents_done >= index.documents {
+        return None;
+    }
+    assert_eq!(index.state, IndexState::Building, "{index:?}");
+    Some(index.documents_done)
 }
 
-/// An index is completed although all processes are killed twice while it is built.
-#[tokio::test(flavor = "multi_thread")]
-async fn an_index_is_completed_after_all_nodes_were_killed_while_it_was_built() {
-    let mut cluster = Processes::start(1, 3, 2).await;
-    let items = filled(&cluster).await;
+/// Starts to build an index, and kills all nodes twice meanwhile. Returns how many documents were
+/// in the index at these moments, or `None` if the build was faster than the test.
+async fn kill_twice_during_a_build(cluster: &mut Processes, items: &Database) -> Option<[u64; 2]> {
     items.create_index("k").background().await.expect("the build begins");
-    let first = under_way(&items, 0).await;
+    let first = under_way(items, 0).await?;
     for node in cluster.nodes.values_mut() {
         node.kill();
     }
 
     cluster.start_all().await;
     // What was built is kept. Kill the nodes again, one by one, while the rest is built.
-    let second = under_way(&items, first).await;
+    let second = under_way(items, first).await?;
     for node in cluster.nodes.values_mut() {
         node.kill();
         node.start().await;
     }
-    println!("killed at {first} and at {second} of {DOCUMENTS} documents");
+    Some([first, second])
+}
+
+/// An index is completed although all processes are killed twice while it is built.
+#[tokio::test(flavor = "multi_thread")]
+async fn an_index_is_completed_after_all_nodes_were_killed_while_it_was_built() {
+    let mut cluster = Processes::start(1, 3, 2).await;
+    let nodes = ["m1", "w1", "w2", "w3"];
+    let client = cluster.serving(&nodes, |client| client.create_database("items").shards(2)).await;
+    let items = client.database("items");
+
+    // If the test misses the middle of the build, it tries again with more documents.
+    let mut documents = 0;
+    let [first, second] = loop {
+        fill(&items, documents..documents + DOCUMENTS).await;
+        documents += DOCUMENTS;
+        if let Some(moments) = kill_twice_during_a_build(&mut cluster, &items).await {
+            break moments;
+        }
+        assert!(documents < MAX_ATTEMPTS * DOCUMENTS, "every build was too fast");
+        items.drop_index("k").await.expect("it is dropped");
+    };
+    println!("killed at {first} and at {second} of {documents} documents");
 
     // Documents that are inserted meanwhile are in the index, too.
-    let late = DOCUMENTS..DOCUMENTS + KINDS;
+    let late = documents..documents + KINDS;
     for n in late.clone() {
         eventually("a document is inserted", BUILD_TIMEOUT, || async {
             match items.insert_one(&document(n)).await {

@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use psdb::codec::EncodedDocument;
 use psdb::{Client, Document, DocumentId, Limits};
+use tokio::sync::watch;
 
 use super::support::deadline::eventually;
 use super::support::processes::Processes;
@@ -47,16 +48,23 @@ fn source(database: &'static str) -> Source {
 
 /// Writes every `step`th batch, beginning with batch `first`. Returns the positions of the
 /// acknowledged documents.
+///
+/// The last quarter of the documents waits for the crash, so that no import can end before it.
 async fn import(
     client: Client,
     source: Arc<Source>,
     (first, step): (usize, usize),
     acknowledged: Arc<AtomicUsize>,
+    mut has_crashed: watch::Receiver<bool>,
 ) -> Vec<usize> {
     let database = client.database(source.database);
     let mut written = Vec::new();
     let batches: Vec<usize> = (0..source.documents.len()).collect();
     for positions in batches.chunks(DOCUMENTS_PER_REQUEST).skip(first).step_by(step) {
+        if positions[0] >= batches.len() * 3 / 4 {
+            has_crashed.wait_for(|has_crashed| *has_crashed).await.expect("the test runs");
+        }
+
         let documents = positions.iter().map(|position| {
             let (id, body) = &source.documents[*position];
             (Some(id.clone()), body.clone())
@@ -73,8 +81,7 @@ async fn import(
                 Err(error) => assert!(error.is_unavailable(), "{error}"),
             }
         }
-        acknowledged
-            .store(acknowledged.load(Ordering::Relaxed).max(written.len()), Ordering::Relaxed);
+        acknowledged.fetch_max(written.len(), Ordering::Relaxed);
     }
     written
 }
@@ -126,6 +133,7 @@ async fn every_acknowledged_document_survives_crashes_of_a_whole_cluster() {
     }
 
     // Two clients import each file.
+    let (crash, has_crashed) = watch::channel(false);
     let acknowledged = Arc::new(AtomicUsize::new(0));
     let mut imports = Vec::new();
     for source in &sources {
@@ -133,8 +141,8 @@ async fn every_acknowledged_document_survives_crashes_of_a_whole_cluster() {
             let client = cluster.client(seeds).await;
             let source = source.clone();
             let acknowledged = acknowledged.clone();
-            let task = tokio::spawn(import(client, source.clone(), (turn, 2), acknowledged));
-            imports.push((source, task));
+            let task = import(client, source.clone(), (turn, 2), acknowledged, has_crashed.clone());
+            imports.push((source, tokio::spawn(task)));
         }
     }
 
@@ -149,6 +157,7 @@ async fn every_acknowledged_document_survives_crashes_of_a_whole_cluster() {
     cluster.node(&leader).kill();
     cluster.node("w2").kill();
     assert!(imports.iter().any(|(_, task)| !task.is_finished()), "the crash came too late");
+    crash.send_replace(true);
     cluster.start_all().await;
 
     let mut written = Vec::new();

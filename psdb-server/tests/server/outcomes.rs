@@ -13,7 +13,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use futures_util::future::try_join_all;
@@ -25,13 +25,17 @@ use psdb::{Client, Database, Document, Outcome, World};
 use serde_json::{Value, json};
 use tonic::transport::{Channel, Endpoint};
 
-use super::support::faults::{disturb, pass};
+use super::support::faults::{Faults, disturb, pass};
 use super::support::namespaces::Namespaces;
 use super::support::processes::{Processes, names};
 use super::support::small_disks::SmallDisks;
 
-/// How long the test runs, unless `PSDB_OUTCOMES_SECONDS` is set.
+/// How long the test runs at least, unless `PSDB_OUTCOMES_SECONDS` is set.
 const SECONDS: u64 = 15;
+/// The test continues until more changes than these were acknowledged.
+const MIN_CHANGES: u64 = 100;
+/// How much longer that may take. On a busy machine few answers arrive within [`CLIENT_TIMEOUT`].
+const MAX_EXTRA_TIME: Duration = Duration::from_mins(10);
 /// How long a client waits for an answer.
 const CLIENT_TIMEOUT: Duration = Duration::from_millis(40);
 /// The same for the clients of registers. Too many unknown outcomes would prove nothing.
@@ -71,15 +75,33 @@ struct Reported {
     counts: BTreeMap<(Change, &'static str), u64>,
 }
 
-/// Changes one document after the other until `stop` is set.
+/// What all clients share with the test.
+#[derive(Default)]
+struct Progress {
+    stop: AtomicBool,
+    /// How many changes were acknowledged.
+    changes: AtomicU64,
+}
+
+impl Progress {
+    fn is_stopped(&self) -> bool {
+        self.stop.load(Ordering::Relaxed)
+    }
+
+    fn changes(&self) -> u64 {
+        self.changes.load(Ordering::Relaxed)
+    }
+}
+
+/// Changes one document after the other until the test stops its clients.
 async fn work<F: Future<Output = Option<Outcome>>>(
     name: String,
-    stop: Arc<AtomicBool>,
+    progress: Arc<Progress>,
     change: impl Fn(Change, String) -> F,
 ) -> Reported {
     let mut reported = Reported::default();
     for n in 0.. {
-        if stop.load(Ordering::Relaxed) {
+        if progress.is_stopped() {
             break;
         }
         let id = format!("{name}-{n}");
@@ -95,6 +117,7 @@ async fn work<F: Future<Output = Option<Outcome>>>(
             if result != "done" {
                 break;
             }
+            progress.changes.fetch_add(1, Ordering::Relaxed);
             state = step.state();
         }
     }
@@ -163,10 +186,10 @@ async fn by_name(nodes: Vec<Channel>, change: Change, id: String) -> Option<Outc
 }
 
 /// Lets clients use new registers every few seconds, so that each history stays short.
-async fn use_registers(client: Client, until: Instant) -> Vec<Registers> {
+async fn use_registers(client: Client, progress: Arc<Progress>) -> Vec<Registers> {
     let world = World::real();
     let mut rounds = Vec::new();
-    for round in (0..).take_while(|_| Instant::now() < until) {
+    for round in (0..).take_while(|_| !progress.is_stopped()) {
         let Ok(registers) = Registers::create(&client, "registers", round, 4).await else {
             pass(REGISTER_TIMEOUT).await;
             continue;
@@ -208,12 +231,12 @@ async fn what_was_not_applied_never_shows_up_while_nodes_fail() {
     let client = cluster.serving(&all, |client| client.create_database("kept").shards(4)).await;
     client.create_database("registers").shards(4).await.expect("creates");
 
-    let stop = Arc::new(AtomicBool::new(false));
+    let progress = Arc::new(Progress::default());
     let mut workers = Vec::new();
     for number in 0..CLIENTS {
         let database = cluster.client(&all).await.with_timeout(CLIENT_TIMEOUT).database("kept");
         let ours = move |change, id| by_library(database.clone(), change, id);
-        workers.push(tokio::spawn(work(format!("ours-{number}"), stop.clone(), ours)));
+        workers.push(tokio::spawn(work(format!("ours-{number}"), progress.clone(), ours)));
         let lazy = |address: &String| {
             let endpoint = Endpoint::from_shared(format!("http://{address}"));
             endpoint.expect("it is an address").connect_lazy()
@@ -221,14 +244,21 @@ async fn what_was_not_applied_never_shows_up_while_nodes_fail() {
         let mut nodes: Vec<Channel> = cluster.clients.values().map(lazy).collect();
         nodes.rotate_left(number % all.len());
         let named = move |change, id| by_name(nodes.clone(), change, id);
-        workers.push(tokio::spawn(work(format!("named-{number}"), stop.clone(), named)));
+        workers.push(tokio::spawn(work(format!("named-{number}"), progress.clone(), named)));
     }
 
     // Cause faults, then collect what the clients were told.
-    let until = Instant::now() + Duration::from_secs(seconds);
-    let registers = tokio::spawn(use_registers(client.clone(), until));
-    let faults = disturb(&mut cluster, network.as_ref().ok(), disks.as_ref(), until).await;
-    stop.store(true, Ordering::Relaxed);
+    let begun = Instant::now();
+    let min_time = Duration::from_secs(seconds);
+    let is_enough = |faults: &Faults| progress.changes() > MIN_CHANGES && faults.len() >= 2;
+    let is_over = |faults: &Faults| {
+        let time = begun.elapsed();
+        time > min_time && (is_enough(faults) || time > min_time + MAX_EXTRA_TIME)
+    };
+    let registers = tokio::spawn(use_registers(client.clone(), progress.clone()));
+    let faults = disturb(&mut cluster, network.as_ref().ok(), disks.as_ref(), is_over).await;
+    progress.stop.store(true, Ordering::Relaxed);
+
     let mut documents = BTreeMap::new();
     let mut counts = BTreeMap::new();
     for worker in workers {
@@ -238,7 +268,7 @@ async fn what_was_not_applied_never_shows_up_while_nodes_fail() {
             *counts.entry(what).or_insert(0) += count;
         }
     }
-    println!("{faults:?} in {seconds} s; {counts:?}");
+    println!("{faults:?} in {:?}; {counts:?}", begun.elapsed());
 
     // Writes that are still on their way have time to arrive.
     pass(Duration::from_secs(5)).await;
@@ -265,8 +295,5 @@ async fn what_was_not_applied_never_shows_up_while_nodes_fail() {
     }
     println!("{} documents are right; {answered} answers are linearizable", documents.len());
     assert!(answered > 0);
-
-    let done: u64 =
-        counts.iter().filter(|((_, result), _)| *result == "done").map(|(_, n)| n).sum();
-    assert!(done > 100 && faults.len() >= 2, "{done} changes were made");
+    assert!(is_enough(&faults), "only {} changes were made", progress.changes());
 }

@@ -4,7 +4,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Duration;
 
 use psdb::protocol::{WorkerInfo, WorkerStatus};
@@ -19,11 +19,15 @@ const CHANGE_TIMEOUT: Duration = Duration::from_mins(2);
 /// How soon a dead worker is replaced.
 const REPLACE_AFTER: &str = "PSDB_REPLACE_AFTER=2s";
 const SHARDS: u32 = 8;
+/// How many documents each writer inserts at least after each change of the cluster.
+const DOCUMENTS_PER_CHANGE: usize = 30;
 
 /// Clients that insert documents until they are stopped.
 struct Writers {
     stop: Arc<AtomicBool>,
     tasks: Vec<JoinHandle<Vec<String>>>,
+    /// How many documents were acknowledged to each writer.
+    counts: Vec<Arc<AtomicUsize>>,
 }
 
 impl Writers {
@@ -31,11 +35,27 @@ impl Writers {
     async fn start(cluster: &Processes, seeds: &[&[&str]]) -> Writers {
         let stop = Arc::new(AtomicBool::new(false));
         let mut tasks = Vec::new();
+        let mut counts = Vec::new();
         for (writer, seeds) in seeds.iter().enumerate() {
             let client = cluster.client(seeds).await;
-            tasks.push(tokio::spawn(write(client, writer, stop.clone())));
+            let count = Arc::new(AtomicUsize::new(0));
+            tasks.push(tokio::spawn(write(client, writer, stop.clone(), count.clone())));
+            counts.push(count);
         }
-        Writers { stop, tasks }
+        Writers { stop, tasks, counts }
+    }
+
+    /// Waits until each writer has inserted [`DOCUMENTS_PER_CHANGE`] more documents.
+    async fn progress(&self) {
+        let goal = |count: &AtomicUsize| count.load(Ordering::Relaxed) + DOCUMENTS_PER_CHANGE;
+        let goals: Vec<usize> = self.counts.iter().map(|count| goal(count)).collect();
+        for (count, goal) in self.counts.iter().zip(goals) {
+            eventually("a writer makes progress", CHANGE_TIMEOUT, || async {
+                let now = count.load(Ordering::Relaxed);
+                if now >= goal { Ok(()) } else { Err(format!("{now} of {goal} documents")) }
+            })
+            .await;
+        }
     }
 
     /// Stops the writers. Returns the acknowledged ids of each.
@@ -50,7 +70,12 @@ impl Writers {
 }
 
 /// Inserts batches at a steady pace until `stop` is set. Returns the acknowledged ids.
-async fn write(client: Client, writer: usize, stop: Arc<AtomicBool>) -> Vec<String> {
+async fn write(
+    client: Client,
+    writer: usize,
+    stop: Arc<AtomicBool>,
+    count: Arc<AtomicUsize>,
+) -> Vec<String> {
     let flow = client.database("flow");
     let mut acknowledged = Vec::new();
     let mut pace = tokio::time::interval(Duration::from_millis(50));
@@ -70,6 +95,7 @@ async fn write(client: Client, writer: usize, stop: Arc<AtomicBool>) -> Vec<Stri
                 Err(error) => assert!(error.is_unavailable(), "{id}: {error}"),
             }
         }
+        count.store(acknowledged.len(), Ordering::Relaxed);
     }
     acknowledged
 }
@@ -151,6 +177,7 @@ async fn workers_join_drain_die_and_return_while_documents_flow() {
     // A new worker gets replicas.
     cluster.add("w4").await;
     settled(&client, "w4 has replicas", |w| w.get("w4").is_some_and(|w4| w4.shards > 0)).await;
+    writers.progress().await;
 
     // A drained worker can be stopped and removed. Others cannot be removed.
     client.drain_worker("w1", true).await.expect("the drain begins");
@@ -158,6 +185,7 @@ async fn workers_join_drain_die_and_return_while_documents_flow() {
     assert_eq!(cluster.node("w1").stop("-TERM").await.code(), Some(0));
     client.remove_worker("w1").await.expect("it holds nothing");
     assert!(client.remove_worker("w2").await.is_err(), "it holds replicas");
+    writers.progress().await;
 
     // Three replicas need three workers, so another worker joins before one is killed.
     cluster.add("w5").await;
@@ -167,6 +195,7 @@ async fn workers_join_drain_die_and_return_while_documents_flow() {
         w["w2"].status == WorkerStatus::Dead && w["w2"].shards == 0
     })
     .await;
+    writers.progress().await;
 
     // The killed worker returns, and gets new replicas.
     cluster.node("w2").start().await;
@@ -177,6 +206,7 @@ async fn workers_join_drain_die_and_return_while_documents_flow() {
 
     replace_the_leading_master(&client, &mut cluster).await;
     client.create_database("after").await.expect("the masters take changes");
+    writers.progress().await;
 
     let acknowledged = writers.stop().await;
     assert!(acknowledged.iter().all(|ids| ids.len() > 100), "the writers hardly wrote");

@@ -1,7 +1,7 @@
 //! Causes faults of real nodes: kills them, pauses them, fills their disks, and cuts them off.
 
 use std::collections::BTreeMap;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use super::namespaces::{Cut, Namespaces};
 use super::processes::Processes;
@@ -13,17 +13,20 @@ pub(crate) async fn pass(length: Duration) {
     tokio::time::sleep(length).await;
 }
 
-/// Causes a fault at one node after the other, and returns the number of each kind.
+/// How many faults of each kind there were.
+pub(crate) type Faults = BTreeMap<&'static str, u64>;
+
+/// Causes a fault at one node after the other until `is_over`.
 pub(crate) async fn disturb(
     cluster: &mut Processes,
     network: Option<&Namespaces>,
     disks: Option<&SmallDisks>,
-    until: Instant,
-) -> BTreeMap<&'static str, u64> {
+    is_over: impl Fn(&Faults) -> bool,
+) -> Faults {
     let all: Vec<String> = cluster.nodes.keys().cloned().collect();
     let mut done = BTreeMap::new();
     for turn in 0.. {
-        if Instant::now() > until {
+        if is_over(&done) {
             break;
         }
         // Every node meets every fault, and faults of different lengths.
