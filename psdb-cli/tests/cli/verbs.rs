@@ -193,7 +193,7 @@ fn an_interrupt_stops_the_query_on_the_shards() {
         shell.done(line);
     }
 
-    shell.send("count lambda d: sum(x * x for x in range(50000)) < 0");
+    shell.send("count lambda d: sum(x * x for x in range(200000)) < 0");
     shell.interrupt();
     let interrupted = Instant::now();
     let ran = shell.end();

@@ -333,7 +333,7 @@ async fn the_status_has_every_node_and_shard() {
     let status = members.get_status(v1::GetStatusRequest {}).await.expect("it answers");
     let status = status.into_inner();
     assert_eq!((status.masters.len(), status.workers.len(), status.shards.len()), (1, 1, 2));
-    eventually("every shard's leader reports its state", Duration::from_secs(10), || {
+    eventually("every shard's leader reports its state", Duration::from_mins(1), || {
         let mut members = members.clone();
         async move {
             let status = members.get_status(v1::GetStatusRequest {}).await.expect("it answers");

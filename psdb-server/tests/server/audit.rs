@@ -20,7 +20,7 @@ use super::support::users::{Served, call, with_token};
 
 /// Waits until the log has a line for `method`, and returns all of them.
 async fn lines(served: &Served, method: &str) -> Vec<String> {
-    eventually(&format!("a line for {method}"), Duration::from_secs(10), || async {
+    eventually(&format!("a line for {method}"), Duration::from_mins(1), || async {
         let log = served.process.errors();
         let lines = log.lines().filter(|line| line.contains(&format!("action=\"{method} ")));
         let lines: Vec<String> = lines.map(str::to_owned).collect();

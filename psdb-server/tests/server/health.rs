@@ -8,7 +8,7 @@ use tonic_health::pb::health_check_response::ServingStatus;
 use tonic_health::pb::health_client::HealthClient;
 use tonic_health::pb::{HealthCheckRequest, HealthCheckResponse};
 
-use super::support::deadline::eventually;
+use super::support::deadline::{eventually, in_time};
 use super::support::processes::{Processes, channel};
 
 /// How long a node may take to report a change.
@@ -83,6 +83,12 @@ async fn a_node_is_ready_while_it_can_take_writes() {
 /// Clients that watch a node are told when it stops, and they do not delay its end.
 #[tokio::test]
 async fn watching_clients_are_told_of_a_nodes_end_and_do_not_delay_it() {
+    // Running requests may take 4 s, but a watch is not such a request.
+    in_time("a watched node ends", Duration::from_secs(4), stop_a_watched_node).await;
+}
+
+/// Stops a node whose health is watched, and returns how long it took to end.
+async fn stop_a_watched_node() -> Duration {
     let mut cluster = Processes::start(1, 1, 2).await;
     let address = cluster.clients["m1"].clone();
     until(&address, ServingStatus::Serving).await;
@@ -104,6 +110,5 @@ async fn watching_clients_are_told_of_a_nodes_end_and_do_not_delay_it() {
         assert_eq!(next(changes).await, None, "the stream ends");
     }
     assert_eq!(cluster.node("m1").end().await.code(), Some(0));
-    // Running requests may take 4 s, but a watch is not such a request.
-    assert!(begun.elapsed() < Duration::from_secs(4), "it took {:?}", begun.elapsed());
+    begun.elapsed()
 }

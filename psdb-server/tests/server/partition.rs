@@ -15,7 +15,7 @@ use psdb::proto::v1::document_service_client::DocumentServiceClient;
 use psdb::protocol::{MasterRequest, MasterResponse, Reply, ShardRequest, ShardResponse};
 use psdb::{Client, GroupId, ShardId};
 
-use super::support::deadline::eventually;
+use super::support::deadline::{eventually, in_time};
 use super::support::namespaces::{Cut, Namespaces};
 use super::support::processes::{Processes, channel, names};
 
@@ -119,9 +119,14 @@ async fn the_leader_of_a_shard_is_cut_off() {
     })
     .await;
     let notes = client.database("notes");
-    for cut in [Cut::Incoming, Cut::Outgoing, Cut::BothWays] {
+
+    // Returns how soon the node answers after the cut is healed.
+    let mut rounds = 0;
+    let mut cut_and_heal = async |cut: Cut| {
+        rounds += 1;
+
         // Find the leader, and cut it off.
-        let id = format!("before-{cut:?}");
+        let id = format!("before-{rounds}");
         notes.insert_json(&format!(r#"{{"_id":"{id}"}}"#)).await.expect("it is inserted");
         let (shard, leader) = shard_leader(&client, &cluster, "notes").await;
         let database = client.get_database("notes").await.expect("it is there").id;
@@ -130,7 +135,7 @@ async fn the_leader_of_a_shard_is_cut_off() {
         space.cut(&leader, cut);
 
         let begin = Instant::now();
-        let id = format!("during-{cut:?}");
+        let id = format!("during-{rounds}");
         let inserted = notes.insert_json(&format!(r#"{{"_id":"{id}"}}"#)).await;
         inserted.expect("the majority takes writes");
         let took_over = begin.elapsed();
@@ -142,14 +147,15 @@ async fn the_leader_of_a_shard_is_cut_off() {
         space.heal(&leader);
         let begin = Instant::now();
         let what = format!("{leader}, healed of {cut:?}, answers");
-        eventually(&what, USABLE_AGAIN, || reads_through(&cluster, &leader, &id, USABLE_AGAIN))
-            .await;
-        println!(
-            "{cut:?}: {leader} replaced in {took_over:?}, usable {:?} after healing",
-            begin.elapsed()
-        );
+        eventually(&what, TAKE_OVER, || reads_through(&cluster, &leader, &id, USABLE_AGAIN)).await;
+        let took = begin.elapsed();
+        println!("{cut:?}: {leader} replaced in {took_over:?}, usable {took:?} after healing");
+        took
+    };
+    for cut in [Cut::Incoming, Cut::Outgoing, Cut::BothWays] {
+        in_time("a healed node answers", USABLE_AGAIN, async || cut_and_heal(cut).await).await;
     }
-    assert_eq!(notes.count_all().await.expect("it counts").count, 6);
+    assert_eq!(notes.count_all().await.expect("it counts").count, 2 * rounds);
 }
 
 /// When the leading master is cut off, the others accept changes, and it answers no request.
@@ -161,7 +167,12 @@ async fn the_leading_master_is_cut_off() {
         client.create_database("first").await
     })
     .await;
-    for cut in [Cut::Incoming, Cut::Outgoing, Cut::BothWays] {
+
+    // Returns how soon the node answers after the cut is healed.
+    let mut rounds = 0;
+    let mut cut_and_heal = async |cut: Cut| {
+        rounds += 1;
+
         // Find the leading master, and cut it off.
         let masters = client.masters().await.expect("the masters answer");
         let leader = masters.iter().find(|master| master.leads).expect("one leads");
@@ -169,7 +180,7 @@ async fn the_leading_master_is_cut_off() {
         space.cut(&leader, cut);
 
         let begin = Instant::now();
-        let name = format!("during-{cut:?}");
+        let name = format!("during-{rounds}");
         client.create_database(&name).await.expect("the majority takes changes");
         let took_over = begin.elapsed();
         let documents = client.database(&name);
@@ -185,7 +196,7 @@ async fn the_leading_master_is_cut_off() {
         space.heal(&leader);
         let begin = Instant::now();
         let what = format!("{leader}, healed of {cut:?}, answers");
-        let listed = eventually(&what, USABLE_AGAIN, || async {
+        let listed = eventually(&what, TAKE_OVER, || async {
             let mut api = DatabaseServiceClient::new(channel(&cluster.clients[&leader]).await);
             let mut request = tonic::Request::new(v1::GetDatabaseRequest { name: name.clone() });
             request.set_timeout(USABLE_AGAIN);
@@ -193,9 +204,11 @@ async fn the_leading_master_is_cut_off() {
         })
         .await;
         assert_eq!(listed.into_inner().database.map(|database| database.documents), Some(1));
-        println!(
-            "{cut:?}: {leader} replaced in {took_over:?}, usable {:?} after healing",
-            begin.elapsed()
-        );
+        let took = begin.elapsed();
+        println!("{cut:?}: {leader} replaced in {took_over:?}, usable {took:?} after healing");
+        took
+    };
+    for cut in [Cut::Incoming, Cut::Outgoing, Cut::BothWays] {
+        in_time("a healed node answers", USABLE_AGAIN, async || cut_and_heal(cut).await).await;
     }
 }

@@ -20,7 +20,7 @@ use tonic::transport::Channel;
 use tonic::{Response, Status, Streaming};
 
 use super::metrics::node;
-use super::support::deadline::eventually;
+use super::support::deadline::{eventually, in_time};
 use super::support::processes::{BINARY, Process, Processes, channel};
 
 /// How long a step of a test may take.
@@ -223,6 +223,11 @@ async fn a_dev_cluster_ends_in_time_whatever_its_clients_do() {
 /// A second SIGTERM ends a node that still sends a response.
 #[tokio::test]
 async fn a_second_signal_ends_a_node_that_still_waits_for_its_clients() {
+    in_time("the node ends", Duration::from_secs(3), stop_with_repeated_signals).await;
+}
+
+/// Stops a node that still sends a response, and returns how long it took to end.
+async fn stop_with_repeated_signals() -> Duration {
     let cluster = Processes::start(1, 1, 2).await;
     let client = cluster.serving(&["m1"], |client| client.create_database("items").shards(2)).await;
     prepare(&client).await;
@@ -242,8 +247,8 @@ async fn a_second_signal_ends_a_node_that_still_waits_for_its_clients() {
 
     let took = begun.elapsed();
     assert_eq!(ended.code(), Some(0), "{}", master.errors());
-    assert!(took < Duration::from_secs(3), "it took {took:?}");
     drop(answer);
+    took
 }
 
 /// A node ends in time although all its threads hang: its log is not read any more, so each thread

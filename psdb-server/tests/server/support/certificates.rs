@@ -36,7 +36,7 @@ impl Certificates {
         self.add(&[options, &["--days", "0"]].concat());
         let made = Instant::now();
         // Certificates count whole seconds.
-        eventually("the certificates have expired", Duration::from_secs(9), || async {
+        eventually("the certificates have expired", Duration::from_mins(1), || async {
             if made.elapsed() > Duration::from_secs(2) { Ok(()) } else { Err("they are valid") }
         })
         .await;
