@@ -8,8 +8,6 @@
 //! The next clients begin before the last ones end, so there are writes all the time.
 
 use std::collections::BTreeSet;
-use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use psdb::access::{NewToken, hash_password};
@@ -21,6 +19,7 @@ use tokio::task::JoinHandle;
 
 use super::support::certificates::Certificates;
 use super::support::deadline::eventually;
+use super::support::pace::Pace;
 use super::support::processes::{BINARY, Processes, channel};
 use super::support::released::Released;
 use super::upgrade::{check_documents, insert};
@@ -30,21 +29,20 @@ const ALL: [&str; 6] = ["m1", "m2", "m3", "w1", "w2", "w3"];
 
 /// A client that writes until it is stopped.
 struct Writer {
-    stop: Arc<AtomicBool>,
+    pace: Pace,
     acknowledged: JoinHandle<Vec<String>>,
 }
 
 impl Writer {
     fn start(client: &Client, name: &'static str) -> Writer {
-        let stop = Arc::new(AtomicBool::new(false));
+        let pace = Pace::default();
         let database = client.database("kept");
-        let stopped = stop.clone();
-        let acknowledged = tokio::spawn(async move { insert(database, name, stopped).await });
-        Writer { stop, acknowledged }
+        let acknowledged = tokio::spawn(insert(database, name, pace.clone()));
+        Writer { pace, acknowledged }
     }
 
     async fn stop(self, acknowledged: &mut BTreeSet<String>) {
-        self.stop.store(true, Ordering::Relaxed);
+        self.pace.stop();
         let ids = self.acknowledged.await.expect("no write is refused");
         assert!(!ids.is_empty(), "it has written");
         acknowledged.extend(ids);
@@ -52,10 +50,16 @@ impl Writer {
 }
 
 /// Stops each node and starts it again after `change`, and waits until its cluster is whole.
-async fn roll(cluster: &mut Processes, client: &Client, change: impl Fn(&str) -> Vec<String>) {
+async fn roll(
+    cluster: &mut Processes,
+    client: &Client,
+    pace: &Pace,
+    change: impl Fn(&str) -> Vec<String>,
+) {
     for name in ALL {
         let node = cluster.node(name);
-        assert_eq!(node.stop("-TERM").await.code(), Some(0), "{name}: {}", node.errors());
+        let status = pace.hurry_during(node.stop("-TERM")).await;
+        assert_eq!(status.code(), Some(0), "{name}: {}", node.errors());
         node.replace_program(BINARY);
         node.add_arguments(change(name));
         node.start().await;
@@ -88,7 +92,7 @@ async fn a_running_cluster_gets_tls_and_users_while_clients_write() {
 
     // Every node accepts both kinds of connections first.
     let writer = Writer::start(&plain, "plain");
-    roll(&mut cluster, &plain, |name| {
+    roll(&mut cluster, &plain, &writer.pace, |name| {
         let optional = ["--tls".to_owned(), "optional".to_owned()];
         certificates.flags(name).into_iter().chain(optional).collect()
     })
@@ -103,7 +107,7 @@ async fn a_running_cluster_gets_tls_and_users_while_clients_write() {
     for node in cluster.nodes.values_mut() {
         node.remove_arguments(&["--tls", "optional"]);
     }
-    roll(&mut cluster, &encrypted, |_| Vec::new()).await;
+    roll(&mut cluster, &encrypted, &next.pace, |_| Vec::new()).await;
     let refused = psdb::connect(&cluster.clients["m1"]).await.expect_err("it is without TLS");
     assert!(refused.to_string().contains("needs TLS"), "{refused}");
 
@@ -126,7 +130,8 @@ async fn a_running_cluster_gets_tls_and_users_while_clients_write() {
     let known = connector().token(&token.text.0).connect().await.expect("the token is valid");
     let last = Writer::start(&known, "known");
     next.stop(&mut acknowledged).await;
-    known.change_access(AccessChange::Require(true)).await.expect("ada may do that");
+    let require = known.change_access(AccessChange::Require(true));
+    last.pace.hurry_during(require).await.expect("ada may do that");
     let unknown = connector().connect().await.expect_err("a user is required");
     assert!(matches!(unknown, Error::Unauthenticated { .. }), "{unknown}");
     let late = encrypted.database("kept").insert_json("{}").await;

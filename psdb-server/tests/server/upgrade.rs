@@ -14,25 +14,30 @@ use std::collections::BTreeSet;
 use std::io::{BufRead as _, BufReader, Write as _};
 use std::path::Path;
 use std::process::{Command, Stdio};
-use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use psdb::{Address, Client, Database, Document, Error, ShardId};
 use serde_json::{Value, json};
 
 use super::support::deadline::eventually;
+use super::support::faults::pass;
+use super::support::pace::Pace;
 use super::support::processes::{BINARY, Processes};
 use super::support::released::Released;
 
 /// How long a step of the upgrade may take.
 const STEP_TIMEOUT: Duration = Duration::from_mins(1);
+/// The time between two questions for the status. Each of them starts a shell.
+const STATUS_INTERVAL: Duration = Duration::from_millis(150);
 const SHARDS: u32 = 4;
+/// How many documents the clients insert before the upgrade. Each shard then has more entries than
+/// its log keeps after a checkpoint, so that a new replica needs a snapshot.
+const FIRST_DOCUMENTS: u64 = 2_000 * SHARDS as u64;
 
 /// Clients that insert documents until they are stopped, and the ids that were acknowledged to
 /// them.
 struct Writers {
-    stop: Arc<AtomicBool>,
+    pace: Pace,
     ours: Vec<tokio::task::JoinHandle<Vec<String>>>,
     shells: Vec<std::thread::JoinHandle<Vec<String>>>,
 }
@@ -40,16 +45,16 @@ struct Writers {
 impl Writers {
     /// Starts two clients of ours, and one client for each shell.
     async fn start(cluster: &Processes, shells: &[String]) -> Writers {
-        let mut writers = Writers { stop: Arc::default(), ours: Vec::new(), shells: Vec::new() };
+        let mut writers = Writers { pace: Pace::default(), ours: Vec::new(), shells: Vec::new() };
         for (name, nodes) in [("ours-1", ["m1", "w1"]), ("ours-2", ["m3", "w3"])] {
             let database = cluster.client(&nodes).await.database("kept");
-            writers.ours.push(tokio::spawn(insert(database, name, writers.stop.clone())));
+            writers.ours.push(tokio::spawn(insert(database, name, writers.pace.clone())));
         }
         for (turn, shell) in shells.iter().enumerate() {
             let shell = shell.clone();
-            let stop = writers.stop.clone();
+            let pace = writers.pace.clone();
             let nodes = format!("{},{}", cluster.clients["m2"], cluster.clients["w2"]);
-            let write = move || insert_by_shell(&shell, &nodes, &format!("shell-{turn}"), &stop);
+            let write = move || insert_by_shell(&shell, &nodes, &format!("shell-{turn}"), &pace);
             writers.shells.push(std::thread::spawn(write));
         }
         writers
@@ -57,7 +62,7 @@ impl Writers {
 
     /// Stops the clients. Returns the ids of all acknowledged documents.
     async fn stop(self) -> BTreeSet<String> {
-        self.stop.store(true, Ordering::Relaxed);
+        self.pace.stop();
         let mut acknowledged = BTreeSet::new();
         for writer in self.ours {
             acknowledged.extend(writer.await.expect("no write is refused"));
@@ -71,9 +76,9 @@ impl Writers {
 
 /// Inserts one document after the other. A failed insertion is tried once more, and must succeed
 /// then.
-pub(crate) async fn insert(database: Database, name: &str, stop: Arc<AtomicBool>) -> Vec<String> {
+pub(crate) async fn insert(database: Database, name: &str, pace: Pace) -> Vec<String> {
     let mut acknowledged = Vec::new();
-    while !stop.load(Ordering::Relaxed) {
+    while !pace.is_stopped() {
         let id = format!("{name}-{}", acknowledged.len());
         let document = json!({"_id": id, "n": acknowledged.len() % 10});
         if let Err(error) = database.insert_one(&document).await {
@@ -84,18 +89,22 @@ pub(crate) async fn insert(database: Database, name: &str, stop: Arc<AtomicBool>
             }
         }
         acknowledged.push(id);
+
+        if let Some(pause) = pace.pause() {
+            pass(pause).await;
+        }
     }
     acknowledged
 }
 
 /// As [`insert`], but with a shell that gets its commands from a pipe.
-fn insert_by_shell(shell: &str, nodes: &str, name: &str, stop: &AtomicBool) -> Vec<String> {
+fn insert_by_shell(shell: &str, nodes: &str, name: &str, pace: &Pace) -> Vec<String> {
     let arguments = ["--masters", nodes, "-d", "kept", "-o", "json", "--keep-going"];
     let mut child = shell_command(shell, &arguments).spawn().expect("starts");
     let mut input = child.stdin.take().expect("it is a pipe");
     let mut answers = BufReader::new(child.stdout.take().expect("it is a pipe")).lines();
     let mut acknowledged = Vec::new();
-    while !stop.load(Ordering::Relaxed) {
+    while !pace.is_stopped() {
         let id = format!("{name}-{}", acknowledged.len());
         let mut ask = || -> Value {
             let n = acknowledged.len() % 10;
@@ -112,6 +121,11 @@ fn insert_by_shell(shell: &str, nodes: &str, name: &str, stop: &AtomicBool) -> V
             assert!(is_there, "{id}: {answer}, and once more: {again}");
         }
         acknowledged.push(id);
+
+        if let Some(pause) = pace.pause() {
+            // tidy-allow(sleep): the pause sets the speed, and waits for nothing
+            std::thread::sleep(pause);
+        }
     }
     drop(input);
     child.wait().expect("it ends");
@@ -164,6 +178,7 @@ struct Upgrade {
     cluster: Processes,
     client: Client,
     shells: Vec<String>,
+    pace: Pace,
     /// How often all commands were run.
     rounds: usize,
 }
@@ -175,7 +190,7 @@ impl Upgrade {
     async fn replace(&mut self, name: &str, program: &str) {
         let begun = Instant::now();
         let node = self.cluster.node(name);
-        let status = node.stop("-TERM").await;
+        let status = self.pace.hurry_during(node.stop("-TERM")).await;
         assert_eq!(status.code(), Some(0), "{name}: {}", node.errors());
         node.replace_program(program);
         self.led_by_others(name).await;
@@ -188,7 +203,8 @@ impl Upgrade {
     async fn restart(&mut self, name: &str) {
         let node = self.cluster.node(name);
         assert_eq!(node.try_end(), None, "{name}: {}", node.errors());
-        assert_eq!(node.stop("-TERM").await.code(), Some(0), "{name}: {}", node.errors());
+        let status = self.pace.hurry_during(node.stop("-TERM")).await;
+        assert_eq!(status.code(), Some(0), "{name}: {}", node.errors());
         node.start().await;
         self.healthy().await;
     }
@@ -218,7 +234,11 @@ impl Upgrade {
             let answers = self.ask(&self.shells[0], "m1", "status");
             let status = &answers[0]["status"];
             let is_settled = status["healthy"] == true && status["shards"]["moving"] == 0;
-            if is_settled { Ok(()) } else { Err(answers) }
+            if is_settled {
+                return Ok(());
+            }
+            pass(STATUS_INTERVAL).await;
+            Err(answers)
         })
         .await;
     }
@@ -250,7 +270,8 @@ impl Upgrade {
         let there = self.shards_of(from).await;
         let lacks = there.into_iter().find(|shard| !here.contains(shard));
         let shard = lacks.expect("with four workers each lacks one");
-        self.client.move_shard(shard, from, name).await.expect("it is moved");
+        let moved = self.pace.hurry_during(self.client.move_shard(shard, from, name)).await;
+        moved.expect("it is moved");
     }
 
     /// Runs a script with a shell at a node.
@@ -321,14 +342,22 @@ async fn upgrade_from(commit: &str) {
     }
 
     let writers = Writers::start(&cluster, &shells).await;
+    let kept = client.database("kept");
+    let filled = eventually("the first documents are inserted", 5 * STEP_TIMEOUT, || async {
+        let count = kept.count_all().await.map_err(|error| error.to_string())?.count;
+        if count >= FIRST_DOCUMENTS { Ok(()) } else { Err(format!("{count} documents")) }
+    });
+    writers.pace.hurry_during(filled).await;
+
     let leader = cluster.leading_master(&client).await;
     let followers: Vec<&str> = all.into_iter().filter(|name| *name != leader).collect();
-    let mut upgrade = Upgrade { cluster, client: client.clone(), shells, rounds: 0 };
+    let pace = writers.pace.clone();
+    let mut upgrade = Upgrade { cluster, client: client.clone(), shells, pace, rounds: 0 };
     upgrade.healthy().await;
 
     // Old leaders with new followers. A new worker gets its replicas from old ones.
     upgrade.cluster.add("w4").await;
-    upgrade.wait_for_replicas("w4").await;
+    upgrade.pace.hurry_during(upgrade.wait_for_replicas("w4")).await;
     upgrade.replace(followers[0], new).await;
     upgrade.replace("w1", new).await;
     upgrade.check_requests(["w1", "w2"]);
@@ -358,7 +387,7 @@ async fn upgrade_from(commit: &str) {
 
     let acknowledged = writers.stop().await;
     println!("{} documents were acknowledged", acknowledged.len());
-    check_documents(&client.database("kept"), &acknowledged).await;
+    check_documents(&kept, &acknowledged).await;
 }
 
 /// Fails unless the documents and the index have exactly the acknowledged documents.

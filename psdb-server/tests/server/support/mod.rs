@@ -5,6 +5,7 @@ pub(super) mod certificates;
 pub(super) mod deadline;
 pub(crate) mod faults;
 pub(super) mod namespaces;
+pub(super) mod pace;
 pub(super) mod processes;
 pub(super) mod released;
 pub(crate) mod small_disks;
