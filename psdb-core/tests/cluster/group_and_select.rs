@@ -229,8 +229,10 @@ async fn limits_and_strictness_are_errors() {
     assert_eq!(mixed.count_all().await.expect("counts").count, 300);
 }
 
-/// How soon a query has to stop after its client no longer waits.
-const STOP_LIMIT: Duration = Duration::from_millis(100);
+/// How soon a query has to stop after its client no longer waits. A debug build runs beside other
+/// tests and compilers, and gets more time. A shard that is not told stops a query only after 15 s.
+const STOP_LIMIT: Duration =
+    Duration::from_millis(if cfg!(debug_assertions) { 2_000 } else { 100 });
 
 /// Waits until `wanted` accepts the number of running queries and open cursors.
 async fn until(
@@ -260,8 +262,8 @@ async fn a_query_stops_when_no_client_waits_for_it() {
     }
 
     // This query takes minutes unless it is stopped.
-    let slow = "lambda d: sum(x * x for x in range(50000)) < d['n']";
-    let long = Duration::from_secs(20);
+    let slow = "lambda d: sum(x * x for x in range(200000)) < d['n']";
+    let long = Duration::from_mins(1);
     for verb in ["count", "find", "group", "update"] {
         let items = items.clone();
         let asking = tokio::spawn(async move {
