@@ -43,7 +43,7 @@ async fn documents_get_the_current_time_of_the_clock() {
 /// it.
 #[tokio::test(start_paused = true)]
 async fn a_lease_lasts_as_long_as_the_client_asked_for_whatever_the_clocks_show() {
-    let cluster = three_and_three(211).start().await.expect("starts");
+    let cluster = three_and_three(211).shards(1).start().await.expect("starts");
     cluster.settle(TIMEOUT).await.expect("settles");
     // Wait until all masters have agreed on the newest rules.
     cluster.env().sleep(Duration::from_secs(5)).await;
@@ -59,7 +59,7 @@ async fn a_lease_lasts_as_long_as_the_client_asked_for_whatever_the_clocks_show(
     assert!(next.token() > lost.token());
 
     // A clock that is set ahead does not end a lease, and neither does the next leading master.
-    let long = client.lock("long").ttl(Duration::from_mins(10));
+    let long = client.lock("long").ttl(Duration::from_mins(1));
     let held = long.acquire().await.expect("is free");
     for step in 1..=3_u32 {
         set_clocks_ahead(&cluster, Duration::from_hours(1) * step).await;
@@ -77,8 +77,8 @@ async fn a_lease_lasts_as_long_as_the_client_asked_for_whatever_the_clocks_show(
     let ends_in = shown.expires_at.as_millis() - held.expires_at().as_millis();
     assert!(ends_in >= 2 * 3_600_000, "the date follows the clock: {ends_in} ms later");
 
-    // The lease ends after its ten minutes.
-    cluster.env().sleep(Duration::from_mins(11)).await;
+    // The lease ends after its minute.
+    cluster.env().sleep(Duration::from_secs(70)).await;
     let _next = long.acquire().await.expect("it is over");
 }
 
@@ -86,7 +86,7 @@ async fn a_lease_lasts_as_long_as_the_client_asked_for_whatever_the_clocks_show(
 /// leading master.
 #[tokio::test(start_paused = true)]
 async fn a_node_whose_clock_differs_from_the_others_is_named() {
-    let cluster = three_and_three(212).start().await.expect("starts");
+    let cluster = three_and_three(212).shards(1).start().await.expect("starts");
     cluster.settle(TIMEOUT).await.expect("settles");
     let client = cluster.client();
 

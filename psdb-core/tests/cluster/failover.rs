@@ -163,7 +163,8 @@ async fn a_node_whose_disk_fails_stops_and_the_others_go_on() {
         let cluster = three_and_three(seed).start().await.expect("starts");
         let mut invariants = Invariants::default();
         let notes = cluster.client().create_database("notes").shards(4).await.expect("creates");
-        cluster.delay(DELAY);
+        // A master writes only every few seconds. Slow messages keep the inserts few until then.
+        cluster.delay(10 * DELAY);
         let writers = Writers::start(&cluster, "notes", 4);
         writers.progress(&cluster, 50).await;
 

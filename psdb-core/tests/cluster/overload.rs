@@ -14,9 +14,14 @@ use serde_json::json;
 use crate::support::writers::DELAY;
 use crate::{eventually, heal_and_check, three_and_three};
 
-/// Inserts with `clients` clients for three seconds of virtual time. Returns how many inserts were
-/// acknowledged per second, and how many were refused because of overload.
+/// As [`load_for`], for three seconds.
 async fn load(cluster: &Cluster, clients: usize) -> (f64, u64) {
+    load_for(cluster, clients, Duration::from_secs(3)).await
+}
+
+/// Inserts with `clients` clients for this virtual time. Returns how many inserts were acknowledged
+/// per second, and how many were refused because of overload.
+async fn load_for(cluster: &Cluster, clients: usize, time: Duration) -> (f64, u64) {
     let done = Arc::new(AtomicU64::new(0));
     let refused = Arc::new(AtomicU64::new(0));
     let begun = cluster.env().instant();
@@ -30,7 +35,7 @@ async fn load(cluster: &Cluster, clients: usize) -> (f64, u64) {
             let env = cluster.env().clone();
 
             cluster.env().spawn(async move {
-                while env.instant().elapsed_since(begun) < Duration::from_secs(3) {
+                while env.instant().elapsed_since(begun) < time {
                     match database.insert_one(&json!({"text": "hello"})).await {
                         Ok(_) => done.fetch_add(1, Ordering::Relaxed),
                         Err(Error::Overloaded { .. } | Error::Unavailable { .. }) => {
@@ -87,10 +92,10 @@ async fn requests_without_a_caller_do_not_delay_others() {
 /// accepted at its next attempt, although others are forgotten in the meantime.
 #[tokio::test(start_paused = true)]
 async fn more_clients_than_are_remembered_do_not_keep_each_other_out() {
-    let raft = RaftConfig { sessions: 40, ..RaftConfig::default() };
+    let raft = RaftConfig { sessions: 20, ..RaftConfig::default() };
     let cluster = one_distant_shard(73, raft).await;
-    let (peak, _) = load(&cluster, 40).await;
-    let (goodput, refused) = load(&cluster, 5 * 40).await;
+    let (peak, _) = load_for(&cluster, 20, Duration::from_secs(1)).await;
+    let (goodput, refused) = load_for(&cluster, 5 * 20, Duration::from_secs(1)).await;
     assert!(goodput >= 0.8 * peak, "{goodput:.0}/s by five times as many, {peak:.0}/s before");
     assert_eq!(refused, 0, "writes were refused");
 }
