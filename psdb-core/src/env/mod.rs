@@ -8,6 +8,7 @@
 //! Env -- clock        wall time (Timestamp) and monotonic time (Instant)
 //!     -- random       one generator, also for document ids (UUIDv7)
 //!     -- disk         trait Disk: RealDisk or SimDisk; one for each node, see Env::with_disk
+//!     -- system       the calls that differ between Linux, macOS and Windows
 //!     -- task         tasks, and blocking work on other threads; `stop` ends tasks cleanly
 //!     -- wall_clock   whether this node's clock is right; one for each node, like the disk
 //!     -- virtual_time a runtime whose clock jumps to the next event
@@ -40,9 +41,9 @@ pub mod task;
 pub mod virtual_time;
 
 mod instant;
-mod memory;
 pub(crate) mod request;
 mod stop;
+mod system;
 mod trace;
 mod uuid;
 mod wait;
@@ -178,7 +179,7 @@ impl Env {
     /// control group if that is lower. `None` if the system does not provide it, and always in
     /// [`Env::memory`] and [`Env::simulated`].
     pub fn memory_bytes(&self) -> Option<u64> {
-        if self.shared.blocks_inline { None } else { memory::limit_bytes() }
+        if self.shared.blocks_inline { None } else { system::memory_bytes() }
     }
 
     /// The time of the wall clock. It may go back when an operator sets it, so do not use it to

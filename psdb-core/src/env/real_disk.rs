@@ -1,31 +1,26 @@
 //! The operating system's files behind [`Disk`].
 //!
-//! [`File::sync`] is `fdatasync`. It makes the content and the length durable, but not the access
-//! time. Directories are synced with `fsync` on the directory itself. New directories are created
-//! and synced one by one, from the top. So no file can be durable in a directory that is not.
+//! [`File::sync`] makes the content and the length durable, but not the access time. New
+//! directories are created and synced one by one, from the top. So no file can be durable in a
+//! directory that is not.
 //!
-//! Data directories and backups have documents and hashes of passwords. So only the owner can use a
-//! new directory or file. One that exists keeps its mode, and so does a file that is replaced.
+//! On Unix, only the owner can use a new directory or file. On Windows it inherits the rights of
+//! the directory that contains it.
 //!
 //! Invariant: no operation runs while the caller holds a lock that must not be held then
 //! (`lock::before_io`).
 //!
-//! **Not supported:** systems other than Unix, whose positioned reads and directory syncs differ.
+//! **See also:** `system` has the calls of each operating system.
 
-use std::fs::{self, TryLockError};
-use std::io::{self, Read as _, Write as _};
-use std::os::unix::fs::{DirBuilderExt as _, FileExt, OpenOptionsExt as _};
+use std::fs;
+use std::io;
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 
 use super::disk::{Counters, Disk, DiskStats, File, OpenMode, Space};
 use super::lock::before_io;
-
-/// The mode of a new directory.
-const DIRECTORY_MODE: u32 = 0o700;
-/// The mode of a new file.
-const FILE_MODE: u32 = 0o600;
+use super::system::{self, retry};
 
 /// The operating system's files.
 #[derive(Debug, Default)]
@@ -49,7 +44,7 @@ impl Disk for RealDisk {
         if let Some(parent) = path.parent() {
             self.create_dir_all(parent)?;
         }
-        match fs::DirBuilder::new().mode(DIRECTORY_MODE).create(path) {
+        match system::create_dir(path) {
             Err(error) if error.kind() == io::ErrorKind::AlreadyExists && path.is_dir() => Ok(()),
             Err(error) => Err(error),
             Ok(()) => self.sync_dir(parent_of(path)),
@@ -72,7 +67,7 @@ impl Disk for RealDisk {
     fn open(&self, path: &Path, mode: OpenMode) -> io::Result<Arc<dyn File>> {
         before_io();
         let mut options = fs::OpenOptions::new();
-        options.read(true).mode(FILE_MODE);
+        options.read(true);
         match mode {
             OpenMode::Read => {}
             OpenMode::Write => {
@@ -82,26 +77,23 @@ impl Disk for RealDisk {
                 options.write(true).create(true).truncate(true);
             }
         }
-        Ok(Arc::new(RealFile { file: options.open(path)?, counters: self.counters.clone() }))
+        let file = system::open(path, &mut options)?;
+        Ok(Arc::new(RealFile { file, counters: self.counters.clone() }))
     }
 
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
         before_io();
-        if let Ok(replaced) = fs::metadata(to) {
-            // Some file systems refuse this. The file is then only closed to others.
-            let _unchanged = fs::set_permissions(from, replaced.permissions());
-        }
-        fs::rename(from, to)
+        system::rename(from, to)
     }
 
     fn remove(&self, path: &Path) -> io::Result<()> {
         before_io();
-        fs::remove_file(path)
+        system::remove(path)
     }
 
     fn sync_dir(&self, path: &Path) -> io::Result<()> {
         before_io();
-        self.counters.time_sync(|| fs::File::open(path)?.sync_all())
+        self.counters.time_sync(|| system::sync_dir(path))
     }
 
     fn exists(&self, path: &Path) -> bool {
@@ -113,29 +105,21 @@ impl Disk for RealDisk {
     fn lock(&self, path: &Path) -> io::Result<Box<dyn Send + Sync>> {
         before_io();
         let mut options = fs::OpenOptions::new();
-        options.read(true).write(true).create(true).truncate(false).mode(FILE_MODE);
-        let mut file = options.open(path)?;
-        match file.try_lock() {
-            Ok(()) => {
-                // The number only helps to find this process. So it does not matter if it is lost.
-                let number = std::process::id().to_string();
-                let _unwritten = file.set_len(0).and_then(|()| file.write_all(number.as_bytes()));
-                Ok(Box::new(file))
-            }
-            Err(TryLockError::WouldBlock) => {
-                let mut owner = String::new();
-                let _unread = file.read_to_string(&mut owner);
-                Err(io::Error::new(io::ErrorKind::WouldBlock, owner))
-            }
-            Err(TryLockError::Error(error)) => Err(error),
-        }
+        options.read(true).write(true).create(true).truncate(false);
+        let Some(file) = system::lock(path, &mut options)? else {
+            let owner = fs::read_to_string(path).unwrap_or_default();
+            return Err(io::Error::new(io::ErrorKind::WouldBlock, owner));
+        };
+
+        // The number only helps to find this process. So it does not matter if it is lost.
+        let number = std::process::id().to_string();
+        let _unwritten = file.set_len(0).and_then(|()| write_at(&file, number.as_bytes(), 0));
+        Ok(Box::new(file))
     }
 
     fn space(&self, path: &Path) -> io::Result<Space> {
         before_io();
-        let found = rustix::fs::statvfs(path)?;
-        let bytes = |blocks: u64| blocks.saturating_mul(found.f_frsize);
-        Ok(Space { total_bytes: bytes(found.f_blocks), free_bytes: bytes(found.f_bavail) })
+        system::space(path)
     }
 
     fn claimed(&self) -> Arc<AtomicU64> {
@@ -155,6 +139,10 @@ fn parent_of(path: &Path) -> &Path {
     }
 }
 
+fn write_at(file: &fs::File, data: &[u8], offset: u64) -> io::Result<()> {
+    retry::write_fully(data, offset, |part, at| system::write_at(file, part, at))
+}
+
 #[derive(Debug)]
 struct RealFile {
     file: fs::File,
@@ -164,23 +152,18 @@ struct RealFile {
 impl File for RealFile {
     fn read_at(&self, buffer: &mut [u8], offset: u64) -> io::Result<usize> {
         before_io();
-        loop {
-            match self.file.read_at(buffer, offset) {
-                Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
-                result => return result,
-            }
-        }
+        retry::read_fully(buffer, offset, |part, at| system::read_at(&self.file, part, at))
     }
 
     fn write_at(&self, data: &[u8], offset: u64) -> io::Result<()> {
         before_io();
         self.counters.count_write(data.len());
-        self.file.write_all_at(data, offset)
+        write_at(&self.file, data, offset)
     }
 
     fn sync(&self) -> io::Result<()> {
         before_io();
-        self.counters.time_sync(|| self.file.sync_data())
+        self.counters.time_sync(|| system::sync_file(&self.file))
     }
 
     fn len(&self) -> io::Result<u64> {

@@ -59,6 +59,44 @@ fn real_and_simulated_disks_behave_in_the_same_way() {
     check_disk(&SimDisk::volatile(), Path::new("/x/y")).unwrap();
 }
 
+/// Storage relies on all of this, and Windows has none of it unless the right calls are used.
+#[test]
+fn open_files_can_be_replaced_and_removed_and_a_lock_names_its_owner() -> io::Result<()> {
+    let directory = tempfile::tempdir()?;
+    let disk = RealDisk::new();
+    let [old, new, lock] = ["old", "new", "lock"].map(|name| directory.path().join(name));
+
+    let replaced = disk.open(&old, OpenMode::Create)?;
+    replaced.write_at(b"old", 0)?;
+    let renamed = disk.open(&new, OpenMode::Create)?;
+    disk.rename(&new, &old)?;
+    renamed.write_at(b"newer", 0)?;
+    assert_eq!((replaced.len()?, disk.open(&old, OpenMode::Read)?.len()?), (3, 5));
+    disk.remove(&old)?;
+    assert_eq!((renamed.len()?, disk.list(directory.path())?.len()), (5, 0));
+
+    let _held = disk.lock(&lock)?;
+    let owner = disk.lock(&lock).err().map(|refusal| refusal.to_string());
+    assert_eq!(owner, Some(std::process::id().to_string()));
+    Ok(())
+}
+
+#[test]
+fn the_system_reports_its_memory_and_the_space_of_a_disk() -> io::Result<()> {
+    assert!(system::memory_bytes().is_some_and(|bytes| bytes > 64 << 20));
+
+    let directory = tempfile::tempdir()?;
+    let disk = RealDisk::new();
+    let file = directory.path().join("file");
+    assert_eq!(disk.space(&file).unwrap_err().kind(), io::ErrorKind::NotFound);
+    disk.open(&file, OpenMode::Create)?;
+    for path in [directory.path(), &file] {
+        let space = disk.space(path)?;
+        assert!(0 < space.free_bytes && space.free_bytes <= space.total_bytes, "{space:?}");
+    }
+    Ok(())
+}
+
 #[test]
 fn a_name_is_durable_only_after_its_directory_was_synced() {
     let mut lost = 0;

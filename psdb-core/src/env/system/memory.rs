@@ -1,5 +1,5 @@
-//! Finds out how much memory the process may use: that of the machine, or the limit of its control
-//! groups.
+//! Finds out how much memory the process may use on Linux: that of the machine, or the limit of its
+//! control groups.
 //!
 //! A process belongs to one group of a tree. This group and every group above it may have a limit,
 //! and the lowest of them applies. `/proc/self/cgroup` names the group:

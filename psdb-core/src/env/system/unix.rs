@@ -1,0 +1,181 @@
+//! The calls of Linux, macOS and other Unix systems.
+//!
+//! Data directories and backups have documents and hashes of passwords. So only the owner can use a
+//! new directory or file. One that exists keeps its mode, and so does a file that is replaced.
+
+use std::fs::{self, File, OpenOptions, TryLockError};
+use std::io;
+use std::os::unix::fs::{DirBuilderExt as _, FileExt as _, OpenOptionsExt as _};
+use std::path::Path;
+
+use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
+
+use crate::env::disk::Space;
+#[cfg(target_vendor = "apple")]
+use apple::{highest_descriptor_limit, sync};
+#[cfg(target_vendor = "apple")]
+pub(in crate::env) use apple::{memory_bytes, space};
+#[cfg(not(target_vendor = "apple"))]
+use linux::{highest_descriptor_limit, sync};
+#[cfg(not(target_vendor = "apple"))]
+pub(in crate::env) use linux::{memory_bytes, space};
+
+/// The mode of a new directory.
+const DIRECTORY_MODE: u32 = 0o700;
+/// The mode of a new file.
+const FILE_MODE: u32 = 0o600;
+
+pub(in crate::env) fn create_dir(path: &Path) -> io::Result<()> {
+    fs::DirBuilder::new().mode(DIRECTORY_MODE).create(path)
+}
+
+pub(in crate::env) fn open(path: &Path, options: &mut OpenOptions) -> io::Result<File> {
+    options.mode(FILE_MODE).open(path)
+}
+
+/// Opens and locks a file. Returns `None` if it is locked already.
+pub(in crate::env) fn lock(path: &Path, options: &mut OpenOptions) -> io::Result<Option<File>> {
+    let file = open(path, options)?;
+    match file.try_lock() {
+        Ok(()) => Ok(Some(file)),
+        Err(TryLockError::WouldBlock) => Ok(None),
+        Err(TryLockError::Error(error)) => Err(error),
+    }
+}
+
+pub(in crate::env) fn rename(from: &Path, to: &Path) -> io::Result<()> {
+    if let Ok(replaced) = fs::metadata(to) {
+        // Some file systems refuse this. The file is then only closed to others.
+        let _unchanged = fs::set_permissions(from, replaced.permissions());
+    }
+    fs::rename(from, to)
+}
+
+pub(in crate::env) fn remove(path: &Path) -> io::Result<()> {
+    fs::remove_file(path)
+}
+
+pub(in crate::env) fn read_at(file: &File, buffer: &mut [u8], offset: u64) -> io::Result<usize> {
+    file.read_at(buffer, offset)
+}
+
+pub(in crate::env) fn write_at(file: &File, data: &[u8], offset: u64) -> io::Result<usize> {
+    file.write_at(data, offset)
+}
+
+pub(in crate::env) fn sync_file(file: &File) -> io::Result<()> {
+    sync(file, File::sync_data)
+}
+
+pub(in crate::env) fn sync_dir(path: &Path) -> io::Result<()> {
+    sync(&File::open(path)?, File::sync_all)
+}
+
+pub(in crate::env) fn descriptor_limit() -> u64 {
+    getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX)
+}
+
+pub(in crate::env) fn raise_descriptor_limit() -> io::Result<()> {
+    let Rlimit { current, maximum } = getrlimit(Resource::Nofile);
+    let highest = highest_descriptor_limit(maximum);
+    if current.is_some_and(|current| current < highest) {
+        setrlimit(Resource::Nofile, Rlimit { current: Some(highest), maximum })?;
+    }
+    Ok(())
+}
+
+/// Linux, and the other systems that are not Apple's.
+#[cfg(not(target_vendor = "apple"))]
+mod linux {
+    use super::{File, Path, Space, io};
+
+    /// The limit for descriptors that is set if there is no hard limit.
+    const DEFAULT_DESCRIPTORS: u64 = 1 << 20;
+
+    pub(super) fn sync(file: &File, call: fn(&File) -> io::Result<()>) -> io::Result<()> {
+        call(file)
+    }
+
+    pub(in crate::env) fn space(path: &Path) -> io::Result<Space> {
+        let found = rustix::fs::statvfs(path)?;
+        let bytes = |blocks: u64| blocks.saturating_mul(found.f_frsize);
+        Ok(Space { total_bytes: bytes(found.f_blocks), free_bytes: bytes(found.f_bavail) })
+    }
+
+    pub(in crate::env) fn memory_bytes() -> Option<u64> {
+        crate::env::system::memory::limit_bytes()
+    }
+
+    pub(super) fn highest_descriptor_limit(hard_limit: Option<u64>) -> u64 {
+        hard_limit.unwrap_or(DEFAULT_DESCRIPTORS)
+    }
+}
+
+#[cfg(target_vendor = "apple")]
+mod apple {
+    use rustix::io::{Errno, retry_on_intr};
+    use sysctl::{Ctl, Sysctl as _};
+
+    use super::{File, Path, Space, io};
+    use crate::env::system::retry::has_code;
+
+    /// The limit for descriptors that every version accepts.
+    const OPEN_MAX: u64 = 10_240;
+
+    /// Here `fsync` leaves the data in the cache of the drive. So the standard library uses
+    /// `F_FULLFSYNC`, which some file systems do not have, such as SMB. Only they get `fsync`:
+    /// after any other error, data may be lost.
+    pub(super) fn sync(file: &File, call: fn(&File) -> io::Result<()>) -> io::Result<()> {
+        let unsupported = [Errno::NOTSUP, Errno::OPNOTSUPP, Errno::NOTTY, Errno::INVAL];
+        match call(file) {
+            Err(error) if has_code(&error, &unsupported.map(Errno::raw_os_error)) => {
+                Ok(retry_on_intr(|| rustix::fs::fsync(file))?)
+            }
+            result => result,
+        }
+    }
+
+    /// `statvfs` counts blocks with only 32 bits here, which is too few for a large disk.
+    pub(in crate::env) fn space(path: &Path) -> io::Result<Space> {
+        let found = rustix::fs::statfs(path)?;
+        let bytes = |blocks: u64| blocks.saturating_mul(found.f_bsize.into());
+        Ok(Space { total_bytes: bytes(found.f_blocks), free_bytes: bytes(found.f_bavail) })
+    }
+
+    pub(in crate::env) fn memory_bytes() -> Option<u64> {
+        kernel_number("hw.memsize")
+    }
+
+    /// Usually there is no hard limit. But the kernel has a maximum, and some versions refuse a
+    /// soft limit above it.
+    pub(super) fn highest_descriptor_limit(hard_limit: Option<u64>) -> u64 {
+        let maximum = kernel_number("kern.maxfilesperproc").unwrap_or(OPEN_MAX);
+        hard_limit.map_or(maximum, |hard_limit| hard_limit.min(maximum))
+    }
+
+    fn kernel_number(name: &str) -> Option<u64> {
+        Ctl::new(name).ok()?.value_string().ok()?.parse().ok()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    //! Proves that the soft limit for descriptors is raised to the hard limit.
+
+    use super::*;
+    use crate::env::descriptors::{limit, raise_limit};
+
+    #[test]
+    fn the_soft_limit_is_raised_to_the_hard_one() {
+        let Rlimit { maximum, .. } = getrlimit(Resource::Nofile);
+        let low = maximum.map_or(512, |maximum| maximum.min(512));
+        setrlimit(Resource::Nofile, Rlimit { current: Some(low), maximum }).unwrap();
+        assert_eq!(limit(), low);
+
+        let raised = raise_limit().unwrap();
+        assert_eq!((raised, limit()), (highest_descriptor_limit(maximum), raised));
+        if cfg!(target_os = "linux") {
+            assert_eq!(Some(raised), maximum);
+        }
+    }
+}
