@@ -218,9 +218,29 @@ fn numbers(names: &[String]) -> impl Iterator<Item = u64> {
 }
 
 /// Whether a backup's directory can have a file of this name. Some file systems have a directory
-/// `lost+found`.
+/// `lost+found`. The file managers of macOS and Windows add files to a directory that they show.
 fn is_known(name: &str) -> bool {
     let is_ours = [".psdb", UNFINISHED].iter().any(|ending| name.ends_with(ending));
     let is_file = is_ours && (name.starts_with("backup-") || name.starts_with("documents-"));
-    is_file || name == LOCK || name == "lost+found"
+    let is_of_system = ["lost+found", ".DS_Store", "desktop.ini", "Thumbs.db"].contains(&name);
+    // macOS keeps the attributes of a file in `._NAME` if the file system has none.
+    is_file || name == LOCK || is_of_system || name.starts_with("._")
+}
+
+#[cfg(test)]
+mod tests {
+    //! Proves that files which a system adds by itself do not prevent a backup.
+
+    use super::*;
+
+    #[test]
+    fn files_of_the_system_are_known_and_files_of_users_are_not() {
+        for name in [".DS_Store", "._backup-000001.psdb", "desktop.ini", "Thumbs.db", "lost+found"]
+        {
+            assert!(is_known(name), "{name}");
+        }
+        for name in ["letter.txt", ".profile", "g1.psdb"] {
+            assert!(!is_known(name), "{name}");
+        }
+    }
 }
