@@ -7,33 +7,43 @@
 //! # async fn example() -> Result<(), psdb::Error> {
 //! let client = psdb::connect("psdb://127.0.0.1:50050,127.0.0.1:50051").await?;
 //! let users = client.create_database("users").index("role").await?;
-//! let ada = users.insert_json(r#"{"name": "Ada", "role": "Dev"}"#).await?;
+//! let ada = users.insert_one(&serde_json::json!({"name": "Ada", "role": "Dev"})).await?;
 //! assert!(users.get(&ada.id).await?.is_some());
 //! # Ok(())
 //! # }
 //! ```
 //!
-//! | module | what it does |
+//! | task | start with |
 //! |---|---|
-//! | [`access`] | passwords and tokens of users |
-//! | [`client`] | connects to a cluster, and finds all its nodes from a few addresses |
-//! | [`transport`] | sends messages to nodes over gRPC |
-//! | [`tls`] | encrypts connections |
-//! | [`wire`] | converts the core's types to protobuf, and errors to gRPC statuses |
-//! | [`proto`] | the types generated from the `.proto` files |
-//! | [`duration`] | reads durations such as `500ms` |
+//! | connect to a cluster | [`connect`] |
+//! | connect with TLS, a user, or other time limits | [`Connector`] |
+//! | read and write | [`Client`], [`Database`], and the front page of [`psdb_core`] |
+//! | embed a database, or start a cluster in a test | [`Cluster`] |
+//! | call the gRPC API directly | [`proto::v1`] |
+//!
+//! These pages hide the items that only the programs of PSDB need. They stay compatible like all
+//! others. To see them, run `RUSTDOCFLAGS="--cfg psdb_internals" cargo doc`.
 //!
 //! **See also:** the crate `psdb-server` runs the nodes.
 
+#[cfg_attr(not(psdb_internals), doc(hidden))]
 pub mod access;
 pub mod client;
+#[cfg_attr(not(psdb_internals), doc(hidden))]
 pub mod duration;
 pub mod proto;
+#[cfg_attr(not(psdb_internals), doc(hidden))]
 pub mod tls;
+#[cfg_attr(not(psdb_internals), doc(hidden))]
 pub mod transport;
+#[cfg_attr(not(psdb_internals), doc(hidden))]
 pub mod wire;
 
-pub use client::{ConnectOptions, Connector, connect, connect_with};
+#[cfg_attr(not(psdb_internals), doc(hidden))]
+pub use client::connect_with;
+#[doc(inline)]
+pub use client::{ConnectOptions, Connector, connect};
+#[doc(no_inline)]
 pub use psdb_core::*;
 
 /// The README's examples are tests too.

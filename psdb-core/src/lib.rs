@@ -1,40 +1,15 @@
 //! PSDB as a library: a document database that is embedded in a process, or a whole cluster with
 //! injectable faults inside a test.
 //!
-//! An application needs ten types:
-//!
-//! - [`Cluster`] is an open cluster, and [`ClusterBuilder`] starts one with options.
-//! - [`Client`] belongs to a cluster, and returns a [`Database`] by its name.
-//! - A database stores a [`Document`] under its [`DocumentId`]. A [`Cursor`] reads many documents.
-//! - [`Value`] is a JSON value.
-//! - [`Lock`] lets only one process at a time do some work.
-//! - [`Error`] says what went wrong and what to do.
-//!
-//! The other modules are for programs that use or test parts of PSDB:
-//!
-//! | part | modules |
-//! |---|---|
-//! | what the client returns, and its options | [`client`] |
-//! | ids, limits, times | [`types`] |
-//! | the query language, without a database | [`query`] |
-//! | trees in memory and on disk, and a write-ahead log | [`storage`] |
-//! | consistent hashing | [`sharding`] |
-//! | a replicated state of your own | [`raft`] |
-//! | the files of a backup | [`backup`] |
-//! | nodes, and their communication | [`master`], [`worker`], [`transport`], [`protocol`] |
-//! | simulated time, disks and networks | [`mod@env`], [`transport::in_process`], [`cluster`] |
-//! | tests of your application: seeds, faults, checkers | [`world`], [`testing`] |
-//!
-//! # Examples
-//!
 //! ```
 //! use psdb_core::Cluster;
+//! use serde_json::json;
 //!
 //! # tokio::runtime::Builder::new_current_thread().enable_all().build()?.block_on(async {
 //! let cluster = Cluster::memory().await?; // or Cluster::open("data")
 //! let users = cluster.client().create_database("users").index("role").await?;
-//! users.insert_json(r#"{"name": "Ada", "role": "Dev", "age": 36}"#).await?;
-//! users.insert_json(r#"{"name": "Bob", "role": "Ops"}"#).await?;
+//! users.insert_one(&json!({"name": "Ada", "role": "Dev", "age": 36})).await?;
+//! users.insert_one(&json!({"name": "Bob", "role": "Ops"})).await?;
 //! let found = users.count("lambda d: d['role'] == 'Dev' and d['age'] > 30").await?;
 //! assert_eq!(found.count, 1);
 //! # Ok::<(), psdb_core::Error>(())
@@ -42,25 +17,69 @@
 //! # Ok::<(), Box<dyn std::error::Error>>(())
 //! ```
 //!
+//! # In an application
+//!
+//! | task | start with |
+//! |---|---|
+//! | open a database | [`Cluster::open`], then [`Cluster::client`] and [`Client::open_or_create`] |
+//! | insert | [`Database::insert_one`], [`Database::insert_all`] |
+//! | read a [`Document`] | [`Database::get`], [`Database::find`], [`Database::count`] |
+//! | read a type of your own | [`Database::typed`] |
+//! | change and delete | [`Database::update_one`], [`Database::delete_one`] |
+//! | put values into a query | [`lambda()`], [`query::expr`] |
+//! | make a query fast | [`Database::create_index`], [`Database::explain`] |
+//! | let one process at a time work | [`Client::lock`] |
+//! | back up and restore | [`Client::backup_to`], [`Client::restore_from`] |
+//! | handle a failure | [`Error`] |
+//! | work without `async` | [`Wait`] |
+//!
+//! # In its tests
+//!
+//! | task | start with |
+//! |---|---|
+//! | get an empty database | [`Cluster::memory`] |
+//! | start several nodes, and crash them | [`Cluster::builder`], [`Cluster::crash`] |
+//! | repeat a test with random faults | [`simulate`], [`World`] |
+//! | check what clients saw | [`testing`] |
+//!
+//! # The parts
+//!
+//! A [`Cluster`] has [`Master`]s, which keep the metadata, and [`Worker`]s, which keep the
+//! documents. The example `by_hand` builds a cluster from them. [`BPlusTree`] and [`HashRing`] also
+//! work without a cluster.
+//!
+//! These pages hide the items that only the programs of PSDB need, and methods that repeat another
+//! one. They stay compatible like all others. To see them, run
+//! `RUSTDOCFLAGS="--cfg psdb_internals" cargo doc`.
+//!
 //! **See also:** the crate `psdb` for connections over a network, `psdb-server` and `psdb-cli` for
 //! programs, and `docs/architecture.md` for the layers of the modules.
 
+#[cfg_attr(not(psdb_internals), doc(hidden))]
 pub mod backup;
 pub mod client;
 pub mod cluster;
+#[cfg_attr(not(psdb_internals), doc(hidden))]
 pub mod codec;
 pub mod env;
+#[cfg_attr(not(psdb_internals), doc(hidden))]
 pub mod master;
+#[cfg_attr(not(psdb_internals), doc(hidden))]
 pub mod metadata;
+#[cfg_attr(not(psdb_internals), doc(hidden))]
 pub mod protocol;
 pub mod query;
+#[cfg_attr(not(psdb_internals), doc(hidden))]
 pub mod raft;
+#[cfg_attr(not(psdb_internals), doc(hidden))]
 pub mod shard;
 pub mod sharding;
 pub mod storage;
 pub mod testing;
+#[cfg_attr(not(psdb_internals), doc(hidden))]
 pub mod transport;
 pub mod types;
+#[cfg_attr(not(psdb_internals), doc(hidden))]
 pub mod worker;
 pub mod world;
 
@@ -77,7 +96,6 @@ pub use world::World;
 
 #[doc(no_inline)]
 pub use client::{ClientOptions, LockGuard};
-#[doc(no_inline)]
 pub use master::Master;
 #[doc(no_inline)]
 pub use sharding::HashRing;
@@ -85,5 +103,4 @@ pub use sharding::HashRing;
 pub use storage::BPlusTree;
 #[doc(no_inline)]
 pub use types::*;
-#[doc(no_inline)]
 pub use worker::Worker;

@@ -21,7 +21,9 @@ use std::time::Duration;
 use psdb_core::Result;
 
 pub use connector::Connector;
+#[doc(no_inline)]
 pub use psdb_core::client::*;
+#[cfg_attr(not(psdb_internals), doc(hidden))]
 pub use url::parse_url;
 
 /// How a client connects and behaves.
@@ -59,9 +61,12 @@ pub async fn connect(url: &str) -> Result<Client> {
 
 /// Connects as [`connect`] does, with other time limits.
 ///
+/// Prefer [`Connector`], which also has the settings for TLS and users.
+///
 /// # Errors
 ///
 /// As [`connect`].
+#[cfg_attr(not(psdb_internals), doc(hidden))]
 pub async fn connect_with(url: &str, options: ConnectOptions) -> Result<Client> {
     Connector::new(url).options(options).connect().await
 }

@@ -17,6 +17,7 @@ impl Client {
     /// # Errors
     ///
     /// [`Error::Unavailable`] when no master answers in time.
+    #[cfg_attr(not(psdb_internals), doc(hidden))]
     pub async fn access(&self) -> Result<AccessRules> {
         match self.ask_about_access(AccessRequest::List).await? {
             AccessResponse::Rules(rules) => Ok(rules),
@@ -31,6 +32,7 @@ impl Client {
     ///
     /// [`Error::UserNotFound`], [`Error::UserExists`], [`Error::InvalidRequest`];
     /// [`Error::NotReady`] while a node has an older release; [`Error::Unavailable`].
+    #[cfg_attr(not(psdb_internals), doc(hidden))]
     pub async fn change_access(&self, change: AccessChange) -> Result<()> {
         let request = |request| {
             MasterRequest::Access(AccessRequest::Change { request, change: change.clone() })
@@ -49,6 +51,7 @@ impl Client {
     /// # Errors
     ///
     /// [`Error::Unavailable`] when no master answers in time.
+    #[cfg_attr(not(psdb_internals), doc(hidden))]
     pub async fn follow_access(
         &self,
         node: &str,
@@ -72,6 +75,7 @@ impl Client {
     /// # Errors
     ///
     /// [`Error::Unavailable`] when no master answers in time.
+    #[cfg_attr(not(psdb_internals), doc(hidden))]
     pub async fn database_names(&self) -> Result<Vec<(DatabaseId, String)>> {
         match self.ask(&MasterRequest::ListDatabases).await? {
             MasterResponse::Databases(found) => {

@@ -163,6 +163,7 @@ impl Backup {
     }
 
     /// Writes to another disk, such as a simulated one in a test.
+    #[cfg_attr(not(psdb_internals), doc(hidden))]
     pub fn on_disk(mut self, disk: Arc<dyn Disk>) -> Backup {
         self.disk = disk;
         self

@@ -137,9 +137,12 @@ impl<T: FromDocument> Database<T> {
 
     /// As [`Database::update_many`], with the fields as JSON text.
     ///
+    /// Prefer [`Database::update_many`] with a `serde_json::Value`, which never runs as a lambda.
+    ///
     /// # Errors
     ///
     /// As [`Database::update_many`].
+    #[cfg_attr(not(psdb_internals), doc(hidden))]
     pub async fn update_many_json(
         &self,
         filter: impl Into<Lambda>,

@@ -141,6 +141,8 @@ impl<T> Database<T> {
 impl<T: FromDocument> Database<T> {
     /// Inserts one document: any serde value that is an object, with or without an `_id`.
     ///
+    /// For many documents use [`Database::insert_all`], which sends them together.
+    ///
     /// # Errors
     ///
     /// [`Error::DocumentExists`], [`Error::InvalidDocument`], [`Error::ReservedField`],
@@ -151,9 +153,12 @@ impl<T: FromDocument> Database<T> {
 
     /// Inserts one document given as JSON text, read strictly.
     ///
+    /// Prefer [`Database::insert_one`], with a `serde_json::Value` or a type of your own.
+    ///
     /// # Errors
     ///
     /// As [`Database::insert_one`].
+    #[cfg_attr(not(psdb_internals), doc(hidden))]
     pub async fn insert_json(&self, json: &str) -> Result<Inserted> {
         let document = EncodedDocument::from_json(json.as_bytes(), &Self::limits())?;
         self.insert_single(document).await
@@ -168,6 +173,8 @@ impl<T: FromDocument> Database<T> {
     }
 
     /// Inserts many documents; each succeeds or fails by itself, in the order given.
+    ///
+    /// Prefer [`Database::insert_all`], unless you need the result of each document.
     ///
     /// # Errors
     ///
@@ -221,6 +228,9 @@ impl<T: FromDocument> Database<T> {
     /// Stores documents with the versions and times that they had, such as documents of another
     /// database; each succeeds or fails by itself. A document without metadata is inserted.
     ///
+    /// Prefer [`Database::insert_many`] for new documents, and [`crate::Client::restore_from`] for
+    /// a backup.
+    ///
     /// If exactly the same document is stored already, nothing changes. On a cluster with users
     /// this needs the right `admin`.
     ///
@@ -251,6 +261,7 @@ impl<T: FromDocument> Database<T> {
     /// # })?;
     /// # Ok::<(), Box<dyn std::error::Error>>(())
     /// ```
+    #[cfg_attr(not(psdb_internals), doc(hidden))]
     pub async fn restore_many<S: Serialize>(
         &self,
         documents: impl IntoIterator<Item = S>,
@@ -269,10 +280,13 @@ impl<T: FromDocument> Database<T> {
     /// Stores encoded documents as [`Database::restore_many`] does. Each is a body, which is
     /// inserted, or a document in its stored form ([`EncodedDocument::to_stored`]).
     ///
+    /// Prefer [`Database::insert_many`], which encodes the documents itself.
+    ///
     /// # Errors
     ///
     /// As [`Database::insert_encoded`], and [`Error::InvalidDocument`] for a document that has an
     /// `_id` and no valid metadata.
+    #[cfg_attr(not(psdb_internals), doc(hidden))]
     pub async fn restore_encoded(
         &self,
         documents: Vec<(Option<DocumentId>, EncodedDocument)>,
@@ -289,12 +303,15 @@ impl<T: FromDocument> Database<T> {
 
     /// Inserts bodies under given or generated ids; each succeeds or fails by itself.
     ///
+    /// Prefer [`Database::insert_many`], which encodes the documents itself.
+    ///
     /// Documents of one shard are sent together, and to all shards at the same time.
     ///
     /// # Errors
     ///
     /// [`Error::DatabaseNotFound`] and [`Error::InvalidName`] for the database. Other failures are
     /// in the answer, one for each document.
+    #[cfg_attr(not(psdb_internals), doc(hidden))]
     pub async fn insert_encoded(
         &self,
         bodies: Vec<(Option<DocumentId>, EncodedDocument)>,
@@ -449,7 +466,7 @@ impl<T: FromDocument> Database<T> {
     /// # tokio::runtime::Builder::new_current_thread().enable_all().build()?.block_on(async {
     /// let cluster = Cluster::memory().await?;
     /// let notes = cluster.client().create_database("notes").await?;
-    /// let note = notes.insert_json(r#"{"text": "hello"}"#).await?;
+    /// let note = notes.insert_one(&serde_json::json!({"text": "hello"})).await?;
     /// let read = notes.stale_ok(Duration::from_secs(10)).get(&note.id).await?;
     /// assert!(read.age <= Duration::from_secs(10));
     /// # Ok::<(), psdb_core::Error>(())
@@ -659,6 +676,9 @@ impl<T: FromDocument> Database<T> {
     }
 
     /// As [`Database::update_one`], with the fields as JSON text.
+    ///
+    /// Prefer [`Database::update_one`] with a `serde_json::Value`, which never runs as a lambda.
+    #[cfg_attr(not(psdb_internals), doc(hidden))]
     pub fn update_one_json(&self, id: &DocumentId, patch: &str) -> WriteOne<T> {
         let patch = EncodedDocument::from_json(patch.as_bytes(), &Self::limits());
         self.change(id, Change::Update(patch.map(Patch::Fields)))
@@ -673,6 +693,9 @@ impl<T: FromDocument> Database<T> {
     }
 
     /// As [`Database::replace_one`], with the document as JSON text.
+    ///
+    /// Prefer [`Database::replace_one`] with a `serde_json::Value`, which never runs as a lambda.
+    #[cfg_attr(not(psdb_internals), doc(hidden))]
     pub fn replace_one_json(&self, id: &DocumentId, document: &str) -> WriteOne<T> {
         let document = EncodedDocument::from_json(document.as_bytes(), &Self::limits());
         self.change(id, Change::Replace(document.map(Patch::Fields)))

@@ -57,6 +57,7 @@ impl Document {
     }
 
     /// The encoded form.
+    #[cfg_attr(not(psdb_internals), doc(hidden))]
     pub fn encoded(&self) -> &EncodedDocument {
         &self.encoded
     }

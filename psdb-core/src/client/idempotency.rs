@@ -78,6 +78,7 @@ impl NamedRequest {
     /// Declares that each inserted document has an `_id` made from this key. Such documents can be
     /// inserted again at any time. If another document has the `_id`, the insertion fails with
     /// [`Error::DocumentExists`].
+    #[cfg_attr(not(psdb_internals), doc(hidden))]
     pub fn with_ids_from_name(self) -> NamedRequest {
         NamedRequest { names_documents: true, ..self }
     }

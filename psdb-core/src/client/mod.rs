@@ -10,7 +10,7 @@
 //! ```
 //! A client finds leaders, follows their hints, and retries within its time limit under one request
 //! id. It keeps copies of the shard map and of the databases it has used. It has no network code of
-//! its own: its messages go through a [`Transport`].
+//! its own: its messages go through a `Transport`.
 //!
 //! Invariant: an error of a write says whether the write was applied ([`crate::Error::outcome`]).
 
@@ -79,8 +79,10 @@ pub use restore::{Restore, RestoreSummary};
 pub use saved_users::UsersLeftOut;
 pub use stale::{Stale, StaleReads};
 pub use status::{ClusterStatus, Problem};
-pub use typed::DocumentType;
 pub use write::{Inserted, ReturningNew, ReturningOld, Updated, WriteOne};
+
+#[cfg_attr(not(psdb_internals), doc(hidden))]
+pub use typed::DocumentType;
 
 // What the client's methods return, so that programs need no other module.
 pub use crate::protocol::{
@@ -162,6 +164,7 @@ impl Client {
     /// [`Client::named`] from now on belong to this user.
     ///
     /// Applications do not need this. A node knows the user of each of their requests.
+    #[cfg_attr(not(psdb_internals), doc(hidden))]
     pub fn on_behalf_of(&self, user: UserKey) -> Client {
         Client { user: Some(user), ..self.clone() }
     }

@@ -52,6 +52,7 @@ impl Client {
     /// # })?;
     /// # Ok::<(), Box<dyn std::error::Error>>(())
     /// ```
+    #[cfg_attr(not(psdb_internals), doc(hidden))]
     pub async fn releases(&self) -> Result<BTreeMap<String, Option<String>>> {
         let (masters, workers, shards) =
             try_join3(self.masters(), self.workers(), self.shards()).await?;

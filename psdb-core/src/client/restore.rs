@@ -149,6 +149,7 @@ impl Restore {
     }
 
     /// Reads from another disk, such as a simulated one in a test.
+    #[cfg_attr(not(psdb_internals), doc(hidden))]
     pub fn on_disk(mut self, disk: Arc<dyn Disk>) -> Restore {
         self.disk = disk;
         self

@@ -107,6 +107,7 @@ pub enum Problem {
 
 impl ClusterStatus {
     /// Makes a status of these parts. Programs that display a status need it in their tests.
+    #[cfg_attr(not(psdb_internals), doc(hidden))]
     pub fn new(
         masters: Vec<MasterInfo>,
         workers: Vec<WorkerInfo>,

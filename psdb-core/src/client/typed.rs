@@ -25,6 +25,8 @@ impl<T: Serialize + DeserializeOwned> DocumentType for Stored<T> {
 impl<T: DocumentType> Database<T> {
     /// Inserts a document of the type of this database.
     ///
+    /// Prefer [`Database::insert_one`], unless the compiler has to check the type.
+    ///
     /// # Errors
     ///
     /// As [`Database::insert_one`], which accepts any type.
@@ -63,20 +65,27 @@ impl<T: DocumentType> Database<T> {
     ///     let _ = films.insert(&serde_json::json!({"name": "Ada"})).await;
     /// }
     /// ```
+    #[cfg_attr(not(psdb_internals), doc(hidden))]
     pub async fn insert(&self, document: &T::New) -> Result<Inserted> {
         self.insert_one(document).await
     }
 
     /// Inserts documents of the type of this database.
     ///
+    /// Prefer [`Database::insert_all`], unless the compiler has to check the type.
+    ///
     /// # Errors
     ///
     /// As [`Database::insert_all`], which accepts any type.
+    #[cfg_attr(not(psdb_internals), doc(hidden))]
     pub async fn extend(&self, documents: &[T::New]) -> Result<Vec<Inserted>> {
         self.insert_all(documents).await
     }
 
     /// As [`Database::replace_one`], with a document of the type of this database.
+    ///
+    /// Prefer [`Database::replace_one`], unless the compiler has to check the type.
+    #[cfg_attr(not(psdb_internals), doc(hidden))]
     pub fn replace(&self, id: &DocumentId, document: &T) -> WriteOne<T> {
         self.replace_one(id, document)
     }

@@ -68,6 +68,8 @@ impl Cluster {
     /// Writes a backup of all databases to a directory, while the cluster serves. See
     /// [`crate::Client::backup_to`]. ([`Cluster::backup`] copies a simulated disk.)
     ///
+    /// Prefer [`crate::Client::backup_to`], which works for every cluster.
+    ///
     /// # Examples
     ///
     /// ```
@@ -88,11 +90,15 @@ impl Cluster {
     /// # })?;
     /// # Ok::<(), Box<dyn std::error::Error>>(())
     /// ```
+    #[cfg_attr(not(psdb_internals), doc(hidden))]
     pub fn backup_to(&self, directory: impl AsRef<Path>) -> Backup {
         self.client().backup_to(directory)
     }
 
     /// Restores the newest backup of a directory. See [`crate::Client::restore_from`].
+    ///
+    /// Prefer that method, which works for every cluster.
+    #[cfg_attr(not(psdb_internals), doc(hidden))]
     pub fn restore_from(&self, directory: impl AsRef<Path>) -> Restore {
         self.client().restore_from(directory)
     }
@@ -147,6 +153,7 @@ impl VerifyBackup {
     }
 
     /// Reads from another disk, such as a simulated one in a test.
+    #[cfg_attr(not(psdb_internals), doc(hidden))]
     pub fn on_disk(mut self, disk: Arc<dyn Disk>) -> VerifyBackup {
         self.disk = disk;
         self

@@ -120,12 +120,14 @@ impl ClusterBuilder {
     }
 
     /// Sets the timers and limits of all groups.
+    #[cfg_attr(not(psdb_internals), doc(hidden))]
     pub fn raft(mut self, raft: RaftConfig) -> Self {
         self.raft = raft;
         self
     }
 
     /// Sets the limits for queries on each worker.
+    #[cfg_attr(not(psdb_internals), doc(hidden))]
     pub fn queries(mut self, bounds: QueryBounds) -> Self {
         self.queries = bounds;
         self

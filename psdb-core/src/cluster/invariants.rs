@@ -215,11 +215,13 @@ impl Cluster {
     }
 
     /// The status of each running replica of `shard`, by the name of its node.
+    #[cfg_attr(not(psdb_internals), doc(hidden))]
     pub async fn shard_status(&self, shard: ShardId) -> BTreeMap<String, GroupStatus> {
         self.statuses(GroupId::of_shard(shard)).await
     }
 
     /// The status of each running master's replica of the metadata, by the master's name.
+    #[cfg_attr(not(psdb_internals), doc(hidden))]
     pub async fn master_status(&self) -> BTreeMap<String, GroupStatus> {
         self.statuses(GroupId::METADATA).await
     }
@@ -263,6 +265,7 @@ impl Cluster {
     }
 
     /// How many Raft messages were sent so far, and in how many bundles.
+    #[cfg_attr(not(psdb_internals), doc(hidden))]
     pub fn raft_traffic(&self) -> Traffic {
         self.0.network.traffic()
     }
@@ -272,6 +275,7 @@ impl Cluster {
     /// # Errors
     ///
     /// [`Error::NodeNotFound`].
+    #[cfg_attr(not(psdb_internals), doc(hidden))]
     pub async fn queries(&self, node: &str) -> Result<(usize, usize)> {
         let nodes = self.0.nodes.lock().await;
         let handler = find(&nodes, node)?.handler();

@@ -41,9 +41,13 @@ use crate::types::{Address, Error, Result, validate_node_name};
 
 pub use backup::{FailedCheck, VerifiedBackup, VerifyBackup};
 pub use builder::ClusterBuilder;
-pub use node::{NodeHandler, NodeRole, NodeState};
-pub use report::{GroupReport, MetadataReport, NodeReport};
+pub use node::{NodeRole, NodeState};
 pub(crate) use roster::Roster;
+
+#[cfg_attr(not(psdb_internals), doc(hidden))]
+pub use node::NodeHandler;
+#[cfg_attr(not(psdb_internals), doc(hidden))]
+pub use report::{GroupReport, MetadataReport, NodeReport};
 
 use node::Node;
 
@@ -109,15 +113,18 @@ impl Cluster {
 
     /// Opens an embedded database in `env`. So a test can count its syncs or simulate a power cut.
     ///
+    /// Prefer [`Cluster::open`].
+    ///
     /// # Errors
     ///
     /// As [`Cluster::open`].
+    #[cfg_attr(not(psdb_internals), doc(hidden))]
     pub async fn open_in(env: Env, path: impl AsRef<Path>) -> Result<Cluster> {
         embedded::start(env, path.as_ref(), None).await
     }
 
-    /// As [`Cluster::open_in`], but keeps at most about `cache_bytes` bytes of pages in memory. The
-    /// default is a quarter of the machine's memory.
+    /// As [`Cluster::open`], but keeps at most about `cache_bytes` bytes of pages in memory. The
+    /// default is a quarter of the machine's memory. For real files, `env` is [`Env::real`].
     ///
     /// # Errors
     ///
@@ -161,6 +168,7 @@ impl Cluster {
 
     /// Returns a transport that sends messages in this cluster's network from the address `from`.
     /// With it, a process can forward requests from outside.
+    #[cfg_attr(not(psdb_internals), doc(hidden))]
     pub fn transport(&self, from: &str) -> Arc<dyn Transport> {
         self.0.network.transport(Address::from(from))
     }
@@ -171,6 +179,7 @@ impl Cluster {
     }
 
     /// The clock, randomness and disk of the cluster.
+    #[cfg_attr(not(psdb_internals), doc(hidden))]
     pub fn env(&self) -> &Env {
         &self.0.env
     }
@@ -197,17 +206,20 @@ impl Cluster {
     /// # Errors
     ///
     /// [`Error::NodeNotFound`].
+    #[cfg_attr(not(psdb_internals), doc(hidden))]
     pub async fn disk_stats(&self, node: &str) -> Result<DiskStats> {
         let nodes = self.0.nodes.lock().await;
         Ok(find(&nodes, node)?.disk_stats())
     }
 
     /// How many bytes of pages the nodes keep in memory; see [`ClusterBuilder::cache_bytes`].
+    #[cfg_attr(not(psdb_internals), doc(hidden))]
     pub fn cached_bytes(&self) -> usize {
         self.0.settings.cache.bytes()
     }
 
     /// How many bytes of pages the nodes may keep in memory.
+    #[cfg_attr(not(psdb_internals), doc(hidden))]
     pub fn cache_budget_bytes(&self) -> usize {
         self.0.settings.cache.budget_bytes()
     }
@@ -226,6 +238,7 @@ impl Cluster {
     /// # Errors
     ///
     /// As [`Cluster::add_worker`].
+    #[cfg_attr(not(psdb_internals), doc(hidden))]
     pub async fn add_worker_with(&self, name: &str, traits: WorkerTraits) -> Result<()> {
         let node = Node::new(name, NodeRole::Worker, &self.0.settings, &self.0.env);
         self.add_node(name, node.with_traits(traits)).await

@@ -77,6 +77,7 @@ impl NodeHandler {
 
 impl Cluster {
     /// Returns the current state of every running node, by name.
+    #[cfg_attr(not(psdb_internals), doc(hidden))]
     pub async fn reports(&self) -> BTreeMap<String, NodeReport> {
         let nodes = self.0.nodes.lock().await;
         let running = nodes.iter().filter_map(|(name, node)| Some((name, node.handler()?)));

@@ -13,7 +13,7 @@ use std::time::Duration;
 pub use tokio::time::Sleep;
 /// The future of [`timeout`].
 pub use tokio::time::Timeout;
-/// The error of a [`timeout`] when the future took too long.
+/// The error of a time limit, when the future took too long.
 pub use tokio::time::error::Elapsed;
 
 /// A point of monotonic time.

@@ -1,7 +1,7 @@
 //! The environment of PSDB: time, randomness, files and tasks, all behind one [`Env`].
 //!
 //! No layer above this one reads a clock, generates a random number or uses a file directly. So a
-//! run can be repeated: [`Env::simulated`] has simulated time, seeded randomness and a [`SimDisk`],
+//! run can be repeated: `Env::simulated` has simulated time, seeded randomness and a [`SimDisk`],
 //! and the same seed always causes the same run.
 //!
 //! ```text
@@ -18,26 +18,35 @@
 //!     -- request      the number of the request that a task works for, for the log
 //! ```
 //!
-//! [`descriptors`] sets how many files and connections may be open. [`lock`] has the locks of all
+//! `descriptors` sets how many files and connections may be open. `lock` has the locks of all
 //! modules, and the order in which they are taken.
 //!
 //! Invariants:
-//! 1. Every clone of an `Env`, and every [`Env::with_disk`] of it, shares clock, randomness, ids
+//! 1. Every clone of an `Env`, and every `Env::with_disk` of it, shares clock, randomness, ids
 //!    and trace.
-//! 2. In memory and in simulation, [`Env::blocking`] does its work on the calling thread, so that
+//! 2. In memory and in simulation, `Env::blocking` does its work on the calling thread, so that
 //!    the timing of threads cannot change a run.
 //!
-//! **See also:** `transport` for networks, and [`random::seed_thread`] for the randomness of the
+//! **See also:** `transport` for networks, and `random::seed_thread` for the randomness of the
 //! Raft library.
 
+#[cfg_attr(not(psdb_internals), doc(hidden))]
 pub mod clock;
+#[cfg_attr(not(psdb_internals), doc(hidden))]
 pub mod descriptors;
+#[cfg_attr(not(psdb_internals), doc(hidden))]
 pub mod disk;
+#[cfg_attr(not(psdb_internals), doc(hidden))]
 pub mod lock;
+#[cfg_attr(not(psdb_internals), doc(hidden))]
 pub mod random;
+#[cfg_attr(not(psdb_internals), doc(hidden))]
 pub mod real_disk;
+#[cfg_attr(not(psdb_internals), doc(hidden))]
 pub mod sim_disk;
+#[cfg_attr(not(psdb_internals), doc(hidden))]
 pub mod task;
+#[cfg_attr(not(psdb_internals), doc(hidden))]
 pub mod virtual_time;
 
 mod instant;
@@ -57,14 +66,21 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-pub use disk::{Disk, DiskStats, File, OpenMode, Space};
-pub use instant::{Elapsed, Instant, Sleep, Timeout, sleep, sleep_until, timeout, timeout_at};
-pub use real_disk::RealDisk;
-pub use request::within_request;
+pub use instant::Elapsed;
 pub use sim_disk::{Fault, SimDisk};
-pub use stop::Stop;
 pub use task::{Task, TaskError};
 pub use wait::{Wait, each};
+
+#[cfg_attr(not(psdb_internals), doc(hidden))]
+pub use disk::{Disk, DiskStats, File, OpenMode, Space};
+#[cfg_attr(not(psdb_internals), doc(hidden))]
+pub use instant::{Instant, Sleep, Timeout, sleep, sleep_until, timeout, timeout_at};
+#[cfg_attr(not(psdb_internals), doc(hidden))]
+pub use real_disk::RealDisk;
+#[cfg_attr(not(psdb_internals), doc(hidden))]
+pub use request::within_request;
+#[cfg_attr(not(psdb_internals), doc(hidden))]
+pub use stop::Stop;
 
 use crate::types::{DocumentId, Timestamp};
 use clock::Clock;
@@ -136,6 +152,7 @@ impl Env {
     /// The wall clock starts at 2026-01-01T00:00:00Z and follows tokio's time. So call this
     /// *inside* a current-thread runtime that was built with `start_paused(true)`. Call
     /// [`random::seed_thread`] too, because the Raft library has a generator for each thread.
+    #[cfg_attr(not(psdb_internals), doc(hidden))]
     pub fn simulated(seed: u64, disk: SimDisk) -> Env {
         Env::assemble(Clock::simulated(), SharedRandom::seeded(seed), Trace::on(), true)
             .with_disk(Arc::new(disk))
@@ -164,6 +181,7 @@ impl Env {
     ///
     /// [`Env::idle`] of the new `Env` waits only for its own blocking work, and its wall clock can
     /// be set separately.
+    #[cfg_attr(not(psdb_internals), doc(hidden))]
     pub fn with_disk(&self, disk: Arc<dyn Disk>) -> Env {
         let shared = self.shared.clone();
         let ahead_millis = Arc::default();
@@ -171,6 +189,7 @@ impl Env {
     }
 
     /// The disk of this `Env`.
+    #[cfg_attr(not(psdb_internals), doc(hidden))]
     pub fn disk(&self) -> &Arc<dyn Disk> {
         &self.disk
     }
@@ -178,29 +197,34 @@ impl Env {
     /// The memory that this process may use, in bytes: that of the machine, or the limit of its
     /// control group if that is lower. `None` if the system does not provide it, and always in
     /// [`Env::memory`] and [`Env::simulated`].
+    #[cfg_attr(not(psdb_internals), doc(hidden))]
     pub fn memory_bytes(&self) -> Option<u64> {
         if self.shared.blocks_inline { None } else { system::memory_bytes() }
     }
 
     /// The time of the wall clock. It may go back when an operator sets it, so do not use it to
     /// order events.
+    #[cfg_attr(not(psdb_internals), doc(hidden))]
     pub fn now(&self) -> Timestamp {
         Timestamp(self.shared.clock.now().0 + self.ahead_millis.load(Ordering::Relaxed))
     }
 
     /// As [`Env::now`], in the type of the standard library.
+    #[cfg_attr(not(psdb_internals), doc(hidden))]
     pub fn system_time(&self) -> std::time::SystemTime {
         std::time::UNIX_EPOCH + Duration::from_millis(self.now().as_millis())
     }
 
     /// Sets the wall clock of this node ahead of the right time; zero makes it right again. For
     /// tests.
+    #[cfg_attr(not(psdb_internals), doc(hidden))]
     pub fn set_clock_ahead(&self, by: Duration) {
         self.ahead_millis.store(by.as_millis() as u64, Ordering::Relaxed);
     }
 
     /// How many milliseconds the wall clock of this node is ahead of those of most other nodes;
     /// below 0 if it is behind. The other nodes report their times.
+    #[cfg_attr(not(psdb_internals), doc(hidden))]
     pub fn clock_ahead_millis(&self) -> i64 {
         self.difference.millis()
     }
@@ -211,11 +235,13 @@ impl Env {
     }
 
     /// The monotonic clock.
+    #[cfg_attr(not(psdb_internals), doc(hidden))]
     pub fn instant(&self) -> Instant {
         Instant::now()
     }
 
     /// Waits for `duration`.
+    #[cfg_attr(not(psdb_internals), doc(hidden))]
     pub async fn sleep(&self, duration: Duration) {
         sleep(duration).await;
     }
@@ -225,6 +251,7 @@ impl Env {
     /// # Errors
     ///
     /// [`Elapsed`] after `duration`; the future is dropped then.
+    #[cfg_attr(not(psdb_internals), doc(hidden))]
     pub async fn timeout<F: Future>(
         &self,
         duration: Duration,
@@ -234,6 +261,7 @@ impl Env {
     }
 
     /// A random number. All values are equally likely.
+    #[cfg_attr(not(psdb_internals), doc(hidden))]
     pub fn random_u64(&self) -> u64 {
         self.shared.random.next()
     }
@@ -243,22 +271,26 @@ impl Env {
     /// # Panics
     ///
     /// When `n` is 0, since there is no such number.
+    #[cfg_attr(not(psdb_internals), doc(hidden))]
     pub fn random_below(&self, n: u64) -> u64 {
         assert!(n > 0, "there is no number below 0");
         self.shared.random.below(n)
     }
 
     /// A random number from 0 (inclusive) to 1 (exclusive).
+    #[cfg_attr(not(psdb_internals), doc(hidden))]
     pub fn random_unit(&self) -> f64 {
         self.shared.random.unit()
     }
 
     /// A new document id. It is a UUIDv7, and greater than every earlier id of this `Env`.
+    #[cfg_attr(not(psdb_internals), doc(hidden))]
     pub fn document_id(&self) -> DocumentId {
         DocumentId::from(self.shared.ids.next(self.now(), &self.shared.random))
     }
 
     /// The 128 bits of a new UUIDv7, from the same source as [`Env::document_id`].
+    #[cfg_attr(not(psdb_internals), doc(hidden))]
     pub fn uuid_v7(&self) -> u128 {
         self.shared.ids.next_bits(self.now(), &self.shared.random)
     }
@@ -268,6 +300,7 @@ impl Env {
     /// In [`Env::real`] the work runs on tokio's blocking threads, and continues there if the
     /// returned future is dropped. In memory and in simulation it runs on the calling thread. If
     /// `work` panics, the caller panics too.
+    #[cfg_attr(not(psdb_internals), doc(hidden))]
     pub async fn blocking<T: Send + 'static>(
         &self,
         work: impl FnOnce() -> T + Send + 'static,
@@ -293,17 +326,20 @@ impl Env {
     ///
     /// Such work continues when its caller is stopped. So call this before another owner gets the
     /// directory: otherwise old work could still change its files.
+    #[cfg_attr(not(psdb_internals), doc(hidden))]
     pub async fn idle(&self) {
         self.work.ended().await;
     }
 
     /// Whether [`Env::blocking`] runs its work on the calling thread. Then the work must not wait
     /// for other tasks: it would wait forever.
+    #[cfg_attr(not(psdb_internals), doc(hidden))]
     pub fn blocks_inline(&self) -> bool {
         self.shared.blocks_inline
     }
 
     /// Starts a task. It is aborted when the returned [`Task`] is dropped, unless it is detached.
+    #[cfg_attr(not(psdb_internals), doc(hidden))]
     pub fn spawn<F>(&self, future: F) -> Task<F::Output>
     where
         F: Future + Send + 'static,
@@ -314,6 +350,7 @@ impl Env {
 
     /// As [`Env::spawn`], but returns `None` and starts nothing if there is no runtime. That can be
     /// so in a `drop`.
+    #[cfg_attr(not(psdb_internals), doc(hidden))]
     pub fn try_spawn<F>(&self, future: F) -> Option<Task<F::Output>>
     where
         F: Future + Send + 'static,
@@ -323,16 +360,19 @@ impl Env {
     }
 
     /// Records a line with the simulated time, if tracing is on. Otherwise `line` is not called.
+    #[cfg_attr(not(psdb_internals), doc(hidden))]
     pub fn trace(&self, line: impl FnOnce() -> String) {
         self.shared.trace.record(line);
     }
 
     /// Returns the lines recorded so far, and removes them.
+    #[cfg_attr(not(psdb_internals), doc(hidden))]
     pub fn take_trace(&self) -> Vec<String> {
         self.shared.trace.take()
     }
 
     /// The checksum of all lines since the beginning. Equal runs have equal ones.
+    #[cfg_attr(not(psdb_internals), doc(hidden))]
     pub fn trace_checksum(&self) -> u32 {
         self.shared.trace.checksum()
     }

@@ -112,7 +112,10 @@ impl MasterOptions {
     }
 }
 
-/// A running master. Bind it to a network as a [`Handler`]; dropping it stops its tasks.
+/// A running master: a node that keeps the metadata of a cluster.
+///
+/// [`Cluster`](crate::Cluster) starts masters for you. The example `by_hand` starts one itself, and
+/// binds it to a network as a `Handler`. Dropping a master stops its tasks.
 pub struct Master {
     shared: Arc<Shared>,
     /// The task that runs the master in the background.
@@ -164,7 +167,7 @@ impl Master {
     ///
     /// # Errors
     ///
-    /// [`Error::WrongIdentity`] when its log is gone; the errors of [`Group::start`], if it is the
+    /// [`Error::WrongIdentity`] when its log is gone; the errors of `Group::start`, if it is the
     /// only master. [`Master::failed`] returns later failures.
     pub async fn start(
         options: MasterOptions,
@@ -224,6 +227,7 @@ impl Master {
     }
 
     /// This master's replica of the metadata; `None` until the other masters have admitted it.
+    #[cfg_attr(not(psdb_internals), doc(hidden))]
     pub fn group(&self) -> Option<&Group<Metadata>> {
         self.shared.core.get().map(|core| &core.group)
     }

@@ -111,6 +111,7 @@ impl Expr {
     /// # Errors
     ///
     /// [`crate::Error::InvalidQuery`] if the expression uses an unknown name or nests too deeply.
+    #[cfg_attr(not(psdb_internals), doc(hidden))]
     pub fn compile(&self) -> Result<Program> {
         Program::from_tree(&self.parameter, &self.node)
     }

@@ -33,21 +33,36 @@ mod source;
 mod syntax;
 #[cfg(test)]
 mod tests;
+#[cfg_attr(not(psdb_internals), doc(hidden))]
 pub mod words;
 
-pub use crate::types::PyError;
-pub use eval::exception::EvalError;
-pub use eval::meter::Meter;
+pub use execute::aggregate::Aggregate;
 pub(crate) use execute::aggregate::size as value_size;
-pub use execute::aggregate::{Aggregate, Grouping, Groups, GroupsInOrder, Sum, group};
 pub(crate) use execute::executor::id_of;
-pub use execute::executor::{Counted, Execution, Found, Results, Skipped, count, count_within};
-pub use execute::selection::{Among, Selection, select};
 pub use explain::plan_tree::PlanTree;
-pub use explain::{Asked, analyze, explain};
 pub(crate) use lambda::LAMBDA_MARK;
-pub use lambda::{Lambda, Parameters, lambda};
+pub use lambda::{Lambda, lambda};
 pub(crate) use patch::{check_names, computed_fields};
+
+#[cfg_attr(not(psdb_internals), doc(hidden))]
+pub use crate::types::PyError;
+#[cfg_attr(not(psdb_internals), doc(hidden))]
+pub use eval::exception::EvalError;
+#[cfg_attr(not(psdb_internals), doc(hidden))]
+pub use eval::meter::Meter;
+#[cfg_attr(not(psdb_internals), doc(hidden))]
+pub use execute::aggregate::{Grouping, Groups, GroupsInOrder, Sum, group};
+#[cfg_attr(not(psdb_internals), doc(hidden))]
+pub use execute::executor::{Counted, Execution, Found, Results, Skipped, count, count_within};
+#[cfg_attr(not(psdb_internals), doc(hidden))]
+pub use execute::selection::{Among, Selection, select};
+#[cfg_attr(not(psdb_internals), doc(hidden))]
+pub use explain::{Asked, analyze, explain};
+#[cfg_attr(not(psdb_internals), doc(hidden))]
+pub use lambda::Parameters;
+#[cfg_attr(not(psdb_internals), doc(hidden))]
 pub use program::Program;
+#[cfg_attr(not(psdb_internals), doc(hidden))]
 pub use program_cache::Programs;
+#[cfg_attr(not(psdb_internals), doc(hidden))]
 pub use source::{Direction, Documents, Entry, Estimate, Ids, LookAtEntry, Source, SourceIndex};

@@ -22,9 +22,14 @@ mod shard_map;
 #[cfg(test)]
 mod tests;
 
-pub use bounded::bounded_capacity;
 pub use hash::HashVersion;
 pub(crate) use ring::shard_name;
-pub use ring::{HashRing, RingSpec, Successors, document_ring};
+pub use ring::{HashRing, RingSpec, Successors};
 pub(crate) use shard_map::EMBEDDED_SHARDS;
+
+#[cfg_attr(not(psdb_internals), doc(hidden))]
+pub use bounded::bounded_capacity;
+#[cfg_attr(not(psdb_internals), doc(hidden))]
+pub use ring::document_ring;
+#[cfg_attr(not(psdb_internals), doc(hidden))]
 pub use shard_map::{Move, Placement, ShardMap};

@@ -19,9 +19,12 @@
 //!
 //! **Not supported:** encryption, compression.
 
+#[cfg_attr(not(psdb_internals), doc(hidden))]
 pub mod error;
 pub mod memory_tree;
+#[cfg_attr(not(psdb_internals), doc(hidden))]
 pub mod store;
+#[cfg_attr(not(psdb_internals), doc(hidden))]
 pub mod wal;
 
 mod checkpoint;
@@ -32,18 +35,28 @@ mod page;
 mod pager;
 mod superblock;
 
-pub use checkpoint::{Checkpoint, CheckpointStats};
 pub(crate) use directory::check_formats;
-pub use directory::{Directory, Identity};
-pub use error::StorageError;
 pub(crate) use headroom::Claim;
+#[cfg_attr(not(psdb_internals), doc(hidden))]
 pub use memory_tree as btree;
 pub use memory_tree::{BPlusTree, NotAscending};
-pub use page::{MAX_INLINE_BYTES, MAX_KEY_BYTES, PAGE_BYTES};
-pub use pager::PageCache;
-pub use store::{Direction, Draft, Estimate, Range, Snapshot, Store, StoreReport, Tree};
-pub use superblock::MAX_NOTE_BYTES;
 pub(crate) use wal::lock_directory;
+
+#[cfg_attr(not(psdb_internals), doc(hidden))]
+pub use checkpoint::{Checkpoint, CheckpointStats};
+#[cfg_attr(not(psdb_internals), doc(hidden))]
+pub use directory::{Directory, Identity};
+#[cfg_attr(not(psdb_internals), doc(hidden))]
+pub use error::StorageError;
+#[cfg_attr(not(psdb_internals), doc(hidden))]
+pub use page::{MAX_INLINE_BYTES, MAX_KEY_BYTES, PAGE_BYTES};
+#[cfg_attr(not(psdb_internals), doc(hidden))]
+pub use pager::PageCache;
+#[cfg_attr(not(psdb_internals), doc(hidden))]
+pub use store::{Direction, Draft, Estimate, Range, Snapshot, Store, StoreReport, Tree};
+#[cfg_attr(not(psdb_internals), doc(hidden))]
+pub use superblock::MAX_NOTE_BYTES;
+#[cfg_attr(not(psdb_internals), doc(hidden))]
 pub use wal::{Record, RecoveredStream, Wal, WalOptions, WalReport};
 
 #[cfg(test)]

@@ -15,6 +15,7 @@
 //! a cluster.
 
 pub mod linearizability;
+#[cfg_attr(not(psdb_internals), doc(hidden))]
 pub mod register_workload;
 pub mod serializability;
 pub mod simulation;

@@ -108,6 +108,7 @@ impl FieldPath {
     /// assert_eq!(FieldPath::split_list("role,addr.city"), Ok(vec!["role", "addr.city"]));
     /// assert_eq!(FieldPath::split_list(r#""a,b",c"#), Ok(vec![r#""a,b""#, "c"]));
     /// ```
+    #[cfg_attr(not(psdb_internals), doc(hidden))]
     pub fn split_list(text: &str) -> Result<Vec<&str>, String> {
         let mut paths = Vec::new();
         let mut start = 0;
@@ -161,6 +162,7 @@ impl FieldPath {
 
     /// Whether a field of an index, as users write it, is a lambda. It has to use its document, so
     /// that a field may have a name such as `lambda max: nm`.
+    #[cfg_attr(not(psdb_internals), doc(hidden))]
     pub fn is_lambda(written: &str) -> bool {
         let parts = written.trim_start().strip_prefix("lambda ").and_then(|l| l.split_once(':'));
         parts.is_some_and(|(parameter, body)| {

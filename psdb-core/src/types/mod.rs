@@ -27,23 +27,28 @@ mod value_serde;
 pub(crate) use error::{CANCELLED, NO_ROOM};
 pub use error::{Code, Error, Outcome, Result};
 pub use field_path::FieldPath;
-pub use ids::{
-    Address, ClientId, DatabaseId, DocumentId, Epoch, GroupId, IndexName, LogIndex, NodeId,
-    RequestId, ShardId, Term,
-};
-pub use limits::{
-    Limits, validate_database_name, validate_document_id, validate_field_path, validate_index_name,
-    validate_lock_holder, validate_lock_name, validate_lock_ttl, validate_lock_wait,
-    validate_node_name,
-};
+pub use ids::{Address, DocumentId, IndexName, ShardId};
+pub use limits::Limits;
 pub(crate) use limits::{read_field_path, validate_defined_path};
 pub(crate) use nesting::nested;
 pub(crate) use own_database::OwnDatabase;
 #[cfg(feature = "planted-bugs")]
+#[cfg_attr(not(psdb_internals), doc(hidden))]
 pub use planted_bug::PlantedBug;
 #[cfg(not(feature = "planted-bugs"))]
 pub(crate) use planted_bug::PlantedBug;
 pub(crate) use planted_bug::is_planted;
 pub use timestamp::Timestamp;
+pub use value::Value;
 pub(crate) use value::compare_int_float;
-pub use value::{PyError, Value};
+
+#[cfg_attr(not(psdb_internals), doc(hidden))]
+pub use ids::{ClientId, DatabaseId, Epoch, GroupId, LogIndex, NodeId, RequestId, Term};
+#[cfg_attr(not(psdb_internals), doc(hidden))]
+pub use limits::{
+    validate_database_name, validate_document_id, validate_field_path, validate_index_name,
+    validate_lock_holder, validate_lock_name, validate_lock_ttl, validate_lock_wait,
+    validate_node_name,
+};
+#[cfg_attr(not(psdb_internals), doc(hidden))]
+pub use value::PyError;

@@ -121,6 +121,7 @@ impl Value {
     }
 
     /// Whether this value is true in Python: it is not `None`, zero or empty.
+    #[cfg_attr(not(psdb_internals), doc(hidden))]
     pub fn truthy(&self) -> bool {
         match self {
             Value::Null => false,
@@ -135,6 +136,7 @@ impl Value {
 
     /// Python's `==`: numbers and truth values are equal if their values are, and the order of
     /// fields in a dict does not matter.
+    #[cfg_attr(not(psdb_internals), doc(hidden))]
     pub fn py_eq(&self, other: &Value) -> bool {
         match (self, other) {
             (Value::Null, Value::Null) => true,
@@ -161,6 +163,7 @@ impl Value {
     /// # Errors
     ///
     /// [`PyError`], a `TypeError`, when Python does not order the two types.
+    #[cfg_attr(not(psdb_internals), doc(hidden))]
     pub fn py_cmp(&self, other: &Value, operator: &str) -> Result<Option<Ordering>, PyError> {
         match (self, other) {
             (Value::String(a), Value::String(b)) => Ok(Some(a.cmp(b))),

@@ -102,7 +102,10 @@ impl WorkerOptions {
     }
 }
 
-/// A running worker. Bind it to a network as a [`Handler`]; dropping it stops its tasks.
+/// A running worker: a node that keeps replicas of shards, and runs queries on them.
+///
+/// [`Cluster`](crate::Cluster) starts workers for you. The example `by_hand` starts one itself, and
+/// binds it to a network as a `Handler`. Dropping a worker stops its tasks.
 pub struct Worker {
     core: Arc<Core>,
     tasks: Mutex<Vec<Task<()>>, rank::WorkerTasks>,
@@ -221,6 +224,7 @@ impl Worker {
     }
 
     /// The replica of `shard` on this worker, if it holds one.
+    #[cfg_attr(not(psdb_internals), doc(hidden))]
     pub fn replica(&self, shard: ShardId) -> Option<Group<Shard>> {
         self.core.replicas.get(shard)
     }
@@ -231,16 +235,19 @@ impl Worker {
     }
 
     /// The replicas that could not be started, with the reasons. The worker serves the others.
+    #[cfg_attr(not(psdb_internals), doc(hidden))]
     pub fn unusable(&self) -> BTreeMap<ShardId, Error> {
         self.core.replicas.unusable()
     }
 
     /// How many queries run here, and how many cursors wait for the next request of their clients.
+    #[cfg_attr(not(psdb_internals), doc(hidden))]
     pub fn queries(&self) -> (usize, usize) {
         self.core.cursors.counts()
     }
 
     /// How long ago the masters accepted a heartbeat of this worker; `None` if they never did.
+    #[cfg_attr(not(psdb_internals), doc(hidden))]
     pub fn heard_ago(&self) -> Option<Duration> {
         let heard = *self.core.heard.lock();
         heard.map(|heard| self.core.env.instant().elapsed_since(heard))
@@ -248,16 +255,19 @@ impl Worker {
 
     /// Delays every query that begins from now on by `by`, as on a slow machine or with more
     /// documents; for tests.
+    #[cfg_attr(not(psdb_internals), doc(hidden))]
     pub fn hold_up_queries(&self, by: Duration) {
         self.core.cursors.hold_up(by);
     }
 
     /// Logs a warning with the plan of each query that takes longer than `limit` on one shard; 1 s.
+    #[cfg_attr(not(psdb_internals), doc(hidden))]
     pub fn log_queries_over(&self, limit: Duration) {
         self.core.slow_queries.set_limit(limit);
     }
 
     /// The reason why the masters refuse this worker permanently, if they do.
+    #[cfg_attr(not(psdb_internals), doc(hidden))]
     pub fn refusal(&self) -> Option<Error> {
         self.core.refusal.borrow().clone()
     }
@@ -265,6 +275,7 @@ impl Worker {
     /// Waits until the masters refuse this worker permanently, and returns the reason: its
     /// directory was deleted, was restored, or belongs to another cluster. The message says what to
     /// do.
+    #[cfg_attr(not(psdb_internals), doc(hidden))]
     pub async fn refused(&self) -> Error {
         let mut refusal = self.core.refusal.subscribe();
         match refusal.wait_for(Option::is_some).await.map(|error| error.clone()) {
@@ -281,7 +292,7 @@ impl Worker {
     }
 
     /// Waits until this worker cannot continue, and returns the reason: the masters refuse it (see
-    /// [`Worker::refused`]), or one of its replicas has failed ([`Error::Storage`]) or panicked
+    /// `Worker::refused`), or one of its replicas has failed ([`Error::Storage`]) or panicked
     /// ([`Error::Internal`]). Then shut it down.
     pub async fn failed(&self) -> Error {
         let mut failure = self.core.failure.subscribe();
@@ -300,6 +311,7 @@ impl Worker {
 
     /// Ends the worker's own tasks: heartbeats, starting and removing replicas, and building
     /// indexes. The worker still answers requests. Call this before you drain requests.
+    #[cfg_attr(not(psdb_internals), doc(hidden))]
     pub async fn stop_duties(&self) {
         let tasks = std::mem::take(&mut *self.tasks.lock());
         if !self.core.stop.end(tasks, DUTIES_TIMEOUT).await {

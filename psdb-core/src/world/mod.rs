@@ -168,6 +168,7 @@ impl World {
     }
 
     /// The environment of this world. [`Cluster::open_in`] opens an embedded database in it.
+    #[cfg_attr(not(psdb_internals), doc(hidden))]
     pub fn env(&self) -> &Env {
         &self.0.env
     }

@@ -186,7 +186,7 @@ impl Value {
         serde_ser::to_marked_value(value).map_err(invalid)
     }
 
-    /// Converts the value into any serde type, as [`EncodedDocument::deserialize`] does.
+    /// Converts the value into any serde type, as `EncodedDocument::deserialize` does.
     ///
     /// # Errors
     ///

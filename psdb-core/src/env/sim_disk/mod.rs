@@ -212,7 +212,7 @@ impl SimDisk {
         self.lock_state().capacity = bytes;
     }
 
-    /// Makes the disk slow: each piece of work that [`Env::blocking`](super::Env::blocking) does
+    /// Makes the disk slow: each piece of work that `Env::blocking` does
     /// takes this much longer. Zero makes it fast again.
     pub fn set_latency(&self, latency: Duration) {
         self.lock_state().latency = latency;

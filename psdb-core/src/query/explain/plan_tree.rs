@@ -53,12 +53,14 @@ pub struct PlanTree {
 
 impl PlanTree {
     /// A step without facts and inputs.
+    #[cfg_attr(not(psdb_internals), doc(hidden))]
     pub fn new(step: &str, text: impl Into<String>) -> PlanTree {
         PlanTree { step: step.to_owned(), text: text.into(), facts: Vec::new(), inputs: Vec::new() }
     }
 
     /// Adds a fact to the step.
     #[must_use]
+    #[cfg_attr(not(psdb_internals), doc(hidden))]
     pub fn fact(mut self, name: &str, value: Value) -> PlanTree {
         self.facts.push((name.to_owned(), value));
         self
@@ -66,12 +68,14 @@ impl PlanTree {
 
     /// Adds steps from which this one takes its documents.
     #[must_use]
+    #[cfg_attr(not(psdb_internals), doc(hidden))]
     pub fn over(mut self, inputs: impl IntoIterator<Item = PlanTree>) -> PlanTree {
         self.inputs.extend(inputs);
         self
     }
 
     /// Whether the other tree has the same steps. Facts are not compared.
+    #[cfg_attr(not(psdb_internals), doc(hidden))]
     pub fn has_steps_of(&self, other: &PlanTree) -> bool {
         let mut inputs = self.inputs.iter().zip(&other.inputs);
         self.step == other.step
@@ -81,6 +85,7 @@ impl PlanTree {
     }
 
     /// Adds the estimates of another tree that has the same steps.
+    #[cfg_attr(not(psdb_internals), doc(hidden))]
     pub fn add_estimates(&mut self, other: &PlanTree) {
         for (name, value) in &mut self.facts {
             let theirs = other.facts.iter().find(|(known, _)| known == name);

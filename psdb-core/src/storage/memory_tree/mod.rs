@@ -31,7 +31,7 @@
 //!    holds at least half of that, rounded up. A branch that is the root has two children or more.
 //! 5. `len` is the number of entries in all leaves.
 //!
-//! **See also:** [`super::store`], which keeps trees on disk.
+//! **See also:** `storage::store`, which keeps trees on disk.
 
 mod branch;
 mod build;

@@ -11,7 +11,7 @@
 //! that all tests of a process share. The process is the same program again: [`simulate`] starts it
 //! with the name of the test, and there it runs the one seed.
 //!
-//! Invariant: equal seeds have equal runs, event for event. [`SeedRun::checksum`] shows it.
+//! Invariant: equal seeds have equal runs, event for event. `SeedRun::checksum` shows it.
 //!
 //! **Not supported:** `#[tokio::test]`. Use `#[test]`, since the simulation has a runtime of its
 //! own.
@@ -24,6 +24,7 @@ use std::fmt::{self, Debug};
 use std::future::Future;
 use std::panic::Location;
 
+#[cfg_attr(not(psdb_internals), doc(hidden))]
 pub use processes::SeedRuns;
 
 use crate::world::{FaultClass, World};
@@ -99,9 +100,12 @@ where
 /// As [`simulate`], but returns the result of each seed instead of a panic. Seeds run while the
 /// results are read.
 ///
+/// Prefer [`simulate`] in a test.
+///
 /// In the process of a single seed this does not return, and nothing before it may depend on the
 /// results of another call.
 #[track_caller]
+#[cfg_attr(not(psdb_internals), doc(hidden))]
 pub fn each_seed<T, F>(seeds: impl IntoIterator<Item = u64>, test: T) -> SeedRuns
 where
     T: FnOnce(World) -> F,
@@ -119,6 +123,7 @@ where
 
 /// The result of one seed.
 #[derive(Clone, Debug, PartialEq, Eq)]
+#[cfg_attr(not(psdb_internals), doc(hidden))]
 pub struct SeedRun {
     /// The seed.
     pub seed: u64,
