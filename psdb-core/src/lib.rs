@@ -83,6 +83,8 @@ pub mod types;
 pub mod worker;
 pub mod world;
 
+mod sorted;
+
 #[cfg(test)]
 mod golden;
 

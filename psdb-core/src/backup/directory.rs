@@ -1,6 +1,5 @@
 //! Finds, opens and checks the files of a backup's directory.
 
-use std::collections::BTreeMap;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -9,6 +8,7 @@ use super::documents::{DocumentFile, check_file};
 use super::manifest::{Manifest, SavedBackup, SavedBlock};
 use super::record::{corrupt, storage_error};
 use crate::env::{Disk, Env, OpenMode};
+use crate::sorted::{Sort as _, SortedMap};
 use crate::types::{Error, Result, ShardId};
 
 const LOCK: &str = "lock";
@@ -57,7 +57,7 @@ impl BackupDirectory {
         // Another backup may have been completed before the lock was taken.
         let names = disk.list(path).map_err(failed)?;
         let mut earlier: Vec<u64> = numbers(&names).collect();
-        earlier.sort_unstable();
+        earlier.sort_small();
         let number = earlier.last().map_or(1, |last| last.saturating_add(1));
 
         let mut previous = Reusable::default();
@@ -95,7 +95,7 @@ impl BackupDirectory {
             }
         }
         // The new manifest has the blocks of a database in the order of their ids, too.
-        reusable.blocks.sort_by(|one, other| one.last.cmp(&other.last));
+        reusable.blocks.sort_small_by(|one, other| one.last.cmp(&other.last));
         reusable
     }
 
@@ -176,8 +176,8 @@ pub(crate) fn path_of(directory: &Path, block: &SavedBlock) -> PathBuf {
 }
 
 /// Groups blocks by their files.
-fn by_file(directory: &Path, blocks: Vec<SavedBlock>) -> BTreeMap<PathBuf, Vec<SavedBlock>> {
-    let mut files: BTreeMap<PathBuf, Vec<SavedBlock>> = BTreeMap::new();
+fn by_file(directory: &Path, blocks: Vec<SavedBlock>) -> SortedMap<PathBuf, Vec<SavedBlock>> {
+    let mut files: SortedMap<PathBuf, Vec<SavedBlock>> = SortedMap::new();
     for block in blocks {
         files.entry(path_of(directory, &block)).or_default().push(block);
     }

@@ -10,6 +10,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
 use std::time::Duration;
 
+use crate::sorted::Sort as _;
+
 /// The largest difference between clocks that is accepted.
 pub(crate) const MOST_APART: Duration = Duration::from_secs(5);
 
@@ -46,7 +48,7 @@ fn described(millis: i64) -> String {
 /// The median of some clocks. Each is given as the number of milliseconds that it is ahead of one
 /// reference clock; so is the result.
 pub(crate) fn usual(mut ahead: Vec<i64>) -> i64 {
-    ahead.sort_unstable();
+    ahead.sort_small();
     ahead.get(ahead.len().saturating_sub(1) / 2).copied().unwrap_or(0)
 }
 

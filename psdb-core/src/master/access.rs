@@ -7,7 +7,7 @@
 //! So when a command such as `user revoke` ends, every node obeys it that the masters have heard a
 //! short time ago. Others may be cut off; they obey when they reach the masters again.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use tokio::sync::watch;
@@ -22,6 +22,7 @@ use crate::protocol::{
     Right, SavedUser, SavedUsers, UserRecord,
 };
 use crate::raft::ScopedId;
+use crate::sorted::{Gather as _, SortedMap};
 use crate::types::{Error, Result, validate_database_name};
 
 /// The level of the masters' group from which on there can be users (`raft::level`).
@@ -45,7 +46,7 @@ struct Follower {
 
 /// The nodes that follow the rules of this master.
 pub(super) struct Followers {
-    known: Mutex<BTreeMap<String, Follower>, rank::AccessFollowers>,
+    known: Mutex<SortedMap<String, Follower>, rank::AccessFollowers>,
     /// Changes when a node has asked.
     heard: watch::Sender<()>,
     /// Changes when this master has changed the rules.
@@ -233,7 +234,7 @@ fn without_secrets(rules: &AccessRules) -> AccessRules {
         (name.clone(), UserRecord { password: Hidden(String::new()), ..user.clone() })
     };
     AccessRules {
-        users: rules.users.iter().map(user).collect(),
+        users: rules.users.iter().map(user).gather(),
         login_key: Hidden([0; 32]),
         ..rules.clone()
     }

@@ -9,7 +9,6 @@
 //!
 //! **See also:** `master/health.rs`, which decides which workers are alive.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 use super::Core;
@@ -17,12 +16,13 @@ use crate::env::Instant;
 use crate::env::wall_clock::{is_wrong, usual};
 use crate::metadata::Metadata;
 use crate::protocol::{Condition, NodeProblem};
+use crate::sorted::{Sort as _, SortedMap};
 
 /// After this time a worker's report is forgotten.
 const REPORT_LIFETIME: Duration = Duration::from_secs(15);
 
 /// The last report of each worker, by the worker's name.
-pub(super) type Conditions = BTreeMap<String, Report>;
+pub(super) type Conditions = SortedMap<String, Report>;
 
 /// What a worker has reported.
 #[derive(Debug)]
@@ -73,7 +73,7 @@ impl Core {
             .accounts()
             .into_iter()
             .filter_map(|(node, known)| Some((names.get(&node)?.clone(), known.ahead_millis)));
-        let mut clocks: BTreeMap<String, i64> = masters.collect();
+        let mut clocks: SortedMap<String, i64> = masters.collect();
         clocks.insert(self.options.name.clone(), 0);
 
         let mut problems = Vec::new();
@@ -86,13 +86,13 @@ impl Core {
             }
         }
         problems.extend(wrong_clocks(&clocks));
-        problems.sort_by(|a, b| a.node.cmp(&b.node));
+        problems.sort_small_by(|a, b| a.node.cmp(&b.node));
         problems
     }
 }
 
 /// The nodes whose clocks differ from most others.
-fn wrong_clocks(clocks: &BTreeMap<String, i64>) -> Vec<NodeProblem> {
+fn wrong_clocks(clocks: &SortedMap<String, i64>) -> Vec<NodeProblem> {
     let usual = usual(clocks.values().copied().collect());
     let wrong = clocks.iter().filter(|(_, ahead)| is_wrong(*ahead - usual));
     wrong

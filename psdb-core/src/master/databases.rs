@@ -6,7 +6,6 @@
 //!
 //! **See also:** `master/service.rs`, which clears and deletes databases.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 use super::service::{Answer, Loads, incomplete};
@@ -17,6 +16,7 @@ use crate::protocol::{
 };
 use crate::raft::ScopedId;
 use crate::sharding::RingSpec;
+use crate::sorted::SortedMap;
 use crate::types::{
     Error, Outcome, OwnDatabase, RequestId, Result, ShardId, validate_database_name,
 };
@@ -162,8 +162,8 @@ pub(super) fn list<'m>(records: impl Iterator<Item = &'m DatabaseRecord>) -> Mas
 
 /// The documents and bytes of every shard. Replicas differ only by the entries that some have not
 /// applied yet, so the largest numbers count.
-fn shard_sizes(loads: &Loads) -> BTreeMap<ShardId, (u64, u64)> {
-    let mut sizes = BTreeMap::new();
+fn shard_sizes(loads: &Loads) -> SortedMap<ShardId, (u64, u64)> {
+    let mut sizes = SortedMap::new();
     for (shard, load) in loads.values().flatten() {
         let size: &mut (u64, u64) = sizes.entry(*shard).or_default();
         *size = (size.0.max(load.documents), size.1.max(load.bytes));

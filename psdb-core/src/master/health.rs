@@ -23,6 +23,7 @@ use crate::env::{Env, Instant};
 use crate::metadata::{Command, Metadata, WorkerRecord};
 use crate::protocol::{Heartbeat, ShardLoad, WorkerStatus};
 use crate::raft::{Group, ProposeError};
+use crate::sorted::SortedMap;
 use crate::types::{NodeId, ShardId};
 
 /// The shortest time between two reports of changed loads to the metadata.
@@ -43,7 +44,7 @@ struct LastHeartbeat {
 #[derive(Default)]
 struct Record {
     leading_since: Option<Instant>,
-    heartbeats: BTreeMap<NodeId, LastHeartbeat>,
+    heartbeats: SortedMap<NodeId, LastHeartbeat>,
     /// When loads were last replicated.
     last_load_report: Option<Instant>,
 }
@@ -78,7 +79,7 @@ impl Health {
     }
 
     /// What each worker's replicas carry, by its last heartbeat or else by the metadata.
-    pub(super) fn loads(&self, metadata: &Metadata) -> BTreeMap<NodeId, Loads> {
+    pub(super) fn loads(&self, metadata: &Metadata) -> SortedMap<NodeId, Loads> {
         let record = self.record.lock();
         let loads = |worker: &WorkerRecord| {
             record.heartbeats.get(&worker.node).map_or(&worker.loads, |last| &last.loads).clone()

@@ -49,6 +49,7 @@ use crate::env::{Env, Stop, Task};
 use crate::metadata::Metadata;
 use crate::protocol::{MasterRequest, MasterResponse, NodeRelease, Reply, ShardResponse};
 use crate::raft::{Group, GroupOptions, LogHome, Permitted, ProposeError, RaftConfig};
+use crate::sorted::Gather as _;
 use crate::storage::Directory;
 use crate::transport::{BoxFuture, Handler, Message, Service, Transport};
 use crate::types::{Address, Error, GroupId, NodeId, Result};
@@ -315,7 +316,7 @@ impl Shared {
             Group::start(group_options, &self.home, self.transport.clone()).await?;
         if start_mode == StartMode::Found && !group.is_initialized() {
             let masters = options.masters.iter();
-            let members = masters.map(|(name, at)| (NodeId::from_name(name), at.clone())).collect();
+            let members = masters.map(|(name, at)| (NodeId::from_name(name), at.clone())).gather();
             group.initialize(&members).await?;
         }
 

@@ -35,6 +35,7 @@ use crate::metadata::{Command, Metadata, WorkerRecord};
 use crate::protocol::{ShardRequest, ShardResponse, WorkerStatus};
 use crate::raft::{Group, ProposeError};
 use crate::sharding::{Move, Placement};
+use crate::sorted::{Gather as _, SortedMap};
 use crate::transport::leader_caller::LeaderCaller;
 use crate::transport::{Service, Transport};
 use crate::types::{Address, Epoch, GroupId, NodeId, ShardId, Timestamp};
@@ -60,7 +61,7 @@ pub(super) struct Mover {
 #[derive(Default)]
 struct Work {
     /// One for each group that is changing its members.
-    steps: BTreeMap<ShardId, Task<()>>,
+    steps: SortedMap<ShardId, Task<()>>,
     /// The one that begins new moves.
     new_moves: Option<Task<()>>,
 }
@@ -71,9 +72,9 @@ struct State {
     /// The placements that the groups have confirmed.
     confirmed: BTreeMap<ShardId, Placement>,
     /// For each moving shard, how many entries its new replica still lacks.
-    behind: BTreeMap<ShardId, u64>,
+    behind: SortedMap<ShardId, u64>,
     /// For each shard, the move whose new replica votes already instead of the old one.
-    switched: BTreeMap<ShardId, Epoch>,
+    switched: SortedMap<ShardId, Epoch>,
     /// Since when the leads have been uneven while nothing moves.
     uneven_since: Option<Instant>,
 }
@@ -273,7 +274,7 @@ impl Mover {
         let is_quiet = shards.values().all(|placement| placement.moving.is_none())
             && metadata.workers().all(|worker| worker.status == WorkerStatus::Alive);
         let leaders =
-            metadata.leaders().into_iter().map(|(shard, (_, node))| (shard, node)).collect();
+            metadata.leaders().into_iter().map(|(shard, (_, node))| (shard, node)).gather();
         let next = rebalance::next_hand_over(&leaders, shards, seats).filter(|_| is_quiet);
         let Some((shard, _, to)) = next else {
             self.state.lock().uneven_since = None;

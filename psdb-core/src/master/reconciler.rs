@@ -25,6 +25,7 @@ use crate::metadata::{Command, Metadata, Response, Unfinished};
 use crate::protocol::{DatabaseInfo, ShardRequest, ShardResponse, WorkerStatus};
 use crate::raft::{Group, ProposeError};
 use crate::sharding::{Placement, RingSpec};
+use crate::sorted::SortedMap;
 use crate::transport::leader_caller::LeaderCaller;
 use crate::transport::{Service, Transport};
 use crate::types::{Address, DatabaseId, Error, GroupId, NodeId, Outcome, Result, ShardId};
@@ -34,7 +35,7 @@ const STEP_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The databases that are being finished, each with its task. Dropping this stops the work. The
 /// next leader starts it again.
-pub(super) type Finishing = BTreeMap<DatabaseId, Task<()>>;
+pub(super) type Finishing = SortedMap<DatabaseId, Task<()>>;
 
 /// Finishes the work on databases while this master leads.
 pub(super) struct Reconciler {

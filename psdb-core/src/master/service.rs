@@ -23,6 +23,7 @@ use crate::protocol::{
 };
 use crate::raft::{ProposeError, ScopedId};
 use crate::sharding::Placement;
+use crate::sorted::{Gather as _, SortedMap};
 use crate::types::{Error, LogIndex, NodeId, Outcome, Result, ShardId};
 
 pub(super) type Answer<T> = std::result::Result<T, ProposeError>;
@@ -267,7 +268,7 @@ impl Core {
 }
 
 /// What each worker's replicas carry.
-pub(super) type Loads = BTreeMap<NodeId, BTreeMap<ShardId, ShardLoad>>;
+pub(super) type Loads = SortedMap<NodeId, BTreeMap<ShardId, ShardLoad>>;
 
 /// The worker that leads each shard, where one does.
 ///
@@ -284,7 +285,7 @@ fn leaders(metadata: &Metadata, loads: &Loads) -> BTreeMap<ShardId, NodeId> {
         let leads = load.leads && answers(&node) && 2 * answering > replicas.len();
         leads.then_some((*shard, node))
     };
-    metadata.map().shards.iter().filter_map(leader).collect()
+    metadata.map().shards.iter().filter_map(leader).gather()
 }
 
 /// The most reliable report on a shard: the leader's, and of several leaders the one with the

@@ -6,7 +6,6 @@
 //! 2. `since` of a user is a version that no earlier user of the name had. So a login or a token of
 //!    a deleted user is not valid for a new one of the same name.
 
-use std::collections::BTreeSet;
 use std::collections::btree_map::Entry;
 use std::sync::Arc;
 
@@ -15,6 +14,7 @@ use crate::protocol::{
     AccessChange, AccessRules, Hidden, Right, Role, SavedToken, SavedUser, SavedUsers, TokenRecord,
     UserRecord,
 };
+use crate::sorted::SortedSet;
 use crate::types::{Error, Limits, Result, Timestamp};
 
 /// The level of the group from which on each user has its own limit of tokens.
@@ -140,7 +140,7 @@ fn apply(rules: &mut AccessRules, time: Timestamp, change: AccessChange) -> Resu
 /// may have been revoked after the backup.
 fn restore(rules: &mut AccessRules, time: Timestamp, saved: SavedUsers) -> Result<()> {
     let since = rules.version;
-    let mut added = BTreeSet::new();
+    let mut added = SortedSet::new();
     for SavedUser { name, password, rights } in saved.users {
         if let Entry::Vacant(place) = rules.users.entry(name.clone()) {
             place.insert(UserRecord { password, rights, since });

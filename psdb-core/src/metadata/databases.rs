@@ -16,7 +16,6 @@
 //!    database.
 //! 2. The token of `last_clear` only grows, so a late `ClearDone` does not overwrite a newer one.
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
@@ -24,6 +23,7 @@ use serde::{Deserialize, Serialize};
 use super::indexes::IndexNews;
 use super::{Metadata, Response, Settings, invalid, not_yet};
 use crate::protocol::{DatabaseInfo, DatabaseState, IndexDefinition};
+use crate::sorted::SortedSet;
 use crate::types::{DatabaseId, Error, OwnDatabase, Result, ShardId, Timestamp};
 
 /// The result of a clearing.
@@ -253,7 +253,7 @@ pub(super) fn check_shards(shards: &[ShardId], settings: Settings) -> Result<()>
     if let Some(shard) = shards.iter().find(|shard| shard.0 >= settings.shards) {
         return Err(invalid(format!("there is no shard {shard} among {}", settings.shards)));
     }
-    let distinct: BTreeSet<ShardId> = shards.iter().copied().collect();
+    let distinct: SortedSet<ShardId> = shards.iter().copied().collect();
     if distinct.is_empty() || distinct.len() != shards.len() {
         return Err(invalid("a database needs one or more shards, none of them twice"));
     }

@@ -39,6 +39,7 @@ use serde::{Deserialize, Serialize};
 use super::Metadata;
 use super::lock_command::{LockAnswer, LockCommand};
 use crate::protocol::{LockClaim, LockInfo, LockLease};
+use crate::sorted::Sort as _;
 use crate::storage::BPlusTree;
 use crate::types::{Error, Limits, PlantedBug, Timestamp, is_planted};
 
@@ -312,7 +313,7 @@ impl Locks {
     pub(super) fn check_invariants(&self) -> Result<(), String> {
         let mut due: Vec<_> =
             self.records.iter().map(|(name, record)| (record.due(), name.clone())).collect();
-        due.sort();
+        due.sort_small();
         let by_due: Vec<_> = self.by_due.iter().map(|(key, ())| key.clone()).collect();
         if due != by_due {
             return Err(format!("due are {due:?}, not {by_due:?}"));
@@ -384,7 +385,7 @@ pub(super) fn check_record(record: &LockRecord, last_token: u64) -> Result<(), S
     }
     let mut claims: Vec<_> = record.queue.iter().map(|waiter| waiter.claim).collect();
     claims.push(record.claim);
-    claims.sort_unstable();
+    claims.sort_small();
     if claims.windows(2).any(|pair| pair[0] == pair[1]) {
         return Err(format!("a claim stands twice at lock '{name}'"));
     }

@@ -19,6 +19,7 @@ use std::sync::Arc;
 use super::{Metadata, Response, Settings, WorkerRecord, invalid};
 use crate::protocol::{ShardInfo, ShardLoad};
 use crate::sharding::{Placement, ShardMap};
+use crate::sorted::Gather as _;
 use crate::types::{Address, Epoch, NodeId, Result, ShardId, Term};
 
 /// The load of one shard: the databases as the masters know them, documents and bytes as reported.
@@ -37,7 +38,7 @@ impl Metadata {
     pub fn shard_summaries(&self) -> BTreeMap<ShardId, ShardSummary> {
         let shards = self.settings.map_or(0, |settings| settings.shards);
         let mut summaries: BTreeMap<ShardId, ShardSummary> =
-            (0..shards).map(|shard| (ShardId(shard), ShardSummary::default())).collect();
+            (0..shards).map(|shard| (ShardId(shard), ShardSummary::default())).gather();
 
         for record in self.databases() {
             for shard in &record.info.shards {

@@ -23,6 +23,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{Metadata, Registration, Response, invalid};
 use crate::protocol::{ShardLoad, WorkerInfo, WorkerStatus, WorkerTraits};
+use crate::sorted::Sort as _;
 use crate::types::{Address, Error, NodeId, Result, ShardId, Timestamp};
 
 /// Everything that the masters know of one worker.
@@ -73,7 +74,7 @@ impl Metadata {
                 self.worker_info(worker, leads as u64)
             })
             .collect();
-        infos.sort_by(|a, b| a.name.cmp(&b.name));
+        infos.sort_small_by(|a, b| a.name.cmp(&b.name));
         infos
     }
 

@@ -113,7 +113,11 @@ impl fmt::Debug for Parameters {
 impl Parameters {
     /// Sets the value of a name. A value that is not JSON makes the request fail that uses it.
     pub fn set<S: Serialize + ?Sized>(&mut self, name: &str, value: &S) {
-        match Value::from_serialize(value) {
+        self.set_converted(name, Value::from_serialize(value));
+    }
+
+    fn set_converted(&mut self, name: &str, value: Result<Value>) {
+        match value {
             Ok(value) => {
                 self.values.insert(name.to_owned(), value);
             }

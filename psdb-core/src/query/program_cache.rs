@@ -6,11 +6,11 @@
 //!
 //! Long texts, and texts that do not compile, are not kept.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use super::Program;
 use crate::env::lock::{Mutex, rank};
+use crate::sorted::SortedMap;
 use crate::types::Result;
 
 /// The most lambdas in a generation.
@@ -18,7 +18,7 @@ const GENERATION_SIZE: usize = 128;
 /// The longest text that is kept, in bytes.
 const MAX_TEXT_BYTES: usize = 1 << 10;
 
-type Generation = BTreeMap<Arc<str>, Program>;
+type Generation = SortedMap<Arc<str>, Program>;
 
 /// A cache of compiled lambdas. Clones share it.
 ///

@@ -9,13 +9,13 @@
 //!
 //! **See also:** `membership`, which writes new addresses to the log once there is a leader.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use crate::env::lock::{RwLock, rank};
+use crate::sorted::SortedMap;
 use crate::types::{Address, GroupId, NodeId};
 
-type ByMember = BTreeMap<(GroupId, NodeId), Address>;
+type ByMember = SortedMap<(GroupId, NodeId), Address>;
 
 /// The addresses of the members of all groups of one node. Clones share them.
 #[derive(Clone, Debug, Default)]

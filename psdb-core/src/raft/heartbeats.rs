@@ -12,7 +12,6 @@
 //!
 //! **See also:** `read_barrier`. Heartbeats that confirm a read are sent when the read arrives.
 
-use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -22,6 +21,7 @@ use super::engine::Raft;
 use super::proposer::leads;
 use crate::env::lock::{Mutex, rank};
 use crate::env::{Env, Task};
+use crate::sorted::SortedMap;
 
 /// The heartbeats of one process. Clones are the same.
 #[derive(Clone, Default)]
@@ -30,7 +30,7 @@ pub(crate) struct HeartbeatTimer(Arc<Shared>);
 #[derive(Default)]
 struct Shared {
     last: AtomicU64,
-    intervals: Mutex<BTreeMap<Duration, IntervalGroups>, rank::Beats>,
+    intervals: Mutex<SortedMap<Duration, IntervalGroups>, rank::Beats>,
 }
 
 /// All groups with the same interval.
@@ -39,7 +39,7 @@ struct IntervalGroups {
     _task: Task<()>,
 }
 
-type Members = Arc<Mutex<BTreeMap<u64, Member>, rank::BeatMembers>>;
+type Members = Arc<Mutex<SortedMap<u64, Member>, rank::BeatMembers>>;
 
 #[derive(Clone)]
 struct Member {
@@ -76,7 +76,7 @@ impl fmt::Debug for HeartbeatTimer {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let intervals = self.0.intervals.lock();
         f.debug_struct("HeartbeatTimer")
-            .field("intervals", &intervals.keys())
+            .field("intervals", &intervals.keys().collect::<Vec<_>>())
             .finish_non_exhaustive()
     }
 }

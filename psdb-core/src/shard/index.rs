@@ -31,6 +31,7 @@ use crate::codec::document::EncodedDocument;
 use crate::codec::entry::{IndexedFields, id_length};
 use crate::protocol::IndexDefinition;
 use crate::query::index_lambda;
+use crate::sorted::Sort as _;
 use crate::storage::{Snapshot, StorageError, Store};
 use crate::types::{DatabaseId, DocumentId, PlantedBug, is_planted};
 
@@ -176,7 +177,7 @@ impl Index {
                 expected.extend(keys.map(|key| (key, Bytes::copy_from_slice(&length))));
             }
         }
-        expected.sort_unstable();
+        expected.sort_small();
 
         let cuts: u64 = expected.iter().map(|(key, _)| u64::from(self.is_cut(key))).sum();
         let found = (covered, cuts, trees.entries(&self.tree));

@@ -55,12 +55,12 @@ mod write;
 #[cfg(test)]
 pub(crate) mod testing;
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use crate::codec::digest;
 use crate::protocol::{IndexDefinition, IndexStatus, ShardStats, WriteOp};
 use crate::raft::{Position, StateError, StateMachine};
+use crate::sorted::SortedSet;
 use crate::storage::{BPlusTree, Snapshot, Store};
 use crate::types::{DatabaseId, Error, Result, Timestamp};
 
@@ -83,7 +83,7 @@ pub struct Shard {
     databases: BPlusTree<DatabaseId, Arc<Database>>,
     closed: ClosedIds,
     /// The databases whose records in the trees are outdated, including closed ones.
-    changed: BTreeSet<DatabaseId>,
+    changed: SortedSet<DatabaseId>,
     /// Whether the closed ids in the trees are outdated.
     closed_changed: bool,
     /// The level of its group.

@@ -8,8 +8,6 @@
 //! indexes. So it is enough to read the trees once in the order of their names, and only sums are
 //! kept in memory.
 
-use std::collections::BTreeMap;
-
 use bytes::Bytes;
 
 use super::Shard;
@@ -20,19 +18,20 @@ use crate::codec::digest::Hasher;
 use crate::codec::document::EncodedDocument;
 use crate::codec::entry::id_length;
 use crate::raft::{Inspector, StateError};
+use crate::sorted::SortedMap;
 
 /// Checks the entries of a received shard one by one, and the whole shard at the end.
 #[derive(Default)]
 pub struct ShardInspector {
     /// The databases, by the names of the trees of their documents.
-    databases: BTreeMap<Vec<u8>, Database>,
+    databases: SortedMap<Vec<u8>, Database>,
     /// The totals of the documents read so far, by the name of their tree.
-    totals: BTreeMap<Vec<u8>, Totals>,
+    totals: SortedMap<Vec<u8>, Totals>,
     /// For each tree of an index: the sum of the hashes of the entries read so far, minus those of
     /// the entries that the documents should have. It is 0 at the end if the index is right.
-    entry_sums: BTreeMap<Vec<u8>, u64>,
+    entry_sums: SortedMap<Vec<u8>, u64>,
     /// For each tree of runs: the last entry that is merged already.
-    merged: BTreeMap<Vec<u8>, Vec<u8>>,
+    merged: SortedMap<Vec<u8>, Vec<u8>>,
 }
 
 impl ShardInspector {

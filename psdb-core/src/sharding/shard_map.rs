@@ -30,6 +30,7 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
+use crate::sorted::Gather as _;
 use crate::types::{Address, Epoch, NodeId, ShardId};
 
 /// How many shards an embedded database has.
@@ -127,7 +128,7 @@ impl Placement {
             let birth = self.births.get(worker).copied().unwrap_or_default();
             (worker.replica(birth), address.clone())
         };
-        self.replicas.iter().map(member).collect()
+        self.replicas.iter().map(member).gather()
     }
 
     /// This placement after the end of its move. Without a move it is unchanged.

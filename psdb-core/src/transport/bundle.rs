@@ -11,14 +11,13 @@
 //!
 //! **See also:** `in_process`, which sends bundles.
 
-use std::collections::BTreeMap;
-
 use crate::env::lock::{Mutex, rank};
+use crate::sorted::SortedMap;
 use crate::types::Address;
 
 /// The open bundles, by sender and receiver.
 pub(super) struct Bundles<T> {
-    open: Mutex<BTreeMap<(Address, Address), Vec<T>>, rank::OpenBundles>,
+    open: Mutex<SortedMap<(Address, Address), Vec<T>>, rank::OpenBundles>,
 }
 
 impl<T> Default for Bundles<T> {

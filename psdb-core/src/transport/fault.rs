@@ -6,10 +6,10 @@
 //! **Not supported:** damaged bytes. A frame with a wrong checksum has the same effect as a lost
 //! one.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use crate::env::{Env, Instant};
+use crate::sorted::{SortedMap, SortedSet};
 use crate::types::Address;
 
 /// What happens to one message.
@@ -25,15 +25,15 @@ pub(super) enum Fate {
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(super) struct Faults {
     /// Pairs of sender and receiver between which every message is lost.
-    cuts: BTreeSet<(Address, Address)>,
-    pub(super) paused: BTreeSet<Address>,
+    cuts: SortedSet<(Address, Address)>,
+    pub(super) paused: SortedSet<Address>,
     pub(super) drop_percent: u8,
     pub(super) duplicate_percent: u8,
     pub(super) delay: (Duration, Duration),
     /// How many bytes a second one node can send to another; `None` for no limit.
     pub(super) bandwidth: Option<u64>,
     /// When each pair of sender and receiver has transferred all messages so far.
-    busy_until: BTreeMap<(Address, Address), Instant>,
+    busy_until: SortedMap<(Address, Address), Instant>,
 }
 
 impl Faults {

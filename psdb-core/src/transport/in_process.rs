@@ -18,7 +18,6 @@
 //! 3. When no node is left that could answer, [`Transport::has_ended`] returns the reason, until a
 //!    node is bound again.
 
-use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
@@ -31,6 +30,7 @@ use super::fault::{Fate, Faults};
 use super::{BoxFuture, Found, Handler, Message, Service, Transport, TransportError};
 use crate::env::lock::{Mutex, rank};
 use crate::env::{Env, task};
+use crate::sorted::SortedMap;
 use crate::types::{Address, DatabaseId, DocumentId, ShardId};
 
 /// Why no node answers after all were stopped.
@@ -73,9 +73,9 @@ pub struct Traffic {
 
 #[derive(Default)]
 struct State {
-    handlers: BTreeMap<Address, Arc<dyn Handler>>,
+    handlers: SortedMap<Address, Arc<dyn Handler>>,
     /// Addresses that are not bound any more, and why. Their nodes send nothing.
-    unbound: BTreeMap<Address, String>,
+    unbound: SortedMap<Address, String>,
     /// Whether all nodes were unbound together ([`Network::unbind_all`]).
     is_closed: bool,
     faults: Faults,
@@ -248,7 +248,8 @@ impl Network {
 impl fmt::Debug for Network {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let state = self.0.state.lock();
-        f.debug_struct("Network").field("nodes", &state.handlers.keys()).finish_non_exhaustive()
+        let nodes: Vec<_> = state.handlers.keys().collect();
+        f.debug_struct("Network").field("nodes", &nodes).finish_non_exhaustive()
     }
 }
 

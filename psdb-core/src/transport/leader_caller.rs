@@ -14,7 +14,6 @@
 //!
 //! **See also:** request ids, which make a repeated write apply once (`raft::state::sessions`).
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -22,11 +21,13 @@ use bytes::Bytes;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
+use super::BoxFuture;
 use super::{Message, Service, Transport, TransportError};
 use crate::codec::frame;
 use crate::env::lock::{Mutex, rank};
 use crate::env::{Env, Instant};
 use crate::protocol::{MasterRequest, Reply, ShardRequest, without_owner};
+use crate::sorted::SortedMap;
 use crate::types::{Address, Error, GroupId, Outcome, PlantedBug, Result, is_planted};
 
 /// The first pause after no candidate has answered.
@@ -85,7 +86,7 @@ pub struct Attempts {
 pub struct LeaderCaller {
     env: Env,
     transport: Arc<dyn Transport>,
-    leaders: Arc<Mutex<BTreeMap<GroupId, Address>, rank::KnownLeaders>>,
+    leaders: Arc<Mutex<SortedMap<GroupId, Address>, rank::KnownLeaders>>,
 }
 
 /// The result of one attempt.
@@ -339,31 +340,34 @@ impl LeaderCaller {
     /// # Errors
     ///
     /// [`Error::Unavailable`] when the deadline is near, or when no node can answer any more.
-    pub async fn pause(
-        &self,
-        target: Target<'_>,
+    #[inline(never)]
+    pub fn pause<'a>(
+        &'a self,
+        target: Target<'a>,
         deadline: Instant,
-        attempts: &mut Attempts,
-    ) -> Result<()> {
-        if let Some(reason) = self.transport.has_ended() {
-            attempts.reason = Some(reason);
-            attempts.overload = None;
-            return Err(attempts.give_up(target.what));
-        }
+        attempts: &'a mut Attempts,
+    ) -> BoxFuture<'a, Result<()>> {
+        Box::pin(async move {
+            if let Some(reason) = self.transport.has_ended() {
+                attempts.reason = Some(reason);
+                attempts.overload = None;
+                return Err(attempts.give_up(target.what));
+            }
 
-        let left = deadline.elapsed_since(self.env.instant());
-        let (first, longest) = match &attempts.overload {
-            Some(_) => (FIRST_OVERLOAD_PAUSE, LONGEST_OVERLOAD_PAUSE),
-            None => (FIRST_PAUSE, LONGEST_PAUSE),
-        };
-        let pause = (first * 2_u32.pow(attempts.pauses.min(10))).min(longest);
-        let pause = pause.mul_f64(0.5 + self.env.random_unit() / 2.0);
-        if left <= pause {
-            return Err(attempts.give_up(target.what));
-        }
-        attempts.pauses += 1;
-        self.env.sleep(pause).await;
-        Ok(())
+            let left = deadline.elapsed_since(self.env.instant());
+            let (first, longest) = match &attempts.overload {
+                Some(_) => (FIRST_OVERLOAD_PAUSE, LONGEST_OVERLOAD_PAUSE),
+                None => (FIRST_PAUSE, LONGEST_PAUSE),
+            };
+            let pause = (first * 2_u32.pow(attempts.pauses.min(10))).min(longest);
+            let pause = pause.mul_f64(0.5 + self.env.random_unit() / 2.0);
+            if left <= pause {
+                return Err(attempts.give_up(target.what));
+            }
+            attempts.pauses += 1;
+            self.env.sleep(pause).await;
+            Ok(())
+        })
     }
 }
 

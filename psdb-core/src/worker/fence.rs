@@ -13,11 +13,12 @@ use std::collections::BTreeMap;
 
 use crate::env::lock::{Mutex, rank};
 use crate::sharding::ShardMap;
+use crate::sorted::SortedMap;
 use crate::types::{Address, Epoch, Error, NodeId, PlantedBug, Result, ShardId, is_planted};
 
 /// For each shard, the epoch of the newest map from which an order was followed here.
 #[derive(Debug, Default)]
-pub(super) struct Fence(Mutex<BTreeMap<ShardId, Epoch>, rank::Fence>);
+pub(super) struct Fence(Mutex<SortedMap<ShardId, Epoch>, rank::Fence>);
 
 impl Fence {
     /// Allows an order from the map of `epoch`, if no later map contradicts it. `known` is the

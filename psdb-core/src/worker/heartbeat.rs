@@ -26,6 +26,7 @@ use crate::protocol::{
 use crate::raft::{Group, NEWEST_LEVEL};
 use crate::shard::Shard;
 use crate::sharding::ShardMap;
+use crate::sorted::{Gather as _, SortedMap};
 use crate::transport::Service;
 use crate::transport::leader_caller::LeaderCaller;
 use crate::types::{Address, Error, GroupId, Result, ShardId};
@@ -202,7 +203,7 @@ impl Heartbeats {
     }
 }
 
-fn loads(replicas: &BTreeMap<ShardId, Group<Shard>>) -> BTreeMap<ShardId, ShardLoad> {
+fn loads(replicas: &SortedMap<ShardId, Group<Shard>>) -> BTreeMap<ShardId, ShardLoad> {
     let load = |replica: &Group<Shard>| {
         let (applied, (totals, hash)) = replica.look(|shard| (shard.totals(), shard.hash()));
         let status = replica.status();
@@ -215,5 +216,5 @@ fn loads(replicas: &BTreeMap<ShardId, Group<Shard>>) -> BTreeMap<ShardId, ShardL
             hash,
         }
     };
-    replicas.iter().map(|(shard, replica)| (*shard, load(replica))).collect()
+    replicas.iter().map(|(shard, replica)| (*shard, load(replica))).gather()
 }

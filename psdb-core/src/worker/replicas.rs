@@ -45,6 +45,7 @@ use crate::env::{Env, Instant, Task};
 use crate::raft::{Group, GroupOptions, LogHome, RaftConfig};
 use crate::shard::Shard;
 use crate::sharding::ShardMap;
+use crate::sorted::SortedMap;
 use crate::storage::Directory;
 use crate::transport::Transport;
 use crate::types::{Address, Epoch, Error, GroupId, NodeId, Result, ShardId};
@@ -64,7 +65,7 @@ pub(super) struct Replicas {
     config: RaftConfig,
     home: LogHome,
     transport: Arc<dyn Transport>,
-    running: RwLock<BTreeMap<ShardId, Running>, rank::WorkerReplicas>,
+    running: RwLock<SortedMap<ShardId, Running>, rank::WorkerReplicas>,
     /// The replicas that could not be started, with the reasons.
     unusable: RwLock<BTreeMap<ShardId, Error>, rank::UnusableReplicas>,
     /// Locked while replicas are started or removed.
@@ -121,7 +122,7 @@ impl Replicas {
         self.running.read().get(&shard).map(|running| running.group.clone())
     }
 
-    pub(super) fn all(&self) -> BTreeMap<ShardId, Group<Shard>> {
+    pub(super) fn all(&self) -> SortedMap<ShardId, Group<Shard>> {
         let running = self.running.read();
         running.iter().map(|(shard, running)| (*shard, running.group.clone())).collect()
     }
@@ -140,7 +141,7 @@ impl Replicas {
 
     /// The replicas of other workers that lack many entries of the groups that lead here.
     fn lagging(&self) -> Vec<String> {
-        let mut behind: BTreeMap<Address, Vec<String>> = BTreeMap::new();
+        let mut behind: SortedMap<Address, Vec<String>> = SortedMap::new();
         for (shard, group) in self.all() {
             let status = group.status();
             for (node, matched) in &status.matched {
@@ -380,8 +381,8 @@ impl Replicas {
 }
 
 /// The address of every replica in a map, also of those that a move brings to a worker.
-fn member_addresses(map: &ShardMap) -> BTreeMap<(GroupId, NodeId), Address> {
-    let mut addresses = BTreeMap::new();
+fn member_addresses(map: &ShardMap) -> SortedMap<(GroupId, NodeId), Address> {
+    let mut addresses = SortedMap::new();
     for (shard, placement) in &map.shards {
         let group = GroupId::of_shard(*shard);
         let members = placement.members().into_iter().chain(placement.moved().members());

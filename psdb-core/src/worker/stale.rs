@@ -17,7 +17,6 @@
 //! where it began. Selections of documents to change are never stale reads: they must see the
 //! newest state.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 use super::Core;
@@ -27,12 +26,13 @@ use crate::env::lock::{Mutex, rank};
 use crate::protocol::{Reply, ShardRequest, ShardResponse};
 use crate::raft::{Group, ProposeError};
 use crate::shard::Shard;
+use crate::sorted::SortedMap;
 use crate::transport::{Message, Service};
 use crate::types::{Error, LogIndex, Outcome, ShardId};
 
 /// The last answer that each replica got from its leader.
 #[derive(Default)]
-pub(super) struct Freshness(Mutex<BTreeMap<ShardId, ConfirmedIndex>, rank::Freshness>);
+pub(super) struct Freshness(Mutex<SortedMap<ShardId, ConfirmedIndex>, rank::Freshness>);
 
 #[derive(Clone, Copy)]
 struct ConfirmedIndex {

@@ -10,6 +10,7 @@ use crate::source::{Breach, Source};
 const LAYERS: &[(&str, u8)] = &[
     ("types", 0),
     ("codec", 0),
+    ("sorted", 0),
     ("env", 1),
     ("storage", 2),
     ("query", 2),

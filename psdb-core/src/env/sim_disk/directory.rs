@@ -7,7 +7,6 @@
 //!
 //! Directories inside directories are not here: the disk has a list of all directories by path.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::AtomicUsize;
 
@@ -16,6 +15,7 @@ use rand::rngs::SmallRng;
 
 use super::image::{Fate, Image};
 use crate::env::lock::{Mutex, rank};
+use crate::sorted::SortedMap;
 
 /// A file without its name, like an inode. It exists as long as a name or an open file refers to
 /// it.
@@ -33,7 +33,7 @@ impl Node {
     }
 }
 
-type Names = BTreeMap<String, Arc<Node>>;
+type Names = SortedMap<String, Arc<Node>>;
 
 #[derive(Debug, Default)]
 pub(super) struct Directory {

@@ -34,7 +34,6 @@ mod fault;
 mod file;
 mod image;
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::io;
 use std::path::{Path, PathBuf};
@@ -47,6 +46,7 @@ use rand::{Rng, SeedableRng};
 
 use super::disk::{Counters, Disk, DiskStats, File, OpenMode, Space};
 use super::lock::{Mutex, MutexGuard, before_io, rank};
+use crate::sorted::{SortedMap, SortedSet};
 use directory::{Directory, Node};
 pub use fault::Fault;
 use fault::{Faults, Operation, Verdict};
@@ -84,8 +84,8 @@ struct Shared {
 }
 
 struct State {
-    directories: BTreeMap<PathBuf, Directory>,
-    locks: BTreeSet<PathBuf>,
+    directories: SortedMap<PathBuf, Directory>,
+    locks: SortedSet<PathBuf>,
     faults: Faults,
     rng: SmallRng,
     /// Grows with every power loss. An open file works only in the generation in which it was
@@ -127,8 +127,8 @@ impl SimDisk {
     fn assemble(seed: u64, survives_power_loss: bool) -> SimDisk {
         let roots = ["", ".", "/"];
         let state = State {
-            directories: roots.map(|root| (PathBuf::from(root), Directory::default())).into(),
-            locks: BTreeSet::new(),
+            directories: roots.iter().map(|root| (root.into(), Directory::default())).collect(),
+            locks: SortedSet::new(),
             faults: Faults::default(),
             rng: SmallRng::seed_from_u64(seed),
             generation: 0,
@@ -288,7 +288,7 @@ impl State {
     /// The free space in bytes.
     fn free_bytes(&self) -> u64 {
         let Some(capacity) = self.capacity else { return u64::MAX };
-        let nodes: BTreeMap<u64, &Arc<Node>> = self
+        let nodes: SortedMap<u64, &Arc<Node>> = self
             .directories
             .values()
             .flat_map(Directory::nodes)
@@ -303,7 +303,7 @@ impl State {
         self.locks.clear();
         self.faults = Faults::default();
         self.reads_until_damage = None;
-        let mut surviving = BTreeMap::new();
+        let mut surviving = SortedMap::new();
         for directory in self.directories.values_mut() {
             if self.survives_power_loss {
                 directory.lose_power(&mut self.rng);
@@ -402,7 +402,7 @@ impl Disk for SimDisk {
     fn list(&self, path: &Path) -> io::Result<Vec<String>> {
         let state = self.live_state()?;
         let directory = state.directories.get(path).ok_or(io::ErrorKind::NotFound)?;
-        let mut names: BTreeSet<String> = directory.names().cloned().collect();
+        let mut names: SortedSet<String> = directory.names().cloned().collect();
         let below = state.directories.keys().filter(|child| child.parent() == Some(path));
         names.extend(below.filter_map(|child| Some(child.file_name()?.to_str()?.to_owned())));
         Ok(names.into_iter().collect())

@@ -32,7 +32,6 @@
 
 pub(super) mod peer_records;
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
@@ -47,6 +46,7 @@ use crate::env::{Env, Task};
 use crate::metadata::Metadata;
 use crate::protocol::{Introduction, MasterRequest, MasterResponse, Reply, Stage};
 use crate::raft::{Group, GroupStatus, LogHome};
+use crate::sorted::{SortedMap, SortedSet};
 use crate::storage::Directory;
 use crate::transport::{Message, Service, Transport};
 use crate::types::{Address, Error, GroupId, LogIndex, NodeId, Result};
@@ -83,7 +83,7 @@ pub(super) struct Admission {
     address: Address,
     joins: bool,
     /// The other masters, as configured.
-    configured_peers: BTreeSet<Address>,
+    configured_peers: SortedSet<Address>,
     /// A random number that names this start.
     start: u64,
     peer_records: PeerRecords,
@@ -157,7 +157,7 @@ impl Admission {
     }
 
     /// The names of this master and of all that have introduced themselves to it.
-    pub(super) fn names(&self) -> BTreeMap<NodeId, String> {
+    pub(super) fn names(&self) -> SortedMap<NodeId, String> {
         let mut names = self.peer_records.names();
         names.insert(NodeId::from_name(&self.name), self.name.clone());
         names
@@ -201,7 +201,7 @@ impl Admission {
     ///
     /// [`Error::WrongIdentity`] as soon as one of them refuses it.
     pub(super) async fn wait_for_admission(&self) -> Result<StartMode> {
-        let mut heard = BTreeMap::new();
+        let mut heard = SortedMap::new();
         let mut rounds = 0;
         loop {
             let others = self.others();
@@ -250,7 +250,7 @@ impl Admission {
     /// [`Error::Storage`] when the peer records could not be written.
     pub(super) async fn keep_peers_informed(&self, group: &Group<Metadata>) -> Result<Infallible> {
         // The voters that have recorded this master as it is now.
-        let mut informed = BTreeSet::new();
+        let mut informed = SortedSet::new();
         let mut last_report = self.env.instant();
         loop {
             let now = self.env.instant();
@@ -272,10 +272,10 @@ impl Admission {
             }
 
             voters.remove(&group.node());
-            let voters: BTreeSet<Address> = voters.into_values().collect();
+            let voters: SortedSet<Address> = voters.into_values().collect();
             informed.retain(|address| voters.contains(address));
-            let uninformed: BTreeSet<_> = voters.difference(&informed).cloned().collect();
-            let mut heard = BTreeMap::new();
+            let uninformed: SortedSet<_> = voters.difference(&informed).cloned().collect();
+            let mut heard = SortedMap::new();
             self.ask_all(&uninformed, &mut heard).await?;
             informed.extend(heard.into_keys());
 
@@ -301,7 +301,7 @@ impl Admission {
     }
 
     /// The addresses of all masters that may know this one.
-    fn others(&self) -> BTreeSet<Address> {
+    fn others(&self) -> SortedSet<Address> {
         let mut others = self.peer_records.addresses();
         others.extend(self.configured_peers.iter().cloned());
         others.remove(&self.address);
@@ -312,8 +312,8 @@ impl Admission {
     /// that admit it.
     async fn ask_all(
         &self,
-        others: &BTreeSet<Address>,
-        heard: &mut BTreeMap<Address, Stage>,
+        others: &SortedSet<Address>,
+        heard: &mut SortedMap<Address, Stage>,
     ) -> Result<()> {
         let identity = self.directory.identity();
         let progress = *self.progress.lock();
@@ -369,9 +369,9 @@ async fn ask(transport: Arc<dyn Transport>, address: Address, body: Bytes) -> Pe
 fn decide(
     stage: Stage,
     joins: bool,
-    configured_peers: &BTreeSet<Address>,
+    configured_peers: &SortedSet<Address>,
     masters: usize,
-    heard: &BTreeMap<Address, Stage>,
+    heard: &SortedMap<Address, Stage>,
 ) -> Option<StartMode> {
     let group_exists = heard.values().any(|stage| *stage == Stage::Member);
 
@@ -400,7 +400,7 @@ mod tests {
     const MEMBER: Stage = Stage::Member;
 
     fn decision(stage: Stage, joins: bool, heard: &[(&str, Stage)]) -> Option<StartMode> {
-        let told = BTreeSet::from(["m2".into(), "m3".into()]);
+        let told = SortedSet::from(["m2".into(), "m3".into()]);
         let heard = heard.iter().map(|(address, stage)| ((*address).into(), *stage)).collect();
         decide(stage, joins, &told, 3, &heard)
     }
@@ -412,10 +412,10 @@ mod tests {
         assert_eq!(decision(MEMBER, false, &[("m2", ENTERED)]), Some(StartMode::Follow));
         assert_eq!(decision(MEMBER, false, &[("m9", MEMBER)]), Some(StartMode::Follow));
         let five =
-            decide(MEMBER, false, &BTreeSet::new(), 5, &BTreeMap::from([("m2".into(), MEMBER)]));
+            decide(MEMBER, false, &SortedSet::new(), 5, &SortedMap::from([("m2".into(), MEMBER)]));
         assert_eq!(five, None);
         assert_eq!(
-            decide(MEMBER, false, &BTreeSet::new(), 1, &BTreeMap::new()),
+            decide(MEMBER, false, &SortedSet::new(), 1, &SortedMap::new()),
             Some(StartMode::Follow)
         );
     }

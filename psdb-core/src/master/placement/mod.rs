@@ -22,9 +22,10 @@
 //!
 //! **See also:** `master/rebalance/mod.rs` for zones, capacities, and moves after the placement.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use crate::sharding::{HashRing, Placement, RingSpec, bounded_capacity, shard_name};
+use crate::sorted::{Gather as _, Sort as _, SortedMap, SortedSet};
 use crate::types::{Address, NodeId, ShardId};
 
 /// Why shards cannot be placed.
@@ -96,14 +97,14 @@ pub fn place_shards(
 /// The replicas placed so far.
 struct PartialPlacement {
     /// The shards that each worker holds.
-    held: BTreeMap<NodeId, BTreeSet<ShardId>>,
+    held: SortedMap<NodeId, SortedSet<ShardId>>,
     /// The most shards that one worker may hold.
     capacity: usize,
 }
 
 impl PartialPlacement {
     fn new(workers: &BTreeMap<NodeId, Address>, capacity: u64) -> Self {
-        let held = workers.keys().map(|worker| (*worker, BTreeSet::new())).collect();
+        let held = workers.keys().map(|worker| (*worker, SortedSet::new())).collect();
         Self { held, capacity: usize::try_from(capacity).unwrap_or(usize::MAX) }
     }
 
@@ -140,13 +141,13 @@ impl PartialPlacement {
         shards: u32,
     ) -> BTreeMap<ShardId, Placement> {
         let mut replicas: BTreeMap<_, BTreeMap<_, _>> =
-            (0..shards).map(|shard| (ShardId(shard), BTreeMap::new())).collect();
+            (0..shards).map(|shard| (ShardId(shard), BTreeMap::new())).gather();
         for (worker, held) in self.held {
             for shard in held {
                 replicas.entry(shard).or_default().insert(worker, addresses[&worker].clone());
             }
         }
-        replicas.into_iter().map(|(shard, held)| (shard, Placement::founded(held))).collect()
+        replicas.into_iter().map(|(shard, held)| (shard, Placement::founded(held))).gather()
     }
 }
 
@@ -156,10 +157,10 @@ impl PartialPlacement {
 /// with the lower number. If there are fewer than `count` shards, all of them are returned.
 pub fn home_shards(count: usize, loads: &[ShardLoadSummary]) -> Vec<ShardId> {
     let mut loads: Vec<_> = loads.iter().collect();
-    loads.sort_by_key(|load| (load.bytes, load.documents, load.databases, load.shard));
+    loads.sort_small_by_key(|load| (load.bytes, load.documents, load.databases, load.shard));
 
     let mut homes: Vec<_> = loads.into_iter().take(count).map(|load| load.shard).collect();
-    homes.sort_unstable();
+    homes.sort_small();
     homes
 }
 

@@ -38,6 +38,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use crate::protocol::WorkerTraits;
 use crate::sharding::{HashRing, Placement, RingSpec, shard_name};
+use crate::sorted::{Sort as _, SortedMap, SortedSet};
 use crate::types::{NodeId, ShardId};
 
 /// The most replicas that move at the same time.
@@ -91,7 +92,7 @@ pub(super) struct Absence {
     /// Workers that started a moment ago. They get no replicas yet, since they may soon stop again.
     pub(super) new: BTreeSet<NodeId>,
     /// Replicas that do not run although their workers answer.
-    pub(super) unusable: BTreeSet<(ShardId, NodeId)>,
+    pub(super) unusable: SortedSet<(ShardId, NodeId)>,
 }
 
 impl Absence {
@@ -170,7 +171,7 @@ pub fn plan_moves(
     workers: &BTreeMap<NodeId, Seat>,
     shards: &BTreeMap<ShardId, Placement>,
 ) -> Vec<PlannedMove> {
-    plan_with_absence(workers, &Absence::default(), shards, &BTreeMap::new())
+    plan_with_absence(workers, &Absence::default(), shards, &SortedMap::new())
 }
 
 /// As [`plan_moves`], where some workers do not answer: in a shard that lacks a member only lost
@@ -180,7 +181,7 @@ pub(super) fn plan_with_absence(
     workers: &BTreeMap<NodeId, Seat>,
     absence: &Absence,
     shards: &BTreeMap<ShardId, Placement>,
-    bytes: &BTreeMap<ShardId, u64>,
+    bytes: &SortedMap<ShardId, u64>,
 ) -> Vec<PlannedMove> {
     let mut planner = Planner::new(workers, absence, shards, bytes);
     planner.rescue(true);
@@ -201,7 +202,7 @@ pub(super) fn next_moves(
     workers: &BTreeMap<NodeId, Seat>,
     absence: &Absence,
     shards: &BTreeMap<ShardId, Placement>,
-    bytes: &BTreeMap<ShardId, u64>,
+    bytes: &SortedMap<ShardId, u64>,
 ) -> Vec<PlannedMove> {
     // A group without a majority copies nothing, so its move does not count.
     let has_majority = |shard: ShardId, placement: &Placement| {
@@ -214,7 +215,7 @@ pub(super) fn next_moves(
         .filter_map(|(shard, p)| Some(absence.is_lost(*shard, p.moving.as_ref()?.from)))
         .collect();
 
-    let mut not_moving: BTreeSet<ShardId> = shards
+    let mut not_moving: SortedSet<ShardId> = shards
         .iter()
         .filter(|(_, placement)| placement.moving.is_none())
         .map(|(shard, _)| *shard)
@@ -238,11 +239,11 @@ struct Planner<'a> {
     workers: &'a BTreeMap<NodeId, Seat>,
     absence: &'a Absence,
     /// The size of each shard.
-    bytes: &'a BTreeMap<ShardId, u64>,
+    bytes: &'a SortedMap<ShardId, u64>,
     /// The workers that hold each shard's replicas.
-    holders: BTreeMap<ShardId, BTreeSet<NodeId>>,
+    holders: SortedMap<ShardId, SortedSet<NodeId>>,
     /// How many replicas each usable worker holds.
-    replica_counts: BTreeMap<NodeId, u64>,
+    replica_counts: SortedMap<NodeId, u64>,
     ring: HashRing<NodeId>,
     moves: Vec<PlannedMove>,
 }
@@ -252,9 +253,9 @@ impl<'a> Planner<'a> {
         workers: &'a BTreeMap<NodeId, Seat>,
         absence: &'a Absence,
         shards: &BTreeMap<ShardId, Placement>,
-        bytes: &'a BTreeMap<ShardId, u64>,
+        bytes: &'a SortedMap<ShardId, u64>,
     ) -> Self {
-        let holders: BTreeMap<ShardId, BTreeSet<NodeId>> = shards
+        let holders: SortedMap<ShardId, SortedSet<NodeId>> = shards
             .iter()
             .map(|(shard, placement)| (*shard, placement.moved().replicas.into_keys().collect()))
             .collect();
@@ -420,7 +421,7 @@ impl<'a> Planner<'a> {
                 sources.retain(|node| {
                     self.replica_counts[node] > self.min_replicas(*node) && *node != to
                 });
-                sources.sort_by_key(|node| (std::cmp::Reverse(self.fullness(*node)), *node));
+                sources.sort_small_by_key(|node| (std::cmp::Reverse(self.fullness(*node)), *node));
 
                 let best = sources
                     .iter()
@@ -446,7 +447,7 @@ impl<'a> Planner<'a> {
             let held = self.holders.iter().filter(|(_, holders)| holders.contains(&node));
             held.map(|(shard, _)| self.size(*shard)).sum::<u64>()
         };
-        let stored: BTreeMap<NodeId, u64> =
+        let stored: SortedMap<NodeId, u64> =
             self.replica_counts.keys().map(|node| (*node, stored(*node))).collect();
         let capacities: u64 = stored.keys().map(|node| self.capacity(*node)).sum();
         let fair_level = stored.values().sum::<u64>() / capacities.max(1);
@@ -459,7 +460,7 @@ impl<'a> Planner<'a> {
             *level > fair_level + fair_level / 4
                 && self.replica_counts[node] > self.min_replicas(*node)
         });
-        sources.sort_by_key(|(level, node)| (std::cmp::Reverse(*level), *node));
+        sources.sort_small_by_key(|(level, node)| (std::cmp::Reverse(*level), *node));
 
         sources.into_iter().find_map(|(highest, from)| {
             let mine = self

@@ -29,7 +29,7 @@ struct Script {
     workers: BTreeMap<NodeId, Seat>,
     absence: Absence,
     shards: BTreeMap<ShardId, Placement>,
-    bytes: BTreeMap<ShardId, u64>,
+    bytes: SortedMap<ShardId, u64>,
 }
 
 const MARKS: [char; 4] = ['!', '?', '~', '+'];
@@ -170,7 +170,7 @@ fn counts(
 fn stored(
     node: NodeId,
     shards: &BTreeMap<ShardId, Placement>,
-    bytes: &BTreeMap<ShardId, u64>,
+    bytes: &SortedMap<ShardId, u64>,
 ) -> u64 {
     let held = shards.iter().filter(|(_, placement)| placement.replicas.contains_key(&node));
     held.filter_map(|(shard, _)| bytes.get(shard)).sum()
@@ -239,7 +239,7 @@ proptest! {
         let shards = sizes.len() as u32;
         prop_assume!(u64::from(shards) * replicas as u64 >= 3 * count);
         let (workers, mut placed) = founded(count, shards, replicas);
-        let bytes: BTreeMap<ShardId, u64> =
+        let bytes: SortedMap<ShardId, u64> =
             (0..).map(ShardId).zip(sizes.iter().map(|mebibytes| mebibytes << 20)).collect();
         let fullest_first = |placed: &BTreeMap<ShardId, Placement>| {
             let stored = workers.keys().map(|node| stored(*node, placed, &bytes));
@@ -343,7 +343,7 @@ proptest! {
             absence.unusable.insert((ShardId(broken), *first));
         }
 
-        let next = next_moves(&workers, &absence, &placed, &BTreeMap::new());
+        let next = next_moves(&workers, &absence, &placed, &SortedMap::new());
         for PlannedMove { shard, from, to, .. } in &next {
             let holders = &placed[shard].replicas;
             prop_assert!(absence.answers(*to) && !absence.new.contains(to) && workers[to].usable);

@@ -15,6 +15,7 @@ use std::cmp::Ordering;
 use super::code::{Code, FieldName, Key};
 use crate::codec::{ObjectRef, ValueRef};
 use crate::query::syntax::ast::Comparator;
+use crate::sorted::Sort as _;
 
 /// A conjunction of comparisons.
 #[derive(Debug)]
@@ -146,7 +147,7 @@ pub(crate) fn fields_read(shortcut: Option<&Shortcut>, code: &Code) -> Box<[Fiel
         Some(shortcut) => shortcut.0.iter().filter_map(|test| first(&test.path)).collect(),
         None => path(code).and_then(|path| first(&path)).into_iter().collect(),
     };
-    names.sort_by(|a, b| a.name.cmp(&b.name));
+    names.sort_small_by(|a, b| a.name.cmp(&b.name));
     names.dedup();
     names.into()
 }

@@ -30,6 +30,7 @@ use crate::query::Program;
 use crate::query::execute::index_scan::sort_ids;
 use crate::query::execute::top_k::RESULT_BYTES;
 use crate::query::source::{Estimate, Source, SourceIndex};
+use crate::sorted::Sort as _;
 use crate::types::{DocumentId, FieldPath, IndexName, Result, validate_field_path};
 
 /// The cost of reading a document in a scan.
@@ -295,7 +296,7 @@ pub(crate) fn suggest_index(
     }
 
     // `false` sorts first, so fields without ranges are preferred.
-    fields.sort();
+    fields.sort_small();
     let by_order = || request.order?.0.field().map(|field| &field.path);
     let suggested = fields.into_iter().map(|(_, field)| field).next().or_else(by_order)?;
 
@@ -345,7 +346,7 @@ impl<S: Statistics> Planner<'_, S> {
 
         // The sort is stable: among equal costs the first one wins, so that plans are
         // deterministic.
-        candidates.sort_by_key(Candidate::cost);
+        candidates.sort_small_by_key(Candidate::cost);
         let mut candidates = candidates.into_iter();
         let Some(best) = candidates.next() else { return Ok(None) };
         Ok(Some(self.intersect(best, candidates)))

@@ -20,7 +20,6 @@
 //!
 //! **See also:** `log::store`. The entries that are kept or held take disk space, but no memory.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -31,6 +30,7 @@ use crate::env::lock::{Mutex, rank};
 use crate::env::{Env, Instant, Task};
 use crate::raft::engine::Raft;
 use crate::raft::status::{GroupStatus, Role, StatusWatch};
+use crate::sorted::SortedMap;
 use crate::types::{LogIndex, NodeId};
 
 /// The most entries that are held.
@@ -47,7 +47,7 @@ pub(crate) struct Retention {
     keep_entries: u64,
     /// How many bytes these entries may have. Fewer entries are kept if they are large.
     keep_bytes: u64,
-    holds: Mutex<BTreeMap<NodeId, Hold>, rank::LogHolds>,
+    holds: Mutex<SortedMap<NodeId, Hold>, rank::LogHolds>,
     hold_added: Notify,
 }
 
@@ -196,6 +196,8 @@ async fn purge_when_due(
 #[cfg(test)]
 mod tests {
     //! Proves which entries are held, for how long, and that they are purged afterwards.
+
+    use std::collections::BTreeMap;
 
     use super::*;
     use crate::types::Term;

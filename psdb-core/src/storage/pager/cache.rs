@@ -26,6 +26,7 @@ use std::sync::atomic::{AtomicBool, AtomicU32, AtomicUsize, Ordering};
 
 use crate::env::Env;
 use crate::env::lock::{RwLock, rank};
+use crate::sorted::Sort as _;
 use crate::storage::page::{Kind, PAGE_BYTES, Page, PageId};
 
 const MAX_SHARDS: usize = 64;
@@ -213,7 +214,7 @@ impl PageCache {
     /// that memory is loaded. So all counters are read first, and the waits overlap.
     pub(super) fn get_all(&self, keys: &[Key]) -> Vec<Option<Arc<Page>>> {
         let mut shards: Vec<usize> = keys.iter().map(|key| self.shard_at(*key)).collect();
-        shards.sort_unstable();
+        shards.sort_small();
         shards.dedup();
         // No deadlock: readers lock shards in ascending order, and a writer locks only one shard.
         let locked: Vec<_> = RwLock::read_some(&self.0.shards, &shards).collect();

@@ -12,6 +12,7 @@ use super::open::{Loaded, load_all};
 use super::value::{chain_pages, read_chain};
 use super::{Catalog, Root, Store};
 use crate::env::{Disk, OpenMode};
+use crate::sorted::Sort as _;
 use crate::storage::StorageError;
 use crate::storage::freelist::{FIRST_PAGE, PageSet};
 use crate::storage::page::{Kind, Page, PageId, Pointer, Value};
@@ -125,7 +126,7 @@ impl Store {
 
         // The newest checkpoint comes last, so the report is about that one.
         let mut whole: Vec<Loaded> = found.into_iter().filter_map(|(_, loaded)| loaded).collect();
-        whole.sort_unstable_by_key(|loaded| loaded.superblock.generation);
+        whole.sort_small_by_key(|loaded| loaded.superblock.generation);
         for loaded in whole {
             let found = check_loaded(&pager, &loaded)?;
             let known = std::mem::replace(&mut report, found).damages;

@@ -33,6 +33,7 @@ use super::value::{chain_pages, read_chain};
 use super::{Catalog, Shared, Snapshot, Store, catalog};
 use crate::env::lock::Mutex;
 use crate::env::{Disk, File, OpenMode};
+use crate::sorted::Sort as _;
 use crate::storage::StorageError;
 use crate::storage::checkpoint::Progress;
 use crate::storage::freelist::{Freelist, PageSet};
@@ -153,7 +154,7 @@ impl Store {
         // The good checkpoints, the newest last.
         let whole = found.iter_mut().filter_map(|(_, loaded)| loaded.take());
         let mut whole: Vec<Loaded> = whole.collect();
-        whole.sort_unstable_by_key(|loaded| loaded.superblock.generation);
+        whole.sort_small_by_key(|loaded| loaded.superblock.generation);
         let Some(mut newest) = whole.pop() else {
             let none = || StorageError::corrupt(path, 0, "there is no superblock");
             return Err(damage.pop().unwrap_or_else(none));
@@ -188,7 +189,7 @@ impl Store {
     pub(super) fn newest(pager: Pager) -> Result<Store, StorageError> {
         let (mut found, mut damage) = load_all(&pager)?;
         let none = || StorageError::corrupt(pager.path(), 0, "there is no superblock");
-        found.sort_unstable_by_key(|(superblock, _)| superblock.generation);
+        found.sort_small_by_key(|(superblock, _)| superblock.generation);
         let mut whole: Vec<Loaded> = found.into_iter().filter_map(|(_, loaded)| loaded).collect();
         match whole.pop() {
             Some(newest) => Ok(Store::assemble(pager, newest, whole.pop())),

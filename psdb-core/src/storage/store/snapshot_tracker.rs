@@ -5,10 +5,10 @@
 //!
 //! **See also:** `snapshot` for what a snapshot shows.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use crate::env::lock::{Mutex, rank};
+use crate::sorted::SortedMap;
 
 /// Counts the eras and the snapshots of one store.
 #[derive(Debug, Default)]
@@ -19,7 +19,7 @@ struct State {
     /// The number of eras that have ended.
     ended: u64,
     /// How many snapshots of each era exist.
-    live: BTreeMap<u64, usize>,
+    live: SortedMap<u64, usize>,
 }
 
 /// The writer's era, and the eras of the newest and the oldest snapshot.

@@ -22,6 +22,7 @@ use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 
 use super::streams::Live;
+use crate::sorted::SortedMap;
 
 /// The place of a batch: its segment, and the offset at which it begins.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -47,14 +48,14 @@ struct SegmentUse {
 
 /// The use of each segment that has a run.
 #[derive(Debug, Default)]
-struct SegmentUses(BTreeMap<u64, SegmentUse>);
+struct SegmentUses(SortedMap<u64, SegmentUse>);
 
 type Runs = BTreeMap<u64, Run>;
 
 /// The runs of all streams.
 #[derive(Debug, Default)]
 pub(super) struct EntryIndex {
-    streams: BTreeMap<u64, Runs>,
+    streams: SortedMap<u64, Runs>,
     segments: SegmentUses,
 }
 

@@ -65,6 +65,7 @@ use super::StorageError;
 use super::headroom::{Claim, Headroom};
 use crate::env::lock::{Mutex, rank};
 use crate::env::{Disk, Env, OpenMode, Task};
+use crate::sorted::SortedMap;
 use queue::{Completion, Queue};
 use reader::SegmentReader;
 pub use record::Record;
@@ -412,7 +413,7 @@ impl Wal {
     }
 
     /// For each of the [`Wal::holders`], the last entry that has to be purged.
-    pub(crate) fn old_entries(&self, segments: usize) -> BTreeMap<u64, u64> {
+    pub(crate) fn old_entries(&self, segments: usize) -> SortedMap<u64, u64> {
         self.handle.shared.streams.lock().holders(segments)
     }
 

@@ -11,7 +11,7 @@
 //!
 //! **Not supported:** a limit. The callers limit how much they submit.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 use std::fmt;
 use std::time::Duration;
 
@@ -21,6 +21,7 @@ use super::batch::MAX_RECORD_BYTES;
 use super::record::Record;
 use super::streams::Bounds;
 use crate::env::lock::{Condvar, Mutex, rank};
+use crate::sorted::SortedMap;
 use crate::storage::StorageError;
 
 /// The most bytes of a slot or of a purge's note: 1 MiB, since every segment repeats them.
@@ -94,7 +95,7 @@ struct State {
     /// The encoded bytes of the waiting submissions.
     bytes: usize,
     /// The bounds that every stream will have when all waiting submissions are written.
-    planned: BTreeMap<u64, Bounds>,
+    planned: SortedMap<u64, Bounds>,
     /// The callers that wait until the log is closed.
     closers: Vec<Completion>,
     /// Whether the writer waits on its blocking thread, not in its task.
@@ -113,7 +114,7 @@ pub(super) struct Queue {
 }
 
 impl Queue {
-    pub(super) fn new(planned: BTreeMap<u64, Bounds>, batch_bytes: usize) -> Queue {
+    pub(super) fn new(planned: SortedMap<u64, Bounds>, batch_bytes: usize) -> Queue {
         let state = State {
             phase: Phase::Open,
             waiting: VecDeque::new(),

@@ -42,6 +42,7 @@ use super::segment::{self, HEADER_BYTES, Segment, SegmentHeader, file_name};
 use super::streams::{Bounds, Live, StreamState, Streams};
 use super::{RecoveredStream, WalOptions, WalReport, WalStats, preallocation};
 use crate::env::{Disk, Env, File, OpenMode};
+use crate::sorted::{Sort as _, SortedMap};
 use crate::storage::StorageError;
 use crate::types::{PlantedBug, is_planted};
 
@@ -139,7 +140,7 @@ fn read_all(
 /// The numbers of the segments in order. They must be consecutive.
 fn segment_numbers(dir: &Path, names: &[String]) -> Result<Vec<u64>, StorageError> {
     let mut numbers: Vec<u64> = names.iter().filter_map(|name| segment::number_of(name)).collect();
-    numbers.sort_unstable();
+    numbers.sort_small();
     if let Some(gap) = numbers.windows(2).find(|pair| pair[0] + 1 != pair[1]) {
         let path = dir.join(file_name(gap[0] + 1));
         return Err(StorageError::corrupt(&path, 0, "the segment is missing"));
@@ -159,7 +160,7 @@ fn first_segment(
     let salt = Salt::new(env.random_u64(), number);
     let header = SegmentHeader { number, salt, chain: Chain::START };
     let mut checkpoint = BatchBuffer::new();
-    encode_checkpoint(BTreeMap::new().iter(), checkpoint.records());
+    encode_checkpoint(SortedMap::new().iter(), checkpoint.records());
     let (bytes, chain) = checkpoint.finish(header.salt, header.chain);
     replay.chain = Some(chain);
     replay.streams.begin_segment(header.number);
@@ -178,7 +179,7 @@ pub(super) fn make(
     let header = SegmentHeader { number, salt, chain: Chain::START };
 
     // The checkpoint has everything but the entries.
-    let states: BTreeMap<u64, StreamState> =
+    let states: SortedMap<u64, StreamState> =
         streams.iter().map(|(stream, held)| (*stream, state_without_entries(held))).collect();
     let mut checkpoint = BatchBuffer::new();
     encode_checkpoint(states.iter(), checkpoint.records());
@@ -509,11 +510,11 @@ pub(super) fn read_header(
 }
 
 /// Reads the states of all streams from a checkpoint.
-fn read_checkpoint(parts: &mut Parts<'_>) -> Result<BTreeMap<u64, StreamState>, String> {
+fn read_checkpoint(parts: &mut Parts<'_>) -> Result<SortedMap<u64, StreamState>, String> {
     let Some(Part::Checkpoint { streams: count }) = parts.next()? else {
         return Err("the segment does not begin with a checkpoint".into());
     };
-    let mut states: BTreeMap<u64, StreamState> = BTreeMap::new();
+    let mut states: SortedMap<u64, StreamState> = SortedMap::new();
     while let Some(part) = parts.next()? {
         match part {
             Part::State { stream, bounds, note } => {

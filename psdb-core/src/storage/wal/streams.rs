@@ -17,6 +17,7 @@ use bytes::Bytes;
 
 use super::entry_index::{EntryIndex, Place};
 use super::record::Record;
+use crate::sorted::SortedMap;
 
 /// The first and the last index of a stream, and its floor.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -115,24 +116,24 @@ struct Segment {
 /// All streams and all segments.
 #[derive(Debug, Default)]
 pub(super) struct Streams {
-    states: BTreeMap<u64, StreamState>,
+    states: SortedMap<u64, StreamState>,
     /// The oldest first. New records are written to the last.
     segments: VecDeque<Segment>,
     entry_index: EntryIndex,
 }
 
 impl Streams {
-    pub(super) fn states(&self) -> &BTreeMap<u64, StreamState> {
+    pub(super) fn states(&self) -> &SortedMap<u64, StreamState> {
         &self.states
     }
 
     /// Sets the state of all streams to that of the oldest checkpoint.
-    pub(super) fn restore(&mut self, states: BTreeMap<u64, StreamState>) {
+    pub(super) fn restore(&mut self, states: SortedMap<u64, StreamState>) {
         self.states = states;
     }
 
     /// The bounds of every stream.
-    pub(super) fn bounds(&self) -> BTreeMap<u64, Bounds> {
+    pub(super) fn bounds(&self) -> SortedMap<u64, Bounds> {
         self.states.iter().map(|(stream, state)| (*stream, state.bounds)).collect()
     }
 
@@ -250,10 +251,10 @@ impl Streams {
 
     /// The streams with live entries in other segments than the newest `limit`, each with the last
     /// of these entries.
-    pub(super) fn holders(&self, limit: usize) -> BTreeMap<u64, u64> {
+    pub(super) fn holders(&self, limit: usize) -> SortedMap<u64, u64> {
         let surplus = self.segments.len().saturating_sub(limit.max(1));
         let segments = self.segments.iter().take(surplus);
-        let mut holders = BTreeMap::new();
+        let mut holders = SortedMap::new();
         for (stream, _, entries) in segments.flat_map(|segment| self.live_in(segment.number)) {
             let last: &mut u64 = holders.entry(stream).or_default();
             *last = (entries.end - 1).max(*last);

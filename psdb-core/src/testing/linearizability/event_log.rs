@@ -18,6 +18,7 @@
 use std::fmt::Write;
 
 use super::{Operation, RegisterAnswer, RegisterCall};
+use crate::sorted::Sort as _;
 
 /// An operation on a register of numbers.
 type RegisterOperation = Operation<RegisterCall, RegisterAnswer>;
@@ -82,7 +83,7 @@ pub fn format(operations: &[RegisterOperation]) -> String {
         events.push((*answered_at, format!("{client}\t{end}\t{name}\t{value}")));
     }
 
-    events.sort_by_key(|(at, _)| *at);
+    events.sort_small_by_key(|(at, _)| *at);
     events.into_iter().fold(String::new(), |mut text, (_, event)| {
         writeln!(text, "{event}").expect("a text takes every line");
         text

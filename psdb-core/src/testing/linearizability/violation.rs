@@ -11,6 +11,7 @@ use std::fmt;
 
 use super::search::{Event, Impossible, events, first_impossible};
 use super::{Model, Operation};
+use crate::sorted::Sort as _;
 
 /// Why a history is not linearizable.
 ///
@@ -81,7 +82,7 @@ pub(super) fn explain<M: Model>(
     let mut shown = needed(involved, |shown| is_still_first(shown, &answers));
 
     shown.push(number);
-    shown.sort_by_key(|number| operations[*number].called_at);
+    shown.sort_small_by_key(|number| operations[*number].called_at);
     Violation {
         before: since.state,
         operations: shown.into_iter().map(|number| operations[number].clone()).collect(),

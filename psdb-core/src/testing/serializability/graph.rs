@@ -6,6 +6,7 @@
 use std::collections::{BTreeMap, VecDeque};
 
 use super::{Anomaly, Kind};
+use crate::sorted::SortedMap;
 
 /// Why one transaction must be before another.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -20,12 +21,12 @@ pub(super) enum Link {
 
 /// The links from each transaction to others, each with its reason.
 pub(super) struct Graph {
-    links: Vec<BTreeMap<(usize, Link), String>>,
+    links: Vec<SortedMap<(usize, Link), String>>,
 }
 
 impl Graph {
     pub(super) fn new(transactions: usize) -> Graph {
-        Graph { links: vec![BTreeMap::new(); transactions] }
+        Graph { links: vec![SortedMap::new(); transactions] }
     }
 
     /// Adds a link. One from a transaction to itself says nothing.

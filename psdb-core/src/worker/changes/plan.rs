@@ -18,7 +18,7 @@
 //! 1. An operation is applied only to the version of the document that its lambda has seen.
 //! 2. What a lambda returns is checked like a document of a user.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 
@@ -29,6 +29,7 @@ use crate::codec::{EncodedDocument, Metadata};
 use crate::protocol::{DocumentChange, Edit, Fields, Order, Target, WriteOp};
 use crate::query::{Asked, Execution, Found, Meter, Programs, check_names, computed_fields, id_of};
 use crate::shard::{DatabaseView, check_body_size};
+use crate::sorted::{Sort as _, SortedMap};
 use crate::types::{DocumentId, Error, FieldPath, Result, Timestamp, Value};
 
 /// The most bytes of results that a search for documents returns at once.
@@ -88,7 +89,7 @@ pub(super) struct Planner<'p> {
     /// The searches of earlier changes, with the results that are left.
     searches: Vec<Search>,
     /// The version of each changed document in the view, and how many changes it has.
-    chains: BTreeMap<DocumentId, (u64, u64)>,
+    chains: SortedMap<DocumentId, (u64, u64)>,
 }
 
 /// A search for documents. Its results are in order, and those that were taken are gone.
@@ -105,7 +106,7 @@ impl<'p> Planner<'p> {
         changes: usize,
     ) -> Planner<'p> {
         let pending = PendingDocuments::default();
-        let (searches, chains) = (Vec::new(), BTreeMap::new());
+        let (searches, chains) = (Vec::new(), SortedMap::new());
         let full = None;
         Planner { view, programs, now, changes, full, pending, searches, chains }
     }
@@ -371,7 +372,7 @@ fn without(body: EncodedDocument, unset: &[String]) -> Result<EncodedDocument> {
     };
     let paths = unset.iter().map(parse).collect::<Result<Vec<_>>>()?;
     let mut paths: Vec<Vec<&str>> = paths.iter().map(|path| path.names().collect()).collect();
-    paths.sort_unstable();
+    paths.sort_small();
 
     let mut value = body.to_value();
     remove(&mut value, &paths, 0);

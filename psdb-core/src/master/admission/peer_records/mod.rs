@@ -31,6 +31,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::env::lock::{Mutex, rank};
 use crate::protocol::{Introduction, Stage};
+use crate::sorted::{SortedMap, SortedSet};
 use crate::storage::Directory;
 use crate::types::{Address, Error, LogIndex, NodeId, Result};
 
@@ -51,7 +52,7 @@ struct StoredRecords {
     /// Whether this master has ever had a replica of the metadata.
     entered: bool,
     /// Founders that had not introduced themselves yet when this master got its replica.
-    awaited: BTreeSet<Address>,
+    awaited: SortedSet<Address>,
     /// The voters, as this master last knew them.
     voters: BTreeMap<NodeId, Address>,
     /// The numbers of the names that were removed from the group.
@@ -94,14 +95,14 @@ impl PeerRecords {
     }
 
     /// The last known addresses of all that may still be masters.
-    pub(crate) fn addresses(&self) -> BTreeSet<Address> {
+    pub(crate) fn addresses(&self) -> SortedSet<Address> {
         let records = self.records.lock();
         let known = records.peers.values().map(|known| known.address.clone());
         known.chain(records.voters.values().cloned()).collect()
     }
 
     /// The names of the masters, by their numbers.
-    pub(crate) fn names(&self) -> BTreeMap<NodeId, String> {
+    pub(crate) fn names(&self) -> SortedMap<NodeId, String> {
         let records = self.records.lock();
         records.peers.keys().map(|name| (NodeId::from_name(name), name.clone())).collect()
     }
@@ -126,10 +127,10 @@ impl PeerRecords {
     }
 
     /// Notes that this master is about to start its replica, with founders at these addresses.
-    pub(crate) async fn note_entered(&self, founders: &BTreeSet<Address>) -> Result<()> {
+    pub(crate) async fn note_entered(&self, founders: &SortedSet<Address>) -> Result<()> {
         self.change(|records| {
             if !records.entered {
-                let known: BTreeSet<_> =
+                let known: SortedSet<_> =
                     records.peers.values().map(|known| &known.address).collect();
                 let unknown = founders.iter().filter(|founder| !known.contains(founder));
                 records.awaited = unknown.cloned().collect();

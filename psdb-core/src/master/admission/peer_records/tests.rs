@@ -72,7 +72,7 @@ fn an_unknown_name_joins_but_founds_nothing_beside_a_cluster() {
     let joining = Introduction { joins: true, ..stranger.clone() };
     assert_eq!(refusal(&old, None, &joining), None);
     // A founder that had not introduced itself to all when the first of them started.
-    let awaited = StoredRecords { awaited: BTreeSet::from(["m1".into()]), ..old.clone() };
+    let awaited = StoredRecords { awaited: SortedSet::from(["m1".into()]), ..old.clone() };
     assert_eq!(refusal(&awaited, None, &stranger), None);
     // The records may be younger than the other master's log.
     assert_eq!(refusal(&old, None, &master(7, 1, Stage::Member)), None);
@@ -104,9 +104,9 @@ async fn records_survive_a_restart() {
     };
     let (peer_records, directory) = open().await;
     peer_records.admit(&master(7, 5, Stage::Member)).await.expect("welcome");
-    let founders = BTreeSet::from(["m1".into(), "m3".into()]);
+    let founders = SortedSet::from(["m1".into(), "m3".into()]);
     peer_records.note_entered(&founders).await.expect("notes");
-    assert_eq!(peer_records.records.lock().awaited, BTreeSet::from(["m3".into()]));
+    assert_eq!(peer_records.records.lock().awaited, SortedSet::from(["m3".into()]));
     directory.release();
     let (peer_records, directory) = open().await;
     assert!(peer_records.has_entered());

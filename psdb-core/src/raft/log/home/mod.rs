@@ -50,6 +50,7 @@ use crate::raft::state::level::Permitted;
 use crate::raft::state::raft_state::RaftState;
 use crate::raft::state::replica::ReplicaPlace;
 use crate::raft::state::state_machine::StateError;
+use crate::sorted::{Gather as _, SortedMap};
 use crate::storage::{
     Identity, PageCache, Record, RecoveredStream, StorageError, Store, Wal, WalOptions,
     lock_directory,
@@ -67,7 +68,7 @@ pub struct LogHome {
     groups: PathBuf,
     cache: PageCache,
     lock: HomeLock,
-    replicas: Arc<Mutex<BTreeMap<GroupId, KnownReplica>, rank::KnownGroups>>,
+    replicas: Arc<Mutex<SortedMap<GroupId, KnownReplica>, rank::KnownGroups>>,
     heartbeat_timer: HeartbeatTimer,
     permitted: Permitted,
     addresses: Addresses,
@@ -130,7 +131,7 @@ impl LogHome {
             })?;
             Ok((GroupId(stream), KnownReplica { number, log: Some(log) }))
         });
-        let replicas: BTreeMap<GroupId, KnownReplica> = replicas.collect::<Result<_>>()?;
+        let replicas: SortedMap<GroupId, KnownReplica> = replicas.collect::<Result<_>>()?;
 
         let home = LogHome {
             env: env.clone(),
@@ -154,7 +155,7 @@ impl LogHome {
     /// Returns the groups that have a replica here. A replica whose number in Raft is not the
     /// number of its node comes with that number.
     pub fn known_groups(&self) -> BTreeMap<GroupId, Option<NodeId>> {
-        self.replicas.lock().iter().map(|(group, known)| (*group, known.number)).collect()
+        self.replicas.lock().iter().map(|(group, known)| (*group, known.number)).gather()
     }
 
     /// Returns the last entry of `group` in the log or in a checkpoint; `None` if there is neither.

@@ -39,6 +39,7 @@ use crate::codec::frame;
 use crate::env::lock::{Mutex, rank};
 use crate::raft::engine::{Engine, EngineError, Entry, EntrySize, LogId, Membership, Vote};
 use crate::storage::{Claim, Record, RecoveredStream, StorageError, Wal};
+use crate::transport::BoxFuture;
 use crate::types::{GroupId, LogIndex, NodeId, PlantedBug, is_planted};
 
 /// The slot of the vote in the group's stream of the write-ahead log.
@@ -221,43 +222,51 @@ impl LogStore {
     }
 
     /// Returns the entries of a range that exist, up to `limit` bytes but at least one.
-    async fn entries(&self, range: Range<u64>, limit: usize) -> Result<Vec<Entry>, EngineError> {
-        let mut entries = Vec::new();
-        let mut bytes = 0;
-        let mut next = range.start;
-        loop {
-            // Finish with the tail, or find out which entries are only in the segments.
-            let older = {
-                let log = self.log.lock();
-                let tail = log.tail_start();
-                // The segments may still have entries that are purged here.
-                next = next.max(log.purged.map_or(0, |purged| purged.index + 1));
-                if next >= tail {
-                    let tail = log.tail.range(next..range.end.max(next));
-                    let tail = tail.map(|(_, entry)| entry.clone());
-                    extend_within(&mut entries, &mut bytes, limit, tail);
+    #[inline(never)]
+    fn entries(
+        &self,
+        range: Range<u64>,
+        limit: usize,
+    ) -> BoxFuture<'_, Result<Vec<Entry>, EngineError>> {
+        Box::pin(async move {
+            let mut entries = Vec::new();
+            let mut bytes = 0;
+            let mut next = range.start;
+            loop {
+                // Finish with the tail, or find out which entries are only in the segments.
+                let older = {
+                    let log = self.log.lock();
+                    let tail = log.tail_start();
+                    // The segments may still have entries that are purged here.
+                    next = next.max(log.purged.map_or(0, |purged| purged.index + 1));
+                    if next >= tail {
+                        let tail = log.tail.range(next..range.end.max(next));
+                        let tail = tail.map(|(_, entry)| entry.clone());
+                        extend_within(&mut entries, &mut bytes, limit, tail);
+                        return Ok(entries);
+                    }
+                    next..tail.min(range.end)
+                };
+                if older.is_empty() || bytes >= limit {
                     return Ok(entries);
                 }
-                next..tail.min(range.end)
-            };
-            if older.is_empty() || bytes >= limit {
-                return Ok(entries);
-            }
 
-            let read = self.wal.read(self.stream, older, limit - bytes).await;
-            let read = read.map_err(|error| read_failed(&error))?;
-            if read.is_empty() {
-                return Ok(entries);
-            }
-            for (index, payload) in read {
-                let entry: Entry = frame::decode(&payload).map_err(|error| read_failed(&error))?;
-                extend_within(&mut entries, &mut bytes, limit, [entry]);
-                if bytes > limit {
+                let read = self.wal.read(self.stream, older, limit - bytes).await;
+                let read = read.map_err(|error| read_failed(&error))?;
+                if read.is_empty() {
                     return Ok(entries);
                 }
-                next = index + 1;
+                for (index, payload) in read {
+                    let entry: Entry =
+                        frame::decode(&payload).map_err(|error| read_failed(&error))?;
+                    extend_within(&mut entries, &mut bytes, limit, [entry]);
+                    if bytes > limit {
+                        return Ok(entries);
+                    }
+                    next = index + 1;
+                }
             }
-        }
+        })
     }
 }
 
