@@ -66,6 +66,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
+use futures_util::future::BoxFuture;
+
 pub use instant::Elapsed;
 pub use sim_disk::{Fault, SimDisk};
 pub use task::{Task, TaskError};
@@ -85,6 +87,7 @@ pub use stop::Stop;
 use crate::types::{DocumentId, Timestamp};
 use clock::Clock;
 use random::SharedRandom;
+use task::{Packed, PackedWork};
 use trace::Trace;
 use uuid::UuidSource;
 use wall_clock::Difference;
@@ -305,21 +308,28 @@ impl Env {
         &self,
         work: impl FnOnce() -> T + Send + 'static,
     ) -> T {
-        if self.shared.blocks_inline {
-            let latency = self.disk.latency();
-            if !latency.is_zero() {
-                sleep(latency).await;
-            }
-            return work();
-        }
+        task::unpack(self.blocking_packed(Box::new(|| task::pack(work()))).await)
+    }
 
-        // The closure owns the guard, because the work continues even if its caller is dropped.
-        let in_progress = self.work.begin();
-        let counted = move || {
-            let _in_progress = in_progress;
-            work()
-        };
-        task::blocking(counted).await
+    /// The body of [`Env::blocking`], which is compiled once for all closures and results.
+    fn blocking_packed(&self, work: PackedWork) -> BoxFuture<'_, Packed> {
+        Box::pin(async move {
+            if self.shared.blocks_inline {
+                let latency = self.disk.latency();
+                if !latency.is_zero() {
+                    sleep(latency).await;
+                }
+                return work();
+            }
+
+            // The closure owns the guard, because the work continues even if its caller is dropped.
+            let in_progress = self.work.begin();
+            let counted = move || {
+                let _in_progress = in_progress;
+                work()
+            };
+            task::blocking(Box::new(counted)).await
+        })
     }
 
     /// Waits until all blocking work of this `Env` and its clones has ended.

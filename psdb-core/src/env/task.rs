@@ -11,6 +11,8 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::pin::Pin;
 use std::task::{Context, Poll};
 
+use futures_util::FutureExt as _;
+use futures_util::future::BoxFuture;
 use tokio::task::{JoinError, JoinHandle};
 
 use super::wake_order::{Ordered, is_simulating};
@@ -18,8 +20,24 @@ use super::wake_order::{Ordered, is_simulating};
 /// A running task. Awaiting it returns its result.
 #[must_use = "a task is aborted when its handle is dropped; detach it if that is not meant"]
 pub struct Task<T> {
-    handle: JoinHandle<T>,
+    handle: JoinHandle<Packed>,
+    unpack: fn(Packed) -> T,
     aborts_on_drop: bool,
+}
+
+/// A result of any type. With it, the code of tokio's tasks is compiled once, and not for each
+/// type. Packing `()` allocates nothing.
+pub(super) type Packed = Box<dyn Any + Send>;
+
+/// Blocking work with a result of any type.
+pub(super) type PackedWork = Box<dyn FnOnce() -> Packed + Send>;
+
+pub(super) fn pack<T: Send + 'static>(value: T) -> Packed {
+    Box::new(value)
+}
+
+pub(super) fn unpack<T: 'static>(packed: Packed) -> T {
+    *packed.downcast().expect("a result is unpacked as the type that was packed")
 }
 
 /// Starts a task on the current runtime.
@@ -32,14 +50,11 @@ where
     F: Future + Send + 'static,
     F::Output: Send + 'static,
 {
-    Task { handle: spawn_boxed(Box::pin(future)), aborts_on_drop: true }
+    let handle = spawn_packed(Box::pin(future.map(pack)));
+    Task { handle, unpack, aborts_on_drop: true }
 }
 
-/// Starts a task that has no owner. With the box, the code of tokio's tasks is compiled once for
-/// each type of result, and not for each future.
-pub(crate) fn spawn_boxed<T: Send + 'static>(
-    future: Pin<Box<dyn Future<Output = T> + Send>>,
-) -> JoinHandle<T> {
+fn spawn_packed(future: BoxFuture<'static, Packed>) -> JoinHandle<Packed> {
     tokio::spawn(if is_simulating() { Box::pin(Ordered::new(future)) } else { future })
 }
 
@@ -67,7 +82,7 @@ pub fn is_panicking() -> bool {
 }
 
 /// Runs `work` on tokio's blocking threads and waits for it.
-pub(super) async fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> T {
+pub(super) async fn blocking(work: PackedWork) -> Packed {
     match tokio::task::spawn_blocking(work).await {
         Ok(value) => value,
         Err(error) if error.is_panic() => std::panic::resume_unwind(error.into_panic()),
@@ -113,7 +128,7 @@ impl<T> Future for Task<T> {
     type Output = Result<T, TaskError>;
 
     fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Self::Output> {
-        Pin::new(&mut self.handle).poll(context).map_err(TaskError)
+        Pin::new(&mut self.handle).poll(context).map_ok(self.unpack).map_err(TaskError)
     }
 }
 

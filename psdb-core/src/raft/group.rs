@@ -17,6 +17,7 @@
 //! members it has.
 
 use std::collections::BTreeMap;
+use std::marker::PhantomData;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -46,7 +47,9 @@ use super::state::state_machine::StateMachine;
 use super::status::{EngineEnd, GroupStatus, StatusWatch};
 use crate::codec::frame;
 use crate::env::{Env, Task};
+use crate::sorted::{Gather as _, SortedMap};
 use crate::storage::Wal;
+use crate::transport::BoxFuture;
 use crate::types::{
     Address, Error, GroupId, LogIndex, NodeId, Outcome, RequestId, Result, Term, Timestamp,
 };
@@ -100,13 +103,14 @@ pub struct Applied<R> {
 }
 
 /// This node's replica of a Raft group. Clones are the same replica.
-pub struct Group<S: StateMachine>(pub(super) Arc<Parts<S>>);
+pub struct Group<S: StateMachine>(pub(super) Arc<Parts>, pub(super) PhantomData<fn() -> S>);
 
-/// The parts of a replica that has started (`start`).
-pub(super) struct Parts<S: StateMachine> {
+/// The parts of a replica that has started (`start`). Their code is the same for all types of
+/// state.
+pub(super) struct Parts {
     pub(super) options: GroupOptions,
     pub(super) raft: Raft,
-    pub(super) applier: Applier<S>,
+    pub(super) applier: Applier,
     pub(super) log: LogStore,
     pub(super) probation: Probation,
     pub(super) accounts: Accounts,
@@ -125,7 +129,7 @@ pub(super) struct Parts<S: StateMachine> {
 
 impl<S: StateMachine> Clone for Group<S> {
     fn clone(&self) -> Self {
-        Group(self.0.clone())
+        Group(self.0.clone(), PhantomData)
     }
 }
 
@@ -138,12 +142,7 @@ impl<S: StateMachine> Group<S> {
     ///
     /// [`Error::Internal`] when the members do not include this node or the engine has stopped.
     pub async fn initialize(&self, members: &BTreeMap<NodeId, Address>) -> Result<()> {
-        let members: BTreeMap<_, _> =
-            members.iter().map(|(node, address)| (*node, Member::new(address))).collect();
-        match self.0.raft.initialize(members).await {
-            Ok(()) | Err(RaftError::APIError(InitializeError::NotAllowed(_))) => Ok(()),
-            Err(error) => Err(internal(self.id(), &error)),
-        }
+        self.0.initialize(members).await
     }
 
     /// Returns whether this replica knows that the group was founded.
@@ -368,11 +367,6 @@ impl<S: StateMachine> Group<S> {
         self.0.barrier.needs_rounds()
     }
 
-    /// Makes all reads wait for a quorum, even while this replica has the only vote.
-    pub(super) fn require_quorum_rounds(&self) {
-        self.0.barrier.require_quorum_rounds();
-    }
-
     /// Returns the level of the group: by which rules entries are applied (`state::level`). A
     /// command that needs a higher level must not be proposed yet.
     pub(crate) fn level(&self) -> u32 {
@@ -381,25 +375,26 @@ impl<S: StateMachine> Group<S> {
 
     /// Returns what the other members reported in the last second; empty if this replica does not
     /// lead.
-    pub(crate) fn accounts(&self) -> BTreeMap<NodeId, MemberAccount> {
+    pub(crate) fn accounts(&self) -> SortedMap<NodeId, MemberAccount> {
         self.0.accounts.lock().clone()
     }
 
     /// Returns the state as applied on this replica, in O(1). It is linearizable only after
     /// [`Group::read_barrier`].
     pub fn state(&self) -> S::View {
-        self.0.applier.view()
+        self.state_at().1
     }
 
     /// As [`Group::state`], with the log index of that state.
     pub fn state_at(&self) -> (LogIndex, S::View) {
-        self.0.applier.view_at()
+        let (index, view) = self.0.applier.view_at();
+        (index, view.of::<S>())
     }
 
     /// Calls `look` with the state machine. Returns its result, and the log index of the state. No
     /// entry is applied during the call, so `look` must be short.
     pub fn look<R>(&self, look: impl FnOnce(&S) -> R) -> (LogIndex, R) {
-        self.0.applier.look(look)
+        self.0.applier.look(|machine| look(machine.of::<S>()))
     }
 
     /// Returns whether reading from [`Group::state`] may have to wait for the disk.
@@ -424,49 +419,7 @@ impl<S: StateMachine> Group<S> {
 
     /// Answers a message of another replica.
     pub async fn handle(&self, body: &[u8]) -> Bytes {
-        let reply = match frame::decode::<RaftMessage>(body) {
-            Ok(message) if message.to != self.node() => RaftReply::Refused(format!(
-                "replica {} of {} is not here; this is {}",
-                message.to,
-                group_name(self.id()),
-                self.node()
-            )),
-            Ok(message) => self.answer(message.request).await,
-            Err(error) => RaftReply::Refused(format!("{UNREADABLE}: {error}")),
-        };
-        frame::encode(&reply)
-    }
-
-    async fn answer(&self, request: RaftRequest) -> RaftReply {
-        let raft = &self.0.raft;
-        let refused = |error: &dyn std::error::Error| RaftReply::Refused(error.to_string());
-        if !self.0.probation.admits(&request) {
-            return RaftReply::Refused(
-                "this replica has just started and asks the others first".into(),
-            );
-        }
-        match request {
-            RaftRequest::Append(request) => match raft.append_entries(request).await {
-                Ok(response) => RaftReply::Append(response),
-                Err(error) => refused(&error),
-            },
-            RaftRequest::Vote(request) => match raft.vote(request).await {
-                Ok(response) => RaftReply::Vote(response),
-                Err(error) => refused(&error),
-            },
-            RaftRequest::Chunk(chunk) => {
-                RaftReply::Chunk(Box::pin(self.0.receiver.take(chunk, raft)).await)
-            }
-            RaftRequest::Piece(piece) => Box::pin(self.0.collector.take(piece, raft)).await,
-            RaftRequest::Inquire(Inquiry { from, time, members }) => {
-                self.0.probation.note_members(members);
-                let now = self.env().now();
-                if let Some(usual) = time {
-                    self.env().note_clock(now.0.wrapping_sub(usual.0) as i64);
-                }
-                RaftReply::Account(Account::of(raft, &self.0.log, level::NEWEST, now, from))
-            }
-        }
+        self.0.handle(body).await
     }
 
     /// Takes a checkpoint now. The log up to the checkpoint before it may then be purged.
@@ -475,7 +428,7 @@ impl<S: StateMachine> Group<S> {
     ///
     /// [`Error::Internal`] when the engine has stopped.
     pub async fn snapshot(&self) -> Result<()> {
-        self.0.raft.trigger().snapshot().await.map_err(|fatal| internal(self.id(), &fatal))
+        self.0.snapshot().await
     }
 
     /// Takes a checkpoint if the entry at `index` has to stay in the log without one. An entry that
@@ -491,13 +444,7 @@ impl<S: StateMachine> Group<S> {
     /// [`Error::NotReady`] when this replica has just started and may lack entries,
     /// [`Error::Internal`] when the engine has stopped.
     pub async fn elect(&self) -> Result<()> {
-        if !self.0.probation.may_lead() {
-            return Err(Error::NotReady {
-                what: format!("leading {}", group_name(self.id())),
-                reason: "this replica has just started and may lack entries".into(),
-            });
-        }
-        self.0.raft.trigger().elect().await.map_err(|fatal| internal(self.id(), &fatal))
+        self.0.elect().await
     }
 
     /// Waits until this replica ends by itself, and returns the reason. After a shutdown this never
@@ -509,51 +456,18 @@ impl<S: StateMachine> Group<S> {
     /// failed. In all cases do not use the state in memory any more. Start the replica again from
     /// disk.
     pub async fn failed(&self) -> Error {
-        let end = tokio::select! {
-            biased;
-            () = self.0.applier.panicked() => EngineEnd::WithoutError,
-            end = EngineEnd::of(&self.0.raft) => end,
-            refusal = self.0.probation.refused() => return refusal,
-        };
-        if self.0.is_stopping.load(Ordering::Acquire) {
-            return std::future::pending().await;
-        }
-
-        let name = group_name(self.id());
-        match end {
-            EngineEnd::Storage(reason) => self
-                .failure()
-                .unwrap_or_else(|| Error::Storage { reason: format!("{name}: {reason}") }),
-            EngineEnd::WithoutError => Error::Internal {
-                reason: format!("the Raft replica of {name} has broken down here"),
-                outcome: Outcome::Unknown,
-            },
-        }
+        self.0.failed().await
     }
 
     /// Stops this replica and makes its state durable, so that the next start replays nothing.
     /// Requests that wait fail with an unknown outcome.
     pub async fn shutdown(&self) {
-        self.stop(true).await;
+        self.0.stop(true).await;
     }
 
     /// Stops this replica without a last checkpoint, because it will be removed.
     pub async fn abandon(&self) {
-        self.stop(false).await;
-    }
-
-    async fn stop(&self, with_checkpoint: bool) {
-        self.0.is_stopping.store(true, Ordering::Release);
-        if let Err(error) = self.0.raft.shutdown().await {
-            tracing::error!(group = %self.id(), %error, "a Raft engine did not stop cleanly");
-        }
-        if let Err(error) = self.0.applier.close(with_checkpoint).await {
-            tracing::warn!(
-                group = %self.id(),
-                %error,
-                "the last checkpoint was not taken; the next start replays the log"
-            );
-        }
+        self.0.stop(false).await;
     }
 
     /// Returns whether this replica leads, as far as it knows.
@@ -603,6 +517,134 @@ impl<S: StateMachine> Group<S> {
     /// Returns the group of this replica.
     pub fn id(&self) -> GroupId {
         self.0.options.group
+    }
+}
+
+impl Parts {
+    fn initialize<'a>(
+        &'a self,
+        members: &'a BTreeMap<NodeId, Address>,
+    ) -> BoxFuture<'a, Result<()>> {
+        Box::pin(async move {
+            let members: BTreeMap<_, _> =
+                members.iter().map(|(node, address)| (*node, Member::new(address))).gather();
+            match self.raft.initialize(members).await {
+                Ok(()) | Err(RaftError::APIError(InitializeError::NotAllowed(_))) => Ok(()),
+                Err(error) => Err(internal(self.options.group, &error)),
+            }
+        })
+    }
+
+    fn handle<'a>(&'a self, body: &'a [u8]) -> BoxFuture<'a, Bytes> {
+        Box::pin(async move {
+            let reply = match frame::decode::<RaftMessage>(body) {
+                Ok(message) if message.to != self.options.node => RaftReply::Refused(format!(
+                    "replica {} of {} is not here; this is {}",
+                    message.to,
+                    group_name(self.options.group),
+                    self.options.node
+                )),
+                Ok(message) => self.answer(message.request).await,
+                Err(error) => RaftReply::Refused(format!("{UNREADABLE}: {error}")),
+            };
+            frame::encode(&reply)
+        })
+    }
+
+    async fn answer(&self, request: RaftRequest) -> RaftReply {
+        let raft = &self.raft;
+        let refused = |error: &dyn std::error::Error| RaftReply::Refused(error.to_string());
+        if !self.probation.admits(&request) {
+            return RaftReply::Refused(
+                "this replica has just started and asks the others first".into(),
+            );
+        }
+        match request {
+            RaftRequest::Append(request) => match raft.append_entries(request).await {
+                Ok(response) => RaftReply::Append(response),
+                Err(error) => refused(&error),
+            },
+            RaftRequest::Vote(request) => match raft.vote(request).await {
+                Ok(response) => RaftReply::Vote(response),
+                Err(error) => refused(&error),
+            },
+            RaftRequest::Chunk(chunk) => {
+                RaftReply::Chunk(Box::pin(self.receiver.take(chunk, raft)).await)
+            }
+            RaftRequest::Piece(piece) => Box::pin(self.collector.take(piece, raft)).await,
+            RaftRequest::Inquire(Inquiry { from, time, members }) => {
+                self.probation.note_members(members);
+                let now = self.options.env.now();
+                if let Some(usual) = time {
+                    self.options.env.note_clock(now.0.wrapping_sub(usual.0) as i64);
+                }
+                RaftReply::Account(Account::of(raft, &self.log, level::NEWEST, now, from))
+            }
+        }
+    }
+
+    fn failed(&self) -> BoxFuture<'_, Error> {
+        Box::pin(async move {
+            let end = tokio::select! {
+                biased;
+                () = self.applier.panicked() => EngineEnd::WithoutError,
+                end = EngineEnd::of(&self.raft) => end,
+                refusal = self.probation.refused() => return refusal,
+            };
+            if self.is_stopping.load(Ordering::Acquire) {
+                return std::future::pending().await;
+            }
+
+            let name = group_name(self.options.group);
+            match end {
+                EngineEnd::Storage(reason) => self
+                    .applier
+                    .failure()
+                    .unwrap_or_else(|| Error::Storage { reason: format!("{name}: {reason}") }),
+                EngineEnd::WithoutError => Error::Internal {
+                    reason: format!("the Raft replica of {name} has broken down here"),
+                    outcome: Outcome::Unknown,
+                },
+            }
+        })
+    }
+
+    fn snapshot(&self) -> BoxFuture<'_, Result<()>> {
+        Box::pin(async move {
+            self.raft
+                .trigger()
+                .snapshot()
+                .await
+                .map_err(|fatal| internal(self.options.group, &fatal))
+        })
+    }
+
+    fn elect(&self) -> BoxFuture<'_, Result<()>> {
+        Box::pin(async move {
+            if !self.probation.may_lead() {
+                return Err(Error::NotReady {
+                    what: format!("leading {}", group_name(self.options.group)),
+                    reason: "this replica has just started and may lack entries".into(),
+                });
+            }
+            self.raft.trigger().elect().await.map_err(|fatal| internal(self.options.group, &fatal))
+        })
+    }
+
+    fn stop(&self, with_checkpoint: bool) -> BoxFuture<'_, ()> {
+        Box::pin(async move {
+            self.is_stopping.store(true, Ordering::Release);
+            if let Err(error) = self.raft.shutdown().await {
+                tracing::error!(group = %self.options.group, %error, "a Raft engine did not stop cleanly");
+            }
+            if let Err(error) = self.applier.close(with_checkpoint).await {
+                tracing::warn!(
+                    group = %self.options.group,
+                    %error,
+                    "the last checkpoint was not taken; the next start replays the log"
+                );
+            }
+        })
     }
 }
 

@@ -20,13 +20,17 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::future::Future;
 use std::time::Duration;
 
+use futures_util::FutureExt as _;
 use openraft::ChangeMembers;
 use openraft::error::{ClientWriteError, RaftError};
 
 use super::engine::{Member, Membership};
-use super::group::Group;
-use super::proposer::{ProposeError, group_name, known_leader};
+use super::group::{Group, Parts};
+use super::proposer::{ProposeError, group_name, known_leader, leads};
 use super::state::state_machine::StateMachine;
+use super::status::GroupStatus;
+use crate::sorted::{Gather as _, SortedMap};
+use crate::transport::BoxFuture;
 use crate::types::{Address, Error, LogIndex, NodeId, Outcome};
 
 /// How many entries a new member may lack at most when it gets its vote.
@@ -73,8 +77,8 @@ fn next_step(input: &PlanInput<'_>, wanted: &BTreeMap<NodeId, Member>) -> (Step,
     }
 
     // New members first receive the log without a vote, and all members get their new addresses.
-    let known: BTreeMap<NodeId, &Member> =
-        membership.nodes().map(|(node, member)| (*node, member)).collect();
+    let known: SortedMap<NodeId, &Member> =
+        membership.nodes().map(|(node, member)| (*node, member)).gather();
     if let Some((node, member)) = wanted.iter().find(|(node, _)| !known.contains_key(node)) {
         return (Step::AddLearner(*node, member.clone()), input.last_log.0);
     }
@@ -82,13 +86,13 @@ fn next_step(input: &PlanInput<'_>, wanted: &BTreeMap<NodeId, Member>) -> (Step,
         .iter()
         .filter(|(node, member)| known.get(node).is_some_and(|known| *known != *member))
         .map(|(node, member)| (*node, member.clone()))
-        .collect();
+        .gather();
     if !moved.is_empty() {
         return (Step::ChangeAddresses(moved), 0);
     }
 
     // Find out how much the new members lack. One that has never answered may not exist at all.
-    let voters: BTreeSet<NodeId> = membership.voter_ids().collect();
+    let voters: BTreeSet<NodeId> = membership.voter_ids().gather();
     let lacks = |node: &NodeId| match input.matched.get(node) {
         Some(LogIndex(0)) | None => u64::MAX,
         Some(matched) => input.last_log.0.saturating_sub(matched.0),
@@ -96,12 +100,12 @@ fn next_step(input: &PlanInput<'_>, wanted: &BTreeMap<NodeId, Member>) -> (Step,
     let behind = wanted.keys().filter(|node| !voters.contains(node)).map(lacks).max().unwrap_or(0);
 
     // Then change the voters, and remove the learners that are left.
-    let target: BTreeSet<NodeId> = wanted.keys().copied().collect();
+    let target: BTreeSet<NodeId> = wanted.keys().copied().gather();
     let is_final = membership.get_joint_config().len() == 1;
     let step = if voters != target || !is_final {
         if behind <= CATCH_UP_ENTRIES { Step::ChangeVoters(target) } else { Step::Wait }
     } else {
-        let extra: BTreeSet<_> = known.into_keys().filter(|node| !target.contains(node)).collect();
+        let extra: BTreeSet<_> = known.into_keys().filter(|node| !target.contains(node)).gather();
         if extra.is_empty() { Step::Done } else { Step::RemoveLearners(extra) }
     };
     (step, behind.min(input.last_log.0))
@@ -122,91 +126,7 @@ impl<S: StateMachine> Group<S> {
         members: &BTreeMap<NodeId, Address>,
         timeout: Duration,
     ) -> Result<Reconfigured, ProposeError> {
-        let wanted = members.iter().map(|(node, at)| (*node, Member::new(at))).collect();
-        let (step, behind) = self.plan_step(&wanted).await?;
-
-        let raft = self.raft();
-        let done = step == Step::Done;
-        if matches!(step, Step::ChangeVoters(_)) {
-            // Another member may acknowledge writes from now on.
-            self.require_quorum_rounds();
-        }
-        match step {
-            Step::Done | Step::Wait => {}
-            Step::AddLearner(node, member) => {
-                self.run_engine_step(timeout, raft.add_learner(node, member, false)).await?;
-            }
-            Step::ChangeAddresses(moved) => {
-                let change = ChangeMembers::SetNodes(moved);
-                self.run_engine_step(timeout, raft.change_membership(change, false)).await?;
-            }
-            Step::ChangeVoters(voters) => {
-                self.run_engine_step(timeout, raft.change_membership(voters, false)).await?;
-            }
-            Step::RemoveLearners(extra) => {
-                let change = ChangeMembers::RemoveNodes(extra);
-                self.run_engine_step(timeout, raft.change_membership(change, false)).await?;
-            }
-        }
-        Ok(Reconfigured { done, behind })
-    }
-
-    /// Returns the next step, and how many entries the slowest of the new members lacks.
-    async fn plan_step(
-        &self,
-        wanted: &BTreeMap<NodeId, Member>,
-    ) -> Result<(Step, u64), ProposeError> {
-        if !self.leads() {
-            return Err(ProposeError::NotLeader(known_leader(self.raft())));
-        }
-        let state = self.raft().with_raft_state(|state| {
-            let membership = &state.membership_state;
-            let committed = membership.committed().log_id() == membership.effective().log_id();
-            let effective = membership.effective();
-            (Membership::new(*effective.log_id(), effective.membership().clone()), committed)
-        });
-        let (membership, committed) = state.await.map_err(|fatal| self.unknown_outcome(&fatal))?;
-        let status = self.status();
-        let input = PlanInput {
-            membership: &membership,
-            committed,
-            last_log: status.last_log,
-            matched: &status.matched,
-        };
-        Ok(next_step(&input, wanted))
-    }
-
-    /// Runs one step of the engine with a timeout, because it may hang when a snapshot is installed
-    /// meanwhile.
-    async fn run_engine_step<T>(
-        &self,
-        timeout: Duration,
-        step: impl Future<Output = Result<T, RaftError<NodeId, ClientWriteError<NodeId, Member>>>>,
-    ) -> Result<(), ProposeError> {
-        match self.env().timeout(timeout, step).await {
-            // Another change is under way. The next call waits for it.
-            Ok(Ok(_) | Err(RaftError::APIError(ClientWriteError::ChangeMembershipError(_)))) => {
-                Ok(())
-            }
-            Ok(Err(RaftError::APIError(ClientWriteError::ForwardToLeader(forward)))) => {
-                let leader = forward.leader_node.map(|member| member.address());
-                Err(ProposeError::NotLeader(leader))
-            }
-            Ok(Err(error)) => Err(self.unknown_outcome(&error)),
-            Err(_elapsed) => Err(ProposeError::Failed(Error::DeadlineExceeded {
-                what: group_name(self.id()),
-                after: timeout,
-                outcome: Outcome::Unknown,
-            })),
-        }
-    }
-
-    fn unknown_outcome(&self, error: &dyn std::error::Error) -> ProposeError {
-        ProposeError::Failed(Error::Unavailable {
-            what: group_name(self.id()),
-            reason: error.to_string(),
-            outcome: Outcome::Unknown,
-        })
+        self.0.reconfigure(members, timeout).await
     }
 
     /// Hands the lead over to the member `to`. Calls `take_over` when that member can be elected;
@@ -260,6 +180,95 @@ impl<S: StateMachine> Group<S> {
             Ok(_) => Ok(()),
             Err(_elapsed) => Err(not_ready(format!("{to} lacks entries of its log"))),
         }
+    }
+}
+
+impl Parts {
+    fn reconfigure<'a>(
+        &'a self,
+        members: &'a BTreeMap<NodeId, Address>,
+        timeout: Duration,
+    ) -> BoxFuture<'a, Result<Reconfigured, ProposeError>> {
+        Box::pin(async move {
+            let wanted = members.iter().map(|(node, at)| (*node, Member::new(at))).gather();
+            let (step, behind) = self.plan_step(&wanted).await?;
+
+            let raft = &self.raft;
+            let done = step == Step::Done;
+            if matches!(step, Step::ChangeVoters(_)) {
+                // Another member may acknowledge writes from now on.
+                self.barrier.require_quorum_rounds();
+            }
+            let change =
+                |change: ChangeMembers<_, _>| raft.change_membership(change, false).boxed();
+            let change = match step {
+                Step::Done | Step::Wait => return Ok(Reconfigured { done, behind }),
+                Step::AddLearner(node, member) => raft.add_learner(node, member, false).boxed(),
+                Step::ChangeAddresses(moved) => change(ChangeMembers::SetNodes(moved)),
+                Step::ChangeVoters(voters) => change(ChangeMembers::ReplaceAllVoters(voters)),
+                Step::RemoveLearners(extra) => change(ChangeMembers::RemoveNodes(extra)),
+            };
+            self.run_engine_step(timeout, change).await?;
+            Ok(Reconfigured { done, behind })
+        })
+    }
+
+    /// Returns the next step, and how many entries the slowest of the new members lacks.
+    async fn plan_step(
+        &self,
+        wanted: &BTreeMap<NodeId, Member>,
+    ) -> Result<(Step, u64), ProposeError> {
+        if !leads(&self.raft) {
+            return Err(ProposeError::NotLeader(known_leader(&self.raft)));
+        }
+        let state = self.raft.with_raft_state(|state| {
+            let membership = &state.membership_state;
+            let committed = membership.committed().log_id() == membership.effective().log_id();
+            let effective = membership.effective();
+            (Membership::new(*effective.log_id(), effective.membership().clone()), committed)
+        });
+        let (membership, committed) = state.await.map_err(|fatal| self.unknown_outcome(&fatal))?;
+        let status = GroupStatus::of(&self.raft.metrics().borrow());
+        let input = PlanInput {
+            membership: &membership,
+            committed,
+            last_log: status.last_log,
+            matched: &status.matched,
+        };
+        Ok(next_step(&input, wanted))
+    }
+
+    /// Runs one step of the engine with a timeout, because it may hang when a snapshot is installed
+    /// meanwhile.
+    async fn run_engine_step<T>(
+        &self,
+        timeout: Duration,
+        step: impl Future<Output = Result<T, RaftError<NodeId, ClientWriteError<NodeId, Member>>>>,
+    ) -> Result<(), ProposeError> {
+        match self.options.env.timeout(timeout, step).await {
+            // Another change is under way. The next call waits for it.
+            Ok(Ok(_) | Err(RaftError::APIError(ClientWriteError::ChangeMembershipError(_)))) => {
+                Ok(())
+            }
+            Ok(Err(RaftError::APIError(ClientWriteError::ForwardToLeader(forward)))) => {
+                let leader = forward.leader_node.map(|member| member.address());
+                Err(ProposeError::NotLeader(leader))
+            }
+            Ok(Err(error)) => Err(self.unknown_outcome(&error)),
+            Err(_elapsed) => Err(ProposeError::Failed(Error::DeadlineExceeded {
+                what: group_name(self.options.group),
+                after: timeout,
+                outcome: Outcome::Unknown,
+            })),
+        }
+    }
+
+    fn unknown_outcome(&self, error: &dyn std::error::Error) -> ProposeError {
+        ProposeError::Failed(Error::Unavailable {
+            what: group_name(self.options.group),
+            reason: error.to_string(),
+            outcome: Outcome::Unknown,
+        })
     }
 }
 

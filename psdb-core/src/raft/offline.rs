@@ -25,12 +25,14 @@ use super::engine::{Batch, Entry, LogId, Request, Vote};
 use super::log::home;
 use super::log::store::{REPLICA_SLOT, VOTE_SLOT};
 use super::snapshot::file;
+use super::state::machine::MachineKind;
 use super::state::raft_state::RaftState;
 use super::state::replica::{ReplicaPlace, ReplicaState};
 use super::state::sessions::SessionLimits;
 use super::state::state_machine::{Inspector, RESERVED_TREES, StateError, StateMachine};
 use crate::codec::frame;
 use crate::env::Env;
+use crate::sorted::Gather as _;
 use crate::storage::store::{Repaired, TreeReport, is_dropped};
 use crate::storage::wal::WalReport;
 use crate::storage::{
@@ -206,7 +208,7 @@ impl Offline {
         }
         let (report, streams) = Wal::read_only(&**self.env.disk(), &wal)?;
         let streams = streams.into_iter().map(|(stream, found)| (GroupId(stream), found));
-        Ok((report, streams.collect()))
+        Ok((report, streams.gather()))
     }
 
     fn place(&self, group: GroupId) -> ReplicaPlace {
@@ -348,7 +350,8 @@ impl Offline {
         let rebuilt = if store.is_sound() { Ok(()) } else { S::rebuild(&mut trees) };
         let snapshot = trees.snapshot();
         let whole = rebuilt.and_then(|()| inspect_entries::<S>(&snapshot));
-        let replica = whole.and_then(|_| ReplicaState::<S>::assemble(trees, None));
+        let replica =
+            whole.and_then(|_| ReplicaState::assemble(MachineKind::of::<S>(), trees, None));
         let mut replica = match replica {
             Ok(replica) => replica,
             Err(error) => {
@@ -377,7 +380,7 @@ impl Offline {
             replica.apply(vec![entry], limits).map_err(|(_, error)| error)?;
         }
         let applied = LogIndex(replica.applied().map_or(0, |id| id.index));
-        Ok(Salvaged { store, state: Ok(replica.view()), applied })
+        Ok(Salvaged { store, state: Ok(replica.view().of::<S>()), applied })
     }
 }
 

@@ -27,10 +27,10 @@ use super::raising::{Obstacle, Raising, Round};
 use super::role_watch::{RoleStatus, RoleWatch};
 use super::state::applier::Applier;
 use super::state::level::{GroupCommand, NEWEST};
-use super::state::state_machine::StateMachine;
 use crate::env::lock::{Mutex, rank};
 use crate::env::wall_clock::usual;
 use crate::env::{Env, Instant, Task};
+use crate::sorted::{Gather as _, SortedMap};
 use crate::types::{Address, NodeId, Timestamp};
 
 /// How often a leader asks the members.
@@ -50,21 +50,21 @@ pub(crate) struct MemberAccount {
 }
 
 /// The last accounts of the members, by their numbers; empty on a replica that does not lead.
-pub(crate) type Accounts = Arc<Mutex<BTreeMap<NodeId, MemberAccount>, rank::MemberAccounts>>;
+pub(crate) type Accounts = Arc<Mutex<SortedMap<NodeId, MemberAccount>, rank::MemberAccounts>>;
 
 /// The task that asks the members while this replica leads.
-pub(crate) struct Peers<S: StateMachine> {
+pub(crate) struct Peers {
     pub(crate) env: Env,
     pub(crate) node: NodeId,
     pub(crate) raft: Raft,
     pub(crate) links: Links,
-    pub(crate) applier: Applier<S>,
+    pub(crate) applier: Applier,
     pub(crate) proposer: Arc<Proposer>,
     pub(crate) accounts: Accounts,
     pub(super) raising: Arc<Raising>,
 }
 
-impl<S: StateMachine> Peers<S> {
+impl Peers {
     pub(crate) async fn run(self) {
         let mut status = RoleWatch::new(&self.raft);
         // By how many milliseconds most clocks are ahead of this node's clock.
@@ -144,7 +144,7 @@ impl<S: StateMachine> Peers<S> {
     fn members(&self) -> BTreeMap<NodeId, Address> {
         let members = RoleWatch::new(&self.raft).now().members;
         let others = members.nodes().filter(|(node, _)| **node != self.node);
-        others.map(|(node, member): (&NodeId, &Member)| (*node, member.address())).collect()
+        others.map(|(node, member): (&NodeId, &Member)| (*node, member.address())).gather()
     }
 
     /// Asks all members at the same time. Returns the accounts of those that answer, and the level
@@ -153,7 +153,7 @@ impl<S: StateMachine> Peers<S> {
         &self,
         members: &BTreeMap<NodeId, Address>,
         time: Option<Timestamp>,
-    ) -> (BTreeMap<NodeId, MemberAccount>, Vec<(Address, Option<u32>)>) {
+    ) -> (SortedMap<NodeId, MemberAccount>, Vec<(Address, Option<u32>)>) {
         let known = RoleWatch::new(&self.raft).now().members.as_ref().clone();
         let asked: Vec<(NodeId, Task<InquiryResult>)> = members
             .iter()
@@ -165,7 +165,7 @@ impl<S: StateMachine> Peers<S> {
             })
             .collect();
 
-        let mut accounts = BTreeMap::new();
+        let mut accounts = SortedMap::new();
         let mut levels = Vec::new();
         for (node, answer) in asked {
             let level = match answer.await {

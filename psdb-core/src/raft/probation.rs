@@ -47,6 +47,7 @@ use super::engine::{LogId, Membership, Raft};
 use super::log::store::LogStore;
 use super::proposer::group_name;
 use crate::env::{Env, Task};
+use crate::sorted::{Gather as _, SortedMap};
 use crate::types::{Address, Error, GroupId, NodeId};
 
 /// After how many of the longest election timeouts a majority of answers is enough.
@@ -93,7 +94,7 @@ impl Recovered {
     pub(crate) fn others(&self) -> BTreeMap<NodeId, Address> {
         let members = self.members.membership();
         let others = members.voter_ids().filter(|node| *node != self.node);
-        others.filter_map(|node| Some((node, members.get_node(&node)?.address()))).collect()
+        others.filter_map(|node| Some((node, members.get_node(&node)?.address()))).gather()
     }
 }
 
@@ -186,7 +187,7 @@ struct ProbationTask {
 impl ProbationTask {
     async fn run(mut self) {
         let mut began = self.env.instant();
-        let mut accounts = BTreeMap::new();
+        let mut accounts = SortedMap::new();
         let mut floor = None;
         let mut rounds = 0;
         loop {
@@ -262,7 +263,7 @@ impl ProbationTask {
 
     /// Asks all other voters. Returns the accounts of those that answer; `None` for a replica of an
     /// earlier release, which has no account.
-    async fn ask_all(&self) -> BTreeMap<NodeId, Option<Account>> {
+    async fn ask_all(&self) -> SortedMap<NodeId, Option<Account>> {
         // Ask all of them at the same time.
         let Recovered { node: from, members, .. } = &self.recovered;
         let timeout = self.ask_timeout;
@@ -276,7 +277,7 @@ impl ProbationTask {
             })
             .collect();
 
-        let mut answers = BTreeMap::new();
+        let mut answers = SortedMap::new();
         for (node, answer) in asked {
             match answer.await {
                 Ok(InquiryResult::Account(account)) => answers.insert(node, Some(account)),
@@ -288,7 +289,7 @@ impl ProbationTask {
     }
 
     /// Returns the error if another replica has entries from this one that it lacks.
-    fn find_lost_entries(&self, accounts: &BTreeMap<NodeId, Option<Account>>) -> Option<Error> {
+    fn find_lost_entries(&self, accounts: &SortedMap<NodeId, Option<Account>>) -> Option<Error> {
         let last = self.last();
         let term = self.log.summary().term;
         let witness = accounts.iter().find_map(|(node, account)| {

@@ -27,6 +27,7 @@ use tokio::sync::{RwLock, mpsc, oneshot};
 use super::config::RaftConfig;
 use super::engine::{Answer, Batch, LogId, Raft, Request};
 use crate::env::{Env, Instant, Task, task};
+use crate::transport::BoxFuture;
 use crate::types::{Address, Error, GroupId, Outcome, Timestamp};
 
 /// Why a proposal has no response.
@@ -211,22 +212,25 @@ impl Proposer {
         self.write(Work::Late(make), timeout).await
     }
 
-    async fn write(&self, work: Work, timeout: Duration) -> Result<Written, Error> {
-        let (answer, answered) = oneshot::channel();
-        let group = self.quorum.group;
-        let deadline = self.quorum.env.instant() + timeout;
-        let waiting = WaitingProposal { work, answer, deadline };
-        self.queue.try_send(waiting).map_err(|refused| match refused {
-            mpsc::error::TrySendError::Full(_) => Error::Overloaded {
-                what: group_name(group),
-                waiting: self.limit as u64,
-                limit: self.limit as u64,
-            },
-            mpsc::error::TrySendError::Closed(_) => stopped(group, Outcome::NotApplied),
-        })?;
+    #[inline(never)]
+    fn write(&self, work: Work, timeout: Duration) -> BoxFuture<'_, Result<Written, Error>> {
+        Box::pin(async move {
+            let (answer, answered) = oneshot::channel();
+            let group = self.quorum.group;
+            let deadline = self.quorum.env.instant() + timeout;
+            let waiting = WaitingProposal { work, answer, deadline };
+            self.queue.try_send(waiting).map_err(|refused| match refused {
+                mpsc::error::TrySendError::Full(_) => Error::Overloaded {
+                    what: group_name(group),
+                    waiting: self.limit as u64,
+                    limit: self.limit as u64,
+                },
+                mpsc::error::TrySendError::Closed(_) => stopped(group, Outcome::NotApplied),
+            })?;
 
-        let answered = self.quorum.wait((deadline, timeout), answered).await?;
-        answered.unwrap_or_else(|_dropped| Err(stopped(group, Outcome::Unknown)))
+            let answered = self.quorum.wait((deadline, timeout), answered).await?;
+            answered.unwrap_or_else(|_dropped| Err(stopped(group, Outcome::Unknown)))
+        })
     }
 }
 

@@ -7,6 +7,7 @@
 //! ```
 //! **See also:** `group`, which is the running replica.
 
+use std::marker::PhantomData;
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 use std::time::Duration;
@@ -30,9 +31,10 @@ use super::read_barrier::ReadBarrier;
 use super::snapshot::transfer::Receiver;
 use super::state::applier::Applier;
 use super::state::compactor::compact_when_roomy;
+use super::state::machine::MachineKind;
 use super::state::sessions::SessionLimits;
 use super::state::state_machine::StateMachine;
-use crate::transport::Transport;
+use crate::transport::{BoxFuture, Transport};
 use crate::types::{Error, GroupId, PlantedBug, Result, is_planted};
 
 impl<S: StateMachine> Group<S> {
@@ -50,10 +52,22 @@ impl<S: StateMachine> Group<S> {
         home: &LogHome,
         transport: Arc<dyn Transport>,
     ) -> Result<Group<S>> {
+        let parts = start(MachineKind::of::<S>(), options, home, transport).await?;
+        Ok(Group(parts, PhantomData))
+    }
+}
+
+fn start(
+    kind: MachineKind,
+    options: GroupOptions,
+    home: &LogHome,
+    transport: Arc<dyn Transport>,
+) -> BoxFuture<'_, Result<Arc<Parts>>> {
+    Box::pin(async move {
         options.config.validate()?;
         let group = options.group;
         let config = &options.config;
-        let (recovered, log, applier) = recover::<S>(group, config, home).await?;
+        let (recovered, log, applier) = recover(kind, group, config, home).await?;
 
         let retention = Retention::new(&options.env, (config.keep_entries, config.keep_bytes));
         let links = Links {
@@ -87,15 +101,16 @@ impl<S: StateMachine> Group<S> {
             raft.trigger().snapshot().await.map_err(|fatal| internal(group, &fatal))?;
         }
         Ok(run(options, home, (raft, log, applier, links), past, end))
-    }
+    })
 }
 
 /// Reads the log and the page file of a replica.
-async fn recover<S: StateMachine>(
+async fn recover(
+    kind: MachineKind,
     group: GroupId,
     config: &RaftConfig,
     home: &LogHome,
-) -> Result<(StartingLog, LogStore, Applier<S>)> {
+) -> Result<(StartingLog, LogStore, Applier)> {
     let place = home.place(group);
     let recovered = home.take_log(group).await?;
     let bounds = LogBounds { message: config.message_bytes, tail: config.tail_bytes };
@@ -112,19 +127,19 @@ async fn recover<S: StateMachine>(
         answers: config.answers_per_session,
         bytes: config.session_bytes,
     };
-    let applier = Applier::<S>::load(place, home.lock(), limits, log.clone()).await?;
+    let applier = Applier::load(kind, place, home.lock(), limits, log.clone()).await?;
     check_continuous(group, &applier, &recovered)?;
     Ok((recovered, log, applier))
 }
 
 /// Starts the tasks that work with the engine. `end` is the last index of the log at the start.
-fn run<S: StateMachine>(
+fn run(
     options: GroupOptions,
     home: &LogHome,
-    (raft, log, applier, links): (Raft, LogStore, Applier<S>, Links),
+    (raft, log, applier, links): (Raft, LogStore, Applier, Links),
     past: Option<Recovered>,
     end: Option<u64>,
-) -> Group<S> {
+) -> Arc<Parts> {
     let env = &options.env;
     let group = options.group;
     let config = &options.config;
@@ -162,7 +177,7 @@ fn run<S: StateMachine>(
     };
     let peers = env.spawn(peers.run());
 
-    Group(Arc::new(Parts {
+    Arc::new(Parts {
         options,
         raft,
         applier,
@@ -179,11 +194,11 @@ fn run<S: StateMachine>(
         wal: home.wal().clone(),
         is_stopping: AtomicBool::new(false),
         _owned: (tie_breaker, [checkpoints, purges, compactor, peers]),
-    }))
+    })
 }
 
 /// Takes checkpoints when the log or the changed pages have grown enough.
-async fn checkpoint_when_due<S: StateMachine>(applier: Applier<S>, raft: Raft) {
+async fn checkpoint_when_due(applier: Applier, raft: Raft) {
     loop {
         applier.checkpoint_due().await;
         if raft.trigger().snapshot().await.is_err() {
@@ -193,9 +208,9 @@ async fn checkpoint_when_due<S: StateMachine>(applier: Applier<S>, raft: Raft) {
 }
 
 /// Refuses a replica that lacks entries between its page file and its log.
-fn check_continuous<S: StateMachine>(
+fn check_continuous(
     group: GroupId,
-    applier: &Applier<S>,
+    applier: &Applier,
     recovered: &crate::storage::RecoveredStream,
 ) -> Result<()> {
     let applied = applier.applied().0;
@@ -223,11 +238,7 @@ fn check_continuous<S: StateMachine>(
 
 /// Returns what a restarted replica needs for its probation. `None` for a new replica, or for one
 /// without other voters.
-fn past_of<S: StateMachine>(
-    options: &GroupOptions,
-    log: &LogStore,
-    applier: &Applier<S>,
-) -> Option<Recovered> {
+fn past_of(options: &GroupOptions, log: &LogStore, applier: &Applier) -> Option<Recovered> {
     // The log may have a later change of members than the page file.
     let (applied, members) = applier.opened();
     let members = log.recovered_members().unwrap_or(members);

@@ -11,6 +11,7 @@ use tokio::sync::watch;
 
 use super::engine::{Member, Raft};
 use super::role_watch::RoleWatch;
+use crate::sorted::Gather as _;
 use crate::types::{Address, LogIndex, NodeId, Term};
 
 /// The role of a replica in its group.
@@ -78,8 +79,8 @@ impl GroupStatus {
             voters: membership
                 .voter_ids()
                 .filter_map(|node| Some((node, address(&node)?)))
-                .collect(),
-            matched: matched.map(|(node, id)| (*node, index(id))).collect(),
+                .gather(),
+            matched: matched.map(|(node, id)| (*node, index(id))).gather(),
             failure: metrics.running_state.as_ref().err().map(ToString::to_string),
         }
     }

@@ -128,7 +128,9 @@ impl TestShard {
             Store::draft(&shared, Path::new("/shard.part"), Path::new(PATH), cache())?;
 
         let mut inspector = ShardInspector::default();
-        tree_stream::load(&mut bytes, &mut trees, &mut inspector)?;
+        tree_stream::load(&mut bytes, &mut trees, &mut |tree, key, value| {
+            inspector.entry(tree, key, value)
+        })?;
         let shard = Shard::open(&trees.snapshot())?;
         inspector.finish(&shard)?;
 

@@ -39,7 +39,7 @@ use crate::raft::addresses::Addresses;
 use crate::raft::log::retention::Retention;
 use crate::raft::snapshot::transfer;
 use crate::raft::state::replica::ReplicaPlace;
-use crate::transport::{Message, Service, Transport};
+use crate::transport::{BoxFuture, Message, Service, Transport};
 use crate::types::{Address, LogIndex, NodeId, PlantedBug, is_planted};
 
 /// Makes links from this replica to the others.
@@ -139,12 +139,20 @@ impl Link {
         }
     }
 
-    async fn send(&self, to: &Address, body: Bytes, timeout: Duration) -> io::Result<RaftReply> {
-        let group = self.links.place.group;
-        let message = Message { service: Service::Raft, group, timeout, body };
-        let reply = self.links.transport.call(to, message).await;
-        let reply = reply.map_err(io::Error::other)?;
-        frame::decode(&reply).map_err(io::Error::other)
+    #[inline(never)]
+    fn send<'a>(
+        &'a self,
+        to: &'a Address,
+        body: Bytes,
+        timeout: Duration,
+    ) -> BoxFuture<'a, io::Result<RaftReply>> {
+        Box::pin(async move {
+            let group = self.links.place.group;
+            let message = Message { service: Service::Raft, group, timeout, body };
+            let reply = self.links.transport.call(to, message).await;
+            let reply = reply.map_err(io::Error::other)?;
+            frame::decode(&reply).map_err(io::Error::other)
+        })
     }
 
     async fn call(&self, request: RaftRequest, option: &RPCOption) -> Result<RaftReply, CallError> {

@@ -12,15 +12,15 @@ use std::time::Duration;
 use openraft::{AsyncRuntime, OptionalSend, TokioRuntime};
 
 use crate::env::random::ThreadRandom;
-use crate::env::task::spawn_boxed;
+use crate::env::task::{self, Task, TaskError};
 
 /// Tokio with seeded random numbers.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct SeededRuntime;
 
 impl AsyncRuntime for SeededRuntime {
-    type JoinError = <TokioRuntime as AsyncRuntime>::JoinError;
-    type JoinHandle<T: OptionalSend + 'static> = <TokioRuntime as AsyncRuntime>::JoinHandle<T>;
+    type JoinError = TaskError;
+    type JoinHandle<T: OptionalSend + 'static> = Task<T>;
     type Sleep = <TokioRuntime as AsyncRuntime>::Sleep;
     type Instant = <TokioRuntime as AsyncRuntime>::Instant;
     type TimeoutError = <TokioRuntime as AsyncRuntime>::TimeoutError;
@@ -36,7 +36,7 @@ impl AsyncRuntime for SeededRuntime {
         T: Future + OptionalSend + 'static,
         T::Output: OptionalSend + 'static,
     {
-        spawn_boxed(Box::pin(future))
+        task::spawn(future).keep_running()
     }
 
     fn sleep(duration: Duration) -> Self::Sleep {
@@ -62,7 +62,7 @@ impl AsyncRuntime for SeededRuntime {
     }
 
     fn is_panic(join_error: &Self::JoinError) -> bool {
-        TokioRuntime::is_panic(join_error)
+        join_error.is_panic()
     }
 
     fn thread_rng() -> Self::ThreadLocalRng {

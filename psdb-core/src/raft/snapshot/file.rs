@@ -21,6 +21,7 @@ use std::sync::Arc;
 use crate::codec::frame;
 use crate::env::{Disk, File, OpenMode};
 use crate::raft::engine::SnapshotMeta;
+use crate::sorted::Sort as _;
 use crate::storage::{Snapshot, StorageError};
 use crate::types::GroupId;
 
@@ -66,7 +67,7 @@ pub(crate) fn groups_in(disk: &dyn Disk, dir: &Path) -> Result<Vec<GroupId>, Sto
         Err(error) => return Err(StorageError::io("list", dir, error)),
     };
     let mut found: Vec<GroupId> = names.iter().filter_map(|name| group_of(name)).collect();
-    found.sort_unstable();
+    found.sort_small();
     Ok(found)
 }
 

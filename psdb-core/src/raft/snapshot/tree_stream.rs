@@ -27,7 +27,7 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 use crate::codec::frames::{self, ReadError};
-use crate::raft::state::state_machine::{Inspector, StateError};
+use crate::raft::state::state_machine::StateError;
 use crate::storage::{Snapshot, Store};
 use crate::types::{PlantedBug, is_planted};
 
@@ -69,11 +69,14 @@ pub(crate) fn save(trees: &Snapshot, sink: &mut dyn Write) -> Result<(), StateEr
     write(sink, &Record::End { trees: count })
 }
 
+/// Checks an entry, given as its tree, its key and its value.
+type Inspect<'a> = &'a mut dyn FnMut(&[u8], &[u8], &Bytes) -> Result<(), StateError>;
+
 /// Reads trees into an empty store.
-pub(crate) fn load<S, I: Inspector<S>>(
+pub(crate) fn load(
     source: &mut dyn Read,
     store: &mut Store,
-    inspector: &mut I,
+    inspect: Inspect<'_>,
 ) -> Result<(), StateError> {
     let mut count = 0;
     let mut last = None;
@@ -83,7 +86,7 @@ pub(crate) fn load<S, I: Inspector<S>>(
                 if entries == 0 || last.as_ref().is_some_and(|last| *last >= name) {
                     return Err(damaged("trees are empty or out of order"));
                 }
-                load_tree(source, (&name, entries), store, inspector)?;
+                load_tree(source, (&name, entries), store, inspect)?;
                 last = Some(name);
                 count += 1;
             }
@@ -95,11 +98,11 @@ pub(crate) fn load<S, I: Inspector<S>>(
     }
 }
 
-fn load_tree<S, I: Inspector<S>>(
+fn load_tree(
     source: &mut dyn Read,
     (name, entries): (&[u8], u64),
     store: &mut Store,
-    inspector: &mut I,
+    inspect: Inspect<'_>,
 ) -> Result<(), StateError> {
     let mut missing = entries;
     let mut last: Option<Bytes> = None;
@@ -115,7 +118,7 @@ fn load_tree<S, I: Inspector<S>>(
             if last.as_ref().is_some_and(|last| *last >= key) {
                 return Err(damaged("entries are out of order"));
             }
-            inspector.entry(name, &key, &value)?;
+            inspect(name, &key, &value)?;
             store.insert(name, &key, &value)?;
             last = Some(key);
         }

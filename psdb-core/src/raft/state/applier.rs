@@ -15,8 +15,8 @@
 //!   entry that changes more pages than half the cache holds is the exception: its pages are
 //!   written ahead while it is applied.
 //! - Applying an entry may have to *read* pages while it holds the lock. That happens on a blocking
-//!   thread. Meanwhile readers get the state from before the change, so [`Applier::view`] does not
-//!   wait for the disk. Pages that a view shows must be copied before they are changed. So the
+//!   thread. Meanwhile readers get the state from before the change, so [`Applier::view_at`] does
+//!   not wait for the disk. Pages that a view shows must be copied before they are changed. So the
 //!   earlier state is kept only if there was a reader since the last change, and if the cache has
 //!   room for more dirty pages.
 //! - A reader that finds no earlier state, or that needs the state machine itself
@@ -44,11 +44,12 @@ use openraft::storage::RaftStateMachine;
 use openraft::{AnyError, OptionalSend, RaftSnapshotBuilder, StorageIOError};
 use tokio::sync::{Mutex as Turn, Notify, watch};
 
+use super::machine::{Machine, MachineKind, MachineView};
 use super::panic_guard::PanicGuard;
 use super::replica::{CompactionNeed, FrozenState, ReplicaPlace, ReplicaState, Round};
 use super::scope::ScopedId;
 use super::sessions::SessionLimits;
-use super::state_machine::{StateError, StateMachine};
+use super::state_machine::StateError;
 use crate::env::lock::{Mutex, RwLock, RwLockReadGuard, rank};
 use crate::raft::engine::{
     Answers, Engine, EngineError, Entry, LogId, Membership, Snapshot, SnapshotMeta,
@@ -64,10 +65,13 @@ const CHANGES_WITHOUT_READS: u32 = 64;
 /// How long an async thread waits for a lock before it looks for another way.
 const LOCK_ATTEMPT_TIMEOUT: Duration = Duration::from_millis(1);
 
-struct Shared<S: StateMachine> {
-    replica: RwLock<ReplicaState<S>, rank::Replica>,
+/// Freezes the trees for a checkpoint, if one is needed.
+type Freeze = fn(&mut ReplicaState) -> Result<Option<FrozenState>, StateError>;
+
+struct Shared {
+    replica: RwLock<ReplicaState, rank::Replica>,
     /// The state from before the change that is under way, if that change may wait for the disk.
-    earlier_state: Mutex<Option<(LogIndex, S::View)>, rank::ShownState>,
+    earlier_state: Mutex<Option<(LogIndex, MachineView)>, rank::ShownState>,
     /// Whether there was a reader since `earlier_state` was last set.
     had_reader: AtomicBool,
     numbers: ReplicaNumbers,
@@ -87,6 +91,7 @@ struct Shared<S: StateMachine> {
     checkpoint_due: Notify,
     /// Notified when the page file should be compacted.
     compaction_due: Notify,
+    kind: MachineKind,
     place: ReplicaPlace,
     limits: SessionLimits,
     log: LogStore,
@@ -114,7 +119,7 @@ struct ReplicaNumbers {
 
 impl ReplicaNumbers {
     /// Copies the numbers of a replica that the caller has locked.
-    fn update<S: StateMachine>(&self, replica: &mut ReplicaState<S>) {
+    fn update(&self, replica: &mut ReplicaState) {
         self.compaction_need.store(replica.compaction_need() as u8, Ordering::Relaxed);
         self.unwritten_pages.store(replica.trees().unwritten_pages(), Ordering::Relaxed);
         self.level.store(replica.level(), Ordering::Relaxed);
@@ -144,7 +149,7 @@ struct DueWork {
 }
 
 impl DueWork {
-    fn of<S: StateMachine>(replica: &ReplicaState<S>) -> DueWork {
+    fn of(replica: &ReplicaState) -> DueWork {
         DueWork {
             is_checkpoint_due: replica.is_checkpoint_due(),
             unallocated_bytes: replica.unallocated_bytes(),
@@ -160,21 +165,17 @@ struct FileUse<'a> {
 }
 
 /// A group's state on this node.
-pub(crate) struct Applier<S: StateMachine>(Arc<Shared<S>>);
+#[derive(Clone)]
+pub(crate) struct Applier(Arc<Shared>);
 
-impl<S: StateMachine> Clone for Applier<S> {
-    fn clone(&self) -> Self {
-        Applier(self.0.clone())
-    }
-}
-
-impl<S: StateMachine> Applier<S> {
+impl Applier {
     /// Opens the group's page file at its last checkpoint, or begins with the first state.
     ///
     /// # Errors
     ///
     /// [`Error::Corrupt`] with file and offset, or [`Error::Storage`].
     pub(crate) async fn load(
+        kind: MachineKind,
         place: ReplicaPlace,
         home_lock: HomeLock,
         limits: SessionLimits,
@@ -185,7 +186,7 @@ impl<S: StateMachine> Applier<S> {
         let lock = home_lock.clone();
         let opened = env.blocking(move || {
             let _home = lock.hold()?;
-            let mut replica = ReplicaState::<S>::open(&place_to_open)?;
+            let mut replica = ReplicaState::open(kind, &place_to_open)?;
             replica.trees().leave_surplus();
             Ok((replica.opened_at(), replica.purgeable_up_to()?, replica.checkpointed()?, replica))
         });
@@ -215,6 +216,7 @@ impl<S: StateMachine> Applier<S> {
             snapshots: watch::Sender::new(index_of(checkpointed)),
             checkpoint_due: Notify::new(),
             compaction_due: Notify::new(),
+            kind,
             place,
             limits,
             disk_claim: Mutex::new(log.claim_room()),
@@ -223,12 +225,6 @@ impl<S: StateMachine> Applier<S> {
             failure: Mutex::new(None),
             panic_guard: PanicGuard::default(),
         })))
-    }
-
-    /// Returns the present state in O(1). While entries are applied, it may be the state from
-    /// before them.
-    pub(crate) fn view(&self) -> S::View {
-        self.view_at().1
     }
 
     /// Returns the index of the last applied entry.
@@ -241,8 +237,9 @@ impl<S: StateMachine> Applier<S> {
         self.0.numbers.level.load(Ordering::Relaxed)
     }
 
-    /// Returns the state and the log index at which it was reached.
-    pub(crate) fn view_at(&self) -> (LogIndex, S::View) {
+    /// Returns the state in O(1), and the log index at which it was reached. While entries are
+    /// applied, it may be the state from before them.
+    pub(crate) fn view_at(&self) -> (LogIndex, MachineView) {
         let shared = &*self.0;
         if !shared.had_reader.load(Ordering::Relaxed) {
             shared.had_reader.store(true, Ordering::Relaxed);
@@ -269,7 +266,7 @@ impl<S: StateMachine> Applier<S> {
 
     /// Calls `look` with the state machine. Returns its result and the log index of the state.
     /// Waits for the entry that is being applied.
-    pub(crate) fn look<R>(&self, look: impl FnOnce(&S) -> R) -> (LogIndex, R) {
+    pub(crate) fn look<R>(&self, look: impl FnOnce(&dyn Machine) -> R) -> (LogIndex, R) {
         let free_replica = self.0.replica.try_read();
         let replica = free_replica.unwrap_or_else(|| self.0.wait(|| self.0.replica.read()));
         (index_of(replica.applied()), look(replica.machine()))
@@ -383,7 +380,7 @@ impl<S: StateMachine> Applier<S> {
         let work = move || {
             let _turn = turn;
             // The replica closes whatever the checkpoint returns, and also if it panics.
-            let _closing = CloseOnDrop(&*shared);
+            let _closing = CloseOnDrop(&shared);
             if with_checkpoint { shared.checkpoint(ReplicaState::freeze) } else { Ok(()) }
         };
         let result = self.0.place.env.blocking(work).await;
@@ -391,12 +388,7 @@ impl<S: StateMachine> Applier<S> {
     }
 
     /// Waits for its turn, then writes the checkpoint that `freeze` returns, if it returns one.
-    async fn checkpoint(
-        &self,
-        freeze: impl FnOnce(&mut ReplicaState<S>) -> Result<Option<FrozenState>, StateError>
-        + Send
-        + 'static,
-    ) -> Result<(), StateError> {
+    async fn checkpoint(&self, freeze: Freeze) -> Result<(), StateError> {
         let turn = self.0.checkpoint_turn.clone().lock_owned().await;
         let shared = self.0.clone();
         let work = move || {
@@ -415,16 +407,16 @@ impl<S: StateMachine> Applier<S> {
 }
 
 /// When dropped, ends the applying of entries and waits for the work on the page file.
-struct CloseOnDrop<'a, S: StateMachine>(&'a Shared<S>);
+struct CloseOnDrop<'a>(&'a Shared);
 
-impl<S: StateMachine> Drop for CloseOnDrop<'_, S> {
+impl Drop for CloseOnDrop<'_> {
     fn drop(&mut self) {
         self.0.change(ReplicaState::close);
         *self.0.is_closed.write() = true;
     }
 }
 
-impl<S: StateMachine> Shared<S> {
+impl Shared {
     /// Begins work on the page file. The caller holds the result until the work is done.
     fn begin_file_use(&self) -> Result<FileUse<'_>, StorageError> {
         // Only closing locks it for writing.
@@ -443,12 +435,12 @@ impl<S: StateMachine> Shared<S> {
     }
 
     /// Returns the state that readers get during a slow change.
-    fn earlier_state(&self) -> Option<(LogIndex, S::View)> {
+    fn earlier_state(&self) -> Option<(LogIndex, MachineView)> {
         self.earlier_state.lock().clone()
     }
 
     /// Makes a short change that does not wait for the disk.
-    fn change<R>(&self, change: impl FnOnce(&mut ReplicaState<S>) -> R) -> R {
+    fn change<R>(&self, change: impl FnOnce(&mut ReplicaState) -> R) -> R {
         let mut replica = self.replica.write();
         let changed = change(&mut replica);
         self.numbers.update(&mut replica);
@@ -457,7 +449,7 @@ impl<S: StateMachine> Shared<S> {
 
     /// Makes a change that may have to read pages. If there are readers, they get the state from
     /// before the change meanwhile.
-    fn change_slowly<R>(&self, change: impl FnOnce(&mut ReplicaState<S>) -> R) -> R {
+    fn change_slowly<R>(&self, change: impl FnOnce(&mut ReplicaState) -> R) -> R {
         let mut replica = self.replica.write();
         let had_reader = self.had_reader.swap(false, Ordering::Relaxed);
         if had_reader && !self.place.cache.is_too_dirty() {
@@ -498,10 +490,7 @@ impl<S: StateMachine> Shared<S> {
     }
 
     /// Writes the checkpoint that `freeze` returns, if it returns one. The caller has the turn.
-    fn checkpoint(
-        &self,
-        freeze: impl FnOnce(&mut ReplicaState<S>) -> Result<Option<FrozenState>, StateError>,
-    ) -> Result<(), StateError> {
+    fn checkpoint(&self, freeze: Freeze) -> Result<(), StateError> {
         let _guard = self.panic_guard.guard();
         let _file_use = self.begin_file_use()?;
 
@@ -556,7 +545,7 @@ impl<S: StateMachine> Shared<S> {
         };
 
         let must_pause = |trees: &Store| self.needs_disk(trees.unwritten_pages());
-        let applied = replica.apply_some(round, self.limits, must_pause);
+        let applied = replica.apply_some(round, self.limits, &must_pause);
 
         self.numbers.update(&mut replica);
         let due = DueWork::of(&replica);
@@ -577,7 +566,7 @@ impl<S: StateMachine> Shared<S> {
         while round.next().is_some() {
             self.write_ahead().map_err(|error| failed_before(round, error))?;
             let (applied, due) = self.change_slowly(|replica| {
-                let applied = replica.apply_some(round, self.limits, must_pause);
+                let applied = replica.apply_some(round, self.limits, &must_pause);
                 (applied, DueWork::of(replica))
             });
             self.announce(&due);
@@ -607,7 +596,7 @@ impl<S: StateMachine> Shared<S> {
         let _file_use = self.begin_file_use()?;
 
         // Make the new page file, and remove the received one.
-        let mut replica = ReplicaState::<S>::install(&self.place, meta, received)?;
+        let mut replica = ReplicaState::install(self.kind, &self.place, meta, received)?;
         replica.trees().leave_surplus();
         let disk = self.place.env.disk();
         if let Err(error) = disk.remove(&received.path) {
@@ -656,8 +645,8 @@ fn public_error(place: &ReplicaPlace, error: &StateError) -> Error {
     }
 }
 
-impl<S: StateMachine> RaftStateMachine<Engine> for Applier<S> {
-    type SnapshotBuilder = Applier<S>;
+impl RaftStateMachine<Engine> for Applier {
+    type SnapshotBuilder = Applier;
 
     async fn applied_state(&mut self) -> Result<(Option<LogId>, Membership), EngineError> {
         let replica = self.0.replica.read();
@@ -691,7 +680,7 @@ impl<S: StateMachine> RaftStateMachine<Engine> for Applier<S> {
         })
     }
 
-    async fn get_snapshot_builder(&mut self) -> Applier<S> {
+    async fn get_snapshot_builder(&mut self) -> Applier {
         self.clone()
     }
 
@@ -725,7 +714,7 @@ impl<S: StateMachine> RaftStateMachine<Engine> for Applier<S> {
     }
 }
 
-impl<S: StateMachine> RaftSnapshotBuilder<Engine> for Applier<S> {
+impl RaftSnapshotBuilder<Engine> for Applier {
     async fn build_snapshot(&mut self) -> Result<Snapshot, EngineError> {
         let built = self.checkpoint(ReplicaState::freeze).await;
         let last = self.0.last_checkpoint.lock().clone();

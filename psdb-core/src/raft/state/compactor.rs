@@ -15,7 +15,7 @@
 use std::time::Duration;
 
 use super::applier::Applier;
-use super::state_machine::{StateError, StateMachine};
+use super::state_machine::StateError;
 use crate::env::Env;
 use crate::raft::engine::Raft;
 use crate::storage::Store;
@@ -33,7 +33,7 @@ const STEP_PAGES: usize = 32;
 const CHECK_INTERVAL: Duration = Duration::from_secs(30);
 
 /// Compacts the group's page file whenever enough of it is free.
-pub(crate) async fn compact_when_roomy<S: StateMachine>(env: Env, applier: Applier<S>, raft: Raft) {
+pub(crate) async fn compact_when_roomy(env: Env, applier: Applier, raft: Raft) {
     loop {
         while !applier.needs_compaction() {
             let _elapsed = env.timeout(CHECK_INTERVAL, applier.compaction_due()).await;
@@ -52,7 +52,7 @@ pub(crate) async fn compact_when_roomy<S: StateMachine>(env: Env, applier: Appli
 }
 
 /// Runs the steps of a compaction, as long as enough pages are free and the replica runs.
-async fn compact<S: StateMachine>(applier: &Applier<S>) -> Result<(), StateError> {
+async fn compact(applier: &Applier) -> Result<(), StateError> {
     while applier.move_pages(|trees| trees.free_dropped(STEP_PAGES)).await? == Some(true) {}
 
     let one_in = if applier.is_disk_full() { ONE_SIXTEENTH } else { ONE_HALF };

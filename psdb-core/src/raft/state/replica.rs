@@ -22,15 +22,14 @@ use bytes::Bytes;
 use openraft::EntryPayload;
 
 use super::compactor::{ONE_HALF, ONE_SIXTEENTH};
-use super::level::{self, GroupCommand};
+use super::machine::{Machine, MachineKind, MachineView};
 use super::raft_state::{RaftState, applied_of};
-use super::scope::{SCOPES_LEVEL, ScopedId};
-use super::sessions::{SessionLimits, Verdict};
-use super::state_machine::{Inspector, Position, StateError, StateMachine};
-use crate::codec::frame;
+use super::scope::ScopedId;
+use super::sessions::SessionLimits;
+use super::state_machine::{Position, StateError};
 use crate::env::Env;
 use crate::env::lock::{Mutex, rank};
-use crate::raft::engine::{Answer, Answers, Batch, Entry, LogId, Request, SnapshotMeta};
+use crate::raft::engine::{Answers, Batch, Entry, LogId, SnapshotMeta};
 use crate::raft::snapshot::file::{self, SnapshotFile};
 use crate::raft::snapshot::tree_stream;
 use crate::storage::{Checkpoint, Draft, PAGE_BYTES, PageCache, Snapshot, StorageError, Store};
@@ -77,8 +76,8 @@ pub(crate) enum CompactionNeed {
 }
 
 /// The state of one replica.
-pub(crate) struct ReplicaState<S: StateMachine> {
-    machine: S,
+pub(crate) struct ReplicaState {
+    machine: Box<dyn Machine>,
     raft_state: RaftState,
     trees: Store,
     /// Gives a new page file its final name; `None` once it has that name.
@@ -88,7 +87,7 @@ pub(crate) struct ReplicaState<S: StateMachine> {
     /// Whether a step has failed or is under way.
     is_broken: bool,
     /// The present state, if there was a reader since the last change.
-    view: Mutex<Option<S::View>, rank::ReplicaView>,
+    view: Mutex<Option<MachineView>, rank::ReplicaView>,
 }
 
 /// The entries that are still to be applied, in order, and the answers of those that were applied.
@@ -121,15 +120,18 @@ pub(crate) struct FrozenState {
     pub(crate) trees: Snapshot,
 }
 
-impl<S: StateMachine> ReplicaState<S> {
+impl ReplicaState {
     /// Opens the group's page file at its last checkpoint, or begins a new one.
-    pub(crate) fn open(place: &ReplicaPlace) -> Result<ReplicaState<S>, StateError> {
+    pub(crate) fn open(
+        kind: MachineKind,
+        place: &ReplicaPlace,
+    ) -> Result<ReplicaState, StateError> {
         let disk = place.env.disk();
         file::remove_leftovers(&**disk, &place.dir, place.group)
             .map_err(|error| StorageError::io("remove leftovers in", &place.dir, error))?;
         if !file::has_page_file(&**disk, &place.dir, place.group)? {
             let (trees, draft) = place.draft("new")?;
-            return ReplicaState::assemble(trees, Some(draft));
+            return ReplicaState::assemble(kind, trees, Some(draft));
         }
 
         let path = place.path();
@@ -137,24 +139,27 @@ impl<S: StateMachine> ReplicaState<S> {
         for damage in &opened.damage {
             tracing::warn!(group = %place.group, %damage, "recovery skipped a damaged checkpoint");
         }
-        ReplicaState::assemble(trees, None)
+        ReplicaState::assemble(kind, trees, None)
     }
 
     /// Makes a page file from a snapshot of another replica, and replaces the group's page file
     /// with it. The new file is durable when this returns.
     pub(crate) fn install(
+        kind: MachineKind,
         place: &ReplicaPlace,
         meta: &SnapshotMeta,
         received: &SnapshotFile,
-    ) -> Result<ReplicaState<S>, StateError> {
+    ) -> Result<ReplicaState, StateError> {
         // Load the trees, and check that they are the state that the snapshot promises.
         let (mut trees, draft) = place.draft("installing")?;
-        let mut inspector = S::Inspector::default();
-        let read = received.read_body(|body| tree_stream::load(body, &mut trees, &mut inspector));
+        let mut inspector = (kind.inspector)();
+        let mut inspect =
+            |tree: &[u8], key: &[u8], value: &Bytes| inspector.entry(tree, key, value);
+        let read = received.read_body(|body| tree_stream::load(body, &mut trees, &mut inspect));
         let (_, loaded) = read.map_err(|source| StateError::Snapshot { action: "read", source })?;
         loaded?;
-        let mut replica = ReplicaState::<S>::assemble(trees, None)?;
-        inspector.finish(&replica.machine)?;
+        let mut replica = ReplicaState::assemble(kind, trees, None)?;
+        inspector.finish(&*replica.machine)?;
         if replica.raft_state.applied != meta.last_log_id {
             let reason =
                 format!("it ends at {:?}, not at {:?}", replica.applied(), meta.last_log_id);
@@ -171,11 +176,12 @@ impl<S: StateMachine> ReplicaState<S> {
 
     /// Builds the state that is in `trees`.
     pub(crate) fn assemble(
+        kind: MachineKind,
         trees: Store,
         draft: Option<Draft>,
-    ) -> Result<ReplicaState<S>, StateError> {
+    ) -> Result<ReplicaState, StateError> {
         let snapshot = trees.snapshot();
-        let mut machine = S::open(&snapshot)?;
+        let mut machine = (kind.open)(&snapshot)?;
         let raft_state = RaftState::open(&snapshot)?;
         if raft_state.level > 0 {
             machine.raise(raft_state.level, raft_state.time);
@@ -199,17 +205,17 @@ impl<S: StateMachine> ReplicaState<S> {
         self.raft_state.membership.clone()
     }
 
-    pub(crate) fn machine(&self) -> &S {
-        &self.machine
+    pub(crate) fn machine(&self) -> &dyn Machine {
+        &*self.machine
     }
 
     /// Returns the present state.
-    pub(crate) fn view(&self) -> S::View {
+    pub(crate) fn view(&self) -> MachineView {
         self.view.lock().get_or_insert_with(|| self.machine.view(&self.trees)).clone()
     }
 
     /// Returns the present state and its log index.
-    pub(crate) fn view_at(&self) -> (LogIndex, S::View) {
+    pub(crate) fn view_at(&self) -> (LogIndex, MachineView) {
         (LogIndex(self.raft_state.applied.map_or(0, |id| id.index)), self.view())
     }
 
@@ -220,7 +226,7 @@ impl<S: StateMachine> ReplicaState<S> {
         limits: SessionLimits,
     ) -> Result<Vec<Answers>, (LogId, StateError)> {
         let mut round = Round::new(entries);
-        self.apply_some(&mut round, limits, |_| false)?;
+        self.apply_some(&mut round, limits, &|_| false)?;
         Ok(round.answers)
     }
 
@@ -229,7 +235,7 @@ impl<S: StateMachine> ReplicaState<S> {
         &mut self,
         round: &mut Round,
         limits: SessionLimits,
-        must_pause: impl Fn(&Store) -> bool,
+        must_pause: &dyn Fn(&Store) -> bool,
     ) -> Result<(), (LogId, StateError)> {
         // Without this view, pages that no reader uses are changed in place.
         *self.view.get_mut() = None;
@@ -259,7 +265,7 @@ impl<S: StateMachine> ReplicaState<S> {
     /// step half done.
     fn run_or_break<T, E>(
         &mut self,
-        step: impl FnOnce(&mut ReplicaState<S>) -> Result<T, E>,
+        step: impl FnOnce(&mut ReplicaState) -> Result<T, E>,
     ) -> Result<T, E> {
         self.is_broken = true;
         let done = step(self);
@@ -293,53 +299,11 @@ impl<S: StateMachine> ReplicaState<S> {
             // By the rules of level 0, a clock that was ahead once determines all later times.
             time: if self.raft_state.level == 0 { self.raft_state.time } else { batch.time },
         };
-        let answers = batch.requests.iter().map(|request| self.answer(position, request, limits));
+        let answers = batch.requests.iter().map(|request| {
+            self.command_bytes += request.command.len() as u64;
+            self.machine.answer((&mut self.raft_state, &mut self.trees), position, request, limits)
+        });
         Ok(Answers(answers.collect::<Result<_, _>>()?))
-    }
-
-    fn answer(
-        &mut self,
-        position: Position,
-        request: &Request,
-        limits: SessionLimits,
-    ) -> Result<Answer, StateError> {
-        self.command_bytes += request.command.len() as u64;
-        let (scope, command) = match GroupCommand::decode(&request.command)? {
-            GroupCommand::Raise(level) => {
-                self.raise(level)?;
-                return Ok(Answer::Applied(Bytes::new()));
-            }
-            GroupCommand::Scoped(scope, command) => (Some(scope), command),
-            GroupCommand::Plain(command) => (None, command),
-        };
-
-        // A retry gets the first answer again.
-        let (id, verdict) = match (request.id, scope) {
-            (None, _) => (None, Verdict::New),
-            (Some(id), Some(scope)) => {
-                let scoped = ScopedId { id, scope };
-                (Some(scoped.in_scope()), self.raft_state.check_in_scope(&self.trees, &scoped)?)
-            }
-            (Some(_), None) if self.level() >= SCOPES_LEVEL => return Ok(Answer::NeedsScope),
-            (Some(id), None) => (Some(id), self.raft_state.check(&self.trees, &id)?),
-        };
-        match verdict {
-            Verdict::Duplicate(first) => return Ok(Answer::Applied(first)),
-            Verdict::Evicted(horizon) => return Ok(Answer::Evicted(horizon)),
-            Verdict::New => {}
-        }
-
-        let response = if request.is_checked {
-            self.machine.apply_checked(&mut self.trees, position, command)?
-        } else {
-            self.machine.apply(&mut self.trees, position, command)?
-        };
-        let answer: Bytes = frame::encode(&response);
-        if let Some(id) = &id {
-            let place = (id, position.index);
-            self.raft_state.record(&mut self.trees, place, answer.clone(), limits)?;
-        }
-        Ok(Answer::Applied(answer))
     }
 
     /// Returns the first answer to `request`, if it was applied and its answer is remembered,
@@ -355,16 +319,6 @@ impl<S: StateMachine> ReplicaState<S> {
     /// Returns an index up to which everything was applied before `time`.
     pub(crate) fn index_before(&self, time: Timestamp) -> LogIndex {
         self.raft_state.index_before(time)
-    }
-
-    /// Raises the group to this level, if it is higher than the present one.
-    fn raise(&mut self, level: u32) -> Result<(), StateError> {
-        level::check(level)?;
-        if level > self.raft_state.level {
-            self.raft_state.level = level;
-            self.machine.raise(level, self.raft_state.time);
-        }
-        Ok(())
     }
 
     /// Returns the level of the group: by which rules entries are applied.
