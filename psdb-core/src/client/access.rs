@@ -38,7 +38,7 @@ impl Client {
             MasterRequest::Access(AccessRequest::Change { request, change: change.clone() })
         };
         let deadline = self.router.deadline(self.timeout);
-        match self.router.command_masters_once(request, deadline, self.named).await? {
+        match self.router.command_masters_once(&request, deadline, self.named).await? {
             MasterResponse::Access(AccessResponse::Changed) => Ok(()),
             _ => Err(Error::unexpected_response("the masters")),
         }

@@ -101,17 +101,14 @@ impl CreateDatabase {
         let fastest = || EMBEDDED_SHARDS.min(processors() as u32);
         let shards = self.shards.or_else(|| is_in_folder.then(fastest));
 
-        let created = router.command_masters_once(
-            |request| MasterRequest::CreateDatabase {
-                request,
-                name: self.name.clone(),
-                indexes: indexes.clone(),
-                shards,
-                deny_full_scan: self.deny_full_scan,
-            },
-            deadline,
-            self.client.named,
-        );
+        let request = |request| MasterRequest::CreateDatabase {
+            request,
+            name: self.name.clone(),
+            indexes: indexes.clone(),
+            shards,
+            deny_full_scan: self.deny_full_scan,
+        };
+        let created = router.command_masters_once(&request, deadline, self.client.named);
         match created.await.map_err(clarify_error)? {
             MasterResponse::Database(info) => router.learn(info),
             _ => return Err(Error::unexpected_response("the masters")),
@@ -225,7 +222,7 @@ impl Client {
     pub(super) async fn delete_any_database(&self, name: &str) -> Result<()> {
         let request = |request| MasterRequest::DeleteDatabase { request, name: name.to_owned() };
         let deadline = self.router.deadline(self.timeout);
-        match self.router.command_masters_once(request, deadline, self.named).await? {
+        match self.router.command_masters_once(&request, deadline, self.named).await? {
             MasterResponse::Deleted => {
                 self.router.forget(name);
                 Ok(())
@@ -243,7 +240,7 @@ impl Client {
         hide_own(name)?;
         let request = |request| MasterRequest::ClearDatabase { request, name: name.to_owned() };
         let deadline = self.router.deadline(self.timeout);
-        match self.router.command_masters_once(request, deadline, self.named).await? {
+        match self.router.command_masters_once(&request, deadline, self.named).await? {
             MasterResponse::Cleared { removed } => Ok(removed),
             _ => Err(Error::unexpected_response("the masters")),
         }

@@ -39,6 +39,7 @@ use crate::env::{Disk, RealDisk};
 use crate::protocol::{
     DatabaseInfo, DatabaseState, DatabaseTotals, DocumentBlock, MasterRequest, MasterResponse,
 };
+use crate::sorted::{Sort as _, SortedMap};
 use crate::types::{DatabaseId, DocumentId, Error, Outcome, Result, ShardId};
 
 /// From how many shards documents are read at the same time. The others keep their snapshots.
@@ -271,7 +272,7 @@ impl Backup {
         databases: &[DatabaseInfo],
         previous: &Previous,
     ) -> Result<Vec<ShardSnapshot>> {
-        let mut by_shard: BTreeMap<ShardId, Vec<DatabaseId>> = BTreeMap::new();
+        let mut by_shard: SortedMap<ShardId, Vec<DatabaseId>> = SortedMap::new();
         for database in databases {
             for shard in &database.shards {
                 by_shard.entry(*shard).or_default().push(database.id);
@@ -279,7 +280,7 @@ impl Backup {
         }
         // Blocks are in this order, too.
         for databases in by_shard.values_mut() {
-            databases.sort_unstable();
+            databases.sort_small();
         }
 
         let take = |(shard, databases): (&ShardId, &Vec<DatabaseId>)| {
@@ -359,7 +360,7 @@ impl Backup {
             self.count_done(shared, block.totals.documents);
             blocks.push(block.clone());
         }
-        blocks.sort_by_key(|block| block.totals.database);
+        blocks.sort_small_by_key(|block| block.totals.database);
 
         check_totals(shard, &snapshot.totals, &blocks)?;
         env.blocking(move || file.sync()).await?;
@@ -450,11 +451,11 @@ struct SavedShard {
 }
 
 /// The blocks of the last complete backup that can be used again.
-struct Previous(BTreeMap<(ShardId, DatabaseId), Vec<SavedBlock>>);
+struct Previous(SortedMap<(ShardId, DatabaseId), Vec<SavedBlock>>);
 
 impl Previous {
     fn new(blocks: Vec<SavedBlock>) -> Previous {
-        let mut parts: BTreeMap<_, Vec<_>> = BTreeMap::new();
+        let mut parts: SortedMap<_, Vec<_>> = SortedMap::new();
         for block in blocks {
             parts.entry((block.shard, block.totals.database)).or_default().push(block);
         }

@@ -55,6 +55,7 @@ use crate::protocol::{
     WriteReceipt,
 };
 use crate::query::{Lambda, Meter, Program, check_names, computed_fields};
+use crate::transport::BoxFuture;
 use crate::types::{DatabaseId, DocumentId, Error, Limits, Outcome, Result, ShardId};
 
 /// How often a document is tried while other clients keep changing it.
@@ -226,29 +227,45 @@ impl Tally {
     }
 }
 
-async fn change_many(database: &Database, filter: String, change: Change) -> Result<Tally> {
-    // Compiled here for the error only; the shards compile the text themselves.
-    database.router().programs().compile(&filter)?;
+#[inline(never)]
+fn change_many(
+    database: &Database,
+    filter: String,
+    change: Change,
+) -> BoxFuture<'_, Result<Tally>> {
+    Box::pin(async move {
+        // Compiled here for the error only; the shards compile the text themselves.
+        database.router().programs().compile(&filter)?;
 
-    let filter: Arc<str> = filter.into();
-    let handle = Arc::new(QueryHandle::new(database.router().clone(), database.timeout()));
-    let done = database.on_every_shard(|info, shard| {
-        let database = database.clone();
-        let filter = filter.clone();
-        let change = change.clone();
-        let handle = handle.clone();
-        let tally = Tally::default();
-        let id = info.id;
-        let deny_full_scan = info.deny_full_scan;
-        let number = 0;
-        let mut job =
-            ShardJob { database, id, deny_full_scan, shard, filter, change, handle, number, tally };
-        async move {
-            let ended = job.run().await;
-            (job.tally, ended)
-        }
-    });
-    done.await
+        let filter: Arc<str> = filter.into();
+        let handle = Arc::new(QueryHandle::new(database.router().clone(), database.timeout()));
+        let done = database.on_every_shard(|info, shard| {
+            let database = database.clone();
+            let filter = filter.clone();
+            let change = change.clone();
+            let handle = handle.clone();
+            let tally = Tally::default();
+            let id = info.id;
+            let deny_full_scan = info.deny_full_scan;
+            let number = 0;
+            let mut job = ShardJob {
+                database,
+                id,
+                deny_full_scan,
+                shard,
+                filter,
+                change,
+                handle,
+                number,
+                tally,
+            };
+            async move {
+                let ended = job.run().await;
+                (job.tally, ended)
+            }
+        });
+        done.await
+    })
 }
 
 impl Database {

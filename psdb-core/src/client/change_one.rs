@@ -11,7 +11,6 @@
 //!
 //! **See also:** `write` for changes that need no computation; `worker::changes`.
 
-use std::collections::BTreeMap;
 use std::future::{Future, IntoFuture};
 use std::marker::PhantomData;
 use std::pin::Pin;
@@ -32,6 +31,8 @@ use crate::protocol::{
     ChangeOutcome, ChangedDocument, DocumentChange, Edit, Order, Returned, Target,
 };
 use crate::query::{Lambda, Parameters};
+use crate::sorted::SortedMap;
+use crate::transport::BoxFuture;
 use crate::types::{DocumentId, Error, Outcome, Result, ShardId};
 
 /// A changed document, and the position of the change.
@@ -113,7 +114,7 @@ enum Earlier {
     /// This document was changed, and had this version then.
     Changed(DocumentId, u64),
     /// Nothing. Each shard has used this many numbers of the key.
-    Nothing(BTreeMap<ShardId, u64>),
+    Nothing(SortedMap<ShardId, u64>),
 }
 
 impl Database {
@@ -127,7 +128,7 @@ impl Database {
         let deadline = router.deadline(self.timeout());
         let attempts = attempts_before(self.named());
         let found = router.with_route(self.name(), deadline, |route| async move {
-            let mut used = BTreeMap::new();
+            let mut used = SortedMap::new();
             for shard in &route.info.shards {
                 for number in 1.. {
                     let probe = router.env().document_id();
@@ -154,15 +155,15 @@ impl Database {
     }
 
     /// The document that an earlier attempt has changed, if it is still the same.
-    async fn changed_before<T: FromDocument>(
+    async fn changed_before(
         &self,
         id: &DocumentId,
         version: u64,
         returned: Returned,
-    ) -> Result<T> {
+    ) -> Result<Document> {
         let found = self.get(id).await?.filter(|found| found.version() == version);
         match (returned, found) {
-            (Returned::New, Some(found)) => T::from_document(found.encoded().clone()),
+            (Returned::New, Some(found)) => Ok(found),
             _ => Err(Error::ContentLost { id: id.clone(), version }),
         }
     }
@@ -294,58 +295,72 @@ impl<T: FromDocument> FindOneAnd<T> {
     }
 
     async fn run(self) -> Result<Option<T>> {
-        let FindOneAnd { database, mut filter, mut order, edit, returned, parameters, .. } = self;
-        let mut edit = edit?;
-        let key = order.as_mut().map(|order| &mut order.key);
-        parameters.put_into([&mut filter].into_iter().chain(key).chain(edit.lambda_mut()))?;
-        let compiled = [Some(&filter), order.as_ref().map(|order| &order.key), edit.lambda()];
-        for lambda in compiled.into_iter().flatten() {
-            database.router().programs().compile(lambda)?;
-        }
+        let FindOneAnd { database, filter, order, edit, returned, parameters, .. } = self;
+        let untyped =
+            FindOneAnd { database, filter, order, edit, returned, parameters, _type: PhantomData };
+        let changed = untyped.change_first().await?;
+        changed.map(|document| T::from_document(document.encoded().clone())).transpose()
+    }
+}
 
-        let mut used = BTreeMap::new();
-        if database.named().is_some_and(NamedRequest::is_retry) {
-            match database.earlier_change().await? {
-                Earlier::Changed(id, version) => {
-                    return database.changed_before(&id, version, returned).await.map(Some);
+impl FindOneAnd {
+    #[inline(never)]
+    fn change_first(self) -> BoxFuture<'static, Result<Option<Document>>> {
+        Box::pin(async move {
+            let FindOneAnd { database, mut filter, mut order, edit, returned, parameters, .. } =
+                self;
+            let mut edit = edit?;
+            let key = order.as_mut().map(|order| &mut order.key);
+            parameters.put_into([&mut filter].into_iter().chain(key).chain(edit.lambda_mut()))?;
+            let compiled = [Some(&filter), order.as_ref().map(|order| &order.key), edit.lambda()];
+            for lambda in compiled.into_iter().flatten() {
+                database.router().programs().compile(lambda)?;
+            }
+
+            let mut used = SortedMap::new();
+            if database.named().is_some_and(NamedRequest::is_retry) {
+                match database.earlier_change().await? {
+                    Earlier::Changed(id, version) => {
+                        return database.changed_before(&id, version, returned).await.map(Some);
+                    }
+                    Earlier::Nothing(numbers) => used = numbers,
                 }
-                Earlier::Nothing(numbers) => used = numbers,
             }
-        }
 
-        loop {
-            // Find the shard that has the first document.
-            let mut find = database.find(filter.clone()).limit(1);
-            if let Some(Order { key, descending }) = &order {
-                find = find.sort(key.clone());
-                find = if *descending { find.descending() } else { find };
-            }
-            let Some(first) = find.await?.next().await.transpose()? else { return Ok(None) };
-
-            let changed = database.change_routed(|route| {
-                let target = Target::First {
-                    filter: Some(filter.clone()),
-                    order: order.clone(),
-                    deny_full_scan: route.info.deny_full_scan,
-                };
-                let edit = edit.clone();
-                let change =
-                    DocumentChange { target, edit, if_version: None, upsert: false, returned };
-                let shard = shard_of(&route, first.id());
-                let (database, used) = (&database, &used);
-                async move {
-                    let shard = shard?;
-                    let used = used.get(&shard).copied().unwrap_or_default();
-                    database.change_on(shard, &route, &change, used).await
+            loop {
+                // Find the shard that has the first document.
+                let mut find = database.find(filter.clone()).limit(1);
+                if let Some(Order { key, descending }) = &order {
+                    find = find.sort(key.clone());
+                    find = if *descending { find.descending() } else { find };
                 }
-            });
-            // If other callers took the last one of this shard, another shard may have more.
-            if let Some(changed) = changed.await? {
-                let document = changed.document;
-                let document = document.ok_or_else(|| Error::unexpected_response("a shard"))?;
-                return database.read_changed(document).map(Some);
+                let Some(first) = find.await?.next().await.transpose()? else { return Ok(None) };
+
+                let changed = database.change_routed(|route| {
+                    let target = Target::First {
+                        filter: Some(filter.clone()),
+                        order: order.clone(),
+                        deny_full_scan: route.info.deny_full_scan,
+                    };
+                    let edit = edit.clone();
+                    let change =
+                        DocumentChange { target, edit, if_version: None, upsert: false, returned };
+                    let shard = shard_of(&route, first.id());
+                    let (database, used) = (&database, &used);
+                    async move {
+                        let shard = shard?;
+                        let used = used.get(&shard).copied().unwrap_or_default();
+                        database.change_on(shard, &route, &change, used).await
+                    }
+                });
+                // If other callers took the last one of this shard, another shard may have more.
+                if let Some(changed) = changed.await? {
+                    let document = changed.document;
+                    let document = document.ok_or_else(|| Error::unexpected_response("a shard"))?;
+                    return database.read_changed(document).map(Some);
+                }
             }
-        }
+        })
     }
 }
 

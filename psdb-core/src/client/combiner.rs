@@ -18,7 +18,6 @@
 //!
 //! **See also:** `single` for the reads and writes themselves.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
@@ -28,6 +27,7 @@ use tokio::sync::{mpsc, oneshot};
 use super::ClientOptions;
 use crate::env::lock::{Mutex, rank};
 use crate::env::{Env, Instant, task};
+use crate::sorted::SortedMap;
 use crate::types::{DatabaseId, Error, Outcome, Result, ShardId};
 
 /// A client is busy if at least this many other calls are under way.
@@ -65,7 +65,7 @@ pub(super) struct Combiner<Q, A> {
 }
 
 /// The newest batch of each place, until it has ended.
-type NewestBatches<Q, A> = Arc<Mutex<BTreeMap<Place, Batch<Q, A>>, rank::NewestBatches>>;
+type NewestBatches<Q, A> = Arc<Mutex<SortedMap<Place, Batch<Q, A>>, rank::NewestBatches>>;
 
 struct Batch<Q, A> {
     /// Closed when the batch is sent.

@@ -18,8 +18,10 @@
 use std::collections::VecDeque;
 use std::marker::PhantomData;
 use std::sync::Arc;
+use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
+use futures_util::FutureExt as _;
 use futures_util::StreamExt as _;
 use futures_util::stream::{BoxStream, unfold};
 
@@ -106,8 +108,8 @@ pub struct SelectedCursor<V = Value> {
 pub type ResultStream<T> = BoxStream<'static, Result<T>>;
 
 impl<T: FromDocument> Cursor<T> {
-    pub(super) fn new(router: Arc<Router>, start: StartedQuery) -> Result<Cursor<T>> {
-        Ok(Cursor { merge: Merge::new(router, start)?, _type: PhantomData })
+    pub(super) fn new(merge: Merge) -> Cursor<T> {
+        Cursor { merge, _type: PhantomData }
     }
 
     /// The next document, `None` after the last.
@@ -185,12 +187,8 @@ impl<T: FromDocument> Cursor<T> {
 }
 
 impl<V> SelectedCursor<V> {
-    pub(super) fn new(
-        router: Arc<Router>,
-        start: StartedQuery,
-        read: fn(Value) -> Result<V>,
-    ) -> Result<SelectedCursor<V>> {
-        Ok(SelectedCursor { merge: Merge::new(router, start)?, read })
+    pub(super) fn new(merge: Merge, read: fn(Value) -> Result<V>) -> SelectedCursor<V> {
+        SelectedCursor { merge, read }
     }
 
     /// The next value, `None` after the last.
@@ -273,11 +271,17 @@ impl Merge {
 
     /// The next row with its sort key. The query ends after the last row and after an error.
     pub(super) async fn next(&mut self) -> Result<Option<KeyedItem>> {
-        let next = self.advance().await;
+        std::future::poll_fn(|context| self.poll_next(context)).await
+    }
+
+    /// Not an `async fn`, which every application would compile again. A box for each result would
+    /// cost time.
+    fn poll_next(&mut self, context: &mut Context<'_>) -> Poll<Result<Option<KeyedItem>>> {
+        let next = ready!(self.advance(context));
         if !matches!(next, Ok(Some(_))) {
             self.end();
         }
-        next
+        Poll::Ready(next)
     }
 
     pub(super) fn skipped(&self) -> SkippedDocuments {
@@ -289,24 +293,24 @@ impl Merge {
         self.handle = None;
     }
 
-    async fn advance(&mut self) -> Result<Option<KeyedItem>> {
+    fn advance(&mut self, context: &mut Context<'_>) -> Poll<Result<Option<KeyedItem>>> {
         while self.left > 0 && self.handle.is_some() {
-            self.refill().await?;
-            let Some(next) = self.take_smallest() else { return Ok(None) };
+            ready!(self.refill(context))?;
+            let Some(next) = self.take_smallest() else { break };
             if self.skip > 0 {
                 self.skip -= 1;
                 continue;
             }
             self.left -= 1;
-            return Ok(Some(next));
+            return Poll::Ready(Ok(Some(next)));
         }
-        Ok(None)
+        Poll::Ready(Ok(None))
     }
 
     /// Waits until the next result of every shard is here, unless the shard has no more. Requests
     /// further pages in time.
-    async fn refill(&mut self) -> Result<()> {
-        let Some(handle) = &self.handle else { return Ok(()) };
+    fn refill(&mut self, context: &mut Context<'_>) -> Poll<Result<()>> {
+        let Some(handle) = &self.handle else { return Poll::Ready(Ok(())) };
         for part in &mut self.parts {
             while part.page.results.len() <= part.prefetch_at
                 && let Some(cursor) = part.page.cursor
@@ -323,14 +327,14 @@ impl Merge {
                     break;
                 }
 
-                let page = next.await.map_err(|stopped| Error::Internal {
+                let page = ready!(next.poll_unpin(context)).map_err(|stopped| Error::Internal {
                     reason: format!("reading on in shard {} was stopped: {stopped}", part.shard),
                     outcome: Outcome::NotApplied,
                 })?;
                 part.set_page(page?, handle, &self.router);
             }
         }
-        Ok(())
+        Poll::Ready(Ok(()))
     }
 
     fn take_smallest(&mut self) -> Option<KeyedItem> {

@@ -2,7 +2,6 @@
 //!
 //! **See also:** `admin` creates and deletes databases, `indexes` does the same for indexes.
 
-use std::collections::BTreeMap;
 use std::marker::PhantomData;
 use std::sync::Arc;
 use std::time::Duration;
@@ -28,6 +27,8 @@ use crate::protocol::{
     ShardRequest, ShardResponse, ShardStats, SkippedDocuments, WriteOp, WriteReceipt,
 };
 use crate::query::{Aggregate, Lambda, PlanTree};
+use crate::sorted::SortedMap;
+use crate::transport::BoxFuture;
 use crate::types::{
     DocumentId, Error, Limits, Outcome, Result, ShardId, validate_database_name,
     validate_document_id,
@@ -116,6 +117,11 @@ impl<T> Database<T> {
         }
     }
 
+    /// The same database without its type. The code behind it is compiled once, in this crate.
+    pub(super) fn untyped(&self) -> Database {
+        self.typed()
+    }
+
     /// Refuses a name that no database of a user can have.
     pub(super) fn check_name(&self) -> Result<()> {
         if self.is_own { Ok(()) } else { validate_database_name(&self.name) }
@@ -148,7 +154,7 @@ impl<T: FromDocument> Database<T> {
     /// [`Error::DocumentExists`], [`Error::InvalidDocument`], [`Error::ReservedField`],
     /// [`Error::DatabaseNotFound`], [`Error::Unavailable`].
     pub async fn insert_one<S: Serialize + ?Sized>(&self, document: &S) -> Result<Inserted> {
-        self.insert_single(EncodedDocument::from_serialize(document)?).await
+        self.untyped().insert_single(EncodedDocument::from_serialize(document)?).await
     }
 
     /// Inserts one document given as JSON text, read strictly.
@@ -161,15 +167,7 @@ impl<T: FromDocument> Database<T> {
     #[cfg_attr(not(psdb_internals), doc(hidden))]
     pub async fn insert_json(&self, json: &str) -> Result<Inserted> {
         let document = EncodedDocument::from_json(json.as_bytes(), &Self::limits())?;
-        self.insert_single(document).await
-    }
-
-    async fn insert_single(&self, document: EncodedDocument) -> Result<Inserted> {
-        let (id, body) = document.split_id()?;
-        let document = self.new_document(id, &body);
-        let written = self.write_one(&document.id, document.operation()).await;
-        let Updated { version, shard, term, index } = written?;
-        Ok(Inserted { id: document.id, version, shard, term, index })
+        self.untyped().insert_single(document).await
     }
 
     /// Inserts many documents; each succeeds or fails by itself, in the order given.
@@ -298,7 +296,7 @@ impl<T: FromDocument> Database<T> {
             let id = document.metadata()?.id;
             Ok(NewDocument { id, bytes: document.bytes().clone(), has_metadata: true })
         });
-        self.store(documents.collect::<Result<_>>()?).await
+        self.untyped().store(documents.collect::<Result<_>>()?).await
     }
 
     /// Inserts bodies under given or generated ids; each succeeds or fails by itself.
@@ -317,116 +315,12 @@ impl<T: FromDocument> Database<T> {
         bodies: Vec<(Option<DocumentId>, EncodedDocument)>,
     ) -> Result<Vec<Result<Inserted>>> {
         let documents = bodies.into_iter().map(|(id, body)| self.new_document(id, &body));
-        self.store(documents.collect()).await
+        self.untyped().store(documents.collect()).await
     }
 
     fn new_document(&self, id: Option<DocumentId>, body: &EncodedDocument) -> NewDocument {
         let id = id.unwrap_or_else(|| self.router.env().document_id());
         NewDocument { id, bytes: body.bytes().clone(), has_metadata: false }
-    }
-
-    /// Stores new documents, those of all shards at the same time.
-    async fn store(&self, documents: Vec<NewDocument>) -> Result<Vec<Result<Inserted>>> {
-        self.check_name()?;
-        for document in &documents {
-            validate_document_id(document.id.as_str())?;
-        }
-
-        // Find the route before anything is sent, so that an unknown database is one error.
-        let deadline = self.router.deadline(self.timeout);
-        let attempts = attempts_before(self.named);
-        let route = self.router.route(&self.name, deadline).await;
-        route.map_err(|error| attempts.unsent(error))?;
-
-        let batches = self.router.with_route(&self.name, deadline, |route| {
-            let documents = &documents;
-            async move { self.store_by_shard(&route, documents).await }
-        });
-        batches.await.map_err(|error| attempts.unsent(error))
-    }
-
-    /// Sorts documents by shard, cuts them into batches and writes all shards at once.
-    async fn store_by_shard(
-        &self,
-        route: &Arc<Route>,
-        documents: &[NewDocument],
-    ) -> Result<Vec<Result<Inserted>>> {
-        let mut by_shard: BTreeMap<ShardId, Vec<usize>> = BTreeMap::new();
-        for (position, document) in documents.iter().enumerate() {
-            by_shard.entry(shard_of(route, &document.id)?).or_default().push(position);
-        }
-
-        // One task for each shard, which writes its batches one after the other.
-        let (started, timeout) = (self.router.env().instant(), self.timeout);
-        let tasks: Vec<_> = by_shard
-            .into_iter()
-            .map(|(shard, positions)| {
-                let writes = self.batches(documents, &positions);
-                let router = self.router.clone();
-                let database = route.info.id;
-                let deadline = self.router.deadline(self.timeout);
-                let named = self.named;
-                let task = async move {
-                    let mut receipts = Vec::new();
-                    for (number, (positions, operations)) in (1..).zip(writes) {
-                        let name = named.map(|named| (named, number));
-                        let written = if operations.iter().any(WriteOp::is_restore) {
-                            let place = (shard, database);
-                            write_restored(&router, place, operations, timeout, name, started).await
-                        } else {
-                            router.write(shard, database, operations, deadline, name).await
-                        };
-                        receipts.push((positions, written));
-                    }
-                    receipts
-                };
-                (shard, self.router.env().spawn(task))
-            })
-            .collect();
-
-        // Put the results into the order of the documents.
-        let mut results: Vec<Option<Result<Inserted>>> = vec![None; documents.len()];
-        for (shard, task) in tasks {
-            let receipts = task.await.map_err(|stopped| Error::Internal {
-                reason: format!("a write to shard {shard} was stopped: {stopped}"),
-                outcome: Outcome::Unknown,
-            })?;
-            for (positions, written) in receipts {
-                place_results(documents, shard, &positions, written, &mut results)?;
-            }
-        }
-
-        Ok(results
-            .into_iter()
-            .map(|r| r.unwrap_or_else(|| Err(Error::unexpected_response("a shard"))))
-            .collect())
-    }
-
-    /// Cuts one shard's documents into writes of bounded size.
-    fn batches(
-        &self,
-        documents: &[NewDocument],
-        positions: &[usize],
-    ) -> Vec<(Vec<usize>, Vec<WriteOp>)> {
-        let options = self.router.options;
-        let mut batches: Vec<(Vec<usize>, Vec<WriteOp>)> = Vec::new();
-        let mut bytes = 0;
-        for &position in positions {
-            let document = &documents[position];
-            bytes += document.bytes.len();
-            let full = batches.last().is_none_or(|(_, operations)| {
-                operations.len() >= options.batch_operations || bytes > options.batch_bytes
-            });
-            if full {
-                batches.push((Vec::new(), Vec::new()));
-                bytes = document.bytes.len();
-            }
-            if let Some((taken, operations)) = batches.last_mut() {
-                taken.push(position);
-                operations.push(document.operation());
-            }
-        }
-        batches
     }
 
     /// The document with this id, if there is one.
@@ -439,18 +333,9 @@ impl<T: FromDocument> Database<T> {
         self.check_name()?;
         let found = match self.router.get_at_once(&self.name, id) {
             Some(found) => found,
-            None => self.get_from_leader(id).await?,
+            None => self.untyped().get_from_leader(id).await?,
         };
         found.map(|bytes| T::from_document(self.router.received(bytes)?)).transpose()
-    }
-
-    async fn get_from_leader(&self, id: &DocumentId) -> Result<Option<Bytes>> {
-        let deadline = self.router.deadline(self.timeout);
-        let found = self.router.with_route(&self.name, deadline, |route| async move {
-            let shard = shard_of(&route, id)?;
-            self.router.read_single((shard, route.info.id), id, deadline).await
-        });
-        found.await
     }
 
     /// Reads from any replica instead of the leader, if its state is at most `max_age` old.
@@ -530,7 +415,7 @@ impl<T: FromDocument> Database<T> {
     ///
     /// [`Error::InvalidQuery`], [`Error::DatabaseNotFound`], [`Error::Unavailable`].
     pub async fn count(&self, filter: impl Into<Lambda>) -> Result<Count> {
-        Ok(self.count_matching(Some(filter.into().to_text()?), None).await?.value)
+        Ok(self.untyped().count_matching(Some(filter.into().to_text()?), None).await?.value)
     }
 
     /// Returns the plan of a query with this lambda. For a query with a sort or a limit use
@@ -549,7 +434,7 @@ impl<T: FromDocument> Database<T> {
     ///
     /// [`Error::DatabaseNotFound`], [`Error::Unavailable`].
     pub async fn count_all(&self) -> Result<Count> {
-        Ok(self.count_matching(None, None).await?.value)
+        Ok(self.untyped().count_matching(None, None).await?.value)
     }
 
     /// Groups all documents by the value that a lambda returns for each, and computes an aggregate
@@ -587,55 +472,13 @@ impl<T: FromDocument> Database<T> {
         self.group(lambda, Aggregate::Count)
     }
 
-    /// Counts on all shards at once. The age is that of the oldest answer.
-    pub(super) async fn count_matching(
-        &self,
-        filter: Option<String>,
-        max_age: Option<Duration>,
-    ) -> Result<Stale<Count>> {
-        // Compiled here for the error only; the shards compile the text themselves.
-        filter.as_deref().map(|text| self.router.programs().compile(text)).transpose()?;
-
-        let handle = QueryHandle::new(self.router.clone(), self.timeout);
-        let asked = self.ask_all(max_age, Some(&handle), |info| ShardRequest::Count {
-            database: info.id,
-            handle: handle.number(),
-            filter: filter.clone(),
-            deny_full_scan: info.deny_full_scan,
-        });
-
-        let mut sum = 0;
-        let mut parts = Vec::new();
-        let mut age = Duration::ZERO;
-        for ShardAnswer { shard, response, age: old, .. } in asked.await? {
-            handle.ended(shard);
-            let ShardResponse::Count { count, skipped } = response else {
-                return Err(Error::unexpected_response(&format!("shard {shard}")));
-            };
-            sum += count;
-            age = age.max(old);
-            parts.push(skipped);
-        }
-        let skipped = merge_skipped(parts.into_iter());
-        Ok(Stale { value: Count { count: sum, skipped }, age })
-    }
-
     /// The number of documents, and the size of their encoded forms in bytes.
     ///
     /// # Errors
     ///
     /// [`Error::DatabaseNotFound`], [`Error::Unavailable`].
     pub async fn stats(&self) -> Result<ShardStats> {
-        let mut sum = ShardStats::default();
-        let asked = self.ask_all(None, None, |info| ShardRequest::Stats { database: info.id });
-        for ShardAnswer { shard, response, .. } in asked.await? {
-            let ShardResponse::Stats(stats) = response else {
-                return Err(Error::unexpected_response(&format!("shard {shard}")));
-            };
-            sum.documents += stats.documents;
-            sum.bytes += stats.bytes;
-        }
-        Ok(sum)
+        self.untyped().sum_stats().await
     }
 
     /// Changes the top-level fields of a document; the other fields stay. The patch is a value with
@@ -709,21 +552,214 @@ impl<T: FromDocument> Database<T> {
     fn change(&self, id: &DocumentId, change: Change) -> WriteOne<T> {
         WriteOne::new(self.typed(), id, change)
     }
+}
 
-    pub(super) async fn write_one(&self, id: &DocumentId, operation: WriteOp) -> Result<Updated> {
-        validate_document_id(id.as_str())?;
-        self.check_name()?;
-        let deadline = self.router.deadline(self.timeout);
-        let written = self.router.with_route(&self.name, deadline, |route| {
-            let operation = operation.clone();
-            async move {
-                let place = (shard_of(&route, id)?, route.info.id);
-                self.router.write_single(place, operation, deadline, self.named).await
+/// The requests themselves. They return boxed futures, because the body of an `async fn` is
+/// compiled again in every crate that awaits it.
+impl Database {
+    #[inline(never)]
+    fn insert_single(&self, document: EncodedDocument) -> BoxFuture<'_, Result<Inserted>> {
+        Box::pin(async move {
+            let (id, body) = document.split_id()?;
+            let document = self.new_document(id, &body);
+            let written = self.write_one(&document.id, document.operation()).await;
+            let Updated { version, shard, term, index } = written?;
+            Ok(Inserted { id: document.id, version, shard, term, index })
+        })
+    }
+
+    /// Stores new documents, those of all shards at the same time.
+    #[inline(never)]
+    fn store(&self, documents: Vec<NewDocument>) -> BoxFuture<'_, Result<Vec<Result<Inserted>>>> {
+        Box::pin(async move {
+            self.check_name()?;
+            for document in &documents {
+                validate_document_id(document.id.as_str())?;
             }
-        });
 
-        let attempts = attempts_before(self.named);
-        written.await.map_err(|error| attempts.unsent(error))?
+            // Find the route before anything is sent, so that an unknown database is one error.
+            let deadline = self.router.deadline(self.timeout);
+            let attempts = attempts_before(self.named);
+            let route = self.router.route(&self.name, deadline).await;
+            route.map_err(|error| attempts.unsent(error))?;
+
+            let batches = self.router.with_route(&self.name, deadline, |route| {
+                let documents = &documents;
+                async move { self.store_by_shard(&route, documents).await }
+            });
+            batches.await.map_err(|error| attempts.unsent(error))
+        })
+    }
+
+    /// Sorts documents by shard, cuts them into batches and writes all shards at once.
+    async fn store_by_shard(
+        &self,
+        route: &Arc<Route>,
+        documents: &[NewDocument],
+    ) -> Result<Vec<Result<Inserted>>> {
+        let mut by_shard: SortedMap<ShardId, Vec<usize>> = SortedMap::new();
+        for (position, document) in documents.iter().enumerate() {
+            by_shard.entry(shard_of(route, &document.id)?).or_default().push(position);
+        }
+
+        // One task for each shard, which writes its batches one after the other.
+        let (started, timeout) = (self.router.env().instant(), self.timeout);
+        let tasks: Vec<_> = by_shard
+            .into_iter()
+            .map(|(shard, positions)| {
+                let writes = self.batches(documents, &positions);
+                let router = self.router.clone();
+                let database = route.info.id;
+                let deadline = self.router.deadline(self.timeout);
+                let named = self.named;
+                let task = async move {
+                    let mut receipts = Vec::new();
+                    for (number, (positions, operations)) in (1..).zip(writes) {
+                        let name = named.map(|named| (named, number));
+                        let written = if operations.iter().any(WriteOp::is_restore) {
+                            let place = (shard, database);
+                            write_restored(&router, place, operations, timeout, name, started).await
+                        } else {
+                            router.write(shard, database, operations, deadline, name).await
+                        };
+                        receipts.push((positions, written));
+                    }
+                    receipts
+                };
+                (shard, self.router.env().spawn(task))
+            })
+            .collect();
+
+        // Put the results into the order of the documents.
+        let mut results: Vec<Option<Result<Inserted>>> = vec![None; documents.len()];
+        for (shard, task) in tasks {
+            let receipts = task.await.map_err(|stopped| Error::Internal {
+                reason: format!("a write to shard {shard} was stopped: {stopped}"),
+                outcome: Outcome::Unknown,
+            })?;
+            for (positions, written) in receipts {
+                place_results(documents, shard, &positions, written, &mut results)?;
+            }
+        }
+
+        Ok(results
+            .into_iter()
+            .map(|r| r.unwrap_or_else(|| Err(Error::unexpected_response("a shard"))))
+            .collect())
+    }
+
+    /// Cuts one shard's documents into writes of bounded size.
+    fn batches(
+        &self,
+        documents: &[NewDocument],
+        positions: &[usize],
+    ) -> Vec<(Vec<usize>, Vec<WriteOp>)> {
+        let options = self.router.options;
+        let mut batches: Vec<(Vec<usize>, Vec<WriteOp>)> = Vec::new();
+        let mut bytes = 0;
+        for &position in positions {
+            let document = &documents[position];
+            bytes += document.bytes.len();
+            let full = batches.last().is_none_or(|(_, operations)| {
+                operations.len() >= options.batch_operations || bytes > options.batch_bytes
+            });
+            if full {
+                batches.push((Vec::new(), Vec::new()));
+                bytes = document.bytes.len();
+            }
+            if let Some((taken, operations)) = batches.last_mut() {
+                taken.push(position);
+                operations.push(document.operation());
+            }
+        }
+        batches
+    }
+
+    #[inline(never)]
+    fn get_from_leader<'a>(&'a self, id: &'a DocumentId) -> BoxFuture<'a, Result<Option<Bytes>>> {
+        Box::pin(async move {
+            let deadline = self.router.deadline(self.timeout);
+            let found = self.router.with_route(&self.name, deadline, |route| async move {
+                let shard = shard_of(&route, id)?;
+                self.router.read_single((shard, route.info.id), id, deadline).await
+            });
+            found.await
+        })
+    }
+
+    /// Counts on all shards at once. The age is that of the oldest answer.
+    #[inline(never)]
+    pub(super) fn count_matching(
+        &self,
+        filter: Option<String>,
+        max_age: Option<Duration>,
+    ) -> BoxFuture<'_, Result<Stale<Count>>> {
+        Box::pin(async move {
+            // Compiled here for the error only; the shards compile the text themselves.
+            filter.as_deref().map(|text| self.router.programs().compile(text)).transpose()?;
+
+            let handle = QueryHandle::new(self.router.clone(), self.timeout);
+            let asked = self.ask_all(max_age, Some(&handle), |info| ShardRequest::Count {
+                database: info.id,
+                handle: handle.number(),
+                filter: filter.clone(),
+                deny_full_scan: info.deny_full_scan,
+            });
+
+            let mut sum = 0;
+            let mut parts = Vec::new();
+            let mut age = Duration::ZERO;
+            for ShardAnswer { shard, response, age: old, .. } in asked.await? {
+                handle.ended(shard);
+                let ShardResponse::Count { count, skipped } = response else {
+                    return Err(Error::unexpected_response(&format!("shard {shard}")));
+                };
+                sum += count;
+                age = age.max(old);
+                parts.push(skipped);
+            }
+            let skipped = merge_skipped(parts.into_iter());
+            Ok(Stale { value: Count { count: sum, skipped }, age })
+        })
+    }
+
+    #[inline(never)]
+    fn sum_stats(&self) -> BoxFuture<'_, Result<ShardStats>> {
+        Box::pin(async move {
+            let mut sum = ShardStats::default();
+            let asked = self.ask_all(None, None, |info| ShardRequest::Stats { database: info.id });
+            for ShardAnswer { shard, response, .. } in asked.await? {
+                let ShardResponse::Stats(stats) = response else {
+                    return Err(Error::unexpected_response(&format!("shard {shard}")));
+                };
+                sum.documents += stats.documents;
+                sum.bytes += stats.bytes;
+            }
+            Ok(sum)
+        })
+    }
+
+    #[inline(never)]
+    pub(super) fn write_one<'a>(
+        &'a self,
+        id: &'a DocumentId,
+        operation: WriteOp,
+    ) -> BoxFuture<'a, Result<Updated>> {
+        Box::pin(async move {
+            validate_document_id(id.as_str())?;
+            self.check_name()?;
+            let deadline = self.router.deadline(self.timeout);
+            let written = self.router.with_route(&self.name, deadline, |route| {
+                let operation = operation.clone();
+                async move {
+                    let place = (shard_of(&route, id)?, route.info.id);
+                    self.router.write_single(place, operation, deadline, self.named).await
+                }
+            });
+
+            let attempts = attempts_before(self.named);
+            written.await.map_err(|error| attempts.unsent(error))?
+        })
     }
 }
 

@@ -17,6 +17,7 @@ use super::query_handle::QueryHandle;
 use super::scatter::ShardAnswer;
 use crate::protocol::{Order, Query, ShardRequest, ShardResponse};
 use crate::query::{Lambda, Parameters, PlanTree};
+use crate::transport::BoxFuture;
 use crate::types::{Error, Result, Value};
 
 /// A query that has not started yet. Set its options, then await it for a [`Cursor`].
@@ -119,9 +120,12 @@ impl<T: FromDocument> Find<T> {
     /// which the lambda raises an error is skipped.
     pub fn select(mut self, lambda: impl Into<Lambda>) -> Select {
         self.query.select = Some(self.parameters.take(lambda.into()));
+        Select { find: self.untyped(), read: Ok }
+    }
+
+    pub(super) fn untyped(self) -> Find<Document> {
         let Find { database, query, skip, limit, max_age, parameters } = self;
-        let find = Find { database: database.typed(), query, skip, limit, max_age, parameters };
-        Select { find, read: Ok }
+        Find { database: database.untyped(), query, skip, limit, max_age, parameters }
     }
 
     /// Returns the plan of the query without running it: the steps of the client, and below them
@@ -158,7 +162,7 @@ impl<T: FromDocument> Find<T> {
     /// # Ok::<(), Box<dyn std::error::Error>>(())
     /// ```
     pub async fn explain(self) -> Result<PlanTree> {
-        self.explain_with(false).await
+        self.untyped().explain_with(false).await
     }
 
     /// Runs the query on every shard and returns its plan with measurements: how many entries and
@@ -190,27 +194,36 @@ impl<T: FromDocument> Find<T> {
     /// # Ok::<(), Box<dyn std::error::Error>>(())
     /// ```
     pub async fn analyze(self) -> Result<PlanTree> {
-        self.explain_with(true).await
+        self.untyped().explain_with(true).await
     }
 
-    async fn explain_with(mut self, analyze: bool) -> Result<PlanTree> {
-        self.prepare()?;
-        let handle = QueryHandle::new(self.database.router().clone(), self.database.timeout());
-        let asked = self.database.ask_all(None, Some(&handle), |info| ShardRequest::Explain {
-            database: info.id,
-            handle: handle.number(),
-            query: Query { deny_full_scan: info.deny_full_scan, ..self.query.clone() },
-            analyze,
-        });
-        let mut parts = Vec::new();
-        for ShardAnswer { shard, response, .. } in asked.await? {
-            handle.ended(shard);
-            match response {
-                ShardResponse::Explained(tree) => parts.push((shard, tree)),
-                _ => return Err(Error::unexpected_response(&format!("shard {shard}"))),
+    async fn run(self) -> Result<Cursor<T>> {
+        Ok(Cursor::new(self.untyped().merge().await?))
+    }
+}
+
+impl Find<Document> {
+    #[inline(never)]
+    fn explain_with(mut self, analyze: bool) -> BoxFuture<'static, Result<PlanTree>> {
+        Box::pin(async move {
+            self.prepare()?;
+            let handle = QueryHandle::new(self.database.router().clone(), self.database.timeout());
+            let asked = self.database.ask_all(None, Some(&handle), |info| ShardRequest::Explain {
+                database: info.id,
+                handle: handle.number(),
+                query: Query { deny_full_scan: info.deny_full_scan, ..self.query.clone() },
+                analyze,
+            });
+            let mut parts = Vec::new();
+            for ShardAnswer { shard, response, .. } in asked.await? {
+                handle.ended(shard);
+                match response {
+                    ShardResponse::Explained(tree) => parts.push((shard, tree)),
+                    _ => return Err(Error::unexpected_response(&format!("shard {shard}"))),
+                }
             }
-        }
-        Ok(explain::merged(&self.query, self.skip, self.limit, parts))
+            Ok(explain::merged(&self.query, self.skip, self.limit, parts))
+        })
     }
 
     /// Puts the values of the parameters into the lambdas.
@@ -234,44 +247,37 @@ impl<T: FromDocument> Find<T> {
         Ok(())
     }
 
-    async fn start(mut self) -> Result<(Database<T>, StartedQuery)> {
-        self.prepare()?;
-        let descending = self.query.order.as_ref().is_some_and(|order| order.descending);
-        let query = self.query;
-        let timeout = self.database.timeout();
-        let handle = QueryHandle::new(self.database.router().clone(), timeout);
-        let asked =
-            self.database.ask_all(self.max_age, Some(&handle), |info| ShardRequest::Query {
-                database: info.id,
-                handle: handle.number(),
-                query: Query { deny_full_scan: info.deny_full_scan, ..query.clone() },
-            });
-
-        let mut pages = Vec::new();
-        let mut age = Duration::ZERO;
-        for ShardAnswer { shard, response, age: old, at } in asked.await? {
-            age = age.max(old);
-            match response {
-                ShardResponse::Page(page) => pages.push((shard, at, page)),
-                _ => return Err(Error::unexpected_response(&format!("shard {shard}"))),
-            }
-        }
-
-        let skip = self.skip;
-        let limit = self.limit;
-        let start = StartedQuery { handle, descending, skip, limit, timeout, age, pages };
-        Ok((self.database, start))
-    }
-
     /// Starts the query and returns its rows as the shards send them.
-    pub(super) async fn merge(self) -> Result<Merge> {
-        let (database, start) = self.start().await?;
-        Merge::new(database.router().clone(), start)
-    }
+    #[inline(never)]
+    pub(super) fn merge(mut self) -> BoxFuture<'static, Result<Merge>> {
+        Box::pin(async move {
+            self.prepare()?;
+            let descending = self.query.order.as_ref().is_some_and(|order| order.descending);
+            let query = self.query;
+            let timeout = self.database.timeout();
+            let handle = QueryHandle::new(self.database.router().clone(), timeout);
+            let asked =
+                self.database.ask_all(self.max_age, Some(&handle), |info| ShardRequest::Query {
+                    database: info.id,
+                    handle: handle.number(),
+                    query: Query { deny_full_scan: info.deny_full_scan, ..query.clone() },
+                });
 
-    async fn run(self) -> Result<Cursor<T>> {
-        let (database, start) = self.start().await?;
-        Cursor::new(database.router().clone(), start)
+            let mut pages = Vec::new();
+            let mut age = Duration::ZERO;
+            for ShardAnswer { shard, response, age: old, at } in asked.await? {
+                age = age.max(old);
+                match response {
+                    ShardResponse::Page(page) => pages.push((shard, at, page)),
+                    _ => return Err(Error::unexpected_response(&format!("shard {shard}"))),
+                }
+            }
+
+            let skip = self.skip;
+            let limit = self.limit;
+            let start = StartedQuery { handle, descending, skip, limit, timeout, age, pages };
+            Merge::new(self.database.router().clone(), start)
+        })
     }
 }
 
@@ -330,8 +336,7 @@ impl<V> Select<V> {
     }
 
     async fn run(self) -> Result<SelectedCursor<V>> {
-        let (database, start) = self.find.start().await?;
-        SelectedCursor::new(database.router().clone(), start, self.read)
+        Ok(SelectedCursor::new(self.find.merge().await?, self.read))
     }
 }
 

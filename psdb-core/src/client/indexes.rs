@@ -8,7 +8,6 @@
 //! **See also:** `query::plan` for which queries use an index, `worker::index_builder` for building
 //! one.
 
-use std::collections::BTreeMap;
 use std::future::{Future, IntoFuture};
 use std::pin::Pin;
 use std::time::Duration;
@@ -21,6 +20,7 @@ use crate::protocol::{
     DatabaseInfo, IndexDefinition, IndexState, MasterRequest, MasterResponse, ShardRequest,
     ShardResponse,
 };
+use crate::sorted::SortedMap;
 use crate::types::{Error, IndexName, Outcome, Result};
 
 /// The first pause before the shards are asked again whether an index is ready.
@@ -224,8 +224,10 @@ impl<T: FromDocument> Database<T> {
         };
 
         // Ask every shard how far its parts are.
-        let mut statuses = BTreeMap::new();
-        let asked = self.ask_all(None, None, |info| ShardRequest::Indexes { database: info.id });
+        let mut statuses = SortedMap::new();
+        let database = self.untyped();
+        let asked =
+            database.ask_all(None, None, |info| ShardRequest::Indexes { database: info.id });
         for ShardAnswer { shard, response, .. } in asked.await? {
             match response {
                 ShardResponse::Indexes(indexes) => statuses.insert(shard, indexes),
@@ -283,11 +285,11 @@ impl<T: FromDocument> Database<T> {
     /// Sends the masters a change of the database, and stores the database they return.
     async fn change_indexes(
         &self,
-        request: impl Fn(crate::types::RequestId) -> MasterRequest,
+        request: impl Fn(crate::types::RequestId) -> MasterRequest + Sync,
     ) -> Result<DatabaseInfo> {
         self.check_name()?;
         let deadline = self.router().deadline(self.timeout());
-        match self.router().command_masters_once(request, deadline, self.named()).await? {
+        match self.router().command_masters_once(&request, deadline, self.named()).await? {
             MasterResponse::Database(info) => {
                 self.router().learn(info.clone());
                 Ok(info)

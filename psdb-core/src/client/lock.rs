@@ -105,11 +105,11 @@ impl Client {
 
     async fn change_lock(
         &self,
-        request: impl Fn(RequestId) -> LockRequest,
+        request: impl Fn(RequestId) -> LockRequest + Sync,
     ) -> Result<LockResponse> {
         let deadline = self.router.deadline(self.timeout);
         let request = |id| MasterRequest::Lock(request(id));
-        match self.router.command_masters_once(request, deadline, self.named).await? {
+        match self.router.command_masters_once(&request, deadline, self.named).await? {
             MasterResponse::Lock(response) => Ok(response),
             _ => Err(Error::unexpected_response("the masters")),
         }

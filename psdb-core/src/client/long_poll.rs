@@ -19,6 +19,7 @@ use std::time::Duration;
 use super::router::RouterCore;
 use crate::env::Instant;
 use crate::protocol::{ShardRequest, ShardResponse};
+use crate::transport::BoxFuture;
 use crate::transport::leader_caller::ATTEMPT;
 use crate::types::{Address, Error, Outcome, Result, ShardId};
 
@@ -48,73 +49,82 @@ impl RouterCore {
 
     /// Asks the leader of a shard, or, with `max_age`, any replica whose state is at most that old,
     /// and waits for the answer.
-    pub(super) async fn ask(
-        &self,
+    #[inline(never)]
+    pub(super) fn ask<'a>(
+        &'a self,
         shard: ShardId,
-        request: &ShardRequest,
+        request: &'a ShardRequest,
         max_age: Option<Duration>,
         deadline: Instant,
-    ) -> Result<ReplicaAnswer> {
-        loop {
-            let begun = self.env().instant();
-            let answer = match max_age {
-                Some(max_age) => self.ask_any_replica(shard, request, max_age, deadline).await?,
-                None => self.ask_leader(shard, request, deadline).await?,
-            };
-            let (ShardResponse::Working { cursor }, Some((_, handle))) =
-                (&answer.response, request.query())
-            else {
-                return Ok(answer);
-            };
+    ) -> BoxFuture<'a, Result<ReplicaAnswer>> {
+        Box::pin(async move {
+            loop {
+                let begun = self.env().instant();
+                let answer = match max_age {
+                    Some(max_age) => {
+                        self.ask_any_replica(shard, request, max_age, deadline).await?
+                    }
+                    None => self.ask_leader(shard, request, deadline).await?,
+                };
+                let (ShardResponse::Working { cursor }, Some((_, handle))) =
+                    (&answer.response, request.query())
+                else {
+                    return Ok(answer);
+                };
 
-            match self.ask_next_page(shard, &answer.at, (handle, *cursor), deadline).await {
-                // A count is as old as the state that was counted, so the time of counting is
-                // added. The age of a cursor is that at its beginning.
-                Ok(response @ ShardResponse::Count { .. }) if max_age.is_some() => {
-                    let age = answer.age + self.env().instant().elapsed_since(begun);
-                    return Ok(ReplicaAnswer { response, age, ..answer });
+                match self.ask_next_page(shard, &answer.at, (handle, *cursor), deadline).await {
+                    // A count is as old as the state that was counted, so the time of counting is
+                    // added. The age of a cursor is that at its beginning.
+                    Ok(response @ ShardResponse::Count { .. }) if max_age.is_some() => {
+                        let age = answer.age + self.env().instant().elapsed_since(begun);
+                        return Ok(ReplicaAnswer { response, age, ..answer });
+                    }
+                    Ok(response) => return Ok(ReplicaAnswer { response, ..answer }),
+                    // The replica is gone, and its partial result too: start again on another one.
+                    Err(Error::Unavailable { .. } | Error::CursorExpired { .. })
+                        if !self.has_passed(deadline) => {}
+                    Err(error) => return Err(error),
                 }
-                Ok(response) => return Ok(ReplicaAnswer { response, ..answer }),
-                // The replica is gone, and its partial result too: start again on another one.
-                Err(Error::Unavailable { .. } | Error::CursorExpired { .. })
-                    if !self.has_passed(deadline) => {}
-                Err(error) => return Err(error),
             }
-        }
+        })
     }
 
     /// Requests the next page of a query from the replica that runs it, and waits for the page.
-    pub(super) async fn ask_next_page(
-        &self,
+    #[inline(never)]
+    pub(super) fn ask_next_page<'a>(
+        &'a self,
         shard: ShardId,
-        at: &Address,
+        at: &'a Address,
         (handle, mut cursor): (u64, u64),
         deadline: Instant,
-    ) -> Result<ShardResponse> {
-        let time_limit = self.time_left(deadline);
-        let mut last_answer_at = self.env().instant();
-        loop {
-            let request = ShardRequest::NextPage { handle, cursor };
-            match self.ask_replica(shard, at, &request, deadline).await {
-                Ok(ShardResponse::Working { cursor: next }) if !self.has_passed(deadline) => {
-                    cursor = next;
-                    last_answer_at = self.env().instant();
+    ) -> BoxFuture<'a, Result<ShardResponse>> {
+        Box::pin(async move {
+            let time_limit = self.time_left(deadline);
+            let mut last_answer_at = self.env().instant();
+            loop {
+                let request = ShardRequest::NextPage { handle, cursor };
+                match self.ask_replica(shard, at, &request, deadline).await {
+                    Ok(ShardResponse::Working { cursor: next }) if !self.has_passed(deadline) => {
+                        cursor = next;
+                        last_answer_at = self.env().instant();
+                    }
+                    Ok(ShardResponse::Working { .. }) => break,
+                    // The replica answered recently. So it did not fail: the deadline was too
+                    // short.
+                    Err(Error::Unavailable { .. })
+                        if self.has_passed(deadline)
+                            && self.env().instant().elapsed_since(last_answer_at) < ATTEMPT =>
+                    {
+                        break;
+                    }
+                    answer => return answer,
                 }
-                Ok(ShardResponse::Working { .. }) => break,
-                // The replica answered recently. So it did not fail: the deadline was too short.
-                Err(Error::Unavailable { .. })
-                    if self.has_passed(deadline)
-                        && self.env().instant().elapsed_since(last_answer_at) < ATTEMPT =>
-                {
-                    break;
-                }
-                answer => return answer,
             }
-        }
-        Err(Error::DeadlineExceeded {
-            what: format!("shard {shard}"),
-            after: time_limit,
-            outcome: Outcome::NotApplied,
+            Err(Error::DeadlineExceeded {
+                what: format!("shard {shard}"),
+                after: time_limit,
+                outcome: Outcome::NotApplied,
+            })
         })
     }
 }

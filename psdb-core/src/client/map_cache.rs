@@ -5,13 +5,13 @@
 //!
 //! Invariant: a map is never replaced by one of an earlier epoch.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use crate::env::Instant;
 use crate::env::lock::{Mutex, rank};
 use crate::protocol::DatabaseInfo;
 use crate::sharding::{HashRing, Placement, ShardMap, document_ring};
+use crate::sorted::{SortedMap, SortedSet};
 use crate::types::{Address, DatabaseId, DocumentId, ShardId};
 
 /// A database, and the ring that maps its documents to shards.
@@ -43,7 +43,7 @@ impl Route {
 #[derive(Default)]
 pub(super) struct MapCache {
     map: Mutex<Arc<ShardMap>, rank::ClientMap>,
-    routes: Mutex<BTreeMap<String, Arc<Route>>, rank::Routes>,
+    routes: Mutex<SortedMap<String, Arc<Route>>, rank::Routes>,
 }
 
 impl MapCache {
@@ -59,7 +59,7 @@ impl MapCache {
     }
 
     /// The addresses of all workers in the map.
-    pub(super) fn workers(&self) -> BTreeSet<Address> {
+    pub(super) fn workers(&self) -> SortedSet<Address> {
         let map = self.map.lock().clone();
         map.shards.values().flat_map(Placement::addresses).collect()
     }

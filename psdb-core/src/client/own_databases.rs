@@ -30,7 +30,7 @@ impl Client {
             deny_full_scan: false,
         };
         let deadline = self.router.deadline(self.timeout);
-        match self.router.command_masters_once(request, deadline, None).await {
+        match self.router.command_masters_once(&request, deadline, None).await {
             Ok(MasterResponse::Database(info)) => self.router.learn(info),
             Ok(_) => return Err(Error::unexpected_response("the masters")),
             Err(Error::DatabaseExists { .. }) => {}

@@ -20,6 +20,7 @@ use super::document::{Document, FromDocument};
 use super::find::{Find, Select};
 use super::page_token::{LIFETIME, PageToken, fingerprint};
 use crate::protocol::{After, SkippedDocuments};
+use crate::transport::BoxFuture;
 use crate::types::{Error, Result, Timestamp, Value};
 
 /// The most bytes of results on one page. A page that reaches this ends early.
@@ -123,7 +124,29 @@ impl<T: FromDocument, U> FindPage<T, U> {
     }
 
     async fn read(self) -> Result<ResultPage<U>> {
-        let FindPage { mut find, size, token, result } = self;
+        let page = read_items(self.find.untyped(), self.size, self.token).await?;
+        let ResultPage { results, next_token, skipped } = page;
+        let results = results.into_iter().map(self.result).collect::<Result<_>>()?;
+        Ok(ResultPage { results, next_token, skipped })
+    }
+}
+
+impl<T: FromDocument + Send + 'static, U: Send + 'static> IntoFuture for FindPage<T, U> {
+    type Output = Result<ResultPage<U>>;
+    type IntoFuture = Pin<Box<dyn Future<Output = Self::Output> + Send>>;
+
+    fn into_future(self) -> Self::IntoFuture {
+        Box::pin(self.read())
+    }
+}
+
+#[inline(never)]
+fn read_items(
+    mut find: Find<Document>,
+    size: u64,
+    token: Option<String>,
+) -> BoxFuture<'static, Result<ResultPage<Item>>> {
+    Box::pin(async move {
         if size == 0 {
             return Err(Error::InvalidRequest {
                 reason: "a page of 0 results; ask for 1 or more".into(),
@@ -167,18 +190,9 @@ impl<T: FromDocument, U> FindPage<T, U> {
         };
 
         let skipped = merge.skipped();
-        let results = items.into_iter().map(|(_, item)| result(item)).collect::<Result<_>>()?;
+        let results = items.into_iter().map(|(_, item)| item).collect();
         Ok(ResultPage { results, next_token, skipped })
-    }
-}
-
-impl<T: FromDocument + Send + 'static, U: Send + 'static> IntoFuture for FindPage<T, U> {
-    type Output = Result<ResultPage<U>>;
-    type IntoFuture = Pin<Box<dyn Future<Output = Self::Output> + Send>>;
-
-    fn into_future(self) -> Self::IntoFuture {
-        Box::pin(self.read())
-    }
+    })
 }
 
 /// Results with their sort keys.

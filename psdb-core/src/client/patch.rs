@@ -51,6 +51,10 @@ impl Patch {
 /// `TypeId` would need `S: 'static`, so this compares the names of types. Their form may change
 /// with the compiler, so the compiler also supplies the names to compare with.
 fn is_plain_text<S: ?Sized>() -> bool {
+    names_plain_text(type_name::<S>())
+}
+
+fn names_plain_text(mut name: &'static str) -> bool {
     let pointers = [
         type_name::<&str>(),
         type_name::<&mut str>(),
@@ -68,7 +72,6 @@ fn is_plain_text<S: ?Sized>() -> bool {
         inside.min_by_key(|inside| inside.len())
     };
 
-    let mut name = type_name::<S>();
     while let Some(inside) = pointee(name) {
         name = inside;
     }

@@ -6,7 +6,6 @@
 //! this request is lost, a shard stops by itself when the client has not asked for the answer for
 //! some seconds, and deletes the cursor when it was idle for long.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -15,6 +14,7 @@ use super::router::Router;
 use crate::env::lock::{Mutex, rank};
 use crate::env::request::query_handle;
 use crate::protocol::ShardRequest;
+use crate::sorted::SortedMap;
 use crate::types::{Address, ShardId};
 
 /// A running query.
@@ -22,7 +22,7 @@ pub(super) struct QueryHandle {
     router: Arc<Router>,
     timeout: Duration,
     number: u64,
-    shards: Mutex<BTreeMap<ShardId, Responder>, rank::QueryShards>,
+    shards: Mutex<SortedMap<ShardId, Responder>, rank::QueryShards>,
 }
 
 /// Which replica answers a query on a shard.

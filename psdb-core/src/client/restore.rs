@@ -13,7 +13,6 @@
 //!
 //! Invariant: a restore that succeeds leaves exactly the documents of the backup.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::future::{Future, IntoFuture};
 use std::path::{Path, PathBuf};
 use std::pin::Pin;
@@ -39,6 +38,7 @@ use crate::protocol::{
     DatabaseTotals, MasterRequest, MasterResponse, SavedUsers, WriteOp, WriteReceipt,
 };
 use crate::query::id_of;
+use crate::sorted::{SortedMap, SortedSet};
 use crate::types::{DatabaseId, DocumentId, Error, Result, ShardId, validate_database_name};
 
 /// How many bytes of documents are read and written at once.
@@ -224,7 +224,7 @@ impl Restore {
             let found = manifest.databases.iter().find(|database| database.name == *name);
             found.ok_or_else(|| Error::DatabaseNotFound { name: name.clone() })
         };
-        let mut named = BTreeSet::new();
+        let mut named = SortedSet::new();
         self.databases.iter().filter(|name| named.insert(*name)).map(find).collect()
     }
 
@@ -268,7 +268,7 @@ impl Restore {
             shards: Some(shards),
             deny_full_scan: saved.deny_full_scan,
         };
-        match router.command_masters_once(request, deadline, None).await {
+        match router.command_masters_once(&request, deadline, None).await {
             Ok(MasterResponse::Database(info)) => {
                 let id = info.id;
                 router.learn(info);
@@ -320,9 +320,9 @@ impl Restore {
     }
 
     /// The new databases, by the ids that they had in the backup.
-    async fn targets(&self, databases: &[&SavedDatabase]) -> Result<BTreeMap<DatabaseId, Target>> {
+    async fn targets(&self, databases: &[&SavedDatabase]) -> Result<SortedMap<DatabaseId, Target>> {
         let router = &self.client.router;
-        let mut targets = BTreeMap::new();
+        let mut targets = SortedMap::new();
         for database in databases {
             let deadline = router.deadline(self.client.timeout);
             targets.insert(database.totals.database, router.route(&database.name, deadline).await?);
@@ -346,11 +346,11 @@ impl Restore {
     /// Writes documents to the shards where they now belong.
     async fn write(
         &self,
-        targets: &BTreeMap<DatabaseId, Target>,
+        targets: &SortedMap<DatabaseId, Target>,
         blocks: Vec<(DatabaseId, Vec<Bytes>)>,
         started: Instant,
     ) -> Result<()> {
-        let mut by_shard: BTreeMap<(ShardId, DatabaseId), Vec<Bytes>> = BTreeMap::new();
+        let mut by_shard: SortedMap<(ShardId, DatabaseId), Vec<Bytes>> = SortedMap::new();
         for (database, documents) in blocks {
             let target = &targets[&database];
             for document in documents {
@@ -453,7 +453,7 @@ type Target = Arc<Route>;
 /// Notes which databases get the documents.
 async fn note_targets(
     unfinished: &mut UnfinishedRestore,
-    targets: &BTreeMap<DatabaseId, Target>,
+    targets: &SortedMap<DatabaseId, Target>,
 ) -> Result<()> {
     let ids: Vec<DatabaseId> = targets.values().map(|target| target.info.id).collect();
     let note = &mut unfinished.note;

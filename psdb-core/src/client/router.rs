@@ -233,19 +233,23 @@ impl RouterCore {
         })
     }
 
-    async fn call_masters(
-        &self,
-        request: &MasterRequest,
+    #[inline(never)]
+    fn call_masters<'a>(
+        &'a self,
+        request: &'a MasterRequest,
         deadline: Instant,
-        attempts: &mut Attempts,
-    ) -> Result<MasterResponse> {
-        let what = "the masters";
-        let service = Service::Master;
-        let target = Target { what, service, group: GroupId::METADATA };
-        let mut candidates = self.masters.lock().clone();
-        // Workers know the current masters, even when all those that this client knows are gone.
-        candidates.extend(self.cache.workers());
-        self.caller.call_knowing(target, &candidates, request, deadline, attempts).await
+        attempts: &'a mut Attempts,
+    ) -> BoxFuture<'a, Result<MasterResponse>> {
+        Box::pin(async move {
+            let what = "the masters";
+            let service = Service::Master;
+            let target = Target { what, service, group: GroupId::METADATA };
+            let mut candidates = self.masters.lock().clone();
+            // Workers know the current masters, even when all those that this client knows are
+            // gone.
+            candidates.extend(self.cache.workers());
+            self.caller.call_knowing(target, &candidates, request, deadline, attempts).await
+        })
     }
 
     /// The id of a write to the masters.
@@ -272,84 +276,109 @@ impl RouterCore {
 
     /// Sends the masters a request that changes something, and applies it once: also when they no
     /// longer know this client's session.
-    pub(super) async fn command_masters_once(
-        &self,
-        request: impl Fn(RequestId) -> MasterRequest,
+    #[inline(never)]
+    pub(super) fn command_masters_once<'a>(
+        &'a self,
+        request: &'a (dyn Fn(RequestId) -> MasterRequest + Sync),
         deadline: Instant,
         named: Option<NamedRequest>,
-    ) -> Result<MasterResponse> {
-        let mut attempts = attempts_before(named);
-        let mut id = self.masters_write_id(named);
-        let mut is_renewed = false;
-        loop {
-            let request = request(id.request);
-            let answer = self.command_masters(&id.message(&request), deadline, &mut attempts).await;
-            match answer {
-                // The first refusal only means that the masters do not know this client (any more).
-                // Their answers have no log index, so the client could not observe one before.
-                Err(Error::SessionEvicted { horizon, .. })
-                    if !is_renewed && !attempts.uncertain =>
-                {
-                    is_renewed = true;
-                    id.renew(horizon);
-                }
-                Err(Error::SessionEvicted { .. }) if let Some(age) = id.take_age() => {
-                    let request = MasterRequest::IndexBefore { age };
-                    let observed = self.ask_masters(&request, deadline).await;
-                    if let Ok(MasterResponse::Index(index)) = require_answer(observed, &attempts)? {
-                        id.request.observed = index;
+    ) -> BoxFuture<'a, Result<MasterResponse>> {
+        Box::pin(async move {
+            let mut attempts = attempts_before(named);
+            let mut id = self.masters_write_id(named);
+            let mut is_renewed = false;
+            loop {
+                let request = request(id.request);
+                let answer =
+                    self.command_masters(&id.message(&request), deadline, &mut attempts).await;
+                match answer {
+                    // The first refusal only means that the masters do not know this client (any
+                    // more). Their answers have no log index, so the client could not observe one
+                    // before.
+                    Err(Error::SessionEvicted { horizon, .. })
+                        if !is_renewed && !attempts.uncertain =>
+                    {
+                        is_renewed = true;
+                        id.renew(horizon);
                     }
+                    Err(Error::SessionEvicted { .. }) if let Some(age) = id.take_age() => {
+                        let request = MasterRequest::IndexBefore { age };
+                        let observed = self.ask_masters(&request, deadline).await;
+                        if let Ok(MasterResponse::Index(index)) =
+                            require_answer(observed, &attempts)?
+                        {
+                            id.request.observed = index;
+                        }
+                    }
+                    answer => return answer,
                 }
-                answer => return answer,
             }
-        }
+        })
     }
 
     /// The route to a database; waits while the database is being created.
     pub(super) async fn route(&self, name: &str, deadline: Instant) -> Result<Arc<Route>> {
-        if let Some(route) = self.cache.route(name) {
-            return Ok(route);
+        match self.cache.route(name) {
+            Some(route) => Ok(route),
+            None => self.fetch_route(name, deadline).await,
         }
-        loop {
-            let request = MasterRequest::GetDatabase { name: name.to_owned() };
-            match self.ask_masters(&request, deadline).await? {
-                MasterResponse::Database(info) if info.state != DatabaseState::Creating => {
-                    return Ok(self.cache.put_route(info, self.env.instant()));
+    }
+
+    #[inline(never)]
+    fn fetch_route<'a>(
+        &'a self,
+        name: &'a str,
+        deadline: Instant,
+    ) -> BoxFuture<'a, Result<Arc<Route>>> {
+        Box::pin(async move {
+            loop {
+                let request = MasterRequest::GetDatabase { name: name.to_owned() };
+                match self.ask_masters(&request, deadline).await? {
+                    MasterResponse::Database(info) if info.state != DatabaseState::Creating => {
+                        return Ok(self.cache.put_route(info, self.env.instant()));
+                    }
+                    MasterResponse::Database(_)
+                        if self.time_left(deadline) > CREATING_CHECK_INTERVAL =>
+                    {
+                        self.env.sleep(CREATING_CHECK_INTERVAL).await;
+                    }
+                    MasterResponse::Database(_) => {
+                        return Err(Error::Unavailable {
+                            what: format!("database '{name}'"),
+                            reason: "it is still being created".into(),
+                            outcome: Outcome::NotApplied,
+                        });
+                    }
+                    _ => return Err(Error::unexpected_response("the masters")),
                 }
-                MasterResponse::Database(_)
-                    if self.time_left(deadline) > CREATING_CHECK_INTERVAL =>
-                {
-                    self.env.sleep(CREATING_CHECK_INTERVAL).await;
-                }
-                MasterResponse::Database(_) => {
-                    return Err(Error::Unavailable {
-                        what: format!("database '{name}'"),
-                        reason: "it is still being created".into(),
-                        outcome: Outcome::NotApplied,
-                    });
-                }
-                _ => return Err(Error::unexpected_response("the masters")),
             }
-        }
+        })
     }
 
     /// The route to a database for a query: its settings are at most [`MAX_ROUTE_AGE`] old, if the
     /// masters answer.
-    pub(super) async fn fresh_route(&self, name: &str, deadline: Instant) -> Result<Arc<Route>> {
-        let route = self.route(name, deadline).await?;
-        if self.env.instant().elapsed_since(route.fetched_at) < MAX_ROUTE_AGE {
-            return Ok(route);
-        }
-
-        let request = MasterRequest::GetDatabase { name: name.to_owned() };
-        let asking = self.ask_masters(&request, deadline.min(self.deadline(REFRESH_TIMEOUT)));
-        Ok(match asking.await {
-            Ok(MasterResponse::Database(info)) if info.id == route.info.id => {
-                self.cache.put_route(info, self.env.instant())
+    #[inline(never)]
+    pub(super) fn fresh_route<'a>(
+        &'a self,
+        name: &'a str,
+        deadline: Instant,
+    ) -> BoxFuture<'a, Result<Arc<Route>>> {
+        Box::pin(async move {
+            let route = self.route(name, deadline).await?;
+            if self.env.instant().elapsed_since(route.fetched_at) < MAX_ROUTE_AGE {
+                return Ok(route);
             }
-            // The shards answer without masters too, and they refuse requests to a deleted
-            // database. So the old copy is good for another while.
-            _ => self.cache.put_route(route.info.clone(), self.env.instant()),
+
+            let request = MasterRequest::GetDatabase { name: name.to_owned() };
+            let asking = self.ask_masters(&request, deadline.min(self.deadline(REFRESH_TIMEOUT)));
+            Ok(match asking.await {
+                Ok(MasterResponse::Database(info)) if info.id == route.info.id => {
+                    self.cache.put_route(info, self.env.instant())
+                }
+                // The shards answer without masters too, and they refuse requests to a deleted
+                // database. So the old copy is good for another while.
+                _ => self.cache.put_route(route.info.clone(), self.env.instant()),
+            })
         })
     }
 
@@ -363,18 +392,21 @@ impl RouterCore {
         self.cache.forget(name, None);
     }
 
-    async fn fetch_map(&self, deadline: Instant) -> Result<()> {
-        let mut attempts = Attempts::default();
-        match Box::pin(self.call_masters(&MasterRequest::GetMap, deadline, &mut attempts)).await? {
-            MasterResponse::Map(map, masters) => {
-                self.cache.put_map(map);
-                if !masters.is_empty() {
-                    *self.masters.lock() = masters;
+    #[inline(never)]
+    fn fetch_map(&self, deadline: Instant) -> BoxFuture<'_, Result<()>> {
+        Box::pin(async move {
+            let mut attempts = Attempts::default();
+            match self.call_masters(&MasterRequest::GetMap, deadline, &mut attempts).await? {
+                MasterResponse::Map(map, masters) => {
+                    self.cache.put_map(map);
+                    if !masters.is_empty() {
+                        *self.masters.lock() = masters;
+                    }
+                    Ok(())
                 }
-                Ok(())
+                _ => Err(Error::unexpected_response("the masters")),
             }
-            _ => Err(Error::unexpected_response("the masters")),
-        }
+        })
     }
 
     /// The addresses of a shard's replicas; empty if they are not known.
@@ -398,78 +430,90 @@ impl RouterCore {
 
     /// Asks the replica of a shard at `at`, and retries until it has been silent for
     /// [`SILENCE_TIMEOUT`].
-    pub(super) async fn ask_replica(
-        &self,
+    #[inline(never)]
+    pub(super) fn ask_replica<'a>(
+        &'a self,
         shard: ShardId,
-        at: &Address,
-        request: &ShardRequest,
+        at: &'a Address,
+        request: &'a ShardRequest,
         deadline: Instant,
-    ) -> Result<ShardResponse> {
-        let what = format!("shard {shard}");
-        let target =
-            Target { what: &what, service: Service::Shard, group: GroupId::of_shard(shard) };
-        let body = frame::encode(request);
-        let mut attempts = Attempts::default();
-        let attempt = attempt_timeout(request);
-        let at = std::slice::from_ref(at);
-        let silent = deadline.min(self.deadline(SILENCE_TIMEOUT));
+    ) -> BoxFuture<'a, Result<ShardResponse>> {
+        Box::pin(async move {
+            let what = format!("shard {shard}");
+            let target =
+                Target { what: &what, service: Service::Shard, group: GroupId::of_shard(shard) };
+            let body = frame::encode(request);
+            let mut attempts = Attempts::default();
+            let attempt = attempt_timeout(request);
+            let at = std::slice::from_ref(at);
+            let silent = deadline.min(self.deadline(SILENCE_TIMEOUT));
 
-        loop {
-            let answer =
-                self.caller.ask_each(target, at, &body, deadline, attempt, &mut attempts).await;
-            if let Some((_, answer)) = answer {
-                return answer;
+            loop {
+                let answer =
+                    self.caller.ask_each(target, at, &body, deadline, attempt, &mut attempts).await;
+                if let Some((_, answer)) = answer {
+                    return answer;
+                }
+                self.caller.pause(target, silent, &mut attempts).await?;
             }
-            self.caller.pause(target, silent, &mut attempts).await?;
-        }
+        })
     }
 
     /// Asks any replica of a shard whose state is at most `max_age` old; returns the answer, the
     /// replica's address and the age of its state.
-    pub(super) async fn ask_any_replica(
-        &self,
+    #[inline(never)]
+    pub(super) fn ask_any_replica<'a>(
+        &'a self,
         shard: ShardId,
-        request: &ShardRequest,
+        request: &'a ShardRequest,
         max_age: Duration,
         deadline: Instant,
-    ) -> Result<ReplicaAnswer> {
-        let what = format!("shard {shard}");
-        let target =
-            Target { what: &what, service: Service::Shard, group: GroupId::of_shard(shard) };
-        let attempt = attempt_timeout(request);
-        let request = ShardRequest::Stale { max_age, request: Box::new(request.clone()) };
-        let body = frame::encode(&request);
-        let mut attempts = Attempts::default();
+    ) -> BoxFuture<'a, Result<ReplicaAnswer>> {
+        Box::pin(async move {
+            let what = format!("shard {shard}");
+            let target =
+                Target { what: &what, service: Service::Shard, group: GroupId::of_shard(shard) };
+            let attempt = attempt_timeout(request);
+            let request = ShardRequest::Stale { max_age, request: Box::new(request.clone()) };
+            let body = frame::encode(&request);
+            let mut attempts = Attempts::default();
 
-        loop {
-            // Begin with a random replica, so that all of them share the load.
-            let mut replicas = self.cache.replicas(shard);
-            if !replicas.is_empty() {
-                let first = self.env.random_below(replicas.len() as u64) as usize;
-                replicas.rotate_left(first);
-            }
-
-            let answer =
-                self.caller.ask_each(target, &replicas, &body, deadline, attempt, &mut attempts);
-            match answer.await {
-                Some((at, Ok(ShardResponse::Stale { age, response }))) => {
-                    return Ok(ReplicaAnswer { response: *response, age, at });
+            loop {
+                // Begin with a random replica, so that all of them share the load.
+                let mut replicas = self.cache.replicas(shard);
+                if !replicas.is_empty() {
+                    let first = self.env.random_below(replicas.len() as u64) as usize;
+                    replicas.rotate_left(first);
                 }
-                Some((_, Ok(_))) => return Err(Error::unexpected_response(&what)),
-                Some((_, Err(error))) => return Err(error),
-                None => {}
-            }
 
-            if !replicas.is_empty() {
-                self.caller.pause(target, deadline, &mut attempts).await?;
+                let answer = self.caller.ask_each(
+                    target,
+                    &replicas,
+                    &body,
+                    deadline,
+                    attempt,
+                    &mut attempts,
+                );
+                match answer.await {
+                    Some((at, Ok(ShardResponse::Stale { age, response }))) => {
+                        return Ok(ReplicaAnswer { response: *response, age, at });
+                    }
+                    Some((_, Ok(_))) => return Err(Error::unexpected_response(&what)),
+                    Some((_, Err(error))) => return Err(error),
+                    None => {}
+                }
+
+                if !replicas.is_empty() {
+                    self.caller.pause(target, deadline, &mut attempts).await?;
+                }
+                // The map is not known yet, or it has changed. If no master answers, the next
+                // attempt uses the old map.
+                let fetched = self.fetch_map(deadline).await;
+                if replicas.is_empty() {
+                    fetched.map_err(|error| name_shard(error, &what))?;
+                }
             }
-            // The map is not known yet, or it has changed. If no master answers, the next attempt
-            // uses the old map.
-            let fetched = self.fetch_map(deadline).await;
-            if replicas.is_empty() {
-                fetched.map_err(|error| name_shard(error, &what))?;
-            }
-        }
+        })
     }
 
     /// Asks the leader of a shard.
@@ -535,130 +579,137 @@ impl RouterCore {
 
     /// Writes to one shard of a database, and applies it once. `name` is the caller's idempotency
     /// key, with the number of this write among the key's writes to this shard.
-    pub(super) async fn write(
+    #[inline(never)]
+    pub(super) fn write(
         &self,
         shard: ShardId,
         database: DatabaseId,
         operations: Vec<WriteOp>,
         deadline: Instant,
         name: Option<(NamedRequest, u64)>,
-    ) -> Result<WriteReceipt> {
-        let group = GroupId::of_shard(shard);
-        let mut request;
-        let mut operations = operations;
-        let named = name.map(|(named, _)| named);
-        let mut attempts = attempts_before(named);
-        let mut id = WriteId::new(&self.env, &self.session, group, name);
-        let mut is_repeated = false;
+    ) -> BoxFuture<'_, Result<WriteReceipt>> {
+        Box::pin(async move {
+            let group = GroupId::of_shard(shard);
+            let mut request;
+            let mut operations = operations;
+            let named = name.map(|(named, _)| named);
+            let mut attempts = attempts_before(named);
+            let mut id = WriteId::new(&self.env, &self.session, group, name);
+            let mut is_repeated = false;
 
-        loop {
-            request = ShardRequest::Write { request: id.request, database, operations };
-            let message = id.message(&request);
-            let answer = self.ask_leader_with(shard, &message, deadline, &mut attempts).await;
-            match answer {
-                Ok((_, ShardResponse::Written(mut receipt))) => {
-                    self.session.observe(group, receipt.index);
-                    if is_repeated && let ShardRequest::Write { operations, .. } = &request {
-                        let (place, results) = ((shard, database), &mut receipt.results);
-                        Box::pin(self.judge_existing(place, operations, results, deadline)).await;
+            loop {
+                request = ShardRequest::Write { request: id.request, database, operations };
+                let message = id.message(&request);
+                let answer = self.ask_leader_with(shard, &message, deadline, &mut attempts).await;
+                match answer {
+                    Ok((_, ShardResponse::Written(mut receipt))) => {
+                        self.session.observe(group, receipt.index);
+                        if is_repeated && let ShardRequest::Write { operations, .. } = &request {
+                            let (place, results) = ((shard, database), &mut receipt.results);
+                            Box::pin(self.judge_existing(place, operations, results, deadline))
+                                .await;
+                        }
+                        return Ok(receipt);
                     }
-                    return Ok(receipt);
-                }
-                Ok(_) => return Err(Error::unexpected_response(&format!("shard {shard}"))),
-                // No attempt can have been applied. So the write is safe as a new request, which
-                // has observed the log up to the eviction.
-                Err(Error::SessionEvicted { horizon, .. }) if !attempts.uncertain => {
-                    id.renew(horizon);
-                }
-                // An attempt may have been applied, but it was first sent `age` ago. What the group
-                // had applied before that cannot be this write.
-                Err(Error::SessionEvicted { .. }) if let Some(age) = id.take_age() => {
-                    let request = ShardRequest::IndexBefore { age };
-                    let observed = self.ask_leader(shard, &request, deadline).await;
-                    let observed =
-                        require_answer(observed, &attempts)?.map(|answer| answer.response);
-                    if let Ok(ShardResponse::ReadIndex(index)) = observed {
-                        id.request.observed = index;
+                    Ok(_) => return Err(Error::unexpected_response(&format!("shard {shard}"))),
+                    // No attempt can have been applied. So the write is safe as a new request,
+                    // which has observed the log up to the eviction.
+                    Err(Error::SessionEvicted { horizon, .. }) if !attempts.uncertain => {
+                        id.renew(horizon);
                     }
+                    // An attempt may have been applied, but it was first sent `age` ago. What the
+                    // group had applied before that cannot be this write.
+                    Err(Error::SessionEvicted { .. }) if let Some(age) = id.take_age() => {
+                        let request = ShardRequest::IndexBefore { age };
+                        let observed = self.ask_leader(shard, &request, deadline).await;
+                        let observed =
+                            require_answer(observed, &attempts)?.map(|answer| answer.response);
+                        if let Ok(ShardResponse::ReadIndex(index)) = observed {
+                            id.request.observed = index;
+                        }
+                    }
+                    // These documents can be inserted again: none of them can be stored twice.
+                    Err(Error::SessionEvicted { horizon, .. })
+                        if !is_repeated && only_inserts_ids_from_key(named, &request) =>
+                    {
+                        is_repeated = true;
+                        id.request.observed = horizon;
+                    }
+                    Err(error) => return Err(attempts.conclude(error)),
                 }
-                // These documents can be inserted again: none of them can be stored twice.
-                Err(Error::SessionEvicted { horizon, .. })
-                    if !is_repeated && only_inserts_ids_from_key(named, &request) =>
-                {
-                    is_repeated = true;
-                    id.request.observed = horizon;
-                }
-                Err(error) => return Err(attempts.conclude(error)),
+
+                // Take the operations back for the next attempt.
+                let ShardRequest::Write { operations: again, .. } = request else {
+                    return Err(Error::unexpected_response("the client"));
+                };
+                operations = again;
             }
-
-            // Take the operations back for the next attempt.
-            let ShardRequest::Write { operations: again, .. } = request else {
-                return Err(Error::unexpected_response("the client"));
-            };
-            operations = again;
-        }
+        })
     }
 
     /// Sends a change under one request id, until it has an outcome. `name` is the caller's
     /// idempotency key, with the number of this attempt among those of the key.
-    pub(super) async fn change_once(
-        &self,
+    #[inline(never)]
+    pub(super) fn change_once<'a>(
+        &'a self,
         shard: ShardId,
         database: DatabaseId,
-        change: &DocumentChange,
+        change: &'a DocumentChange,
         deadline: Instant,
         name: Option<(NamedRequest, u64)>,
-    ) -> Result<ChangeOutcome> {
-        let group = GroupId::of_shard(shard);
-        let mut attempts = attempts_before(name.map(|(named, _)| named));
-        let mut id = WriteId::new(&self.env, &self.session, group, name);
-        // Whether a message of this call has no answer, and may still arrive.
-        let mut may_arrive = false;
-        loop {
-            let change = change.clone();
-            let request = ShardRequest::Change { request: id.request, database, change };
-            let before = std::mem::take(&mut attempts.uncertain);
-            let message = id.message(&request);
-            let answer = self.ask_leader_with(shard, &message, deadline, &mut attempts).await;
-            may_arrive |= attempts.uncertain;
-            attempts.uncertain |= before;
+    ) -> BoxFuture<'a, Result<ChangeOutcome>> {
+        Box::pin(async move {
+            let group = GroupId::of_shard(shard);
+            let mut attempts = attempts_before(name.map(|(named, _)| named));
+            let mut id = WriteId::new(&self.env, &self.session, group, name);
+            // Whether a message of this call has no answer, and may still arrive.
+            let mut may_arrive = false;
+            loop {
+                let change = change.clone();
+                let request = ShardRequest::Change { request: id.request, database, change };
+                let before = std::mem::take(&mut attempts.uncertain);
+                let message = id.message(&request);
+                let answer = self.ask_leader_with(shard, &message, deadline, &mut attempts).await;
+                may_arrive |= attempts.uncertain;
+                attempts.uncertain |= before;
 
-            match answer {
-                // The log has nothing of this request. So a late message could still change a
-                // document that matches then. A write that changes nothing takes the request id,
-                // and the next answer is the one that holds.
-                Ok((_, ShardResponse::Changed(ChangeOutcome::NoMatch))) if may_arrive => {
-                    let operations = vec![marker(self.env.document_id())];
-                    let request = id.request;
-                    let request = ShardRequest::Write { request, database, operations };
-                    let message = id.message(&request);
-                    let taken =
-                        self.ask_leader_with(shard, &message, deadline, &mut attempts).await;
-                    taken.map_err(|error| attempts.conclude(error))?;
-                }
-                Ok((_, ShardResponse::Changed(outcome))) => {
-                    if let ChangeOutcome::Changed(changed) = &outcome {
-                        self.session.observe(group, changed.index);
+                match answer {
+                    // The log has nothing of this request. So a late message could still change a
+                    // document that matches then. A write that changes nothing takes the request
+                    // id, and the next answer is the one that holds.
+                    Ok((_, ShardResponse::Changed(ChangeOutcome::NoMatch))) if may_arrive => {
+                        let operations = vec![marker(self.env.document_id())];
+                        let request = id.request;
+                        let request = ShardRequest::Write { request, database, operations };
+                        let message = id.message(&request);
+                        let taken =
+                            self.ask_leader_with(shard, &message, deadline, &mut attempts).await;
+                        taken.map_err(|error| attempts.conclude(error))?;
                     }
-                    return Ok(outcome);
-                }
-                Ok(_) => return Err(Error::unexpected_response(&format!("shard {shard}"))),
-                // As in `Router::write`.
-                Err(Error::SessionEvicted { horizon, .. }) if !attempts.uncertain => {
-                    id.renew(horizon);
-                }
-                Err(Error::SessionEvicted { .. }) if let Some(age) = id.take_age() => {
-                    let request = ShardRequest::IndexBefore { age };
-                    let observed = self.ask_leader(shard, &request, deadline).await;
-                    let observed =
-                        require_answer(observed, &attempts)?.map(|answer| answer.response);
-                    if let Ok(ShardResponse::ReadIndex(index)) = observed {
-                        id.request.observed = index;
+                    Ok((_, ShardResponse::Changed(outcome))) => {
+                        if let ChangeOutcome::Changed(changed) = &outcome {
+                            self.session.observe(group, changed.index);
+                        }
+                        return Ok(outcome);
                     }
+                    Ok(_) => return Err(Error::unexpected_response(&format!("shard {shard}"))),
+                    // As in `Router::write`.
+                    Err(Error::SessionEvicted { horizon, .. }) if !attempts.uncertain => {
+                        id.renew(horizon);
+                    }
+                    Err(Error::SessionEvicted { .. }) if let Some(age) = id.take_age() => {
+                        let request = ShardRequest::IndexBefore { age };
+                        let observed = self.ask_leader(shard, &request, deadline).await;
+                        let observed =
+                            require_answer(observed, &attempts)?.map(|answer| answer.response);
+                        if let Ok(ShardResponse::ReadIndex(index)) = observed {
+                            id.request.observed = index;
+                        }
+                    }
+                    Err(error) => return Err(attempts.conclude(name_old_release(error))),
                 }
-                Err(error) => return Err(attempts.conclude(name_old_release(error))),
             }
-        }
+        })
     }
 
     /// Runs `work` with the route to a database. Runs it again if the database was deleted and

@@ -14,10 +14,10 @@ use std::time::Duration;
 use futures_util::future::join_all;
 
 use super::database::Database;
-use super::document::FromDocument;
 use super::long_poll::ReplicaAnswer;
 use super::query_handle::{QueryHandle, Responder};
 use crate::protocol::{DatabaseInfo, ShardRequest, ShardResponse};
+use crate::transport::BoxFuture;
 use crate::types::{Address, PlantedBug, Result, ShardId, is_planted};
 
 /// One shard's answer to a request that was sent to all shards.
@@ -30,7 +30,7 @@ pub(super) struct ShardAnswer {
     pub(super) at: Address,
 }
 
-impl<T: FromDocument> Database<T> {
+impl Database {
     /// Asks every shard of the database at once: its leader, or, with `max_age`, any replica whose
     /// state is at most that old. The failure of one shard fails the whole request.
     ///
@@ -39,38 +39,51 @@ impl<T: FromDocument> Database<T> {
         &self,
         max_age: Option<Duration>,
         handle: Option<&QueryHandle>,
-        request: impl Fn(&DatabaseInfo) -> ShardRequest,
+        request: impl Fn(&DatabaseInfo) -> ShardRequest + Sync,
     ) -> Result<Vec<ShardAnswer>> {
-        self.check_name()?;
-        let deadline = self.router().deadline(self.timeout());
-        self.router().fresh_route(self.name(), deadline).await?;
-        let asked = self.router().with_route(self.name(), deadline, |route| {
-            let request = request(&route.info);
-            async move {
-                let shards = &route.info.shards;
-                let ask = |shard: &ShardId| {
-                    if let Some(handle) = handle {
-                        let anyone = max_age.map_or(Responder::Leader, |_| Responder::AnyReplica);
-                        handle.begun(*shard, anyone);
-                    }
-                    self.router().ask(*shard, &request, max_age, deadline)
-                };
+        self.ask_shards(max_age, handle, &request).await
+    }
 
-                let replies = join_all(shards.iter().map(ask)).await;
-                let mut answers = Vec::with_capacity(replies.len());
-                for (shard, reply) in shards.iter().copied().zip(replies) {
-                    if reply.is_err() && is_planted(PlantedBug::QueryIncomplete) {
-                        continue;
+    #[inline(never)]
+    fn ask_shards<'a>(
+        &'a self,
+        max_age: Option<Duration>,
+        handle: Option<&'a QueryHandle>,
+        request: &'a (dyn Fn(&DatabaseInfo) -> ShardRequest + Sync),
+    ) -> BoxFuture<'a, Result<Vec<ShardAnswer>>> {
+        Box::pin(async move {
+            self.check_name()?;
+            let deadline = self.router().deadline(self.timeout());
+            self.router().fresh_route(self.name(), deadline).await?;
+            let asked = self.router().with_route(self.name(), deadline, |route| {
+                let request = request(&route.info);
+                async move {
+                    let shards = &route.info.shards;
+                    let ask = |shard: &ShardId| {
+                        if let Some(handle) = handle {
+                            let anyone =
+                                max_age.map_or(Responder::Leader, |_| Responder::AnyReplica);
+                            handle.begun(*shard, anyone);
+                        }
+                        self.router().ask(*shard, &request, max_age, deadline)
+                    };
+
+                    let replies = join_all(shards.iter().map(ask)).await;
+                    let mut answers = Vec::with_capacity(replies.len());
+                    for (shard, reply) in shards.iter().copied().zip(replies) {
+                        if reply.is_err() && is_planted(PlantedBug::QueryIncomplete) {
+                            continue;
+                        }
+                        let ReplicaAnswer { response, age, at } = reply?;
+                        if let Some(handle) = handle {
+                            handle.begun(shard, Responder::Replica(at.clone()));
+                        }
+                        answers.push(ShardAnswer { shard, response, age, at });
                     }
-                    let ReplicaAnswer { response, age, at } = reply?;
-                    if let Some(handle) = handle {
-                        handle.begun(shard, Responder::Replica(at.clone()));
-                    }
-                    answers.push(ShardAnswer { shard, response, age, at });
+                    Ok(answers)
                 }
-                Ok(answers)
-            }
-        });
-        asked.await
+            });
+            asked.await
+        })
     }
 }

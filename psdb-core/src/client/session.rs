@@ -11,11 +11,12 @@
 //! **See also:** `raft::state::sessions` for the group's half; `idempotency` for writes that
 //! another client can send again.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use crate::env::Env;
 use crate::env::lock::{Mutex, rank};
+use crate::sorted::SortedMap;
 use crate::types::{ClientId, GroupId, LogIndex, RequestId};
 
 /// The numbering of one client.
@@ -24,7 +25,7 @@ pub(super) struct Session(Arc<Shared>);
 
 struct Shared {
     client: ClientId,
-    groups: Mutex<BTreeMap<GroupId, Group>, rank::Session>,
+    groups: Mutex<SortedMap<GroupId, Group>, rank::Session>,
 }
 
 #[derive(Default)]

@@ -5,12 +5,15 @@
 
 use std::time::Duration;
 
+use bytes::Bytes;
+
 use super::database::{Count, Database, shard_of};
 use super::document::{Document, FromDocument};
 use super::find::Find;
 use super::group::GroupBy;
 use crate::protocol::{ShardRequest, ShardResponse};
 use crate::query::{Aggregate, Lambda};
+use crate::transport::BoxFuture;
 use crate::types::{DocumentId, Error, Result, validate_document_id};
 
 /// An answer, and how old it may be.
@@ -37,25 +40,8 @@ impl<T: FromDocument> StaleReads<T> {
     /// [`crate::Error::DatabaseNotFound`]; [`crate::Error::Unavailable`] when no replica has a
     /// state that is recent enough.
     pub async fn get(&self, id: &DocumentId) -> Result<Stale<Option<T>>> {
-        let database = &self.database;
-        validate_document_id(id.as_str())?;
-        database.check_name()?;
-
-        let deadline = database.router().deadline(database.timeout());
-        let found = database.router().with_route(database.name(), deadline, |route| async move {
-            let shard = shard_of(&route, id)?;
-            let request = ShardRequest::Get { database: route.info.id, ids: vec![id.clone()] };
-            let router = database.router();
-            let answer = router.ask_any_replica(shard, &request, self.max_age, deadline).await?;
-            match answer.response {
-                ShardResponse::Documents(mut documents) if documents.len() == 1 => {
-                    Ok((documents.pop().flatten(), answer.age))
-                }
-                _ => Err(Error::unexpected_response(&format!("shard {shard}"))),
-            }
-        });
-
-        let (bytes, age) = found.await?;
+        let database = self.database.untyped();
+        let (bytes, age) = get_from_replica(&database, id, self.max_age).await?;
         let value = match bytes {
             Some(bytes) => Some(T::from_document(database.router().received(bytes)?)?),
             None => None,
@@ -110,6 +96,34 @@ impl<T: FromDocument> StaleReads<T> {
     ///
     /// As [`StaleReads::get`], and [`crate::Error::InvalidQuery`].
     pub async fn count(&self, filter: Option<&str>) -> Result<Stale<Count>> {
-        self.database.count_matching(filter.map(str::to_owned), Some(self.max_age)).await
+        self.database.untyped().count_matching(filter.map(str::to_owned), Some(self.max_age)).await
     }
+}
+
+#[inline(never)]
+fn get_from_replica<'a>(
+    database: &'a Database,
+    id: &'a DocumentId,
+    max_age: Duration,
+) -> BoxFuture<'a, Result<(Option<Bytes>, Duration)>> {
+    Box::pin(async move {
+        validate_document_id(id.as_str())?;
+        database.check_name()?;
+
+        let deadline = database.router().deadline(database.timeout());
+        let found = database.router().with_route(database.name(), deadline, |route| async move {
+            let shard = shard_of(&route, id)?;
+            let request = ShardRequest::Get { database: route.info.id, ids: vec![id.clone()] };
+            let router = database.router();
+            let answer = router.ask_any_replica(shard, &request, max_age, deadline).await?;
+            match answer.response {
+                ShardResponse::Documents(mut documents) if documents.len() == 1 => {
+                    Ok((documents.pop().flatten(), answer.age))
+                }
+                _ => Err(Error::unexpected_response(&format!("shard {shard}"))),
+            }
+        });
+
+        found.await
+    })
 }

@@ -25,7 +25,7 @@ use crate::protocol::{
     MasterInfo, MasterRequest, MasterResponse, NodeProblem, Reply, ShardInfo, ShardRequest,
     ShardResponse, WorkerInfo, WorkerStatus,
 };
-use crate::transport::Service;
+use crate::transport::{BoxFuture, Service};
 use crate::types::{Address, GroupId, Result, ShardId};
 
 /// How long one node may take to answer.
@@ -277,49 +277,55 @@ impl Client {
         }
     }
 
-    async fn check_once(&self) -> Result<ClusterStatus> {
-        let masters = self.masters().await?;
-        let workers = self.workers().await?;
-        let mut shards = self.shards().await?;
-        let know_leader = join_all(masters.iter().map(|master| self.knows_leader(&master.address)));
-        let (know_leader, reports) =
-            join(know_leader, join_all(shards.iter().map(|shard| self.ask_replicas(shard)))).await;
+    #[inline(never)]
+    fn check_once(&self) -> BoxFuture<'_, Result<ClusterStatus>> {
+        Box::pin(async move {
+            let masters = self.masters().await?;
+            let workers = self.workers().await?;
+            let mut shards = self.shards().await?;
+            let know_leader =
+                join_all(masters.iter().map(|master| self.knows_leader(&master.address)));
+            let (know_leader, reports) =
+                join(know_leader, join_all(shards.iter().map(|shard| self.ask_replicas(shard))))
+                    .await;
 
-        // Masters that do not answer or know no leader.
-        let lost = masters.iter().zip(know_leader).filter(|(_, knows_leader)| !knows_leader);
-        let mut problems: Vec<Problem> =
-            lost.map(|(master, _)| Problem::Master { name: master.name.clone() }).collect();
-        if is_at_risk(masters.len(), masters.len() - problems.len()) {
-            problems.push(Problem::MastersAtRisk);
-        }
-        if shards.is_empty() {
-            problems.push(Problem::Unplaced);
-        }
-
-        // Leaders that answered replace those that the masters know from heartbeats.
-        let mut leaderless = Vec::new();
-        let mut at_risk = Vec::new();
-        for (info, report) in shards.iter_mut().zip(&reports) {
-            info.leader.clone_from(&report.leader);
-            if report.leader.is_none() {
-                leaderless.push(info.shard);
-            } else if is_at_risk(info.replicas.len(), report.running(&info.replicas)) {
-                at_risk.push(info.shard);
+            // Masters that do not answer or know no leader.
+            let lost = masters.iter().zip(know_leader).filter(|(_, knows_leader)| !knows_leader);
+            let mut problems: Vec<Problem> =
+                lost.map(|(master, _)| Problem::Master { name: master.name.clone() }).collect();
+            if is_at_risk(masters.len(), masters.len() - problems.len()) {
+                problems.push(Problem::MastersAtRisk);
             }
-        }
-        problems.extend(workers.iter().filter_map(|worker| problem_of(worker, &shards, &reports)));
-        if !leaderless.is_empty() {
-            problems.push(Problem::Leaderless { shards: leaderless });
-        }
-        if !at_risk.is_empty() {
-            problems.push(Problem::ShardsAtRisk { shards: at_risk });
-        }
+            if shards.is_empty() {
+                problems.push(Problem::Unplaced);
+            }
 
-        problems.extend(self.restore_problem(NODE_TIMEOUT).await?);
-        let reported = self.reported_problems().await?.into_iter();
-        problems.extend(reported.map(Problem::from));
-        let warnings = self.warnings().await?.into_iter().map(Problem::from).collect();
-        Ok(ClusterStatus { masters, workers, shards, problems, warnings })
+            // Leaders that answered replace those that the masters know from heartbeats.
+            let mut leaderless = Vec::new();
+            let mut at_risk = Vec::new();
+            for (info, report) in shards.iter_mut().zip(&reports) {
+                info.leader.clone_from(&report.leader);
+                if report.leader.is_none() {
+                    leaderless.push(info.shard);
+                } else if is_at_risk(info.replicas.len(), report.running(&info.replicas)) {
+                    at_risk.push(info.shard);
+                }
+            }
+            problems
+                .extend(workers.iter().filter_map(|worker| problem_of(worker, &shards, &reports)));
+            if !leaderless.is_empty() {
+                problems.push(Problem::Leaderless { shards: leaderless });
+            }
+            if !at_risk.is_empty() {
+                problems.push(Problem::ShardsAtRisk { shards: at_risk });
+            }
+
+            problems.extend(self.restore_problem(NODE_TIMEOUT).await?);
+            let reported = self.reported_problems().await?.into_iter();
+            problems.extend(reported.map(Problem::from));
+            let warnings = self.warnings().await?.into_iter().map(Problem::from).collect();
+            Ok(ClusterStatus { masters, workers, shards, problems, warnings })
+        })
     }
 
     /// Whether a master answers and knows who leads.

@@ -18,6 +18,8 @@ use serde::{Deserialize, Serialize};
 use super::{Client, Database, Problem, Stored};
 use crate::backup::Manifest;
 use crate::protocol::{DatabaseInfo, MasterRequest, MasterResponse};
+use crate::sorted::Sort as _;
+use crate::transport::BoxFuture;
 use crate::types::{DatabaseId, DocumentId, Error, OwnDatabase, Result};
 
 /// The ordinary database in which release 0.1.1 keeps the note. Users can have one of this name.
@@ -73,7 +75,7 @@ impl Note {
     ) -> Note {
         let Manifest { cluster, number, began_at, .. } = manifest;
         let backup = format!("{number} of {began_at}{FROM_CLUSTER}{cluster:016x}");
-        databases.sort_unstable();
+        databases.sort_small();
         let created = Some(Vec::new());
         Note {
             _id: NOTE.into(),
@@ -286,36 +288,39 @@ impl Client {
         client.abandon().await.map_err(|error| denied_as(action, error))
     }
 
-    async fn abandon(&self) -> Result<Option<Vec<String>>> {
-        // Mark the note first. A restore that still runs then fills no further database.
-        let unfinished = loop {
-            let Some(mut unfinished) = UnfinishedRestore::find(self).await? else {
-                // A restore may have been interrupted before it wrote its note.
-                self.delete_own_database(OwnDatabase::Restore).await?;
-                return Ok(None);
-            };
-            unfinished.note.is_abandoned = true;
-            match unfinished.save().await {
-                Ok(()) => break unfinished,
-                Err(error) if error.is_not_found() => return Ok(None),
-                Err(Error::VersionConflict { .. }) => {}
-                Err(error) => return Err(error),
-            }
-        };
-
-        let mut deleted = Vec::new();
-        for database in self.databases_named(&unfinished.note.databases).await? {
-            let delete = async {
-                if unfinished.owns(&database).await? {
-                    self.delete_database(&database.name).await?;
-                    deleted.push(database.name.clone());
+    #[inline(never)]
+    fn abandon(&self) -> BoxFuture<'_, Result<Option<Vec<String>>>> {
+        Box::pin(async move {
+            // Mark the note first. A restore that still runs then fills no further database.
+            let unfinished = loop {
+                let Some(mut unfinished) = UnfinishedRestore::find(self).await? else {
+                    // A restore may have been interrupted before it wrote its note.
+                    self.delete_own_database(OwnDatabase::Restore).await?;
+                    return Ok(None);
+                };
+                unfinished.note.is_abandoned = true;
+                match unfinished.save().await {
+                    Ok(()) => break unfinished,
+                    Err(error) if error.is_not_found() => return Ok(None),
+                    Err(Error::VersionConflict { .. }) => {}
+                    Err(error) => return Err(error),
                 }
-                Ok(())
             };
-            unless_gone(delete.await)?;
-        }
-        unfinished.end().await?;
-        Ok(Some(deleted))
+
+            let mut deleted = Vec::new();
+            for database in self.databases_named(&unfinished.note.databases).await? {
+                let delete = async {
+                    if unfinished.owns(&database).await? {
+                        self.delete_database(&database.name).await?;
+                        deleted.push(database.name.clone());
+                    }
+                    Ok(())
+                };
+                unless_gone(delete.await)?;
+            }
+            unfinished.end().await?;
+            Ok(Some(deleted))
+        })
     }
 
     /// The problem for `status`, if a restore is not complete. `timeout` limits the reading of the

@@ -19,6 +19,7 @@ use super::patch::Patch;
 use crate::codec::{EncodedDocument, RESERVED_FIELDS, ValueRef};
 use crate::protocol::{DocumentChange, Edit, Fields, Returned, Target, WriteOp};
 use crate::query::Parameters;
+use crate::transport::BoxFuture;
 use crate::types::{DocumentId, Error, LogIndex, Result, ShardId, Term};
 
 /// A document that was inserted, and the position of this write in its shard's log.
@@ -136,64 +137,81 @@ impl<T> WriteOne<T> {
         self
     }
 
-    async fn run(mut self) -> Result<Updated> {
-        let is_lambda = matches!(
-            &self.change,
-            Change::Update(Ok(Patch::Lambda(_))) | Change::Replace(Ok(Patch::Lambda(_)))
-        );
-        if is_lambda || self.upsert || !self.unset.is_empty() {
-            return Ok(self.compute(Returned::Nothing).await?.1.updated);
-        }
-        std::mem::take(&mut self.parameters).put_into([])?;
+    fn untyped(self) -> WriteOne {
+        let WriteOne { database, id, change, if_version, upsert, unset, parameters, .. } = self;
+        WriteOne { database, id, change, if_version, upsert, unset, parameters, _type: PhantomData }
+    }
+}
 
-        let id = self.id.clone();
-        let mut if_version = self.if_version;
-        let operation = match self.change {
-            Change::Update(patch) => {
-                let patch = fields_of(patch?.into_fields(Some(&id))?)?;
-                WriteOp::Update { id, patch, if_version }
+impl WriteOne {
+    #[inline(never)]
+    fn run(mut self) -> BoxFuture<'static, Result<Updated>> {
+        Box::pin(async move {
+            let is_lambda = matches!(
+                &self.change,
+                Change::Update(Ok(Patch::Lambda(_))) | Change::Replace(Ok(Patch::Lambda(_)))
+            );
+            if is_lambda || self.upsert || !self.unset.is_empty() {
+                return Ok(self.compute(Returned::Nothing).await?.1.updated);
             }
-            Change::Replace(patch) => {
-                let patch = take_version(patch?, &mut if_version);
-                let body = fields_of(patch.into_fields(Some(&id))?)?;
-                WriteOp::Replace { id, body, if_version }
-            }
-            Change::Delete => WriteOp::Delete { id, if_version },
-        };
-        self.database.write_one(&self.id, operation).await
+            std::mem::take(&mut self.parameters).put_into([])?;
+
+            let id = self.id.clone();
+            let mut if_version = self.if_version;
+            let operation = match self.change {
+                Change::Update(patch) => {
+                    let patch = fields_of(patch?.into_fields(Some(&id))?)?;
+                    WriteOp::Update { id, patch, if_version }
+                }
+                Change::Replace(patch) => {
+                    let patch = take_version(patch?, &mut if_version);
+                    let body = fields_of(patch.into_fields(Some(&id))?)?;
+                    WriteOp::Replace { id, body, if_version }
+                }
+                Change::Delete => WriteOp::Delete { id, if_version },
+            };
+            self.database.write_one(&self.id, operation).await
+        })
     }
 
     /// Lets the leader of the shard compute the change.
-    async fn compute(self, returned: Returned) -> Result<(Database, Changed)> {
-        let WriteOne { database, id, change, mut if_version, upsert, unset, parameters, .. } = self;
-        let mut edit = match change {
-            Change::Update(patch) => Edit::Update { fields: patch?.into_fields(Some(&id))?, unset },
-            _ if !unset.is_empty() => {
-                let reason = "only an update can remove single fields (unset)".into();
-                return Err(Error::InvalidRequest { reason });
+    #[inline(never)]
+    fn compute(self, returned: Returned) -> BoxFuture<'static, Result<(Database, Changed)>> {
+        Box::pin(async move {
+            let WriteOne {
+                database, id, change, mut if_version, upsert, unset, parameters, ..
+            } = self;
+            let mut edit = match change {
+                Change::Update(patch) => {
+                    Edit::Update { fields: patch?.into_fields(Some(&id))?, unset }
+                }
+                _ if !unset.is_empty() => {
+                    let reason = "only an update can remove single fields (unset)".into();
+                    return Err(Error::InvalidRequest { reason });
+                }
+                Change::Replace(patch) => {
+                    let patch = take_version(patch?, &mut if_version);
+                    Edit::Replace(patch.into_fields(Some(&id))?)
+                }
+                Change::Delete => Edit::Delete,
+            };
+            parameters.put_into(edit.lambda_mut())?;
+            if let Some(lambda) = edit.lambda() {
+                // Compiled here for the error only.
+                database.router().programs().compile(lambda)?;
             }
-            Change::Replace(patch) => {
-                let patch = take_version(patch?, &mut if_version);
-                Edit::Replace(patch.into_fields(Some(&id))?)
-            }
-            Change::Delete => Edit::Delete,
-        };
-        parameters.put_into(edit.lambda_mut())?;
-        if let Some(lambda) = edit.lambda() {
-            // Compiled here for the error only.
-            database.router().programs().compile(lambda)?;
-        }
 
-        let target = Target::Id(id.clone());
-        let change = DocumentChange { target, edit, if_version, upsert, returned };
-        let changed = database.change_by_id(&id, &change).await?;
-        Ok((database, changed.ok_or(Error::DocumentNotFound { id })?))
+            let target = Target::Id(id.clone());
+            let change = DocumentChange { target, edit, if_version, upsert, returned };
+            let changed = database.change_by_id(&id, &change).await?;
+            Ok((database, changed.ok_or(Error::DocumentNotFound { id })?))
+        })
     }
 }
 
 impl<T: FromDocument> WriteOne<T> {
     async fn run_returning(self, returned: Returned) -> Result<(Updated, Option<T>)> {
-        let (database, Changed { updated, document }) = self.compute(returned).await?;
+        let (database, Changed { updated, document }) = self.untyped().compute(returned).await?;
         let document = document.map(|document| database.read_changed(document)).transpose()?;
         Ok((updated, document))
     }
@@ -214,7 +232,7 @@ impl<T: 'static> IntoFuture for WriteOne<T> {
     type IntoFuture = Pin<Box<dyn Future<Output = Self::Output> + Send>>;
 
     fn into_future(self) -> Self::IntoFuture {
-        Box::pin(self.run())
+        self.untyped().run()
     }
 }
 

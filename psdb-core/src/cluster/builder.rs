@@ -2,7 +2,6 @@
 //!
 //! **See also:** `cluster/embedded.rs` for the embedded database, which is one node.
 
-use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
@@ -14,7 +13,9 @@ use super::{Cluster, Inner, REPLACE_AFTER, Roster};
 use crate::client::{Client, ClientOptions};
 use crate::env::{Env, SimDisk, random};
 use crate::raft::{NEWEST_LEVEL, RaftConfig};
+use crate::sorted::{Gather as _, SortedMap};
 use crate::storage::PageCache;
+use crate::transport::BoxFuture;
 use crate::transport::in_process::Network;
 use crate::types::{Address, Error, Result, ShardId};
 use crate::worker::QueryBounds;
@@ -164,32 +165,39 @@ impl ClusterBuilder {
     /// [`Error::DeadlineExceeded`] when the cluster is not ready within 30 s, and all errors of
     /// starting a node.
     pub async fn start(self) -> Result<Cluster> {
-        self.check()?;
-        let env = self.env();
-        let settings = self.settings(&env);
-        let network = Network::with_latency(env.clone(), self.latency);
+        self.start_nodes().await
+    }
 
-        let mut nodes = BTreeMap::new();
-        let names = (1..=self.masters)
-            .map(|n| (format!("master-{n}"), NodeRole::Master))
-            .chain((1..=self.workers).map(|n| (format!("worker-{n}"), NodeRole::Worker)));
-        for (name, role) in names {
-            let mut node = Node::new(&name, role, &settings, &env);
-            node.start(&settings, &network).await?;
-            nodes.insert(name, node);
-        }
+    #[inline(never)]
+    fn start_nodes(self) -> BoxFuture<'static, Result<Cluster>> {
+        Box::pin(async move {
+            self.check()?;
+            let env = self.env();
+            let settings = self.settings(&env);
+            let network = Network::with_latency(env.clone(), self.latency);
 
-        let is_new = nodes.values().all(Node::is_in_first_start);
-        let cluster = assemble(env, network, settings, nodes);
-        if let Some((_, roster)) = &self.place {
-            roster.add(&cluster);
-        }
-        cluster.wait_until_placed().await?;
-        // A cluster with earlier data has to start also if a worker or a shard is missing.
-        if is_new {
-            cluster.wait_until(|| async { Ok(cluster.has_newest_rules().await) }).await?;
-        }
-        Ok(cluster)
+            let mut nodes = SortedMap::new();
+            let names = (1..=self.masters)
+                .map(|n| (format!("master-{n}"), NodeRole::Master))
+                .chain((1..=self.workers).map(|n| (format!("worker-{n}"), NodeRole::Worker)));
+            for (name, role) in names {
+                let mut node = Node::new(&name, role, &settings, &env);
+                node.start(&settings, &network).await?;
+                nodes.insert(name, node);
+            }
+
+            let is_new = nodes.values().all(Node::is_in_first_start);
+            let cluster = assemble(env, network, settings, nodes);
+            if let Some((_, roster)) = &self.place {
+                roster.add(&cluster);
+            }
+            cluster.wait_until_placed().await?;
+            // A cluster with earlier data has to start also if a worker or a shard is missing.
+            if is_new {
+                cluster.wait_until(|| async { Ok(cluster.has_newest_rules().await) }).await?;
+            }
+            Ok(cluster)
+        })
     }
 
     fn check(&self) -> Result<()> {
@@ -226,7 +234,7 @@ impl ClusterBuilder {
     fn settings(&self, env: &Env) -> ClusterSettings {
         let master = |n: u32| format!("master-{n}");
         ClusterSettings {
-            masters: (1..=self.masters).map(|n| (master(n), Address::from(master(n)))).collect(),
+            masters: (1..=self.masters).map(|n| (master(n), Address::from(master(n)))).gather(),
             shards: self.shards,
             replicas: self.replicas.unwrap_or(self.workers.min(3)),
             workers: self.workers,
@@ -247,7 +255,7 @@ pub(super) fn assemble(
     env: Env,
     network: Network,
     settings: ClusterSettings,
-    nodes: BTreeMap<String, Node>,
+    nodes: SortedMap<String, Node>,
 ) -> Cluster {
     let masters: Vec<Address> = settings.masters.values().cloned().collect();
     let transport = network.transport(Address::from("client"));
@@ -257,9 +265,12 @@ pub(super) fn assemble(
 
 impl Cluster {
     /// Waits until the masters have placed the shards of a new cluster.
-    pub(super) async fn wait_until_placed(&self) -> Result<()> {
-        let client = self.0.client.with_timeout(READY_TIMEOUT);
-        self.wait_until(|| async { Ok(!client.shards().await?.is_empty()) }).await
+    #[inline(never)]
+    pub(super) fn wait_until_placed(&self) -> BoxFuture<'_, Result<()>> {
+        Box::pin(async move {
+            let client = self.0.client.with_timeout(READY_TIMEOUT);
+            self.wait_until(|| async { Ok(!client.shards().await?.is_empty()) }).await
+        })
     }
 
     /// Whether the masters and all shards follow the newest rules (`raft::state::level`).

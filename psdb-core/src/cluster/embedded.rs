@@ -18,7 +18,9 @@ use crate::env::Env;
 use crate::raft::{Group, RaftConfig, Role};
 use crate::shard::Shard;
 use crate::sharding::EMBEDDED_SHARDS;
+use crate::sorted::SortedMap;
 use crate::storage::PageCache;
+use crate::transport::BoxFuture;
 use crate::transport::in_process::Network;
 use crate::types::{Address, Result, ShardId};
 use crate::worker::QueryBounds;
@@ -29,33 +31,41 @@ const NODE_NAME: &str = "node-1";
 const CHECK_INTERVAL: Duration = Duration::from_millis(2);
 
 /// Starts the embedded database in `path`, and waits until it can answer.
-pub(super) async fn start(env: Env, path: &Path, cache_bytes: Option<u64>) -> Result<Cluster> {
-    let settings = ClusterSettings {
-        masters: BTreeMap::from([(NODE_NAME.to_owned(), Address::from(NODE_NAME))]),
-        shards: EMBEDDED_SHARDS,
-        replicas: 1,
-        workers: 1,
-        raft: RaftConfig::default(),
-        queries: QueryBounds::default(),
-        replace_after: REPLACE_AFTER,
-        cache: PageCache::for_process(&env, cache_bytes),
-        root: path.to_owned(),
-        simulated_disks: false,
-        is_embedded: true,
-        first_failure: watch::channel(None).0,
-    };
+#[inline(never)]
+pub(super) fn start(
+    env: Env,
+    path: &Path,
+    cache_bytes: Option<u64>,
+) -> BoxFuture<'_, Result<Cluster>> {
+    Box::pin(async move {
+        let settings = ClusterSettings {
+            masters: BTreeMap::from([(NODE_NAME.to_owned(), Address::from(NODE_NAME))]),
+            shards: EMBEDDED_SHARDS,
+            replicas: 1,
+            workers: 1,
+            raft: RaftConfig::default(),
+            queries: QueryBounds::default(),
+            replace_after: REPLACE_AFTER,
+            cache: PageCache::for_process(&env, cache_bytes),
+            root: path.to_owned(),
+            simulated_disks: false,
+            is_embedded: true,
+            first_failure: watch::channel(None).0,
+        };
 
-    let network = Network::of_one(env.clone());
-    let mut node = Node::new(NODE_NAME, NodeRole::Both, &settings, &env);
-    node.start(&settings, &network).await?;
-    let cluster = assemble(env, network, settings, BTreeMap::from([(NODE_NAME.to_owned(), node)]));
+        let network = Network::of_one(env.clone());
+        let mut node = Node::new(NODE_NAME, NodeRole::Both, &settings, &env);
+        node.start(&settings, &network).await?;
+        let cluster =
+            assemble(env, network, settings, SortedMap::from([(NODE_NAME.to_owned(), node)]));
 
-    let Err(error) = cluster.wait_until_served().await else { return Ok(cluster) };
-    let cause = cluster.failure(NODE_NAME).await?.unwrap_or(error);
-    if let Err(error) = cluster.close().await {
-        tracing::debug!(%error, "a database that could not be opened was not closed cleanly");
-    }
-    Err(cause)
+        let Err(error) = cluster.wait_until_served().await else { return Ok(cluster) };
+        let cause = cluster.failure(NODE_NAME).await?.unwrap_or(error);
+        if let Err(error) = cluster.close().await {
+            tracing::debug!(%error, "a database that could not be opened was not closed cleanly");
+        }
+        Err(cause)
+    })
 }
 
 impl Cluster {

@@ -13,7 +13,7 @@
 //! [`Ledger`] checks that no acknowledged write is lost. [`Cluster::settle`] waits until all
 //! replicas run and are up to date.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 pub use super::ledger::Ledger;
@@ -22,6 +22,8 @@ use super::{Cluster, find};
 use crate::master::Master;
 use crate::raft::{GroupStatus, Role};
 use crate::shard::Shard;
+use crate::sorted::{SortedMap, SortedSet};
+use crate::transport::BoxFuture;
 use crate::transport::in_process::Traffic;
 use crate::types::{Error, GroupId, LogIndex, Outcome, Result, ShardId, Term};
 use crate::worker::Worker;
@@ -57,11 +59,11 @@ struct ReplicaState {
 #[derive(Debug, Default)]
 pub struct Invariants {
     /// The node that has led each term.
-    leaders: BTreeMap<(GroupId, Term), String>,
+    leaders: SortedMap<(GroupId, Term), String>,
     /// The highest term of each group.
-    terms: BTreeMap<GroupId, Term>,
+    terms: SortedMap<GroupId, Term>,
     /// The hash of each state, and the node that had it first.
-    states: BTreeMap<(GroupId, LogIndex), (String, u64)>,
+    states: SortedMap<(GroupId, LogIndex), (String, u64)>,
 }
 
 impl Invariants {
@@ -137,7 +139,7 @@ pub async fn check_trees(cluster: &Cluster) -> std::result::Result<(), String> {
 }
 
 /// The shards with a moving replica.
-type Moving = BTreeSet<ShardId>;
+type Moving = SortedSet<ShardId>;
 
 /// Checks the number of voters of a shard's group. `moving` is `None` if it is not known.
 fn check_voters(
@@ -168,7 +170,7 @@ impl Cluster {
     /// [`Error::DeadlineExceeded`], which says what is not ready.
     pub async fn settle(&self, timeout: Duration) -> Result<()> {
         let deadline = self.0.env.instant() + timeout;
-        let mut goals = BTreeMap::new();
+        let mut goals = SortedMap::new();
         while let Some(behind) = self.unsettled(&mut goals).await {
             if self.0.env.instant() >= deadline {
                 return Err(Error::DeadlineExceeded {
@@ -184,8 +186,8 @@ impl Cluster {
 
     /// Says what is not ready yet; `None` if everything is. `goals` has the log index that each
     /// group has to reach. The first call that finds a leader sets it.
-    async fn unsettled(&self, goals: &mut BTreeMap<GroupId, LogIndex>) -> Option<String> {
-        let mut groups: BTreeMap<GroupId, Vec<ReplicaState>> = BTreeMap::new();
+    async fn unsettled(&self, goals: &mut SortedMap<GroupId, LogIndex>) -> Option<String> {
+        let mut groups: SortedMap<GroupId, Vec<ReplicaState>> = SortedMap::new();
         for replica in self.observe().await.0 {
             groups.entry(replica.group).or_default().push(replica);
         }
@@ -244,24 +246,28 @@ impl Cluster {
 
     /// The states of all running replicas, and the shards that move by what the leading master
     /// knows; `None` if none leads.
-    async fn observe(&self) -> (Vec<ReplicaState>, Option<Moving>) {
-        let nodes = self.0.nodes.lock().await;
-        let running = nodes.iter().filter_map(|(name, node)| Some((name, node.handler()?)));
-        let running: Vec<_> = running.collect();
-        let replicas = running.iter().flat_map(|(name, handler)| observe_node(name, handler));
-        let replicas = replicas.collect();
+    #[inline(never)]
+    fn observe(&self) -> BoxFuture<'_, (Vec<ReplicaState>, Option<Moving>)> {
+        Box::pin(async move {
+            let nodes = self.0.nodes.lock().await;
+            let running = nodes.iter().filter_map(|(name, node)| Some((name, node.handler()?)));
+            let running: Vec<_> = running.collect();
+            let replicas = running.iter().flat_map(|(name, handler)| observe_node(name, handler));
+            let replicas = replicas.collect();
 
-        let masters = running.iter().filter_map(|(_, handler)| handler.master.as_ref()?.group());
-        let leaders = masters.filter(|group| group.leads());
-        let newest = leaders.max_by_key(|group| group.status().term);
-        // A new leader may not have applied the last changes of the map yet.
-        let newest = newest.filter(|group| group.applied() >= group.status().last_log);
-        let moving = newest.map(|group| {
-            let map = group.state().map().clone();
-            let moving = map.shards.iter().filter(|(_, placement)| placement.moving.is_some());
-            moving.map(|(shard, _)| *shard).collect()
-        });
-        (replicas, moving)
+            let masters =
+                running.iter().filter_map(|(_, handler)| handler.master.as_ref()?.group());
+            let leaders = masters.filter(|group| group.leads());
+            let newest = leaders.max_by_key(|group| group.status().term);
+            // A new leader may not have applied the last changes of the map yet.
+            let newest = newest.filter(|group| group.applied() >= group.status().last_log);
+            let moving = newest.map(|group| {
+                let map = group.state().map().clone();
+                let moving = map.shards.iter().filter(|(_, placement)| placement.moving.is_some());
+                moving.map(|(shard, _)| *shard).collect()
+            });
+            (replicas, moving)
+        })
     }
 
     /// How many Raft messages were sent so far, and in how many bundles.

@@ -25,7 +25,6 @@ mod node;
 mod report;
 mod roster;
 
-use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
@@ -35,8 +34,9 @@ use tokio::sync::Mutex;
 use crate::client::{Client, ClientOptions};
 use crate::env::{DiskStats, Env};
 use crate::protocol::WorkerTraits;
-use crate::transport::Transport;
+use crate::sorted::SortedMap;
 use crate::transport::in_process::Network;
+use crate::transport::{BoxFuture, Transport};
 use crate::types::{Address, Error, Result, validate_node_name};
 
 pub use backup::{FailedCheck, VerifiedBackup, VerifyBackup};
@@ -85,7 +85,7 @@ struct Inner {
     client: Client,
     masters: Vec<Address>,
     settings: node::ClusterSettings,
-    nodes: Mutex<BTreeMap<String, Node>>,
+    nodes: Mutex<SortedMap<String, Node>>,
 }
 
 impl Cluster {
@@ -288,12 +288,19 @@ impl Cluster {
     ///
     /// [`Error::Storage`] when a disk fails at the last write.
     pub async fn close(&self) -> Result<()> {
-        let mut result = Ok(());
-        for node in self.0.nodes.lock().await.values_mut() {
-            result = result.and(node.stop(&self.0.network).await);
-        }
-        self.0.network.unbind_all();
-        result
+        self.stop_nodes().await
+    }
+
+    #[inline(never)]
+    fn stop_nodes(&self) -> BoxFuture<'_, Result<()>> {
+        Box::pin(async move {
+            let mut result = Ok(());
+            for node in self.0.nodes.lock().await.values_mut() {
+                result = result.and(node.stop(&self.0.network).await);
+            }
+            self.0.network.unbind_all();
+            result
+        })
     }
 }
 
@@ -304,7 +311,7 @@ impl Drop for Inner {
 }
 
 /// Refuses an address for the node `name` that another node has since its start.
-fn check_unused(nodes: &BTreeMap<String, Node>, name: &str, address: &Address) -> Result<()> {
+fn check_unused(nodes: &SortedMap<String, Node>, name: &str, address: &Address) -> Result<()> {
     let mut started =
         nodes.iter().filter(|(other, node)| *other != name && node.handler().is_some());
     match started.find(|(_, node)| node.address() == address) {
@@ -315,6 +322,6 @@ fn check_unused(nodes: &BTreeMap<String, Node>, name: &str, address: &Address) -
     }
 }
 
-fn find<'a>(nodes: &'a BTreeMap<String, Node>, name: &str) -> Result<&'a Node> {
+fn find<'a>(nodes: &'a SortedMap<String, Node>, name: &str) -> Result<&'a Node> {
     nodes.get(name).ok_or_else(|| Error::NodeNotFound { name: name.into() })
 }

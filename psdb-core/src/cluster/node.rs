@@ -372,24 +372,30 @@ impl Node {
     }
 
     /// Stops the node cleanly and seals its log.
-    pub(super) async fn stop(&mut self, network: &Network) -> Result<()> {
-        let Some(running) = self.running.take() else { return Ok(()) };
-        network.unbind_since(&self.address, CLOSED);
-        self.shut_down(running).await
+    #[inline(never)]
+    pub(super) fn stop<'a>(&'a mut self, network: &'a Network) -> BoxFuture<'a, Result<()>> {
+        Box::pin(async move {
+            let Some(running) = self.running.take() else { return Ok(()) };
+            network.unbind_since(&self.address, CLOSED);
+            self.shut_down(running).await
+        })
     }
 
     /// Stops the node as a power cut would. Data that its disk has not synced are lost.
-    pub(super) async fn crash(&mut self, network: &Network) {
-        let Some(running) = self.running.take() else { return };
-        network.unbind(&self.address);
-        if let Some(disk) = &self.disk {
-            disk.power_loss(self.env.random_u64());
-        }
-        // On a simulated disk this fails, since the disk has no power. On real files it waits for
-        // the writer, so that nothing writes to the log after a restart.
-        if let Err(error) = self.shut_down(running).await {
-            tracing::debug!(node = %self.name, %error, "a crashed node has not sealed its log");
-        }
+    #[inline(never)]
+    pub(super) fn crash<'a>(&'a mut self, network: &'a Network) -> BoxFuture<'a, ()> {
+        Box::pin(async move {
+            let Some(running) = self.running.take() else { return };
+            network.unbind(&self.address);
+            if let Some(disk) = &self.disk {
+                disk.power_loss(self.env.random_u64());
+            }
+            // On a simulated disk this fails, since the disk has no power. On real files it waits
+            // for the writer, so that nothing writes to the log after a restart.
+            if let Err(error) = self.shut_down(running).await {
+                tracing::debug!(node = %self.name, %error, "a crashed node has not sealed its log");
+            }
+        })
     }
 
     /// Stops the roles, then closes the log and releases the directory, each when nothing uses it
