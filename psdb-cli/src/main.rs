@@ -43,6 +43,7 @@ mod verify;
 use std::fs::File;
 use std::io::{BufReader, IsTerminal};
 use std::path::{Path, PathBuf};
+use std::pin::Pin;
 use std::process::ExitCode;
 use std::time::Duration;
 
@@ -94,7 +95,9 @@ fn main() -> ExitCode {
             return Exit::FAILED.into();
         }
     };
-    let exit = runtime.block_on(start(&settings));
+    // `block_on` would compile a future of a known type three times.
+    let work: Pin<Box<dyn Future<Output = _>>> = Box::pin(start(&settings));
+    let exit = runtime.block_on(work);
     // A thread may still wait for a line of standard input. The process must not wait for it.
     runtime.shutdown_background();
     exit.into()

@@ -32,6 +32,7 @@ mod traces;
 use std::process::ExitCode;
 
 use clap::Parser as _;
+use futures_util::future::LocalBoxFuture;
 
 use args::{NodeArguments, RoleArguments};
 use exit::Failure;
@@ -87,7 +88,8 @@ fn run(settings: &Settings) -> Result<(), Failure> {
         .enable_all()
         .build()
         .map_err(|error| Failure::io(format!("could not start: {error}")))?;
-    let ended = runtime.block_on(async {
+    // `block_on` would compile a future of a known type three times.
+    let work: LocalBoxFuture<'_, _> = Box::pin(async {
         #[cfg(feature = "opentelemetry")]
         let _exporter = traces::Exporter::start(&settings.node_id)?;
         match settings.role {
@@ -95,6 +97,7 @@ fn run(settings: &Settings) -> Result<(), Failure> {
             Role::Master { .. } | Role::Worker { .. } => node::run(settings).await,
         }
     });
+    let ended = runtime.block_on(work);
 
     // Blocking work whose result is no longer needed must not delay the end of the process.
     runtime.shutdown_background();

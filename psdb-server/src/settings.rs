@@ -190,8 +190,9 @@ fn required<T>(value: Option<T>, flag: &str) -> Result<T, Failure> {
 /// The settings for TLS; `None` if there are none.
 fn tls(values: &Values, has_peers: bool) -> Result<Option<TlsSettings>, Failure> {
     let Values { cert, key, ca, client_ca, tls, .. } = values.clone();
+    let ca = ca.filter(|_| has_peers);
     let (Some(cert), Some(key)) = (cert, key) else {
-        let given = [&values.cert, &values.key, &values.ca, &values.client_ca];
+        let given = [&values.cert, &values.key, &ca, &values.client_ca];
         if given.iter().any(|file| file.is_some()) || tls.is_some() {
             return Err(Failure::usage("TLS needs both --cert and --key"));
         }
@@ -434,5 +435,7 @@ mod tests {
             assert_eq!(failure.code, 2, "{line}");
             assert!(failure.message.contains(said), "{line}: {}", failure.message);
         }
+        // A setting of another role does not even ask for the settings that belong to it.
+        assert_eq!(resolve("dev --ca ca.pem").expect("it starts").warnings.len(), 1);
     }
 }

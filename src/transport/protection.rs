@@ -8,8 +8,7 @@ use std::fmt;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use psdb_core::codec::frame;
-use psdb_core::protocol::Reply;
+use psdb_core::protocol::{Framed as _, Reply};
 use psdb_core::transport::{Message, Service};
 use psdb_core::{Address, Error};
 use tonic::transport::{Channel, Endpoint};
@@ -83,7 +82,7 @@ impl DialFailure {
     /// The answer to a message that cannot be sent because this side was refused.
     pub(super) fn answer(&self, message: &Message) -> Option<Bytes> {
         let refusal = self.refusal.clone().filter(|_| message.service != Service::Raft)?;
-        Some(frame::encode(&Reply::<()>::Failed(refusal)))
+        Some(Reply::<()>::Failed(refusal).to_frame())
     }
 }
 

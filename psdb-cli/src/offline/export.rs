@@ -90,6 +90,8 @@ struct Source {
     log: BTreeMap<GroupId, RecoveredStream>,
     /// Whether the log could be read.
     has_log: bool,
+    /// Whether a shard was found, as far as the directory has been read.
+    has_shards: bool,
     damages: Vec<Damage>,
 }
 
@@ -107,7 +109,15 @@ impl Source {
         let records = metadata.iter().flat_map(Metadata::databases);
         let names = records.map(|record| (record.info.name.clone(), record.info.id)).collect();
 
-        Ok(Source { offline, names, contents: Contents::default(), log, has_log, damages })
+        Ok(Source {
+            offline,
+            names,
+            contents: Contents::default(),
+            log,
+            has_log,
+            has_shards: false,
+            damages,
+        })
     }
 
     /// Finds a database by its name, or else by its number. Otherwise it lists the choices.
@@ -152,8 +162,16 @@ impl Source {
         self.read_shards(&mut |shard| write_shard(shard, database, sink))?;
 
         // With damage the database may be in a part that cannot be read.
-        if !self.has(database) && self.damages.is_empty() {
-            return Err(not_found(database.0.to_string(), "no shard in this directory has it"));
+        if self.damages.is_empty() {
+            let missing = |hint| Err(not_found(database.0.to_string(), hint));
+            if !self.has(database) {
+                return missing("no shard in this directory has it");
+            }
+            if !self.has_shards {
+                return missing(
+                    "a master has no documents; use this number with -d on each worker",
+                );
+            }
         }
         sink.end()
     }
@@ -167,6 +185,7 @@ impl Source {
         let groups: BTreeSet<GroupId> =
             groups.into_iter().chain(self.log.keys().copied()).collect();
         for group in groups.into_iter().filter(|group| *group != GroupId::METADATA) {
+            self.has_shards = true;
             let stream = self.log.remove(&group).unwrap_or_default();
             let path = self.offline.path(group).display().to_string();
             match self.offline.salvage::<Shard>(group, &stream) {

@@ -16,10 +16,12 @@
 use std::future::Future;
 use std::io;
 use std::path::PathBuf;
+use std::pin::{Pin, pin};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, LazyLock, Once};
 
-use signal_hook::consts::SIGINT;
+use signal_hook::consts::{SIGINT, SIGTERM};
+use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::Notify;
 
 use crate::exit::Exit;
@@ -88,14 +90,24 @@ pub(crate) fn check() -> io::Result<()> {
     Ok(())
 }
 
-/// From now on, Ctrl-C removes `file` and ends the process. This is for a one-shot command that
-/// blocks its thread, so that [`or_interrupted`] cannot stop it.
+/// From now on, Ctrl-C and SIGTERM remove `file` and end the process. This is for a one-shot
+/// command that blocks its thread, so that [`or_interrupted`] cannot stop it.
 pub(crate) fn remove_and_exit(file: PathBuf) {
     listen();
+    let terminations = signal(SignalKind::terminate());
     tokio::spawn(async move {
-        PENDING.notified().await;
+        let terminated = async { terminations.ok()?.recv().await };
+        let is_terminated = tokio::select! {
+            () = PENDING.notified() => false,
+            Some(()) = terminated => true,
+        };
+
         // The command may have renamed the file already.
         let _ = std::fs::remove_file(file);
+        if is_terminated {
+            // The parent sees the same end as without a handler.
+            let _ = signal_hook::low_level::emulate_default_handler(SIGTERM);
+        }
         std::process::exit(Exit::INTERRUPTED.0.into());
     });
 }
@@ -125,6 +137,8 @@ async fn or_notified<T>(
     work: impl Future<Output = Result<T, Failure>>,
 ) -> Result<T, Failure> {
     let ending = Arc::new(Ending::default());
+    // With its type hidden, the work is compiled once, and not again into each step below.
+    let work: Pin<&mut dyn Future<Output = _>> = pin!(work);
     let work = ENDING.scope(ending.clone(), work);
     tokio::select! {
         biased;

@@ -8,6 +8,7 @@
 mod access;
 mod backup;
 mod change;
+mod framed;
 mod index;
 mod introduction;
 mod lock;
@@ -23,6 +24,7 @@ pub use access::{
 };
 pub use backup::{DatabaseTotals, DocumentBlock};
 pub use change::{ChangeOutcome, ChangedDocument, DocumentChange, Edit, Fields, Returned, Target};
+pub use framed::Framed;
 pub use index::IndexDefinition;
 pub use introduction::{Introduction, Stage};
 pub use lock::{LockClaim, LockInfo, LockLease, LockRequest, LockResponse};

@@ -114,17 +114,17 @@ impl Access {
     }
 
     /// Describes a request for the audit log. Only the first description counts.
-    pub(crate) async fn describe<T>(
+    pub(crate) async fn describe(
         &self,
-        request: &tonic::Request<T>,
+        request: &http::Extensions,
         need: Need<'_>,
         action: String,
     ) {
-        let Some(slot) = request.extensions().get::<Arc<Slot>>() else { return };
+        let Some(slot) = request.get::<Arc<Slot>>() else { return };
         if slot.record.get().is_some() {
             return;
         }
-        let bearer = request.extensions().get().unwrap_or(&Bearer::Unknown);
+        let bearer = request.get().unwrap_or(&Bearer::Unknown);
         let user = self.name_of_user(bearer).await;
         let _first = slot.record.set(Record { mode: AuditMode::of(need, ""), user, action });
     }

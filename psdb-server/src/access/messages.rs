@@ -12,11 +12,10 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 
 use bytes::Bytes;
-use psdb::codec::frame;
 use psdb::env::lock::{Mutex, rank};
 use psdb::protocol::{
-    AccessRequest, AccessRules, LockRequest, LockResponse, MasterRequest, MasterResponse, Need,
-    Ownable, Reply, RequestOwner, Role, ShardNeed, ShardRequest, need_of_lock,
+    AccessRequest, AccessRules, Framed, LockRequest, LockResponse, MasterRequest, MasterResponse,
+    Need, Ownable, Reply, RequestOwner, Role, ShardNeed, ShardRequest, need_of_lock,
 };
 use psdb::transport::{Message, Service};
 use psdb::{DatabaseId, Error};
@@ -93,7 +92,7 @@ fn denied(user: Option<&str>) -> Error {
 
 /// Makes `user` the owner of a write, and returns the request without its owner. `body` is the
 /// encoded request.
-fn set_owner<R: Ownable>(
+fn set_owner<R: Ownable + Framed>(
     request: R,
     body: &mut Bytes,
     rules: &AccessRules,
@@ -105,7 +104,7 @@ fn set_owner<R: Ownable>(
     }
     let user = user.map(|user| key_of_user(rules, user));
     let request = request.with_owner(RequestOwner { user, ..claimed.unwrap_or_default() });
-    *body = frame::encode(&request);
+    *body = request.to_frame();
     request.split_owner().1
 }
 
@@ -132,7 +131,7 @@ impl Access {
             Service::Raft => return Ok(Checked::default()),
             Service::Master => {
                 // The core says what is wrong with a request that cannot be decoded.
-                let Ok(request) = frame::decode::<MasterRequest>(&message.body) else {
+                let Ok(request) = MasterRequest::from_frame(&message.body) else {
                     return Ok(Checked::default());
                 };
                 let request = set_owner(request, &mut message.body, &rules, user);
@@ -167,7 +166,7 @@ impl Access {
                 if rules.version == 0 && self.audit == AuditMode::Admin {
                     return Ok(Checked::default());
                 }
-                let Ok(request) = frame::decode::<ShardRequest>(&message.body) else {
+                let Ok(request) = ShardRequest::from_frame(&message.body) else {
                     return Ok(Checked::default());
                 };
                 let request = set_owner(request, &mut message.body, &rules, user);
@@ -194,7 +193,7 @@ impl Access {
     /// Writes down the end of a message. Redirections are left out: the client asks again.
     pub(crate) fn note_answer(&self, checked: &Checked, from: Option<SocketAddr>, answer: &[u8]) {
         let Some(record) = &checked.record else { return };
-        let result = match frame::decode::<Reply<()>>(answer) {
+        let result = match Reply::<()>::from_frame(answer) {
             Ok(Reply::Failed(error)) => error.code().as_str(),
             Ok(Reply::NotLeader(_) | Reply::NotHere) => return,
             // Other answers are not of this type, and mean that the request was done.
@@ -272,7 +271,7 @@ impl Access {
     pub(crate) async fn filter(&self, bearer: &Bearer, answer: Bytes) -> Bytes {
         let Ok(rules) = self.rules().await else { return Bytes::new() };
         let Ok(Some(user)) = self.user(&rules, bearer) else { return Bytes::new() };
-        let Ok(Reply::Done(mut response)) = frame::decode::<Reply<MasterResponse>>(&answer) else {
+        let Ok(Reply::Done(mut response)) = Reply::<MasterResponse>::from_frame(&answer) else {
             // A redirection or an error names no database.
             return answer;
         };
@@ -290,7 +289,7 @@ impl Access {
             }
             _ => return answer,
         }
-        frame::encode(&Reply::Done(response))
+        Reply::Done(response).to_frame()
     }
 }
 

@@ -99,7 +99,7 @@ pub(super) async fn find_and_update(
         }
     };
     let find = request.unset.into_iter().fold(find, FindOneAnd::unset);
-    let is_old = request.returned == v1::ReturnedDocument::Old as i32;
+    let is_old = returned_document(request.returned)? == v1::ReturnedDocument::Old;
     let find = if is_old { find.returning_old() } else { find };
     first(find, request.order, &request.parameters).await
 }
@@ -147,16 +147,17 @@ async fn finish(write: WriteOne, if_version: Option<u64>, returned: i32) -> Resu
         Some(version) => write.if_version(version),
         None => write,
     };
-    let (updated, document) = match v1::ReturnedDocument::try_from(returned) {
-        Ok(v1::ReturnedDocument::Unspecified) => (write.await?, None),
-        Ok(v1::ReturnedDocument::Old) => write.returning_old().with_receipt().await?,
-        Ok(v1::ReturnedDocument::New) => write.returning_new().with_receipt().await?,
-        Err(_) => {
-            let reason = format!("returned has the unknown value {returned}");
-            return Err(Error::InvalidRequest { reason });
-        }
+    let (updated, document) = match returned_document(returned)? {
+        v1::ReturnedDocument::Unspecified => (write.await?, None),
+        v1::ReturnedDocument::Old => write.returning_old().with_receipt().await?,
+        v1::ReturnedDocument::New => write.returning_new().with_receipt().await?,
     };
     Ok((document::from_updated(&updated), json(document)))
+}
+
+fn returned_document(number: i32) -> Result<v1::ReturnedDocument> {
+    let reason = || format!("returned has the unknown value {number}");
+    v1::ReturnedDocument::try_from(number).map_err(|_| Error::InvalidRequest { reason: reason() })
 }
 
 fn json(document: Option<Document>) -> Bytes {

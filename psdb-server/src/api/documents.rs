@@ -20,7 +20,9 @@ impl Api {
     async fn client_for_inserts<T>(&self, request: &Request<T>) -> Result<Client, Status> {
         // The audit log needs to know now that these are writes.
         let write = Need::Database(Role::Write, "");
-        self.access.describe(request, write, "insert a stream of documents".into()).await;
+        self.access
+            .describe(request.extensions(), write, "insert a stream of documents".into())
+            .await;
         self.client(request, Need::User).await
     }
 }

@@ -25,12 +25,14 @@ mod queries;
 use std::sync::Arc;
 use std::time::Duration;
 
+use http::Extensions;
 use psdb::proto::v1::access_service_server::AccessServiceServer;
 use psdb::proto::v1::cluster_service_server::ClusterServiceServer;
 use psdb::proto::v1::database_service_server::DatabaseServiceServer;
 use psdb::proto::v1::document_service_server::DocumentServiceServer;
 use psdb::proto::v1::lock_service_server::LockServiceServer;
 use psdb::protocol::Need;
+use psdb::transport::BoxFuture;
 use psdb::wire::status;
 use psdb::{Client, Limits};
 use tokio::sync::watch;
@@ -101,13 +103,30 @@ impl Api {
     /// are given to the client belong to this user.
     ///
     /// This is the only way to a client, so no request can be answered without such a check.
-    async fn client<T>(&self, request: &Request<T>, need: Need<'_>) -> Result<Client, Status> {
-        self.access.describe(request, need, need.action()).await;
-        let user = self.access.admit(&self.permit(request).bearer, need).await.map_err(failed)?;
-        let client = self.client_in_time(request);
-        Ok(match user {
-            Some(user) => client.on_behalf_of(user),
-            None => client,
+    fn client<'a, T>(
+        &'a self,
+        request: &'a Request<T>,
+        need: Need<'a>,
+    ) -> BoxFuture<'a, Result<Client, Status>> {
+        self.admit(self.client_in_time(request), request.extensions(), need)
+    }
+
+    /// The part of [`Api::client`] that is compiled once for all types of requests.
+    #[inline(never)]
+    fn admit<'a>(
+        &'a self,
+        client: Client,
+        request: &'a Extensions,
+        need: Need<'a>,
+    ) -> BoxFuture<'a, Result<Client, Status>> {
+        Box::pin(async move {
+            self.access.describe(request, need, need.action()).await;
+            let user =
+                self.access.admit(&self.permit_of(request).bearer, need).await.map_err(failed)?;
+            Ok(match user {
+                Some(user) => client.on_behalf_of(user),
+                None => client,
+            })
         })
     }
 

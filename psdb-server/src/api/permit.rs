@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use futures_util::stream::unfold;
 use futures_util::{Stream, StreamExt as _};
+use http::Extensions;
 use psdb::protocol::{Need, Role};
 use tonic::{Request, Status};
 
@@ -25,8 +26,12 @@ pub(super) struct Permit {
 impl Api {
     /// The user of this request.
     pub(super) fn permit<T>(&self, request: &Request<T>) -> Permit {
-        let bearer = request.extensions().get().cloned().unwrap_or(Bearer::Unknown);
-        let slot = request.extensions().get().cloned().unwrap_or_default();
+        self.permit_of(request.extensions())
+    }
+
+    pub(super) fn permit_of(&self, request: &Extensions) -> Permit {
+        let bearer = request.get().cloned().unwrap_or(Bearer::Unknown);
+        let slot = request.get().cloned().unwrap_or_default();
         Permit { access: self.access.clone(), bearer, slot }
     }
 }

@@ -20,10 +20,9 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 
 use futures_util::{Stream, StreamExt as _};
 use psdb::Error;
-use psdb::codec::frame;
 use psdb::env::Instant;
 use psdb::proto::internal as proto;
-use psdb::protocol::Reply;
+use psdb::protocol::{Framed as _, Reply};
 use psdb::transport::{QUEUE, wanted_in_batches};
 use tokio::sync::{mpsc, watch};
 use tonic::{Status, Streaming};
@@ -163,7 +162,7 @@ impl Load {
         Some(match message.service() {
             // The sender understands this error: it waits a little and asks the same node again.
             proto::Service::Master | proto::Service::Shard => {
-                proto::reply::Result::Body(frame::encode(&Reply::<()>::Failed(error)))
+                proto::reply::Result::Body(Reply::<()>::Failed(error).to_frame())
             }
             proto::Service::Raft | proto::Service::Unspecified => refused(error.to_string()),
         })

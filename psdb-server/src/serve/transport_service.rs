@@ -17,11 +17,10 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::Stream;
-use psdb::codec::frame;
 use psdb::env::Instant;
 use psdb::proto::internal as proto;
 use psdb::proto::internal::transport_service_server::TransportService;
-use psdb::protocol::{Need, Reply};
+use psdb::protocol::{Framed as _, Need, Reply};
 use psdb::transport::{BoxFuture, Message, PROTOCOL, Service, VERSION, check_protocol};
 use psdb::wire::{node_entry, status};
 use psdb::{Address, Error, GroupId};
@@ -206,7 +205,7 @@ impl NodeService {
 
 /// The answer of the core's own kind, for a message that it does not see.
 fn failed(error: Error) -> proto::reply::Result {
-    proto::reply::Result::Body(frame::encode(&Reply::<()>::Failed(error)))
+    proto::reply::Result::Body(Reply::<()>::Failed(error).to_frame())
 }
 
 #[tonic::async_trait]

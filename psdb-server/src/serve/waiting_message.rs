@@ -13,12 +13,11 @@
 //! Workers answer queries within a second, so the node does not wait long for "ask again".
 
 use bytes::Bytes;
-use psdb::codec::frame;
 use psdb::env::task::caught;
 use psdb::proto::internal as proto;
 use psdb::proto::internal::reply::Result as Answer;
 use psdb::protocol::{
-    LockRequest, MasterRequest, Ownable as _, Reply, ShardRequest, ShardResponse,
+    Framed as _, LockRequest, MasterRequest, Ownable as _, Reply, ShardRequest, ShardResponse,
 };
 use psdb::transport::BoxFuture;
 use psdb::{Address, Error};
@@ -71,7 +70,7 @@ impl WaitingMessage {
     fn is_claim(&self) -> bool {
         self.service == proto::Service::Master
             && matches!(
-                frame::decode(&self.request).map(MasterRequest::split_owner),
+                MasterRequest::from_frame(&self.request).map(MasterRequest::split_owner),
                 Ok((_, MasterRequest::Lock(LockRequest::Acquire { wait, .. }))) if !wait.is_zero()
             )
     }
@@ -81,15 +80,15 @@ impl WaitingMessage {
         if self.service != proto::Service::Shard || reply.len() > MAX_ASK_AGAIN_BYTES {
             return reply;
         }
-        match frame::decode(&reply) {
+        match Reply::<ShardResponse>::from_frame(&reply) {
             Ok(Reply::Done(response)) if says_ask_again(&response) => {}
             _ => return reply,
         }
 
-        match frame::decode(&self.request) {
+        match ShardRequest::from_frame(&self.request) {
             Ok(ShardRequest::NextPage { .. }) => {
                 let what = format!("{}, which is shutting down", self.node);
-                frame::encode(&Reply::<()>::Failed(Error::CursorExpired { what }))
+                Reply::<()>::Failed(Error::CursorExpired { what }).to_frame()
             }
             _ => self.shutting_down(),
         }
@@ -97,7 +96,7 @@ impl WaitingMessage {
 
     fn shutting_down(&self) -> Bytes {
         let error = Error::ShuttingDown { node: self.node.clone() };
-        frame::encode(&Reply::<()>::Failed(error))
+        Reply::<()>::Failed(error).to_frame()
     }
 }
 
@@ -128,6 +127,8 @@ mod tests {
     use psdb::protocol::MasterResponse;
     use psdb::{ClientId, LogIndex, RequestId};
     use serde::de::DeserializeOwned;
+
+    use psdb::codec::frame;
 
     use super::*;
 
