@@ -180,6 +180,8 @@ fn the_databases_of_a_worker_are_listed_with_their_numbers() {
     for line in ["database 1: films\n", "database 3: users\n"] {
         assert!(ran.err.contains(line), "{}", ran.err);
     }
+    let ran = run(&["-d", "films", "export", "--offline", &format!("{path}/master-1")], "");
+    assert!(ran.code == 3 && ran.err.contains("a master has no documents"), "{ran:?}");
 }
 
 /// A database is listed also when its only shard is damaged.
@@ -210,10 +212,11 @@ fn a_target_stays_as_it_was_when_nothing_can_be_read() {
     assert_eq!(fs::read_dir(&folder).expect("a folder").count(), 1, "nothing else was left");
 }
 
-/// An export leaves no temporary file, neither at its end nor after Ctrl-C.
+/// An export leaves no temporary file, neither at its end nor after Ctrl-C or SIGTERM.
 #[cfg(unix)]
 #[test]
 fn an_export_leaves_no_temporary_file() {
+    use std::process::{Command, Stdio};
     use std::time::{Duration, Instant};
 
     let (place, path) = directory();
@@ -233,7 +236,7 @@ fn an_export_leaves_no_temporary_file() {
     assert_eq!(names(&groups), before);
     fs::remove_file(&target).expect("it was written");
 
-    let running = support::Conversation::start(&export);
+    let running = crate::support::Conversation::start(&export);
     let begun = Instant::now();
     while names(&folder).is_empty() {
         assert!(begun.elapsed() < Duration::from_mins(1), "the export has not begun");
@@ -242,6 +245,20 @@ fn an_export_leaves_no_temporary_file() {
     let ran = running.interrupt_to_the_end();
     // The export may have ended before the signal.
     assert!(matches!(ran.code, 0 | 130), "{ran:?}");
+    let left = names(&folder);
+    assert!(left.iter().all(|name| name == "saved.ndjson"), "{left:?}");
+
+    let _missing = fs::remove_file(&target);
+    let mut running = Command::new(env!("CARGO_BIN_EXE_psdb"));
+    let mut running = running.args(export).stdout(Stdio::null()).spawn().expect("it starts");
+    while names(&folder).is_empty() {
+        assert!(begun.elapsed() < Duration::from_mins(2), "the export has not begun");
+        std::thread::yield_now();
+    }
+    let kill = format!("kill -TERM {}", running.id());
+    assert!(Command::new("sh").args(["-c", &kill]).status().expect("a shell").success());
+    let status = running.wait().expect("it ends");
+    assert!(status.success() || status.code().is_none(), "{status}");
     let left = names(&folder);
     assert!(left.iter().all(|name| name == "saved.ndjson"), "{left:?}");
 }
@@ -347,4 +364,20 @@ fn wrong_arguments_are_refused() {
     }
     assert_eq!(run(&["check", "/no/such/directory"], "").code, 3);
     assert_eq!(run(&["export", "--offline"], "").code, 2);
+}
+
+/// A directory of the user's own files is refused, and nothing in it is changed.
+#[test]
+fn another_directory_is_refused_and_left_alone() {
+    let place = tempfile::tempdir().expect("a temporary directory");
+    let path = place.path().to_str().expect("UTF-8");
+    let own = place.path().join("lock");
+    fs::write(&own, "mine").expect("writable");
+    for command in
+        [&["check", path][..], &["check", "--repair", path], &["export", "--offline", path]]
+    {
+        let ran = run(command, "");
+        assert!(ran.code == 2 && ran.err.contains("is not a data directory"), "{ran:?}");
+        assert_eq!(fs::read_to_string(&own).expect("readable"), "mine");
+    }
 }

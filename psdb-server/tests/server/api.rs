@@ -239,6 +239,14 @@ async fn wrong_patches_names_and_indexes_are_refused_with_their_own_field() {
         let get = v1::GetDocumentRequest { database: database.into(), id: id.into() };
         assert_eq!(wrong_field(api.get_document(get).await), field);
     }
+    let find = v1::FindAndUpdateDocumentRequest {
+        database: "notes".into(),
+        patch: "{}".into(),
+        returned: 9,
+        ..Default::default()
+    };
+    let refusal = api.find_and_update_document(find).await.expect_err("9 is no choice");
+    assert!(refusal.message().contains("returned has the unknown value 9"), "{refusal}");
     let key = v1::RequestId { id: "a b".into(), ..Default::default() };
     assert_eq!(wrong_field(api.insert_document(insert("{}", Some(key))).await), "request_id.id");
 

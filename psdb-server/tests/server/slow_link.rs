@@ -17,6 +17,8 @@ use super::support::processes::Processes;
 const BYTES_PER_SECOND: f64 = 2_500_000.0;
 /// The size of a socket's buffer, so that it holds little more than the link carries.
 const BUFFER_BYTES: u32 = 256 << 10;
+/// How much lost time the link makes up. Otherwise a busy machine, which wakes it late, slows it.
+const CATCH_UP: Duration = Duration::from_millis(100);
 /// How long requests may take.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(90);
 
@@ -49,7 +51,8 @@ async fn carry(
     let mut bytes = vec![0; 16 << 10];
     let mut free = Instant::now();
     while let Ok(count @ 1..) = from.read(&mut bytes).await {
-        free = free.max(Instant::now()) + Duration::from_secs_f64(count as f64 / BYTES_PER_SECOND);
+        free = free.max(Instant::now() - CATCH_UP)
+            + Duration::from_secs_f64(count as f64 / BYTES_PER_SECOND);
         sleep_until(free).await;
         if to.write_all(&bytes[..count]).await.is_err() {
             return;
