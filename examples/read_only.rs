@@ -15,7 +15,10 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
     let films = client.database("films");
     println!("films: {}", films.count_all().await?.count);
 
-    let refusal = films.insert_json(r#"{"title": "Eve"}"#).await.expect_err("eve may only read");
+    let refusal = films
+        .insert_one(&serde_json::json!({"title": "Eve"}))
+        .await
+        .expect_err("eve may only read");
     assert_eq!(refusal.code(), Code::PermissionDenied);
     println!("{}: {refusal}", refusal.code().as_str());
     Ok(())

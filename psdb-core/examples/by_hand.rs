@@ -124,7 +124,7 @@ async fn main() -> Result<(), psdb_core::Error> {
 
     // Write a document and read it back.
     let notes = client.create_database("notes").await?;
-    let note = notes.insert_json(r#"{"text": "put together by hand"}"#).await?;
+    let note = notes.insert_one(&serde_json::json!({"text": "put together by hand"})).await?;
     let found = notes.get(&note.id).await?.expect("it was acknowledged");
     println!("{found}");
     assert_eq!(found.version(), 1);
