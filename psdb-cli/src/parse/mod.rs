@@ -36,7 +36,10 @@ pub(crate) fn line(text: &str) -> Result<Option<Command>, Failure> {
     if text.is_empty() || text.starts_with('#') {
         return Ok(None);
     }
-    if let Some(help) = help_request(&text.split_ascii_whitespace().collect::<Vec<_>>()) {
+    // A command can hold megabytes of JSON, so only one that may ask for help is split.
+    if ["--help", "-h"].iter().any(|flag| text.trim_ascii_end().ends_with(flag))
+        && let Some(help) = help_request(&text.split_ascii_whitespace().collect::<Vec<_>>())
+    {
         return Ok(Some(help));
     }
     command(Tokens::Line(text)).map(Some)
