@@ -5,6 +5,7 @@
 #[allow(dead_code, unused_imports, unexpected_cfgs, reason = "only the settings are used")]
 mod server {
     pub(crate) mod access;
+    pub(crate) mod answer_end;
     pub(crate) mod api;
     pub(crate) mod args;
     pub(crate) mod exit;

@@ -59,7 +59,8 @@ fn valid_snapshot() -> Vec<u8> {
 fn load(mut bytes: &[u8]) -> Result<(), StateError> {
     let mut store = empty_store();
     let mut inspector = <Shard as StateMachine>::Inspector::default();
-    tree_stream::load(&mut bytes, &mut store, &mut inspector)?;
+    let mut inspect = |tree: &[u8], key: &[u8], value: &_| inspector.entry(tree, key, value);
+    tree_stream::load(&mut bytes, &mut store, &mut inspect)?;
     let shard = Shard::open(&store.snapshot())?;
     inspector.finish(&shard)?;
     drop(shard.view(&store).check_invariants());
