@@ -9,19 +9,19 @@ use std::time::Duration;
 use bytes::Bytes;
 use serde::Serialize;
 
-use super::cursor::merge_skipped;
+use super::backup::restore::write_restored;
 use super::document::{Document, FromDocument};
-use super::find::Find;
-use super::group::GroupBy;
-use super::idempotency::NamedRequest;
-use super::map_cache::Route;
-use super::patch::Patch;
-use super::query_handle::QueryHandle;
-use super::restore::write_restored;
-use super::router::{Router, attempts_before};
-use super::scatter::ShardAnswer;
-use super::stale::{Stale, StaleReads};
-use super::write::{Change, Inserted, Updated, WriteOne};
+use super::read::cursor::merge_skipped;
+use super::read::find::Find;
+use super::read::group::GroupBy;
+use super::read::scatter::ShardAnswer;
+use super::read::stale::{Stale, StaleReads};
+use super::route::idempotency::NamedRequest;
+use super::route::map_cache::Route;
+use super::route::query_handle::QueryHandle;
+use super::route::router::{Router, attempts_before};
+use super::write::one::{Change, Inserted, Updated, WriteOne};
+use super::write::patch::Patch;
 use crate::codec::EncodedDocument;
 use crate::protocol::{
     ShardRequest, ShardResponse, ShardStats, SkippedDocuments, WriteOp, WriteReceipt,

@@ -5,7 +5,7 @@ use serde::de::DeserializeOwned;
 
 use super::database::Database;
 use super::document::{FromDocument, Stored};
-use super::write::{Inserted, WriteOne};
+use super::write::one::{Inserted, WriteOne};
 use crate::types::{DocumentId, Result};
 
 /// A type that documents are read and written as: any serde type, or [`Stored`] of one.

@@ -4,7 +4,7 @@
 //! The log gets only the result, as a [`super::WriteOp`]. So replicas of every release apply it in
 //! the same way.
 //!
-//! **See also:** `worker::changes`, which computes them; `client::change_one`, which sends them.
+//! **See also:** `worker::changes`, which computes them; `client::write::claim`, which sends them.
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};

@@ -1,6 +1,6 @@
 //! The release of a node, which every node tells on request.
 //!
-//! **See also:** `client::releases`, which asks.
+//! **See also:** `client::admin::releases`, which asks.
 
 use serde::{Deserialize, Serialize};
 

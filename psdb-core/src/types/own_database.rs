@@ -6,7 +6,7 @@
 //!
 //! To add one, add a variant. Masters create it from the level that [`OwnDatabase::level`] names.
 //!
-//! **See also:** `client::own_databases`, which creates, opens and deletes them.
+//! **See also:** `client::admin::own_databases`, which creates, opens and deletes them.
 
 /// The first character of their names.
 const MARK: char = '$';

@@ -7,7 +7,7 @@
 //! The hash of a document's id decides whether a block ends behind it. So a change of a document
 //! changes its own block and leaves most others as they are.
 //!
-//! **See also:** `client::backup`.
+//! **See also:** `client::backup::save`.
 
 use std::collections::VecDeque;
 use std::iter::Peekable;

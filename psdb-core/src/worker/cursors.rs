@@ -20,7 +20,7 @@
 //! If blocking work runs inline, on a runtime of one thread, only its fuel can stop a running
 //! query.
 //!
-//! **See also:** `client::page_token` for queries that continue after a restart.
+//! **See also:** `client::read::page_token` for queries that continue after a restart.
 
 use std::collections::BTreeMap;
 use std::ops::RangeBounds;

@@ -5,7 +5,7 @@
 //! (`long_poll`). `cursors` keeps the source of further pages, and stops queries whose clients are
 //! gone.
 //!
-//! **See also:** `query` for how a query is planned and executed; `client::cursor` merges the
+//! **See also:** `query` for how a query is planned and executed; `client::read::cursor` merges the
 //! results of the shards.
 
 use std::future::Future;

@@ -316,7 +316,7 @@ async fn database_changed(
 }
 
 /// Returns an error for indexes that some replicas could read differently
-/// (`client::quoted_fields`).
+/// (`client::admin::quoted_fields`).
 async fn check_quoted_names(
     replica: &Group<Shard>,
     indexes: &[IndexDefinition],

@@ -1,0 +1,104 @@
+//! Requests about users.
+//!
+//! **See also:** the package `psdb`, which hashes passwords and makes tokens.
+
+use std::time::Duration;
+
+use crate::client::Client;
+use crate::protocol::{
+    AccessChange, AccessRequest, AccessResponse, AccessRules, MasterRequest, MasterResponse,
+    NodeProblem,
+};
+use crate::types::{DatabaseId, Error, Result};
+
+impl Client {
+    /// Returns all users, rights and tokens, without their secrets.
+    ///
+    /// # Errors
+    ///
+    /// [`Error::Unavailable`] when no master answers in time.
+    #[cfg_attr(not(psdb_internals), doc(hidden))]
+    pub async fn access(&self) -> Result<AccessRules> {
+        match self.ask_about_access(AccessRequest::List).await? {
+            AccessResponse::Rules(rules) => Ok(rules),
+            _ => Err(Error::unexpected_response("the masters")),
+        }
+    }
+
+    /// Changes users, rights or tokens. Returns when all nodes obey that the masters have heard a
+    /// short time ago.
+    ///
+    /// # Errors
+    ///
+    /// [`Error::UserNotFound`], [`Error::UserExists`], [`Error::InvalidRequest`];
+    /// [`Error::NotReady`] while a node has an older release; [`Error::Unavailable`].
+    #[cfg_attr(not(psdb_internals), doc(hidden))]
+    pub async fn change_access(&self, change: AccessChange) -> Result<()> {
+        let request = |request| {
+            MasterRequest::Access(AccessRequest::Change { request, change: change.clone() })
+        };
+        let deadline = self.router.deadline(self.timeout);
+        match self.router.command_masters_once(&request, deadline, self.named).await? {
+            MasterResponse::Access(AccessResponse::Changed) => Ok(()),
+            _ => Err(Error::unexpected_response("the masters")),
+        }
+    }
+
+    /// Returns the rules to the node called `node`, if they are not those of version `known`. Waits
+    /// at most `wait` for a change. Only nodes may ask. `warnings` are those of the node, for
+    /// [`Client::status`].
+    ///
+    /// # Errors
+    ///
+    /// [`Error::Unavailable`] when no master answers in time.
+    #[cfg_attr(not(psdb_internals), doc(hidden))]
+    pub async fn follow_access(
+        &self,
+        node: &str,
+        known: u64,
+        wait: Duration,
+        warnings: Vec<String>,
+    ) -> Result<Option<AccessRules>> {
+        let request = AccessRequest::Follow { node: node.to_owned(), known, wait, warnings };
+        match self.ask_about_access(request).await {
+            Ok(AccessResponse::Rules(rules)) => Ok(Some(rules)),
+            Ok(AccessResponse::Unchanged) => Ok(None),
+            Ok(_) => Err(Error::unexpected_response("the masters")),
+            // Masters of an earlier release cannot read the request, and have no users.
+            Err(Error::InvalidRequest { .. }) if known == 0 => Ok(None),
+            Err(error) => Err(error),
+        }
+    }
+
+    /// Returns the ids and names of all databases.
+    ///
+    /// # Errors
+    ///
+    /// [`Error::Unavailable`] when no master answers in time.
+    #[cfg_attr(not(psdb_internals), doc(hidden))]
+    pub async fn database_names(&self) -> Result<Vec<(DatabaseId, String)>> {
+        match self.ask(&MasterRequest::ListDatabases).await? {
+            MasterResponse::Databases(found) => {
+                Ok(found.into_iter().map(|info| (info.id, info.name)).collect())
+            }
+            _ => Err(Error::unexpected_response("the masters")),
+        }
+    }
+
+    /// What nodes warn of; nothing if the leading master is of an earlier release.
+    pub(crate) async fn warnings(&self) -> Result<Vec<NodeProblem>> {
+        match self.ask_about_access(AccessRequest::ListWarnings).await {
+            Ok(AccessResponse::Warnings(warnings)) => Ok(warnings),
+            Ok(_) => Err(Error::unexpected_response("the masters")),
+            Err(Error::InvalidRequest { .. }) => Ok(Vec::new()),
+            Err(error) => Err(error),
+        }
+    }
+
+    pub(crate) async fn ask_about_access(&self, request: AccessRequest) -> Result<AccessResponse> {
+        match self.ask(&MasterRequest::Access(request)).await? {
+            MasterResponse::Access(response) => Ok(response),
+            _ => Err(Error::unexpected_response("the masters")),
+        }
+    }
+}

@@ -1,0 +1,369 @@
+//! Requests to the masters: databases, workers, shards and masters.
+//!
+//! **See also:** `database` for documents, `lock` for locks.
+
+use std::future::{Future, IntoFuture};
+use std::pin::Pin;
+
+use super::own_databases::hide_own;
+use super::quoted_fields::clarify_error;
+use crate::client::{Client, Database};
+use crate::env::virtual_time::processors;
+use crate::protocol::{
+    DatabaseInfo, IndexDefinition, MasterInfo, MasterRequest, MasterResponse, NodeProblem,
+    ShardInfo, ShardStats, WorkerInfo,
+};
+use crate::sharding::EMBEDDED_SHARDS;
+use crate::transport::leader_caller::Attempts;
+use crate::types::{Address, Error, Result, ShardId, validate_database_name};
+
+/// A database and what it holds.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct DatabaseSummary {
+    /// Its name, shards and indexes.
+    pub info: DatabaseInfo,
+    /// How many documents it holds.
+    pub documents: u64,
+    /// How many bytes their encoded forms have.
+    pub bytes: u64,
+}
+
+/// A database about to be created; await it.
+#[must_use = "a database is created when this is awaited"]
+pub struct CreateDatabase {
+    client: Client,
+    name: String,
+    indexes: Vec<Vec<String>>,
+    shards: Option<u32>,
+    deny_full_scan: bool,
+    /// Whether a database of this name is used if there is one.
+    may_exist: bool,
+}
+
+impl CreateDatabase {
+    /// Adds an index on one field, a path such as `addr.city`.
+    pub fn index(self, field: impl Into<String>) -> Self {
+        self.index_on([field.into()])
+    }
+
+    /// Adds an index on several fields, ordered by the first, then the next.
+    pub fn index_on<F: Into<String>>(mut self, fields: impl IntoIterator<Item = F>) -> Self {
+        self.indexes.push(fields.into_iter().map(Into::into).collect());
+        self
+    }
+
+    /// Sets how many shards the database uses; by default a quarter of the cluster's. An embedded
+    /// database in a folder uses one for each processor, up to 4.
+    pub fn shards(mut self, shards: u32) -> Self {
+        self.shards = Some(shards);
+        self
+    }
+
+    /// Refuses queries that would read every document, as [`Database::set_deny_full_scan`] does.
+    pub fn deny_full_scan(mut self) -> Self {
+        self.deny_full_scan = true;
+        self
+    }
+
+    async fn run(self) -> Result<Database> {
+        if !self.may_exist {
+            return self.create().await;
+        }
+
+        let database = self.client.database(&self.name);
+        let indexes = self.indexes.clone();
+        match self.create().await {
+            Err(Error::DatabaseExists { .. }) => {}
+            created => return created,
+        }
+        for fields in indexes {
+            match database.create_index_on(fields).await {
+                Ok(_) | Err(Error::IndexExists { .. }) => {}
+                Err(error) => return Err(error),
+            }
+        }
+        Ok(database)
+    }
+
+    async fn create(self) -> Result<Database> {
+        validate_database_name(&self.name)?;
+        IndexDefinition::check_count(self.indexes.len())?;
+        let define = |fields: &Vec<String>| IndexDefinition::new(None, fields.iter().cloned());
+        let indexes = self.indexes.iter().map(define).collect::<Result<Vec<_>>>()?;
+
+        let router = &self.client.router;
+        let deadline = router.deadline(self.client.timeout);
+        router.check_quoted_names(&indexes, deadline).await?;
+
+        // Each shard is scanned by one processor. Tests and simulations must not depend on the
+        // machine.
+        let is_in_folder = router.is_embedded() && !router.env().blocks_inline();
+        let fastest = || EMBEDDED_SHARDS.min(processors() as u32);
+        let shards = self.shards.or_else(|| is_in_folder.then(fastest));
+
+        let request = |request| MasterRequest::CreateDatabase {
+            request,
+            name: self.name.clone(),
+            indexes: indexes.clone(),
+            shards,
+            deny_full_scan: self.deny_full_scan,
+        };
+        let created = router.command_masters_once(&request, deadline, self.client.named);
+        match created.await.map_err(clarify_error)? {
+            MasterResponse::Database(info) => router.learn(info),
+            _ => return Err(Error::unexpected_response("the masters")),
+        }
+        Ok(self.client.database(&self.name))
+    }
+}
+
+impl IntoFuture for CreateDatabase {
+    type Output = Result<Database>;
+    type IntoFuture = Pin<Box<dyn Future<Output = Self::Output> + Send>>;
+
+    fn into_future(self) -> Self::IntoFuture {
+        Box::pin(self.run())
+    }
+}
+
+impl Client {
+    /// Creates a database on the least-loaded shards; add indexes, then await.
+    ///
+    /// # Errors
+    ///
+    /// Awaiting it returns [`crate::Error::DatabaseExists`], [`crate::Error::InvalidName`], or
+    /// [`crate::Error::Unavailable`] when no master answers in time.
+    pub fn create_database(&self, name: &str) -> CreateDatabase {
+        CreateDatabase {
+            client: self.clone(),
+            name: name.to_owned(),
+            indexes: Vec::new(),
+            shards: None,
+            deny_full_scan: false,
+            may_exist: false,
+        }
+    }
+
+    /// Returns the database of this name, and creates it first if there is none. An index that it
+    /// lacks is created too. Its other settings stay as they are.
+    ///
+    /// # Errors
+    ///
+    /// As [`Client::create_database`], without [`crate::Error::DatabaseExists`].
+    ///
+    /// # Examples
+    ///
+    /// ```
+    /// use psdb_core::Cluster;
+    ///
+    /// # tokio::runtime::Runtime::new()?.block_on(async {
+    /// let cluster = Cluster::memory().await?;
+    /// for _start_of_the_program in 0..2 {
+    ///     let users = cluster.client().open_or_create("users").index("role").await?;
+    ///     assert_eq!(users.list_indexes().await?.len(), 1);
+    /// }
+    /// # Ok::<(), psdb_core::Error>(())
+    /// # })?;
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
+    pub fn open_or_create(&self, name: &str) -> CreateDatabase {
+        CreateDatabase { may_exist: true, ..self.create_database(name) }
+    }
+
+    /// Returns all databases, sorted by name, each with its exact size from its shards.
+    ///
+    /// # Errors
+    ///
+    /// [`crate::Error::Unavailable`] with the shard that did not answer.
+    pub async fn list_databases(&self) -> Result<Vec<DatabaseSummary>> {
+        let answer = self.ask(&MasterRequest::ListDatabases).await?;
+        let MasterResponse::Databases(infos) = answer else {
+            return Err(Error::unexpected_response("the masters"));
+        };
+        let mut summaries = Vec::with_capacity(infos.len());
+        for info in infos.into_iter().map(shown) {
+            let found = self.database(&info.name).stats().await;
+            match found {
+                Ok(ShardStats { documents, bytes }) => {
+                    summaries.push(DatabaseSummary { info, documents, bytes });
+                }
+                // Deleted since it was listed.
+                Err(error) if error.is_not_found() => {}
+                Err(error) => return Err(error),
+            }
+        }
+        Ok(summaries)
+    }
+
+    /// Returns one database's name, shards and indexes.
+    ///
+    /// # Errors
+    ///
+    /// [`crate::Error::DatabaseNotFound`], [`crate::Error::Unavailable`].
+    pub async fn get_database(&self, name: &str) -> Result<DatabaseInfo> {
+        hide_own(name)?;
+        match self.ask(&MasterRequest::GetDatabase { name: name.to_owned() }).await? {
+            MasterResponse::Database(info) => Ok(shown(info)),
+            _ => Err(Error::unexpected_response("the masters")),
+        }
+    }
+
+    /// Deletes a database with all its documents permanently.
+    ///
+    /// # Errors
+    ///
+    /// [`crate::Error::DatabaseNotFound`], [`crate::Error::Unavailable`].
+    pub async fn delete_database(&self, name: &str) -> Result<()> {
+        hide_own(name)?;
+        self.delete_any_database(name).await
+    }
+
+    /// Deletes a database of a user, or one of PSDB's own.
+    pub(crate) async fn delete_any_database(&self, name: &str) -> Result<()> {
+        let request = |request| MasterRequest::DeleteDatabase { request, name: name.to_owned() };
+        let deadline = self.router.deadline(self.timeout);
+        match self.router.command_masters_once(&request, deadline, self.named).await? {
+            MasterResponse::Deleted => {
+                self.router.forget(name);
+                Ok(())
+            }
+            _ => Err(Error::unexpected_response("the masters")),
+        }
+    }
+
+    /// Deletes all documents of a database and returns how many there were.
+    ///
+    /// # Errors
+    ///
+    /// [`crate::Error::DatabaseNotFound`], [`crate::Error::Unavailable`].
+    pub async fn clear_database(&self, name: &str) -> Result<u64> {
+        hide_own(name)?;
+        let request = |request| MasterRequest::ClearDatabase { request, name: name.to_owned() };
+        let deadline = self.router.deadline(self.timeout);
+        match self.router.command_masters_once(&request, deadline, self.named).await? {
+            MasterResponse::Cleared { removed } => Ok(removed),
+            _ => Err(Error::unexpected_response("the masters")),
+        }
+    }
+
+    /// Returns all workers, sorted by name, with their health and load.
+    ///
+    /// # Errors
+    ///
+    /// [`crate::Error::Unavailable`] when no master answers in time.
+    pub async fn workers(&self) -> Result<Vec<WorkerInfo>> {
+        match self.ask(&MasterRequest::ListWorkers).await? {
+            MasterResponse::Workers(workers) => Ok(workers),
+            _ => Err(Error::unexpected_response("the masters")),
+        }
+    }
+
+    /// Returns all masters, and which of them leads.
+    ///
+    /// # Errors
+    ///
+    /// [`crate::Error::Unavailable`] when no master answers in time.
+    pub async fn masters(&self) -> Result<Vec<MasterInfo>> {
+        match self.ask(&MasterRequest::ListMasters).await? {
+            MasterResponse::Masters(masters) => Ok(masters),
+            _ => Err(Error::unexpected_response("the masters")),
+        }
+    }
+
+    /// The problems that nodes and masters report; none if the leading master is of an earlier
+    /// release, which does not have this request.
+    pub(crate) async fn reported_problems(&self) -> Result<Vec<NodeProblem>> {
+        match self.ask(&MasterRequest::ListProblems).await {
+            Ok(MasterResponse::Problems(problems)) => Ok(problems),
+            Ok(_) => Err(Error::unexpected_response("the masters")),
+            Err(Error::InvalidRequest { .. }) => Ok(Vec::new()),
+            Err(error) => Err(error),
+        }
+    }
+
+    /// Returns all shards, with their replicas, leaders and loads as last reported.
+    ///
+    /// # Errors
+    ///
+    /// [`crate::Error::Unavailable`] when no master answers in time.
+    pub async fn shards(&self) -> Result<Vec<ShardInfo>> {
+        match self.ask(&MasterRequest::ListShards).await? {
+            MasterResponse::Shards(shards) => Ok(shards),
+            _ => Err(Error::unexpected_response("the masters")),
+        }
+    }
+
+    /// Starts to move all replicas off a worker. With `draining` false, the worker may get replicas
+    /// again.
+    ///
+    /// Returns before the replicas have moved; [`Client::workers`] shows how many are left.
+    ///
+    /// # Errors
+    ///
+    /// [`crate::Error::NodeNotFound`], [`crate::Error::Unavailable`].
+    pub async fn drain_worker(&self, worker: &str, draining: bool) -> Result<()> {
+        self.order(MasterRequest::DrainWorker { worker: worker.to_owned(), draining }).await
+    }
+
+    /// Removes a worker that holds no replica any more from the cluster.
+    ///
+    /// # Errors
+    ///
+    /// [`crate::Error::NotReady`] while it holds one, [`crate::Error::NodeNotFound`],
+    /// [`crate::Error::Unavailable`].
+    pub async fn remove_worker(&self, worker: &str) -> Result<()> {
+        self.order(MasterRequest::RemoveWorker { worker: worker.to_owned() }).await
+    }
+
+    /// Begins to move one replica of a shard from one worker to another, both by name;
+    /// [`Client::shards`] shows the move.
+    ///
+    /// # Errors
+    ///
+    /// [`crate::Error::InvalidRequest`] when the move is not possible or another replica of this
+    /// shard is moving, [`crate::Error::NodeNotFound`], [`crate::Error::Unavailable`].
+    pub async fn move_shard(&self, shard: ShardId, from: &str, to: &str) -> Result<()> {
+        let from = from.to_owned();
+        let to = to.to_owned();
+        self.order(MasterRequest::MoveShard { shard, from, to }).await
+    }
+
+    /// Adds a master that runs at `address` and was started with `--join`; returns when it votes.
+    ///
+    /// # Errors
+    ///
+    /// [`crate::Error::InvalidRequest`] for the name of a removed master,
+    /// [`crate::Error::Unavailable`] when the new master does not catch up in time.
+    pub async fn add_master(&self, name: &str, address: Address) -> Result<()> {
+        self.order(MasterRequest::AddMaster { name: name.to_owned(), address }).await
+    }
+
+    /// Removes a master permanently; returns when the other masters work without it.
+    ///
+    /// # Errors
+    ///
+    /// [`crate::Error::InvalidRequest`] for the last master, [`crate::Error::NodeNotFound`],
+    /// [`crate::Error::Unavailable`].
+    pub async fn remove_master(&self, name: &str) -> Result<()> {
+        self.order(MasterRequest::RemoveMaster { name: name.to_owned() }).await
+    }
+
+    async fn order(&self, request: MasterRequest) -> Result<()> {
+        let deadline = self.router.deadline(self.timeout);
+        let mut attempts = Attempts::default();
+        match self.router.command_masters(&request, deadline, &mut attempts).await? {
+            MasterResponse::Done => Ok(()),
+            _ => Err(Error::unexpected_response("the masters")),
+        }
+    }
+
+    pub(crate) async fn ask(&self, request: &MasterRequest) -> Result<MasterResponse> {
+        self.router.ask_masters(request, self.router.deadline(self.timeout)).await
+    }
+}
+
+/// A database with the fields of its indexes as users write them.
+fn shown(mut info: DatabaseInfo) -> DatabaseInfo {
+    info.indexes = info.indexes.into_iter().map(IndexDefinition::shown).collect();
+    info
+}

@@ -1,0 +1,300 @@
+//! Indexes of a database: they are created, listed and dropped while the database is in use.
+//!
+//! The masters keep the list of indexes and send it to the shards. Each shard builds its own part
+//! while it answers requests. [`CreateIndex`] asks the shards again and again until all parts are
+//! ready. The index is also built when the caller stops waiting, or does not wait at all
+//! ([`CreateIndex::background`]).
+//!
+//! **See also:** `query::plan` for which queries use an index, `worker::index_builder` for building
+//! one.
+
+use std::future::{Future, IntoFuture};
+use std::pin::Pin;
+use std::time::Duration;
+
+use super::quoted_fields::clarify_error;
+use crate::client::database::Database;
+use crate::client::document::{Document, FromDocument};
+use crate::client::read::scatter::ShardAnswer;
+use crate::protocol::{
+    DatabaseInfo, IndexDefinition, IndexState, MasterRequest, MasterResponse, ShardRequest,
+    ShardResponse,
+};
+use crate::sorted::SortedMap;
+use crate::types::{Error, IndexName, Outcome, Result};
+
+/// The first pause before the shards are asked again whether an index is ready.
+const FIRST_PAUSE: Duration = Duration::from_millis(5);
+/// The longest such pause.
+const LONGEST_PAUSE: Duration = Duration::from_millis(250);
+
+/// An index of a database over all its shards.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct IndexInfo {
+    /// Its name.
+    pub name: IndexName,
+    /// Its fields, as [`Database::create_index`] takes them.
+    pub fields: Vec<String>,
+    /// [`IndexState::Ready`] when every shard has built its part. Queries use the parts that are
+    /// ready.
+    pub state: IndexState,
+    /// The number of entries: one for each document, and more for elements of arrays.
+    pub entries: u64,
+    /// The number of documents that are in the index.
+    pub documents_done: u64,
+    /// The number of all documents.
+    pub documents: u64,
+}
+
+/// An index about to be created; await it.
+///
+/// The answer comes when every shard has built its part, or at once with
+/// [`CreateIndex::background`]. Dropping the future ends the waiting, not the building.
+#[must_use = "an index is created when this is awaited"]
+pub struct CreateIndex {
+    database: Database,
+    fields: Vec<String>,
+    name: Option<String>,
+    background: bool,
+}
+
+impl CreateIndex {
+    /// Adds one more field, which orders the entries that are equal in the fields before.
+    pub fn then(mut self, field: impl Into<String>) -> Self {
+        self.fields.push(field.into());
+        self
+    }
+
+    /// Sets the name of the index; by default its fields, joined with commas.
+    pub fn name(mut self, name: impl Into<String>) -> Self {
+        self.name = Some(name.into());
+        self
+    }
+
+    /// Does not wait until the index is built. The masters have recorded it when this returns.
+    pub fn background(mut self) -> Self {
+        self.background = true;
+        self
+    }
+
+    async fn run(self) -> Result<IndexInfo> {
+        let index = IndexDefinition::new(self.name.as_deref(), self.fields)?;
+        let name = index.name.clone();
+        let database = self.database.name().to_owned();
+        let router = self.database.router();
+        let deadline = router.deadline(self.database.timeout());
+        router.check_quoted_names(std::slice::from_ref(&index), deadline).await?;
+
+        self.database
+            .change_indexes(|request| MasterRequest::CreateIndex {
+                request,
+                database: database.clone(),
+                index: index.clone(),
+            })
+            .await
+            .map_err(clarify_error)?;
+
+        // Ask the shards until all have built their parts.
+        let mut pause = FIRST_PAUSE;
+        loop {
+            let mut found =
+                self.database.list_indexes().await.map_err(still_in_effect)?.into_iter();
+            let Some(found) = found.find(|index| index.name == name) else {
+                // Another client dropped it meanwhile.
+                return Err(Error::IndexNotFound { name: name.to_string() });
+            };
+            if self.background || found.state == IndexState::Ready {
+                return Ok(found);
+            }
+            self.database.router().env().sleep(pause).await;
+            pause = (pause * 2).min(LONGEST_PAUSE);
+        }
+    }
+}
+
+/// The error when the state of a new index cannot be read. The index is built nevertheless.
+fn still_in_effect(error: Error) -> Error {
+    match error {
+        Error::Unavailable { what, reason, .. } => Error::Unavailable {
+            what,
+            reason: format!("{reason}; the index is wanted and will be built"),
+            outcome: Outcome::Unknown,
+        },
+        Error::DeadlineExceeded { what, after, .. } => {
+            Error::DeadlineExceeded { what, after, outcome: Outcome::Unknown }
+        }
+        error => error,
+    }
+}
+
+impl IntoFuture for CreateIndex {
+    type Output = Result<IndexInfo>;
+    type IntoFuture = Pin<Box<dyn Future<Output = Self::Output> + Send>>;
+
+    fn into_future(self) -> Self::IntoFuture {
+        Box::pin(self.run())
+    }
+}
+
+impl<T: FromDocument> Database<T> {
+    /// Creates an index on a field, a path such as `addr.city`. Add options such as
+    /// [`CreateIndex::then`], then await it. Write a name that contains a dot in quotes:
+    /// `addr."zip.code"` ([`crate::FieldPath::parse`]).
+    ///
+    /// A field may be a lambda, such as `lambda d: datetime.fromisoformat(d['at'])`. Queries use
+    /// the index where they have the same expression.
+    ///
+    /// The database can be used while the index is built. It is not an error if the same index
+    /// exists already: then this waits until it is built. A database has up to 64 indexes, an index
+    /// up to 16 fields.
+    ///
+    /// # Errors
+    ///
+    /// Awaiting it returns [`Error::IndexExists`] for another index of that name or on those
+    /// fields, [`Error::InvalidName`], [`Error::InvalidRequest`] beyond a limit,
+    /// [`Error::DatabaseNotFound`], [`Error::IndexNotFound`] when another client drops it
+    /// meanwhile, [`Error::NotReady`] for a name in quotes while a node of an older release holds a
+    /// replica, and [`Error::Unavailable`] when a node does not answer in time; then the index may
+    /// still be built.
+    ///
+    /// # Examples
+    ///
+    /// ```
+    /// use psdb_core::Cluster;
+    /// use psdb_core::client::IndexState;
+    /// use serde_json::json;
+    ///
+    /// # tokio::runtime::Runtime::new()?.block_on(async {
+    /// let cluster = Cluster::memory().await?;
+    /// let users = cluster.client().create_database("users").await?;
+    /// users.insert_many([json!({"role": "Dev", "age": 36}), json!({"role": "Ops"})]).await?;
+    /// let index = users.create_index("role").then("age").await?;
+    /// assert_eq!((index.name.as_str(), index.state), ("role,age", IndexState::Ready));
+    /// assert_eq!((index.entries, users.list_indexes().await?.len()), (2, 1));
+    /// users.drop_index("role,age").await?;
+    /// assert!(users.list_indexes().await?.is_empty());
+    /// # Ok::<(), psdb_core::Error>(())
+    /// # })?;
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
+    pub fn create_index(&self, field: impl Into<String>) -> CreateIndex {
+        self.create_index_on([field])
+    }
+
+    /// As [`Database::create_index`], on several fields: sorted by the first, then the next.
+    pub fn create_index_on<F: Into<String>>(
+        &self,
+        fields: impl IntoIterator<Item = F>,
+    ) -> CreateIndex {
+        CreateIndex {
+            database: self.typed::<Document>(),
+            fields: fields.into_iter().map(Into::into).collect(),
+            name: None,
+            background: false,
+        }
+    }
+
+    /// Drops an index. Running queries may still use it; its space is freed afterwards.
+    ///
+    /// # Errors
+    ///
+    /// [`Error::IndexNotFound`], [`Error::DatabaseNotFound`], [`Error::Unavailable`].
+    pub async fn drop_index(&self, name: &str) -> Result<()> {
+        let database = self.name().to_owned();
+        let dropped = self.change_indexes(|request| MasterRequest::DropIndex {
+            request,
+            database: database.clone(),
+            index: name.into(),
+        });
+        dropped.await.map(|_| ())
+    }
+
+    /// The indexes in the order they were created, and how far each is built; linearizable.
+    ///
+    /// # Errors
+    ///
+    /// [`Error::DatabaseNotFound`], [`Error::Unavailable`] with the shard that did not answer.
+    pub async fn list_indexes(&self) -> Result<Vec<IndexInfo>> {
+        self.check_name()?;
+        let request = MasterRequest::GetDatabase { name: self.name().to_owned() };
+        let deadline = self.router().deadline(self.timeout());
+        let answer = self.router().ask_masters(&request, deadline).await?;
+        let MasterResponse::Database(info) = answer else {
+            return Err(Error::unexpected_response("the masters"));
+        };
+
+        // Ask every shard how far its parts are.
+        let mut statuses = SortedMap::new();
+        let database = self.untyped();
+        let asked =
+            database.ask_all(None, None, |info| ShardRequest::Indexes { database: info.id });
+        for ShardAnswer { shard, response, .. } in asked.await? {
+            match response {
+                ShardResponse::Indexes(indexes) => statuses.insert(shard, indexes),
+                _ => return Err(Error::unexpected_response(&format!("shard {shard}"))),
+            };
+        }
+
+        // Add up the parts of each index.
+        let indexes = info.indexes.iter().map(|wanted| {
+            let parts = statuses.values().map(|indexes| {
+                // A shard without the current list may have another index of that name, or none.
+                indexes.iter().find(|i| i.name == wanted.name && i.fields == wanted.fields)
+            });
+            let mut sum = IndexInfo {
+                name: wanted.name.clone(),
+                fields: wanted.clone().shown().fields,
+                state: IndexState::Ready,
+                entries: 0,
+                documents_done: 0,
+                documents: 0,
+            };
+            for part in parts {
+                if part.is_none_or(|part| part.state == IndexState::Building) {
+                    sum.state = IndexState::Building;
+                }
+                let Some(part) = part else { continue };
+                sum.entries += part.entries;
+                sum.documents_done += part.documents_done;
+                sum.documents += part.documents;
+            }
+            sum
+        });
+        Ok(indexes.collect())
+    }
+
+    /// Refuses queries that would read every document of the database, or allows them again.
+    ///
+    /// A query is refused if it has a lambda and no index reduces the documents to read. Reading
+    /// all documents, counting them all and exporting them is still possible. Other clients and
+    /// nodes follow the change within 5 s.
+    ///
+    /// # Errors
+    ///
+    /// [`Error::DatabaseNotFound`], [`Error::Unavailable`].
+    pub async fn set_deny_full_scan(&self, deny: bool) -> Result<()> {
+        let name = self.name().to_owned();
+        let changed = self.change_indexes(|request| MasterRequest::ConfigureDatabase {
+            request,
+            name: name.clone(),
+            deny_full_scan: deny,
+        });
+        changed.await.map(|_| ())
+    }
+
+    /// Sends the masters a change of the database, and stores the database they return.
+    async fn change_indexes(
+        &self,
+        request: impl Fn(crate::types::RequestId) -> MasterRequest + Sync,
+    ) -> Result<DatabaseInfo> {
+        self.check_name()?;
+        let deadline = self.router().deadline(self.timeout());
+        match self.router().command_masters_once(&request, deadline, self.named()).await? {
+            MasterResponse::Database(info) => {
+                self.router().learn(info.clone());
+                Ok(info)
+            }
+            _ => Err(Error::unexpected_response("the masters")),
+        }
+    }
+}

@@ -1,0 +1,302 @@
+//! Locks: leases that the masters grant in order, each with a fencing token.
+//!
+//! While a claim waits, the client sends it again and again under one request id. The masters hold
+//! each request open until the lock is granted or the request's time is nearly over. The claim's
+//! place in the queue is part of their metadata, so it survives a change of leader. The place is
+//! lost when the client does not ask for 15 s.
+//!
+//! Invariant: however often a claim is sent, it is one claim, and it is granted at most once.
+//!
+//! **Not supported:** leases that renew themselves. A program that hangs should lose its locks.
+
+use std::time::Duration;
+
+use crate::client::Client;
+use crate::client::route::router::attempts_before;
+use crate::client::route::write_id::WriteId;
+use crate::protocol::{
+    LockInfo, LockLease, LockRequest, LockResponse, MasterRequest, MasterResponse,
+};
+use crate::types::{
+    Error, Outcome, RequestId, Result, Timestamp, validate_lock_holder, validate_lock_name,
+    validate_lock_ttl, validate_lock_wait,
+};
+
+/// How long a lease lasts by default.
+const DEFAULT_TTL: Duration = Duration::from_secs(30);
+
+/// A lock by its name, and the options for acquiring it. Nothing is sent before the first request.
+///
+/// Locks are not reentrant: a client that holds a lock and acquires it again waits for itself.
+#[derive(Clone, Debug)]
+pub struct Lock {
+    client: Client,
+    name: String,
+    holder: Option<String>,
+    ttl: Duration,
+    wait: Duration,
+}
+
+impl Client {
+    /// The lock called `name`: 1 to 256 of `A-Z a-z 0-9 _ - / . :`. You do not create locks: any
+    /// name is a lock that can be acquired.
+    ///
+    /// # Examples
+    ///
+    /// ```
+    /// use std::time::Duration;
+    /// use psdb_core::Cluster;
+    ///
+    /// # tokio::runtime::Builder::new_current_thread().enable_all().build()?.block_on(async {
+    /// let cluster = Cluster::memory().await?;
+    /// let lock = cluster.client().lock("reports/nightly").ttl(Duration::from_secs(10));
+    ///
+    /// let mut guard = lock.acquire().await?;
+    /// let busy = lock.acquire().await.expect_err("it is held, and would not wait");
+    /// assert!(busy.is_conflict());
+    ///
+    /// // Send the token with each change of the resource, which refuses smaller ones than before.
+    /// let first = guard.token();
+    /// guard.renew().await?;
+    /// assert_eq!(guard.token(), first);
+    /// guard.release().await?;
+    ///
+    /// let next = lock.wait(Duration::from_secs(5)).acquire().await?;
+    /// assert!(next.token() > first);
+    /// # Ok::<(), psdb_core::Error>(())
+    /// # })?;
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
+    pub fn lock(&self, name: &str) -> Lock {
+        let client = self.clone();
+        let name = name.to_owned();
+        Lock { client, name, holder: None, ttl: DEFAULT_TTL, wait: Duration::ZERO }
+    }
+
+    /// Returns every lock that is held, sorted by name: its token, holder, lease and queue.
+    ///
+    /// The answer is linearizable. It may still have a lease that has just ended, until the masters
+    /// record its end.
+    ///
+    /// # Errors
+    ///
+    /// [`Error::Unavailable`] when no master answers in time.
+    ///
+    /// # Examples
+    ///
+    /// ```
+    /// # tokio::runtime::Builder::new_current_thread().enable_all().build()?.block_on(async {
+    /// let cluster = psdb_core::Cluster::memory().await?;
+    /// let guard = cluster.client().lock("jobs").holder("importer").acquire().await?;
+    /// let locks = cluster.client().locks().await?;
+    /// assert_eq!((locks.len(), locks[0].token), (1, guard.token()));
+    /// assert_eq!(locks[0].holder, "importer");
+    /// # Ok::<(), psdb_core::Error>(())
+    /// # })?;
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
+    pub async fn locks(&self) -> Result<Vec<LockInfo>> {
+        let deadline = self.router.deadline(self.timeout);
+        match self.router.ask_masters(&MasterRequest::Lock(LockRequest::List), deadline).await? {
+            MasterResponse::Lock(LockResponse::Locks(locks)) => Ok(locks),
+            _ => Err(Error::unexpected_response("the masters")),
+        }
+    }
+
+    async fn change_lock(
+        &self,
+        request: impl Fn(RequestId) -> LockRequest + Sync,
+    ) -> Result<LockResponse> {
+        let deadline = self.router.deadline(self.timeout);
+        let request = |id| MasterRequest::Lock(request(id));
+        match self.router.command_masters_once(&request, deadline, self.named).await? {
+            MasterResponse::Lock(response) => Ok(response),
+            _ => Err(Error::unexpected_response("the masters")),
+        }
+    }
+}
+
+impl Lock {
+    /// Sets how long a lease lasts after it is granted or renewed: 100 ms to 24 h; 30 s by default.
+    pub fn ttl(mut self, ttl: Duration) -> Lock {
+        self.ttl = ttl;
+        self
+    }
+
+    /// Sets how long to wait in the lock's queue, at most 24 h; by default it does not wait.
+    pub fn wait(mut self, wait: Duration) -> Lock {
+        self.wait = wait;
+        self
+    }
+
+    /// Sets the name of the holder, which lists of locks show: 1 to 256 bytes; the client's number
+    /// by default.
+    pub fn holder(mut self, holder: impl Into<String>) -> Lock {
+        self.holder = Some(holder.into());
+        self
+    }
+
+    /// The lock's name.
+    pub fn name(&self) -> &str {
+        &self.name
+    }
+
+    /// Acquires the lock: at once if it is free, else when its turn comes in the queue, at most
+    /// after the time of [`Lock::wait`].
+    ///
+    /// It costs one entry in the masters' log, and one more for each 7.5 s of waiting. The client's
+    /// time limit applies to the masters' answers and not to the wait. Dropping the future cancels
+    /// the claim: its place is lost within 15 s, and a lease that was granted in the meantime ends
+    /// by itself.
+    ///
+    /// # Errors
+    ///
+    /// [`Error::LockHeld`] when the wait is over, [`Error::LockLimit`] when too many locks are held
+    /// or too many claims wait, [`Error::LockNotHeld`] when the lease or the place in the queue was
+    /// lost before the answer came, [`Error::InvalidName`] and [`Error::InvalidRequest`] for names
+    /// and durations beyond their limits, [`Error::Unavailable`] when no master answers in time. If
+    /// the outcome of an error is unknown, the lock may be held until the lease ends.
+    pub async fn acquire(&self) -> Result<LockGuard> {
+        validate_lock_name(&self.name)?;
+        self.holder.as_deref().map_or(Ok(()), validate_lock_holder)?;
+        validate_lock_ttl(self.ttl)?;
+        validate_lock_wait(self.wait)?;
+
+        let mut id = self.client.router.masters_write_id(self.client.named);
+        match self.claim(&id).await {
+            // The masters do not know this client's session (any more). They look for the claim
+            // first, so no claim of an earlier attempt exists, and a new id is safe.
+            Err(Error::SessionEvicted { horizon, .. }) => {
+                id.renew(horizon);
+                self.claim(&id).await
+            }
+            answer => answer,
+        }
+    }
+
+    async fn claim(&self, id: &WriteId<'_>) -> Result<LockGuard> {
+        let router = &self.client.router;
+        let request = id.request;
+        let client = request.client;
+        let request = MasterRequest::Lock(LockRequest::Acquire {
+            request,
+            name: self.name.clone(),
+            holder: self.holder.clone().unwrap_or_else(|| format!("client-{:016x}", client.0)),
+            ttl: self.ttl,
+            wait: self.wait,
+        });
+        let request = id.message(&request);
+        let last_deadline = router.deadline(self.wait + self.client.timeout);
+        let mut attempts = attempts_before(self.client.named);
+
+        loop {
+            // Each answer shows that there is a leader, so the next request has the full time
+            // limit.
+            let deadline = router.deadline(self.client.timeout);
+            match router.command_masters(&request, deadline, &mut attempts).await? {
+                MasterResponse::Lock(LockResponse::Granted(lease)) => {
+                    return Ok(LockGuard { lock: self.clone(), lease });
+                }
+                MasterResponse::Lock(LockResponse::Queued { ahead }) => {
+                    // From now on the lock may be granted, even if the answer does not arrive.
+                    attempts.uncertain = true;
+                    if router.has_passed(last_deadline) {
+                        return Err(Error::DeadlineExceeded {
+                            what: format!("lock '{}' ({ahead} claims come before)", self.name),
+                            after: self.wait + self.client.timeout,
+                            outcome: Outcome::Unknown,
+                        });
+                    }
+                }
+                _ => return Err(Error::unexpected_response("the masters")),
+            }
+        }
+    }
+
+    /// Renews the lease with this token: it ends one ttl from now, which may be sooner than before.
+    ///
+    /// Use it where you have the token and not the guard: in another process, or after a restart.
+    ///
+    /// # Errors
+    ///
+    /// [`Error::LockNotHeld`] when the lease is over or has another token,
+    /// [`Error::Unavailable`] when no master answers in time.
+    pub async fn renew(&self, token: u64) -> Result<LockLease> {
+        validate_lock_name(&self.name)?;
+        validate_lock_ttl(self.ttl)?;
+        let name = || self.name.clone();
+        let request = |request| LockRequest::Renew { request, name: name(), token, ttl: self.ttl };
+        match self.client.change_lock(request).await? {
+            LockResponse::Granted(lease) => Ok(lease),
+            _ => Err(Error::unexpected_response("the masters")),
+        }
+    }
+
+    /// Ends the lease with this token; the next in the queue gets the lock at once.
+    ///
+    /// # Errors
+    ///
+    /// [`Error::LockNotHeld`] when the lease is over or has another token,
+    /// [`Error::Unavailable`] when no master answers in time.
+    pub async fn release(&self, token: u64) -> Result<()> {
+        validate_lock_name(&self.name)?;
+        let request = |request| LockRequest::Release { request, name: self.name.clone(), token };
+        match self.client.change_lock(request).await? {
+            LockResponse::Released => Ok(()),
+            _ => Err(Error::unexpected_response("the masters")),
+        }
+    }
+}
+
+/// A lock that was acquired.
+///
+/// The guard alone does not protect anything. The lease ends at [`LockGuard::expires_at`] by the
+/// masters' clocks, also while this process is paused, has no network or has a wrong clock. Then
+/// the next holder gets a larger token. The [`LockGuard::token`] makes a lock safe: send it with
+/// every change of the protected resource, and let the resource refuse a token below the highest it
+/// has seen.
+///
+/// Dropping a guard does *not* release the lock, since a drop can neither wait nor fail; the lease
+/// then ends by itself. Call [`LockGuard::release`].
+#[must_use = "a lock is held until it is released or its lease is over"]
+#[derive(Debug)]
+pub struct LockGuard {
+    lock: Lock,
+    lease: LockLease,
+}
+
+impl LockGuard {
+    /// The lock's name.
+    pub fn name(&self) -> &str {
+        &self.lock.name
+    }
+
+    /// The fencing token: larger than every earlier token of any lock.
+    pub fn token(&self) -> u64 {
+        self.lease.token
+    }
+
+    /// When the lease ends by the masters' time, as far as this guard knows.
+    pub fn expires_at(&self) -> Timestamp {
+        self.lease.expires_at
+    }
+
+    /// Renews the lease: it ends one ttl from now. The token stays the same.
+    ///
+    /// # Errors
+    ///
+    /// As [`Lock::renew`]. After [`Error::LockNotHeld`] another client may hold the lock.
+    pub async fn renew(&mut self) -> Result<()> {
+        self.lease = self.lock.renew(self.lease.token).await?;
+        Ok(())
+    }
+
+    /// Ends the lease; the next in the queue gets the lock at once.
+    ///
+    /// # Errors
+    ///
+    /// As [`Lock::release`].
+    pub async fn release(self) -> Result<()> {
+        self.lock.release(self.lease.token).await
+    }
+}

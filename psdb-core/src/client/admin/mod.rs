@@ -1,0 +1,10 @@
+//! Administration: databases, indexes, locks, users, members and the status of a cluster.
+
+pub(super) mod access;
+pub(super) mod databases;
+pub(super) mod indexes;
+pub(super) mod lock;
+pub(super) mod own_databases;
+pub(super) mod quoted_fields;
+pub(super) mod releases;
+pub(super) mod status;

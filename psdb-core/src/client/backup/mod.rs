@@ -1,0 +1,7 @@
+//! Backups and restores, between a cluster and a directory of this machine.
+
+pub(super) mod restore;
+pub(super) mod save;
+pub(super) mod saved_users;
+pub(super) mod snapshot;
+pub(super) mod unfinished_restore;

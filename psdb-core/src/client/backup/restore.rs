@@ -1,0 +1,495 @@
+//! Restores databases from a backup, into a cluster with any number of nodes and shards.
+//!
+//! ```text
+//! 1. note in the cluster which backup is being restored (`unfinished_restore`)
+//! 2. create the databases with their indexes and settings
+//! 3. write the documents, exactly as they were, each to the shard where it now belongs
+//! 4. compare counts and digests with the backup
+//! 5. add the users that are missing
+//! 6. delete the note, and then refuse requests without a user if the old cluster did
+//! ```
+//! The note also says how many blocks are done. So a restore that was interrupted continues there.
+//! Some documents may then be written twice, which changes nothing ([`WriteOp::Restore`]).
+//!
+//! Invariant: a restore that succeeds leaves exactly the documents of the backup.
+
+use std::future::{Future, IntoFuture};
+use std::path::{Path, PathBuf};
+use std::pin::Pin;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures_util::future::{join, try_join_all};
+
+use super::save::{BackupProgress, Report};
+use super::saved_users::{self, UsersLeftOut};
+use super::snapshot::ShardSnapshot;
+use super::unfinished_restore::{Note, UnfinishedRestore, denied_as};
+use crate::backup::{self, Manifest, SavedBackup, SavedBlock, SavedDatabase};
+use crate::client::Client;
+use crate::client::database::shard_of;
+use crate::client::route::idempotency::NamedRequest;
+use crate::client::route::map_cache::Route;
+use crate::client::route::router::Router;
+use crate::codec::EncodedDocument;
+use crate::env::{Disk, Instant, RealDisk};
+use crate::protocol::{
+    DatabaseTotals, MasterRequest, MasterResponse, SavedUsers, WriteOp, WriteReceipt,
+};
+use crate::query::id_of;
+use crate::sorted::{SortedMap, SortedSet};
+use crate::types::{DatabaseId, DocumentId, Error, Result, ShardId, validate_database_name};
+
+/// How many bytes of documents are read and written at once.
+const BYTES_AT_ONCE: u64 = 4 << 20;
+/// How often the note is brought up to date.
+const NOTE_INTERVAL: Duration = Duration::from_secs(2);
+/// How long a new cluster may take until it accepts documents and users of a backup.
+pub(crate) const UPGRADE_TIMEOUT: Duration = Duration::from_secs(10);
+/// The pause before it is asked again.
+pub(crate) const CHECK_INTERVAL: Duration = Duration::from_millis(50);
+
+/// A restore that is about to begin; await it.
+#[must_use = "a backup is restored when this is awaited"]
+pub struct Restore {
+    client: Client,
+    directory: PathBuf,
+    disk: Arc<dyn Disk>,
+    number: Option<u64>,
+    databases: Vec<String>,
+    report: Report,
+}
+
+/// What was restored.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct RestoreSummary {
+    /// The number of the backup in its directory.
+    pub number: u64,
+    /// Whether the backup is partial: it has all databases, but its user was not allowed to save
+    /// the users.
+    pub is_partial: bool,
+    /// The restored databases.
+    pub databases: Vec<String>,
+    /// How many documents they have.
+    pub documents: u64,
+    /// How many bytes these have in encoded form.
+    pub bytes: u64,
+    /// How many users were added. Users that existed stay as they were.
+    pub users: u64,
+    /// Why the users of the backup were left out, if they were.
+    pub users_left_out: Option<UsersLeftOut>,
+    /// Whether requests without a user are refused since this restore.
+    pub requires_users: bool,
+    /// How long it took.
+    pub took: Duration,
+}
+
+impl Client {
+    /// Restores the newest backup of a directory: its databases with their documents, indexes and
+    /// settings. Documents keep their versions and times.
+    ///
+    /// Users of the backup that do not exist are added, with their rights and tokens. If there were
+    /// no users, requests without a user are then refused as before. This needs the right
+    /// `cluster`. An embedded database has no users, and leaves them out.
+    ///
+    /// No database may have the name of one that is restored. A restore that was interrupted
+    /// continues when this is called again, or is abandoned with [`Client::abandon_restore`]. Until
+    /// then [`Client::status`] reports it, and backups are refused.
+    ///
+    /// # Errors
+    ///
+    /// Awaiting it returns [`Error::DatabaseExists`], [`Error::Corrupt`] when the backup is
+    /// damaged, [`Error::NewerFormat`] when a newer PSDB has written it, [`Error::InvalidRequest`]
+    /// when the directory has no backup, [`Error::NotReady`] when another restore is not complete
+    /// or a worker is of an older release, [`Error::PermissionDenied`] without the right `admin`
+    /// for all databases, and errors of writes.
+    pub fn restore_from(&self, directory: impl AsRef<Path>) -> Restore {
+        Restore {
+            client: self.for_many_writes(),
+            directory: directory.as_ref().to_owned(),
+            disk: Arc::new(RealDisk::new()),
+            number: None,
+            databases: Vec::new(),
+            report: Report::default(),
+        }
+    }
+}
+
+impl IntoFuture for Restore {
+    type Output = Result<RestoreSummary>;
+    type IntoFuture = Pin<Box<dyn Future<Output = Self::Output> + Send>>;
+
+    fn into_future(self) -> Self::IntoFuture {
+        Box::pin(self.run())
+    }
+}
+
+impl Restore {
+    /// Restores the backup with this number, instead of the newest one.
+    pub fn number(mut self, number: u64) -> Restore {
+        self.number = Some(number);
+        self
+    }
+
+    /// Restores only these databases, and no users.
+    pub fn databases<N: Into<String>>(mut self, names: impl IntoIterator<Item = N>) -> Restore {
+        self.databases = names.into_iter().map(Into::into).collect();
+        self
+    }
+
+    /// Calls `report` now and then with the progress.
+    pub fn on_progress(
+        mut self,
+        report: impl Fn(BackupProgress) + Send + Sync + 'static,
+    ) -> Restore {
+        self.report = Report::to(report);
+        self
+    }
+
+    /// Reads from another disk, such as a simulated one in a test.
+    #[cfg_attr(not(psdb_internals), doc(hidden))]
+    pub fn on_disk(mut self, disk: Arc<dyn Disk>) -> Restore {
+        self.disk = disk;
+        self
+    }
+
+    async fn run(self) -> Result<RestoreSummary> {
+        let env = self.client.router.env();
+        let begun = env.instant();
+        let (disk, path, number) = (self.disk.clone(), self.directory.clone(), self.number);
+        let SavedBackup { manifest, is_partial } =
+            env.blocking(move || backup::read(&*disk, &path, number)).await?;
+
+        let databases = self.chosen(&manifest)?;
+        let names: Vec<String> = databases.iter().map(|database| database.name.clone()).collect();
+        names.iter().try_for_each(|name| validate_database_name(name))?;
+        let is_whole = self.databases.is_empty();
+        let users = if is_whole { manifest.users.clone() } else { SavedUsers::default() };
+        let requires_users = saved_users::will_be_required(&self.client, &users).await?;
+        let note = Note::new(&manifest, names.clone(), requires_users);
+        let action = "restore a backup: that needs the right 'admin' for all databases";
+        let mut unfinished = self.begin(note).await.map_err(|error| denied_as(action, error))?;
+
+        let mut created = Vec::new();
+        if let Err(error) = self.fill(&manifest, &databases, &mut unfinished, &mut created).await {
+            return Err(unfinished.failure(error, &created).await);
+        }
+        let (added, left_out) = saved_users::add(&self.client, &users).await?;
+        let requires_users = is_whole && left_out.is_none() && unfinished.note.requires_users;
+        unfinished.end().await?;
+        if requires_users {
+            saved_users::require(&self.client).await?;
+        }
+
+        Ok(RestoreSummary {
+            number: manifest.number,
+            is_partial,
+            databases: names,
+            documents: databases.iter().map(|database| database.totals.documents).sum(),
+            bytes: databases.iter().map(|database| database.totals.bytes).sum(),
+            users: added,
+            users_left_out: left_out,
+            requires_users,
+            took: env.instant().elapsed_since(begun),
+        })
+    }
+
+    /// Creates, fills and checks the databases. Adds the ids of those that it creates to `created`.
+    async fn fill(
+        &self,
+        manifest: &Manifest,
+        databases: &[&SavedDatabase],
+        unfinished: &mut UnfinishedRestore,
+        created: &mut Vec<DatabaseId>,
+    ) -> Result<()> {
+        for database in databases {
+            created.extend(self.create(database).await?);
+        }
+        self.write_documents(manifest, databases, unfinished).await?;
+        for database in databases {
+            self.check(database).await?;
+        }
+        // This fails if another call has begun to abandon the restore.
+        unfinished.save().await
+    }
+
+    /// The databases to restore.
+    fn chosen<'m>(&self, manifest: &'m Manifest) -> Result<Vec<&'m SavedDatabase>> {
+        if self.databases.is_empty() {
+            return Ok(manifest.databases.iter().collect());
+        }
+        let find = |name: &String| {
+            let found = manifest.databases.iter().find(|database| database.name == *name);
+            found.ok_or_else(|| Error::DatabaseNotFound { name: name.clone() })
+        };
+        let mut named = SortedSet::new();
+        self.databases.iter().filter(|name| named.insert(*name)).map(find).collect()
+    }
+
+    /// Notes that a restore has begun, or finds the note of this restore. Refuses it if a database
+    /// of a user has the name of one that is restored.
+    async fn begin(&self, note: Note) -> Result<UnfinishedRestore> {
+        let found = UnfinishedRestore::find(&self.client).await?;
+        if let Some(other) = &found
+            && (other.note.backup != note.backup || other.note.databases != note.databases)
+        {
+            return Err(other.refusal("another restore"));
+        }
+
+        for existing in self.client.databases_named(&note.databases).await? {
+            // The client may remember an earlier database of this name.
+            self.client.router.forget(&existing.name);
+            match &found {
+                Some(unfinished) if unfinished.owns(&existing).await? => {}
+                _ => return Err(Error::DatabaseExists { name: existing.name }),
+            }
+        }
+        match found {
+            Some(unfinished) => Ok(unfinished),
+            None => UnfinishedRestore::begin(&self.client, note).await,
+        }
+    }
+
+    /// Creates a database with its indexes and settings, and returns its id; `None` if an earlier
+    /// call has created it.
+    async fn create(&self, saved: &SavedDatabase) -> Result<Option<DatabaseId>> {
+        let router = &self.client.router;
+        let deadline = router.deadline(self.client.timeout);
+        router.check_quoted_names(&saved.indexes, deadline).await?;
+        let existing = self.client.shards().await?.len() as u32;
+        let shards = saved.shards.min(existing).max(1);
+
+        let request = |request| MasterRequest::CreateDatabase {
+            request,
+            name: saved.name.clone(),
+            indexes: saved.indexes.clone(),
+            shards: Some(shards),
+            deny_full_scan: saved.deny_full_scan,
+        };
+        match router.command_masters_once(&request, deadline, None).await {
+            Ok(MasterResponse::Database(info)) => {
+                let id = info.id;
+                router.learn(info);
+                Ok(Some(id))
+            }
+            Ok(_) => Err(Error::unexpected_response("the masters")),
+            Err(Error::DatabaseExists { .. }) => Ok(None),
+            Err(error) => Err(error),
+        }
+    }
+
+    /// Writes all documents that are not written yet. While some are written, the next are read.
+    async fn write_documents(
+        &self,
+        manifest: &Manifest,
+        databases: &[&SavedDatabase],
+        unfinished: &mut UnfinishedRestore,
+    ) -> Result<()> {
+        let targets = self.targets(databases).await?;
+        note_targets(unfinished, &targets).await?;
+
+        let is_wanted = |block: &&SavedBlock| targets.contains_key(&block.totals.database);
+        let wanted: Vec<&SavedBlock> = manifest.blocks.iter().filter(is_wanted).collect();
+        let of_documents = wanted.iter().map(|block| block.totals.documents).sum();
+        let (done, mut left) = wanted.split_at(wanted.len().min(unfinished.note.blocks as usize));
+        let mut documents: u64 = done.iter().map(|block| block.totals.documents).sum();
+
+        let env = self.client.router.env();
+        let started = env.instant();
+        let mut noted = started;
+        let mut current = self.read(take_blocks(&mut left)).await?;
+        while !current.is_empty() {
+            let blocks = current.len() as u64;
+            documents += current.iter().map(|(_, some)| some.len() as u64).sum::<u64>();
+            let (written, next) =
+                join(self.write(&targets, current, started), self.read(take_blocks(&mut left)))
+                    .await;
+            written?;
+            current = next?;
+
+            unfinished.note.blocks += blocks;
+            self.report.progress(documents, of_documents);
+            if env.instant().elapsed_since(noted) >= NOTE_INTERVAL {
+                unfinished.save().await?;
+                noted = env.instant();
+            }
+        }
+        Ok(())
+    }
+
+    /// The new databases, by the ids that they had in the backup.
+    async fn targets(&self, databases: &[&SavedDatabase]) -> Result<SortedMap<DatabaseId, Target>> {
+        let router = &self.client.router;
+        let mut targets = SortedMap::new();
+        for database in databases {
+            let deadline = router.deadline(self.client.timeout);
+            targets.insert(database.totals.database, router.route(&database.name, deadline).await?);
+        }
+        Ok(targets)
+    }
+
+    /// Reads the documents of some blocks.
+    async fn read(&self, blocks: Vec<SavedBlock>) -> Result<Vec<(DatabaseId, Vec<Bytes>)>> {
+        let (disk, directory) = (self.disk.clone(), self.directory.clone());
+        let read = move || {
+            let read = |block: &SavedBlock| {
+                let path = backup::path_of(&directory, block);
+                Ok((block.totals.database, backup::read_block(&*disk, &path, block)?))
+            };
+            blocks.iter().map(read).collect()
+        };
+        self.client.router.env().blocking(read).await
+    }
+
+    /// Writes documents to the shards where they now belong.
+    async fn write(
+        &self,
+        targets: &SortedMap<DatabaseId, Target>,
+        blocks: Vec<(DatabaseId, Vec<Bytes>)>,
+        started: Instant,
+    ) -> Result<()> {
+        let mut by_shard: SortedMap<(ShardId, DatabaseId), Vec<Bytes>> = SortedMap::new();
+        for (database, documents) in blocks {
+            let target = &targets[&database];
+            for document in documents {
+                let encoded = EncodedDocument::from_bytes(document.clone())?;
+                let shard = shard_of(target, &DocumentId::from(id_of(&encoded)))?;
+                by_shard.entry((shard, target.info.id)).or_default().push(document);
+            }
+        }
+        let write = |((shard, database), documents)| {
+            self.write_to_shard(shard, database, documents, started)
+        };
+        try_join_all(by_shard.into_iter().map(write)).await.map(|_| ())
+    }
+
+    async fn write_to_shard(
+        &self,
+        shard: ShardId,
+        database: DatabaseId,
+        documents: Vec<Bytes>,
+        started: Instant,
+    ) -> Result<()> {
+        let router = &self.client.router;
+        let mut documents = documents.into_iter().peekable();
+        while documents.peek().is_some() {
+            let mut operations = Vec::new();
+            let mut bytes = 0;
+            while let Some(document) = documents.next_if(|next| {
+                operations.is_empty()
+                    || (operations.len() < router.options.batch_operations
+                        && bytes + next.len() <= router.options.batch_bytes)
+            }) {
+                bytes += document.len();
+                operations.push(WriteOp::Restore { document });
+            }
+
+            let timeout = self.client.timeout;
+            let place = (shard, database);
+            let receipt = write_restored(router, place, operations, timeout, None, started).await?;
+            receipt
+                .results
+                .into_iter()
+                .try_for_each(|result| result.map(|_| ()).map_err(changed_meanwhile))?;
+        }
+        Ok(())
+    }
+
+    /// Checks that a restored database has the documents of the backup, and no others.
+    async fn check(&self, saved: &SavedDatabase) -> Result<()> {
+        let router = &self.client.router;
+        let route = router.route(&saved.name, router.deadline(self.client.timeout)).await?;
+        let databases = [route.info.id];
+        let take = |shard: &ShardId| {
+            ShardSnapshot::take(router, self.client.timeout, *shard, &databases, Vec::new())
+        };
+        let mut found = DatabaseTotals::empty(saved.totals.database);
+        for snapshot in try_join_all(route.info.shards.iter().map(take)).await? {
+            snapshot.totals.iter().for_each(|totals| found.include(totals));
+        }
+
+        if found == saved.totals {
+            return Ok(());
+        }
+        Err(Error::NotReady {
+            what: format!("completing the restore of database '{}'", saved.name),
+            reason: format!(
+                "it has {} documents and the backup has {}, or some differ: it was changed during \
+                 the restore; run 'psdb restore --abandon', and restore again",
+                found.documents, saved.totals.documents
+            ),
+        })
+    }
+}
+
+/// Writes documents with their metadata to one shard. A new group accepts them soon after its first
+/// election, so a refusal counts only when some time has passed since `started`.
+pub(crate) async fn write_restored(
+    router: &Router,
+    (shard, database): (ShardId, DatabaseId),
+    operations: Vec<WriteOp>,
+    timeout: Duration,
+    name: Option<(NamedRequest, u64)>,
+    started: Instant,
+) -> Result<WriteReceipt> {
+    loop {
+        let deadline = router.deadline(timeout);
+        match router.write(shard, database, operations.clone(), deadline, name).await {
+            Err(Error::NotReady { .. })
+                if router.env().instant().elapsed_since(started) < UPGRADE_TIMEOUT =>
+            {
+                router.env().sleep(CHECK_INTERVAL).await;
+            }
+            written => return written,
+        }
+    }
+}
+
+/// The place of a restored database.
+type Target = Arc<Route>;
+
+/// Notes which databases get the documents.
+async fn note_targets(
+    unfinished: &mut UnfinishedRestore,
+    targets: &SortedMap<DatabaseId, Target>,
+) -> Result<()> {
+    let ids: Vec<DatabaseId> = targets.values().map(|target| target.info.id).collect();
+    let note = &mut unfinished.note;
+    // A database may have been deleted and created again. Then no block counts as done.
+    if note.is_abandoned || note.created.as_ref().is_some_and(|created| *created != ids) {
+        note.blocks = 0;
+    }
+    note.is_abandoned = false;
+    note.created = Some(ids);
+    unfinished.save().await
+}
+
+/// Takes the next blocks to read at once.
+fn take_blocks(left: &mut &[&SavedBlock]) -> Vec<SavedBlock> {
+    let mut bytes = 0;
+    let is_within = |block: &&&SavedBlock| {
+        let is_first = bytes == 0;
+        bytes += block.totals.bytes;
+        is_first || bytes <= BYTES_AT_ONCE
+    };
+    let count = left.iter().take_while(is_within).count();
+    let (taken, rest) = left.split_at(count);
+    *left = rest;
+    taken.iter().map(|block| (*block).clone()).collect()
+}
+
+/// The error of a document that was not restored. One that exists with another content was written
+/// by another client.
+fn changed_meanwhile(error: Error) -> Error {
+    match error {
+        Error::DocumentExists { id } => Error::NotReady {
+            what: format!("restoring document '{id}'"),
+            reason: "it was changed during the restore; run 'psdb restore --abandon', and restore \
+                     again"
+                .into(),
+        },
+        error => error,
+    }
+}

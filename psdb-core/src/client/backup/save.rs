@@ -1,0 +1,556 @@
+//! Writes a backup of a running cluster or an open embedded database to a directory.
+//!
+//! ```text
+//! files   ─► the blocks of the last backup that have no damage
+//! masters ─► the databases and users
+//! shards  ─► a snapshot of each, all requested at once       one moment for each shard
+//!         ─► blocks of documents ─► the shard's file          known blocks are not sent again
+//!         └► manifest, when all files are durable
+//! ```
+//! A snapshot can be lost, for example when its worker dies. Then the shard's present leader takes
+//! a new one, and only the blocks that have changed since are sent. So the moments of the shards
+//! may be further apart; [`BackupSummary::spread`] says how far.
+//!
+//! Invariant: the documents in a backup have the counts and digests that the shards had at the
+//! moments of their snapshots.
+//!
+//! **See also:** `backup` for the files, `restore` for the way back.
+
+use std::collections::BTreeMap;
+use std::future::{Future, IntoFuture};
+use std::path::{Path, PathBuf};
+use std::pin::Pin;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
+
+use futures_util::future::try_join_all;
+use tokio::sync::Semaphore;
+
+use super::saved_users;
+use super::snapshot::ShardSnapshot;
+use super::unfinished_restore::{UnfinishedRestore, denied_as};
+use crate::backup::{
+    BackupDirectory, DocumentFile, Manifest, Reusable, SavedBackup, SavedBlock, SavedDatabase,
+};
+use crate::client::Client;
+use crate::codec::{PageKey, digest};
+use crate::env::{Disk, RealDisk};
+use crate::protocol::{
+    DatabaseInfo, DatabaseState, DatabaseTotals, DocumentBlock, MasterRequest, MasterResponse,
+};
+use crate::sorted::{Sort as _, SortedMap};
+use crate::types::{DatabaseId, DocumentId, Error, Outcome, Result, ShardId};
+
+/// From how many shards documents are read at the same time. The others keep their snapshots.
+const SHARDS_AT_ONCE: usize = 16;
+/// How many known blocks are named in one request.
+const KNOWN_PER_REQUEST: usize = 512;
+/// How often the snapshot of one shard may be lost without any new block.
+const LOST_SNAPSHOTS: usize = 10;
+/// How often a backup begins again because a database was deleted.
+const DELETED_DATABASES: usize = 10;
+
+/// A backup that is about to be written; await it.
+#[must_use = "a backup is written when this is awaited"]
+pub struct Backup {
+    client: Client,
+    directory: PathBuf,
+    disk: Arc<dyn Disk>,
+    report: Report,
+}
+
+/// How far a backup or a restore is.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct BackupProgress {
+    /// How many documents are done.
+    pub documents: u64,
+    /// How many documents there are.
+    pub of_documents: u64,
+}
+
+/// A backup that was written.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct BackupSummary {
+    /// Its number in the directory, from 1.
+    pub number: u64,
+    /// Whether it is partial: it has all databases, but the client may not read the users.
+    pub is_partial: bool,
+    /// How many databases it has.
+    pub databases: u64,
+    /// How many users it has; `None` if they were left out, because reading them needs the right
+    /// `cluster`.
+    pub users: Option<u64>,
+    /// How many documents it has.
+    pub documents: u64,
+    /// How many bytes these have in encoded form.
+    pub bytes: u64,
+    /// How many of these bytes the shards have read. A shard does not read a database if its part
+    /// has not changed since the last backup.
+    pub read_bytes: u64,
+    /// How many of these bytes were written now. The others were in the directory already.
+    pub written_bytes: u64,
+    /// Files of earlier backups that are missing or damaged. This backup does not use them, but the
+    /// earlier backups that do cannot be restored.
+    pub damaged_files: Vec<PathBuf>,
+    /// Each shard is as it was at one moment. All these moments are within this time.
+    pub spread: Duration,
+    /// How long it took.
+    pub took: Duration,
+}
+
+/// Who wants to know the progress.
+#[derive(Clone, Default)]
+pub(crate) struct Report(Option<Arc<dyn Fn(BackupProgress) + Send + Sync>>);
+
+impl Report {
+    pub(crate) fn to(report: impl Fn(BackupProgress) + Send + Sync + 'static) -> Report {
+        Report(Some(Arc::new(report)))
+    }
+
+    pub(crate) fn progress(&self, documents: u64, of_documents: u64) {
+        if let Some(report) = &self.0 {
+            report(BackupProgress { documents, of_documents });
+        }
+    }
+}
+
+impl Client {
+    /// Writes a backup of all databases to a directory of this machine, while the cluster serves.
+    ///
+    /// Each shard is saved as it was at one moment. The directory can have earlier backups of the
+    /// same cluster; then the files of the last one are checked, and only blocks of documents that
+    /// have changed or are damaged are written. A backup that was interrupted continues when this
+    /// is called again. Locks are not saved. Users are saved with their rights and tokens if the
+    /// client has the right `cluster`; otherwise the backup is partial.
+    ///
+    /// # Errors
+    ///
+    /// Awaiting it returns [`Error::InvalidRequest`] when the directory has other files or belongs
+    /// to another cluster, [`Error::DirectoryInUse`] when another backup is written to it,
+    /// [`Error::PermissionDenied`] without the right `read` for all databases,
+    /// [`Error::NotReady`] when a worker is of an older release or a restore is not complete,
+    /// [`Error::Storage`] when the disk is full or fails, [`Error::Unavailable`] with the shard
+    /// that did not answer.
+    pub fn backup_to(&self, directory: impl AsRef<Path>) -> Backup {
+        Backup {
+            client: self.clone(),
+            directory: directory.as_ref().to_owned(),
+            disk: Arc::new(RealDisk::new()),
+            report: Report::default(),
+        }
+    }
+}
+
+impl IntoFuture for Backup {
+    type Output = Result<BackupSummary>;
+    type IntoFuture = Pin<Box<dyn Future<Output = Self::Output> + Send>>;
+
+    fn into_future(self) -> Self::IntoFuture {
+        Box::pin(self.run())
+    }
+}
+
+impl Backup {
+    /// Calls `report` now and then with the progress.
+    pub fn on_progress(
+        mut self,
+        report: impl Fn(BackupProgress) + Send + Sync + 'static,
+    ) -> Backup {
+        self.report = Report::to(report);
+        self
+    }
+
+    /// Writes to another disk, such as a simulated one in a test.
+    #[cfg_attr(not(psdb_internals), doc(hidden))]
+    pub fn on_disk(mut self, disk: Arc<dyn Disk>) -> Backup {
+        self.disk = disk;
+        self
+    }
+
+    async fn run(self) -> Result<BackupSummary> {
+        let router = &self.client.router;
+        let begun = router.env().instant();
+        let key = router.page_key(router.deadline(self.client.timeout)).await?;
+        // A backup that is refused leaves the directory as it is.
+        self.check_possible().await?;
+
+        let mut deleted = 0;
+        loop {
+            match self.write(cluster_number(&key)).await {
+                // It was deleted after the masters had named it.
+                Err(Error::DatabaseGone { .. }) if deleted < DELETED_DATABASES => deleted += 1,
+                Err(error) => return Err(error),
+                Ok(summary) => {
+                    let took = router.env().instant().elapsed_since(begun);
+                    return Ok(BackupSummary { took, ..summary });
+                }
+            }
+        }
+    }
+
+    async fn write(&self, cluster: u64) -> Result<BackupSummary> {
+        let env = self.client.router.env();
+        let (disk, path) = (self.disk.clone(), self.directory.clone());
+        let mut directory =
+            env.blocking(move || BackupDirectory::open(disk, &path, cluster)).await?;
+        let Reusable { blocks, damaged } = directory.take_reusable(env).await;
+        let previous = Previous::new(blocks);
+        let directory = Arc::new(directory);
+
+        let began_at = env.now();
+        let databases = self.databases().await?;
+        let users = saved_users::read(&self.client).await?;
+        let snapshots = self.take_snapshots(&databases, &previous).await?;
+
+        let shards = self.save_shards(&directory, snapshots, previous).await?;
+        let first = shards.iter().map(|shard| shard.taken.0).min();
+        let last = shards.iter().map(|shard| shard.taken.1).max();
+        let spread = first.zip(last).map(|(first, last)| last.elapsed_since(first));
+
+        let read_bytes = shards.iter().map(|shard| shard.read_bytes).sum();
+        let written_bytes = shards.iter().map(|shard| shard.written_bytes).sum();
+        let saved = users.as_ref().map(|saved| saved.users.len() as u64);
+        let is_partial = users.is_none();
+        let manifest = Manifest {
+            number: directory.number(),
+            cluster,
+            began_at,
+            spread: spread.unwrap_or_default(),
+            databases: databases.into_iter().map(|info| saved_database(info, &shards)).collect(),
+            users: users.unwrap_or_default(),
+            blocks: shards.into_iter().flat_map(|shard| shard.blocks).collect(),
+        };
+        let summary = BackupSummary {
+            number: manifest.number,
+            is_partial,
+            databases: manifest.databases.len() as u64,
+            users: saved,
+            documents: manifest.documents(),
+            bytes: manifest.bytes(),
+            read_bytes,
+            written_bytes,
+            damaged_files: damaged,
+            spread: manifest.spread,
+            took: Duration::ZERO,
+        };
+        env.blocking(move || directory.finish(&SavedBackup { manifest, is_partial })).await?;
+        Ok(summary)
+    }
+
+    /// Refuses a backup that would lack documents: while a restore is not complete, and for a
+    /// client that may not read all databases. The masters list only those that it may read.
+    async fn check_possible(&self) -> Result<()> {
+        let action = "write a backup: that needs the right 'read' for all databases";
+        match UnfinishedRestore::find(&self.client).await {
+            Ok(None) => Ok(()),
+            Ok(Some(unfinished)) => Err(unfinished.refusal("a backup")),
+            Err(error) => Err(denied_as(action, error)),
+        }
+    }
+
+    /// All databases that can be used.
+    async fn databases(&self) -> Result<Vec<DatabaseInfo>> {
+        let answer = self.client.ask(&MasterRequest::ListDatabases).await?;
+        let MasterResponse::Databases(mut databases) = answer else {
+            return Err(Error::unexpected_response("the masters"));
+        };
+        // A restore may have begun, or a right may have been taken away, before this list was made.
+        self.check_possible().await?;
+
+        databases.retain(|database| {
+            matches!(database.state, DatabaseState::Ready | DatabaseState::Clearing)
+        });
+        Ok(databases)
+    }
+
+    /// Takes a snapshot of every shard that has documents of these databases, all at once.
+    async fn take_snapshots(
+        &self,
+        databases: &[DatabaseInfo],
+        previous: &Previous,
+    ) -> Result<Vec<ShardSnapshot>> {
+        let mut by_shard: SortedMap<ShardId, Vec<DatabaseId>> = SortedMap::new();
+        for database in databases {
+            for shard in &database.shards {
+                by_shard.entry(*shard).or_default().push(database.id);
+            }
+        }
+        // Blocks are in this order, too.
+        for databases in by_shard.values_mut() {
+            databases.sort_small();
+        }
+
+        let take = |(shard, databases): (&ShardId, &Vec<DatabaseId>)| {
+            self.take_snapshot(*shard, databases.clone(), previous)
+        };
+        try_join_all(by_shard.iter().map(take)).await
+    }
+
+    async fn take_snapshot(
+        &self,
+        shard: ShardId,
+        databases: Vec<DatabaseId>,
+        previous: &Previous,
+    ) -> Result<ShardSnapshot> {
+        let saved = databases.iter().map(|database| previous.totals(shard, *database)).collect();
+        ShardSnapshot::take(&self.client.router, self.client.timeout, shard, &databases, saved)
+            .await
+    }
+
+    /// Saves the documents of all snapshots.
+    async fn save_shards(
+        &self,
+        directory: &Arc<BackupDirectory>,
+        snapshots: Vec<ShardSnapshot>,
+        previous: Previous,
+    ) -> Result<Vec<SavedShard>> {
+        let all = snapshots.iter().flat_map(|snapshot| &snapshot.totals);
+        let shared = Shared {
+            directory: directory.clone(),
+            previous,
+            turns: Semaphore::new(SHARDS_AT_ONCE),
+            documents: AtomicU64::new(0),
+            of_documents: all.map(|totals| totals.documents).sum(),
+        };
+        let save = |snapshot| self.save_shard(&shared, snapshot);
+        try_join_all(snapshots.into_iter().map(save)).await
+    }
+
+    /// Saves the documents of one shard. If its snapshot is lost, it takes a new one.
+    async fn save_shard(&self, shared: &Shared, mut snapshot: ShardSnapshot) -> Result<SavedShard> {
+        let shard = snapshot.shard();
+        let env = self.client.router.env();
+        let directory = shared.directory.clone();
+        let (mut file, found) = env.blocking(move || directory.documents(shard)).await?;
+        let mut known = KnownBlocks::default();
+        for block in found {
+            known.add(block);
+        }
+
+        let previous = &shared.previous;
+        let mut written_bytes = 0;
+        let mut lost = 0;
+        let mut blocks = loop {
+            let changed = snapshot.totals.iter().filter(|totals| !previous.has(shard, totals));
+            for block in changed.flat_map(|totals| previous.blocks(shard, totals.database)) {
+                known.add(block.clone());
+            }
+
+            let before = written_bytes;
+            let place = (&mut file, &mut known, &mut written_bytes);
+            match self.copy(shared, &mut snapshot, place).await {
+                Ok(blocks) => break blocks,
+                Err(error) if !is_lost(&error) || lost >= LOST_SNAPSHOTS => return Err(error),
+                Err(error) => {
+                    tracing::warn!(%shard, %error, "a backup needs a new snapshot of a shard");
+                    lost = if written_bytes > before { 0 } else { lost + 1 };
+                }
+            }
+            let databases = snapshot.totals.iter().map(|totals| totals.database).collect();
+            snapshot = self.take_snapshot(shard, databases, previous).await?;
+        };
+
+        // Add the databases that the shard has left out.
+        let read_bytes = blocks.iter().map(|block| block.totals.bytes).sum();
+        let unchanged = snapshot.totals.iter().filter(|totals| previous.has(shard, totals));
+        for block in unchanged.flat_map(|totals| previous.blocks(shard, totals.database)) {
+            self.count_done(shared, block.totals.documents);
+            blocks.push(block.clone());
+        }
+        blocks.sort_small_by_key(|block| block.totals.database);
+
+        check_totals(shard, &snapshot.totals, &blocks)?;
+        env.blocking(move || file.sync()).await?;
+        Ok(SavedShard {
+            totals: snapshot.totals.clone(),
+            taken: snapshot.taken,
+            blocks,
+            read_bytes,
+            written_bytes,
+        })
+    }
+
+    fn count_done(&self, shared: &Shared, documents: u64) {
+        let before = shared.documents.fetch_add(documents, Ordering::Relaxed);
+        self.report.progress(before + documents, shared.of_documents);
+    }
+
+    /// Writes the documents of a snapshot to the shard's file, unless they are known.
+    async fn copy(
+        &self,
+        shared: &Shared,
+        snapshot: &mut ShardSnapshot,
+        (file, known, written_bytes): (&mut DocumentFile, &mut KnownBlocks, &mut u64),
+    ) -> Result<Vec<SavedBlock>> {
+        let shard = snapshot.shard();
+        let mut saved: Vec<SavedBlock> = Vec::new();
+        let mut counted = 0;
+        loop {
+            // The semaphore is never closed, so this does not fail. It is fair, so every snapshot
+            // is used often enough to be kept.
+            let _turn = shared.turns.acquire().await.ok();
+            let position = saved.last().map(|block| (block.totals.database, block.last.clone()));
+            let Some(blocks) =
+                snapshot.next(known.digests_after(position)).await.inspect_err(|_| {
+                    // The next snapshot counts them again.
+                    shared.documents.fetch_sub(counted, Ordering::Relaxed);
+                })?
+            else {
+                return Ok(saved);
+            };
+
+            let mut writer = file.clone();
+            let backup = file.backup();
+            let write = move || {
+                let stored = blocks.into_iter().map(|block| write_block(&mut writer, block));
+                let stored = stored.collect::<Result<Vec<_>>>();
+                stored.map(|stored| (writer, stored))
+            };
+            let (writer, stored) = self.client.router.env().blocking(write).await?;
+            *file = writer;
+
+            for (totals, last, offset) in stored {
+                let block = match offset {
+                    Some(offset) => {
+                        *written_bytes += totals.bytes;
+                        let block = SavedBlock { totals, last, backup, shard, offset };
+                        known.add(block.clone());
+                        block
+                    }
+                    None => known
+                        .find(&totals, &last)
+                        .ok_or_else(|| Error::unexpected_response(&format!("shard {shard}")))?,
+                };
+                counted += totals.documents;
+                self.count_done(shared, totals.documents);
+                saved.push(block);
+            }
+        }
+    }
+}
+
+/// What the shards of one backup share.
+struct Shared {
+    directory: Arc<BackupDirectory>,
+    previous: Previous,
+    turns: Semaphore,
+    documents: AtomicU64,
+    of_documents: u64,
+}
+
+/// One shard whose documents are in the directory.
+struct SavedShard {
+    totals: Vec<DatabaseTotals>,
+    taken: (crate::env::Instant, crate::env::Instant),
+    blocks: Vec<SavedBlock>,
+    read_bytes: u64,
+    written_bytes: u64,
+}
+
+/// The blocks of the last complete backup that can be used again.
+struct Previous(SortedMap<(ShardId, DatabaseId), Vec<SavedBlock>>);
+
+impl Previous {
+    fn new(blocks: Vec<SavedBlock>) -> Previous {
+        let mut parts: SortedMap<_, Vec<_>> = SortedMap::new();
+        for block in blocks {
+            parts.entry((block.shard, block.totals.database)).or_default().push(block);
+        }
+        Previous(parts)
+    }
+
+    fn blocks(&self, shard: ShardId, database: DatabaseId) -> &[SavedBlock] {
+        self.0.get(&(shard, database)).map_or(&[], Vec::as_slice)
+    }
+
+    fn totals(&self, shard: ShardId, database: DatabaseId) -> DatabaseTotals {
+        let mut totals = DatabaseTotals::empty(database);
+        self.blocks(shard, database).iter().for_each(|block| totals.include(&block.totals));
+        totals
+    }
+
+    /// Whether it has exactly these documents of a shard.
+    fn has(&self, shard: ShardId, totals: &DatabaseTotals) -> bool {
+        self.totals(shard, totals.database) == *totals
+    }
+}
+
+/// The blocks of one shard that are in the directory already, in the order of a snapshot.
+#[derive(Default)]
+struct KnownBlocks(BTreeMap<(DatabaseId, DocumentId, u64), SavedBlock>);
+
+impl KnownBlocks {
+    fn add(&mut self, block: SavedBlock) {
+        let key = (block.totals.database, block.last.clone(), block.totals.digest);
+        self.0.insert(key, block);
+    }
+
+    fn find(&self, totals: &DatabaseTotals, last: &DocumentId) -> Option<SavedBlock> {
+        let found = self.0.get(&(totals.database, last.clone(), totals.digest))?;
+        (found.totals == *totals).then(|| found.clone())
+    }
+
+    /// The digests of the next blocks behind a position.
+    fn digests_after(&self, position: Option<(DatabaseId, DocumentId)>) -> Vec<u64> {
+        let next: Box<dyn Iterator<Item = &SavedBlock>> = match position {
+            None => Box::new(self.0.values()),
+            Some((database, last)) => {
+                Box::new(self.0.range((database, last, u64::MAX)..).map(|(_, block)| block))
+            }
+        };
+        next.take(KNOWN_PER_REQUEST).map(|block| block.totals.digest).collect()
+    }
+}
+
+/// Writes a block, unless the shard has left out its documents. Returns where it is.
+fn write_block(
+    file: &mut DocumentFile,
+    block: DocumentBlock,
+) -> Result<(DatabaseTotals, DocumentId, Option<u64>)> {
+    let DocumentBlock { totals, last, documents } = block;
+    let offset = documents.map(|documents| file.append(totals.database, documents)).transpose()?;
+    Ok((totals, last, offset))
+}
+
+/// Whether an error means that a snapshot is lost, and a new one may succeed.
+fn is_lost(error: &Error) -> bool {
+    matches!(error, Error::CursorExpired { .. }) || error.is_unavailable()
+}
+
+/// Checks that the blocks have what the shard had.
+fn check_totals(shard: ShardId, expected: &[DatabaseTotals], blocks: &[SavedBlock]) -> Result<()> {
+    for expected in expected {
+        let mut found = DatabaseTotals::empty(expected.database);
+        let of_database = |block: &&SavedBlock| block.totals.database == expected.database;
+        blocks.iter().filter(of_database).for_each(|block| found.include(&block.totals));
+        if found != *expected {
+            let reason = format!(
+                "shard {shard} sent {} documents of database {}, but it has {}, or others",
+                found.documents, expected.database, expected.documents
+            );
+            return Err(Error::Internal { reason, outcome: Outcome::NotApplied });
+        }
+    }
+    Ok(())
+}
+
+fn saved_database(info: DatabaseInfo, shards: &[SavedShard]) -> SavedDatabase {
+    let mut totals = DatabaseTotals::empty(info.id);
+    let parts = shards.iter().flat_map(|shard| &shard.totals);
+    parts.filter(|part| part.database == info.id).for_each(|part| totals.include(part));
+    SavedDatabase {
+        name: info.name,
+        indexes: info.indexes,
+        shards: info.shards.len() as u32,
+        deny_full_scan: info.deny_full_scan,
+        totals,
+    }
+}
+
+/// A number that is different for each cluster, and does not show the key.
+fn cluster_number(key: &PageKey) -> u64 {
+    digest::hash(key.seal(b"the cluster of a backup").as_bytes())
+}

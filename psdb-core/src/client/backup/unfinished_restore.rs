@@ -1,0 +1,377 @@
+//! The note that a cluster has while a restore is not complete: finds, writes and removes it.
+//!
+//! The note is one document in a database of PSDB's own. Release 0.1.1 has no such databases, and
+//! keeps the note in an ordinary database `psdb-restore`. Such a note is recognized by its content.
+//! A restore also writes one there while nodes of that release are in the cluster.
+//!
+//! Invariants:
+//! 1. Documents of users are never deleted with the note, whatever their database is called.
+//! 2. A call changes the note only in the version that it knows. So a restore that still runs
+//!    notices when another call continues or abandons it, before it fills a new database.
+//!
+//! **See also:** `restore`, which continues where the note says.
+
+use std::time::Duration;
+
+use serde::{Deserialize, Serialize};
+
+use crate::backup::Manifest;
+use crate::client::{Client, Database, Problem, Stored};
+use crate::protocol::{DatabaseInfo, MasterRequest, MasterResponse};
+use crate::sorted::Sort as _;
+use crate::transport::BoxFuture;
+use crate::types::{DatabaseId, DocumentId, Error, OwnDatabase, Result};
+
+/// The ordinary database in which release 0.1.1 keeps the note. Users can have one of this name.
+const ORDINARY_NAME: &str = "psdb-restore";
+/// The id of the note.
+const NOTE: &str = "restore";
+/// The words before the number of the cluster in the description of a backup.
+const FROM_CLUSTER: &str = " from cluster ";
+
+/// What is restored, and how far.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Note {
+    _id: String,
+    /// Which backup of which cluster.
+    pub(crate) backup: String,
+    /// The names of the databases to restore, sorted.
+    pub(crate) databases: Vec<String>,
+    /// The ids of the databases that get documents. Release 0.1.1 does not note them.
+    #[serde(default)]
+    pub(crate) created: Option<Vec<DatabaseId>>,
+    /// Whether requests without a user are to be refused at the end.
+    #[serde(default)]
+    pub(crate) requires_users: bool,
+    /// Whether a call has begun to abandon the restore.
+    #[serde(default)]
+    pub(crate) is_abandoned: bool,
+    /// How many blocks are done.
+    pub(crate) blocks: u64,
+}
+
+/// A restore that has begun and is not complete.
+pub(crate) struct UnfinishedRestore {
+    client: Client,
+    place: Place,
+    pub(crate) note: Note,
+    /// The version of the stored note.
+    version: u64,
+}
+
+/// The database that has the note.
+#[derive(Clone, Copy)]
+enum Place {
+    Own,
+    Ordinary,
+}
+
+impl Note {
+    /// The note of a restore that has done nothing yet.
+    pub(crate) fn new(
+        manifest: &Manifest,
+        mut databases: Vec<String>,
+        requires_users: bool,
+    ) -> Note {
+        let Manifest { cluster, number, began_at, .. } = manifest;
+        let backup = format!("{number} of {began_at}{FROM_CLUSTER}{cluster:016x}");
+        databases.sort_small();
+        let created = Some(Vec::new());
+        Note {
+            _id: NOTE.into(),
+            backup,
+            databases,
+            created,
+            requires_users,
+            is_abandoned: false,
+            blocks: 0,
+        }
+    }
+
+    /// Whether a restore has written it. A document of a user may have the same fields.
+    fn is_of_a_restore(&self) -> bool {
+        self.backup.split_once(FROM_CLUSTER).is_some_and(|(_, cluster)| {
+            cluster.len() == 16 && cluster.bytes().all(|digit| digit.is_ascii_hexdigit())
+        })
+    }
+}
+
+impl Place {
+    fn database(self, client: &Client) -> Database<Stored<Note>> {
+        match self {
+            Place::Own => client.own_database(OwnDatabase::Restore).typed(),
+            Place::Ordinary => client.database(ORDINARY_NAME).typed(),
+        }
+    }
+
+    /// Creates the database for a note.
+    async fn create(client: &Client, note: &Note) -> Result<Place> {
+        match client.create_own_database(OwnDatabase::Restore, 1).await {
+            Ok(()) => return Ok(Place::Own),
+            Err(Error::NotReady { .. } | Error::InvalidName { .. }) => {}
+            Err(error) => return Err(error),
+        }
+
+        // Some nodes are of release 0.1.1.
+        let taken = || Error::NotReady {
+            what: "a restore".into(),
+            reason: format!(
+                "nodes of an older release need the name '{ORDINARY_NAME}' for it, and a database \
+                 of the cluster or the backup has this name; upgrade all nodes first"
+            ),
+        };
+        if note.databases.iter().any(|name| name == ORDINARY_NAME) {
+            return Err(taken());
+        }
+        match client.create_database(ORDINARY_NAME).shards(1).await {
+            Ok(_) => Ok(Place::Ordinary),
+            Err(Error::DatabaseExists { .. }) => Err(taken()),
+            Err(error) => Err(error),
+        }
+    }
+}
+
+impl UnfinishedRestore {
+    /// Finds the restore that is not complete, if there is one.
+    ///
+    /// # Errors
+    ///
+    /// [`Error::PermissionDenied`] unless the client may read all databases, whether there is such
+    /// a restore or not: no right for a single database names one of PSDB's own.
+    pub(crate) async fn find(client: &Client) -> Result<Option<UnfinishedRestore>> {
+        for place in [Place::Own, Place::Ordinary] {
+            match place.database(client).get(&DocumentId::from(NOTE)).await {
+                Ok(Some(Stored { value: note, version, .. })) if note.is_of_a_restore() => {
+                    let client = client.clone();
+                    return Ok(Some(UnfinishedRestore { client, place, note, version }));
+                }
+                // There is no document with this id, or it belongs to a user.
+                Ok(_) | Err(Error::InvalidDocument { .. }) => {}
+                Err(error) if error.is_not_found() => {}
+                Err(error) => return Err(error),
+            }
+        }
+        Ok(None)
+    }
+
+    /// Notes that a restore begins.
+    pub(crate) async fn begin(client: &Client, note: Note) -> Result<UnfinishedRestore> {
+        let write = async {
+            let place = Place::create(client, &note).await?;
+            Ok::<_, Error>((place, place.database(client).insert_one(&note).await?.version))
+        };
+        let (place, version) = match write.await {
+            Ok(written) => written,
+            Err(error) if error.is_not_found() || matches!(error, Error::DocumentExists { .. }) => {
+                return Err(overtaken("another call has begun or abandoned a restore"));
+            }
+            Err(error) => return Err(error),
+        };
+        Ok(UnfinishedRestore { client: client.clone(), place, note, version })
+    }
+
+    /// Stores the note as it is now, unless another call has changed or removed it.
+    pub(crate) async fn save(&mut self) -> Result<()> {
+        let notes = self.place.database(&self.client);
+        let saved = notes.replace_one(&DocumentId::from(NOTE), &self.note);
+        self.version = saved.if_version(self.version).await?.version;
+        Ok(())
+    }
+
+    /// Returns the error of a restore that has failed with `error`, and names another call if that
+    /// was the cause. If that call has abandoned the restore, it may have missed some of the
+    /// databases in `created`. They are still empty, and are deleted here.
+    pub(crate) async fn failure(&self, error: Error, created: &[DatabaseId]) -> Error {
+        if !error.is_not_found() && !matches!(error, Error::VersionConflict { .. }) {
+            return error;
+        }
+        match UnfinishedRestore::find(&self.client).await {
+            Ok(Some(now)) if now.version == self.version => error,
+            Ok(Some(now)) if !now.note.is_abandoned => overtaken("another call continues it"),
+            Ok(_) => match self.delete_empty(created).await {
+                Ok(()) => overtaken("another call has abandoned or completed it"),
+                Err(error) => error,
+            },
+            Err(_unread) => error,
+        }
+    }
+
+    /// Deletes those of these databases that have no documents.
+    async fn delete_empty(&self, ids: &[DatabaseId]) -> Result<()> {
+        let client = &self.client;
+        for info in client.databases_named(&self.note.databases).await? {
+            let delete = async {
+                if ids.contains(&info.id)
+                    && client.database(&info.name).stats().await?.documents == 0
+                {
+                    client.delete_database(&info.name).await?;
+                }
+                Ok(())
+            };
+            unless_gone(delete.await)?;
+        }
+        Ok(())
+    }
+
+    /// Removes the note.
+    pub(crate) async fn end(self) -> Result<()> {
+        let client = &self.client;
+        if matches!(self.place, Place::Own) {
+            return client.delete_own_database(OwnDatabase::Restore).await;
+        }
+
+        // Release 0.1.1 also writes its note into a database that a user has created.
+        let notes = self.place.database(client);
+        let info = client.get_database(ORDINARY_NAME).await?;
+        let is_plain = info.shards.len() == 1 && info.indexes.is_empty() && !info.deny_full_scan;
+        if is_plain && notes.stats().await?.documents == 1 {
+            return client.delete_database(ORDINARY_NAME).await;
+        }
+        notes.delete_one(&DocumentId::from(NOTE)).await.map(|_| ())
+    }
+
+    /// Whether this restore may fill or delete a database that has one of its names. A user may
+    /// have created it after the restore was interrupted.
+    pub(crate) async fn owns(&self, database: &DatabaseInfo) -> Result<bool> {
+        // Users can write to an ordinary database, so its note is not trusted alone. A restore
+        // creates its databases after that one, and ids only grow.
+        if matches!(self.place, Place::Ordinary)
+            && database.id < self.client.get_database(ORDINARY_NAME).await?.id
+        {
+            return Ok(false);
+        }
+        if self.note.created.as_ref().is_none_or(|created| created.contains(&database.id)) {
+            return Ok(true);
+        }
+        // A restore notes the id of a database before it writes the first document.
+        Ok(self.client.database(&database.name).stats().await?.documents == 0)
+    }
+
+    /// The error of something that has to wait for this restore.
+    pub(crate) fn refusal(&self, what: &str) -> Error {
+        Error::NotReady {
+            what: what.into(),
+            reason: format!(
+                "the restore of backup {} is not complete; run it again, or abandon it with 'psdb \
+                 restore --abandon'",
+                self.note.backup
+            ),
+        }
+    }
+}
+
+impl Client {
+    /// Abandons a restore that was interrupted: deletes the databases that it has created,
+    /// permanently. Then backups and other restores are possible again.
+    ///
+    /// Returns the names of the deleted databases, or `None` if no restore is unfinished. Users
+    /// that the restore has added stay. If this call is interrupted, call it again.
+    ///
+    /// # Errors
+    ///
+    /// [`Error::PermissionDenied`] without the right `admin` for all databases,
+    /// [`Error::Unavailable`].
+    ///
+    /// # Examples
+    ///
+    /// ```
+    /// # tokio::runtime::Builder::new_current_thread().enable_all().build()?.block_on(async {
+    /// let cluster = psdb_core::Cluster::memory().await?;
+    /// assert_eq!(cluster.client().abandon_restore().await?, None);
+    /// # Ok::<(), psdb_core::Error>(())
+    /// # })?;
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
+    pub async fn abandon_restore(&self) -> Result<Option<Vec<String>>> {
+        let client = self.for_many_writes();
+        let action = "abandon a restore: that needs the right 'admin' for all databases";
+        client.abandon().await.map_err(|error| denied_as(action, error))
+    }
+
+    #[inline(never)]
+    fn abandon(&self) -> BoxFuture<'_, Result<Option<Vec<String>>>> {
+        Box::pin(async move {
+            // Mark the note first. A restore that still runs then fills no further database.
+            let unfinished = loop {
+                let Some(mut unfinished) = UnfinishedRestore::find(self).await? else {
+                    // A restore may have been interrupted before it wrote its note.
+                    self.delete_own_database(OwnDatabase::Restore).await?;
+                    return Ok(None);
+                };
+                unfinished.note.is_abandoned = true;
+                match unfinished.save().await {
+                    Ok(()) => break unfinished,
+                    Err(error) if error.is_not_found() => return Ok(None),
+                    Err(Error::VersionConflict { .. }) => {}
+                    Err(error) => return Err(error),
+                }
+            };
+
+            let mut deleted = Vec::new();
+            for database in self.databases_named(&unfinished.note.databases).await? {
+                let delete = async {
+                    if unfinished.owns(&database).await? {
+                        self.delete_database(&database.name).await?;
+                        deleted.push(database.name.clone());
+                    }
+                    Ok(())
+                };
+                unless_gone(delete.await)?;
+            }
+            unfinished.end().await?;
+            Ok(Some(deleted))
+        })
+    }
+
+    /// The problem for `status`, if a restore is not complete. `timeout` limits the reading of the
+    /// note, whose shard may have no leader.
+    pub(crate) async fn restore_problem(&self, timeout: Duration) -> Result<Option<Problem>> {
+        // The masters are asked first, so that a user who may not read the note is not refused each
+        // time.
+        let has_own = self.has_own_database(OwnDatabase::Restore).await?;
+        if !has_own && self.databases_named(&[ORDINARY_NAME.to_owned()]).await?.is_empty() {
+            return Ok(None);
+        }
+
+        let databases = match UnfinishedRestore::find(&self.with_timeout(timeout)).await {
+            Ok(found) => found.map(|unfinished| unfinished.note.databases),
+            Err(_unread) => has_own.then(Vec::new),
+        };
+        Ok(databases.map(|databases| Problem::UnfinishedRestore { databases }))
+    }
+
+    /// The databases that have one of these names.
+    pub(crate) async fn databases_named(&self, names: &[String]) -> Result<Vec<DatabaseInfo>> {
+        let answer = self.ask(&MasterRequest::ListDatabases).await?;
+        let MasterResponse::Databases(mut found) = answer else {
+            return Err(Error::unexpected_response("the masters"));
+        };
+        found.retain(|info| names.contains(&info.name));
+        Ok(found)
+    }
+
+    /// The same client without an idempotency key, which would apply only its first write.
+    pub(crate) fn for_many_writes(&self) -> Client {
+        Client { named: None, ..self.clone() }
+    }
+}
+
+/// The error of a restore that another call has stopped.
+fn overtaken(reason: &str) -> Error {
+    Error::NotReady { what: "this restore".into(), reason: reason.into() }
+}
+
+/// Accepts that another call has deleted a database first.
+fn unless_gone(result: Result<()>) -> Result<()> {
+    result.or_else(|error| if error.is_not_found() { Ok(()) } else { Err(error) })
+}
+
+/// Replaces the action of a refusal, which would name the database of the note.
+pub(crate) fn denied_as(action: &str, error: Error) -> Error {
+    match error {
+        Error::PermissionDenied { user, .. } => {
+            Error::PermissionDenied { user, action: action.into() }
+        }
+        error => error,
+    }
+}

@@ -1,0 +1,429 @@
+//! The results of a query, merged from all shards of a database.
+//!
+//! Every shard returns its own results in order, page by page. The cursor always takes the smallest
+//! of their next results. It requests the first page of all shards at once. It requests a further
+//! page when half of the page before is read, so that it arrives while the other half is read. So a
+//! slow reader slows down the shards, and at most one and a half pages of each are in memory.
+//!
+//! [`Merge`] does this for all kinds of rows. [`Cursor`] returns documents, and [`SelectedCursor`]
+//! the values that a query selects.
+//!
+//! Invariants:
+//! 1. Results come in the query's order, ties by `_id`; without an order, by `_id`.
+//! 2. An error of any shard ends the cursor: results are never silently partial.
+//! 3. A cursor that is dropped before its end stops its query on the shards.
+//!
+//! **Not supported:** resuming after an error. Pages with tokens can do that (`paging`).
+
+use std::collections::VecDeque;
+use std::marker::PhantomData;
+use std::sync::Arc;
+use std::task::{Context, Poll, ready};
+use std::time::Duration;
+
+use futures_util::FutureExt as _;
+use futures_util::StreamExt as _;
+use futures_util::stream::{BoxStream, unfold};
+
+use crate::client::document::FromDocument;
+use crate::client::route::query_handle::QueryHandle;
+use crate::client::route::router::Router;
+use crate::codec::EncodedDocument;
+use crate::env::Task;
+use crate::protocol::{Page, Row, ShardResponse, SkippedDocuments};
+use crate::query::{id_of, value_size};
+use crate::types::{Address, DocumentId, Error, Outcome, Result, ShardId, Value};
+
+/// One result.
+pub(crate) enum Item {
+    Document(EncodedDocument),
+    Selected(DocumentId, Value),
+}
+
+/// One result with its sort key, if the query has an order.
+type KeyedItem = (Option<Value>, Item);
+
+/// The rest of one shard's results.
+struct ShardResults {
+    shard: ShardId,
+    /// The replica that has the next pages.
+    at: Address,
+    page: DecodedPage,
+    /// The next page, once it was requested.
+    next: Option<Task<Result<DecodedPage>>>,
+    /// The next page is requested when at most this many results are left.
+    prefetch_at: usize,
+}
+
+/// One shard's page of results.
+#[derive(Default)]
+struct DecodedPage {
+    results: VecDeque<KeyedItem>,
+    /// Names the next page, if there is one.
+    cursor: Option<u64>,
+    skipped: SkippedDocuments,
+}
+
+/// The merged results of all shards.
+pub(crate) struct Merge {
+    router: Arc<Router>,
+    timeout: Duration,
+    /// `None` when the query is over.
+    handle: Option<QueryHandle>,
+    descending: bool,
+    skip: u64,
+    left: u64,
+    age: Duration,
+    parts: Vec<ShardResults>,
+}
+
+/// A query that was started: its first pages and options.
+pub(crate) struct StartedQuery {
+    pub(crate) handle: QueryHandle,
+    pub(crate) descending: bool,
+    pub(crate) skip: u64,
+    pub(crate) limit: Option<u64>,
+    pub(crate) timeout: Duration,
+    /// How old the state may have been when the query began.
+    pub(crate) age: Duration,
+    pub(crate) pages: Vec<(ShardId, Address, Page)>,
+}
+
+/// The results of a query; read them with [`Cursor::next`] or [`Cursor::try_collect`]. Dropping the
+/// cursor stops the query.
+pub struct Cursor<T> {
+    merge: Merge,
+    _type: PhantomData<fn() -> T>,
+}
+
+/// The values that a query selects from its documents, in the order of the query. Dropping the
+/// cursor stops the query.
+pub struct SelectedCursor<V = Value> {
+    merge: Merge,
+    /// Converts a value into the type of the caller.
+    read: fn(Value) -> Result<V>,
+}
+
+/// Results as a stream, for the combinators of `futures`.
+pub type ResultStream<T> = BoxStream<'static, Result<T>>;
+
+impl<T: FromDocument> Cursor<T> {
+    pub(crate) fn new(merge: Merge) -> Cursor<T> {
+        Cursor { merge, _type: PhantomData }
+    }
+
+    /// The next document, `None` after the last.
+    ///
+    /// # Errors
+    ///
+    /// [`crate::Error::CursorExpired`] when the cursor was not read for too long or a worker with
+    /// further results was restarted, [`crate::Error::Unavailable`] with the shard that did not
+    /// answer, [`crate::Error::DeadlineExceeded`] when the next results took longer than this
+    /// client's time limit, [`crate::Error::LambdaRaised`] if the query is strict,
+    /// [`crate::Error::InvalidDocument`] when a document does not fit `T`.
+    pub async fn next(&mut self) -> Option<Result<T>> {
+        let document = match self.merge.next().await {
+            Ok(None) => return None,
+            Ok(Some((_, Item::Document(document)))) => T::from_document(document),
+            Ok(Some((_, Item::Selected(..)))) => Err(Error::unexpected_response("a shard")),
+            Err(error) => Err(error),
+        };
+        if document.is_err() {
+            self.merge.end();
+        }
+        Some(document)
+    }
+
+    /// All documents that are left.
+    ///
+    /// # Errors
+    ///
+    /// As [`Cursor::next`].
+    pub async fn try_collect<C: FromIterator<T>>(mut self) -> Result<C> {
+        let mut documents = Vec::new();
+        while let Some(document) = self.next().await {
+            documents.push(document?);
+        }
+        Ok(documents.into_iter().collect())
+    }
+
+    /// The documents that are left, as a stream. It ends after an error.
+    ///
+    /// # Examples
+    ///
+    /// ```
+    /// use futures_util::TryStreamExt as _;
+    /// use psdb_core::Cluster;
+    /// use serde_json::json;
+    ///
+    /// # tokio::runtime::Runtime::new()?.block_on(async {
+    /// let cluster = Cluster::memory().await?;
+    /// let users = cluster.client().create_database("users").await?;
+    /// users.insert_many([json!({"age": 36}), json!({"age": 17})]).await?;
+    /// let ages = users.find_all().await?.into_stream().map_ok(|user| user.get("age"));
+    /// assert_eq!(ages.try_collect::<Vec<_>>().await?.len(), 2);
+    /// # Ok::<(), psdb_core::Error>(())
+    /// # })?;
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
+    pub fn into_stream(self) -> ResultStream<T>
+    where
+        T: Send + 'static,
+    {
+        let next = |mut cursor: Self| async move { cursor.next().await.map(|next| (next, cursor)) };
+        unfold(self, next).boxed()
+    }
+
+    /// How old the results may have been when the query began. Zero, except with
+    /// [`crate::client::Database::stale_ok`].
+    pub fn age(&self) -> Duration {
+        self.merge.age
+    }
+
+    /// Documents on which a lambda raised an error, in the results read so far.
+    pub fn skipped(&self) -> SkippedDocuments {
+        self.merge.skipped()
+    }
+}
+
+impl<V> SelectedCursor<V> {
+    pub(crate) fn new(merge: Merge, read: fn(Value) -> Result<V>) -> SelectedCursor<V> {
+        SelectedCursor { merge, read }
+    }
+
+    /// The next value, `None` after the last.
+    ///
+    /// # Errors
+    ///
+    /// As [`Cursor::next`].
+    pub async fn next(&mut self) -> Option<Result<V>> {
+        let value = match self.merge.next().await {
+            Ok(None) => return None,
+            Ok(Some((_, Item::Selected(_, value)))) => (self.read)(value),
+            Ok(Some((_, Item::Document(_)))) => Err(Error::unexpected_response("a shard")),
+            Err(error) => Err(error),
+        };
+        if value.is_err() {
+            self.merge.end();
+        }
+        Some(value)
+    }
+
+    /// All values that are left.
+    ///
+    /// # Errors
+    ///
+    /// As [`Cursor::next`].
+    pub async fn try_collect<C: FromIterator<V>>(mut self) -> Result<C> {
+        let mut values = Vec::new();
+        while let Some(value) = self.next().await {
+            values.push(value?);
+        }
+        Ok(values.into_iter().collect())
+    }
+
+    /// The values that are left, as a stream. It ends after an error.
+    pub fn into_stream(self) -> ResultStream<V>
+    where
+        V: Send + 'static,
+    {
+        let next = |mut cursor: Self| async move { cursor.next().await.map(|next| (next, cursor)) };
+        unfold(self, next).boxed()
+    }
+
+    /// How old the results may have been when the query began. Zero, except with
+    /// [`crate::client::Database::stale_ok`].
+    pub fn age(&self) -> Duration {
+        self.merge.age
+    }
+
+    /// Documents on which a lambda raised an error, in the results read so far.
+    pub fn skipped(&self) -> SkippedDocuments {
+        self.merge.skipped()
+    }
+}
+
+impl Merge {
+    pub(crate) fn new(router: Arc<Router>, start: StartedQuery) -> Result<Merge> {
+        let mut parts = Vec::with_capacity(start.pages.len());
+        for (shard, at, page) in start.pages {
+            let mut part = ShardResults {
+                shard,
+                at,
+                page: DecodedPage::default(),
+                next: None,
+                prefetch_at: 0,
+            };
+            part.set_page(DecodedPage::new(page, &router)?, &start.handle, &router);
+            parts.push(part);
+        }
+        Ok(Merge {
+            router,
+            timeout: start.timeout,
+            handle: Some(start.handle),
+            descending: start.descending,
+            skip: start.skip,
+            left: start.limit.unwrap_or(u64::MAX),
+            age: start.age,
+            parts,
+        })
+    }
+
+    /// The next row with its sort key. The query ends after the last row and after an error.
+    pub(crate) async fn next(&mut self) -> Result<Option<KeyedItem>> {
+        std::future::poll_fn(|context| self.poll_next(context)).await
+    }
+
+    /// Not an `async fn`, which every application would compile again. A box for each result would
+    /// cost time.
+    fn poll_next(&mut self, context: &mut Context<'_>) -> Poll<Result<Option<KeyedItem>>> {
+        let next = ready!(self.advance(context));
+        if !matches!(next, Ok(Some(_))) {
+            self.end();
+        }
+        Poll::Ready(next)
+    }
+
+    pub(crate) fn skipped(&self) -> SkippedDocuments {
+        merge_skipped(self.parts.iter().map(|part| part.page.skipped.clone()))
+    }
+
+    /// Stops the query on all shards.
+    pub(crate) fn end(&mut self) {
+        self.handle = None;
+    }
+
+    fn advance(&mut self, context: &mut Context<'_>) -> Poll<Result<Option<KeyedItem>>> {
+        while self.left > 0 && self.handle.is_some() {
+            ready!(self.refill(context))?;
+            let Some(next) = self.take_smallest() else { break };
+            if self.skip > 0 {
+                self.skip -= 1;
+                continue;
+            }
+            self.left -= 1;
+            return Poll::Ready(Ok(Some(next)));
+        }
+        Poll::Ready(Ok(None))
+    }
+
+    /// Waits until the next result of every shard is here, unless the shard has no more. Requests
+    /// further pages in time.
+    fn refill(&mut self, context: &mut Context<'_>) -> Poll<Result<()>> {
+        let Some(handle) = &self.handle else { return Poll::Ready(Ok(())) };
+        for part in &mut self.parts {
+            while part.page.results.len() <= part.prefetch_at
+                && let Some(cursor) = part.page.cursor
+            {
+                let next = part.next.get_or_insert_with(|| {
+                    fetch(
+                        &self.router,
+                        (part.shard, &part.at),
+                        (handle.number(), cursor),
+                        self.timeout,
+                    )
+                });
+                if !part.page.results.is_empty() {
+                    break;
+                }
+
+                let page = ready!(next.poll_unpin(context)).map_err(|stopped| Error::Internal {
+                    reason: format!("reading on in shard {} was stopped: {stopped}", part.shard),
+                    outcome: Outcome::NotApplied,
+                })?;
+                part.set_page(page?, handle, &self.router);
+            }
+        }
+        Poll::Ready(Ok(()))
+    }
+
+    fn take_smallest(&mut self) -> Option<KeyedItem> {
+        let descending = self.descending;
+        let with_results = self.parts.iter_mut().filter(|part| !part.page.results.is_empty());
+        let smallest = with_results.min_by(|a, b| {
+            let (key_a, a) = &a.page.results[0];
+            let (key_b, b) = &b.page.results[0];
+            let by_key = match (key_a, key_b) {
+                (Some(a), Some(b)) => a.total_cmp(b),
+                _ => std::cmp::Ordering::Equal,
+            };
+            let by_key = if descending { by_key.reverse() } else { by_key };
+            by_key.then_with(|| a.id().cmp(b.id()))
+        });
+        smallest?.page.results.pop_front()
+    }
+}
+
+/// Requests the next page of a query from the replica that has it.
+fn fetch(
+    router: &Arc<Router>,
+    (shard, at): (ShardId, &Address),
+    place: (u64, u64),
+    timeout: Duration,
+) -> Task<Result<DecodedPage>> {
+    let deadline = router.deadline(timeout);
+    let router = router.clone();
+    let at = at.clone();
+    router.clone().env().spawn(async move {
+        match router.ask_next_page(shard, &at, place, deadline).await? {
+            ShardResponse::Page(page) => DecodedPage::new(page, &router),
+            _ => Err(Error::unexpected_response(&format!("shard {shard}"))),
+        }
+    })
+}
+
+impl ShardResults {
+    fn set_page(&mut self, page: DecodedPage, handle: &QueryHandle, router: &Router) {
+        if page.cursor.is_none() {
+            handle.ended(self.shard);
+        }
+
+        // If queries run on the threads that serve all requests, prefetching a page of every shard
+        // could block all these threads.
+        let reads_ahead = !router.env().blocks_inline();
+        self.prefetch_at = if reads_ahead { page.results.len() / 2 } else { 0 };
+        (self.page, self.next) = (page, None);
+    }
+}
+
+impl DecodedPage {
+    fn new(page: Page, router: &Router) -> Result<DecodedPage> {
+        let item = |(key, row)| {
+            let item = match row {
+                Row::Document(bytes) => Item::Document(router.received(bytes)?),
+                Row::Selected(id, value) => Item::Selected(id, value),
+            };
+            Ok((key, item))
+        };
+        let results = page.rows.into_iter().map(item).collect::<Result<_>>()?;
+        Ok(DecodedPage { results, cursor: page.cursor, skipped: page.skipped })
+    }
+}
+
+impl Item {
+    /// The approximate size in bytes.
+    pub(crate) fn size(&self) -> usize {
+        match self {
+            Item::Document(document) => document.bytes().len(),
+            Item::Selected(_, value) => usize::try_from(value_size(value)).unwrap_or(usize::MAX),
+        }
+    }
+
+    pub(crate) fn id(&self) -> &str {
+        match self {
+            Item::Document(document) => id_of(document),
+            Item::Selected(id, _) => id.as_str(),
+        }
+    }
+}
+
+/// Adds up the skipped documents of several shards; of their first ones, the smallest `_id` stays.
+pub(crate) fn merge_skipped(parts: impl Iterator<Item = SkippedDocuments>) -> SkippedDocuments {
+    parts.fold(SkippedDocuments::default(), |sum, part| SkippedDocuments {
+        count: sum.count + part.count,
+        first: match (sum.first, part.first) {
+            (Some(a), Some(b)) => Some(if b.0 < a.0 { b } else { a }),
+            (a, b) => a.or(b),
+        },
+    })
+}

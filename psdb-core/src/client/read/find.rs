@@ -1,0 +1,359 @@
+//! A query with its options, before it runs.
+//!
+//! **See also:** `cursor` reads the results.
+
+use std::future::{Future, IntoFuture};
+use std::pin::Pin;
+use std::time::Duration;
+
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+
+use super::cursor::{Cursor, Merge, SelectedCursor, StartedQuery};
+use super::explain;
+use super::scatter::ShardAnswer;
+use crate::client::database::Database;
+use crate::client::document::{Document, FromDocument};
+use crate::client::route::query_handle::QueryHandle;
+use crate::protocol::{Order, Query, ShardRequest, ShardResponse};
+use crate::query::{Lambda, Parameters, PlanTree};
+use crate::transport::BoxFuture;
+use crate::types::{Error, Result, Value};
+
+/// A query that has not started yet. Set its options, then await it for a [`Cursor`].
+#[must_use = "a query runs when this is awaited"]
+pub struct Find<T> {
+    pub(crate) database: Database<T>,
+    pub(crate) query: Query,
+    pub(crate) skip: u64,
+    pub(crate) limit: Option<u64>,
+    /// How old the results may be; `None` for a read from the leaders.
+    pub(crate) max_age: Option<Duration>,
+    /// The values of the lambdas' parameters, until they are put into the lambdas.
+    pub(crate) parameters: Parameters,
+}
+
+impl<T: FromDocument> Find<T> {
+    pub(crate) fn new(database: Database<T>, filter: Option<Lambda>) -> Find<T> {
+        let mut parameters = Parameters::default();
+        let filter = filter.map(|filter| parameters.take(filter));
+        let query = Query { filter, ..Query::default() };
+        Find { database, query, skip: 0, limit: None, max_age: None, parameters }
+    }
+
+    /// The same query on any replica whose state is at most `max_age` old.
+    pub(crate) fn with_max_age(self, max_age: Duration) -> Find<T> {
+        Find { max_age: Some(max_age), ..self }
+    }
+
+    /// Sets the value of a name in the lambdas of this query: any serde value. Use it for all that
+    /// comes from outside, such as input of your users.
+    ///
+    /// The query fails if none of its lambdas uses the name.
+    ///
+    /// # Examples
+    ///
+    /// ```
+    /// use psdb_core::{Cluster, Document};
+    /// use serde_json::json;
+    ///
+    /// # tokio::runtime::Runtime::new()?.block_on(async {
+    /// let cluster = Cluster::memory().await?;
+    /// let users = cluster.client().create_database("users").await?;
+    /// users.insert_many([json!({"name": "O'Brien"}), json!({"name": "Ada"})]).await?;
+    ///
+    /// let name = "O'Brien";
+    /// let found = users.find("lambda d: d['name'] == name").bind("name", name).await?;
+    /// assert_eq!(found.try_collect::<Vec<Document>>().await?.len(), 1);
+    /// # Ok::<(), psdb_core::Error>(())
+    /// # })?;
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
+    pub fn bind<S: Serialize + ?Sized>(mut self, name: &str, value: &S) -> Self {
+        self.parameters.set(name, value);
+        self
+    }
+
+    /// Sorts the results by the value that the lambda returns for each: null, numbers, strings,
+    /// arrays, objects; equal ones by `_id`. A document on which the lambda raises an error is
+    /// skipped.
+    pub fn sort(mut self, key: impl Into<Lambda>) -> Self {
+        let descending = self.query.order.as_ref().is_some_and(|order| order.descending);
+        let key = self.parameters.take(key.into());
+        self.query.order = Some(Order { key, descending });
+        self
+    }
+
+    /// Sorts in descending order. Call it after [`Find::sort`]; without a sort it has no effect.
+    pub fn descending(mut self) -> Self {
+        if let Some(order) = &mut self.query.order {
+            order.descending = true;
+        }
+        self
+    }
+
+    /// Skips this number of results.
+    pub fn skip(mut self, results: u64) -> Self {
+        self.skip = results;
+        self
+    }
+
+    /// Returns at most this number of results.
+    pub fn limit(mut self, results: u64) -> Self {
+        self.limit = Some(results);
+        self
+    }
+
+    /// Fails the query when a lambda raises an error on a document, instead of skipping the
+    /// document.
+    ///
+    /// The error is [`crate::Error::LambdaRaised`]. It comes as soon as a shard reads such a
+    /// document, even if a limit would have excluded it.
+    pub fn strict(mut self) -> Self {
+        self.query.strict = true;
+        self
+    }
+
+    /// Returns the value of the lambda for each document, any JSON value, instead of the document.
+    ///
+    /// The shards evaluate the lambda. The order is still that of the documents. A document on
+    /// which the lambda raises an error is skipped.
+    pub fn select(mut self, lambda: impl Into<Lambda>) -> Select {
+        self.query.select = Some(self.parameters.take(lambda.into()));
+        Select { find: self.untyped(), read: Ok }
+    }
+
+    pub(crate) fn untyped(self) -> Find<Document> {
+        let Find { database, query, skip, limit, max_age, parameters } = self;
+        Find { database: database.untyped(), query, skip, limit, max_age, parameters }
+    }
+
+    /// Returns the plan of the query without running it: the steps of the client, and below them
+    /// the steps of each shard. Shards with the same steps are one branch.
+    ///
+    /// # Errors
+    ///
+    /// [`crate::Error::InvalidQuery`], [`crate::Error::DatabaseNotFound`],
+    /// [`crate::Error::Unavailable`].
+    ///
+    /// # Examples
+    ///
+    /// ```
+    /// use psdb_core::Cluster;
+    /// use serde_json::json;
+    ///
+    /// # tokio::runtime::Runtime::new()?.block_on(async {
+    /// let cluster = Cluster::memory().await?;
+    /// let users = cluster.client().create_database("users").index("role").shards(2).await?;
+    /// let role = |n| if n % 50 == 0 { "Dev" } else { "Ops" };
+    /// users.insert_many((0..200).map(|n| json!({"role": role(n)}))).await?;
+    /// let plan = users.find("lambda d: d['role'] == 'Dev'").limit(10).explain().await?;
+    /// let expected = "\
+    /// first 10
+    /// └─ merge by _id
+    ///    └─ shards 0, 1
+    ///       └─ first 10
+    ///          └─ filter: decided by the index
+    ///             └─ index role where role == 'Dev' (about 4 documents expected)
+    /// ";
+    /// assert_eq!(plan.to_string(), expected);
+    /// # Ok::<(), psdb_core::Error>(())
+    /// # })?;
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
+    pub async fn explain(self) -> Result<PlanTree> {
+        self.untyped().explain_with(false).await
+    }
+
+    /// Runs the query on every shard and returns its plan with measurements: how many entries and
+    /// documents each shard read, how many results it had, and how long that took. The results
+    /// themselves are not sent.
+    ///
+    /// # Errors
+    ///
+    /// As [`Find::explain`], and as for running it.
+    ///
+    /// # Examples
+    ///
+    /// ```
+    /// use psdb_core::{Cluster, Value};
+    /// use serde_json::json;
+    ///
+    /// # tokio::runtime::Runtime::new()?.block_on(async {
+    /// let cluster = Cluster::memory().await?;
+    /// let users = cluster.client().create_database("users").shards(1).await?;
+    /// users.insert_many([json!({"age": 36}), json!({"age": 17}), json!({})]).await?;
+    /// let plan = users.find("lambda d: d['age'] > 30").analyze().await?;
+    /// let scan = plan.find("scan").expect("there is no index");
+    /// assert_eq!(scan.get("documents_read"), Some(&Value::Int(3)));
+    /// assert_eq!(scan.get("results"), Some(&Value::Int(1)));
+    /// assert_eq!(scan.get("skipped"), Some(&Value::Int(1)));
+    /// assert!(plan.find("analyzed").is_some_and(|step| step.get("micros").is_some()));
+    /// # Ok::<(), psdb_core::Error>(())
+    /// # })?;
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
+    pub async fn analyze(self) -> Result<PlanTree> {
+        self.untyped().explain_with(true).await
+    }
+
+    async fn run(self) -> Result<Cursor<T>> {
+        Ok(Cursor::new(self.untyped().merge().await?))
+    }
+}
+
+impl Find<Document> {
+    #[inline(never)]
+    fn explain_with(mut self, analyze: bool) -> BoxFuture<'static, Result<PlanTree>> {
+        Box::pin(async move {
+            self.prepare()?;
+            let handle = QueryHandle::new(self.database.router().clone(), self.database.timeout());
+            let asked = self.database.ask_all(None, Some(&handle), |info| ShardRequest::Explain {
+                database: info.id,
+                handle: handle.number(),
+                query: Query { deny_full_scan: info.deny_full_scan, ..self.query.clone() },
+                analyze,
+            });
+            let mut parts = Vec::new();
+            for ShardAnswer { shard, response, .. } in asked.await? {
+                handle.ended(shard);
+                match response {
+                    ShardResponse::Explained(tree) => parts.push((shard, tree)),
+                    _ => return Err(Error::unexpected_response(&format!("shard {shard}"))),
+                }
+            }
+            Ok(explain::merged(&self.query, self.skip, self.limit, parts))
+        })
+    }
+
+    /// Puts the values of the parameters into the lambdas.
+    pub(crate) fn put_parameters(&mut self) -> Result<()> {
+        let Query { filter, order, select, .. } = &mut self.query;
+        let order = order.as_mut().map(|order| &mut order.key);
+        let lambdas = [filter.as_mut(), order, select.as_mut()].into_iter().flatten();
+        std::mem::take(&mut self.parameters).put_into(lambdas)
+    }
+
+    /// Checks the lambdas, and sets how many results each shard must return.
+    fn prepare(&mut self) -> Result<()> {
+        self.put_parameters()?;
+        // Compiled here for the error only; the shards compile the text themselves.
+        let Query { filter, order, select, .. } = &self.query;
+        let order = order.as_ref().map(|order| &order.key);
+        for text in [filter.as_ref(), order, select.as_ref()].into_iter().flatten() {
+            self.database.router().programs().compile(text)?;
+        }
+        self.query.limit = self.limit.map(|limit| limit.saturating_add(self.skip));
+        Ok(())
+    }
+
+    /// Starts the query and returns its rows as the shards send them.
+    #[inline(never)]
+    pub(crate) fn merge(mut self) -> BoxFuture<'static, Result<Merge>> {
+        Box::pin(async move {
+            self.prepare()?;
+            let descending = self.query.order.as_ref().is_some_and(|order| order.descending);
+            let query = self.query;
+            let timeout = self.database.timeout();
+            let handle = QueryHandle::new(self.database.router().clone(), timeout);
+            let asked =
+                self.database.ask_all(self.max_age, Some(&handle), |info| ShardRequest::Query {
+                    database: info.id,
+                    handle: handle.number(),
+                    query: Query { deny_full_scan: info.deny_full_scan, ..query.clone() },
+                });
+
+            let mut pages = Vec::new();
+            let mut age = Duration::ZERO;
+            for ShardAnswer { shard, response, age: old, at } in asked.await? {
+                age = age.max(old);
+                match response {
+                    ShardResponse::Page(page) => pages.push((shard, at, page)),
+                    _ => return Err(Error::unexpected_response(&format!("shard {shard}"))),
+                }
+            }
+
+            let skip = self.skip;
+            let limit = self.limit;
+            let start = StartedQuery { handle, descending, skip, limit, timeout, age, pages };
+            Merge::new(self.database.router().clone(), start)
+        })
+    }
+}
+
+/// A query for values, made by [`Find::select`]; await it for a [`SelectedCursor`].
+#[must_use = "a query runs when this is awaited"]
+pub struct Select<V = Value> {
+    pub(crate) find: Find<Document>,
+    read: fn(Value) -> Result<V>,
+}
+
+impl<V> Select<V> {
+    /// Returns the values as a type of yours: any serde type, such as a tuple.
+    ///
+    /// # Examples
+    ///
+    /// ```
+    /// use psdb_core::Cluster;
+    /// use serde_json::json;
+    ///
+    /// # tokio::runtime::Runtime::new()?.block_on(async {
+    /// let cluster = Cluster::memory().await?;
+    /// let users = cluster.client().create_database("users").await?;
+    /// users.insert_one(&json!({"name": "Ada", "age": 36})).await?;
+    /// let select = users.find_all().select("lambda d: [d['name'], d['age']]");
+    /// let found: Vec<_> = select.typed::<(String, u32)>().await?.try_collect().await?;
+    /// assert_eq!(found, [("Ada".to_owned(), 36)]);
+    /// # Ok::<(), psdb_core::Error>(())
+    /// # })?;
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
+    pub fn typed<U: DeserializeOwned>(self) -> Select<U> {
+        Select { find: self.find, read: Value::into_typed }
+    }
+
+    /// Sets the value of a name in the lambdas of this query, as [`Find::bind`] does.
+    pub fn bind<S: Serialize + ?Sized>(self, name: &str, value: &S) -> Self {
+        Select { find: self.find.bind(name, value), read: self.read }
+    }
+
+    /// Returns the plan of the query, as [`Find::explain`] does.
+    ///
+    /// # Errors
+    ///
+    /// As [`Find::explain`].
+    pub async fn explain(self) -> Result<PlanTree> {
+        self.find.explain().await
+    }
+
+    /// Runs the query and returns its plan with measurements, as [`Find::analyze`] does.
+    ///
+    /// # Errors
+    ///
+    /// As [`Find::analyze`].
+    pub async fn analyze(self) -> Result<PlanTree> {
+        self.find.analyze().await
+    }
+
+    async fn run(self) -> Result<SelectedCursor<V>> {
+        Ok(SelectedCursor::new(self.find.merge().await?, self.read))
+    }
+}
+
+impl<V: 'static> IntoFuture for Select<V> {
+    type Output = Result<SelectedCursor<V>>;
+    type IntoFuture = Pin<Box<dyn Future<Output = Self::Output> + Send>>;
+
+    fn into_future(self) -> Self::IntoFuture {
+        Box::pin(self.run())
+    }
+}
+
+impl<T: FromDocument + Send + 'static> IntoFuture for Find<T> {
+    type Output = Result<Cursor<T>>;
+    type IntoFuture = Pin<Box<dyn Future<Output = Self::Output> + Send>>;
+
+    fn into_future(self) -> Self::IntoFuture {
+        Box::pin(self.run())
+    }
+}

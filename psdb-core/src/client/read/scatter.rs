@@ -1,0 +1,89 @@
+//! Sends one request to every shard of a database at once. The caller joins the answers.
+//!
+//! ```text
+//! without max_age   the leader of each shard        ─► answer, age zero, the replica's address
+//! with max_age      any replica with a recent state ─► answer, its age,  the replica's address
+//! ```
+//! Invariants:
+//! 1. The result has an answer of each shard, in the order of shards, or is the failure of the
+//!    first shard that failed.
+//! 2. The database's settings are at most some seconds old, if the masters answer.
+
+use std::time::Duration;
+
+use futures_util::future::join_all;
+
+use crate::client::database::Database;
+use crate::client::route::long_poll::ReplicaAnswer;
+use crate::client::route::query_handle::{QueryHandle, Responder};
+use crate::protocol::{DatabaseInfo, ShardRequest, ShardResponse};
+use crate::transport::BoxFuture;
+use crate::types::{Address, PlantedBug, Result, ShardId, is_planted};
+
+/// One shard's answer to a request that was sent to all shards.
+pub(crate) struct ShardAnswer {
+    pub(crate) shard: ShardId,
+    pub(crate) response: ShardResponse,
+    /// How old the answer may be.
+    pub(crate) age: Duration,
+    /// The replica that answered, and that has the next pages.
+    pub(crate) at: Address,
+}
+
+impl Database {
+    /// Asks every shard of the database at once: its leader, or, with `max_age`, any replica whose
+    /// state is at most that old. The failure of one shard fails the whole request.
+    ///
+    /// For a query, `handle` keeps track of the shards that work for it.
+    pub(crate) async fn ask_all(
+        &self,
+        max_age: Option<Duration>,
+        handle: Option<&QueryHandle>,
+        request: impl Fn(&DatabaseInfo) -> ShardRequest + Sync,
+    ) -> Result<Vec<ShardAnswer>> {
+        self.ask_shards(max_age, handle, &request).await
+    }
+
+    #[inline(never)]
+    fn ask_shards<'a>(
+        &'a self,
+        max_age: Option<Duration>,
+        handle: Option<&'a QueryHandle>,
+        request: &'a (dyn Fn(&DatabaseInfo) -> ShardRequest + Sync),
+    ) -> BoxFuture<'a, Result<Vec<ShardAnswer>>> {
+        Box::pin(async move {
+            self.check_name()?;
+            let deadline = self.router().deadline(self.timeout());
+            self.router().fresh_route(self.name(), deadline).await?;
+            let asked = self.router().with_route(self.name(), deadline, |route| {
+                let request = request(&route.info);
+                async move {
+                    let shards = &route.info.shards;
+                    let ask = |shard: &ShardId| {
+                        if let Some(handle) = handle {
+                            let anyone =
+                                max_age.map_or(Responder::Leader, |_| Responder::AnyReplica);
+                            handle.begun(*shard, anyone);
+                        }
+                        self.router().ask(*shard, &request, max_age, deadline)
+                    };
+
+                    let replies = join_all(shards.iter().map(ask)).await;
+                    let mut answers = Vec::with_capacity(replies.len());
+                    for (shard, reply) in shards.iter().copied().zip(replies) {
+                        if reply.is_err() && is_planted(PlantedBug::QueryIncomplete) {
+                            continue;
+                        }
+                        let ReplicaAnswer { response, age, at } = reply?;
+                        if let Some(handle) = handle {
+                            handle.begun(shard, Responder::Replica(at.clone()));
+                        }
+                        answers.push(ShardAnswer { shard, response, age, at });
+                    }
+                    Ok(answers)
+                }
+            });
+            asked.await
+        })
+    }
+}

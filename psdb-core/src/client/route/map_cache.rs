@@ -1,0 +1,94 @@
+//! A client's copies of the shard map and of databases, so that most requests need no master.
+//!
+//! A copy can be outdated. The router notices this by an answer (a worker does not hold the shard,
+//! a shard does not have the database) and fetches the copy again.
+//!
+//! Invariant: a map is never replaced by one of an earlier epoch.
+
+use std::sync::Arc;
+
+use crate::env::Instant;
+use crate::env::lock::{Mutex, rank};
+use crate::protocol::DatabaseInfo;
+use crate::sharding::{HashRing, Placement, ShardMap, document_ring};
+use crate::sorted::{SortedMap, SortedSet};
+use crate::types::{Address, DatabaseId, DocumentId, ShardId};
+
+/// A database, and the ring that maps its documents to shards.
+pub(crate) struct Route {
+    pub(crate) info: DatabaseInfo,
+    ring: Arc<HashRing<ShardId>>,
+    /// When the masters sent it.
+    pub(crate) fetched_at: Instant,
+}
+
+impl Route {
+    /// Makes a route. It shares the ring of the `known` route if the rings are equal.
+    fn new(info: DatabaseInfo, fetched_at: Instant, known: Option<&Arc<Route>>) -> Route {
+        let is_same =
+            |known: &&Arc<Route>| known.info.ring == info.ring && known.info.shards == info.shards;
+        let ring = match known.filter(is_same) {
+            Some(known) => known.ring.clone(),
+            None => Arc::new(document_ring(info.ring, &info.shards)),
+        };
+        Route { info, ring, fetched_at }
+    }
+
+    /// The shard of a document; `None` for a database without shards, which masters never create.
+    pub(crate) fn shard_of(&self, id: &DocumentId) -> Option<ShardId> {
+        self.ring.locate(id.as_str().as_bytes()).copied()
+    }
+}
+
+#[derive(Default)]
+pub(crate) struct MapCache {
+    map: Mutex<Arc<ShardMap>, rank::ClientMap>,
+    routes: Mutex<SortedMap<String, Arc<Route>>, rank::Routes>,
+}
+
+impl MapCache {
+    /// The addresses of the replicas of `shard`; empty if they are not known.
+    pub(crate) fn replicas(&self, shard: ShardId) -> Vec<Address> {
+        let map = self.map.lock().clone();
+        map.shards.get(&shard).map(Placement::addresses).unwrap_or_default()
+    }
+
+    /// Whether there is no map with shards yet.
+    pub(crate) fn is_without_map(&self) -> bool {
+        self.map.lock().shards.is_empty()
+    }
+
+    /// The addresses of all workers in the map.
+    pub(crate) fn workers(&self) -> SortedSet<Address> {
+        let map = self.map.lock().clone();
+        map.shards.values().flat_map(Placement::addresses).collect()
+    }
+
+    pub(crate) fn put_map(&self, map: ShardMap) {
+        let mut known = self.map.lock();
+        if map.epoch >= known.epoch {
+            *known = Arc::new(map);
+        }
+    }
+
+    pub(crate) fn route(&self, name: &str) -> Option<Arc<Route>> {
+        self.routes.lock().get(name).cloned()
+    }
+
+    pub(crate) fn put_route(&self, info: DatabaseInfo, fetched_at: Instant) -> Arc<Route> {
+        let name = info.name.clone();
+        let known = self.route(&name);
+        // Making a ring takes a while, so do it before the lock is taken.
+        let route = Arc::new(Route::new(info, fetched_at, known.as_ref()));
+        self.routes.lock().insert(name, route.clone());
+        route
+    }
+
+    /// Forgets a database; with an `id`, only if the database still has this id.
+    pub(crate) fn forget(&self, name: &str, id: Option<DatabaseId>) {
+        let mut routes = self.routes.lock();
+        if routes.get(name).is_some_and(|route| id.is_none_or(|id| route.info.id == id)) {
+            routes.remove(name);
+        }
+    }
+}

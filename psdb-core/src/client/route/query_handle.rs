@@ -1,0 +1,90 @@
+//! A running query, which is stopped when its caller no longer waits for it.
+//!
+//! The client gives every query a random number. A [`QueryHandle`] knows the shards that work for
+//! the query or keep a cursor for it. It belongs to the future or the cursor of the query. When it
+//! is dropped, it sends these shards a request to stop, and does not wait for their answers. If
+//! this request is lost, a shard stops by itself when the client has not asked for the answer for
+//! some seconds, and deletes the cursor when it was idle for long.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use super::long_poll::SILENCE_TIMEOUT;
+use super::router::Router;
+use crate::env::lock::{Mutex, rank};
+use crate::env::request::query_handle;
+use crate::protocol::ShardRequest;
+use crate::sorted::SortedMap;
+use crate::types::{Address, ShardId};
+
+/// A running query.
+pub(crate) struct QueryHandle {
+    router: Arc<Router>,
+    timeout: Duration,
+    number: u64,
+    shards: Mutex<SortedMap<ShardId, Responder>, rank::QueryShards>,
+}
+
+/// Which replica answers a query on a shard.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum Responder {
+    /// The leader.
+    Leader,
+    /// Any replica; which one is not known yet.
+    AnyReplica,
+    /// The replica at this address.
+    Replica(Address),
+}
+
+impl QueryHandle {
+    /// A new query. Each of its requests may take as long as `timeout`.
+    pub(crate) fn new(router: Arc<Router>, timeout: Duration) -> QueryHandle {
+        let number = query_handle(router.env().random_u64());
+        QueryHandle { router, timeout, number, shards: Mutex::default() }
+    }
+
+    /// The number that names the query on the shards.
+    pub(crate) fn number(&self) -> u64 {
+        self.number
+    }
+
+    /// Records that a shard will work for the query.
+    pub(crate) fn begun(&self, shard: ShardId, answerer: Responder) {
+        self.shards.lock().insert(shard, answerer);
+    }
+
+    /// Records that a shard has no work and no cursor for the query any more.
+    pub(crate) fn ended(&self, shard: ShardId) {
+        self.shards.lock().remove(&shard);
+    }
+}
+
+impl Drop for QueryHandle {
+    fn drop(&mut self) {
+        for (shard, answerer) in std::mem::take(self.shards.get_mut()) {
+            let router = self.router.clone();
+            let timeout = self.timeout;
+            let handle = self.number;
+            let stopping = async move {
+                let request = ShardRequest::CloseCursor { handle };
+                let replicas = match answerer {
+                    Responder::Leader => {
+                        let deadline = router.deadline(timeout);
+                        let _unheard = router.ask_shard(shard, &request, deadline).await;
+                        return;
+                    }
+                    Responder::AnyReplica => router.replicas(shard),
+                    Responder::Replica(address) => vec![address],
+                };
+                for address in &replicas {
+                    // A longer try is useless: by then the replica has stopped by itself.
+                    let deadline = router.deadline(SILENCE_TIMEOUT);
+                    let _unheard = router.ask_replica(shard, address, &request, deadline).await;
+                }
+            };
+            if let Some(task) = self.router.env().try_spawn(stopping) {
+                task.detach();
+            }
+        }
+    }
+}

@@ -1,0 +1,809 @@
+//! Sends requests to the leader of the masters and to the leaders of shards.
+//!
+//! ```text
+//! write one document   route(database) ─► shard of its id ─► leader, under one request id
+//! ask many             every shard of the database at once; the first failure fails the request
+//! ```
+//! The router keeps copies of the shard map and of databases. An answer shows when a copy is
+//! outdated; the router then fetches it again, and the caller does not notice.
+//!
+//! Invariants:
+//! 1. A write is sent again only under the request id it was first sent with.
+//! 2. An answer about a whole database covers each of its shards, or is an error that names one.
+//!
+//! **See also:** `long_poll` waits for answers that take long, `cursor` merges pages of results.
+
+use std::future::Future;
+use std::ops::Deref;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use serde::de::DeserializeOwned;
+
+use super::idempotency::NamedRequest;
+use super::long_poll::{ReplicaAnswer, SILENCE_TIMEOUT};
+use super::map_cache::{MapCache, Route};
+use super::session::Session;
+use super::write_id::WriteId;
+use crate::client::ClientOptions;
+use crate::client::write::many::marker;
+use crate::client::write::single::Combiners;
+use crate::codec::{EncodedDocument, PageKey, frame};
+use crate::env::lock::{Mutex, rank};
+use crate::env::{Env, Instant};
+use crate::protocol::{
+    ChangeOutcome, DatabaseInfo, DatabaseState, DocumentChange, MasterRequest, MasterResponse,
+    Reply, ShardRequest, ShardResponse, WriteOp, WriteReceipt,
+};
+use crate::query::Programs;
+use crate::transport::leader_caller::{
+    Attempts, CallError, LeaderCaller, Target, is_unknown_request,
+};
+use crate::transport::{BoxFuture, Found, Message, Service, Transport};
+use crate::types::{
+    Address, DatabaseId, DocumentId, Error, GroupId, Outcome, RequestId, Result, ShardId,
+};
+
+/// How old a copy of a database's settings may be when a query uses it.
+const MAX_ROUTE_AGE: Duration = Duration::from_secs(5);
+/// How long a request waits for a newer copy before it goes on with the old one.
+const REFRESH_TIMEOUT: Duration = Duration::from_millis(250);
+/// How long one attempt to get a page of results may take. Workers keep an answer that no client
+/// has fetched for at most half of this time. Workers of the first release may need a third of it
+/// to answer.
+const PAGE_ATTEMPT_TIMEOUT: Duration = Duration::from_secs(30);
+/// The pause before the router looks again at a database that is still being created.
+const CREATING_CHECK_INTERVAL: Duration = Duration::from_millis(10);
+
+/// The router of a client. Everything that a client makes shares it.
+pub(crate) struct Router {
+    core: Arc<RouterCore>,
+    /// The embedded database that has to stay open while the client is used.
+    keeps_open: Option<Arc<dyn Send + Sync>>,
+}
+
+/// What all clients of a cluster share that were cloned from each other.
+pub(crate) struct RouterCore {
+    env: Env,
+    caller: LeaderCaller,
+    /// The configured masters; the first shard map replaces them by the current ones.
+    masters: Mutex<Vec<Address>, rank::ClientMasters>,
+    pub(crate) options: ClientOptions,
+    cache: MapCache,
+    session: Session,
+    page_key: Mutex<Option<PageKey>, rank::PageKey>,
+    programs: Programs,
+    pub(crate) combiners: Combiners,
+}
+
+/// How long one attempt may take. A large document needs time on a slow link, so only the caller's
+/// deadline limits it; the transport notices a silent node.
+fn attempt_timeout(request: &ShardRequest) -> Duration {
+    match request {
+        ShardRequest::Write { .. }
+        | ShardRequest::Change { .. }
+        | ShardRequest::Owned { .. }
+        | ShardRequest::Get { .. }
+        | ShardRequest::GetFirst { .. } => Duration::MAX,
+        _ => PAGE_ATTEMPT_TIMEOUT,
+    }
+}
+
+impl Router {
+    pub(crate) fn new(
+        env: Env,
+        transport: Arc<dyn Transport>,
+        masters: Vec<Address>,
+        options: ClientOptions,
+    ) -> Router {
+        let core = Arc::new(RouterCore::new(env, transport, masters, options));
+        Router { core, keeps_open: None }
+    }
+
+    /// The same router, which also keeps `owner` alive.
+    pub(crate) fn keeping(&self, owner: Arc<dyn Send + Sync>) -> Router {
+        Router { core: self.core.clone(), keeps_open: Some(owner) }
+    }
+
+    /// The router for a task that must not keep an embedded database open.
+    pub(crate) fn core(&self) -> Arc<RouterCore> {
+        self.core.clone()
+    }
+
+    /// Whether this is a client of an embedded database.
+    pub(crate) fn is_embedded(&self) -> bool {
+        self.keeps_open.is_some()
+    }
+}
+
+impl Deref for Router {
+    type Target = RouterCore;
+
+    fn deref(&self) -> &RouterCore {
+        &self.core
+    }
+}
+
+impl RouterCore {
+    fn new(
+        env: Env,
+        transport: Arc<dyn Transport>,
+        masters: Vec<Address>,
+        options: ClientOptions,
+    ) -> RouterCore {
+        let caller = LeaderCaller::new(env.clone(), transport);
+        let session = Session::new(&env);
+        RouterCore {
+            combiners: Combiners::new(&env, options),
+            env,
+            caller,
+            masters: Mutex::new(masters),
+            options,
+            cache: MapCache::default(),
+            session,
+            page_key: Mutex::default(),
+            programs: Programs::default(),
+        }
+    }
+
+    /// The lambdas of recent queries, compiled.
+    pub(crate) fn programs(&self) -> &Programs {
+        &self.programs
+    }
+
+    pub(crate) fn env(&self) -> &Env {
+        &self.env
+    }
+
+    /// Decodes a document that a shard has sent.
+    ///
+    /// # Errors
+    ///
+    /// [`Error::InvalidDocument`] when the bytes are not a document.
+    pub(crate) fn received(&self, document: Bytes) -> Result<EncodedDocument> {
+        if self.caller.transport().is_within_process() {
+            return Ok(EncodedDocument::from_verified(document));
+        }
+        EncodedDocument::from_bytes(document)
+    }
+
+    /// Reads a document without a message, if the database is embedded and nothing has to wait.
+    pub(crate) fn get_at_once(&self, name: &str, id: &DocumentId) -> Option<Found> {
+        let transport = self.caller.transport();
+        if !transport.is_within_process() {
+            return None;
+        }
+        let route = self.cache.route(name)?;
+        transport.get_at_once(route.shard_of(id)?, route.info.id, id)
+    }
+
+    /// The deadline of a request that begins now.
+    pub(crate) fn deadline(&self, timeout: Duration) -> Instant {
+        self.env.instant() + timeout
+    }
+
+    pub(crate) fn time_left(&self, deadline: Instant) -> Duration {
+        deadline.elapsed_since(self.env.instant())
+    }
+
+    /// Sends the masters a request that changes nothing.
+    pub(crate) async fn ask_masters(
+        &self,
+        request: &MasterRequest,
+        deadline: Instant,
+    ) -> Result<MasterResponse> {
+        self.ask_masters_with(request, deadline, &mut Attempts::default()).await
+    }
+
+    /// Sends the masters a request that changes something.
+    ///
+    /// # Errors
+    ///
+    /// The outcome of an error covers all `attempts`, also earlier ones.
+    pub(crate) async fn command_masters(
+        &self,
+        request: &MasterRequest,
+        deadline: Instant,
+        attempts: &mut Attempts,
+    ) -> Result<MasterResponse> {
+        let answer = self.ask_masters_with(request, deadline, attempts).await;
+        answer.map_err(|error| attempts.conclude(error))
+    }
+
+    /// Boxed, so that this rare case does not make the future of every request large.
+    #[inline(never)]
+    fn ask_masters_with<'a>(
+        &'a self,
+        request: &'a MasterRequest,
+        deadline: Instant,
+        attempts: &'a mut Attempts,
+    ) -> BoxFuture<'a, Result<MasterResponse>> {
+        Box::pin(async move {
+            let answer = self.call_masters(request, deadline, attempts).await?;
+            if self.cache.is_without_map() {
+                // The map also names the workers, and they know masters that joined after this
+                // client was configured. A failure is harmless: a request that needs the map
+                // fetches it again.
+                if let Err(error) = self.fetch_map(deadline).await {
+                    tracing::debug!(%error, "no map came with the first answer");
+                }
+            }
+            Ok(answer)
+        })
+    }
+
+    #[inline(never)]
+    fn call_masters<'a>(
+        &'a self,
+        request: &'a MasterRequest,
+        deadline: Instant,
+        attempts: &'a mut Attempts,
+    ) -> BoxFuture<'a, Result<MasterResponse>> {
+        Box::pin(async move {
+            let what = "the masters";
+            let service = Service::Master;
+            let target = Target { what, service, group: GroupId::METADATA };
+            let mut candidates = self.masters.lock().clone();
+            // Workers know the current masters, even when all those that this client knows are
+            // gone.
+            candidates.extend(self.cache.workers());
+            self.caller.call_knowing(target, &candidates, request, deadline, attempts).await
+        })
+    }
+
+    /// The id of a write to the masters.
+    pub(crate) fn masters_write_id(&self, named: Option<NamedRequest>) -> WriteId<'_> {
+        let name = named.map(|named| (named, 1));
+        WriteId::new(&self.env, &self.session, GroupId::METADATA, name)
+    }
+
+    /// The key that signs page tokens; it never changes.
+    pub(crate) async fn page_key(&self, deadline: Instant) -> Result<PageKey> {
+        if let Some(key) = *self.page_key.lock() {
+            return Ok(key);
+        }
+        match self.ask_masters(&MasterRequest::GetPageKey, deadline).await? {
+            MasterResponse::PageKey(key) => Ok(*self.page_key.lock().insert(key)),
+            _ => Err(Error::unexpected_response("the masters")),
+        }
+    }
+
+    /// Whether a deadline has passed.
+    pub(crate) fn has_passed(&self, deadline: Instant) -> bool {
+        self.time_left(deadline).is_zero()
+    }
+
+    /// Sends the masters a request that changes something, and applies it once: also when they no
+    /// longer know this client's session.
+    #[inline(never)]
+    pub(crate) fn command_masters_once<'a>(
+        &'a self,
+        request: &'a (dyn Fn(RequestId) -> MasterRequest + Sync),
+        deadline: Instant,
+        named: Option<NamedRequest>,
+    ) -> BoxFuture<'a, Result<MasterResponse>> {
+        Box::pin(async move {
+            let mut attempts = attempts_before(named);
+            let mut id = self.masters_write_id(named);
+            let mut is_renewed = false;
+            loop {
+                let request = request(id.request);
+                let answer =
+                    self.command_masters(&id.message(&request), deadline, &mut attempts).await;
+                match answer {
+                    // The first refusal only means that the masters do not know this client (any
+                    // more). Their answers have no log index, so the client could not observe one
+                    // before.
+                    Err(Error::SessionEvicted { horizon, .. })
+                        if !is_renewed && !attempts.uncertain =>
+                    {
+                        is_renewed = true;
+                        id.renew(horizon);
+                    }
+                    Err(Error::SessionEvicted { .. }) if let Some(age) = id.take_age() => {
+                        let request = MasterRequest::IndexBefore { age };
+                        let observed = self.ask_masters(&request, deadline).await;
+                        if let Ok(MasterResponse::Index(index)) =
+                            require_answer(observed, &attempts)?
+                        {
+                            id.request.observed = index;
+                        }
+                    }
+                    answer => return answer,
+                }
+            }
+        })
+    }
+
+    /// The route to a database; waits while the database is being created.
+    pub(crate) async fn route(&self, name: &str, deadline: Instant) -> Result<Arc<Route>> {
+        match self.cache.route(name) {
+            Some(route) => Ok(route),
+            None => self.fetch_route(name, deadline).await,
+        }
+    }
+
+    #[inline(never)]
+    fn fetch_route<'a>(
+        &'a self,
+        name: &'a str,
+        deadline: Instant,
+    ) -> BoxFuture<'a, Result<Arc<Route>>> {
+        Box::pin(async move {
+            loop {
+                let request = MasterRequest::GetDatabase { name: name.to_owned() };
+                match self.ask_masters(&request, deadline).await? {
+                    MasterResponse::Database(info) if info.state != DatabaseState::Creating => {
+                        return Ok(self.cache.put_route(info, self.env.instant()));
+                    }
+                    MasterResponse::Database(_)
+                        if self.time_left(deadline) > CREATING_CHECK_INTERVAL =>
+                    {
+                        self.env.sleep(CREATING_CHECK_INTERVAL).await;
+                    }
+                    MasterResponse::Database(_) => {
+                        return Err(Error::Unavailable {
+                            what: format!("database '{name}'"),
+                            reason: "it is still being created".into(),
+                            outcome: Outcome::NotApplied,
+                        });
+                    }
+                    _ => return Err(Error::unexpected_response("the masters")),
+                }
+            }
+        })
+    }
+
+    /// The route to a database for a query: its settings are at most [`MAX_ROUTE_AGE`] old, if the
+    /// masters answer.
+    #[inline(never)]
+    pub(crate) fn fresh_route<'a>(
+        &'a self,
+        name: &'a str,
+        deadline: Instant,
+    ) -> BoxFuture<'a, Result<Arc<Route>>> {
+        Box::pin(async move {
+            let route = self.route(name, deadline).await?;
+            if self.env.instant().elapsed_since(route.fetched_at) < MAX_ROUTE_AGE {
+                return Ok(route);
+            }
+
+            let request = MasterRequest::GetDatabase { name: name.to_owned() };
+            let asking = self.ask_masters(&request, deadline.min(self.deadline(REFRESH_TIMEOUT)));
+            Ok(match asking.await {
+                Ok(MasterResponse::Database(info)) if info.id == route.info.id => {
+                    self.cache.put_route(info, self.env.instant())
+                }
+                // The shards answer without masters too, and they refuse requests to a deleted
+                // database. So the old copy is good for another while.
+                _ => self.cache.put_route(route.info.clone(), self.env.instant()),
+            })
+        })
+    }
+
+    /// Remembers a database that was just created.
+    pub(crate) fn learn(&self, info: DatabaseInfo) {
+        self.cache.put_route(info, self.env.instant());
+    }
+
+    /// Forgets a database that was just deleted.
+    pub(crate) fn forget(&self, name: &str) {
+        self.cache.forget(name, None);
+    }
+
+    #[inline(never)]
+    fn fetch_map(&self, deadline: Instant) -> BoxFuture<'_, Result<()>> {
+        Box::pin(async move {
+            let mut attempts = Attempts::default();
+            match self.call_masters(&MasterRequest::GetMap, deadline, &mut attempts).await? {
+                MasterResponse::Map(map, masters) => {
+                    self.cache.put_map(map);
+                    if !masters.is_empty() {
+                        *self.masters.lock() = masters;
+                    }
+                    Ok(())
+                }
+                _ => Err(Error::unexpected_response("the masters")),
+            }
+        })
+    }
+
+    /// The addresses of a shard's replicas; empty if they are not known.
+    pub(crate) fn replicas(&self, shard: ShardId) -> Vec<Address> {
+        self.cache.replicas(shard)
+    }
+
+    /// Asks the node at `to` once; `None` if it does not answer.
+    pub(crate) async fn ask_node<A: DeserializeOwned>(
+        &self,
+        to: &Address,
+        service: Service,
+        group: GroupId,
+        body: &Bytes,
+        timeout: Duration,
+    ) -> Option<Reply<A>> {
+        let message = Message { service, group, timeout, body: body.clone() };
+        let reply = self.caller.transport().call(to, message).await.ok()?;
+        frame::decode(&reply).ok()
+    }
+
+    /// Asks the replica of a shard at `at`, and retries until it has been silent for
+    /// [`SILENCE_TIMEOUT`].
+    #[inline(never)]
+    pub(crate) fn ask_replica<'a>(
+        &'a self,
+        shard: ShardId,
+        at: &'a Address,
+        request: &'a ShardRequest,
+        deadline: Instant,
+    ) -> BoxFuture<'a, Result<ShardResponse>> {
+        Box::pin(async move {
+            let what = format!("shard {shard}");
+            let target =
+                Target { what: &what, service: Service::Shard, group: GroupId::of_shard(shard) };
+            let body = frame::encode(request);
+            let mut attempts = Attempts::default();
+            let attempt = attempt_timeout(request);
+            let at = std::slice::from_ref(at);
+            let silent = deadline.min(self.deadline(SILENCE_TIMEOUT));
+
+            loop {
+                let answer =
+                    self.caller.ask_each(target, at, &body, deadline, attempt, &mut attempts).await;
+                if let Some((_, answer)) = answer {
+                    return answer;
+                }
+                self.caller.pause(target, silent, &mut attempts).await?;
+            }
+        })
+    }
+
+    /// Asks any replica of a shard whose state is at most `max_age` old; returns the answer, the
+    /// replica's address and the age of its state.
+    #[inline(never)]
+    pub(crate) fn ask_any_replica<'a>(
+        &'a self,
+        shard: ShardId,
+        request: &'a ShardRequest,
+        max_age: Duration,
+        deadline: Instant,
+    ) -> BoxFuture<'a, Result<ReplicaAnswer>> {
+        Box::pin(async move {
+            let what = format!("shard {shard}");
+            let target =
+                Target { what: &what, service: Service::Shard, group: GroupId::of_shard(shard) };
+            let attempt = attempt_timeout(request);
+            let request = ShardRequest::Stale { max_age, request: Box::new(request.clone()) };
+            let body = frame::encode(&request);
+            let mut attempts = Attempts::default();
+
+            loop {
+                // Begin with a random replica, so that all of them share the load.
+                let mut replicas = self.cache.replicas(shard);
+                if !replicas.is_empty() {
+                    let first = self.env.random_below(replicas.len() as u64) as usize;
+                    replicas.rotate_left(first);
+                }
+
+                let answer = self.caller.ask_each(
+                    target,
+                    &replicas,
+                    &body,
+                    deadline,
+                    attempt,
+                    &mut attempts,
+                );
+                match answer.await {
+                    Some((at, Ok(ShardResponse::Stale { age, response }))) => {
+                        return Ok(ReplicaAnswer { response: *response, age, at });
+                    }
+                    Some((_, Ok(_))) => return Err(Error::unexpected_response(&what)),
+                    Some((_, Err(error))) => return Err(error),
+                    None => {}
+                }
+
+                if !replicas.is_empty() {
+                    self.caller.pause(target, deadline, &mut attempts).await?;
+                }
+                // The map is not known yet, or it has changed. If no master answers, the next
+                // attempt uses the old map.
+                let fetched = self.fetch_map(deadline).await;
+                if replicas.is_empty() {
+                    fetched.map_err(|error| name_shard(error, &what))?;
+                }
+            }
+        })
+    }
+
+    /// Asks the leader of a shard.
+    pub(crate) async fn ask_leader(
+        &self,
+        shard: ShardId,
+        request: &ShardRequest,
+        deadline: Instant,
+    ) -> Result<ReplicaAnswer> {
+        let mut attempts = Attempts::default();
+        let (at, response) = self.ask_leader_with(shard, request, deadline, &mut attempts).await?;
+        Ok(ReplicaAnswer { response, age: Duration::ZERO, at })
+    }
+
+    /// Boxed, so that programs do not compile the whole protocol again.
+    #[inline(never)]
+    fn ask_leader_with<'a>(
+        &'a self,
+        shard: ShardId,
+        request: &'a ShardRequest,
+        deadline: Instant,
+        attempts: &'a mut Attempts,
+    ) -> BoxFuture<'a, Result<(Address, ShardResponse)>> {
+        Box::pin(self.call_leader(shard, request, deadline, attempts))
+    }
+
+    async fn call_leader(
+        &self,
+        shard: ShardId,
+        request: &ShardRequest,
+        deadline: Instant,
+        attempts: &mut Attempts,
+    ) -> Result<(Address, ShardResponse)> {
+        let what = format!("shard {shard}");
+        let group = GroupId::of_shard(shard);
+        let target = Target { what: &what, service: Service::Shard, group };
+        let body = frame::encode_sized(frame::VERSION, request, request.size_bytes());
+        let attempt = attempt_timeout(request);
+
+        loop {
+            let replicas = self.cache.replicas(shard);
+            let called =
+                self.caller.try_call(target, &replicas, &body, deadline, attempt, attempts).await;
+            match called {
+                Ok(answer) => return Ok(answer),
+                Err(CallError::Failed(error)) => return Err(error),
+                Err(CallError::NotHere) if replicas.is_empty() => {
+                    self.fetch_map(deadline).await.map_err(|error| name_shard(error, &what))?;
+                }
+                Err(CallError::NotHere | CallError::NoLeader) => {
+                    // If no master answers soon, the next attempt uses the old map.
+                    let soon = deadline.min(self.deadline(REFRESH_TIMEOUT));
+                    let _unheard = self.fetch_map(soon).await;
+                }
+            }
+
+            // A new map is tried at once, the same one after a pause.
+            if self.cache.replicas(shard) == replicas {
+                self.caller.pause(target, deadline, attempts).await?;
+            }
+        }
+    }
+
+    /// Writes to one shard of a database, and applies it once. `name` is the caller's idempotency
+    /// key, with the number of this write among the key's writes to this shard.
+    #[inline(never)]
+    pub(crate) fn write(
+        &self,
+        shard: ShardId,
+        database: DatabaseId,
+        operations: Vec<WriteOp>,
+        deadline: Instant,
+        name: Option<(NamedRequest, u64)>,
+    ) -> BoxFuture<'_, Result<WriteReceipt>> {
+        Box::pin(async move {
+            let group = GroupId::of_shard(shard);
+            let mut request;
+            let mut operations = operations;
+            let named = name.map(|(named, _)| named);
+            let mut attempts = attempts_before(named);
+            let mut id = WriteId::new(&self.env, &self.session, group, name);
+            let mut is_repeated = false;
+
+            loop {
+                request = ShardRequest::Write { request: id.request, database, operations };
+                let message = id.message(&request);
+                let answer = self.ask_leader_with(shard, &message, deadline, &mut attempts).await;
+                match answer {
+                    Ok((_, ShardResponse::Written(mut receipt))) => {
+                        self.session.observe(group, receipt.index);
+                        if is_repeated && let ShardRequest::Write { operations, .. } = &request {
+                            let (place, results) = ((shard, database), &mut receipt.results);
+                            Box::pin(self.judge_existing(place, operations, results, deadline))
+                                .await;
+                        }
+                        return Ok(receipt);
+                    }
+                    Ok(_) => return Err(Error::unexpected_response(&format!("shard {shard}"))),
+                    // No attempt can have been applied. So the write is safe as a new request,
+                    // which has observed the log up to the eviction.
+                    Err(Error::SessionEvicted { horizon, .. }) if !attempts.uncertain => {
+                        id.renew(horizon);
+                    }
+                    // An attempt may have been applied, but it was first sent `age` ago. What the
+                    // group had applied before that cannot be this write.
+                    Err(Error::SessionEvicted { .. }) if let Some(age) = id.take_age() => {
+                        let request = ShardRequest::IndexBefore { age };
+                        let observed = self.ask_leader(shard, &request, deadline).await;
+                        let observed =
+                            require_answer(observed, &attempts)?.map(|answer| answer.response);
+                        if let Ok(ShardResponse::ReadIndex(index)) = observed {
+                            id.request.observed = index;
+                        }
+                    }
+                    // These documents can be inserted again: none of them can be stored twice.
+                    Err(Error::SessionEvicted { horizon, .. })
+                        if !is_repeated && only_inserts_ids_from_key(named, &request) =>
+                    {
+                        is_repeated = true;
+                        id.request.observed = horizon;
+                    }
+                    Err(error) => return Err(attempts.conclude(error)),
+                }
+
+                // Take the operations back for the next attempt.
+                let ShardRequest::Write { operations: again, .. } = request else {
+                    return Err(Error::unexpected_response("the client"));
+                };
+                operations = again;
+            }
+        })
+    }
+
+    /// Sends a change under one request id, until it has an outcome. `name` is the caller's
+    /// idempotency key, with the number of this attempt among those of the key.
+    #[inline(never)]
+    pub(crate) fn change_once<'a>(
+        &'a self,
+        shard: ShardId,
+        database: DatabaseId,
+        change: &'a DocumentChange,
+        deadline: Instant,
+        name: Option<(NamedRequest, u64)>,
+    ) -> BoxFuture<'a, Result<ChangeOutcome>> {
+        Box::pin(async move {
+            let group = GroupId::of_shard(shard);
+            let mut attempts = attempts_before(name.map(|(named, _)| named));
+            let mut id = WriteId::new(&self.env, &self.session, group, name);
+            // Whether a message of this call has no answer, and may still arrive.
+            let mut may_arrive = false;
+            loop {
+                let change = change.clone();
+                let request = ShardRequest::Change { request: id.request, database, change };
+                let before = std::mem::take(&mut attempts.uncertain);
+                let message = id.message(&request);
+                let answer = self.ask_leader_with(shard, &message, deadline, &mut attempts).await;
+                may_arrive |= attempts.uncertain;
+                attempts.uncertain |= before;
+
+                match answer {
+                    // The log has nothing of this request. So a late message could still change a
+                    // document that matches then. A write that changes nothing takes the request
+                    // id, and the next answer is the one that holds.
+                    Ok((_, ShardResponse::Changed(ChangeOutcome::NoMatch))) if may_arrive => {
+                        let operations = vec![marker(self.env.document_id())];
+                        let request = id.request;
+                        let request = ShardRequest::Write { request, database, operations };
+                        let message = id.message(&request);
+                        let taken =
+                            self.ask_leader_with(shard, &message, deadline, &mut attempts).await;
+                        taken.map_err(|error| attempts.conclude(error))?;
+                    }
+                    Ok((_, ShardResponse::Changed(outcome))) => {
+                        if let ChangeOutcome::Changed(changed) = &outcome {
+                            self.session.observe(group, changed.index);
+                        }
+                        return Ok(outcome);
+                    }
+                    Ok(_) => return Err(Error::unexpected_response(&format!("shard {shard}"))),
+                    // As in `Router::write`.
+                    Err(Error::SessionEvicted { horizon, .. }) if !attempts.uncertain => {
+                        id.renew(horizon);
+                    }
+                    Err(Error::SessionEvicted { .. }) if let Some(age) = id.take_age() => {
+                        let request = ShardRequest::IndexBefore { age };
+                        let observed = self.ask_leader(shard, &request, deadline).await;
+                        let observed =
+                            require_answer(observed, &attempts)?.map(|answer| answer.response);
+                        if let Ok(ShardResponse::ReadIndex(index)) = observed {
+                            id.request.observed = index;
+                        }
+                    }
+                    Err(error) => return Err(attempts.conclude(name_old_release(error))),
+                }
+            }
+        })
+    }
+
+    /// Runs `work` with the route to a database. Runs it again if the database was deleted and
+    /// another one has its name now.
+    pub(crate) async fn with_route<T, F>(
+        &self,
+        name: &str,
+        deadline: Instant,
+        work: impl Fn(Arc<Route>) -> F,
+    ) -> Result<T>
+    where
+        F: Future<Output = Result<T>>,
+    {
+        loop {
+            let route = self.route(name, deadline).await?;
+            let id = route.info.id;
+            match work(route).await {
+                // The shard has no open database with this id, so nothing was applied.
+                Err(Error::DatabaseGone { database }) if database == id => {
+                    self.cache.forget(name, Some(id));
+                    let again = self.route(name, deadline).await?;
+                    if again.info.id == id {
+                        // The masters still list the database and the shard has closed it: it is
+                        // being deleted.
+                        return Err(Error::DatabaseNotFound { name: name.to_owned() });
+                    }
+                }
+                result => return result,
+            }
+        }
+    }
+}
+
+/// The attempts of a write before this client sends it: the caller may have sent it before.
+pub(crate) fn attempts_before(named: Option<NamedRequest>) -> Attempts {
+    Attempts::after(named.is_some_and(NamedRequest::is_retry))
+}
+
+/// Whether a write only inserts documents whose `_id` is made from its idempotency key.
+fn only_inserts_ids_from_key(named: Option<NamedRequest>, request: &ShardRequest) -> bool {
+    let Some((named, ShardRequest::Write { operations, .. })) = named.map(|named| (named, request))
+    else {
+        return false;
+    };
+    named.makes_ids_of(operations)
+}
+
+/// Returns the error if no answer came. A refusal is an answer: nodes of the first release do not
+/// understand some requests.
+fn require_answer<T>(answer: Result<T>, attempts: &Attempts) -> Result<Result<T>> {
+    match answer {
+        Err(error) if error.is_retryable() => Err(attempts.conclude(error)),
+        answer => Ok(answer),
+    }
+}
+
+/// Explains the refusal of a node that does not know changes which it has to compute.
+fn name_old_release(error: Error) -> Error {
+    match error {
+        error if is_unknown_request(&error) => Error::NotReady {
+            what: "a change that the database computes".into(),
+            reason: "the shard's leader is of an earlier release; upgrade all workers first".into(),
+        },
+        error => error,
+    }
+}
+
+/// Names the shard in an error that names only the masters.
+fn name_shard(error: Error, what: &str) -> Error {
+    match error {
+        Error::Unavailable { what: asked, reason, outcome } => Error::Unavailable {
+            what: what.to_owned(),
+            reason: format!("its place is not known: {asked}: {reason}"),
+            outcome,
+        },
+        error => error,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    //! Proves that the refusal of an earlier release says what to do.
+
+    use super::*;
+
+    #[test]
+    fn a_leader_that_does_not_know_a_change_is_named() {
+        // An earlier release decodes a message that it does not know, and fails.
+        let unknown = frame::decode::<Reply<()>>(&frame::encode(&99_u32));
+        let reason = unknown.expect_err("there is no such variant").to_string();
+        let error = name_old_release(Error::InvalidRequest { reason });
+        assert!(matches!(&error, Error::NotReady { .. }), "{error}");
+        assert!(error.to_string().contains("upgrade all workers first"), "{error}");
+        let other = Error::InvalidRequest { reason: "another reason".into() };
+        assert_eq!(name_old_release(other.clone()), other);
+    }
+}
