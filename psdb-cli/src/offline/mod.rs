@@ -104,14 +104,6 @@ fn open(directory: &Path) -> Result<Offline, Failure> {
         let path = directory.display().to_string();
         return Err(Failure::File { action: "open", path, error });
     }
-
-    // Opening writes the file `lock`, which must not happen among the user's own files.
-    if !["identity", "wal", "groups"].iter().any(|part| directory.join(part).exists()) {
-        return Err(Failure::usage(format!(
-            "{} is not a data directory of PSDB: it has no 'identity', 'wal' or 'groups'",
-            directory.display()
-        )));
-    }
     Ok(Offline::open(&Env::real(), directory).map_err(Error::from)?)
 }
 

@@ -37,7 +37,7 @@ use crate::storage::store::{Repaired, TreeReport, is_dropped};
 use crate::storage::wal::WalReport;
 use crate::storage::{
     Draft, PageCache, RecoveredStream, Snapshot, StorageError, Store, StoreReport, Wal,
-    check_formats,
+    lock_existing,
 };
 use crate::types::{Error, GroupId, LogIndex, NodeId, Result};
 
@@ -93,13 +93,10 @@ impl Offline {
     /// # Errors
     ///
     /// [`StorageError::InUse`] when a node runs in it, [`StorageError::NewerFormat`] when a newer
-    /// build wrote it, [`StorageError::Io`].
+    /// build wrote it, [`StorageError::NotDataDirectory`] when no node has used it,
+    /// [`StorageError::Io`].
     pub fn open(env: &Env, dir: &Path) -> Result<Offline, StorageError> {
-        let lock = env.disk().lock(&dir.join("lock")).map_err(|error| match error.kind() {
-            std::io::ErrorKind::WouldBlock => StorageError::InUse { path: dir.to_owned() },
-            _ => StorageError::io("lock", dir, error),
-        })?;
-        check_formats(&**env.disk(), dir)?;
+        let lock = lock_existing(&**env.disk(), dir)?;
         let cache = PageCache::for_process(env, None);
         Ok(Offline { env: env.clone(), dir: dir.to_owned(), cache, _lock: lock })
     }

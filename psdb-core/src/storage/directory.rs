@@ -47,7 +47,10 @@ use crate::env::{Disk, Env, OpenMode};
 use crate::storage::headroom::is_scarce;
 use crate::types::{Error, Result};
 
+const LOCK: &str = "lock";
 const IDENTITY: &str = "identity";
+const LOG: &str = "wal";
+const PAGE_FILES: &str = "groups";
 const DISCARDED: &str = "discarded";
 const MAX_FILE_BYTES: u64 = 1 << 20;
 const START_RESERVE: &str = "kept";
@@ -240,7 +243,7 @@ fn named_with_owner(path: &Path, refusal: &io::Error) -> String {
 fn open(env: &Env, path: &Path, node: &str) -> Result<Opened> {
     let disk = env.disk();
     disk.create_dir_all(path).map_err(|error| failed("create", path, &error))?;
-    let lock = disk.lock(&path.join("lock")).map_err(|error| match error.kind() {
+    let lock = disk.lock(&path.join(LOCK)).map_err(|error| match error.kind() {
         io::ErrorKind::WouldBlock => Error::DirectoryInUse { path: named_with_owner(path, &error) },
         _ => failed("lock", path, &error),
     })?;
@@ -271,6 +274,30 @@ fn open(env: &Env, path: &Path, node: &str) -> Result<Opened> {
         .map_err(|error| failed("write the identity of", path, &error))?;
     reserve_space(env, path);
     Ok((lock, identity))
+}
+
+/// Locks a directory that a node has used, without counting a start.
+///
+/// # Errors
+///
+/// [`StorageError::NotDataDirectory`], [`StorageError::InUse`], [`StorageError::NewerFormat`],
+/// [`StorageError::Io`].
+pub(crate) fn lock_existing(
+    disk: &dyn Disk,
+    path: &Path,
+) -> Result<Box<dyn Send + Sync>, StorageError> {
+    // Locking writes a file, which must not happen among the user's own files. One part is enough,
+    // since a damaged directory may have lost the others.
+    if ![IDENTITY, LOG, PAGE_FILES].iter().any(|part| disk.exists(&path.join(part))) {
+        return Err(StorageError::NotDataDirectory { path: path.to_owned() });
+    }
+
+    let lock = disk.lock(&path.join(LOCK)).map_err(|error| match error.kind() {
+        io::ErrorKind::WouldBlock => StorageError::InUse { path: path.to_owned() },
+        _ => StorageError::io("lock", path, error),
+    })?;
+    check_formats(disk, path)?;
+    Ok(lock)
 }
 
 /// Writes the identity with its new incarnation. On a full disk the reserved space is used for it.
@@ -317,9 +344,9 @@ fn reserve_space(env: &Env, path: &Path) {
 ///
 /// Files that cannot be read are ignored here. The code that opens them decides whether it can go
 /// on without them.
-pub(crate) fn check_formats(disk: &dyn Disk, path: &Path) -> Result<(), StorageError> {
-    let groups = path.join("groups");
-    let log = path.join("wal");
+fn check_formats(disk: &dyn Disk, path: &Path) -> Result<(), StorageError> {
+    let groups = path.join(PAGE_FILES);
+    let log = path.join(LOG);
     let names = |folder| disk.list(folder).unwrap_or_default().into_iter();
 
     let page_files = names(&groups).filter(|name| name.strip_suffix(".psdb").is_some());

@@ -91,6 +91,15 @@ pub enum StorageError {
         /// The format and its version, and the version that this build reads.
         reason: String,
     },
+    /// No node has used the directory. Nothing was changed. Check the path.
+    #[error(
+        "{} is not a data directory of PSDB: it has no identity, log or page files",
+        path.display()
+    )]
+    NotDataDirectory {
+        /// The directory.
+        path: PathBuf,
+    },
 }
 
 impl StorageError {
@@ -148,7 +157,9 @@ impl From<StorageError> for Error {
             StorageError::Refused { .. } => {
                 Error::Internal { reason: error.to_string(), outcome: Outcome::NotApplied }
             }
-            StorageError::TooLarge { .. } => Error::InvalidRequest { reason: error.to_string() },
+            StorageError::TooLarge { .. } | StorageError::NotDataDirectory { .. } => {
+                Error::InvalidRequest { reason: error.to_string() }
+            }
             StorageError::Io { .. } | StorageError::Poisoned | StorageError::Closed => {
                 Error::Storage { reason: error.to_string() }
             }

@@ -79,6 +79,18 @@ fn documents(offline: &Offline, group: GroupId) -> u64 {
     trees.map(|tree| tree.entries).sum()
 }
 
+/// A directory of the user's own files is refused, and its file `lock` stays as it is.
+#[test]
+fn another_directory_is_refused_and_left_alone() {
+    let place = tempfile::tempdir().expect("a temporary directory");
+    let own = place.path().join("lock");
+    std::fs::write(&own, "mine").expect("writable");
+
+    let error = Offline::open(&Env::real(), place.path()).err().expect("no node has used it");
+    assert!(error.to_string().contains("is not a data directory"), "{error}");
+    assert_eq!(std::fs::read_to_string(&own).expect("readable"), "mine");
+}
+
 /// A directory without damage passes the check, and a repair changes nothing.
 #[tokio::test(start_paused = true)]
 async fn a_sound_directory_is_found_sound() {
