@@ -4,16 +4,28 @@
 //! durable, so a failure does not change an existing file. A device or a named pipe cannot be
 //! replaced, so it is written directly. A name that ends with `.gz` or `.zst` gets a packed file.
 //!
-//! Invariant: only [`Target::finish`] changes the target, unless that is a device or a pipe.
+//! Invariants:
+//! 1. Only [`Target::finish`] changes the target, unless that is a device or a pipe.
+//! 2. An unfinished file is removed when its [`Target`] is dropped, and when SIGTERM or SIGHUP ends
+//!    the process.
 
+use std::ffi::c_int;
 use std::fs::{self, File};
 use std::io::{self, BufWriter, Write};
 use std::path::{Path, PathBuf};
+use std::sync::Once;
 
 use flate2::Compression;
 use flate2::write::GzEncoder;
+use psdb::env::lock::{Mutex, rank};
+use signal_hook::consts::{SIGHUP, SIGTERM};
+use signal_hook::iterator::Signals;
+use signal_hook::low_level::emulate_default_handler;
 
 use super::form::Packing;
+
+/// The new files of all targets that are not finished.
+static PARTIAL: Mutex<Vec<PathBuf>, rank::PartialFiles> = Mutex::new(Vec::new());
 
 /// A file that is being written. If it is dropped before [`Target::finish`], the new file is
 /// removed.
@@ -75,9 +87,10 @@ impl Target {
             return Ok(Target { writer: Some(Writer::new(packing, opened)?), rename: None });
         }
         let new_file = temporary_name(target);
-        let created = File::create(&new_file)?;
-        let rename = Some((new_file, target.to_owned()));
-        Ok(Target { writer: Some(Writer::new(packing, created)?), rename })
+        let created = create_partial(&new_file)?;
+        let mut begun = Target { writer: None, rename: Some((new_file, target.to_owned())) };
+        begun.writer = Some(Writer::new(packing, created)?);
+        Ok(begun)
     }
 
     /// Makes the new file durable and renames it to the target.
@@ -91,6 +104,7 @@ impl Target {
         let Some((new_file, target)) = &self.rename else { return Ok(()) };
         file.map_or(Ok(()), |file| file.sync_all())?;
         fs::rename(new_file, target)?;
+        PARTIAL.lock().retain(|file| file != new_file);
         self.rename = None;
         Ok(())
     }
@@ -111,12 +125,58 @@ impl Drop for Target {
         if let Some((new_file, _)) = &self.rename {
             // The export has failed already, so an error here is not reported.
             let _ = fs::remove_file(new_file);
+            PARTIAL.lock().retain(|file| file != new_file);
         }
     }
 }
 
+/// Removes all unfinished files and calls `end`, which ends the process without dropping anything.
+pub(crate) fn remove_partial_and(end: impl FnOnce()) {
+    // The lock is held until the end, so that no other file is begun.
+    let partial = PARTIAL.lock();
+    for file in partial.iter() {
+        // The file may have been renamed already.
+        let _ = fs::remove_file(file);
+    }
+    end();
+}
+
+/// Creates a file that is removed if a signal ends the process.
+fn create_partial(path: &Path) -> io::Result<File> {
+    watch_signals();
+    let mut partial = PARTIAL.lock();
+    let created = File::create(path)?;
+    partial.push(path.to_owned());
+    Ok(created)
+}
+
+/// Starts a thread that waits for SIGTERM and SIGHUP. The thread of an export may be blocked.
+fn watch_signals() {
+    static STARTED: Once = Once::new();
+    STARTED.call_once(|| {
+        let ending = [SIGTERM, SIGHUP].into_iter().filter(|signal| !is_ignored(*signal));
+        // Without a handler the signals still end the process as usual.
+        let Ok(mut signals) = Signals::new(ending) else { return };
+        std::thread::spawn(move || {
+            for signal in signals.forever() {
+                // The parent sees the same end as without a handler.
+                remove_partial_and(|| drop(emulate_default_handler(signal)));
+            }
+        });
+    });
+}
+
+/// Whether the process was started with `signal` ignored, as `nohup` does. A handler would undo
+/// that. Safe code can ask only Linux, so on other systems SIGHUP counts as ignored.
+fn is_ignored(signal: c_int) -> bool {
+    let status = fs::read_to_string("/proc/self/status").unwrap_or_default();
+    let mask = status.lines().find_map(|line| line.strip_prefix("SigIgn:"));
+    let mask = mask.and_then(|mask| u128::from_str_radix(mask.trim(), 16).ok());
+    mask.map_or(signal == SIGHUP, |mask| mask & (1 << (signal - 1)) != 0)
+}
+
 /// The name of the new file until it is complete.
-pub(crate) fn temporary_name(target: &Path) -> PathBuf {
+fn temporary_name(target: &Path) -> PathBuf {
     let mut name = target.as_os_str().to_owned();
     name.push(format!(".{}.partial", std::process::id()));
     PathBuf::from(name)

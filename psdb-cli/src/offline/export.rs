@@ -21,7 +21,7 @@ use psdb::{DatabaseId, Error, GroupId};
 use super::contents::Contents;
 use super::{Damage, answer, collect_damage, open};
 use crate::failure::Failure;
-use crate::files::atomic_file::{Target, temporary_name};
+use crate::files::atomic_file::Target;
 use crate::files::export_format::{Shape, Sink};
 use crate::files::form::Form;
 use crate::output::{Json, Output};
@@ -59,7 +59,7 @@ pub(super) fn export(
         return source.report(output, written);
     }
 
-    interrupt::remove_and_exit(temporary_name(Path::new(file)));
+    interrupt::exit_at_once();
     let write_failure = |error| Failure::file("write", file, error);
     let mut target = Target::open(file).map_err(write_failure)?;
     let written = source.write(database, &mut Sink::new(&mut target, &shape, &write_failure));

@@ -15,17 +15,17 @@
 
 use std::future::Future;
 use std::io;
-use std::path::PathBuf;
 use std::pin::{Pin, pin};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, LazyLock, Once};
 
-use signal_hook::consts::{SIGINT, SIGTERM};
+use signal_hook::consts::SIGINT;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::Notify;
 
 use crate::exit::Exit;
 use crate::failure::Failure;
+use crate::files::atomic_file::remove_partial_and;
 
 /// Keeps one interrupt until a command takes it.
 static PENDING: Notify = Notify::const_new();
@@ -90,25 +90,13 @@ pub(crate) fn check() -> io::Result<()> {
     Ok(())
 }
 
-/// From now on, Ctrl-C and SIGTERM remove `file` and end the process. This is for a one-shot
-/// command that blocks its thread, so that [`or_interrupted`] cannot stop it.
-pub(crate) fn remove_and_exit(file: PathBuf) {
+/// From now on, Ctrl-C ends the process. This is for a one-shot command that blocks its thread, so
+/// that [`or_interrupted`] cannot stop it.
+pub(crate) fn exit_at_once() {
     listen();
-    let terminations = signal(SignalKind::terminate());
-    tokio::spawn(async move {
-        let terminated = async { terminations.ok()?.recv().await };
-        let is_terminated = tokio::select! {
-            () = PENDING.notified() => false,
-            Some(()) = terminated => true,
-        };
-
-        // The command may have renamed the file already.
-        let _ = std::fs::remove_file(file);
-        if is_terminated {
-            // The parent sees the same end as without a handler.
-            let _ = signal_hook::low_level::emulate_default_handler(SIGTERM);
-        }
-        std::process::exit(Exit::INTERRUPTED.0.into());
+    tokio::spawn(async {
+        PENDING.notified().await;
+        remove_partial_and(|| std::process::exit(Exit::INTERRUPTED.0.into()));
     });
 }
 
@@ -173,9 +161,10 @@ fn listen() {
     static STARTED: Once = Once::new();
     STARTED.call_once(|| {
         // If no handler can be installed, Ctrl-C still ends the process as usual.
+        let Ok(mut interrupts) = signal(SignalKind::interrupt()) else { return };
         let _ = signal_hook::flag::register(SIGINT, Arc::clone(&IS_NEW));
-        tokio::spawn(async {
-            while tokio::signal::ctrl_c().await.is_ok() {
+        tokio::spawn(async move {
+            while interrupts.recv().await.is_some() {
                 PENDING.notify_one();
             }
         });

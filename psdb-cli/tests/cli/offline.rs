@@ -2,6 +2,8 @@
 //! damage has exit code 65 and is reported with file and offset, and undamaged documents can be
 //! read.
 
+use std::collections::BTreeSet;
+use std::ffi::OsString;
 use std::fmt::Write as _;
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -212,55 +214,70 @@ fn a_target_stays_as_it_was_when_nothing_can_be_read() {
     assert_eq!(fs::read_dir(&folder).expect("a folder").count(), 1, "nothing else was left");
 }
 
-/// An export leaves no temporary file, neither at its end nor after Ctrl-C or SIGTERM.
-#[cfg(unix)]
+/// The names in a directory.
+fn names(folder: &Path) -> BTreeSet<OsString> {
+    let entries = fs::read_dir(folder).expect("a folder");
+    entries.map(|entry| entry.expect("an entry").file_name()).collect()
+}
+
+/// An export leaves no temporary file in the data directory.
 #[test]
 fn an_export_leaves_no_temporary_file() {
+    let (_place, path) = directory();
+    let groups = Path::new(&path).join("groups");
+    let before = names(&groups);
+    assert_eq!(run(&["-d", "notes", "export", "--offline", &path], "").code, 0);
+    assert_eq!(names(&groups), before);
+}
+
+/// A signal that ends an export, online or offline, removes its partial file. An export that was
+/// started with SIGHUP ignored, as by `nohup`, still ignores it.
+#[cfg(target_os = "linux")]
+#[test]
+fn a_signal_removes_the_partial_file_of_an_export() {
+    use std::os::unix::process::ExitStatusExt as _;
     use std::process::{Command, Stdio};
-    use std::time::{Duration, Instant};
+    use std::time::Duration;
+
+    use rustix::fs::{CWD, Mode, mkfifoat};
+    use rustix::process::{Pid, Signal, kill_process};
 
     let (place, path) = directory();
-    let names = |folder: &Path| {
-        let entries = fs::read_dir(folder).expect("a folder");
-        let names = entries.map(|entry| entry.expect("an entry").file_name());
-        names.collect::<std::collections::BTreeSet<_>>()
-    };
-    let groups = Path::new(&path).join("groups");
     let folder = place.path().join("out");
     fs::create_dir(&folder).expect("writable");
     let target = folder.join("saved.ndjson");
-    let export = ["-d", "notes", "export", "--offline", &path, target.to_str().expect("UTF-8")];
+    let online = ["--data-dir", &path, "export"];
+    let offline = ["export", "--offline", &path];
 
-    let before = names(&groups);
-    assert_eq!(run(&export, "").code, 0);
-    assert_eq!(names(&groups), before);
-    fs::remove_file(&target).expect("it was written");
+    for (export, handling, signals, end) in [
+        (online, "--default-signal", &[Signal::TERM][..], (None, Some(15))),
+        (online, "--default-signal", &[Signal::HUP], (None, Some(1))),
+        (online, "--ignore-signal=HUP", &[Signal::HUP, Signal::TERM], (None, Some(15))),
+        (offline, "--default-signal", &[Signal::HUP], (None, Some(1))),
+        (offline, "--default-signal", &[Signal::INT], (Some(130), None)),
+    ] {
+        // The partial file is a named pipe that is too small for the documents, so the export
+        // cannot end before the signal. It waits until the pipe is there.
+        let mut command = Command::new("env");
+        command.env_clear().envs(std::env::var_os("PATH").map(|path| ("PATH", path)));
+        command.args([handling, "sh", "-c", r#"read -r line; exec "$@""#, "sh"]);
+        command.args([env!("CARGO_BIN_EXE_psdb"), "-d", "notes"]).args(export).arg(&target);
+        let mut running = command.stdin(Stdio::piped()).spawn().expect("it starts");
+        let partial = folder.join(format!("saved.ndjson.{}.partial", running.id()));
+        mkfifoat(CWD, &partial, Mode::RWXU).expect("writable");
+        drop(running.stdin.take());
 
-    let running = crate::support::Conversation::start(&export);
-    let begun = Instant::now();
-    while names(&folder).is_empty() {
-        assert!(begun.elapsed() < Duration::from_mins(1), "the export has not begun");
-        std::thread::yield_now();
+        let (opened, reader) = std::sync::mpsc::channel();
+        std::thread::spawn(move || opened.send(fs::File::open(partial).expect("a pipe")));
+        let _reader = reader.recv_timeout(Duration::from_mins(1)).expect("the export begins");
+        for signal in signals {
+            kill_process(Pid::from_child(&running), *signal).expect("the process is ours");
+        }
+
+        let status = running.wait().expect("it ends");
+        assert_eq!((status.code(), status.signal()), end, "{export:?} {signals:?}");
+        assert_eq!(names(&folder), BTreeSet::new(), "{export:?} {signals:?}");
     }
-    let ran = running.interrupt_to_the_end();
-    // The export may have ended before the signal.
-    assert!(matches!(ran.code, 0 | 130), "{ran:?}");
-    let left = names(&folder);
-    assert!(left.iter().all(|name| name == "saved.ndjson"), "{left:?}");
-
-    let _missing = fs::remove_file(&target);
-    let mut running = Command::new(env!("CARGO_BIN_EXE_psdb"));
-    let mut running = running.args(export).stdout(Stdio::null()).spawn().expect("it starts");
-    while names(&folder).is_empty() {
-        assert!(begun.elapsed() < Duration::from_mins(2), "the export has not begun");
-        std::thread::yield_now();
-    }
-    let kill = format!("kill -TERM {}", running.id());
-    assert!(Command::new("sh").args(["-c", &kill]).status().expect("a shell").success());
-    let status = running.wait().expect("it ends");
-    assert!(status.success() || status.code().is_none(), "{status}");
-    let left = names(&folder);
-    assert!(left.iter().all(|name| name == "saved.ndjson"), "{left:?}");
 }
 
 /// The target of an export can be a named pipe.

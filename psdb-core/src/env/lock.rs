@@ -77,6 +77,7 @@ order_of_locks! {
     ImportBatch: "The documents of an import that are not sent yet.",
     ImportCopy: "What an import has read of a pipe.",
     ImportRemarks: "What an import noticed about a file.",
+    PartialFiles + DURING_IO: "The files that exports have not finished.",
 
     // Servers and their clients.
     ServedRequests: "The requests that a server has answered, for its metrics.",
