@@ -54,7 +54,7 @@ pub(super) fn export(
     if file == "-" {
         let written = source.write(database, &mut Sink::new(output.raw(), &shape, &Failure::from));
         source.list_unless_found(output, database);
-        let written = written?;
+        let written = written.inspect_err(|_| source.note_damages(output))?;
         output.flush()?;
         return source.report(output, written);
     }
@@ -64,7 +64,7 @@ pub(super) fn export(
     let mut target = Target::open(file).map_err(write_failure)?;
     let written = source.write(database, &mut Sink::new(&mut target, &shape, &write_failure));
     source.list_unless_found(output, database);
-    let written = written?;
+    let written = written.inspect_err(|_| source.note_damages(output))?;
     let mut lines = vec![source.summary(written)];
     if written > 0 || source.damages.is_empty() {
         target.finish().map_err(write_failure)?;
@@ -90,8 +90,10 @@ struct Source {
     log: BTreeMap<GroupId, RecoveredStream>,
     /// Whether the log could be read.
     has_log: bool,
-    /// Whether a shard was found, as far as the directory has been read.
-    has_shards: bool,
+    /// The shards that have a page file or a part of the log.
+    shards: BTreeSet<GroupId>,
+    /// Whether the directory has the group of the masters and no shard.
+    is_of_master: bool,
     damages: Vec<Damage>,
 }
 
@@ -102,6 +104,10 @@ impl Source {
         let log = collect_damage(offline.log(), &mut damages)?.map(|(_, streams)| streams);
         let has_log = log.is_some();
         let mut log = log.unwrap_or_default();
+
+        let groups = offline.groups().map_err(Error::from)?;
+        let mut shards: BTreeSet<GroupId> = groups.into_iter().chain(log.keys().copied()).collect();
+        let is_of_master = shards.remove(&GroupId::METADATA) && shards.is_empty();
 
         let stream = log.remove(&GroupId::METADATA).unwrap_or_default();
         let metadata = offline.salvage::<Metadata>(GroupId::METADATA, &stream);
@@ -115,7 +121,8 @@ impl Source {
             contents: Contents::default(),
             log,
             has_log,
-            has_shards: false,
+            shards,
+            is_of_master,
             damages,
         })
     }
@@ -141,10 +148,10 @@ impl Source {
 
         self.read_shards(&mut |_| Ok(()))?;
         self.list(output);
-        for damage in &self.damages {
-            output.note(&damage.line());
-        }
-        let advice = if self.contents.is_empty() {
+        self.note_damages(output);
+        let advice = if self.is_of_master {
+            "a master has no documents; use the directory of each worker"
+        } else if self.contents.is_empty() {
             "no database was found in this directory"
         } else {
             "this directory has no names of databases; give the number of one with -d"
@@ -156,22 +163,21 @@ impl Source {
     ///
     /// # Errors
     ///
-    /// [`Error::DatabaseNotFound`] if the user gave a number that no shard here knows.
+    /// [`Error::DatabaseNotFound`] if the user gave a number that no shard here knows, and for the
+    /// directory of a master.
     fn write(&mut self, database: DatabaseId, sink: &mut Sink<'_>) -> Result<u64, Failure> {
         sink.begin()?;
         self.read_shards(&mut |shard| write_shard(shard, database, sink))?;
 
+        let missing = |hint| Err(not_found(database.0.to_string(), hint));
+        if self.is_of_master {
+            return missing(
+                "a master has no documents; use the number of the database with -d on each worker",
+            );
+        }
         // With damage the database may be in a part that cannot be read.
-        if self.damages.is_empty() {
-            let missing = |hint| Err(not_found(database.0.to_string(), hint));
-            if !self.has(database) {
-                return missing("no shard in this directory has it");
-            }
-            if !self.has_shards {
-                return missing(
-                    "a master has no documents; use this number with -d on each worker",
-                );
-            }
+        if self.damages.is_empty() && !self.has(database) {
+            return missing("no shard in this directory has it");
         }
         sink.end()
     }
@@ -181,11 +187,7 @@ impl Source {
         &mut self,
         visit: &mut dyn FnMut(&Salvaged<Shard>) -> Result<(), Failure>,
     ) -> Result<(), Failure> {
-        let groups = self.offline.groups().map_err(Error::from)?;
-        let groups: BTreeSet<GroupId> =
-            groups.into_iter().chain(self.log.keys().copied()).collect();
-        for group in groups.into_iter().filter(|group| *group != GroupId::METADATA) {
-            self.has_shards = true;
+        for group in std::mem::take(&mut self.shards) {
             let stream = self.log.remove(&group).unwrap_or_default();
             let path = self.offline.path(group).display().to_string();
             match self.offline.salvage::<Shard>(group, &stream) {
@@ -230,6 +232,12 @@ impl Source {
         }
     }
 
+    fn note_damages(&self, output: &mut Output) {
+        for damage in &self.damages {
+            output.note(&damage.line());
+        }
+    }
+
     fn summary(&self, written: u64) -> String {
         let missing = match (self.damages.is_empty(), self.has_log) {
             (true, _) => "",
@@ -241,9 +249,7 @@ impl Source {
 
     /// Reports the result on standard error, because standard output has the documents.
     fn report(&self, output: &mut Output, written: u64) -> Result<(), Failure> {
-        for damage in &self.damages {
-            output.note(&damage.line());
-        }
+        self.note_damages(output);
         output.note(&self.summary(written));
         self.damages.first().map_or(Ok(()), |first| Err(first.failure()))
     }

@@ -182,8 +182,23 @@ fn the_databases_of_a_worker_are_listed_with_their_numbers() {
     for line in ["database 1: films\n", "database 3: users\n"] {
         assert!(ran.err.contains(line), "{}", ran.err);
     }
-    let ran = run(&["-d", "films", "export", "--offline", &format!("{path}/master-1")], "");
-    assert!(ran.code == 3 && ran.err.contains("a master has no documents"), "{ran:?}");
+
+    // A master has no documents, whether or not its log and its page file are damaged.
+    let master = format!("{path}/master-1");
+    let refused = |database| {
+        let ran = run(&["-d", database, "export", "--offline", &master], "");
+        assert!(ran.code == 3 && ran.err.contains("a master has no documents"), "{ran:?}");
+        ran.err
+    };
+    refused("films");
+    let log = format!("{master}/wal/00000001.log");
+    let mut bytes = fs::read(&log).expect("readable");
+    bytes[100] ^= 0x40;
+    fs::write(&log, bytes).expect("writable");
+    assert!(refused("films").contains("00000001.log is damaged"));
+    fs::write(largest(&master), vec![0x5a; 4 * PAGE_BYTES]).expect("writable");
+    refused("films");
+    refused("1");
 }
 
 /// A database is listed also when its only shard is damaged.
