@@ -80,12 +80,15 @@ impl Runner {
 
     pub(super) async fn shards(&mut self) -> Done {
         let shards = self.backend.shards().await?;
-        let workers = match self.backend.workers().await {
+        let (workers, refusal) = match self.backend.workers().await {
             // Every user may list the shards, but not the workers.
-            Err(psdb::Error::PermissionDenied { .. }) => Vec::new(),
-            workers => workers?,
+            Err(refusal @ psdb::Error::PermissionDenied { .. }) => (Vec::new(), Some(refusal)),
+            workers => (workers?, None),
         };
-        let name = |address: &Address| name_at(&workers, address).unwrap_or(NO_NAME);
+        let name = |address: &Address| match refusal {
+            Some(_) => address.to_string(),
+            None => name_at(&workers, address).unwrap_or(NO_NAME).to_owned(),
+        };
         let rows: Vec<Vec<String>> = shards
             .iter()
             .map(|shard| {
@@ -101,7 +104,7 @@ impl Runner {
                     shard.databases.to_string(),
                     shard.documents.to_string(),
                     bytes(shard.bytes),
-                    shard.leader.as_ref().map_or("-", name).to_owned(),
+                    shard.leader.as_ref().map_or("-".to_string(), name),
                     replicas.into_iter().map(name).collect::<Vec<_>>().join(","),
                     moving_names.unwrap_or("-".to_string()),
                 ]
@@ -121,7 +124,15 @@ impl Runner {
             "moving_names",
         ];
         let objects = shards.iter().map(|shard| shard_object(shard, &workers)).collect();
-        self.output.answer("shards", &table(&head, &rows), vec![("shards", Json::List(objects))])
+        self.output.answer(
+            "shards",
+            &table(&head, &rows),
+            vec![("shards", Json::List(objects))],
+        )?;
+        if let Some(refusal) = refusal {
+            self.output.note(&format!("note: workers are shown without their names: {refusal}"));
+        }
+        Ok(())
     }
 
     pub(super) async fn status(&mut self) -> Done {

@@ -230,6 +230,12 @@ async fn shards_have_the_names_of_their_workers() {
 async fn shards_are_shown_to_a_user_who_may_not_list_workers() {
     let double = films();
     let denied = Error::PermissionDenied { user: "ada".into(), action: "list workers".into() };
+    state(&double).failures = [None, Some(denied.clone())].into();
+    let ran = run(&double, &["-o", "simple"], "shards").await;
+    let row: Vec<&str> = ran.out.lines().nth(1).expect("a row").split_whitespace().collect();
+    assert_eq!(row[row.len() - 2], "worker-1,worker-2", "the addresses: {}", ran.out);
+    assert!(ran.err.contains(&format!("without their names: {denied}")), "{}", ran.err);
+
     state(&double).failures = [None, Some(denied)].into();
     let ran = run(&double, &["-o", "json"], "shards").await;
     assert_eq!(ran.exit, 0, "{}{}", ran.out, ran.err);
