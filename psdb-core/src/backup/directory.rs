@@ -217,14 +217,45 @@ fn numbers(names: &[String]) -> impl Iterator<Item = u64> {
     names.iter().filter_map(number)
 }
 
-/// Whether a backup's directory can have a file of this name. Some file systems have a directory
-/// `lost+found`. The file managers of macOS and Windows add files to a directory that they show.
+/// Whether a backup's directory can have a file of this name.
 fn is_known(name: &str) -> bool {
     let is_ours = [".psdb", UNFINISHED].iter().any(|ending| name.ends_with(ending));
     let is_file = is_ours && (name.starts_with("backup-") || name.starts_with("documents-"));
-    let is_of_system = ["lost+found", ".DS_Store", "desktop.ini", "Thumbs.db"].contains(&name);
-    // macOS keeps the attributes of a file in `._NAME` if the file system has none.
-    is_file || name == LOCK || is_of_system || name.starts_with("._")
+    is_file || name == LOCK || is_of_system(name)
+}
+
+/// Whether a file system or a file manager adds this name to a directory by itself. Some file
+/// systems do not keep the letter case.
+fn is_of_system(name: &str) -> bool {
+    const NAMES: &[&str] = &[
+        // Linux.
+        "lost+found",
+        ".directory",
+        ".trash",
+        // macOS.
+        ".ds_store",
+        ".localized",
+        "icon\r",
+        ".apdisk",
+        ".appledouble",
+        ".documentrevisions-v100",
+        ".fseventsd",
+        ".spotlight-v100",
+        ".temporaryitems",
+        ".trashes",
+        ".volumeicon.icns",
+        // Windows.
+        "desktop.ini",
+        "thumbs.db",
+        "ehthumbs.db",
+        "$recycle.bin",
+        "system volume information",
+    ];
+    // macOS keeps the attributes of a file in `._NAME`. Linux has a `.Trash-UID` for each user.
+    const PREFIXES: &[&str] = &["._", ".trash-"];
+
+    let name = name.to_ascii_lowercase();
+    NAMES.contains(&name.as_str()) || PREFIXES.iter().any(|prefix| name.starts_with(prefix))
 }
 
 #[cfg(test)]
@@ -235,11 +266,21 @@ mod tests {
 
     #[test]
     fn files_of_the_system_are_known_and_files_of_users_are_not() {
-        for name in [".DS_Store", "._backup-000001.psdb", "desktop.ini", "Thumbs.db", "lost+found"]
-        {
-            assert!(is_known(name), "{name}");
+        for name in [
+            ".DS_Store",
+            "._backup-000001.psdb",
+            "desktop.ini",
+            "Thumbs.db",
+            "lost+found",
+            ".directory",
+            ".Trash-1000",
+            "$RECYCLE.BIN",
+        ] {
+            for name in [name.to_owned(), name.to_lowercase(), name.to_uppercase()] {
+                assert!(is_known(&name), "{name}");
+            }
         }
-        for name in ["letter.txt", ".profile", "g1.psdb"] {
+        for name in ["letter.txt", ".profile", "g1.psdb", "directory", "thumbs.db.txt"] {
             assert!(!is_known(name), "{name}");
         }
     }
