@@ -37,7 +37,7 @@ pub(crate) fn line(text: &str) -> Result<Option<Command>, Failure> {
         return Ok(None);
     }
     // A command can hold megabytes of JSON, so only one that may ask for help is split.
-    if ["--help", "-h"].iter().any(|flag| text.trim_ascii_end().ends_with(flag))
+    if ["--help", "-h"].iter().any(|flag| text.ends_with(flag))
         && let Some(help) = help_request(&text.split_ascii_whitespace().collect::<Vec<_>>())
     {
         return Ok(Some(help));
