@@ -37,6 +37,10 @@ impl Core {
         timeout: Duration,
     ) -> Answer<()> {
         validate_node_name(name)?;
+        // The form of an address depends on the network, but no node is reached at an empty one.
+        if address.as_str().trim().is_empty() {
+            return Err(refused(format!("master '{name}' needs an address; write HOST:PORT")));
+        }
         let node = NodeId::from_name(name);
         if metadata.is_retired_master(node) {
             return Err(refused(format!(
@@ -147,6 +151,7 @@ impl Core {
     /// Begins to move a shard's replica from one worker to another.
     pub(super) async fn move_shard(
         &self,
+        metadata: &Metadata,
         shard: ShardId,
         from: &str,
         to: &str,
@@ -154,6 +159,12 @@ impl Core {
     ) -> Answer<()> {
         let from_node = NodeId::from_name(from);
         let to_node = NodeId::from_name(to);
+        // The command has only the numbers of the workers, so its refusal could not name them.
+        for (name, node) in [(from, from_node), (to, to_node)] {
+            if metadata.worker(node).is_none() && metadata.map().shards.contains_key(&shard) {
+                return Err(Error::NodeNotFound { name: name.to_owned() }.into());
+            }
+        }
         if let Some(reason) = self.obstacle(shard, from_node, to_node) {
             let what = format!("moving a replica of shard {shard} from '{from}' to '{to}'");
             return Err(Error::NotReady { what, reason }.into());

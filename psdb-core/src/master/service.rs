@@ -92,7 +92,7 @@ impl Core {
                 Ok(MasterResponse::Done)
             }
             MasterRequest::MoveShard { shard, from, to } => {
-                self.move_shard(shard, &from, &to, timeout).await?;
+                self.move_shard(&metadata, shard, &from, &to, timeout).await?;
                 Ok(MasterResponse::Done)
             }
             MasterRequest::AddMaster { name, address } => {

@@ -93,6 +93,9 @@ async fn a_master_that_does_not_run_is_not_added() {
     let cluster = three_and_three(43).start().await.expect("starts");
     let client = cluster.client().with_timeout(Duration::from_secs(5));
 
+    let refused = client.add_master("ghost", "".into()).await.expect_err("it has no address");
+    assert!(refused.to_string().contains("needs an address"), "{refused}");
+
     let refused = client.add_master("ghost", "nowhere".into()).await.expect_err("does not run");
     assert!(refused.is_unavailable(), "{refused}");
 
