@@ -76,8 +76,8 @@ pub fn from_error_in(error: &Error, field: Option<&str>) -> Status {
         if error.is_retryable() {
             details.set_retry_info(Some(RETRY_AFTER));
         }
-        if let Some((usual, description)) = violation(error) {
-            details.add_bad_request_violation(field.unwrap_or(usual), cut(&description));
+        if let Some((field, description)) = violation_in(error, field) {
+            details.add_bad_request_violation(field, cut(&description));
         }
         Status::with_error_details(grpc_code(error.code()), cut(&text), details)
     })
@@ -240,6 +240,18 @@ fn numbers(error: &Error) -> HashMap<String, String> {
         _ => &[],
     };
     pairs.iter().map(|(name, value)| ((*name).to_owned(), value.clone())).collect()
+}
+
+/// As [`violation`], with the field that the server has found, if any.
+fn violation_in<'f>(error: &Error, field: Option<&'f str>) -> Option<(&'f str, String)> {
+    if let Some((usual, description)) = violation(error) {
+        return Some((field.unwrap_or(usual), description));
+    }
+    let field = field.filter(|_| error.code() == Code::InvalidArgument)?;
+    match error {
+        Error::InvalidRequest { reason } => Some((field, reason.clone())),
+        _ => Some((field, error.to_string())),
+    }
 }
 
 /// The part of the request that is wrong, and a description of the mistake.

@@ -23,7 +23,7 @@ use crate::protocol::{
 };
 use crate::raft::ScopedId;
 use crate::sorted::{Gather as _, SortedMap};
-use crate::types::{Error, Result, validate_database_name};
+use crate::types::{Error, Limits, Result, validate_database_name};
 
 /// The level of the masters' group from which on there can be users (`raft::level`).
 const LEVEL: u32 = 2;
@@ -33,8 +33,6 @@ const SILENCE: Duration = Duration::from_secs(6);
 const OBEY_TIMEOUT: Duration = Duration::from_secs(5);
 /// The longest hash of a password, in bytes. Those of argon2id have about 100.
 const LONGEST_HASH: usize = 512;
-/// The longest lifetime of a token.
-const MAX_LIFETIME: Duration = Duration::from_hours(24 * 3_650);
 
 /// What a node has said when it last asked.
 struct Follower {
@@ -201,7 +199,7 @@ fn checked(change: AccessChange) -> Result<AccessChange> {
         }
         AccessChange::CreateToken { name, lifetime, .. } => {
             check("token", name)?;
-            if lifetime.is_zero() || *lifetime > MAX_LIFETIME {
+            if lifetime.is_zero() || *lifetime > Limits::TOKEN_LIFETIME_MAX {
                 return Err(Error::InvalidRequest {
                     reason: "a token is valid for at least 1 ms and at most 10 years".into(),
                 });

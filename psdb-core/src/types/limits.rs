@@ -49,6 +49,8 @@ impl Limits {
     pub const TOKENS: usize = 1_000;
     /// The largest number of tokens of one user.
     pub const USER_TOKENS: usize = 100;
+    /// The longest lifetime of a token: 10 years.
+    pub const TOKEN_LIFETIME_MAX: Duration = Duration::from_hours(24 * 3_650);
     /// The largest number of claims that wait for all locks together.
     pub const LOCK_CLAIMS: usize = 10_000;
 }

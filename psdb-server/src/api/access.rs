@@ -8,6 +8,7 @@ use psdb::proto::v1::access_service_server::AccessService;
 use psdb::protocol::{AccessChange, Need, Right};
 use tonic::{Request, Response, Status};
 
+use super::fields::{failed_access, failed_in};
 use super::{Api, failed, idempotency};
 use crate::tls::Caller;
 
@@ -18,15 +19,14 @@ impl Api {
     async fn change<T>(
         &self,
         request: &Request<T>,
-        change: psdb::Result<AccessChange>,
+        change: AccessChange,
         name: Option<&v1::RequestId>,
     ) -> Result<(), Status> {
-        let change = change.map_err(failed)?;
         self.access.describe(request.extensions(), change.need(), format!("{change:?}")).await;
         let client = self.client(request, change.need()).await?;
         self.access.check_change(&self.permit(request).bearer, &change).await.map_err(failed)?;
         let client = idempotency::with_key(client, name).map_err(failed)?;
-        client.change_access(change).await.map_err(failed)
+        client.change_access(change.clone()).await.map_err(|error| failed_access(&error, &change))
     }
 }
 
@@ -52,13 +52,13 @@ impl AccessService for Api {
         self.access.describe(request.extensions(), Need::Cluster, action).await;
         // The hash costs time, so it is made only for those who may use it.
         self.client(&request, Need::Cluster).await?;
-        let rights = rights.iter().map(|right| Right::parse(right)).collect::<psdb::Result<_>>();
-        let change = match (rights, self.access.hash(password).await) {
-            (Ok(rights), Ok(password)) => {
-                Ok(AccessChange::CreateUser { name: name.clone(), password, rights })
-            }
-            (Err(error), _) | (_, Err(error)) => Err(error),
+        let parse = |(position, right): (usize, &String)| {
+            Right::parse(right).map_err(|error| failed_in(&error, &format!("rights[{position}]")))
         };
+        let rights = rights.iter().enumerate().map(parse).collect::<Result<_, Status>>()?;
+        let password = self.access.hash(password).await;
+        let password = password.map_err(|error| failed_in(&error, "password"))?;
+        let change = AccessChange::CreateUser { name: name.clone(), password, rights };
         self.change(&request, change, request_id.as_ref()).await?;
         Ok(Response::new(v1::CreateUserResponse {}))
     }
@@ -95,8 +95,8 @@ impl AccessService for Api {
         self.client(&request, Need::Own(name)).await?;
         self.access.check_new_secret(&self.permit(&request).bearer).await.map_err(failed)?;
         let password = self.access.hash(password).await;
-        let change =
-            password.map(|password| AccessChange::SetPassword { name: name.clone(), password });
+        let password = password.map_err(|error| failed_in(&error, "password"))?;
+        let change = AccessChange::SetPassword { name: name.clone(), password };
         self.change(&request, change, request_id.as_ref()).await?;
         Ok(Response::new(v1::SetPasswordResponse {}))
     }
@@ -106,8 +106,8 @@ impl AccessService for Api {
         request: Request<v1::GrantRightRequest>,
     ) -> Answer<v1::GrantRightResponse> {
         let v1::GrantRightRequest { name, right, request_id } = request.get_ref();
-        let right = Right::parse(right);
-        let change = right.map(|right| AccessChange::Grant { name: name.clone(), right });
+        let right = Right::parse(right).map_err(|error| failed_in(&error, "right"))?;
+        let change = AccessChange::Grant { name: name.clone(), right };
         self.change(&request, change, request_id.as_ref()).await?;
         Ok(Response::new(v1::GrantRightResponse {}))
     }
@@ -117,8 +117,8 @@ impl AccessService for Api {
         request: Request<v1::RevokeRightRequest>,
     ) -> Answer<v1::RevokeRightResponse> {
         let v1::RevokeRightRequest { name, right, request_id } = request.get_ref();
-        let right = Right::parse(right);
-        let change = right.map(|right| AccessChange::Revoke { name: name.clone(), right });
+        let right = Right::parse(right).map_err(|error| failed_in(&error, "right"))?;
+        let change = AccessChange::Revoke { name: name.clone(), right };
         self.change(&request, change, request_id.as_ref()).await?;
         Ok(Response::new(v1::RevokeRightResponse {}))
     }
@@ -129,7 +129,7 @@ impl AccessService for Api {
     ) -> Answer<v1::DeleteUserResponse> {
         let v1::DeleteUserRequest { name, request_id } = request.get_ref();
         let change = AccessChange::DeleteUser { name: name.clone() };
-        self.change(&request, Ok(change), request_id.as_ref()).await?;
+        self.change(&request, change, request_id.as_ref()).await?;
         Ok(Response::new(v1::DeleteUserResponse {}))
     }
 
@@ -142,7 +142,7 @@ impl AccessService for Api {
         let lifetime = Duration::from_secs(lifetime_seconds);
         let hash = token.hash;
         let change = AccessChange::CreateToken { user, name, hash, lifetime };
-        self.change(&request, Ok(change), None).await?;
+        self.change(&request, change, None).await?;
         Ok(Response::new(v1::CreateTokenResponse { token: token.text.0 }))
     }
 
@@ -152,7 +152,7 @@ impl AccessService for Api {
     ) -> Answer<v1::RevokeTokenResponse> {
         let v1::RevokeTokenRequest { user, name, request_id } = request.get_ref();
         let change = AccessChange::RevokeToken { user: user.clone(), name: name.clone() };
-        self.change(&request, Ok(change), request_id.as_ref()).await?;
+        self.change(&request, change, request_id.as_ref()).await?;
         Ok(Response::new(v1::RevokeTokenResponse {}))
     }
 
@@ -162,7 +162,7 @@ impl AccessService for Api {
     ) -> Answer<v1::RequireUsersResponse> {
         let v1::RequireUsersRequest { required, request_id } = request.get_ref();
         let change = AccessChange::Require(*required);
-        self.change(&request, Ok(change), request_id.as_ref()).await?;
+        self.change(&request, change, request_id.as_ref()).await?;
         Ok(Response::new(v1::RequireUsersResponse {}))
     }
 }

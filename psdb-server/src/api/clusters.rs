@@ -3,15 +3,17 @@
 //! A change such as a move continues after the answer. The lists show its progress.
 
 use std::collections::BTreeMap;
+use std::num::NonZeroU16;
 
 use psdb::proto::v1;
 use psdb::proto::v1::cluster_service_server::ClusterService;
 use psdb::protocol::{MasterInfo, Need, WorkerInfo};
 use psdb::transport::VERSION;
-use psdb::wire::cluster;
-use psdb::{Address, ShardId};
+use psdb::wire::{cluster, status};
+use psdb::{Address, Client, Error, ShardId};
 use tonic::{Request, Response, Status};
 
+use super::fields::failed_in;
 use super::{Api, failed};
 
 type Answer<T> = Result<Response<T>, Status>;
@@ -73,8 +75,10 @@ impl ClusterService for Api {
     ) -> Answer<v1::AddMasterResponse> {
         let client = self.client(&request, Need::Cluster).await?;
         let request = request.into_inner();
-        let address = Address::from(request.address);
-        client.add_master(&request.name, address).await.map_err(failed)?;
+        let address =
+            node_address(request.address).map_err(|error| failed_in(&error, "address"))?;
+        let added = client.add_master(&request.name, address).await;
+        added.map_err(|error| failed_in(&error, "name"))?;
         Ok(Response::new(v1::AddMasterResponse {}))
     }
 
@@ -83,7 +87,8 @@ impl ClusterService for Api {
         request: Request<v1::RemoveMasterRequest>,
     ) -> Answer<v1::RemoveMasterResponse> {
         let client = self.client(&request, Need::Cluster).await?;
-        client.remove_master(&request.into_inner().name).await.map_err(failed)?;
+        let removed = client.remove_master(&request.into_inner().name).await;
+        removed.map_err(|error| failed_in(&error, "name"))?;
         Ok(Response::new(v1::RemoveMasterResponse {}))
     }
 
@@ -113,9 +118,40 @@ impl ClusterService for Api {
         let client = self.client(&request, Need::Cluster).await?;
         let request = request.into_inner();
         let shard = ShardId(request.shard);
-        client.move_shard(shard, &request.from, &request.to).await.map_err(failed)?;
-        Ok(Response::new(v1::MoveShardResponse {}))
+        match client.move_shard(shard, &request.from, &request.to).await {
+            Ok(()) => Ok(Response::new(v1::MoveShardResponse {})),
+            Err(error @ Error::InvalidRequest { .. }) => {
+                Err(status::from_error_in(&error, wrong_in_move(&client, &request).await))
+            }
+            Err(error) => Err(failed(error)),
+        }
     }
+}
+
+/// Checks the form of an address. The masters would try to reach a wrong one until the deadline.
+fn node_address(text: String) -> psdb::Result<Address> {
+    let is_host = |host: &str| !host.is_empty() && !host.contains([' ', '/']);
+    match text.rsplit_once(':') {
+        Some((host, port)) if is_host(host) && port.parse::<NonZeroU16>().is_ok() => {
+            Ok(Address::from(text))
+        }
+        _ => {
+            let reason = format!("'{text}' is not the address of a node; write HOST:PORT");
+            Err(Error::InvalidRequest { reason })
+        }
+    }
+}
+
+/// The field for which a move was refused, if the present placement of the shard shows it.
+async fn wrong_in_move(client: &Client, request: &v1::MoveShardRequest) -> Option<&'static str> {
+    let (shards, workers) = tokio::try_join!(client.shards(), client.workers()).ok()?;
+    let shard = shards.iter().find(|shard| shard.shard.0 == request.shard);
+    let Some(shard) = shard.filter(|shard| shard.moving.is_none()) else { return Some("shard") };
+
+    let has_replica = |name: &str| {
+        workers.iter().any(|worker| worker.name == name && shard.replicas.contains(&worker.address))
+    };
+    if has_replica(&request.from) { has_replica(&request.to).then_some("to") } else { Some("from") }
 }
 
 fn encode_masters(masters: &[MasterInfo], releases: &Releases) -> Vec<v1::Master> {

@@ -32,7 +32,7 @@ impl DatabaseService for Api {
         if request.deny_full_scan {
             creation = creation.deny_full_scan();
         }
-        creation.await.map_err(|error| fields::failed_database(&error, &request.indexes))?;
+        creation.await.map_err(|error| fields::failed_database(&error, &request))?;
 
         let info = client.get_database(&request.name).await.map_err(failed)?;
         let database = Some(database::from_info(&info, psdb::protocol::ShardStats::default()));

@@ -1,16 +1,19 @@
 //! Finds the field of a request that an error is about, for the detail `BadRequest`.
 //!
-//! The errors of the core say what is wrong, but not in which of several lambdas. So after such an
-//! error each lambda is checked alone, and the first one with the same error is named. A request
-//! that succeeds pays only for a copy of its lambdas.
+//! The errors of the core say what is wrong, but not in which field. So after such an error each
+//! lambda, parameter and index is checked alone, and the first one with the same error is named. A
+//! request that succeeds pays only for a copy of its lambdas and a look at its options.
+//!
+//! Where a service checks one field by itself, it names the field with [`failed_in`].
 
 use psdb::proto::v1;
-use psdb::protocol::IndexDefinition;
-use psdb::query::Program;
+use psdb::protocol::{AccessChange, IndexDefinition};
+use psdb::query::{Program, lambda};
 use psdb::wire::status;
-use psdb::{Error, Limits};
+use psdb::{Code, Error, FieldPath, Limits};
 use tonic::Status;
 
+use super::groups;
 use super::parameters::{self, Texts};
 
 /// The fields that may be wrong in a request for documents.
@@ -25,6 +28,8 @@ pub(super) struct Fields {
     patch: Option<&'static str>,
     /// Whether the id of the document is a part of `document`.
     has_id_in_document: bool,
+    /// The first option that is wrong by itself, in the order in which the service checks them.
+    wrong_option: Option<String>,
 }
 
 impl Fields {
@@ -34,6 +39,7 @@ impl Fields {
 
     pub(super) fn of_query(request: &v1::QueryDocumentsRequest) -> Fields {
         Fields::with_parameters(&request.parameters)
+            .option("page_size", request.page_size == 0 && !request.page_token.is_empty())
             .lambda("filter", request.filter.as_deref())
             .order(request.order.as_ref())
             .lambda("select", request.select.as_deref())
@@ -45,11 +51,14 @@ impl Fields {
     }
 
     pub(super) fn of_group(request: &v1::GroupDocumentsRequest) -> Fields {
-        let aggregate = request.aggregate.as_ref().and_then(|found| found.lambda.as_deref());
+        let aggregate = request.aggregate.clone().unwrap_or_default();
+        let function = v1::AggregateFunction::try_from(aggregate.function);
         Fields::with_parameters(&request.parameters)
+            .option("aggregate.function", function.is_err())
+            .option("aggregate.lambda", groups::aggregate(aggregate.clone()).is_err())
             .lambda("filter", request.filter.as_deref())
             .lambda("key", Some(&request.key))
-            .lambda("aggregate.lambda", aggregate)
+            .lambda("aggregate.lambda", aggregate.lambda.as_deref())
     }
 
     pub(super) fn of_distinct(request: &v1::ListDistinctValuesRequest) -> Fields {
@@ -59,20 +68,25 @@ impl Fields {
     }
 
     pub(super) fn of_update(request: &v1::UpdateDocumentRequest) -> Fields {
-        Fields::with_parameters(&request.parameters).patch(&request.patch_lambda)
+        Fields::with_parameters(&request.parameters)
+            .patch(&request.patch, &request.patch_lambda)
+            .returned(request.returned)
+            .unset(&request.unset)
     }
 
     pub(super) fn of_update_many(request: &v1::UpdateDocumentsRequest) -> Fields {
         Fields::with_parameters(&request.parameters)
             .lambda("filter", Some(&request.filter))
-            .patch(&request.patch_lambda)
+            .patch(&request.patch, &request.patch_lambda)
     }
 
     pub(super) fn of_find_and_update(request: &v1::FindAndUpdateDocumentRequest) -> Fields {
         Fields::with_parameters(&request.parameters)
             .lambda("filter", request.filter.as_deref())
             .order(request.order.as_ref())
-            .patch(&request.patch_lambda)
+            .patch(&request.patch, &request.patch_lambda)
+            .returned(request.returned)
+            .unset(&request.unset)
     }
 
     pub(super) fn of_find_and_delete(request: &v1::FindAndDeleteDocumentRequest) -> Fields {
@@ -87,8 +101,26 @@ impl Fields {
         status::from_error_in(error, field.as_deref())
     }
 
-    fn with_parameters(parameters: &Texts) -> Fields {
+    pub(super) fn with_parameters(parameters: &Texts) -> Fields {
         Fields { parameters: parameters.clone(), ..Fields::default() }
+    }
+
+    pub(super) fn returned(self, returned: i32) -> Fields {
+        self.option("returned", v1::ReturnedDocument::try_from(returned).is_err())
+    }
+
+    fn option(mut self, field: &str, is_wrong: bool) -> Fields {
+        if is_wrong {
+            self.wrong_option.get_or_insert_with(|| field.to_owned());
+        }
+        self
+    }
+
+    fn unset(self, paths: &[String]) -> Fields {
+        match paths.iter().position(|path| FieldPath::parse(path).is_err()) {
+            Some(position) => self.option(&format!("unset[{position}]"), true),
+            None => self,
+        }
     }
 
     fn lambda(mut self, field: &'static str, text: Option<&str>) -> Fields {
@@ -100,18 +132,22 @@ impl Fields {
         self.lambda("order.key", order.map(|order| order.key.as_str()))
     }
 
-    fn patch(self, lambda: &str) -> Fields {
+    fn patch(self, json: &[u8], lambda: &str) -> Fields {
         if lambda.is_empty() {
             return Fields { patch: Some("patch"), ..self };
         }
-        Fields { patch: Some("patch_lambda"), ..self }.lambda("patch_lambda", Some(lambda))
+        Fields { patch: Some("patch_lambda"), ..self }
+            .option("patch", !json.is_empty())
+            .lambda("patch_lambda", Some(lambda))
     }
 
     /// The field that is wrong; `None` if it is the usual one for this error.
-    fn wrong(&self, error: &Error) -> Option<&'static str> {
+    pub(super) fn wrong(&self, error: &Error) -> Option<&str> {
         match error {
             Error::Unsettled { cause } => self.wrong(cause),
             Error::InvalidQuery { .. } => self.wrong_lambda(error),
+            Error::InvalidRequest { .. } if self.is_about_parameters(error) => Some("parameters"),
+            Error::InvalidRequest { .. } => self.wrong_option.as_deref(),
             Error::InvalidDocument { .. } | Error::ReservedField { .. } => self.patch,
             Error::InvalidName { kind, .. } => match kind.as_str() {
                 "database name" => Some("database"),
@@ -121,6 +157,13 @@ impl Fields {
             },
             _ => None,
         }
+    }
+
+    /// Whether the error says that a parameter cannot be read, or that no lambda uses it.
+    fn is_about_parameters(&self, error: &Error) -> bool {
+        let unused = |name: &str| lambda("lambda d: 0").bind(name, &0).to_text().err();
+        parameters::read(&self.parameters).err().as_ref() == Some(error)
+            || self.parameters.keys().any(|name| unused(name).as_ref() == Some(error))
     }
 
     fn wrong_lambda(&self, error: &Error) -> Option<&'static str> {
@@ -139,34 +182,79 @@ pub(super) fn failed(error: Error) -> Status {
     Fields::default().status(&error)
 }
 
+/// Turns an error into a status that names `field`, if the error is a mistake in the request.
+pub(super) fn failed_in(error: &Error, field: &str) -> Status {
+    status::from_error_in(error, Some(field))
+}
+
 /// Turns an error of `CreateDatabase` into a status.
-pub(super) fn failed_database(error: &Error, indexes: &[v1::IndexFields]) -> Status {
-    let field = indexes.iter().take(Limits::INDEXES).enumerate().find_map(|(number, index)| {
-        let position = wrong_index_field(error, &index.fields)?;
-        Some(format!("indexes[{number}].fields[{position}]"))
-    });
-    status::from_error_in(error, field.as_deref())
+pub(super) fn failed_database(error: &Error, request: &v1::CreateDatabaseRequest) -> Status {
+    status::from_error_in(error, wrong_in_database(error, request).as_deref())
 }
 
 /// Turns an error of `CreateIndex` into a status.
 pub(super) fn failed_index(error: &Error, fields: &[String]) -> Status {
-    match wrong_index_field(error, fields) {
-        Some(position) => status::from_error_in(error, Some(&format!("index.fields[{position}]"))),
+    match wrong_in_index(error, Some("index"), fields) {
+        Some(field) => failed_in(error, &format!("index.{field}")),
         None => Fields::default().status(error),
     }
 }
 
-/// The position of the field of an index that has this error.
-fn wrong_index_field(error: &Error, fields: &[String]) -> Option<usize> {
-    // With these errors the core has accepted the number of fields, which bounds the work here.
-    let is_about_a_field = match error {
-        Error::InvalidQuery { .. } => true,
-        Error::InvalidName { kind, .. } => kind == "index field",
-        _ => false,
+/// Turns an error of a change of users into a status.
+pub(super) fn failed_access(error: &Error, change: &AccessChange) -> Status {
+    let field = match (error, change) {
+        (Error::InvalidRequest { .. }, AccessChange::Revoke { .. }) => Some("right"),
+        (Error::InvalidRequest { .. }, AccessChange::CreateToken { lifetime, .. })
+            if lifetime.is_zero() || *lifetime > Limits::TOKEN_LIFETIME_MAX =>
+        {
+            Some("lifetime_seconds")
+        }
+        _ => None,
     };
-    if !is_about_a_field {
+    status::from_error_in(error, field)
+}
+
+/// The field of `CreateDatabase` that has this error.
+fn wrong_in_database(error: &Error, request: &v1::CreateDatabaseRequest) -> Option<String> {
+    let is_refused = matches!(error, Error::InvalidRequest { .. });
+    if request.indexes.len() > Limits::INDEXES {
+        return is_refused.then(|| "indexes".to_owned());
+    }
+    let in_index = request.indexes.iter().enumerate().find_map(|(number, index)| {
+        let field = wrong_in_index(error, None, &index.fields)?;
+        Some(format!("indexes[{number}].{field}"))
+    });
+    if in_index.is_some() || !is_refused {
+        return in_index;
+    }
+
+    // Each index is valid by itself, so two have the same name, or the number of shards is wrong.
+    let mut names = Vec::new();
+    for (number, index) in request.indexes.iter().enumerate() {
+        let name = IndexDefinition::new(None, &index.fields).ok()?.name;
+        if names.contains(&name) {
+            return Some(format!("indexes[{number}]"));
+        }
+        names.push(name);
+    }
+    request.shards.map(|_| "shards".to_owned())
+}
+
+/// The part of an index that has this error: one of its fields, or their list.
+fn wrong_in_index(error: &Error, name: Option<&str>, fields: &[String]) -> Option<String> {
+    if error.code() != Code::InvalidArgument {
         return None;
     }
-    let mistake = |field: &String| IndexDefinition::new(Some("index"), [field]).err();
-    fields.iter().position(|field| mistake(field).as_ref() == Some(error))
+    let has_error =
+        |name, fields: &[String]| IndexDefinition::new(name, fields).err().as_ref() == Some(error);
+    if !has_error(name, fields) {
+        return None;
+    }
+
+    // The limit bounds the work for a list that is too long.
+    let mut alone = fields.chunks(1).take(Limits::INDEX_FIELDS);
+    Some(match alone.position(|field| has_error(Some("index"), field)) {
+        Some(position) => format!("fields[{position}]"),
+        None => "fields".to_owned(),
+    })
 }

@@ -70,7 +70,7 @@ fn with_options(groups: GroupBy, filter: Option<String>, strict: bool) -> GroupB
 }
 
 /// Converts the aggregate of a request, and checks whether it has the right arguments.
-fn aggregate(requested: v1::Aggregate) -> psdb::Result<Aggregate> {
+pub(super) fn aggregate(requested: v1::Aggregate) -> psdb::Result<Aggregate> {
     use v1::AggregateFunction as Function;
     let refuse = |reason: String| Err(Error::InvalidRequest { reason });
 

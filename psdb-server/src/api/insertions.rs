@@ -16,11 +16,13 @@ use psdb::client::Inserted;
 use psdb::codec::EncodedDocument;
 use psdb::proto::v1;
 use psdb::wire::document::{self, FITTING_RESULTS};
+use psdb::wire::status::from_error_in;
 use psdb::{Client, DocumentId, Error, Limits, Outcome, Result};
 use tonic::{Code, Status, Streaming};
 
+use super::fields::Fields;
+use super::idempotency;
 use super::permit::Permit;
-use super::{failed, idempotency};
 
 /// The largest number of results in one answer of an import. They take less than 4 MiB, even if all
 /// of them are errors.
@@ -117,20 +119,27 @@ impl Insertions {
             // The message is over the size limit, and was not read.
             Err(status) if status.code() == Code::OutOfRange => {
                 let reason = status.message().to_owned();
-                return Err(self.cut_short(Error::InvalidRequest { reason }));
+                return Err(self.cut_short(Error::InvalidRequest { reason }, Some("documents")));
             }
             Err(status) => return Err(status),
         };
 
-        let written = match check(&mut self.database, &request, room) {
-            // The right may be taken away while the stream lasts.
-            Ok(()) => match self.permit.check_stream_into(&self.database).await {
-                Ok(()) => message(&self.client, &self.database, &request).await,
-                Err(refusal) => Err(refusal),
-            },
-            Err(error) => Err(error),
+        if let Err(error) = check(&mut self.database, &request, room) {
+            let is_other = !request.database.is_empty() && request.database != self.database;
+            let field = if is_other { "database" } else { "documents" };
+            return Err(self.cut_short(error, Some(field)));
+        }
+
+        // The right may be taken away while the stream lasts.
+        let written = match self.permit.check_stream_into(&self.database).await {
+            Ok(()) => message(&self.client, &self.database, &request).await,
+            Err(refusal) => Err(refusal),
         };
-        let written = written.map_err(|error| self.cut_short(error))?;
+        let written = written.map_err(|error| {
+            let fields = Fields::default();
+            let field = fields.wrong(&error);
+            self.cut_short(error, field)
+        })?;
 
         for result in &written {
             match result {
@@ -142,12 +151,12 @@ impl Insertions {
     }
 
     /// The error when the rest of the stream is not written. The documents before it stay.
-    fn cut_short(&self, cause: Error) -> Status {
+    fn cut_short(&self, cause: Error, field: Option<&str>) -> Status {
         let changed = self.inserted;
         if changed == 0 && !self.has_unknown {
-            return failed(cause);
+            return from_error_in(&cause, field);
         }
-        failed(Error::PartlyDone { changed, cause: Box::new(cause) })
+        from_error_in(&Error::PartlyDone { changed, cause: Box::new(cause) }, field)
     }
 }
 

@@ -10,9 +10,10 @@ use psdb::proto::v1;
 use psdb::proto::v1::lock_service_server::LockService;
 use psdb::protocol::{Need, need_of_lock};
 use psdb::wire::lock;
-use psdb::{Address, Error};
+use psdb::{Address, Error, validate_lock_ttl, validate_lock_wait};
 use tonic::{Request, Response, Status};
 
+use super::fields::failed_in;
 use super::{Api, failed, idempotency};
 use crate::guard::time_left;
 use crate::signals::stopped;
@@ -30,13 +31,15 @@ impl LockService for Api {
         let request = request.into_inner();
         let client = idempotency::with_key(client, request.request_id.as_ref()).map_err(failed)?;
 
-        let mut claim = with_ttl(client.lock(&request.name), request.ttl_millis);
+        let mut claim = with_ttl(client.lock(&request.name), request.ttl_millis)?;
         if !request.holder.is_empty() {
             claim = claim.holder(request.holder);
         }
+        let wait = Duration::from_millis(request.wait_millis);
+        validate_lock_wait(wait).map_err(|error| failed_in(&error, "wait_millis"))?;
         // The claim must end before the caller's deadline. Otherwise the lock could be granted to a
         // caller that has gone.
-        let claim = claim.wait(Duration::from_millis(request.wait_millis).min(left));
+        let claim = claim.wait(wait.min(left));
 
         let guard = tokio::select! {
             biased;
@@ -58,7 +61,7 @@ impl LockService for Api {
         let client = self.client(&request, need_of_lock(&request.get_ref().name)).await?;
         let request = request.into_inner();
         let client = idempotency::with_key(client, request.request_id.as_ref()).map_err(failed)?;
-        let held = with_ttl(client.lock(&request.name), request.ttl_millis);
+        let held = with_ttl(client.lock(&request.name), request.ttl_millis)?;
         let lease = held.renew(request.token).await.map_err(failed)?;
         let lock = lock::granted(&request.name, lease.token, lease.expires_at);
         Ok(Response::new(v1::RenewLockResponse { lock: Some(lock) }))
@@ -92,9 +95,11 @@ impl LockService for Api {
 }
 
 /// Sets the duration of the lease; 0 keeps the default.
-fn with_ttl(lock: Lock, millis: u64) -> Lock {
-    match millis {
-        0 => lock,
-        millis => lock.ttl(Duration::from_millis(millis)),
+fn with_ttl(lock: Lock, millis: u64) -> Result<Lock, Status> {
+    if millis == 0 {
+        return Ok(lock);
     }
+    let ttl = Duration::from_millis(millis);
+    validate_lock_ttl(ttl).map_err(|error| failed_in(&error, "ttl_millis"))?;
+    Ok(lock.ttl(ttl))
 }

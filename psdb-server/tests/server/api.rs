@@ -6,6 +6,7 @@ use std::time::Duration;
 use psdb::proto::internal;
 use psdb::proto::internal::transport_service_client::TransportServiceClient;
 use psdb::proto::v1;
+use psdb::proto::v1::access_service_client::AccessServiceClient;
 use psdb::proto::v1::cluster_service_client::ClusterServiceClient;
 use psdb::proto::v1::database_service_client::DatabaseServiceClient;
 use psdb::proto::v1::document_service_client::DocumentServiceClient;
@@ -266,6 +267,152 @@ async fn wrong_patches_names_and_indexes_are_refused_with_their_own_field() {
             ..Default::default()
         };
         assert_eq!(wrong_field(api.create_database(database).await), "indexes[1].fields[1]");
+    }
+}
+
+/// A wrong option of any service is refused at once, with its own field.
+#[tokio::test]
+async fn wrong_options_are_refused_with_their_own_field() {
+    let cluster = small_cluster().await;
+    let channel = channel(&cluster.clients["w1"]).await;
+    wrong_options_of_documents(DocumentServiceClient::new(channel.clone())).await;
+    wrong_options_of_databases(DatabaseServiceClient::new(channel.clone())).await;
+    wrong_options_of_locks(LockServiceClient::new(channel.clone())).await;
+    wrong_options_of_members(ClusterServiceClient::new(channel.clone())).await;
+    wrong_options_of_users(AccessServiceClient::new(channel)).await;
+}
+
+async fn wrong_options_of_documents(mut api: DocumentServiceClient<Channel>) {
+    type Update = v1::UpdateDocumentRequest;
+    api.insert_document(insert(r#"{"_id":"a"}"#, None)).await.expect("it is inserted");
+    let update = || Update {
+        database: "notes".into(),
+        id: "a".into(),
+        patch_lambda: "lambda d: {'n': 1}".into(),
+        ..Default::default()
+    };
+    let parameter = |json: &'static str| [("least".to_owned(), json.into())].into();
+    for (update, field) in [
+        (Update { patch: "{}".into(), ..update() }, "patch"),
+        (Update { returned: 9, ..update() }, "returned"),
+        (Update { unset: vec!["n".into(), "\"open".into()], ..update() }, "unset[1]"),
+        (Update { parameters: parameter("no json"), returned: 9, ..update() }, "parameters"),
+        // No lambda uses this one.
+        (Update { parameters: parameter("1"), ..update() }, "parameters"),
+    ] {
+        assert_eq!(wrong_field(api.update_document(update).await), field);
+    }
+
+    let query = v1::QueryDocumentsRequest {
+        database: "notes".into(),
+        page_token: "next".into(),
+        ..Default::default()
+    };
+    assert_eq!(wrong_field(api.query_documents(query).await), "page_size");
+
+    let sum = v1::AggregateFunction::Sum.into();
+    for (function, field) in [(99, "aggregate.function"), (sum, "aggregate.lambda")] {
+        let group = v1::GroupDocumentsRequest {
+            database: "notes".into(),
+            key: "lambda d: 1".into(),
+            aggregate: Some(v1::Aggregate { function, lambda: None }),
+            ..Default::default()
+        };
+        assert_eq!(wrong_field(api.group_documents(group).await), field);
+    }
+
+    let message = |database: &str| v1::InsertDocumentsRequest {
+        database: database.into(),
+        documents: vec!["{}".into()],
+        ..Default::default()
+    };
+    for messages in [vec![message("a b")], vec![message("notes"), message("others")]] {
+        let answer = api.insert_documents(futures_util::stream::iter(messages)).await;
+        assert_eq!(wrong_field(answer), "database");
+    }
+}
+
+async fn wrong_options_of_databases(mut api: DatabaseServiceClient<Channel>) {
+    let index = |fields: &[&str]| v1::IndexFields {
+        fields: fields.iter().map(ToString::to_string).collect(),
+    };
+    for (shards, indexes, field) in [
+        (0, vec![index(&["n"])], "shards"),
+        (3, vec![], "shards"),
+        (1, vec![index(&["n"]); Limits::INDEXES + 1], "indexes"),
+        (1, vec![index(&["n"]), index(&[])], "indexes[1].fields"),
+        (1, vec![index(&["n"]), index(&["n"])], "indexes[1]"),
+    ] {
+        let database = v1::CreateDatabaseRequest {
+            name: "more".into(),
+            shards: Some(shards),
+            indexes,
+            ..Default::default()
+        };
+        assert_eq!(wrong_field(api.create_database(database).await), field);
+    }
+    for index in [None, Some(index(&["n", "n"]))] {
+        let index =
+            v1::CreateIndexRequest { database: "notes".into(), index, ..Default::default() };
+        assert_eq!(wrong_field(api.create_index(index).await), "index.fields");
+    }
+}
+
+async fn wrong_options_of_locks(mut api: LockServiceClient<Channel>) {
+    let day_millis = 86_400_000;
+    for (ttl_millis, wait_millis, field) in [
+        (99, 0, "ttl_millis"),
+        (day_millis + 1, 0, "ttl_millis"),
+        (0, day_millis + 1, "wait_millis"),
+    ] {
+        let name = "jobs".into();
+        let claim = v1::AcquireLockRequest { name, ttl_millis, wait_millis, ..Default::default() };
+        // A deadline shortens the wait, which must not hide the mistake.
+        let mut claim = Request::new(claim);
+        claim.set_timeout(Duration::from_mins(1));
+        assert_eq!(wrong_field(api.acquire_lock(claim).await), field);
+    }
+    let renew = v1::RenewLockRequest { name: "jobs".into(), ttl_millis: 1, ..Default::default() };
+    assert_eq!(wrong_field(api.renew_lock(renew).await), "ttl_millis");
+}
+
+async fn wrong_options_of_members(mut api: ClusterServiceClient<Channel>) {
+    for address in ["", "127.0.0.1", "127.0.0.1:port", ":1"] {
+        let add = v1::AddMasterRequest { name: "m2".into(), address: address.into() };
+        assert_eq!(wrong_field(api.add_master(add).await), "address");
+    }
+    let last = v1::RemoveMasterRequest { name: "m1".into() };
+    assert_eq!(wrong_field(api.remove_master(last).await), "name");
+
+    for (shard, field) in [(99, "shard"), (0, "to")] {
+        let request = v1::MoveShardRequest { shard, from: "w1".into(), to: "w1".into() };
+        assert_eq!(wrong_field(api.move_shard(request).await), field);
+    }
+    for (from, to) in [("w9", "w1"), ("w1", "w9")] {
+        let request = v1::MoveShardRequest { shard: 0, from: from.into(), to: to.into() };
+        let status = refused(api.move_shard(request).await);
+        assert_eq!((status.code(), status.message()), (Code::NotFound, "node 'w9' does not exist"));
+    }
+}
+
+async fn wrong_options_of_users(mut api: AccessServiceClient<Channel>) {
+    for (right, field) in [("owner", "rights[1]"), ("read:a b", "rights[1]"), ("write", "password")]
+    {
+        let user = v1::CreateUserRequest {
+            name: "ada".into(),
+            password: "short".into(),
+            rights: vec!["read".into(), right.into()],
+            request_id: None,
+        };
+        assert_eq!(wrong_field(api.create_user(user).await), field);
+    }
+    let grant =
+        v1::GrantRightRequest { name: "ada".into(), right: "owner".into(), request_id: None };
+    assert_eq!(wrong_field(api.grant_right(grant).await), "right");
+    for lifetime_seconds in [0, u64::MAX] {
+        let token =
+            v1::CreateTokenRequest { user: "ada".into(), name: "t".into(), lifetime_seconds };
+        assert_eq!(wrong_field(api.create_token(token).await), "lifetime_seconds");
     }
 }
 
