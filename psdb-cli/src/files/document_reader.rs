@@ -66,7 +66,10 @@ impl Records {
 /// The error of a document that is too large to be read.
 pub(crate) fn too_large() -> Error {
     let limit = Limits::DEFAULT.document_bytes;
-    invalid(format!("it is larger than the limit of {limit} bytes"))
+    let text = Limits::TEXT_BYTES;
+    invalid(format!(
+        "it is larger than the limit of {limit} bytes as JSON without spaces, or {text} with them"
+    ))
 }
 
 pub(crate) fn invalid(reason: impl Into<String>) -> Error {

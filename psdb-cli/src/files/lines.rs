@@ -8,8 +8,8 @@ use std::io::{self, BufRead};
 
 use psdb::Limits;
 
-/// The longest line, in bytes: the largest document and room for the command before it.
-pub(crate) const MAX_LINE_BYTES: usize = Limits::DEFAULT.document_bytes + (64 << 10);
+/// The longest line, in bytes: the longest text of a document, and room for the command before it.
+pub(crate) const MAX_LINE_BYTES: usize = Limits::TEXT_BYTES + (64 << 10);
 
 /// One line without the characters that end it.
 #[derive(Debug, PartialEq, Eq)]

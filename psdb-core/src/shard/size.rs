@@ -1,29 +1,54 @@
-//! The size of a document, as the limit for documents counts it.
+//! The limits for a document, as a shard checks them.
 //!
-//! Users know the limit (16 MiB) as one for a document's JSON text. But a shard has only the
-//! encoded form, and after an update there is a document that never had a text. So the size of a
-//! body, which is a document without the four fields that PSDB adds, is a lower bound for the
-//! length of its JSON texts:
+//! From level 4 of a group, [`check_document`] checks the same limits as every other way in
+//! (`codec::document::size`).
+//!
+//! Entries below level 4 have one limit, [`check_body_size`]. Its results must never change,
+//! because these entries are applied again from logs. It counts a lower bound for the length of the
+//! JSON texts of a body, which is a document without the four fields that PSDB adds:
 //!
 //! - `null` and `true` count 4, `false` 5;
 //! - an integer counts its digits and its sign, any other number 3 (`1.5`, `1e9`);
 //! - a string, and a field's name, counts its UTF-8 bytes and 2 quotes;
 //! - an array counts 2 brackets and a comma between elements;
 //! - an object counts 2 braces, a comma between fields and a colon in each.
-//!
-//! So every text within the limit is accepted, with any spaces and escapes, and the same limit
-//! holds for the result of updates. The size depends only on the values. It does not depend on how
-//! the codec encodes them or writes them as text: that may change with a new version of PSDB, while
-//! all replicas have to agree.
 
-use crate::codec::document::{EncodedDocument, ValueRef};
+use crate::codec::document::{EncodedDocument, ValueRef, too_large_to_store};
 use crate::types::{Error, Limits, Result};
 
 /// The size is at most this many times the length of the encoded form. For example, an integer of
 /// 20 characters takes at least 3 encoded bytes, and `false` with its comma at least 1.
 const MAX_SIZE_PER_ENCODED_BYTE: usize = 8;
 
-/// Checks that a body is within the limit for documents.
+/// Checks that the body `after` is within the limits for documents. `before` is the stored document
+/// that it replaces. If that is over a limit, `after` may be as far over it, but no further.
+///
+/// # Errors
+///
+/// [`Error::InvalidDocument`] with the limit that is exceeded.
+pub(crate) fn check_document(
+    before: Option<&EncodedDocument>,
+    after: &EncodedDocument,
+) -> Result<()> {
+    after.check_body(before, &Limits::DEFAULT)
+}
+
+/// Checks the length of an encoded body or patch that a client has sent, before it is proposed.
+///
+/// A body that the leader has computed needs [`check_document`] instead: it may be longer, if it
+/// shrinks a document that is over the limit.
+///
+/// # Errors
+///
+/// [`Error::InvalidDocument`] with the size and the limit.
+pub(crate) fn check_sent(body: &[u8]) -> Result<()> {
+    if body.len() <= Limits::STORED_BYTES {
+        return Ok(());
+    }
+    Err(too_large_to_store(&body.len().to_string(), &Limits::DEFAULT))
+}
+
+/// Checks that a body is within the limit for entries below level 4.
 ///
 /// # Errors
 ///

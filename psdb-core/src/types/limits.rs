@@ -12,7 +12,8 @@ use super::{Error, FieldPath, Result};
 /// The limits of one document.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Limits {
-    /// The largest JSON text of a document, in bytes; 16 MiB by default.
+    /// The largest size of a document as JSON, in bytes; 16 MiB by default. Spaces and metadata do
+    /// not count. Its stored form, and a text with spaces and metadata, may have twice as many.
     pub document_bytes: usize,
     /// The deepest nesting of arrays and objects, including the document itself; 100 by default.
     pub nesting: usize,
@@ -21,6 +22,11 @@ pub struct Limits {
 impl Limits {
     /// The default limits.
     pub const DEFAULT: Limits = Limits { document_bytes: 16 << 20, nesting: 100 };
+    /// The largest stored form of a document without its metadata, in bytes: 32 MiB.
+    pub const STORED_BYTES: usize = Limits::DEFAULT.stored_bytes();
+    /// The longest text that is read as one document, in bytes: 32 MiB. Spaces and metadata count.
+    /// The export of a document within the limits is always shorter.
+    pub const TEXT_BYTES: usize = Limits::DEFAULT.text_bytes();
     /// The longest `_id`, in bytes.
     pub const ID_BYTES: usize = 512;
     /// The longest database name, in bytes.
@@ -53,6 +59,16 @@ impl Limits {
     pub const TOKEN_LIFETIME_MAX: Duration = Duration::from_hours(24 * 3_650);
     /// The largest number of claims that wait for all locks together.
     pub const LOCK_CLAIMS: usize = 10_000;
+
+    /// As [`Limits::STORED_BYTES`], for these limits.
+    pub(crate) const fn stored_bytes(&self) -> usize {
+        self.document_bytes.saturating_mul(2)
+    }
+
+    /// As [`Limits::TEXT_BYTES`], for these limits.
+    pub(crate) const fn text_bytes(&self) -> usize {
+        self.document_bytes.saturating_mul(2)
+    }
 }
 
 impl Default for Limits {

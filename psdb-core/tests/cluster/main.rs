@@ -13,6 +13,7 @@ mod clocks;
 mod computed_changes;
 mod databases;
 mod disk_full;
+mod document_limits;
 mod failover;
 mod group_and_select;
 mod health;

@@ -25,6 +25,14 @@ fn the_limits_in_the_manual_are_those_of_the_source() {
 
     for (row, value) in [
         ("size as JSON", format!("{} MiB", Limits::DEFAULT.document_bytes as u64 / MIB)),
+        (
+            "size of the [stored form](format.md#documents)",
+            format!("{} MiB", Limits::STORED_BYTES as u64 / MIB),
+        ),
+        (
+            "JSON text or CSV row that you send, with its spaces and metadata",
+            format!("{} MiB", Limits::TEXT_BYTES as u64 / MIB),
+        ),
         ("nested arrays and objects, the document included", Limits::DEFAULT.nesting.to_string()),
         ("`_id`", format!("1 to {} bytes", Limits::ID_BYTES)),
         ("database", format!("1 to {}", Limits::DATABASE_NAME_BYTES)),

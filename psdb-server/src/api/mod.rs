@@ -46,9 +46,10 @@ use crate::guard::time_left;
 const DEFAULT_TIMEOUT: Duration = Duration::from_secs(30);
 /// The longest possible deadline: a year. A much longer one could not be added to the present time.
 const MAX_TIMEOUT: Duration = Duration::from_hours(365 * 24);
-/// The largest message from a client, in bytes: a document of the largest size, and 1 MiB for the
-/// rest of the message.
-const MESSAGE_LIMIT_BYTES: usize = Limits::DEFAULT.document_bytes + (1 << 20);
+/// The largest message from a client, in bytes, unless it is about documents.
+const MESSAGE_LIMIT_BYTES: usize = 17 << 20;
+/// The largest message about documents: the longest text of one, and 1 MiB for the rest.
+const DOCUMENT_MESSAGE_BYTES: usize = Limits::TEXT_BYTES + (1 << 20);
 
 /// What the services share. Cheap to clone.
 #[derive(Clone)]
@@ -80,7 +81,7 @@ impl Api {
     }
 
     pub(crate) fn document_service(&self) -> DocumentServiceServer<Api> {
-        DocumentServiceServer::new(self.clone()).max_decoding_message_size(MESSAGE_LIMIT_BYTES)
+        DocumentServiceServer::new(self.clone()).max_decoding_message_size(DOCUMENT_MESSAGE_BYTES)
     }
 
     pub(crate) fn cluster_service(&self) -> ClusterServiceServer<Api> {

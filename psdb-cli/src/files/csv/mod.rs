@@ -395,6 +395,12 @@ fn write_text(text: &[u8], json: &mut Vec<u8>) {
         written = at + 1;
         match byte {
             b'"' | b'\\' => json.extend_from_slice(&[b'\\', *byte]),
+            // The short escapes keep the text of a large document within its limit.
+            b'\n' => json.extend_from_slice(b"\\n"),
+            b'\r' => json.extend_from_slice(b"\\r"),
+            b'\t' => json.extend_from_slice(b"\\t"),
+            0x08 => json.extend_from_slice(b"\\b"),
+            0x0c => json.extend_from_slice(b"\\f"),
             control => json.extend_from_slice(format!("\\u{control:04x}").as_bytes()),
         }
     }

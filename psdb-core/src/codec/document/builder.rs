@@ -8,7 +8,7 @@
 //! 1. The caller closes every container that it opens, and names every value inside an object.
 //! 2. [`Builder::close_object`] refuses an object with the same name twice.
 //!
-//! **Not supported:** limits of size and nesting. `codec::json` checks them.
+//! **Not supported:** limits of size and nesting. `size` checks them.
 
 use std::iter::once;
 use std::ops::Range;
@@ -66,6 +66,11 @@ impl Builder {
         document.push(VERSION);
         let root = OpenContainer { body: 1, first_offset: 0 };
         Builder { bytes: document, open: vec![root], offsets: Vec::with_capacity(USUAL_ITEMS) }
+    }
+
+    /// The document will have at least this many bytes. A table takes two or more for each item.
+    pub(crate) fn least_bytes(&self) -> usize {
+        self.bytes.len() + 2 * self.offsets.len()
     }
 
     /// Begins the next field of the open object; its value must follow.

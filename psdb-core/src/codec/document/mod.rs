@@ -6,13 +6,14 @@
 //!
 //! - `layout`: the format, and reading it. `table`: the offsets at the beginning of a container.
 //! - `builder`: writing. `validate`: checking bytes from outside.
-//! - `metadata`: the fields that PSDB adds.
+//! - `metadata`: the fields that PSDB adds. `size`: the limits for documents.
 
 mod builder;
 mod layout;
 mod metadata;
 mod serde_de;
 mod serde_ser;
+mod size;
 mod table;
 mod validate;
 
@@ -27,6 +28,7 @@ pub(crate) use builder::{Builder, DuplicateName, duplicate};
 pub use layout::{ArrayRef, ObjectRef, ValueRef};
 pub(crate) use layout::{Place, touch_fields};
 pub use metadata::{Metadata, RESERVED_FIELDS};
+pub(crate) use size::too_large_to_store;
 
 /// A valid document in its binary form; cheap to clone.
 ///
@@ -62,7 +64,7 @@ impl EncodedDocument {
     ///
     /// [`Error::InvalidDocument`] with line and column, or with the limit that was exceeded.
     pub fn from_json(text: &[u8], limits: &Limits) -> Result<Self> {
-        json::read_document(text, limits).map(EncodedDocument)
+        json::read_document(text, limits)
     }
 
     /// Encodes a decoded object.
@@ -84,13 +86,22 @@ impl EncodedDocument {
     ///
     /// # Errors
     ///
-    /// [`Error::InvalidDocument`] when it serializes as something else, or contains a value that
-    /// JSON does not have.
+    /// [`Error::InvalidDocument`] when it serializes as something else, contains a value that JSON
+    /// does not have, or exceeds a limit for documents.
     pub fn from_serialize<T: Serialize + ?Sized>(value: &T) -> Result<Self> {
-        Self::from_fields(&Value::from_serialize(value)?)
+        Self::within_limits(&Value::from_serialize(value)?)
     }
 
-    /// As [`EncodedDocument::from_value`], within the limit for documents.
+    /// As [`EncodedDocument::from_value`], within the limits for documents.
+    pub(crate) fn within_limits(value: &Value) -> Result<Self> {
+        let encoded = Self::from_value(value)?;
+        encoded.check_nesting(None, &Limits::DEFAULT)?;
+        encoded.check_sizes_of_body(&Limits::DEFAULT)?;
+        Ok(encoded)
+    }
+
+    /// As [`EncodedDocument::from_value`], with at most 16 MiB of encoding. The entries of an index
+    /// by a lambda depend on this limit, so it must not change.
     pub(crate) fn from_fields(value: &Value) -> Result<Self> {
         let encoded = Self::from_value(value)?;
         if encoded.0.len() > Limits::DEFAULT.document_bytes {

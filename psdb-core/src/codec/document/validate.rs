@@ -12,7 +12,8 @@ use super::layout::{
 };
 use super::table::{Table, TableSize};
 
-/// The deepest nesting that is accepted. JSON text has a lower limit, 100.
+/// The deepest nesting that is accepted, below the document itself. Writes have a lower limit
+/// (`size`), but release 0.1.1 has stored documents as deep as this.
 const NESTING: usize = 128;
 
 /// The error says what is wrong.

@@ -8,7 +8,8 @@
 //!   become a float. A number that is too large for a double is refused too.
 //! - `-0` is the integer 0, as in Python. The double is written `-0.0`.
 //!
-//! Invariant: nesting is limited, so no input exhausts the stack.
+//! Invariant: nesting and the size of the binary form are limited while the text is read. So no
+//! input exhausts the stack or the memory.
 //!
 //! **Not supported:** extensions of JSON (comments, trailing commas, NaN).
 
@@ -16,32 +17,39 @@ use std::borrow::Cow;
 
 use bytes::Bytes;
 
-use crate::codec::document::{Builder, DuplicateName, EncodedDocument, ValueRef, duplicate};
+use crate::codec::document::{
+    Builder, DuplicateName, EncodedDocument, ValueRef, duplicate, too_large_to_store,
+};
 use crate::types::{Error, Limits, Result, Value};
 
 /// The most memory that a document gets before its size is known. Its text may be mostly spaces.
 const FIRST_BYTES: usize = 1 << 10;
+/// More than the metadata of a document takes in the binary form.
+const METADATA_BYTES: usize = 1 << 10;
 
-/// Reads one JSON object.
-pub(crate) fn read_document(text: &[u8], limits: &Limits) -> Result<Bytes> {
-    if text.len() > limits.document_bytes {
-        return Err(Error::InvalidDocument {
-            reason: format!("it has {} bytes, the limit is {}", text.len(), limits.document_bytes),
-        });
-    }
-
-    let mut reader = Reader::new(text, limits.nesting);
-    let bytes = reader.document().map_err(|reason| reader.error(&reason))?;
-    if bytes.len() > 2 * limits.document_bytes {
+/// Reads one JSON object, whose body must be within the limits.
+pub(crate) fn read_document(text: &[u8], limits: &Limits) -> Result<EncodedDocument> {
+    if text.len() > limits.text_bytes() {
         return Err(Error::InvalidDocument {
             reason: format!(
-                "its encoding has {} bytes, the limit is {}",
-                bytes.len(),
-                2 * limits.document_bytes
+                "its text has {} bytes; the limit is {} as JSON without spaces, and {} with them",
+                text.len(),
+                limits.document_bytes,
+                limits.text_bytes()
             ),
         });
     }
-    Ok(bytes)
+
+    let mut reader = Reader::new(text, limits);
+    let document = match reader.document() {
+        Ok(bytes) => EncodedDocument::from_verified(bytes),
+        Err(_) if reader.is_full() => {
+            return Err(too_large_to_store(&format!("over {}", limits.stored_bytes()), limits));
+        }
+        Err(reason) => return Err(reader.error(&reason)),
+    };
+    document.check_sizes_of_body(limits)?;
+    Ok(document)
 }
 
 /// Reads any JSON value. It reads an object with this value as its only field.
@@ -51,8 +59,7 @@ pub(crate) fn read_document(text: &[u8], limits: &Limits) -> Result<Bytes> {
 /// [`Error::InvalidDocument`] with line and column.
 pub(crate) fn read_value(text: &str) -> Result<Value> {
     let wrapped = format!("{{\"\":{text}\n}}");
-    let bytes = read_document(wrapped.as_bytes(), &Limits::DEFAULT)?;
-    let document = EncodedDocument::from_bytes(bytes)?;
+    let document = read_document(wrapped.as_bytes(), &Limits::DEFAULT)?;
     if document.root().len() != 1 {
         // Such as `1, "b": 2`, which reads as two fields.
         return Err(Error::InvalidDocument { reason: "something follows the value".into() });
@@ -69,14 +76,21 @@ struct Reader<'a> {
     at: usize,
     /// The deepest nesting that is allowed.
     nesting: usize,
+    /// Reading stops when the binary form is longer. It can be six times as long as the text.
+    max_bytes: usize,
     builder: Builder,
 }
 
 impl<'a> Reader<'a> {
-    fn new(text: &'a [u8], nesting: usize) -> Reader<'a> {
+    fn new(text: &'a [u8], limits: &Limits) -> Reader<'a> {
         // The binary form is mostly a little longer than the text.
         let builder = Builder::with_capacity((text.len() * 3 / 2).min(FIRST_BYTES));
-        Reader { text, at: 0, nesting, builder }
+        let max_bytes = limits.stored_bytes().saturating_add(METADATA_BYTES);
+        Reader { text, at: 0, nesting: limits.nesting, max_bytes, builder }
+    }
+
+    fn is_full(&self) -> bool {
+        self.builder.least_bytes() > self.max_bytes
     }
 
     fn document(&mut self) -> Read<Bytes> {
@@ -158,6 +172,10 @@ impl<'a> Reader<'a> {
     }
 
     fn value(&mut self, depth: usize) -> Read<()> {
+        if self.is_full() {
+            return Err("it is too large".into());
+        }
+
         self.skip_spaces();
         match self.peek() {
             Some(b'{') => {
