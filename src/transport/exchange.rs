@@ -27,8 +27,12 @@ use crate::proto::internal as proto;
 
 /// The largest body in a batch, in bytes. A message with a larger one is sent alone.
 pub const LARGE_BYTES: usize = 64 << 10;
-/// The largest gRPC message, in bytes. A batch and a request with the largest document are smaller.
-pub const MESSAGE_LIMIT_BYTES: usize = 64 << 20;
+/// The largest gRPC message, in bytes.
+///
+/// One document has to fit into a reply, and into a request that restores it. Release 0.1.1 has
+/// stored documents of up to 104 MiB: 16 MiB of JSON, with 13 bytes for each `0,`. The rest is room
+/// for the results or replies that share its message.
+pub const MESSAGE_LIMIT_BYTES: usize = 112 << 20;
 /// The length of the queue of messages. When it is full, callers wait.
 pub const QUEUE: usize = 1_024;
 /// The most messages in one batch.

@@ -54,6 +54,7 @@ mod conformance;
 mod cost;
 mod descriptors;
 mod docs;
+mod document_limits;
 mod encryption;
 mod health;
 mod idempotency_keys;
