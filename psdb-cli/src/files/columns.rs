@@ -5,17 +5,32 @@
 
 use std::collections::HashSet;
 
+use psdb::Limits;
+use psdb::codec::EncodedDocument;
 use serde_json::{Map, Value};
+
+/// Limits that every stored document is within, also one that is over the limits for writes.
+const STORED: Limits = Limits { document_bytes: usize::MAX, nesting: 256 };
 
 /// The fields of a document, in their order.
 pub(crate) type Fields = Map<String, Value>;
 
 /// Parses a document. Any other JSON value becomes a row with one column, `value`.
 pub(crate) fn fields(document: &str) -> Fields {
-    match serde_json::from_str(document).expect("the database writes JSON") {
+    match parse(document) {
         Value::Object(fields) => fields,
         value => Fields::from_iter([("value".to_owned(), value)]),
     }
+}
+
+/// Parses JSON that the database has written. A value that is too deep even for a stored document
+/// stays text.
+pub(crate) fn parse(json: &str) -> Value {
+    serde_json::from_str(json).unwrap_or_else(|_| {
+        // `serde_json` reads 127 levels, but release 0.1.1 has stored up to 129.
+        let document = EncodedDocument::from_json(json.as_bytes(), &STORED);
+        document.and_then(|document| document.deserialize()).unwrap_or_else(|_| json.into())
+    })
 }
 
 /// The names of the columns for some documents.
@@ -49,9 +64,17 @@ impl Columns {
 
 #[cfg(test)]
 mod tests {
-    //! Proves the order of columns.
+    //! Proves the order of columns, and that the deepest stored document has columns too.
 
     use super::{Columns, fields};
+
+    #[test]
+    fn a_document_of_129_levels_has_its_fields() {
+        let arrays = format!("{}{}", "[".repeat(128), "]".repeat(128));
+        let fields = fields(&format!(r#"{{"_id": "a", "deep": {arrays}}}"#));
+        assert_eq!(fields["_id"], "a");
+        assert_eq!(fields["deep"].to_string(), arrays);
+    }
 
     #[test]
     fn the_id_is_first_and_other_metadata_is_last() {
