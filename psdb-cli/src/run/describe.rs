@@ -6,6 +6,7 @@
 use super::{Done, Runner};
 use crate::backend::Find;
 use crate::fields::{Field, Fields, MAX_FIELDS};
+use crate::files::columns;
 use crate::output::Json;
 use crate::output::simple::{grouped, table};
 
@@ -28,7 +29,7 @@ impl Runner {
         while !has_more && let Some(document) = cursor.next().await? {
             has_more = fields.documents() == limit;
             if !has_more {
-                fields.add(&serde_json::from_str(&document).expect("the database writes JSON"));
+                fields.add(&columns::parse(&document));
             }
         }
 

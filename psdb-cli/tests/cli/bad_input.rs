@@ -132,7 +132,8 @@ fn documents_too_deep_or_too_large_are_refused() {
     assert_refused(line.as_bytes(), 2, "INVALID_ARGUMENT", &["deeper than 100"]);
 
     let sized = |bytes: usize| {
-        let around = "{\"_id\": \"b\", \"s\": \"\"}".len();
+        // The id and the spaces do not count.
+        let around = "{\"s\":\"\"}".len();
         format!("{{\"_id\": \"b\", \"s\": \"{}\"}}", "x".repeat(bytes - around))
     };
 
@@ -141,7 +142,7 @@ fn documents_too_deep_or_too_large_are_refused() {
     assert_refused(line.as_bytes(), 2, "INVALID_ARGUMENT", &["16777217 bytes", "16777216"]);
 
     // A line longer than any document can be is not kept in memory.
-    let line = format!("insert {}", sized(limit + (1 << 20)));
+    let line = format!("insert {}", sized(2 * limit + (1 << 20)));
     assert_refused(line.as_bytes(), 2, "INVALID_ARGUMENT", &["the line is longer than"]);
 
     let largest = run(&[], format!("create c\nuse c\ninsert {}\ncount\n", sized(limit)));

@@ -170,7 +170,7 @@ async fn a_stream_that_fails_late_does_not_deny_what_it_has_inserted() {
         ..Default::default()
     };
 
-    for wrong in [message("others", "{}".into()), message("", "x".repeat(20 << 20))] {
+    for wrong in [message("others", "{}".into()), message("", "x".repeat(34 << 20))] {
         let messages = [message("items", "{}".into()), wrong];
         let failed = documents.insert_documents(futures_util::stream::iter(messages)).await;
         let status = failed.expect_err("the second is refused");

@@ -108,7 +108,7 @@ async fn wrong_documents_are_refused_with_the_field_that_is_wrong() {
         assert_eq!(bad.field_violations[0].field, "document");
     }
 
-    let oversize = "x".repeat(Limits::DEFAULT.document_bytes + (2 << 20));
+    let oversize = "x".repeat(Limits::TEXT_BYTES + (2 << 20));
     let status = refused(api.insert_document(insert(&oversize, None)).await);
     assert_eq!(status.code(), Code::InvalidArgument, "{status:?}");
     assert_eq!(outcome_of(&status), Outcome::NotApplied);

@@ -37,6 +37,7 @@
 //! - `upgrade` proves that a cluster is upgraded node by node while it serves, and back.
 //! - `slow_queries` proves that slow queries are logged with their plans and requests.
 //! - `traces` proves that an OpenTelemetry collector gets the spans of requests.
+//! - `document_limits` proves that connections carry every document that can be stored.
 //! - `slow_link` proves that large documents go through a slow link.
 //! - `docs` proves that the manual has every option, exit code and metric.
 //! - `soak` runs all kinds of requests at the same time, for as long as you choose.

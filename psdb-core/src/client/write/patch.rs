@@ -41,7 +41,7 @@ impl Patch {
                     "a string is not an object; pass the fields, or lambda(...) to compute them"
                         .into(),
             }),
-            (fields, _) => EncodedDocument::from_fields(&fields).map(Patch::Fields),
+            (fields, _) => EncodedDocument::within_limits(&fields).map(Patch::Fields),
         }
     }
 }
