@@ -21,7 +21,8 @@
 //! 3. A file that a manifest names never changes.
 //! 4. A backup names a file of an earlier one only after it has read all of it without an error.
 //!
-//! **See also:** `client::backup::save` and `client::backup::restore`; `docs/format.md` describes every byte.
+//! **See also:** `client::backup::save` and `client::backup::restore`; `docs/format.md` describes
+//! every byte.
 
 mod directory;
 mod documents;

@@ -7,9 +7,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures_util::FutureExt as _;
 use serde::Serialize;
 
-use super::backup::restore::write_restored;
 use super::document::{Document, FromDocument};
 use super::read::cursor::merge_skipped;
 use super::read::find::Find;
@@ -19,18 +19,20 @@ use super::read::stale::{Stale, StaleReads};
 use super::route::idempotency::NamedRequest;
 use super::route::map_cache::Route;
 use super::route::query_handle::QueryHandle;
-use super::route::router::{Router, attempts_before};
-use super::write::one::{Change, Inserted, Updated, WriteOne};
+use super::route::receipt::Inserted;
+use super::route::router::Router;
+use super::route::shard_write::WriteCall;
+use super::write::insert::NewDocument;
+use super::write::one::{Change, WriteOne};
 use super::write::patch::Patch;
 use crate::codec::EncodedDocument;
-use crate::protocol::{
-    ShardRequest, ShardResponse, ShardStats, SkippedDocuments, WriteOp, WriteReceipt,
-};
+use crate::codec::digest::Hasher;
+use crate::env::Instant;
+use crate::protocol::{ShardRequest, ShardResponse, ShardStats, SkippedDocuments};
 use crate::query::{Aggregate, Lambda, PlanTree};
-use crate::sorted::SortedMap;
 use crate::transport::BoxFuture;
 use crate::types::{
-    DocumentId, Error, Limits, Outcome, Result, ShardId, validate_database_name,
+    DocumentId, Error, Feature, GroupId, Limits, Outcome, Result, ShardId, validate_database_name,
     validate_document_id,
 };
 
@@ -289,12 +291,9 @@ impl<T: FromDocument> Database<T> {
         &self,
         documents: Vec<(Option<DocumentId>, EncodedDocument)>,
     ) -> Result<Vec<Result<Inserted>>> {
-        let documents = documents.into_iter().map(|(id, document)| -> Result<NewDocument> {
-            if document.get("_id").is_none() {
-                return Ok(self.new_document(id, &document));
-            }
-            let id = document.metadata()?.id;
-            Ok(NewDocument { id, bytes: document.bytes().clone(), has_metadata: true })
+        let documents = documents.into_iter().map(|(id, document)| match document.get("_id") {
+            None => Ok(NewDocument::of_body(id, &document)),
+            Some(_) => NewDocument::of_stored(&document),
         });
         self.untyped().store(documents.collect::<Result<_>>()?).await
     }
@@ -314,13 +313,8 @@ impl<T: FromDocument> Database<T> {
         &self,
         bodies: Vec<(Option<DocumentId>, EncodedDocument)>,
     ) -> Result<Vec<Result<Inserted>>> {
-        let documents = bodies.into_iter().map(|(id, body)| self.new_document(id, &body));
+        let documents = bodies.into_iter().map(|(id, body)| NewDocument::of_body(id, &body));
         self.untyped().store(documents.collect()).await
-    }
-
-    fn new_document(&self, id: Option<DocumentId>, body: &EncodedDocument) -> NewDocument {
-        let id = id.unwrap_or_else(|| self.router.env().document_id());
-        NewDocument { id, bytes: body.bytes().clone(), has_metadata: false }
     }
 
     /// The document with this id, if there is one.
@@ -529,8 +523,9 @@ impl<T: FromDocument> Database<T> {
 
     /// Replaces all fields of a document, by a value or by what a lambda returns.
     ///
-    /// A value that was read from the database has its `_version`. It then replaces only this
-    /// version, and [`Error::VersionConflict`] says that another client has changed the document.
+    /// A value that was read from the database has its `_version` and `_created_at`. It then
+    /// replaces only the document that was read. [`Error::VersionConflict`] says that another
+    /// client has changed it, or has deleted it and inserted another one.
     pub fn replace_one<S: Serialize + ?Sized>(&self, id: &DocumentId, document: &S) -> WriteOne<T> {
         self.change(id, Change::Replace(Patch::of(document)))
     }
@@ -557,124 +552,6 @@ impl<T: FromDocument> Database<T> {
 /// The requests themselves. They return boxed futures, because the body of an `async fn` is
 /// compiled again in every crate that awaits it.
 impl Database {
-    #[inline(never)]
-    fn insert_single(&self, document: EncodedDocument) -> BoxFuture<'_, Result<Inserted>> {
-        Box::pin(async move {
-            let (id, body) = document.split_id()?;
-            let document = self.new_document(id, &body);
-            let written = self.write_one(&document.id, document.operation()).await;
-            let Updated { version, shard, term, index } = written?;
-            Ok(Inserted { id: document.id, version, shard, term, index })
-        })
-    }
-
-    /// Stores new documents, those of all shards at the same time.
-    #[inline(never)]
-    fn store(&self, documents: Vec<NewDocument>) -> BoxFuture<'_, Result<Vec<Result<Inserted>>>> {
-        Box::pin(async move {
-            self.check_name()?;
-            for document in &documents {
-                validate_document_id(document.id.as_str())?;
-            }
-
-            // Find the route before anything is sent, so that an unknown database is one error.
-            let deadline = self.router.deadline(self.timeout);
-            let attempts = attempts_before(self.named);
-            let route = self.router.route(&self.name, deadline).await;
-            route.map_err(|error| attempts.unsent(error))?;
-
-            let batches = self.router.with_route(&self.name, deadline, |route| {
-                let documents = &documents;
-                async move { self.store_by_shard(&route, documents).await }
-            });
-            batches.await.map_err(|error| attempts.unsent(error))
-        })
-    }
-
-    /// Sorts documents by shard, cuts them into batches and writes all shards at once.
-    async fn store_by_shard(
-        &self,
-        route: &Arc<Route>,
-        documents: &[NewDocument],
-    ) -> Result<Vec<Result<Inserted>>> {
-        let mut by_shard: SortedMap<ShardId, Vec<usize>> = SortedMap::new();
-        for (position, document) in documents.iter().enumerate() {
-            by_shard.entry(shard_of(route, &document.id)?).or_default().push(position);
-        }
-
-        // One task for each shard, which writes its batches one after the other.
-        let (started, timeout) = (self.router.env().instant(), self.timeout);
-        let tasks: Vec<_> = by_shard
-            .into_iter()
-            .map(|(shard, positions)| {
-                let writes = self.batches(documents, &positions);
-                let router = self.router.clone();
-                let database = route.info.id;
-                let deadline = self.router.deadline(self.timeout);
-                let named = self.named;
-                let task = async move {
-                    let mut receipts = Vec::new();
-                    for (number, (positions, operations)) in (1..).zip(writes) {
-                        let name = named.map(|named| (named, number));
-                        let written = if operations.iter().any(WriteOp::is_restore) {
-                            let place = (shard, database);
-                            write_restored(&router, place, operations, timeout, name, started).await
-                        } else {
-                            router.write(shard, database, operations, deadline, name).await
-                        };
-                        receipts.push((positions, written));
-                    }
-                    receipts
-                };
-                (shard, self.router.env().spawn(task))
-            })
-            .collect();
-
-        // Put the results into the order of the documents.
-        let mut results: Vec<Option<Result<Inserted>>> = vec![None; documents.len()];
-        for (shard, task) in tasks {
-            let receipts = task.await.map_err(|stopped| Error::Internal {
-                reason: format!("a write to shard {shard} was stopped: {stopped}"),
-                outcome: Outcome::Unknown,
-            })?;
-            for (positions, written) in receipts {
-                place_results(documents, shard, &positions, written, &mut results)?;
-            }
-        }
-
-        Ok(results
-            .into_iter()
-            .map(|r| r.unwrap_or_else(|| Err(Error::unexpected_response("a shard"))))
-            .collect())
-    }
-
-    /// Cuts one shard's documents into writes of bounded size.
-    fn batches(
-        &self,
-        documents: &[NewDocument],
-        positions: &[usize],
-    ) -> Vec<(Vec<usize>, Vec<WriteOp>)> {
-        let options = self.router.options;
-        let mut batches: Vec<(Vec<usize>, Vec<WriteOp>)> = Vec::new();
-        let mut bytes = 0;
-        for &position in positions {
-            let document = &documents[position];
-            bytes += document.bytes.len();
-            let full = batches.last().is_none_or(|(_, operations)| {
-                operations.len() >= options.batch_operations || bytes > options.batch_bytes
-            });
-            if full {
-                batches.push((Vec::new(), Vec::new()));
-                bytes = document.bytes.len();
-            }
-            if let Some((taken, operations)) = batches.last_mut() {
-                taken.push(position);
-                operations.push(document.operation());
-            }
-        }
-        batches
-    }
-
     #[inline(never)]
     fn get_from_leader<'a>(&'a self, id: &'a DocumentId) -> BoxFuture<'a, Result<Option<Bytes>>> {
         Box::pin(async move {
@@ -739,45 +616,41 @@ impl Database {
         })
     }
 
-    #[inline(never)]
-    pub(super) fn write_one<'a>(
-        &'a self,
-        id: &'a DocumentId,
-        operation: WriteOp,
-    ) -> BoxFuture<'a, Result<Updated>> {
-        Box::pin(async move {
-            validate_document_id(id.as_str())?;
-            self.check_name()?;
-            let deadline = self.router.deadline(self.timeout);
-            let written = self.router.with_route(&self.name, deadline, |route| {
-                let operation = operation.clone();
-                async move {
-                    let place = (shard_of(&route, id)?, route.info.id);
-                    self.router.write_single(place, operation, deadline, self.named).await
-                }
-            });
-
-            let attempts = attempts_before(self.named);
-            written.await.map_err(|error| attempts.unsent(error))?
-        })
+    /// Begins a call that writes. `content` hashes its arguments, if it has an idempotency key.
+    pub(super) fn begin_call(&self, content: &dyn Fn(&mut Hasher)) -> WriteCall {
+        WriteCall::new(self.router.deadline(self.timeout), self.named, content)
     }
-}
 
-/// A document that is about to be stored.
-struct NewDocument {
-    id: DocumentId,
-    /// Its body, or its stored form if it `has_metadata`.
-    bytes: Bytes,
-    has_metadata: bool,
-}
+    /// The same database for a read that has to end by `deadline`.
+    pub(super) fn until(&self, deadline: Instant) -> Database {
+        Database { timeout: self.router.time_left(deadline), ..self.clone() }
+    }
 
-impl NewDocument {
-    fn operation(&self) -> WriteOp {
-        if self.has_metadata {
-            WriteOp::Restore { document: self.bytes.clone() }
-        } else {
-            WriteOp::Insert { id: self.id.clone(), body: self.bytes.clone() }
-        }
+    /// Runs a write with the route to this database. The errors of `work` have to cover all
+    /// attempts; this does the same for the errors of the route.
+    pub(super) async fn write_routed<T, F: Future<Output = Result<T>>>(
+        &self,
+        call: WriteCall,
+        work: impl Fn(Arc<Route>) -> F,
+    ) -> Result<T> {
+        self.check_name()?;
+        let done = self.router.with_route(&self.name, call.deadline, |route| {
+            work(route).map(|done| match done {
+                Err(gone @ Error::DatabaseGone { .. }) => Err(gone),
+                done => Ok(done),
+            })
+        });
+        done.await.map_err(|error| call.unsent(error))?
+    }
+
+    /// Refuses a write whose conditions a shard cannot check yet.
+    pub(super) async fn require_commits(&self, shard: ShardId, call: WriteCall) -> Result<()> {
+        let feature = Feature::Commits;
+        let supports = self.router.supports(GroupId::of_shard(shard), feature, call.deadline).await;
+        let reason = || "it needs release 0.1.2 on all nodes; 'status' shows their releases".into();
+        let refusal = || Error::NotReady { what: feature.what().into(), reason: reason() };
+        let required = supports.and_then(|supports| supports.then_some(()).ok_or_else(refusal));
+        required.map_err(|error| call.unsent(error))
     }
 }
 
@@ -786,39 +659,4 @@ pub(super) fn shard_of(route: &Route, id: &DocumentId) -> Result<ShardId> {
         reason: format!("database '{}' has no shards", route.info.name),
         outcome: Outcome::NotApplied,
     })
-}
-
-/// Puts the results of one write at the positions of its documents.
-fn place_results(
-    documents: &[NewDocument],
-    shard: ShardId,
-    positions: &[usize],
-    written: Result<WriteReceipt>,
-    results: &mut [Option<Result<Inserted>>],
-) -> Result<()> {
-    let receipt = match written {
-        Ok(receipt) if receipt.results.len() == positions.len() => receipt,
-        Ok(_) => return Err(Error::unexpected_response(&format!("shard {shard}"))),
-        // The database was deleted, and nothing of this write was applied.
-        Err(gone @ Error::DatabaseGone { .. }) => return Err(gone),
-        Err(error) => {
-            for position in positions {
-                results[*position] = Some(Err(error.clone()));
-            }
-            return Ok(());
-        }
-    };
-    let term = receipt.term;
-    let index = receipt.index;
-    for (position, result) in positions.iter().zip(receipt.results) {
-        let id = documents[*position].id.clone();
-        results[*position] = Some(result.map(|written| Inserted {
-            id,
-            version: written.version,
-            shard,
-            term,
-            index,
-        }));
-    }
-    Ok(())
 }

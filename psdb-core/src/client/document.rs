@@ -140,7 +140,8 @@ impl<T: DeserializeOwned> FromDocument for Stored<T> {
 }
 
 impl<T: Serialize> Serialize for Stored<T> {
-    /// Serializes the fields with `_id` and `_version`.
+    /// Serializes the fields with `_id`, `_version` and `_created_at`, which identify what was
+    /// read.
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         let value = Value::from_serialize(&self.value).map_err(S::Error::custom)?;
         let Value::Object(mut fields) = value else {
@@ -149,6 +150,7 @@ impl<T: Serialize> Serialize for Stored<T> {
         fields.retain(|(name, _)| name != "_id" && !RESERVED_FIELDS.contains(&name.as_str()));
         fields.insert(0, ("_id".to_owned(), self.id.as_str().into()));
         fields.push((RESERVED_FIELDS[0].to_owned(), self.version.into()));
+        fields.push((RESERVED_FIELDS[1].to_owned(), self.created_at.to_string().into()));
         Value::Object(fields).serialize(serializer)
     }
 }

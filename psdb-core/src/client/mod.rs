@@ -4,7 +4,7 @@
 //! Client ── Database<T> ── write one    router ─► the shard of the document's id
 //!                       ├─ find, count  router ─► every shard of the database ─► Cursor merges
 //!                       ├─ group        router ─► every shard of the database ─► GroupCursor joins
-//!                       └─ write many   router ─► every shard selects, then is written to
+//!                       └─ write many   router ─► the leader of every shard plans and writes
 //!        ── Backup, Restore        ─► every shard, and a directory of this machine
 //!        ── Lock ── acquire, renew, release        ─► the masters
 //! ```
@@ -12,12 +12,19 @@
 //! id. It keeps copies of the shard map and of the databases it has used. It has no network code of
 //! its own: its messages go through a `Transport`.
 //!
+//! | folder | has |
+//! |---|---|
+//! | `route` | how a request finds its node, and is repeated. It imports none of the others |
+//! | `read`, `write` | the requests for documents |
+//! | `admin`, `backup` | everything else |
+//!
 //! Invariant: an error of a write says whether the write was applied ([`crate::Error::outcome`]).
 
 mod admin;
 mod backup;
 mod database;
 mod document;
+mod legacy;
 mod read;
 mod route;
 mod typed;
@@ -47,9 +54,11 @@ pub use read::group::{Group, GroupBy, GroupCursor};
 pub use read::paging::{FindPage, ResultPage};
 pub use read::stale::{Stale, StaleReads};
 pub use route::idempotency::NamedRequest;
+pub use route::options::ClientOptions;
+pub use route::receipt::{Inserted, Updated};
 pub use write::claim::FindOneAnd;
 pub use write::many::{DeletedMany, UpdatedMany};
-pub use write::one::{Inserted, ReturningNew, ReturningOld, Updated, WriteOne};
+pub use write::one::{ReturningNew, ReturningOld, WriteOne};
 
 #[cfg_attr(not(psdb_internals), doc(hidden))]
 pub use typed::DocumentType;
@@ -59,28 +68,6 @@ pub use crate::protocol::{
     DatabaseInfo, DatabaseState, IndexDefinition, IndexState, LockInfo, LockLease, MasterInfo,
     ShardInfo, ShardStats, SkippedDocuments, WorkerInfo, WorkerStatus,
 };
-
-/// How a client behaves.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct ClientOptions {
-    /// How long a request may take, retries included; 30 s.
-    pub timeout: Duration,
-    /// The most operations that one write to a shard has; 1,000.
-    pub batch_operations: usize,
-    /// The most bytes of documents that one write to a shard has, unless a single document is
-    /// larger; 4 MiB.
-    pub batch_bytes: usize,
-}
-
-impl Default for ClientOptions {
-    fn default() -> Self {
-        ClientOptions {
-            timeout: Duration::from_secs(30),
-            batch_operations: 1_000,
-            batch_bytes: 4 << 20,
-        }
-    }
-}
 
 /// A client of a PSDB cluster, in this process or elsewhere. Cheap to clone; clones share caches
 /// and session.
@@ -122,8 +109,8 @@ impl Client {
     ///
     /// A write is applied once, however often the client retries it. With a key this is also true
     /// when the caller itself sends the write again, perhaps through another client: the write is
-    /// applied once, and each answer is the first one. The caller must give a document without an
-    /// `_id` the same `_id` each time.
+    /// applied once, and each answer is the first one, with the ids that were generated then.
+    /// Another write under the same key is refused by the shards that know the key.
     ///
     /// The key belongs to the client's user, and for a write of documents also to the database.
     pub fn named(&self, request: NamedRequest) -> Client {

@@ -5,7 +5,8 @@ use serde::de::DeserializeOwned;
 
 use super::database::Database;
 use super::document::{FromDocument, Stored};
-use super::write::one::{Inserted, WriteOne};
+use super::route::receipt::Inserted;
+use super::write::one::WriteOne;
 use crate::types::{DocumentId, Result};
 
 /// A type that documents are read and written as: any serde type, or [`Stored`] of one.

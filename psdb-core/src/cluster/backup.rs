@@ -1,6 +1,7 @@
 //! Backups of a cluster in this process, and the trial restore that verifies a backup.
 //!
-//! **See also:** `client::backup::save` and `client::backup::restore`, which also work over a network.
+//! **See also:** `client::backup::save` and `client::backup::restore`, which also work over a
+//! network.
 
 use std::future::{Future, IntoFuture};
 use std::path::{Path, PathBuf};

@@ -113,6 +113,7 @@ order_of_locks! {
     Fence: "For each shard, the epoch of the newest map that has set its members.",
     Freshness: "How old the state of each replica may be.",
     WaitingChanges: "The changes that the leaders of shards have to compute.",
+    Holds: "The documents whose writers wait for a planned change.",
     HeldCursors: "Queries whose next page has not been fetched yet.",
     RunningQueries: "Queries that run.",
     ClosedQueries: "Queries that were closed a short time ago.",
@@ -120,6 +121,7 @@ order_of_locks! {
 
     // Clients.
     QueryShards: "The shards that work for a query.",
+    ClientLevels: "The levels of groups, as a client knows them.",
     ClientMasters: "The addresses at which a client reaches the masters.",
     PageKey: "The key that signs page tokens.",
     Session: "The numbers of a client's writes.",

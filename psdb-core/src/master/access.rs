@@ -23,10 +23,8 @@ use crate::protocol::{
 };
 use crate::raft::ScopedId;
 use crate::sorted::{Gather as _, SortedMap};
-use crate::types::{Error, Limits, Result, validate_database_name};
+use crate::types::{Error, Feature, Limits, Result, validate_database_name};
 
-/// The level of the masters' group from which on there can be users (`raft::level`).
-const LEVEL: u32 = 2;
 /// A node that has not asked for this time is not waited for.
 const SILENCE: Duration = Duration::from_secs(6);
 /// How long a change waits for the nodes.
@@ -147,7 +145,7 @@ impl Core {
         change: AccessChange,
         timeout: Duration,
     ) -> Answer<()> {
-        self.require_level(LEVEL, "changing users", timeout).await?;
+        self.require(Feature::Users, timeout).await?;
 
         let change = checked(change)?;
         let mut key = [0; 32];

@@ -18,7 +18,7 @@ use crate::raft::ScopedId;
 use crate::sharding::RingSpec;
 use crate::sorted::SortedMap;
 use crate::types::{
-    Error, Outcome, OwnDatabase, RequestId, Result, ShardId, validate_database_name,
+    Error, Feature, Outcome, OwnDatabase, RequestId, Result, ShardId, validate_database_name,
 };
 
 /// How long the answer to a change of indexes waits until the shards know of it.
@@ -53,7 +53,7 @@ impl Core {
     /// Checks the name of a new database. One of PSDB's own needs masters that know it.
     async fn check_new_name(&self, name: &str, timeout: Duration) -> Answer<()> {
         match OwnDatabase::named(name) {
-            Some(own) => self.require_level(own.level(), "a database of PSDB's own", timeout).await,
+            Some(_) => self.require(Feature::OwnDatabases, timeout).await,
             None => Ok(validate_database_name(name)?),
         }
     }

@@ -1,4 +1,4 @@
-//! Makes a request to the masters wait for the level that it needs.
+//! Makes a request to the masters wait for the feature that it needs.
 //!
 //! **See also:** `raft::state::level` for the levels; `master/conditions.rs`, which permits a level
 //! when all workers understand it.
@@ -8,22 +8,19 @@ use std::time::Duration;
 use super::Core;
 use super::service::Answer;
 use crate::raft::Obstacle;
+use crate::types::Feature;
 
 impl Core {
-    /// Waits until the masters' group has `level`, for a request that may take `timeout`.
+    /// Waits until the masters' group has `feature`, for a request that may take `timeout`.
     ///
     /// # Errors
     ///
-    /// [`crate::Error::NotReady`] for `what`, with the node that is in the way.
-    pub(super) async fn require_level(
-        &self,
-        level: u32,
-        what: &str,
-        timeout: Duration,
-    ) -> Answer<()> {
-        if self.group.level() >= level {
+    /// [`crate::Error::NotReady`], with the node that is in the way.
+    pub(super) async fn require(&self, feature: Feature, timeout: Duration) -> Answer<()> {
+        if self.group.supports(feature) {
             return Ok(());
         }
+        let (level, what) = (feature.level(), feature.what());
         if let Some(older @ Obstacle::Older(_)) = self.worker_obstacle(level) {
             return Err(older.refusal(what));
         }

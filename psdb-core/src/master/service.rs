@@ -115,6 +115,7 @@ impl Core {
                 self.group.finish_raise().await;
                 Ok(MasterResponse::Level(self.group.level()))
             }
+            MasterRequest::GetLevel => Ok(MasterResponse::Level(self.group.level())),
             MasterRequest::IndexBefore { age } => {
                 Ok(MasterResponse::Index(self.group.index_before(age)))
             }

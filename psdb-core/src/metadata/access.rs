@@ -15,10 +15,7 @@ use crate::protocol::{
     UserRecord,
 };
 use crate::sorted::SortedSet;
-use crate::types::{Error, Limits, Result, Timestamp};
-
-/// The level of the group from which on each user has its own limit of tokens.
-const USER_TOKENS_LEVEL: u32 = 4;
+use crate::types::{Error, Feature, Limits, Result, Timestamp};
 
 impl Metadata {
     /// Who may do what.
@@ -58,7 +55,7 @@ impl Metadata {
     /// Checks the number of tokens after a change, which may have made one for `token_for`. A user
     /// keeps the tokens that it got under the earlier limit, also in a restore.
     fn check_tokens(&self, rules: &AccessRules, token_for: Option<&str>) -> Result<()> {
-        let has_user_limit = self.level >= USER_TOKENS_LEVEL;
+        let has_user_limit = Feature::UserTokens.exists_at(self.level);
         if let Some(user) = token_for.filter(|_| has_user_limit)
             && rules.tokens.values().filter(|token| token.user == user).count()
                 > Limits::USER_TOKENS

@@ -19,7 +19,7 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 
 use super::lock::LockRequest;
-use super::{MasterRequest, NodeProblem, SavedUsers, ShardRequest, WriteOp};
+use super::{CommitRequest, MasterRequest, NodeProblem, SavedUsers, ShardRequest, Work, WriteOp};
 use crate::types::{DatabaseId, Error, RequestId, Result, Timestamp, validate_database_name};
 
 /// What a user may do. A later role of a database includes the earlier ones.
@@ -373,6 +373,7 @@ impl MasterRequest {
             | MasterRequest::ListShards
             | MasterRequest::GetPageKey
             | MasterRequest::GetMap
+            | MasterRequest::GetLevel
             | MasterRequest::IndexBefore { .. } => Need::User,
             MasterRequest::DrainWorker { .. }
             | MasterRequest::RemoveWorker { .. }
@@ -437,7 +438,16 @@ impl ShardRequest {
             {
                 ShardNeed::Database(Role::Admin, *database)
             }
-            ShardRequest::Write { database, .. } | ShardRequest::Change { database, .. } => {
+            ShardRequest::Commit(CommitRequest {
+                database,
+                work: Work::Commits { commits, .. },
+                ..
+            }) if commits.iter().flat_map(|commit| &commit.mutations).any(WriteOp::is_restore) => {
+                ShardNeed::Database(Role::Admin, *database)
+            }
+            ShardRequest::Write { database, .. }
+            | ShardRequest::Change { database, .. }
+            | ShardRequest::Commit(CommitRequest { database, .. }) => {
                 ShardNeed::Database(Role::Write, *database)
             }
             ShardRequest::Get { database, .. }
@@ -456,7 +466,9 @@ impl ShardRequest {
                 ShardNeed::Query(*handle)
             }
             ShardRequest::Snapshot { .. } | ShardRequest::NextBlocks { .. } => ShardNeed::ReadAll,
-            ShardRequest::ReadIndex | ShardRequest::IndexBefore { .. } => ShardNeed::User,
+            ShardRequest::ReadIndex | ShardRequest::Level | ShardRequest::IndexBefore { .. } => {
+                ShardNeed::User
+            }
             ShardRequest::OpenDatabase { .. }
             | ShardRequest::ClearDatabase { .. }
             | ShardRequest::CloseDatabase { .. }

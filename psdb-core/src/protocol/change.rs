@@ -1,8 +1,8 @@
 //! A change of one document that the leader of its shard computes: it evaluates lambdas on the
 //! document, and proposes what they return.
 //!
-//! The log gets only the result, as a [`super::WriteOp`]. So replicas of every release apply it in
-//! the same way.
+//! The log gets only the result, as a [`super::Commit`]. So no replica evaluates a patch while it
+//! applies an entry.
 //!
 //! **See also:** `worker::changes`, which computes them; `client::write::claim`, which sends them.
 

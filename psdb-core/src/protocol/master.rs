@@ -372,6 +372,8 @@ pub enum MasterRequest {
     /// Returns the databases that PSDB keeps for itself. Masters of earlier releases cannot read
     /// it.
     ListOwnDatabases,
+    /// Returns the level of the masters' group. Masters before release 0.1.2 refuse this request.
+    GetLevel,
 }
 
 /// The answer to a [`MasterRequest`], inside a [`super::Reply`].

@@ -8,6 +8,7 @@
 mod access;
 mod backup;
 mod change;
+mod commit;
 mod framed;
 mod index;
 mod introduction;
@@ -24,6 +25,11 @@ pub use access::{
 };
 pub use backup::{DatabaseTotals, DocumentBlock};
 pub use change::{ChangeOutcome, ChangedDocument, DocumentChange, Edit, Fields, Returned, Target};
+pub(crate) use commit::KEPT_DOCUMENT_BYTES;
+pub use commit::{
+    Commit, CommitRequest, CommitResult, Commits, Committed, Expected, Kept, ManyStep, Memo, Note,
+    Progress, Work,
+};
 pub use framed::Framed;
 pub use index::IndexDefinition;
 pub use introduction::{Introduction, Stage};

@@ -64,10 +64,7 @@ impl Ownable for ShardRequest {
     }
 
     fn has_request_id(&self) -> bool {
-        match self {
-            ShardRequest::Owned { request, .. } => request.has_request_id(),
-            request => matches!(request, ShardRequest::Write { .. } | ShardRequest::Change { .. }),
-        }
+        self.written_database().is_some()
     }
 }
 

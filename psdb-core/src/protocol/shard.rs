@@ -23,7 +23,10 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 use super::backup::{DatabaseTotals, DocumentBlock};
-use super::{ChangeOutcome, DocumentChange, IndexDefinition, RequestOwner};
+use super::{
+    ChangeOutcome, Commit, CommitRequest, Committed, DocumentChange, IndexDefinition, RequestOwner,
+    Work,
+};
 use crate::query::{Aggregate, Groups, PlanTree};
 use crate::types::{
     Address, DatabaseId, DocumentId, Epoch, Error, IndexName, LogIndex, NodeId, RequestId, Term,
@@ -236,6 +239,11 @@ pub enum ShardRequest {
         #[serde(deserialize_with = "crate::types::nested")]
         request: Box<ShardRequest>,
     },
+    /// Returns the level of the group. Workers before release 0.1.2 refuse this request.
+    Level,
+    /// Writes documents. From level 4 on it takes the place of [`ShardRequest::Write`],
+    /// [`ShardRequest::Select`] and [`ShardRequest::Change`].
+    Commit(CommitRequest),
 }
 
 impl ShardRequest {
@@ -247,6 +255,9 @@ impl ShardRequest {
             | ShardRequest::Select { database, handle, .. }
             | ShardRequest::Count { database, handle, .. }
             | ShardRequest::Explain { database, handle, .. } => Some((*database, *handle)),
+            ShardRequest::Commit(CommitRequest { database, work: Work::Many(step), .. }) => {
+                Some((*database, step.handle))
+            }
             _ => None,
         }
     }
@@ -257,8 +268,33 @@ impl ShardRequest {
             ShardRequest::Write { operations, .. } => {
                 operations.iter().map(WriteOp::size_bytes).sum()
             }
+            ShardRequest::Commit(CommitRequest { work: Work::Commits { commits, .. }, .. }) => {
+                commits.iter().map(Commit::size_bytes).sum()
+            }
             ShardRequest::Owned { request, .. } => request.size_bytes(),
             _ => 0,
+        }
+    }
+
+    /// Replaces the request id, if this is a write.
+    pub(crate) fn set_request_id(&mut self, id: RequestId) {
+        match self {
+            ShardRequest::Write { request, .. }
+            | ShardRequest::Change { request, .. }
+            | ShardRequest::Commit(CommitRequest { request, .. }) => *request = id,
+            ShardRequest::Owned { request, .. } => request.set_request_id(id),
+            _ => {}
+        }
+    }
+
+    /// The database whose documents this request writes.
+    pub(crate) fn written_database(&self) -> Option<DatabaseId> {
+        match self {
+            ShardRequest::Write { database, .. }
+            | ShardRequest::Change { database, .. }
+            | ShardRequest::Commit(CommitRequest { database, .. }) => Some(*database),
+            ShardRequest::Owned { request, .. } => request.written_database(),
+            _ => None,
         }
     }
 }
@@ -310,6 +346,27 @@ impl WriteOp {
     /// Whether the document has a version and times that its sender chooses.
     pub(crate) fn is_restore(&self) -> bool {
         matches!(self, WriteOp::Restore { .. })
+    }
+
+    /// The document; `None` for a restored one, whose id is among its fields.
+    pub(crate) fn id(&self) -> Option<&DocumentId> {
+        match self {
+            WriteOp::Insert { id, .. }
+            | WriteOp::Update { id, .. }
+            | WriteOp::Replace { id, .. }
+            | WriteOp::Delete { id, .. } => Some(id),
+            WriteOp::Restore { .. } => None,
+        }
+    }
+
+    /// The encoded fields that it sets; `None` for a deletion and for a restored document.
+    pub(crate) fn fields(&self) -> Option<&Bytes> {
+        match self {
+            WriteOp::Insert { body, .. }
+            | WriteOp::Replace { body, .. }
+            | WriteOp::Update { patch: body, .. } => Some(body),
+            WriteOp::Delete { .. } | WriteOp::Restore { .. } => None,
+        }
     }
 
     /// About how many bytes the operation takes in a message.
@@ -414,6 +471,17 @@ pub struct SkippedDocuments {
     pub count: u64,
     /// The first of them in `_id` order: its id, and the exception (`KeyError: 'age'`).
     pub first: Option<(DocumentId, String)>,
+}
+
+impl SkippedDocuments {
+    /// Counts these documents too.
+    pub(crate) fn add(&mut self, more: SkippedDocuments) {
+        self.count += more.count;
+        self.first = match (self.first.take(), more.first) {
+            (Some(a), Some(b)) => Some(if b.0 < a.0 { b } else { a }),
+            (a, b) => a.or(b),
+        };
+    }
 }
 
 /// One result of a query.
@@ -566,4 +634,20 @@ pub enum ShardResponse {
     },
     /// The outcome of a [`ShardRequest::Change`].
     Changed(ChangeOutcome),
+    /// The level of the group.
+    Level(u32),
+    /// The answer to a [`ShardRequest::Commit`].
+    Committed(Box<Committed>),
+}
+
+impl ShardResponse {
+    /// The index of the log entry, if this is the answer to a write that has one.
+    pub(crate) fn written_at(&self) -> Option<LogIndex> {
+        match self {
+            ShardResponse::Committed(committed) => Some(committed.index),
+            ShardResponse::Written(receipt) => Some(receipt.index),
+            ShardResponse::Changed(ChangeOutcome::Changed(changed)) => Some(changed.index),
+            _ => None,
+        }
+    }
 }

@@ -55,6 +55,7 @@ pub use execute::aggregate::{Grouping, Groups, GroupsInOrder, Sum, group};
 #[cfg_attr(not(psdb_internals), doc(hidden))]
 pub use execute::executor::{Counted, Execution, Found, Results, Skipped, count, count_within};
 #[cfg_attr(not(psdb_internals), doc(hidden))]
+pub(crate) use execute::selection::candidates;
 pub use execute::selection::{Among, Selection, select};
 #[cfg_attr(not(psdb_internals), doc(hidden))]
 pub use explain::{Asked, analyze, explain};

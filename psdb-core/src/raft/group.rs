@@ -42,7 +42,8 @@ use super::read_barrier::ReadBarrier;
 use super::snapshot::transfer::Receiver;
 use super::state::applier::Applier;
 use super::state::level::{self, GroupCommand};
-use super::state::scope::{SCOPES_LEVEL, ScopedId};
+use super::state::scope::ScopedId;
+use super::state::sessions::Recall;
 use super::state::state_machine::StateMachine;
 use super::status::{EngineEnd, GroupStatus, StatusWatch};
 use crate::codec::frame;
@@ -51,7 +52,7 @@ use crate::sorted::{Gather as _, SortedMap};
 use crate::storage::Wal;
 use crate::transport::BoxFuture;
 use crate::types::{
-    Address, Error, GroupId, LogIndex, NodeId, Outcome, RequestId, Result, Term, Timestamp,
+    Address, Error, Feature, GroupId, LogIndex, NodeId, Outcome, RequestId, Result, Term, Timestamp,
 };
 
 /// The settings of one replica.
@@ -209,7 +210,7 @@ impl<S: StateMachine> Group<S> {
             return self.answered_in_scope(request, full, timeout).await;
         }
 
-        let mut has_scopes = self.level() >= SCOPES_LEVEL;
+        let mut has_scopes = self.supports(Feature::Scopes);
         loop {
             let encoded = Request { is_checked, ..Self::encode(request, command, has_scopes) };
             match self.0.proposer.propose(encoded, timeout).await? {
@@ -258,7 +259,7 @@ impl<S: StateMachine> Group<S> {
             return Err(ProposeError::NotLeader(known_leader(&self.0.raft)));
         }
 
-        let has_scopes = self.level() >= SCOPES_LEVEL;
+        let has_scopes = self.supports(Feature::Scopes);
         let encode =
             move |(id, command): NamedCommand<S::Command>| Self::encode(id, &command, has_scopes);
         let written = match commands {
@@ -280,7 +281,16 @@ impl<S: StateMachine> Group<S> {
 
     /// Returns the first response to a request, if this replica has applied it and remembers it.
     pub(crate) fn first_answer(&self, request: &ScopedId) -> Result<Option<Applied<S::Response>>> {
-        let known = self.0.applier.answer_to(request)?;
+        self.recall(request, Recall::Own)
+    }
+
+    /// As [`Group::first_answer`], or the response to a later request of the same session.
+    pub(crate) fn recall(
+        &self,
+        request: &ScopedId,
+        recall: Recall,
+    ) -> Result<Option<Applied<S::Response>>> {
+        let known = self.0.applier.answer_to(request, recall)?;
         known.map(|(log_id, response)| self.response(log_id, &response)).transpose()
     }
 
@@ -373,6 +383,11 @@ impl<S: StateMachine> Group<S> {
         self.0.applier.level()
     }
 
+    /// Returns whether the group has a feature.
+    pub(crate) fn supports(&self, feature: Feature) -> bool {
+        feature.exists_at(self.level())
+    }
+
     /// Returns what the other members reported in the last second; empty if this replica does not
     /// lead.
     pub(crate) fn accounts(&self) -> SortedMap<NodeId, MemberAccount> {
@@ -383,6 +398,24 @@ impl<S: StateMachine> Group<S> {
     /// [`Group::read_barrier`].
     pub fn state(&self) -> S::View {
         self.state_at().1
+    }
+
+    /// As [`Group::state`], for answers to clients.
+    ///
+    /// # Errors
+    ///
+    /// [`Error::Unavailable`] if an entry has failed here. It may be applied in part.
+    pub(crate) fn whole_state(&self) -> Result<S::View> {
+        let (_, view) = self.0.applier.view_at();
+        if view.is_torn {
+            let cause = self.failure().map(|error| format!(": {error}")).unwrap_or_default();
+            return Err(Error::Unavailable {
+                what: group_name(self.id()),
+                reason: format!("this replica has stopped{cause}"),
+                outcome: Outcome::NotApplied,
+            });
+        }
+        Ok(view.of::<S>())
     }
 
     /// As [`Group::state`], with the log index of that state.

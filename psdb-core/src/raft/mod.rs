@@ -55,6 +55,7 @@ pub use offline::{Findings, Mended, Offline, Salvaged};
 pub use proposer::ProposeError;
 pub(crate) use raising::Obstacle;
 pub(crate) use state::level::{NEWEST as NEWEST_LEVEL, Permitted};
-pub(crate) use state::scope::{SCOPES_LEVEL, ScopedId};
+pub(crate) use state::scope::ScopedId;
+pub(crate) use state::sessions::Recall;
 pub use state::state_machine::{Inspector, Position, RESERVED_TREES, StateError, StateMachine};
 pub use status::{GroupStatus, Role, StatusWatch};

@@ -16,7 +16,7 @@ use super::group::Group;
 use super::proposer::{ProposeError, known_leader};
 use super::state::level::Permitted;
 use super::state::state_machine::StateMachine;
-use crate::types::{Address, Error};
+use crate::types::{Address, Error, Feature};
 
 /// How long a request waits for a level at most.
 const LEVEL_TIMEOUT: Duration = Duration::from_secs(2);
@@ -106,6 +106,23 @@ impl<S: StateMachine> Group<S> {
         let goal = self.0.raising.permitted.get();
         let is_over = |round: &Round| round.goal >= goal && !round.is_imminent;
         self.wait_for_level(goal, FINISH_TIMEOUT, is_over).await;
+    }
+
+    /// Waits until the group has a feature, for a request that may take `timeout`.
+    ///
+    /// # Errors
+    ///
+    /// [`Error::NotReady`] with the node that is in the way.
+    pub(crate) async fn require(
+        &self,
+        feature: Feature,
+        timeout: Duration,
+    ) -> Result<(), ProposeError> {
+        if self.supports(feature) {
+            return Ok(());
+        }
+        let reached = Box::pin(self.reach_level(feature.level(), timeout)).await;
+        reached.map_err(|obstacle| obstacle.refusal(feature.what()))
     }
 
     /// Waits until the group has `level`, for a request that may take `timeout`.

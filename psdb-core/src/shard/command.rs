@@ -2,12 +2,12 @@
 //!
 //! `Open`, `SetIndexes`, `Clear` and `Close` come from the masters, which repeat them until every
 //! shard has answered. `FillIndex` comes from the shard's leader. Applied a second time, each of
-//! these does no harm. `Write` comes from clients. `raft` does not apply it again when a client
-//! retries.
+//! these does no harm. `Commit` and `Write` come from clients. `raft` does not apply them again
+//! when a client retries.
 
 use serde::{Deserialize, Serialize};
 
-use crate::protocol::{IndexDefinition, WriteOp, Written};
+use crate::protocol::{Commit, Commits, Committed, IndexDefinition, WriteOp, Written};
 use crate::types::{DatabaseId, DocumentId, Error, IndexName};
 
 /// One change of a shard.
@@ -60,13 +60,15 @@ pub enum Command {
         /// The most documents to add.
         max_documents: u32,
     },
-    /// Writes documents of one database, in order. Each operation succeeds or fails separately.
+    /// The write of earlier releases. Each operation is applied as a commit without conditions.
     Write {
         /// The database.
         database: DatabaseId,
         /// The operations.
         operations: Vec<WriteOp>,
     },
+    /// Writes documents of one database. From level 4 on.
+    Commit(Box<Commits>),
 }
 
 impl Command {
@@ -78,6 +80,7 @@ impl Command {
             Command::Write { operations, .. } => {
                 operations.iter().any(|operation| !matches!(operation, WriteOp::Delete { .. }))
             }
+            Command::Commit(all) => all.commits.iter().any(Commit::grows),
             Command::FillIndex { .. } => true,
             Command::Open { .. }
             | Command::Clear { .. }
@@ -90,6 +93,7 @@ impl Command {
     pub(super) fn size_bytes(&self) -> usize {
         match self {
             Command::Write { operations, .. } => operations.iter().map(WriteOp::size_bytes).sum(),
+            Command::Commit(all) => all.commits.iter().map(Commit::size_bytes).sum(),
             _ => 0,
         }
     }
@@ -108,4 +112,6 @@ pub enum Response {
     Written(Vec<Result<Written, Error>>),
     /// Refused as a whole; nothing has changed.
     Refused(Error),
+    /// The results of commits, with their memo.
+    Committed(Box<Committed>),
 }

@@ -1,8 +1,8 @@
 //! One database on one shard: its indexes, and the totals over its documents.
 //!
 //! Documents and index entries are in trees of the shard's page file. All changes of documents go
-//! through [`Database::put`] and [`Database::remove`]. These update the totals and note the changes
-//! of index entries. [`Database::apply_index_changes`] then changes the indexes, before the command
+//! through [`Database::store`] as an [`Effect`]. It updates the totals and notes the changes of
+//! index entries. [`Database::apply_index_changes`] then changes the indexes, before the command
 //! ends.
 //!
 //! Invariants: those of the module, checked by [`Database::check_invariants`].
@@ -55,6 +55,13 @@ impl Totals {
         self.bytes = self.bytes.saturating_sub(encoded.len() as u64);
         self.digest = self.digest.wrapping_sub(digest::hash(encoded));
     }
+}
+
+/// What a commit does to one document. `None` means that there is no document.
+pub(super) struct Effect {
+    pub(super) id: DocumentId,
+    pub(super) before: Option<EncodedDocument>,
+    pub(super) after: Option<EncodedDocument>,
 }
 
 /// One open database.
@@ -156,41 +163,27 @@ impl Database {
         })
     }
 
-    /// Whether there is a document under `id`.
-    pub(super) fn contains(
-        &self,
-        trees: &Store,
-        id: &DocumentId,
-    ) -> std::result::Result<bool, StateError> {
-        Ok(trees.contains_key(&self.documents_tree, id.as_str().as_bytes())?)
-    }
-
-    /// Stores a document, and notes in `changes` how the index entries change. `old` is the
-    /// document that it replaces.
-    pub(super) fn put(
+    /// Stores an effect, and notes in `changes` how the index entries change.
+    pub(super) fn store(
         &mut self,
         trees: &mut Store,
-        id: &DocumentId,
-        old: Option<&EncodedDocument>,
-        document: &EncodedDocument,
+        Effect { id, before, after }: &Effect,
         changes: &mut [EntryChanges],
     ) -> std::result::Result<(), StateError> {
-        trees.insert(&self.documents_tree, id.as_str().as_bytes(), document.bytes())?;
-        self.update_totals_and_indexes(changes, id, old, Some(document));
-        Ok(())
-    }
+        let key = id.as_str().as_bytes();
+        if let Some(before) = before {
+            self.totals.subtract(before.bytes());
+        }
+        if let Some(after) = after {
+            trees.insert(&self.documents_tree, key, after.bytes())?;
+            self.totals.add(after.bytes());
+        } else {
+            trees.remove(&self.documents_tree, key)?;
+        }
 
-    /// Removes `old`, the document with this id, and notes in `changes` how the index entries
-    /// change.
-    pub(super) fn remove(
-        &mut self,
-        trees: &mut Store,
-        id: &DocumentId,
-        old: &EncodedDocument,
-        changes: &mut [EntryChanges],
-    ) -> std::result::Result<(), StateError> {
-        trees.remove(&self.documents_tree, id.as_str().as_bytes())?;
-        self.update_totals_and_indexes(changes, id, Some(old), None);
+        for (index, changes) in self.indexes.iter_mut().zip(changes) {
+            index.update(changes, id, before.as_ref(), after.as_ref());
+        }
         Ok(())
     }
 
@@ -243,25 +236,6 @@ impl Database {
             index.drop_trees(trees)?;
         }
         Ok(())
-    }
-
-    /// Updates the totals after a document has changed, and notes the changes of index entries.
-    fn update_totals_and_indexes(
-        &mut self,
-        changes: &mut [EntryChanges],
-        id: &DocumentId,
-        old: Option<&EncodedDocument>,
-        new: Option<&EncodedDocument>,
-    ) {
-        if let Some(old) = old {
-            self.totals.subtract(old.bytes());
-        }
-        if let Some(new) = new {
-            self.totals.add(new.bytes());
-        }
-        for (index, changes) in self.indexes.iter_mut().zip(changes) {
-            index.update(changes, id, old, new);
-        }
     }
 
     pub(super) fn hash_into(&self, hasher: &mut Hasher) {

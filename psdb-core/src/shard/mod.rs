@@ -3,7 +3,7 @@
 //!
 //! ```text
 //! Command ──▶ Shard::apply ──▶ Response        ShardView::database(id) ──▶ DatabaseView
-//!               │ Open, Clear, Close, Write,     an O(1) snapshot: a query's Source,
+//!               │ Open, Clear, Close, Commit,    an O(1) snapshot: a query's Source,
 //!               ▼ SetIndexes, FillIndex          reads by id, sizes
 //!   in memory   databases: id ─▶ Database { indexes, totals }, closed ids
 //!   in trees    documents, one tree per database; entries, one tree per index
@@ -16,7 +16,8 @@
 //!
 //! - `command`: the commands and their answers.
 //! - `database`: one database: its documents, its indexes and the totals over them.
-//! - `write`: what a write operation does to a document, and when it is refused.
+//! - `write`: what a commit does to documents, and when it is refused. `conditions`: when its
+//!   conditions hold. `just_deleted`: the time of creation of a document that is inserted again.
 //! - `index`: one secondary index. `indexes`: all indexes of a database, and how they are built.
 //!   `entry_changes`: changes of index entries, applied in batches.
 //! - `closed_databases`: the ids that are never opened again, in bounded memory.
@@ -32,17 +33,19 @@
 //! 2. The totals of a database are those of its documents.
 //! 3. A database that was closed here is never opened here again. So a delayed command cannot
 //!    restore a deleted database or write to it, however late it is.
-//! 4. A refused command or operation changes nothing.
+//! 4. A refused command or commit changes nothing.
 //! 5. `apply` runs no lambdas but those of indexes.
 
 mod closed_databases;
 mod command;
+mod conditions;
 mod database;
 mod document_scan;
 mod entry_changes;
 mod id_index;
 mod index;
 mod indexes;
+mod just_deleted;
 mod persistence;
 mod runs;
 mod size;
@@ -58,30 +61,35 @@ pub(crate) mod testing;
 use std::sync::Arc;
 
 use crate::codec::digest;
-use crate::protocol::{IndexDefinition, IndexStatus, ShardStats, WriteOp};
+use crate::protocol::{
+    Commit, Commits, Committed, IndexDefinition, IndexStatus, Memo, Note, Returned, ShardStats,
+    WriteOp,
+};
 use crate::raft::{Position, StateError, StateMachine};
 use crate::sorted::SortedSet;
 use crate::storage::{BPlusTree, Snapshot, Store};
-use crate::types::{DatabaseId, Error, Result, Timestamp};
+use crate::types::{DatabaseId, Error, Feature, Result, Timestamp};
 
 use closed_databases::ClosedIds;
 use database::Database;
-use write::Bodies;
+use just_deleted::JustDeleted;
+use write::{Bodies, WriteContext};
 
 pub use command::{Command, Response};
+pub(crate) use conditions::{as_planned, holds, unchanged};
 pub use persistence::documents_tree;
+pub(crate) use size::check_sent;
 pub use size::{body_size, check_body_size};
 pub use snapshot_check::ShardInspector;
 pub use view::{DatabaseView, DocumentsOf, ShardView};
-
-/// The level of a group from which on indexes are built from sorted runs.
-const RUNS_LEVEL: u32 = 3;
+pub(crate) use write::check_limits;
 
 /// The replicated state of one shard: the part that is in memory, besides its trees.
 #[derive(Default)]
 pub struct Shard {
     databases: BPlusTree<DatabaseId, Arc<Database>>,
     closed: ClosedIds,
+    just_deleted: JustDeleted,
     /// The databases whose records in the trees are outdated, including closed ones.
     changed: SortedSet<DatabaseId>,
     /// Whether the closed ids in the trees are outdated.
@@ -172,6 +180,7 @@ impl Shard {
             database.hash_into(&mut hasher);
         }
         self.closed.hash_into(&mut hasher);
+        self.just_deleted.hash_into(&mut hasher);
         hasher.finish()
     }
 
@@ -233,16 +242,43 @@ impl Shard {
         })
     }
 
+    fn commit(
+        &mut self,
+        trees: &mut Store,
+        Position { term, index, time: now }: Position,
+        Commits { database, commits, memo }: Commits,
+        bodies: Bodies,
+    ) -> Result<Response, StateError> {
+        let returned = match memo.note {
+            Note::Change { returned, .. } => returned,
+            _ => Returned::Nothing,
+        };
+        let mut deleted = std::mem::take(&mut self.just_deleted);
+        let level = self.level;
+        let context =
+            WriteContext { now, level, bodies, returned, trees, just_deleted: &mut deleted };
+        let response = self.change(database, |database| {
+            let (results, document) = database.write(context, commits)?;
+            Ok(Response::Committed(Box::new(Committed { term, index, results, memo, document })))
+        });
+        self.just_deleted = deleted;
+        response
+    }
+
+    /// Applies the write of an earlier release, and responds as that release does.
     fn write(
         &mut self,
         trees: &mut Store,
         position: Position,
-        id: DatabaseId,
+        database: DatabaseId,
         operations: Vec<WriteOp>,
         bodies: Bodies,
     ) -> Result<Response, StateError> {
-        self.change(id, |database| {
-            Ok(Response::Written(database.write(trees, position.time, operations, bodies)?))
+        let commits = operations.into_iter().map(Commit::of).collect();
+        let commits = Commits { database, commits, memo: Memo::default() };
+        Ok(match self.commit(trees, position, commits, bodies)? {
+            Response::Committed(committed) => Response::Written(committed.into_receipt().results),
+            refused => refused,
         })
     }
 
@@ -279,8 +315,16 @@ impl StateMachine for Shard {
         command.size_bytes()
     }
 
+    fn is_final(response: &Response) -> bool {
+        !matches!(response, Response::Committed(committed) if committed.outdated().is_some())
+    }
+
     fn open(trees: &Snapshot) -> Result<Shard, StateError> {
-        let mut shard = Shard { closed: persistence::read_closed(trees)?, ..Shard::default() };
+        let mut shard = Shard {
+            closed: persistence::read_closed(trees)?,
+            just_deleted: persistence::read_just_deleted(trees)?,
+            ..Shard::default()
+        };
         for (id, database) in persistence::read_databases(trees)? {
             if shard.closed.remembers(id) {
                 return Err(persistence::damaged(format!("database {id} is both open and closed")));
@@ -308,7 +352,7 @@ impl StateMachine for Shard {
                 self.set_indexes(trees, database, version, definitions)
             }
             Command::FillIndex { database, index, after, max_documents } => {
-                let has_runs = self.level >= RUNS_LEVEL;
+                let has_runs = Feature::SortedRuns.exists_at(self.level);
                 self.change(database, |database| {
                     database.fill_index(trees, &index, after.as_ref(), max_documents, has_runs)?;
                     Ok(Response::Changed { removed: 0 })
@@ -317,10 +361,11 @@ impl StateMachine for Shard {
             Command::Write { database, operations } => {
                 self.write(trees, position, database, operations, Bodies::Foreign)
             }
+            Command::Commit(commits) => self.commit(trees, position, *commits, Bodies::Foreign),
         }
     }
 
-    /// The proposer has checked the encoding of the bodies (`worker::service`).
+    /// The proposer has checked the encoding of the bodies (`worker::commits`).
     fn apply_checked(
         &mut self,
         trees: &mut Store,
@@ -331,6 +376,7 @@ impl StateMachine for Shard {
             Command::Write { database, operations } => {
                 self.write(trees, position, database, operations, Bodies::Checked)
             }
+            Command::Commit(commits) => self.commit(trees, position, *commits, Bodies::Checked),
             other => self.apply(trees, position, other),
         }
     }
@@ -343,7 +389,7 @@ impl StateMachine for Shard {
         if std::mem::take(&mut self.closed_changed) {
             persistence::write_closed(trees, &self.closed)?;
         }
-        Ok(())
+        persistence::write_just_deleted(trees, &self.just_deleted)
     }
 
     fn rebuild(trees: &mut Store) -> Result<(), StateError> {

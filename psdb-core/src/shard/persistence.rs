@@ -3,12 +3,13 @@
 //! ```text
 //! tree databases            id, 8 bytes big-endian ─▶ frame: indexes, clearing, totals, digest
 //! tree closed               "closed" ─▶ frame: floor, closed ids
+//! tree deleted              "deleted" ─▶ frame: times of creation      only while there are some
 //! tree documents/ID         document id ─▶ encoded document            ID: 16 hexadecimal digits
 //! tree index/ID/N           key of `codec::key` ─▶ document id         N: the number of the index
 //! tree index/ID/N/runs      run, then such a key ─▶ the same            only while it is built
 //! ```
 //!
-//! Documents and index entries are written when they change. The other two trees have copies of
+//! Documents and index entries are written when they change. The other trees have copies of
 //! what the shard keeps in memory. They are written with each checkpoint.
 //!
 //! Invariant: the number of an index is never used again. So a new index with the name of a dropped
@@ -20,6 +21,7 @@ use serde::{Deserialize, Serialize};
 use super::closed_databases::ClosedIds;
 use super::database::{Cleared, Database, Totals};
 use super::index::StoredIndex;
+use super::just_deleted::JustDeleted;
 use crate::codec::frame;
 use crate::raft::StateError;
 use crate::storage::{Snapshot, Store};
@@ -27,6 +29,7 @@ use crate::types::DatabaseId;
 
 pub(super) const DATABASES: &[u8] = b"databases";
 const CLOSED: &[u8] = b"closed";
+const DELETED: &[u8] = b"deleted";
 pub(super) const DOCUMENTS: &[u8] = b"documents/";
 pub(super) const INDEX: &[u8] = b"index/";
 pub(super) const RUNS: &[u8] = b"/runs";
@@ -122,6 +125,23 @@ pub(super) fn read_closed(trees: &Snapshot) -> Result<ClosedIds, StateError> {
     let (floor, ids): (DatabaseId, Vec<DatabaseId>) =
         frame::decode(&bytes).map_err(|error| damaged(error.to_string()))?;
     ClosedIds::from_parts(floor, &ids).map_err(damaged)
+}
+
+pub(super) fn write_just_deleted(
+    trees: &mut Store,
+    deleted: &JustDeleted,
+) -> Result<(), StateError> {
+    if !deleted.is_empty() {
+        trees.insert(DELETED, DELETED, &frame::encode(deleted))?;
+    } else if trees.entries(DELETED) > 0 {
+        trees.drop_tree(DELETED)?;
+    }
+    Ok(())
+}
+
+pub(super) fn read_just_deleted(trees: &Snapshot) -> Result<JustDeleted, StateError> {
+    let Some(bytes) = trees.get(DELETED, DELETED)? else { return Ok(JustDeleted::default()) };
+    frame::decode(&bytes).map_err(|error| damaged(error.to_string()))
 }
 
 pub(super) fn damaged(reason: impl Into<String>) -> StateError {

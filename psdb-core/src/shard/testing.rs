@@ -50,7 +50,7 @@ pub(super) fn entries(
 
 impl TestShard {
     /// The same shard in a group of this level.
-    pub(super) fn at_level(mut self, level: u32) -> TestShard {
+    pub(crate) fn at_level(mut self, level: u32) -> TestShard {
         self.shard.level = level;
         self
     }

@@ -1,6 +1,10 @@
-//! Write operations: how each changes its document, and when it is refused.
+//! Applies commits: how each mutation changes its document, and when it is refused.
 //!
-//! | operation | no such document | exists in another version than required | otherwise |
+//! ```text
+//! conditions ─► mutations, on a draft of the documents ─► effects: (id, before, after) ─► trees
+//! ```
+//!
+//! | mutation | no such document | exists in another version than required | otherwise |
 //! |---|---|---|---|
 //! | insert | version 1, created and updated now | `DocumentExists` | `DocumentExists` |
 //! | update | `DocumentNotFound` | `VersionConflict` | top-level fields merged, version + 1 |
@@ -15,17 +19,22 @@
 //! checked it before the proposal: it came through a network and a log, and a node of another
 //! version may check less. Only the replica whose own process has checked the encoding does not
 //! check it again ([`Bodies::Checked`]).
+//!
+//! Invariant: nothing is stored before the last mutation of its commit is accepted.
 
 use bytes::Bytes;
 
-use super::database::Database;
+use super::conditions::holds;
+use super::database::{Database, Effect};
 use super::entry_changes::EntryChanges;
-use super::size::check_body_size;
+use super::just_deleted::JustDeleted;
+use super::size::{check_body_size, check_document};
+use crate::codec::digest;
 use crate::codec::document::{EncodedDocument, Metadata, RESERVED_FIELDS};
-use crate::protocol::{WriteOp, Written};
+use crate::protocol::{Commit, CommitResult, KEPT_DOCUMENT_BYTES, Kept, Returned, WriteOp};
 use crate::raft::StateError;
 use crate::storage::Store;
-use crate::types::{DocumentId, Error, Result, Timestamp, validate_document_id};
+use crate::types::{DocumentId, Error, Feature, Result, Timestamp, validate_document_id};
 
 /// Where the bodies of a command come from.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -36,19 +45,23 @@ pub(super) enum Bodies {
     Checked,
 }
 
-/// What the operations of one command share.
-struct WriteContext<'a> {
-    now: Timestamp,
-    bodies: Bodies,
-    trees: &'a mut Store,
-    /// The noted changes of each index.
-    changes: Vec<EntryChanges>,
+/// What the commits of one command share.
+pub(super) struct WriteContext<'a> {
+    pub(super) now: Timestamp,
+    pub(super) level: u32,
+    pub(super) bodies: Bodies,
+    /// Which document of the last commit to return.
+    pub(super) returned: Returned,
+    pub(super) trees: &'a mut Store,
+    pub(super) just_deleted: &'a mut JustDeleted,
 }
 
-/// Why an operation was not applied.
+/// Why a commit was not applied.
 enum Failure {
     /// A mistake of the user. It is part of the response, which is equal on all replicas.
     Refused(Error),
+    /// This document is not the one that the commit was planned for.
+    Conflict(DocumentId),
     /// This replica's documents are damaged, so the replica must stop.
     Damaged(StateError),
 }
@@ -66,146 +79,215 @@ impl From<StateError> for Failure {
 }
 
 impl Database {
-    /// Applies operations in order. A refused one changes nothing, and the others are still
-    /// applied.
+    /// Applies commits in order. A refused one changes nothing, and the others are still applied.
     pub(super) fn write(
         &mut self,
-        trees: &mut Store,
-        now: Timestamp,
-        operations: Vec<WriteOp>,
-        bodies: Bodies,
-    ) -> Result<Vec<Result<Written>>, StateError> {
-        let mut results = Vec::with_capacity(operations.len());
-        let mut context = WriteContext { now, bodies, trees, changes: self.new_index_changes() };
+        mut context: WriteContext<'_>,
+        commits: Vec<Commit>,
+    ) -> Result<(Vec<CommitResult>, Kept), StateError> {
+        let mut results = Vec::with_capacity(commits.len());
+        let mut kept = Kept::Nothing;
+        let mut changes = self.new_index_changes();
+        let mut effects = Vec::new();
+        context.just_deleted.advance(context.now);
 
-        for operation in operations {
-            results.push(match self.write_one(&mut context, operation) {
-                Ok(version) => Ok(Written { version }),
-                Err(Failure::Refused(error)) => Err(error),
+        for commit in commits {
+            effects.clear();
+            let drafted =
+                Draft { database: self, context: &context, effects: &mut effects }.of(commit);
+            results.push(match drafted {
+                Ok(version) => {
+                    kept = keep(effects.last(), context.returned)?;
+                    self.store_all(&mut context, &effects, &mut changes)?;
+                    CommitResult::Applied { version }
+                }
+                Err(Failure::Refused(error)) => CommitResult::Refused(error),
+                Err(Failure::Conflict(id)) => CommitResult::Conflict(id),
                 Err(Failure::Damaged(error)) => return Err(error),
             });
-
-            // Bounds the memory that the noted changes take.
-            if context.changes.iter().any(EntryChanges::is_full) {
-                self.apply_index_changes(context.trees, &mut context.changes)?;
-            }
         }
 
-        self.apply_index_changes(context.trees, &mut context.changes)?;
-        Ok(results)
+        self.apply_index_changes(context.trees, &mut changes)?;
+        Ok((results, kept))
     }
 
-    /// Applies one operation. Returns the version that the document has now, or had when it was
-    /// deleted.
-    fn write_one(
+    fn store_all(
         &mut self,
         context: &mut WriteContext<'_>,
-        operation: WriteOp,
-    ) -> Result<u64, Failure> {
-        match operation {
-            WriteOp::Insert { id, body } => self.insert(context, &id, body),
+        effects: &[Effect],
+        changes: &mut [EntryChanges],
+    ) -> Result<(), StateError> {
+        for effect in effects.iter().filter(|effect| effect.before != effect.after) {
+            self.store(context.trees, effect, changes)?;
+            if let (Some(deleted), None) = (&effect.before, &effect.after)
+                && Feature::Commits.exists_at(context.level)
+            {
+                context.just_deleted.note(self.id, &effect.id, metadata_of(deleted)?.created_at);
+            }
+
+            // Bounds the memory that the noted changes take.
+            if changes.iter().any(EntryChanges::is_full) {
+                self.apply_index_changes(context.trees, changes)?;
+            }
+        }
+        Ok(())
+    }
+}
+
+/// The documents that one commit has looked at, as it would leave them.
+struct Draft<'a> {
+    database: &'a Database,
+    context: &'a WriteContext<'a>,
+    effects: &'a mut Vec<Effect>,
+}
+
+impl Draft<'_> {
+    /// Drafts a commit. Returns the version that its last mutation writes or deletes.
+    fn of(mut self, commit: Commit) -> Result<u64, Failure> {
+        for condition in commit.conditions {
+            if !holds(&condition, self.document(condition.id().clone())?.after.as_ref())? {
+                return Err(Failure::Conflict(condition.id().clone()));
+            }
+        }
+        commit.mutations.into_iter().try_fold(0, |_, mutation| self.mutate(mutation))
+    }
+
+    fn document(&mut self, id: DocumentId) -> Result<&mut Effect, StateError> {
+        let at = self.effects.iter().rposition(|effect| effect.id == id);
+        let at = at.unwrap_or(self.effects.len());
+        if at == self.effects.len() {
+            let before = self.database.get(self.context.trees, &id)?;
+            self.effects.push(Effect { id, after: before.clone(), before });
+        }
+        Ok(&mut self.effects[at])
+    }
+
+    fn mutate(&mut self, mutation: WriteOp) -> Result<u64, Failure> {
+        match mutation {
+            WriteOp::Insert { id, body } => self.insert(id, body),
             WriteOp::Update { id, patch, if_version } => {
-                self.overwrite(context, (&id, if_version), patch, |old, patch| {
+                self.overwrite((id, if_version), patch, |old, patch| {
                     old.without_metadata().merged(&patch)
                 })
             }
             WriteOp::Replace { id, body, if_version } => {
-                self.overwrite(context, (&id, if_version), body, |_, body| body)
+                self.overwrite((id, if_version), body, |_, body| body)
             }
-            WriteOp::Delete { id, if_version } => self.delete(context, &id, if_version),
-            WriteOp::Restore { document } => self.restore(context, document),
+            WriteOp::Delete { id, if_version } => {
+                let effect = self.document(id)?;
+                let (_, old) = in_version(effect, if_version)?;
+                effect.after = None;
+                Ok(old.version)
+            }
+            WriteOp::Restore { document } => self.restore(document),
         }
     }
 
     /// Stores a document of a backup. A restore that was interrupted is repeated from an earlier
     /// point, so the same document may be there already.
-    fn restore(&mut self, context: &mut WriteContext<'_>, document: Bytes) -> Result<u64, Failure> {
+    fn restore(&mut self, document: Bytes) -> Result<u64, Failure> {
         let document = EncodedDocument::from_bytes(document)?;
         let Metadata { id, version, .. } = document.metadata()?;
         validate_document_id(id.as_str())?;
-        check_body_size(&document.without_metadata())?;
+        // A backup may have documents that an earlier release has let grow beyond the limits.
+        if !Feature::Commits.exists_at(self.context.level) {
+            check_body_size(&document.without_metadata())?;
+        }
 
-        match self.get(context.trees, &id)? {
-            None => self.put(context.trees, &id, None, &document, &mut context.changes)?,
-            Some(existing) if existing == document => {}
-            Some(_) => return Err(Error::DocumentExists { id }.into()),
+        let effect = self.document(id)?;
+        if *effect.after.get_or_insert_with(|| document.clone()) != document {
+            return Err(Error::DocumentExists { id: effect.id.clone() }.into());
         }
         Ok(version)
     }
 
-    fn insert(
-        &mut self,
-        context: &mut WriteContext<'_>,
-        id: &DocumentId,
-        body: Bytes,
-    ) -> Result<u64, Failure> {
+    fn insert(&mut self, id: DocumentId, body: Bytes) -> Result<u64, Failure> {
         validate_document_id(id.as_str())?;
-        let body = checked_body(body, context.bodies)?;
-        check_body_size(&body)?;
+        let body = checked_body(body, self.context.bodies)?;
+        check_limits(self.context.level, None, &body)?;
 
-        let WriteContext { now, trees, changes, .. } = context;
-        if self.contains(trees, id)? {
-            return Err(Error::DocumentExists { id: id.clone() }.into());
+        let now = self.context.just_deleted.time_of_creation(self.database.id, &id);
+        let effect = self.document(id.clone())?;
+        if effect.after.is_some() {
+            return Err(Error::DocumentExists { id }.into());
         }
 
-        let metadata = Metadata { id: id.clone(), version: 1, created_at: *now, updated_at: *now };
-        self.put(trees, id, None, &body.with_metadata(&metadata), changes)?;
+        let metadata = Metadata { id, version: 1, created_at: now, updated_at: now };
+        effect.after = Some(body.with_metadata(&metadata));
         Ok(metadata.version)
     }
 
     /// Replaces a document by what `combine` makes of it and the new body.
     fn overwrite(
         &mut self,
-        context: &mut WriteContext<'_>,
-        (id, if_version): (&DocumentId, Option<u64>),
+        (id, if_version): (DocumentId, Option<u64>),
         body: Bytes,
-        combine: impl FnOnce(&EncodedDocument, EncodedDocument) -> EncodedDocument,
+        combine: fn(&EncodedDocument, EncodedDocument) -> EncodedDocument,
     ) -> Result<u64, Failure> {
-        let body = checked_body(body, context.bodies)?;
-        let WriteContext { now, trees, changes, .. } = context;
-        let (document, old) = self.get_version(trees, id, if_version)?;
-        let body = combine(&document, body);
-        check_body_size(&body)?;
+        let WriteContext { now, level, bodies, .. } = *self.context;
+        let body = checked_body(body, bodies)?;
+        let effect = self.document(id)?;
+        let (document, old) = in_version(effect, if_version)?;
+        let body = combine(document, body);
+        check_limits(level, Some(document), &body)?;
 
         // No document gets 2^64 updates, but a forged snapshot must not cause a panic here.
         let version = old.version.saturating_add(1);
-        let metadata = Metadata { version, updated_at: *now, ..old };
-        self.put(trees, id, Some(&document), &body.with_metadata(&metadata), changes)?;
+        effect.after = Some(body.with_metadata(&Metadata { version, updated_at: now, ..old }));
         Ok(version)
     }
+}
 
-    fn delete(
-        &mut self,
-        context: &mut WriteContext<'_>,
-        id: &DocumentId,
-        if_version: Option<u64>,
-    ) -> Result<u64, Failure> {
-        let (document, old) = self.get_version(context.trees, id, if_version)?;
-        self.remove(context.trees, id, &document, &mut context.changes)?;
-        Ok(old.version)
+/// Checks a new body against the limits of a group of this level. `before` is the stored document
+/// that it replaces.
+pub(crate) fn check_limits(
+    level: u32,
+    before: Option<&EncodedDocument>,
+    body: &EncodedDocument,
+) -> Result<()> {
+    if Feature::Commits.exists_at(level) {
+        check_document(before, body)
+    } else {
+        check_body_size(body)
     }
+}
 
-    /// The document with this id, if it exists and has the required version.
-    fn get_version(
-        &self,
-        trees: &Store,
-        id: &DocumentId,
-        if_version: Option<u64>,
-    ) -> Result<(EncodedDocument, Metadata), Failure> {
-        let document = self.get(trees, id)?;
-        let document = document.ok_or_else(|| Error::DocumentNotFound { id: id.clone() })?;
-        let metadata = document.metadata().map_err(|error| {
-            let reason = format!("document '{id}': {error}");
-            Failure::Damaged(StateError::Decode { what: "a stored document", reason })
-        })?;
-        match if_version {
-            Some(expected) if expected != metadata.version => {
-                let actual = metadata.version;
-                Err(Error::VersionConflict { id: id.clone(), expected, actual }.into())
-            }
-            _ => Ok((document, metadata)),
+/// The drafted document, if it exists and has the required version.
+fn in_version(
+    effect: &Effect,
+    if_version: Option<u64>,
+) -> Result<(&EncodedDocument, Metadata), Failure> {
+    let id = || effect.id.clone();
+    let document = effect.after.as_ref().ok_or_else(|| Error::DocumentNotFound { id: id() })?;
+    let metadata = metadata_of(document)?;
+    match if_version {
+        Some(expected) if expected != metadata.version => {
+            Err(Error::VersionConflict { id: id(), expected, actual: metadata.version }.into())
         }
+        _ => Ok((document, metadata)),
     }
+}
+
+fn metadata_of(stored: &EncodedDocument) -> Result<Metadata, StateError> {
+    stored.metadata().map_err(|error| StateError::Decode {
+        what: "a stored document",
+        reason: format!("document '{}': {error}", crate::query::id_of(stored)),
+    })
+}
+
+/// What the answer keeps of the document that a change returns.
+fn keep(effect: Option<&Effect>, returned: Returned) -> Result<Kept, StateError> {
+    let document = effect.and_then(|effect| match returned {
+        Returned::Nothing => None,
+        Returned::Old => effect.before.as_ref(),
+        Returned::New => effect.after.as_ref(),
+    });
+    let Some(document) = document else { return Ok(Kept::Nothing) };
+    if document.bytes().len() <= KEPT_DOCUMENT_BYTES {
+        return Ok(Kept::Document(document.detached().bytes().clone()));
+    }
+    let Metadata { created_at, updated_at, .. } = metadata_of(document)?;
+    Ok(Kept::TooLarge { digest: digest::hash(document.bytes()), created_at, updated_at })
 }
 
 /// The document that these bytes encode, if they are valid and without PSDB's own fields.

@@ -264,16 +264,41 @@ impl LeaderCaller {
         loop {
             let step = self.send(target, to, body.clone(), deadline, attempt, attempts).await;
             let plain = match (&step, target.service) {
-                (Step::Failed(error), _) if !is_unknown_request(error) => None,
-                (Step::Failed(_), Service::Master) => without_owner::<MasterRequest>(&body),
-                (Step::Failed(_), Service::Shard) => without_owner::<ShardRequest>(&body),
+                (Step::Failed(Error::InvalidRequest { .. }), Service::Master) => {
+                    without_owner::<MasterRequest>(&body)
+                }
+                (Step::Failed(Error::InvalidRequest { .. }), Service::Shard) => {
+                    without_owner::<ShardRequest>(&body)
+                }
                 _ => None,
             };
-            match plain {
-                Some(plain) => body = plain,
-                None => return step,
+            let Some(plain) = plain else { return step };
+            match self.is_older(target, to, deadline).await {
+                Some(true) => body = plain,
+                Some(false) => return step,
+                None => return Step::Next,
             }
         }
+    }
+
+    /// Whether a node is of a release that cannot tell its level; `None` if it does not answer.
+    #[inline(never)]
+    fn is_older<'a>(
+        &'a self,
+        Target { service, group, .. }: Target<'a>,
+        to: &'a Address,
+        deadline: Instant,
+    ) -> BoxFuture<'a, Option<bool>> {
+        Box::pin(async move {
+            let body = match service {
+                Service::Master => frame::encode(&MasterRequest::GetLevel),
+                _ => frame::encode(&ShardRequest::Level),
+            };
+            let timeout = deadline.elapsed_since(self.env.instant()).min(ATTEMPT);
+            let reply = self.transport.call(to, Message { service, group, timeout, body }).await;
+            let reply = frame::decode::<Reply<()>>(&reply.ok()?);
+            Some(matches!(reply, Ok(Reply::Failed(error)) if means_older(&error)))
+        })
     }
 
     /// Sends one message, and notes the result.
@@ -371,10 +396,10 @@ impl LeaderCaller {
     }
 }
 
-/// Returns whether `error` is the refusal of a node of an earlier release that does not know the
-/// request.
-pub(crate) fn is_unknown_request(error: &Error) -> bool {
-    matches!(error, Error::InvalidRequest { reason } if reason.contains("does not decode"))
+/// Returns whether this answer to the question for a level comes from a release before 0.1.2. The
+/// question has no arguments, so it is invalid only for a node that does not know it.
+pub(crate) fn means_older(error: &Error) -> bool {
+    matches!(error, Error::InvalidRequest { .. })
 }
 
 /// Returns whether `error` is a state machine's answer to a request, and never a refusal before the

@@ -215,7 +215,9 @@ pub enum Error {
         name: String,
     },
     /// Another writer changed the document in the meantime. Read it again, and decide again.
-    #[error("document '{id}' has version {actual}, not {expected}")]
+    /// Both versions are equal if the document is another one, which was inserted under the same
+    /// id.
+    #[error("document '{id}' {}", other_version(*expected, *actual))]
     VersionConflict {
         /// The document.
         id: DocumentId,
@@ -431,11 +433,11 @@ pub enum Error {
         /// The name.
         name: String,
     },
-    /// The document was changed, and the answer was lost. The document as it was then is no longer
-    /// known, because other writes followed. Do not send the change again; read the document.
+    /// The document was changed or deleted, and the answer was lost. The document that it had was
+    /// too large to be kept for a retry. Do not send the change again.
     #[error(
         "document '{id}' was changed and had version {version} then, but the answer with its \
-         content was lost; read the document"
+         content was lost; do not repeat the change"
     )]
     ContentLost {
         /// The document.
@@ -443,6 +445,15 @@ pub enum Error {
         /// Its version after the change.
         version: u64,
     },
+}
+
+/// How a document differs from the required one.
+fn other_version(expected: u64, actual: u64) -> String {
+    if expected == actual {
+        "has another _created_at: it is not the document that was read".into()
+    } else {
+        format!("has version {actual}, not {expected}")
+    }
 }
 
 /// The beginning of an error's text when `what` did not answer.

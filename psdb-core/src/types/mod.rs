@@ -14,6 +14,7 @@
 //! **See also:** `codec`, for encodings.
 
 mod error;
+mod feature;
 mod field_path;
 mod ids;
 mod limits;
@@ -26,6 +27,7 @@ mod value_serde;
 
 pub(crate) use error::{CANCELLED, NO_ROOM};
 pub use error::{Code, Error, Outcome, Result};
+pub(crate) use feature::Feature;
 pub use field_path::FieldPath;
 pub use ids::{Address, DocumentId, IndexName, ShardId};
 pub use limits::Limits;

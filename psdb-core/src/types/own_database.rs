@@ -4,7 +4,8 @@
 //! `validate_database_name` has never allowed. So no database of a user has such a name, and no
 //! right names one. Lists, counts of databases and backups leave them out.
 //!
-//! To add one, add a variant. Masters create it from the level that [`OwnDatabase::level`] names.
+//! To add one, add a variant. Masters create them only with `Feature::OwnDatabases`, because a
+//! master of an earlier release would show them to users.
 //!
 //! **See also:** `client::admin::own_databases`, which creates, opens and deletes them.
 
@@ -35,14 +36,6 @@ impl OwnDatabase {
     pub(crate) fn name(self) -> &'static str {
         match self {
             OwnDatabase::Restore => "$restore",
-        }
-    }
-
-    /// The level of the masters' group from which it may exist (`raft::level`). A master of an
-    /// earlier release would show it to users.
-    pub(crate) fn level(self) -> u32 {
-        match self {
-            OwnDatabase::Restore => 4,
         }
     }
 }

@@ -46,11 +46,17 @@ pub enum PlantedBug {
     IndexEntryForgotten,
     /// A lease that has ended can still be renewed and released.
     ExpiredLockValid,
+    /// A planned change is applied to any document that has the version of the one that was read.
+    ConditionByVersion,
+    /// Each attempt of a claim with an idempotency key chooses its shard by itself.
+    ClaimWithoutChoice,
+    /// A computed change is refused because of changes that are only planned.
+    ErrorBeforeEntry,
 }
 
 impl PlantedBug {
     /// All bugs.
-    pub const ALL: [PlantedBug; 16] = [
+    pub const ALL: [PlantedBug; 19] = [
         PlantedBug::NoSync,
         PlantedBug::NoMajority,
         PlantedBug::VoteNotSynced,
@@ -67,6 +73,9 @@ impl PlantedBug {
         PlantedBug::LeaderAfterRestart,
         PlantedBug::IndexEntryForgotten,
         PlantedBug::ExpiredLockValid,
+        PlantedBug::ConditionByVersion,
+        PlantedBug::ClaimWithoutChoice,
+        PlantedBug::ErrorBeforeEntry,
     ];
 
     /// The name with which it is chosen.
@@ -88,6 +97,9 @@ impl PlantedBug {
             PlantedBug::LeaderAfterRestart => "leader-after-restart",
             PlantedBug::IndexEntryForgotten => "index-entry-forgotten",
             PlantedBug::ExpiredLockValid => "expired-lock-valid",
+            PlantedBug::ConditionByVersion => "condition-by-version",
+            PlantedBug::ClaimWithoutChoice => "claim-without-choice",
+            PlantedBug::ErrorBeforeEntry => "error-before-entry",
         }
     }
 }

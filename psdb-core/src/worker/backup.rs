@@ -59,7 +59,7 @@ impl Core {
         let running = self.cursors.begin(handle, shard)?;
         replica.read_barrier(timeout).await?;
 
-        let state = replica.state();
+        let state = replica.whole_state()?;
         let views = databases.iter().map(|database| state.database(*database));
         let mut views = views.collect::<Result<VecDeque<DatabaseView>>>()?;
         let totals = views.iter().map(DatabaseView::totals).collect();

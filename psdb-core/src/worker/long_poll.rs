@@ -12,8 +12,8 @@
 //! 1. The work stops when its [`PendingAnswer`] is dropped.
 //! 2. The answer can be read any number of times, so a reply can be lost and requested again.
 //!
-//! **See also:** `cursors` keeps pending answers between two requests; `client::route::long_poll` is the
-//! client's half.
+//! **See also:** `cursors` keeps pending answers between two requests; `client::route::long_poll`
+//! is the client's half.
 
 use std::future::Future;
 use std::sync::Arc;

@@ -26,18 +26,24 @@
 
 mod backup;
 mod changes;
+mod commits;
 mod cursors;
+mod editor;
 mod fast_path;
 mod fence;
 mod heartbeat;
+mod holds;
 mod index_builder;
+mod legacy;
 mod long_poll;
+mod many;
 mod queries;
 mod query_bounds;
 mod replicas;
 mod service;
 mod slow_queries;
 mod stale;
+mod unset;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -61,6 +67,7 @@ pub use query_bounds::QueryBounds;
 use changes::Changes;
 use cursors::Cursors;
 use heartbeat::Heartbeats;
+use holds::Holds;
 use replicas::{Failure, Replicas};
 use slow_queries::SlowQueries;
 use stale::Freshness;
@@ -120,6 +127,7 @@ struct Core {
     replicas: Replicas,
     cursors: Cursors,
     changes: Changes,
+    holds: Holds,
     programs: Programs,
     slow_queries: SlowQueries,
     freshness: Freshness,
@@ -200,6 +208,7 @@ impl Worker {
             replicas,
             cursors,
             changes: Changes::default(),
+            holds: Holds::default(),
             programs: Programs::default(),
             slow_queries: SlowQueries::default(),
             freshness: Freshness::default(),
@@ -351,7 +360,7 @@ impl Handler for Worker {
         if replica.reads_need_quorum() || replica.reads_may_wait() {
             return None;
         }
-        let found = replica.state().database(database).ok()?.get(id).ok()?;
+        let found = replica.whole_state().ok()?.database(database).ok()?.get(id).ok()?;
         // A copy, so that the caller does not keep the whole page in memory.
         Some(found.map(|document| Bytes::copy_from_slice(document.bytes())))
     }

@@ -113,7 +113,7 @@ impl Core {
     ) -> Answer<ShardResponse> {
         let (database, _) = request.query().ok_or_else(|| Error::unexpected_response("a shard"))?;
         let core = self.clone();
-        let view = replica.state().database(database)?;
+        let view = replica.whole_state()?.database(database)?;
 
         // Small queries are answered on this thread, if no page has to be read from disk.
         let is_in_memory = !replica.reads_may_wait() && !self.cursors.are_held_up();

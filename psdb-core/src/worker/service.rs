@@ -1,10 +1,8 @@
 //! Answers the requests of clients and masters for the shards on this worker.
 //!
-//! A write is first checked as far as possible without the state, and refused if it is not valid.
-//! Then it is proposed, and the rest is decided when its entry is applied. A read waits for the
-//! read barrier and then reads a snapshot.
+//! A read waits for the read barrier and then reads a snapshot.
 //!
-//! **See also:** `shard` applies writes, `queries` runs queries.
+//! **See also:** `commits` answers writes, `queries` runs queries.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -12,24 +10,19 @@ use std::time::Duration;
 use bytes::Bytes;
 
 use super::Core;
-use crate::codec::{EncodedDocument, frame};
+use super::changes::ChangeRequest;
+use super::commits::Received;
+use crate::codec::frame;
 use crate::protocol::{
-    IndexDefinition, MasterResponse, Ownable as _, Reply, ShardRequest, ShardResponse, WriteOp,
-    WriteReceipt,
+    IndexDefinition, MasterResponse, Ownable as _, Reply, ShardRequest, ShardResponse,
 };
-use crate::raft::{Applied, Group, ProposeError, Reconfigured, SCOPES_LEVEL, ScopedId};
+use crate::raft::{Group, NEWEST_LEVEL, ProposeError, Reconfigured, ScopedId};
 use crate::shard::{Command, DatabaseView, Response, Shard};
 use crate::transport::{Message, Service};
-use crate::types::{
-    DatabaseId, DocumentId, Error, Limits, NodeId, Result, ShardId, validate_document_id,
-};
+use crate::types::{DatabaseId, DocumentId, Error, Feature, NodeId, Result, ShardId};
 
 /// How long the request to a replica to start an election may take.
 const TAKE_OVER_TIMEOUT: Duration = Duration::from_millis(500);
-/// What only newer replicas can store.
-const QUOTED_NAMES: &str = "an index on a lambda or on a field whose name needs quotes";
-/// The most operations in one write request.
-const WRITE_OPERATIONS: usize = 10_000;
 /// After how many bytes the answer to [`ShardRequest::GetFirst`] ends.
 const FIRST_BYTES: usize = 1 << 20;
 /// The most bytes of documents for a [`ShardRequest::Get`], which may name one id many times. No
@@ -82,12 +75,14 @@ impl Core {
     ) -> Answer<ShardResponse> {
         let (owner, request) = request.split_owner();
         let owner = owner.unwrap_or_default();
-        let scoped = |id, database| ScopedId::new(id, owner, Some(database));
+        let received = |id, database| {
+            let request = ScopedId::new(id, owner, Some(database));
+            Received { shard, database, request, content: None }
+        };
         if owner.has_key
-            && let ShardRequest::Write { database, .. } | ShardRequest::Change { database, .. } =
-                &request
+            && let Some(database) = request.written_database()
         {
-            Box::pin(admit_key(replica, *database)).await?;
+            Box::pin(admit_key(replica, database)).await?;
         }
 
         match request {
@@ -110,21 +105,25 @@ impl Core {
                 self.to_build.notify_one();
                 answer
             }
+            ShardRequest::Commit(request) => {
+                self.commit((shard, replica), owner, request, timeout).await
+            }
             ShardRequest::Write { request, database, operations } => {
-                if operations.iter().any(WriteOp::is_restore) {
-                    let what = "storing documents with their versions and times";
-                    check_rules(replica, what, timeout).await?;
-                }
-                let request = Some(scoped(request, database));
-                if let Err(refusal) = check_operations(&operations) {
-                    return written(replica.answered_in_scope(request, refusal, timeout).await?);
-                }
-                let command = Command::Write { database, operations };
-                written(replica.propose_checked(request, &command, timeout).await?)
+                let write = received(request, database);
+                Box::pin(self.write_operations(replica, write, operations, timeout)).await
             }
             ShardRequest::Change { request, database, change } => {
-                let to = (scoped(request, database), database);
-                Box::pin(self.change(shard, replica, to, change, timeout)).await
+                let write = received(request, database);
+                let request = ChangeRequest { write, change, conditions: Vec::new(), is_old: true };
+                Box::pin(self.change(replica, request, timeout)).await
+            }
+            ShardRequest::Level => {
+                // A lower level may be outdated. And the client's next request is for the leader.
+                if replica.level() < NEWEST_LEVEL || !replica.leads() {
+                    Box::pin(replica.finish_raise()).await;
+                    replica.read_barrier(timeout).await?;
+                }
+                Ok(ShardResponse::Level(replica.level()))
             }
             request @ (ShardRequest::Get { .. }
             | ShardRequest::GetFirst { .. }
@@ -199,7 +198,7 @@ impl Core {
             }
             request => {
                 if request == ShardRequest::ReadIndex {
-                    check_rules(replica, QUOTED_NAMES, timeout).await?;
+                    replica.require(Feature::QuotedNames, timeout).await?;
                 }
                 let age = self.fresh_within(shard, replica, max_age, timeout).await?;
                 (self.read(replica, request).await?, age)
@@ -210,7 +209,7 @@ impl Core {
 
     /// Reads from the current state of this replica.
     async fn read(&self, replica: &Group<Shard>, request: ShardRequest) -> Answer<ShardResponse> {
-        let state = replica.state();
+        let state = replica.whole_state()?;
         match request {
             ShardRequest::Get { database, ids } => {
                 let count = ids.len();
@@ -291,7 +290,7 @@ impl Core {
 /// Prepares a write with an idempotency key.
 async fn admit_key(replica: &Group<Shard>, database: DatabaseId) -> Result<()> {
     // A new shard keeps the keys of different owners apart from its first write on.
-    if replica.level() < SCOPES_LEVEL {
+    if !replica.supports(Feature::Scopes) {
         replica.finish_raise().await;
     }
 
@@ -311,7 +310,9 @@ async fn database_changed(
     match replica.propose(None, command, timeout).await?.response {
         Response::Changed { removed } => Ok(ShardResponse::DatabaseChanged { removed }),
         Response::Refused(error) => Err(error.into()),
-        Response::Written(_) => Err(Error::unexpected_response("a shard").into()),
+        Response::Written(_) | Response::Committed(_) => {
+            Err(Error::unexpected_response("a shard").into())
+        }
     }
 }
 
@@ -323,16 +324,10 @@ async fn check_quoted_names(
     timeout: Duration,
 ) -> Answer<()> {
     if indexes.iter().any(IndexDefinition::needs_new_nodes) {
-        check_rules(replica, QUOTED_NAMES, timeout).await
+        replica.require(Feature::QuotedNames, timeout).await
     } else {
         Ok(())
     }
-}
-
-/// Returns an error if a member of the group may be of the first release, which does not know
-/// `what`. A new group needs a moment to find that out.
-async fn check_rules(replica: &Group<Shard>, what: &str, timeout: Duration) -> Answer<()> {
-    Box::pin(replica.reach_level(1, timeout)).await.map_err(|obstacle| obstacle.refusal(what))
 }
 
 /// Sets the indexes of a database, unless it has these or later ones already.
@@ -351,54 +346,4 @@ async fn ensure_indexes(
         database_changed(replica, &command, timeout).await?;
     }
     Ok(ShardResponse::Indexes(replica.look(|shard| shard.indexes(database)).1?))
-}
-
-fn written(applied: Applied<Response>) -> Answer<ShardResponse> {
-    match applied.response {
-        Response::Written(results) => Ok(ShardResponse::Written(WriteReceipt {
-            term: applied.term,
-            index: applied.index,
-            results,
-        })),
-        Response::Refused(error) => Err(error.into()),
-        Response::Changed { .. } => Err(Error::unexpected_response("a shard").into()),
-    }
-}
-
-/// Checks the size of an encoded document.
-pub(super) fn check_size(body: &Bytes) -> Result<()> {
-    let limit = Limits::DEFAULT.document_bytes;
-    if body.len() <= limit {
-        return Ok(());
-    }
-    let reason = format!("it has {} bytes, the limit is {limit}", body.len());
-    Err(Error::InvalidDocument { reason })
-}
-
-/// Checks a write before it is proposed, as far as this is possible without the state. This replica
-/// relies on the check of the bodies when it applies the write (`shard::write`).
-fn check_operations(operations: &[WriteOp]) -> Result<()> {
-    if operations.len() > WRITE_OPERATIONS {
-        return Err(Error::InvalidRequest {
-            reason: format!(
-                "{} operations in one write; the limit is {WRITE_OPERATIONS}",
-                operations.len()
-            ),
-        });
-    }
-
-    for operation in operations {
-        let (id, body) = match operation {
-            WriteOp::Insert { id, body } | WriteOp::Replace { id, body, .. } => (id, Some(body)),
-            WriteOp::Update { id, patch, .. } => (id, Some(patch)),
-            WriteOp::Delete { id, .. } => (id, None),
-            // Its shard checks it when it reads the id.
-            WriteOp::Restore { .. } => continue,
-        };
-        validate_document_id(id.as_str())?;
-        let Some(body) = body else { continue };
-        check_size(body)?;
-        EncodedDocument::check(body)?;
-    }
-    Ok(())
 }

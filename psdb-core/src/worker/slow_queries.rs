@@ -66,6 +66,11 @@ impl Described {
         Some(Described { handle, query })
     }
 
+    /// Describes the search of a change of many documents.
+    pub(super) fn of_filter(handle: u64, filter: &str) -> Described {
+        Described { handle, query: Query { filter: Some(filter.to_owned()), ..Query::default() } }
+    }
+
     fn plan(&self, view: &DatabaseView, programs: &Programs) -> Result<PlanTree> {
         let lambdas = Lambdas::compile(&self.query, programs)?;
         crate::query::explain(view, &lambdas.asked(&self.query))

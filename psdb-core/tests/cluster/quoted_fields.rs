@@ -83,11 +83,15 @@ struct Mixed {
 impl Transport for Mixed {
     fn call(&self, to: &Address, message: Message) -> BoxFuture<'_, Result<Bytes, TransportError>> {
         let refusal = self.refusal.lock().expect("no test panics with it").clone();
-        if let Some(refusal) = refusal
-            && message.service == Service::Shard
-            && let Ok(ShardRequest::Stale { request, .. }) = frame::decode(&message.body)
-            && *request == ShardRequest::ReadIndex
-        {
+        let refusal = refusal.filter(|_| message.service == Service::Shard);
+        let refusal = refusal.and_then(|refusal| match frame::decode(&message.body) {
+            Ok(ShardRequest::Level) => Some(Error::InvalidRequest { reason: "unknown".into() }),
+            Ok(ShardRequest::Stale { request, .. }) if *request == ShardRequest::ReadIndex => {
+                Some(refusal)
+            }
+            _ => None,
+        });
+        if let Some(refusal) = refusal {
             let reply = frame::encode(&Reply::<ShardResponse>::Failed(refusal));
             return Box::pin(async move { Ok(reply) });
         }

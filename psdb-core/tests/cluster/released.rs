@@ -6,7 +6,8 @@
 //! `frame-3/` is the same embedded database after a build that writes frames of version 3 used it.
 //! `level-2/` and `level-3/` have databases that were closed while a build with that level made an
 //! index. `level-4/` is the embedded database of 16d7c18 after it was used by a build of level 4.
-//! It also has `restoring/`, where the restore of a database `notes` has failed.
+//! It also has `restoring/`, where the restore of a database `notes` has failed. Its `commits/` was
+//! killed with commits of the client and of the leader in its log.
 //!
 //! ```text
 //! embedded.tar.xz   embedded/            an embedded database, closed properly
@@ -219,5 +220,14 @@ async fn an_unfinished_restore_of_level_4_is_recognized() {
     let place = unpack("level-4/embedded.tar.xz");
     let cluster = Cluster::open(place.path().join("restoring")).await.expect("opens");
     assert_eq!(cluster.client().abandon_restore().await, Ok(Some(vec!["notes".to_owned()])));
+    cluster.close().await.expect("closes");
+}
+
+#[tokio::test]
+async fn commits_in_the_log_of_level_4_are_applied() {
+    let place = unpack("level-4/commits.tar.xz");
+    let cluster = Cluster::open(place.path().join("commits")).await.expect("opens");
+    let expected = lines(&place.path().join("commits-expected"), "notes");
+    check_database(&cluster.client().database("notes"), &expected).await;
     cluster.close().await.expect("closes");
 }

@@ -38,6 +38,9 @@ const PARTS: &[(&str, &str, &[&str])] = &[
     ("storage", "codec", &["frame", "key"]),
 ];
 
+/// Folders that import nothing else of their module.
+const BOTTOMS: &[(&str, &str)] = &[("client", "route")];
+
 /// Modules for tests only, which every test may use.
 const TEST_MODULES: &[&str] = &["golden"];
 
@@ -98,6 +101,9 @@ fn import_breach(source: &Source, module: &str, layer: u8, path: &NamedPath<'_>)
     if supers >= source.depth() && supers > 0 && !source.in_test(path.offset) {
         return Some(format!("{} leaves the module; begin with crate::", path.text()));
     }
+    if let Some(message) = bottom_breach(source, module, path, supers) {
+        return Some(message);
+    }
     let ["crate", other, ..] = path.parts[..] else { return None };
     if other == module || (TEST_MODULES.contains(&other) && source.in_test(path.offset)) {
         return None;
@@ -114,6 +120,24 @@ fn import_breach(source: &Source, module: &str, layer: u8, path: &NamedPath<'_>)
     let parts = PARTS.iter().find(|(who, whom, _)| (*who, *whom) == (module, other))?.2;
     let allowed = path.parts.get(2).is_some_and(|part| parts.contains(part));
     (!allowed).then(|| format!("{module} may use only {} of {other}", parts.join(" and ")))
+}
+
+fn bottom_breach(
+    source: &Source,
+    module: &str,
+    path: &NamedPath<'_>,
+    supers: usize,
+) -> Option<String> {
+    let is_in = |(of, folder): &&(&str, &str)| {
+        *of == module && source.path.contains(&format!("/src/{module}/{folder}/"))
+    };
+    let (_, folder) = BOTTOMS.iter().find(is_in)?;
+    let leaves = match path.parts[..] {
+        ["crate", of, inside, ..] => of == module && inside != *folder,
+        [_] => false,
+        _ => supers > 0 && supers + 1 >= source.depth() && !source.in_test(path.offset),
+    };
+    leaves.then(|| format!("{module}::{folder} must not name {}", path.text()))
 }
 
 fn layer_of(module: &str) -> Option<u8> {

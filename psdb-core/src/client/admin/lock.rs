@@ -185,7 +185,7 @@ impl Lock {
             ttl: self.ttl,
             wait: self.wait,
         });
-        let request = id.message(&request);
+        let request = id.owned(request);
         let last_deadline = router.deadline(self.wait + self.client.timeout);
         let mut attempts = attempts_before(self.client.named);
 

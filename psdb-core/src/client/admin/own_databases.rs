@@ -7,7 +7,7 @@
 
 use crate::client::{Client, Database};
 use crate::protocol::{MasterRequest, MasterResponse};
-use crate::types::{Error, OwnDatabase, Result};
+use crate::types::{Error, Feature, GroupId, OwnDatabase, Result};
 
 impl Client {
     /// One of PSDB's own databases, which need not exist yet; nothing is sent.
@@ -49,14 +49,13 @@ impl Client {
 
     /// Whether one of PSDB's own databases exists. This needs the right `cluster`.
     pub(crate) async fn has_own_database(&self, own: OwnDatabase) -> Result<bool> {
-        match self.ask(&MasterRequest::ListOwnDatabases).await {
-            Ok(MasterResponse::Databases(found)) => {
-                Ok(found.iter().any(|info| info.name == own.name()))
-            }
-            Ok(_) => Err(Error::unexpected_response("the masters")),
-            // Masters of an earlier release cannot read the request, and have no such databases.
-            Err(Error::InvalidRequest { .. }) => Ok(false),
-            Err(error) => Err(error),
+        let deadline = self.router.deadline(self.timeout);
+        if !self.router.supports(GroupId::METADATA, Feature::OwnDatabases, deadline).await? {
+            return Ok(false);
+        }
+        match self.ask(&MasterRequest::ListOwnDatabases).await? {
+            MasterResponse::Databases(found) => Ok(found.iter().any(|it| it.name == own.name())),
+            _ => Err(Error::unexpected_response("the masters")),
         }
     }
 }

@@ -29,14 +29,12 @@ use super::unfinished_restore::{Note, UnfinishedRestore, denied_as};
 use crate::backup::{self, Manifest, SavedBackup, SavedBlock, SavedDatabase};
 use crate::client::Client;
 use crate::client::database::shard_of;
-use crate::client::route::idempotency::NamedRequest;
 use crate::client::route::map_cache::Route;
-use crate::client::route::router::Router;
+use crate::client::route::shard_write::WriteCall;
+use crate::client::write::commits::Batch;
 use crate::codec::EncodedDocument;
-use crate::env::{Disk, Instant, RealDisk};
-use crate::protocol::{
-    DatabaseTotals, MasterRequest, MasterResponse, SavedUsers, WriteOp, WriteReceipt,
-};
+use crate::env::{Disk, RealDisk};
+use crate::protocol::{Commit, DatabaseTotals, MasterRequest, MasterResponse, SavedUsers, WriteOp};
 use crate::query::id_of;
 use crate::sorted::{SortedMap, SortedSet};
 use crate::types::{DatabaseId, DocumentId, Error, Result, ShardId, validate_database_name};
@@ -45,10 +43,6 @@ use crate::types::{DatabaseId, DocumentId, Error, Result, ShardId, validate_data
 const BYTES_AT_ONCE: u64 = 4 << 20;
 /// How often the note is brought up to date.
 const NOTE_INTERVAL: Duration = Duration::from_secs(2);
-/// How long a new cluster may take until it accepts documents and users of a backup.
-pub(crate) const UPGRADE_TIMEOUT: Duration = Duration::from_secs(10);
-/// The pause before it is asked again.
-pub(crate) const CHECK_INTERVAL: Duration = Duration::from_millis(50);
 
 /// A restore that is about to begin; await it.
 #[must_use = "a backup is restored when this is awaited"]
@@ -297,15 +291,13 @@ impl Restore {
         let mut documents: u64 = done.iter().map(|block| block.totals.documents).sum();
 
         let env = self.client.router.env();
-        let started = env.instant();
-        let mut noted = started;
+        let mut noted = env.instant();
         let mut current = self.read(take_blocks(&mut left)).await?;
         while !current.is_empty() {
             let blocks = current.len() as u64;
             documents += current.iter().map(|(_, some)| some.len() as u64).sum::<u64>();
             let (written, next) =
-                join(self.write(&targets, current, started), self.read(take_blocks(&mut left)))
-                    .await;
+                join(self.write(&targets, current), self.read(take_blocks(&mut left))).await;
             written?;
             current = next?;
 
@@ -348,7 +340,6 @@ impl Restore {
         &self,
         targets: &SortedMap<DatabaseId, Target>,
         blocks: Vec<(DatabaseId, Vec<Bytes>)>,
-        started: Instant,
     ) -> Result<()> {
         let mut by_shard: SortedMap<(ShardId, DatabaseId), Vec<Bytes>> = SortedMap::new();
         for (database, documents) in blocks {
@@ -359,9 +350,8 @@ impl Restore {
                 by_shard.entry((shard, target.info.id)).or_default().push(document);
             }
         }
-        let write = |((shard, database), documents)| {
-            self.write_to_shard(shard, database, documents, started)
-        };
+        let write =
+            |((shard, database), documents)| self.write_to_shard(shard, database, documents);
         try_join_all(by_shard.into_iter().map(write)).await.map(|_| ())
     }
 
@@ -370,7 +360,6 @@ impl Restore {
         shard: ShardId,
         database: DatabaseId,
         documents: Vec<Bytes>,
-        started: Instant,
     ) -> Result<()> {
         let router = &self.client.router;
         let mut documents = documents.into_iter().peekable();
@@ -383,13 +372,14 @@ impl Restore {
                         && bytes + next.len() <= router.options.batch_bytes)
             }) {
                 bytes += document.len();
-                operations.push(WriteOp::Restore { document });
+                operations.push(Commit::of(WriteOp::Restore { document }));
             }
 
-            let timeout = self.client.timeout;
-            let place = (shard, database);
-            let receipt = write_restored(router, place, operations, timeout, None, started).await?;
-            receipt
+            let call = WriteCall::unnamed(router.deadline(self.client.timeout));
+            let written = router.write_batch((shard, database), Batch::only(operations), call);
+            written
+                .await?
+                .receipt
                 .results
                 .into_iter()
                 .try_for_each(|result| result.map(|_| ()).map_err(changed_meanwhile))?;
@@ -421,29 +411,6 @@ impl Restore {
                 found.documents, saved.totals.documents
             ),
         })
-    }
-}
-
-/// Writes documents with their metadata to one shard. A new group accepts them soon after its first
-/// election, so a refusal counts only when some time has passed since `started`.
-pub(crate) async fn write_restored(
-    router: &Router,
-    (shard, database): (ShardId, DatabaseId),
-    operations: Vec<WriteOp>,
-    timeout: Duration,
-    name: Option<(NamedRequest, u64)>,
-    started: Instant,
-) -> Result<WriteReceipt> {
-    loop {
-        let deadline = router.deadline(timeout);
-        match router.write(shard, database, operations.clone(), deadline, name).await {
-            Err(Error::NotReady { .. })
-                if router.env().instant().elapsed_since(started) < UPGRADE_TIMEOUT =>
-            {
-                router.env().sleep(CHECK_INTERVAL).await;
-            }
-            written => return written,
-        }
     }
 }
 

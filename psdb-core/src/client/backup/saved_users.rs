@@ -7,8 +7,8 @@
 
 use std::fmt;
 
-use super::restore::{CHECK_INTERVAL, UPGRADE_TIMEOUT};
 use crate::client::Client;
+use crate::client::legacy::{CHECK_INTERVAL, UPGRADE_TIMEOUT};
 use crate::protocol::{
     AccessChange, AccessRequest, AccessResponse, AccessRules, SavedUser, SavedUsers,
 };

@@ -419,11 +419,7 @@ impl Item {
 
 /// Adds up the skipped documents of several shards; of their first ones, the smallest `_id` stays.
 pub(crate) fn merge_skipped(parts: impl Iterator<Item = SkippedDocuments>) -> SkippedDocuments {
-    parts.fold(SkippedDocuments::default(), |sum, part| SkippedDocuments {
-        count: sum.count + part.count,
-        first: match (sum.first, part.first) {
-            (Some(a), Some(b)) => Some(if b.0 < a.0 { b } else { a }),
-            (a, b) => a.or(b),
-        },
-    })
+    let mut sum = SkippedDocuments::default();
+    parts.for_each(|part| sum.add(part));
+    sum
 }

@@ -90,7 +90,8 @@ impl GroupBy {
         self
     }
 
-    /// Sets the value of a name in the lambdas of this query, as [`crate::client::Find::bind`] does.
+    /// Sets the value of a name in the lambdas of this query, as [`crate::client::Find::bind`]
+    /// does.
     pub fn bind<S: Serialize + ?Sized>(mut self, name: &str, value: &S) -> Self {
         self.parameters.set(name, value);
         self

@@ -9,8 +9,8 @@
 //! find(..).page_size(100) ─► 100 results, token ─► .page(token) ─► 100 results, token ─► ...
 //! ```
 //!
-//! **Not supported:** the same state of the documents for all pages. Use a [`crate::client::Cursor`] for
-//! it.
+//! **Not supported:** the same state of the documents for all pages. Use a
+//! [`crate::client::Cursor`] for it.
 
 use std::future::{Future, IntoFuture};
 use std::pin::Pin;

@@ -78,8 +78,8 @@ impl<T: FromDocument> StaleReads<T> {
         Find::new(self.database.clone(), None).with_max_age(self.max_age)
     }
 
-    /// Groups documents as [`Database::group`] does; [`crate::client::GroupCursor::age`] says how old the
-    /// groups may be.
+    /// Groups documents as [`Database::group`] does; [`crate::client::GroupCursor::age`] says how
+    /// old the groups may be.
     pub fn group(&self, key: impl Into<Lambda>, aggregate: Aggregate) -> GroupBy {
         self.database.group(key, aggregate).with_max_age(self.max_age)
     }

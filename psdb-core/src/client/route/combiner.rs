@@ -16,7 +16,7 @@
 //! 3. Nothing is sent for a caller that gave up while its batch was open. After that its request is
 //!    repeated with the batch, because a request must not change under its id.
 //!
-//! **See also:** `single` for the reads and writes themselves.
+//! **See also:** `single` and `write::commits` for the reads and writes themselves.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -24,7 +24,7 @@ use std::time::Duration;
 
 use tokio::sync::{mpsc, oneshot};
 
-use crate::client::ClientOptions;
+use super::options::ClientOptions;
 use crate::env::lock::{Mutex, rank};
 use crate::env::{Env, Instant, task};
 use crate::sorted::SortedMap;

@@ -20,14 +20,14 @@
 //!
 //! Invariant: a retry is never applied as a new write, except for these insertions.
 //!
-//! **Not supported:** detecting two different writes of one user and database with one key. The
-//! second gets the answer of the first.
+//! **Not supported:** detecting that a key was used on another shard, for a write by `_id`. It is
+//! then applied as a new one.
 
 use std::time::Duration;
 
-use crate::protocol::{RequestOwner, UserKey, WriteOp};
+use crate::protocol::{Commit, RequestOwner, UserKey, WriteOp};
 use crate::sharding::HashVersion;
-use crate::types::{ClientId, Error, LogIndex, RequestId, Result};
+use crate::types::{ClientId, DocumentId, Error, LogIndex, RequestId, Result};
 
 /// The longest key, in bytes.
 const NAME_BYTES: usize = 64;
@@ -98,10 +98,16 @@ impl NamedRequest {
         self.sent_ago
     }
 
-    /// Whether these operations only insert documents whose `_id` is made from this key.
-    pub(crate) fn makes_ids_of(self, operations: &[WriteOp]) -> bool {
+    /// An id that decides a shard for all attempts: that of the document at `position`, if its
+    /// own id is generated or not known yet.
+    pub(crate) fn stand_in(self, position: usize) -> DocumentId {
+        format!("{:016x}-{position}", self.session.0).into()
+    }
+
+    /// Whether these commits only insert documents whose `_id` is made from this key.
+    pub(crate) fn makes_ids_of(self, commits: &[Commit]) -> bool {
         let is_insert = |operation: &WriteOp| matches!(operation, WriteOp::Insert { .. });
-        self.names_documents && operations.iter().all(is_insert)
+        self.names_documents && commits.iter().flat_map(|commit| &commit.mutations).all(is_insert)
     }
 
     /// Whether the write may have been sent before.

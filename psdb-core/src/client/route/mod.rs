@@ -3,11 +3,15 @@
 //! Invariant: this module imports nothing else of `client`.
 
 pub(super) mod combiner;
+pub(super) mod features;
 pub(super) mod idempotency;
 pub(super) mod long_poll;
 pub(super) mod map_cache;
+pub(super) mod options;
 pub(super) mod query_handle;
-pub(super) mod reinsert;
+pub(super) mod receipt;
 pub(super) mod router;
-pub(super) mod session;
+mod session;
+pub(super) mod shard_write;
+pub(super) mod single;
 pub(super) mod write_id;

@@ -7,11 +7,10 @@
 //! The router keeps copies of the shard map and of databases. An answer shows when a copy is
 //! outdated; the router then fetches it again, and the caller does not notice.
 //!
-//! Invariants:
-//! 1. A write is sent again only under the request id it was first sent with.
-//! 2. An answer about a whole database covers each of its shards, or is an error that names one.
+//! Invariant: an answer about a whole database covers each of its shards, or is an error that names
+//! one.
 //!
-//! **See also:** `long_poll` waits for answers that take long, `cursor` merges pages of results.
+//! **See also:** `shard_write` repeats writes, `long_poll` waits for answers that take long.
 
 use std::future::Future;
 use std::ops::Deref;
@@ -21,29 +20,24 @@ use std::time::Duration;
 use bytes::Bytes;
 use serde::de::DeserializeOwned;
 
+use super::features::Levels;
 use super::idempotency::NamedRequest;
 use super::long_poll::{ReplicaAnswer, SILENCE_TIMEOUT};
 use super::map_cache::{MapCache, Route};
+use super::options::ClientOptions;
 use super::session::Session;
+use super::single::Combiners;
 use super::write_id::WriteId;
-use crate::client::ClientOptions;
-use crate::client::write::many::marker;
-use crate::client::write::single::Combiners;
 use crate::codec::{EncodedDocument, PageKey, frame};
 use crate::env::lock::{Mutex, rank};
 use crate::env::{Env, Instant};
 use crate::protocol::{
-    ChangeOutcome, DatabaseInfo, DatabaseState, DocumentChange, MasterRequest, MasterResponse,
-    Reply, ShardRequest, ShardResponse, WriteOp, WriteReceipt,
+    DatabaseInfo, DatabaseState, MasterRequest, MasterResponse, Reply, ShardRequest, ShardResponse,
 };
 use crate::query::Programs;
-use crate::transport::leader_caller::{
-    Attempts, CallError, LeaderCaller, Target, is_unknown_request,
-};
+use crate::transport::leader_caller::{ATTEMPT, Attempts, CallError, LeaderCaller, Target};
 use crate::transport::{BoxFuture, Found, Message, Service, Transport};
-use crate::types::{
-    Address, DatabaseId, DocumentId, Error, GroupId, Outcome, RequestId, Result, ShardId,
-};
+use crate::types::{Address, DocumentId, Error, GroupId, Outcome, RequestId, Result, ShardId};
 
 /// How old a copy of a database's settings may be when a query uses it.
 const MAX_ROUTE_AGE: Duration = Duration::from_secs(5);
@@ -71,7 +65,8 @@ pub(crate) struct RouterCore {
     masters: Mutex<Vec<Address>, rank::ClientMasters>,
     pub(crate) options: ClientOptions,
     cache: MapCache,
-    session: Session,
+    pub(super) session: Session,
+    pub(super) levels: Levels,
     page_key: Mutex<Option<PageKey>, rank::PageKey>,
     programs: Programs,
     pub(crate) combiners: Combiners,
@@ -82,10 +77,12 @@ pub(crate) struct RouterCore {
 fn attempt_timeout(request: &ShardRequest) -> Duration {
     match request {
         ShardRequest::Write { .. }
+        | ShardRequest::Commit(_)
         | ShardRequest::Change { .. }
         | ShardRequest::Owned { .. }
         | ShardRequest::Get { .. }
         | ShardRequest::GetFirst { .. } => Duration::MAX,
+        ShardRequest::Level => ATTEMPT,
         _ => PAGE_ATTEMPT_TIMEOUT,
     }
 }
@@ -142,6 +139,7 @@ impl RouterCore {
             options,
             cache: MapCache::default(),
             session,
+            levels: Levels::default(),
             page_key: Mutex::default(),
             programs: Programs::default(),
         }
@@ -288,9 +286,8 @@ impl RouterCore {
             let mut id = self.masters_write_id(named);
             let mut is_renewed = false;
             loop {
-                let request = request(id.request);
-                let answer =
-                    self.command_masters(&id.message(&request), deadline, &mut attempts).await;
+                let request = id.owned(request(id.request));
+                let answer = self.command_masters(&request, deadline, &mut attempts).await;
                 match answer {
                     // The first refusal only means that the masters do not know this client (any
                     // more). Their answers have no log index, so the client could not observe one
@@ -530,7 +527,7 @@ impl RouterCore {
 
     /// Boxed, so that programs do not compile the whole protocol again.
     #[inline(never)]
-    fn ask_leader_with<'a>(
+    pub(super) fn ask_leader_with<'a>(
         &'a self,
         shard: ShardId,
         request: &'a ShardRequest,
@@ -577,141 +574,6 @@ impl RouterCore {
         }
     }
 
-    /// Writes to one shard of a database, and applies it once. `name` is the caller's idempotency
-    /// key, with the number of this write among the key's writes to this shard.
-    #[inline(never)]
-    pub(crate) fn write(
-        &self,
-        shard: ShardId,
-        database: DatabaseId,
-        operations: Vec<WriteOp>,
-        deadline: Instant,
-        name: Option<(NamedRequest, u64)>,
-    ) -> BoxFuture<'_, Result<WriteReceipt>> {
-        Box::pin(async move {
-            let group = GroupId::of_shard(shard);
-            let mut request;
-            let mut operations = operations;
-            let named = name.map(|(named, _)| named);
-            let mut attempts = attempts_before(named);
-            let mut id = WriteId::new(&self.env, &self.session, group, name);
-            let mut is_repeated = false;
-
-            loop {
-                request = ShardRequest::Write { request: id.request, database, operations };
-                let message = id.message(&request);
-                let answer = self.ask_leader_with(shard, &message, deadline, &mut attempts).await;
-                match answer {
-                    Ok((_, ShardResponse::Written(mut receipt))) => {
-                        self.session.observe(group, receipt.index);
-                        if is_repeated && let ShardRequest::Write { operations, .. } = &request {
-                            let (place, results) = ((shard, database), &mut receipt.results);
-                            Box::pin(self.judge_existing(place, operations, results, deadline))
-                                .await;
-                        }
-                        return Ok(receipt);
-                    }
-                    Ok(_) => return Err(Error::unexpected_response(&format!("shard {shard}"))),
-                    // No attempt can have been applied. So the write is safe as a new request,
-                    // which has observed the log up to the eviction.
-                    Err(Error::SessionEvicted { horizon, .. }) if !attempts.uncertain => {
-                        id.renew(horizon);
-                    }
-                    // An attempt may have been applied, but it was first sent `age` ago. What the
-                    // group had applied before that cannot be this write.
-                    Err(Error::SessionEvicted { .. }) if let Some(age) = id.take_age() => {
-                        let request = ShardRequest::IndexBefore { age };
-                        let observed = self.ask_leader(shard, &request, deadline).await;
-                        let observed =
-                            require_answer(observed, &attempts)?.map(|answer| answer.response);
-                        if let Ok(ShardResponse::ReadIndex(index)) = observed {
-                            id.request.observed = index;
-                        }
-                    }
-                    // These documents can be inserted again: none of them can be stored twice.
-                    Err(Error::SessionEvicted { horizon, .. })
-                        if !is_repeated && only_inserts_ids_from_key(named, &request) =>
-                    {
-                        is_repeated = true;
-                        id.request.observed = horizon;
-                    }
-                    Err(error) => return Err(attempts.conclude(error)),
-                }
-
-                // Take the operations back for the next attempt.
-                let ShardRequest::Write { operations: again, .. } = request else {
-                    return Err(Error::unexpected_response("the client"));
-                };
-                operations = again;
-            }
-        })
-    }
-
-    /// Sends a change under one request id, until it has an outcome. `name` is the caller's
-    /// idempotency key, with the number of this attempt among those of the key.
-    #[inline(never)]
-    pub(crate) fn change_once<'a>(
-        &'a self,
-        shard: ShardId,
-        database: DatabaseId,
-        change: &'a DocumentChange,
-        deadline: Instant,
-        name: Option<(NamedRequest, u64)>,
-    ) -> BoxFuture<'a, Result<ChangeOutcome>> {
-        Box::pin(async move {
-            let group = GroupId::of_shard(shard);
-            let mut attempts = attempts_before(name.map(|(named, _)| named));
-            let mut id = WriteId::new(&self.env, &self.session, group, name);
-            // Whether a message of this call has no answer, and may still arrive.
-            let mut may_arrive = false;
-            loop {
-                let change = change.clone();
-                let request = ShardRequest::Change { request: id.request, database, change };
-                let before = std::mem::take(&mut attempts.uncertain);
-                let message = id.message(&request);
-                let answer = self.ask_leader_with(shard, &message, deadline, &mut attempts).await;
-                may_arrive |= attempts.uncertain;
-                attempts.uncertain |= before;
-
-                match answer {
-                    // The log has nothing of this request. So a late message could still change a
-                    // document that matches then. A write that changes nothing takes the request
-                    // id, and the next answer is the one that holds.
-                    Ok((_, ShardResponse::Changed(ChangeOutcome::NoMatch))) if may_arrive => {
-                        let operations = vec![marker(self.env.document_id())];
-                        let request = id.request;
-                        let request = ShardRequest::Write { request, database, operations };
-                        let message = id.message(&request);
-                        let taken =
-                            self.ask_leader_with(shard, &message, deadline, &mut attempts).await;
-                        taken.map_err(|error| attempts.conclude(error))?;
-                    }
-                    Ok((_, ShardResponse::Changed(outcome))) => {
-                        if let ChangeOutcome::Changed(changed) = &outcome {
-                            self.session.observe(group, changed.index);
-                        }
-                        return Ok(outcome);
-                    }
-                    Ok(_) => return Err(Error::unexpected_response(&format!("shard {shard}"))),
-                    // As in `Router::write`.
-                    Err(Error::SessionEvicted { horizon, .. }) if !attempts.uncertain => {
-                        id.renew(horizon);
-                    }
-                    Err(Error::SessionEvicted { .. }) if let Some(age) = id.take_age() => {
-                        let request = ShardRequest::IndexBefore { age };
-                        let observed = self.ask_leader(shard, &request, deadline).await;
-                        let observed =
-                            require_answer(observed, &attempts)?.map(|answer| answer.response);
-                        if let Ok(ShardResponse::ReadIndex(index)) = observed {
-                            id.request.observed = index;
-                        }
-                    }
-                    Err(error) => return Err(attempts.conclude(name_old_release(error))),
-                }
-            }
-        })
-    }
-
     /// Runs `work` with the route to a database. Runs it again if the database was deleted and
     /// another one has its name now.
     pub(crate) async fn with_route<T, F>(
@@ -748,32 +610,12 @@ pub(crate) fn attempts_before(named: Option<NamedRequest>) -> Attempts {
     Attempts::after(named.is_some_and(NamedRequest::is_retry))
 }
 
-/// Whether a write only inserts documents whose `_id` is made from its idempotency key.
-fn only_inserts_ids_from_key(named: Option<NamedRequest>, request: &ShardRequest) -> bool {
-    let Some((named, ShardRequest::Write { operations, .. })) = named.map(|named| (named, request))
-    else {
-        return false;
-    };
-    named.makes_ids_of(operations)
-}
-
 /// Returns the error if no answer came. A refusal is an answer: nodes of the first release do not
 /// understand some requests.
-fn require_answer<T>(answer: Result<T>, attempts: &Attempts) -> Result<Result<T>> {
+pub(super) fn require_answer<T>(answer: Result<T>, attempts: &Attempts) -> Result<Result<T>> {
     match answer {
         Err(error) if error.is_retryable() => Err(attempts.conclude(error)),
         answer => Ok(answer),
-    }
-}
-
-/// Explains the refusal of a node that does not know changes which it has to compute.
-fn name_old_release(error: Error) -> Error {
-    match error {
-        error if is_unknown_request(&error) => Error::NotReady {
-            what: "a change that the database computes".into(),
-            reason: "the shard's leader is of an earlier release; upgrade all workers first".into(),
-        },
-        error => error,
     }
 }
 
@@ -786,24 +628,5 @@ fn name_shard(error: Error, what: &str) -> Error {
             outcome,
         },
         error => error,
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    //! Proves that the refusal of an earlier release says what to do.
-
-    use super::*;
-
-    #[test]
-    fn a_leader_that_does_not_know_a_change_is_named() {
-        // An earlier release decodes a message that it does not know, and fails.
-        let unknown = frame::decode::<Reply<()>>(&frame::encode(&99_u32));
-        let reason = unknown.expect_err("there is no such variant").to_string();
-        let error = name_old_release(Error::InvalidRequest { reason });
-        assert!(matches!(&error, Error::NotReady { .. }), "{error}");
-        assert!(error.to_string().contains("upgrade all workers first"), "{error}");
-        let other = Error::InvalidRequest { reason: "another reason".into() };
-        assert_eq!(name_old_release(other.clone()), other);
     }
 }

@@ -10,7 +10,6 @@
 //!
 //! [`Error::SessionEvicted`]: crate::Error::SessionEvicted
 
-use std::borrow::Cow;
 use std::time::Duration;
 
 use super::idempotency::NamedRequest;
@@ -69,10 +68,19 @@ impl<'a> WriteId<'a> {
     }
 
     /// The message for `request`, which has this id.
-    pub(crate) fn message<'r, R: Ownable + Clone>(&self, request: &'r R) -> Cow<'r, R> {
+    pub(crate) fn owned<R: Ownable>(&self, request: R) -> R {
         match self.owner {
-            Some(owner) => Cow::Owned(request.clone().with_owner(owner)),
-            None => Cow::Borrowed(request),
+            Some(owner) => request.with_owner(owner),
+            None => request,
+        }
+    }
+
+    /// Makes this the id of a write that no caller sends before it has the answer from the entry
+    /// `index`. The group may then forget the earlier answers of the idempotency key.
+    pub(crate) fn follow(&mut self, index: LogIndex) {
+        if self.ticket.is_none() {
+            self.request.settled_below = self.request.sequence;
+            self.request.observed = self.request.observed.max(index);
         }
     }
 

@@ -1,179 +1,96 @@
-//! Changes that the database computes: with a lambda as the patch, with a document as the answer,
-//! or for the first document that a lambda matches.
+//! Claims: changes or deletes the first document that a lambda matches, and returns it.
 //!
 //! ```text
-//! by _id       the leader of its shard reads the document, evaluates the lambda, and writes
-//! by a lambda  a query finds the first document; the leader of its shard searches again among its
-//!              own documents, and changes the first one
+//! a query finds the shard with the first match ─► its leader searches again, and changes the first
+//!                  ▲────────────── other callers have taken all matches there ──────────────┘
 //! ```
-//! If another write comes in between, the leader or this client does it again. So the caller needs
-//! no loop.
+//! Two attempts under one idempotency key may find different shards. So each round is first decided
+//! on the *home shard* of the key: it keeps the first choice that arrives, and all attempts follow
+//! it. If the match is on the home shard, the change itself is the choice.
 //!
-//! **See also:** `write` for changes that need no computation; `worker::changes`.
+//! Invariant: all attempts of a key send the same rounds to the same shards, and a round begins
+//! only after the one before it has logged that nothing matches. So one key takes at most one
+//! document.
 
 use std::future::{Future, IntoFuture};
 use std::marker::PhantomData;
 use std::pin::Pin;
-use std::sync::Arc;
 
 use bytes::Bytes;
 use serde::Serialize;
 
-use super::many::marker;
-use super::one::Updated;
+use super::change::Changed;
 use super::patch::Patch;
 use crate::client::database::{Database, shard_of};
 use crate::client::document::{Document, FromDocument};
-use crate::client::route::idempotency::NamedRequest;
+use crate::client::legacy;
 use crate::client::route::map_cache::Route;
-use crate::client::route::router::attempts_before;
-use crate::protocol::{
-    ChangeOutcome, ChangedDocument, DocumentChange, Edit, Order, Returned, Target,
-};
+use crate::client::route::shard_write::WriteCall;
+use crate::codec::frame;
+use crate::protocol::{DocumentChange, Edit, Note, Order, Returned, Target, Work};
 use crate::query::{Lambda, Parameters};
-use crate::sorted::SortedMap;
 use crate::transport::BoxFuture;
-use crate::types::{DocumentId, Error, Outcome, Result, ShardId};
+use crate::types::{Error, PlantedBug, Result, ShardId, is_planted};
 
-/// A changed document, and the position of the change.
-pub(crate) struct Changed {
-    pub(crate) updated: Updated,
-    pub(crate) document: Option<Bytes>,
+/// One call of a claim.
+pub(crate) struct Claim<'a> {
+    pub(crate) database: &'a Database,
+    pub(crate) route: &'a Route,
+    pub(crate) call: WriteCall,
+    filter: &'a str,
+    order: Option<&'a Order>,
+    pub(crate) change: DocumentChange,
 }
 
-impl Database {
-    /// Changes a document by its id; `None` if there is none.
-    pub(crate) async fn change_by_id(
-        &self,
-        id: &DocumentId,
-        change: &DocumentChange,
-    ) -> Result<Option<Changed>> {
-        self.change_routed(|route| {
-            let shard = shard_of(&route, id);
-            async move { self.change_on(shard?, &route, change, 0).await }
-        })
-        .await
-    }
+impl Claim<'_> {
+    /// Returns the requested document; `None` if none matches.
+    async fn run(&self) -> Result<Option<Bytes>> {
+        let Claim { database, route, call, .. } = *self;
+        if legacy::has_claim(self).await? || database.router().check_key(route, call).await? {
+            return legacy::claim(self).await;
+        }
+        let named = call.named.filter(|_| !is_planted(PlantedBug::ClaimWithoutChoice));
+        let home = named.map(|named| shard_of(route, &named.stand_in(0))).transpose()?;
 
-    /// The document that a change has returned.
-    pub(crate) fn read_changed<T: FromDocument>(&self, document: Bytes) -> Result<T> {
-        T::from_document(self.router().received(document)?)
-    }
-
-    /// Runs `work` with the route to this database. Its errors say whether anything was applied.
-    async fn change_routed<F>(&self, work: impl Fn(Arc<Route>) -> F) -> Result<Option<Changed>>
-    where
-        F: Future<Output = Result<Option<Changed>>>,
-    {
-        self.check_name()?;
-        let deadline = self.router().deadline(self.timeout());
-        let attempts = attempts_before(self.named());
-        let changed = self.router().with_route(self.name(), deadline, work).await;
-        changed.map_err(|error| attempts.unsent(error))
-    }
-
-    /// Sends a change to one shard, again after every conflict. `used` is how many numbers of the
-    /// caller's idempotency key were used for this shard.
-    async fn change_on(
-        &self,
-        shard: ShardId,
-        route: &Route,
-        change: &DocumentChange,
-        used: u64,
-    ) -> Result<Option<Changed>> {
-        let router = self.router();
-        let deadline = router.deadline(self.timeout());
-        let mut number = used;
+        let change = || Work::Change { change: self.change.clone(), conditions: Vec::new() };
+        let mut round = 0;
         loop {
-            number += 1;
-            let name = self.named().map(|named| (named, number));
-            let sent = router.change_once(shard, route.info.id, change, deadline, name);
-            match sent.await? {
-                ChangeOutcome::Changed(ChangedDocument {
-                    version, term, index, document, ..
-                }) => {
-                    let updated = Updated { version, shard, term, index };
-                    return Ok(Some(Changed { updated, document }));
-                }
-                ChangeOutcome::NoMatch => return Ok(None),
-                ChangeOutcome::Conflict if router.has_passed(deadline) => {
-                    return Err(Error::Unavailable {
-                        what: format!("shard {shard}"),
-                        reason: "other writes changed the document at each attempt".into(),
-                        outcome: Outcome::NotApplied,
-                    });
-                }
-                ChangeOutcome::Conflict => {}
-            }
-        }
-    }
-}
-
-/// What earlier attempts of a call with an idempotency key have done.
-enum Earlier {
-    /// This document was changed, and had this version then.
-    Changed(DocumentId, u64),
-    /// Nothing. Each shard has used this many numbers of the key.
-    Nothing(SortedMap<ShardId, u64>),
-}
-
-impl Database {
-    /// Finds out whether an earlier attempt of this call has changed a document. That document may
-    /// be on any shard, because the first match may be another one now.
-    ///
-    /// The writes of a key are numbered. Each shard gets writes that change nothing, under the
-    /// numbers 1, 2, 3 ... For a number that was used, it returns the answer that it gave then.
-    async fn earlier_change(&self) -> Result<Earlier> {
-        let router = self.router();
-        let deadline = router.deadline(self.timeout());
-        let attempts = attempts_before(self.named());
-        let found = router.with_route(self.name(), deadline, |route| async move {
-            let mut used = SortedMap::new();
-            for shard in &route.info.shards {
-                for number in 1.. {
-                    let probe = router.env().document_id();
-                    let name = self.named().map(|named| (named, number));
-                    let operations = vec![marker(probe.clone())];
-                    let sent = router.write(*shard, route.info.id, operations, deadline, name);
-                    let results = sent.await?.results;
-                    match results.as_slice() {
-                        [Ok(written), Err(named)] if let Some(id) = named_document(named) => {
-                            return Ok(Earlier::Changed(id.clone(), written.version));
-                        }
-                        [Err(named)] if named_document(named) == Some(&probe) => {
-                            used.insert(*shard, number);
-                            break;
-                        }
-                        // A conflict, or a probe of another attempt.
-                        _ => {}
+            round += 1;
+            let found = self.first_shard().await?;
+            let Some(mut shard) = home.or(found) else { return Ok(None) };
+            let mut work = if found == Some(shard) { change() } else { Work::Choose(found) };
+            let committed = loop {
+                let mut write = database.router().begin_write((shard, route.info.id), call, round);
+                let Some(committed) = write.commit(work).await? else {
+                    return legacy::claim(self).await;
+                };
+                match committed.memo.note {
+                    Note::Chosen(None) => return Ok(None),
+                    Note::Chosen(Some(chosen)) if Some(shard) == home && chosen != shard => {
+                        (shard, work) = (chosen, change());
                     }
+                    _ => break committed,
                 }
+            };
+            if let Some(changed) = Changed::of(shard, committed)? {
+                return changed
+                    .document
+                    .map(Some)
+                    .ok_or_else(|| Error::unexpected_response("a shard"));
             }
-            Ok(Earlier::Nothing(used))
-        });
-        found.await.map_err(|error| attempts.unsent(error))
-    }
-
-    /// The document that an earlier attempt has changed, if it is still the same.
-    async fn changed_before(
-        &self,
-        id: &DocumentId,
-        version: u64,
-        returned: Returned,
-    ) -> Result<Document> {
-        let found = self.get(id).await?.filter(|found| found.version() == version);
-        match (returned, found) {
-            (Returned::New, Some(found)) => Ok(found),
-            _ => Err(Error::ContentLost { id: id.clone(), version }),
         }
     }
-}
 
-/// The document that the refusal of a marker names.
-fn named_document(refusal: &Error) -> Option<&DocumentId> {
-    match refusal {
-        Error::DocumentNotFound { id } | Error::VersionConflict { id, .. } => Some(id),
-        _ => None,
+    /// The shard that has the first match.
+    pub(crate) async fn first_shard(&self) -> Result<Option<ShardId>> {
+        let mut find = self.database.until(self.call.deadline).find(self.filter).limit(1);
+        if let Some(Order { key, descending }) = self.order {
+            find = find.sort(key.clone());
+            find = if *descending { find.descending() } else { find };
+        }
+        let first = async { find.await?.next().await.transpose() };
+        let first = first.await.map_err(|error| self.call.unsent(error))?;
+        first.map(|first| shard_of(self.route, first.id())).transpose()
     }
 }
 
@@ -253,8 +170,8 @@ impl<T: FromDocument> FindOneAnd<T> {
         FindOneAnd { database, filter, order, edit, returned, parameters, _type: PhantomData }
     }
 
-    /// Chooses the first document by the value that this lambda returns, as [`crate::client::Find::sort`]
-    /// does.
+    /// Chooses the first document by the value that this lambda returns, as
+    /// [`crate::client::Find::sort`] does.
     pub fn sort(mut self, key: impl Into<Lambda>) -> Self {
         let key = self.parameters.take(key.into());
         self.order = Some(Order { key, descending: false });
@@ -317,49 +234,23 @@ impl FindOneAnd {
                 database.router().programs().compile(lambda)?;
             }
 
-            let mut used = SortedMap::new();
-            if database.named().is_some_and(NamedRequest::is_retry) {
-                match database.earlier_change().await? {
-                    Earlier::Changed(id, version) => {
-                        return database.changed_before(&id, version, returned).await.map(Some);
-                    }
-                    Earlier::Nothing(numbers) => used = numbers,
-                }
-            }
-
-            loop {
-                // Find the shard that has the first document.
-                let mut find = database.find(filter.clone()).limit(1);
-                if let Some(Order { key, descending }) = &order {
-                    find = find.sort(key.clone());
-                    find = if *descending { find.descending() } else { find };
-                }
-                let Some(first) = find.await?.next().await.transpose()? else { return Ok(None) };
-
-                let changed = database.change_routed(|route| {
-                    let target = Target::First {
-                        filter: Some(filter.clone()),
-                        order: order.clone(),
-                        deny_full_scan: route.info.deny_full_scan,
-                    };
-                    let edit = edit.clone();
-                    let change =
-                        DocumentChange { target, edit, if_version: None, upsert: false, returned };
-                    let shard = shard_of(&route, first.id());
-                    let (database, used) = (&database, &used);
-                    async move {
-                        let shard = shard?;
-                        let used = used.get(&shard).copied().unwrap_or_default();
-                        database.change_on(shard, &route, &change, used).await
-                    }
-                });
-                // If other callers took the last one of this shard, another shard may have more.
-                if let Some(changed) = changed.await? {
-                    let document = changed.document;
-                    let document = document.ok_or_else(|| Error::unexpected_response("a shard"))?;
-                    return database.read_changed(document).map(Some);
-                }
-            }
+            let (database, filter, order, edit) = (&database, &filter, &order, &edit);
+            let arguments = (filter, order, edit, returned);
+            let call = database.begin_call(&|content| content.bytes(&frame::encode(&arguments)));
+            let claimed = database.write_routed(call, |route| async move {
+                let target = Target::First {
+                    filter: Some(filter.clone()),
+                    order: order.clone(),
+                    deny_full_scan: route.info.deny_full_scan,
+                };
+                let edit = edit.clone();
+                let change =
+                    DocumentChange { target, edit, if_version: None, upsert: false, returned };
+                Claim { database, route: &route, call, filter, order: order.as_ref(), change }
+                    .run()
+                    .await
+            });
+            claimed.await?.map(|document| database.read_changed(document)).transpose()
         })
     }
 }

@@ -1,9 +1,6 @@
-//! Changes of one document, and the results of inserting and changing one.
+//! Updates, replaces or deletes one document by its id.
 //!
-//! Most changes are write operations, which nodes of every release understand. The leader of the
-//! shard has to compute the others (`change_one`).
-//!
-//! **See also:** `database` inserts documents, `change_many` changes many at once.
+//! **See also:** `commits` sends the changes that need no computation, `change` the others.
 
 use std::future::{Future, IntoFuture};
 use std::marker::PhantomData;
@@ -12,43 +9,16 @@ use std::pin::Pin;
 use bytes::Bytes;
 use serde::Serialize;
 
-use super::claim::Changed;
+use super::change::Changed;
 use super::patch::Patch;
-use crate::client::database::Database;
+use crate::client::database::{Database, shard_of};
 use crate::client::document::{Document, FromDocument};
-use crate::codec::{EncodedDocument, RESERVED_FIELDS, ValueRef};
-use crate::protocol::{DocumentChange, Edit, Fields, Returned, Target, WriteOp};
+use crate::client::route::receipt::Updated;
+use crate::codec::{EncodedDocument, RESERVED_FIELDS, ValueRef, frame};
+use crate::protocol::{Commit, DocumentChange, Edit, Expected, Fields, Returned, Target, WriteOp};
 use crate::query::Parameters;
 use crate::transport::BoxFuture;
-use crate::types::{DocumentId, Error, LogIndex, Result, ShardId, Term};
-
-/// A document that was inserted, and the position of this write in its shard's log.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Inserted {
-    /// The document's id, given or generated.
-    pub id: DocumentId,
-    /// Its version, which is 1.
-    pub version: u64,
-    /// The shard that holds it.
-    pub shard: ShardId,
-    /// The term of the write.
-    pub term: Term,
-    /// The index of the write in the shard's log.
-    pub index: LogIndex,
-}
-
-/// A document that was changed, and the position of this write in its shard's log.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Updated {
-    /// The document's version after the change; of a deleted document, its last version.
-    pub version: u64,
-    /// The shard that holds it.
-    pub shard: ShardId,
-    /// The term of the write.
-    pub term: Term,
-    /// The index of the write in the shard's log.
-    pub index: LogIndex,
-}
+use crate::types::{DocumentId, Error, Result, Timestamp, validate_document_id};
 
 impl Patch {
     /// The patch as the leader of a shard needs it. `id` is the document's id, if it is known.
@@ -66,13 +36,48 @@ pub(crate) enum Change {
     Delete,
 }
 
+/// What the caller requires of the document.
+#[derive(Default)]
+struct Required {
+    version: Option<u64>,
+    created_at: Option<Timestamp>,
+    /// Whether the caller has set `created_at` itself. One that comes with a document that was read
+    /// is left out while a shard cannot check it, because such calls have always worked.
+    needs_commits: bool,
+}
+
+impl Required {
+    /// A document that was read has its `_version` and `_created_at`. They then say what to
+    /// replace, unless the caller requires another version.
+    fn take_from(&mut self, patch: Patch) -> Patch {
+        let Patch::Fields(document) = &patch else { return patch };
+        let Some(ValueRef::Int(version)) = document.get(RESERVED_FIELDS[0]) else { return patch };
+        let version = u64::try_from(version).ok();
+        self.version = self.version.or(version);
+        if self.version == version
+            && let Some(ValueRef::Str(time)) = document.get(RESERVED_FIELDS[1])
+        {
+            self.created_at = self.created_at.or(Timestamp::parse(time));
+        }
+        Patch::Fields(document.without_reserved())
+    }
+
+    /// The conditions besides the version.
+    fn conditions(&self, id: &DocumentId) -> Vec<Expected> {
+        self.created_at
+            .map(|time| Expected::CreatedAt { id: id.clone(), time })
+            .into_iter()
+            .collect()
+    }
+}
+
 /// A change of one document; await it to apply it. Its database reads documents as `T`.
 #[must_use = "a document is changed when this is awaited"]
 pub struct WriteOne<T = Document> {
     database: Database,
     id: DocumentId,
     change: Change,
-    if_version: Option<u64>,
+    required: Required,
     upsert: bool,
     unset: Vec<String>,
     parameters: Parameters,
@@ -85,7 +90,7 @@ impl<T> WriteOne<T> {
             database,
             id: id.clone(),
             change,
-            if_version: None,
+            required: Required::default(),
             upsert: false,
             unset: Vec::new(),
             parameters: Parameters::default(),
@@ -94,8 +99,44 @@ impl<T> WriteOne<T> {
     }
 
     /// Changes the document only if it has this version.
+    ///
+    /// A document that was deleted and inserted again begins with version 1 again. If that can
+    /// happen, add [`WriteOne::if_created_at`].
     pub fn if_version(mut self, version: u64) -> Self {
-        self.if_version = Some(version);
+        self.required.version = Some(version);
+        self
+    }
+
+    /// Changes the document only if it has this `_created_at`. A document that is inserted under
+    /// the id of a deleted one has another. Together with [`WriteOne::if_version`] this means:
+    /// exactly the document that was read.
+    ///
+    /// Otherwise the error is [`Error::VersionConflict`]. It is [`Error::NotReady`] while a node is
+    /// of a release before 0.1.2.
+    ///
+    /// # Examples
+    ///
+    /// ```
+    /// use psdb_core::Cluster;
+    /// use serde_json::json;
+    ///
+    /// # tokio::runtime::Runtime::new()?.block_on(async {
+    /// let cluster = Cluster::memory().await?;
+    /// let seats = cluster.client().create_database("seats").await?;
+    /// let id = seats.insert_one(&json!({"_id": "12A", "owner": "Ada"})).await?.id;
+    /// let read = seats.get(&id).await?.expect("it exists");
+    ///
+    /// seats.delete_one(&id).await?;
+    /// seats.insert_one(&json!({"_id": "12A", "owner": "Bob"})).await?;
+    /// let cancel = seats.delete_one(&id).if_version(read.version());
+    /// assert!(cancel.if_created_at(read.created_at()).await.is_err_and(|e| e.is_conflict()));
+    /// # Ok::<(), psdb_core::Error>(())
+    /// # })?;
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
+    pub fn if_created_at(mut self, time: Timestamp) -> Self {
+        self.required.created_at = Some(time);
+        self.required.needs_commits = true;
         self
     }
 
@@ -124,8 +165,10 @@ impl<T> WriteOne<T> {
         self
     }
 
-    /// Removes a field: its name, or a path such as `address.city`. An update removes it after it
-    /// has set the other fields. Call this once for each field.
+    /// Removes a field: its name, or a path such as `address.city` or `cards.0.pin`. An update
+    /// removes it after it has set the other fields. Call this once for each field.
+    ///
+    /// A path goes through an array by a position. Any other path into an array is refused.
     pub fn unset(mut self, path: impl Into<String>) -> Self {
         self.unset.push(path.into());
         self
@@ -138,8 +181,8 @@ impl<T> WriteOne<T> {
     }
 
     fn untyped(self) -> WriteOne {
-        let WriteOne { database, id, change, if_version, upsert, unset, parameters, .. } = self;
-        WriteOne { database, id, change, if_version, upsert, unset, parameters, _type: PhantomData }
+        let WriteOne { database, id, change, required, upsert, unset, parameters, .. } = self;
+        WriteOne { database, id, change, required, upsert, unset, parameters, _type: PhantomData }
     }
 }
 
@@ -157,20 +200,22 @@ impl WriteOne {
             std::mem::take(&mut self.parameters).put_into([])?;
 
             let id = self.id.clone();
-            let mut if_version = self.if_version;
+            let mut required = self.required;
             let operation = match self.change {
                 Change::Update(patch) => {
                     let patch = fields_of(patch?.into_fields(Some(&id))?)?;
-                    WriteOp::Update { id, patch, if_version }
+                    WriteOp::Update { id, patch, if_version: required.version }
                 }
                 Change::Replace(patch) => {
-                    let patch = take_version(patch?, &mut if_version);
+                    let patch = required.take_from(patch?);
                     let body = fields_of(patch.into_fields(Some(&id))?)?;
-                    WriteOp::Replace { id, body, if_version }
+                    WriteOp::Replace { id, body, if_version: required.version }
                 }
-                Change::Delete => WriteOp::Delete { id, if_version },
+                Change::Delete => WriteOp::Delete { id, if_version: required.version },
             };
-            self.database.write_one(&self.id, operation).await
+            let commit =
+                Commit { conditions: required.conditions(&self.id), mutations: vec![operation] };
+            self.database.write_one(&self.id, commit, required.needs_commits).await
         })
     }
 
@@ -178,9 +223,8 @@ impl WriteOne {
     #[inline(never)]
     fn compute(self, returned: Returned) -> BoxFuture<'static, Result<(Database, Changed)>> {
         Box::pin(async move {
-            let WriteOne {
-                database, id, change, mut if_version, upsert, unset, parameters, ..
-            } = self;
+            let WriteOne { database, id, change, mut required, upsert, unset, parameters, .. } =
+                self;
             let mut edit = match change {
                 Change::Update(patch) => {
                     Edit::Update { fields: patch?.into_fields(Some(&id))?, unset }
@@ -190,7 +234,7 @@ impl WriteOne {
                     return Err(Error::InvalidRequest { reason });
                 }
                 Change::Replace(patch) => {
-                    let patch = take_version(patch?, &mut if_version);
+                    let patch = required.take_from(patch?);
                     Edit::Replace(patch.into_fields(Some(&id))?)
                 }
                 Change::Delete => Edit::Delete,
@@ -202,9 +246,37 @@ impl WriteOne {
             }
 
             let target = Target::Id(id.clone());
+            let if_version = required.version;
             let change = DocumentChange { target, edit, if_version, upsert, returned };
-            let changed = database.change_by_id(&id, &change).await?;
-            Ok((database, changed.ok_or(Error::DocumentNotFound { id })?))
+            let conditions = (&required.conditions(&id)[..], required.needs_commits);
+            let changed = database.change_by_id(&id, &change, conditions).await?;
+            Ok((database, changed))
+        })
+    }
+}
+
+impl Database {
+    /// Applies a commit of one document. With `needs_commits`, a shard that cannot check its
+    /// conditions refuses it.
+    #[inline(never)]
+    pub(crate) fn write_one<'a>(
+        &'a self,
+        id: &'a DocumentId,
+        commit: Commit,
+        needs_commits: bool,
+    ) -> BoxFuture<'a, Result<Updated>> {
+        Box::pin(async move {
+            validate_document_id(id.as_str())?;
+            let call = self.begin_call(&|content| content.bytes(&frame::encode(&commit)));
+            let commit = &commit;
+            let written = self.write_routed(call, |route| async move {
+                let place = (shard_of(&route, id)?, route.info.id);
+                if needs_commits {
+                    Box::pin(self.require_commits(place.0, call)).await?;
+                }
+                self.router().write_single(place, commit.clone(), call).await
+            });
+            written.await
         })
     }
 }
@@ -296,21 +368,6 @@ fn fields_of(fields: Fields) -> Result<Bytes> {
     match fields {
         Fields::Given(bytes) => Ok(bytes),
         Fields::Computed(_) => Err(Error::unexpected_response("the client")),
-    }
-}
-
-/// A document that was read has its `_version`. This is then the version to replace, unless the
-/// caller requires another one.
-fn take_version(patch: Patch, if_version: &mut Option<u64>) -> Patch {
-    match patch {
-        Patch::Fields(document) => match document.get(RESERVED_FIELDS[0]) {
-            Some(ValueRef::Int(version)) => {
-                *if_version = if_version.or(u64::try_from(version).ok());
-                Patch::Fields(document.without_reserved())
-            }
-            _ => Patch::Fields(document),
-        },
-        lambda @ Patch::Lambda(_) => lambda,
     }
 }
 

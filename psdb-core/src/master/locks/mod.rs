@@ -34,9 +34,9 @@ use crate::metadata::{
     ClaimState, Command, LockAnswer, LockCommand, Metadata, PRESENCE_MILLIS, Response,
 };
 use crate::protocol::{LockClaim, LockInfo, LockLease, LockRequest, LockResponse, RequestOwner};
-use crate::raft::{ProposeError, SCOPES_LEVEL, ScopedId};
+use crate::raft::{ProposeError, ScopedId};
 use crate::types::{
-    Error, Term, Timestamp, validate_lock_holder, validate_lock_name, validate_lock_ttl,
+    Error, Feature, Term, Timestamp, validate_lock_holder, validate_lock_name, validate_lock_ttl,
     validate_lock_wait,
 };
 
@@ -138,7 +138,7 @@ impl Core {
     /// it was made before request ids had scopes.
     fn claim_of(&self, metadata: &Metadata, name: &str, request: &ScopedId) -> LockClaim {
         let earlier = LockClaim::from(&request.id);
-        if self.group.level() < SCOPES_LEVEL || metadata.lock_claim(name, earlier).is_some() {
+        if !self.group.supports(Feature::Scopes) || metadata.lock_claim(name, earlier).is_some() {
             return earlier;
         }
         LockClaim::from(&request.in_scope())

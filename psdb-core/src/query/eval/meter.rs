@@ -102,7 +102,6 @@ impl Meter {
     }
 
     /// The number of steps that the query has taken.
-    #[cfg(test)]
     pub(crate) fn spent(&self) -> u64 {
         QUERY_FUEL - self.query_steps.get() - self.slice.get()
     }

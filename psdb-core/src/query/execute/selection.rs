@@ -53,23 +53,35 @@ pub fn select<S: Source>(
     max_documents: usize,
     meter: &Meter,
 ) -> Result<Selection> {
+    let max_documents = if matches!(among, Among::Ids(_)) { usize::MAX } else { max_documents };
+    page(candidates(source, filter, among, meter)?, filter, max_documents, meter)
+}
+
+/// The documents that may match `filter`, in the order of their ids or of the given ones.
+///
+/// # Errors
+///
+/// As for [`select`].
+pub(crate) fn candidates<'a, S: Source>(
+    source: &'a S,
+    filter: &Program,
+    among: &'a Among,
+    meter: &'a Meter,
+) -> Result<Box<dyn Iterator<Item = Result<EncodedDocument>> + 'a>> {
+    let read = |id: &DocumentId| source.document(id.as_str());
     let after = match among {
         Among::Ids(ids) => {
-            let documents = ids.iter().filter_map(|id| source.document(id.as_str()).transpose());
-            return page(documents, filter, usize::MAX, meter);
+            return Ok(Box::new(ids.iter().filter_map(move |id| read(id).transpose())));
         }
         Among::After(after) => after.as_ref(),
     };
 
     let chosen = choose(source, PlanRequest { filter: Some(filter), ..PlanRequest::default() })?;
-    let Plan::Find(access) = &chosen.plan else {
-        return page(source.documents(after), filter, max_documents, meter);
-    };
+    let Plan::Find(access) = &chosen.plan else { return Ok(source.documents(after)) };
 
     let mut stream = IdStream::new(source, access, chosen.known_ids, after, meter)?;
-    let ids = std::iter::from_fn(|| stream.next(source, meter).transpose());
-    let found = ids.filter_map(|id| id.and_then(|id| source.document(id.as_str())).transpose());
-    page(found, filter, max_documents, meter)
+    let ids = std::iter::from_fn(move || stream.next(source, meter).transpose());
+    Ok(Box::new(ids.filter_map(move |id| id.and_then(|id| read(&id)).transpose())))
 }
 
 /// Evaluates `documents` until `max_documents` of them match.

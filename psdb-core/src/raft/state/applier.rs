@@ -48,7 +48,7 @@ use super::machine::{Machine, MachineKind, MachineView};
 use super::panic_guard::PanicGuard;
 use super::replica::{CompactionNeed, FrozenState, ReplicaPlace, ReplicaState, Round};
 use super::scope::ScopedId;
-use super::sessions::SessionLimits;
+use super::sessions::{Recall, SessionLimits};
 use super::state_machine::StateError;
 use crate::env::lock::{Mutex, RwLock, RwLockReadGuard, rank};
 use crate::raft::engine::{
@@ -274,8 +274,12 @@ impl Applier {
 
     /// Returns the first answer to `request`, if it was applied and its answer is remembered,
     /// together with the last applied entry.
-    pub(crate) fn answer_to(&self, request: &ScopedId) -> Result<Option<(LogId, Bytes)>, Error> {
-        let answer = self.0.wait(|| self.0.replica.read()).answer_to(request);
+    pub(crate) fn answer_to(
+        &self,
+        request: &ScopedId,
+        recall: Recall,
+    ) -> Result<Option<(LogId, Bytes)>, Error> {
+        let answer = self.0.wait(|| self.0.replica.read()).answer_to(request, recall);
         answer.map_err(|error| public_error(&self.0.place, &error))
     }
 

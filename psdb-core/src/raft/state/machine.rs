@@ -16,13 +16,13 @@ use bytes::Bytes;
 
 use super::level::{self, GroupCommand};
 use super::raft_state::RaftState;
-use super::scope::{SCOPES_LEVEL, ScopedId};
+use super::scope::ScopedId;
 use super::sessions::{SessionLimits, Verdict};
 use super::state_machine::{Inspector, Position, StateError, StateMachine};
 use crate::codec::frame;
 use crate::raft::engine::{Answer, Request};
 use crate::storage::{Snapshot, Store};
-use crate::types::Timestamp;
+use crate::types::{Feature, Timestamp};
 
 /// Makes the state machines of one type.
 #[derive(Clone, Copy)]
@@ -42,11 +42,15 @@ impl MachineKind {
 
 /// A [`StateMachine::View`].
 #[derive(Clone)]
-pub(crate) struct MachineView(Arc<dyn Any + Send + Sync>);
+pub(crate) struct MachineView {
+    view: Arc<dyn Any + Send + Sync>,
+    /// Whether an entry has failed, and may be applied in part.
+    pub(crate) is_torn: bool,
+}
 
 impl MachineView {
     pub(crate) fn of<S: StateMachine>(&self) -> S::View {
-        self.0.downcast_ref::<S::View>().expect("the view is of the group's type").clone()
+        self.view.downcast_ref::<S::View>().expect("the view is of the group's type").clone()
     }
 }
 
@@ -102,7 +106,9 @@ impl<S: StateMachine> Machine for S {
                 let scoped = ScopedId { id, scope };
                 (Some(scoped.in_scope()), raft_state.check_in_scope(trees, &scoped)?)
             }
-            (Some(_), None) if raft_state.level >= SCOPES_LEVEL => return Ok(Answer::NeedsScope),
+            (Some(_), None) if Feature::Scopes.exists_at(raft_state.level) => {
+                return Ok(Answer::NeedsScope);
+            }
             (Some(id), None) => (Some(id), raft_state.check(trees, &id)?),
         };
         match verdict {
@@ -117,7 +123,7 @@ impl<S: StateMachine> Machine for S {
             self.apply(trees, position, command)?
         };
         let answer: Bytes = frame::encode(&response);
-        if let Some(id) = &id {
+        if let Some(id) = id.as_ref().filter(|_| S::is_final(&response)) {
             raft_state.record(trees, (id, position.index), answer.clone(), limits)?;
         }
         Ok(Answer::Applied(answer))
@@ -132,7 +138,7 @@ impl<S: StateMachine> Machine for S {
     }
 
     fn view(&self, trees: &Store) -> MachineView {
-        MachineView(Arc::new(StateMachine::view(self, trees)))
+        MachineView { view: Arc::new(StateMachine::view(self, trees)), is_torn: false }
     }
 }
 

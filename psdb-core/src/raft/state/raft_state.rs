@@ -18,14 +18,14 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 use super::level;
-use super::scope::{Inherits, SCOPES_LEVEL, ScopedId};
-use super::sessions::{Session, SessionLimits, Sessions, Verdict};
+use super::scope::{Inherits, ScopedId};
+use super::sessions::{Recall, Session, SessionLimits, Sessions, Verdict};
 use super::shelves::Shelves;
 use super::state_machine::StateError;
 use crate::codec::frame::{self, FrameError};
 use crate::raft::engine::{LogId, Membership};
 use crate::storage::{Snapshot, Store};
-use crate::types::{ClientId, LogIndex, RequestId, Timestamp};
+use crate::types::{ClientId, Feature, LogIndex, RequestId, Timestamp};
 
 const STATE_TREE: &[u8] = b"raft/agreed";
 const SESSIONS_TREE: &[u8] = b"raft/sessions";
@@ -210,20 +210,21 @@ impl RaftState {
         Ok(())
     }
 
-    /// Returns the first answer to `request`, if it is known.
+    /// Returns the first answer to `request`, or the newest one of its session, if it is known.
     pub(crate) fn answer_to(
         &self,
         trees: &Store,
         request: &ScopedId,
+        recall: Recall,
     ) -> Result<Option<Bytes>, StateError> {
         let is_own = |earlier: &Cow<'_, Session>| {
-            self.level < SCOPES_LEVEL || request.inherits(earlier) == Inherits::Yes
+            !Feature::Scopes.exists_at(self.level) || request.inherits(earlier) == Inherits::Yes
         };
         let session = match self.session(trees, request.in_scope().client)? {
             Some(session) => Some(session),
             None => self.session(trees, request.id.client)?.filter(is_own),
         };
-        Ok(session.and_then(|session| session.answer(request.id.sequence).cloned()))
+        Ok(session.and_then(|session| session.answer(request.id.sequence, recall).cloned()))
     }
 
     /// Returns an index up to which everything was applied before `time`.

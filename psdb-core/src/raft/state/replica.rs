@@ -25,7 +25,7 @@ use super::compactor::{ONE_HALF, ONE_SIXTEENTH};
 use super::machine::{Machine, MachineKind, MachineView};
 use super::raft_state::{RaftState, applied_of};
 use super::scope::ScopedId;
-use super::sessions::SessionLimits;
+use super::sessions::{Recall, SessionLimits};
 use super::state_machine::{Position, StateError};
 use crate::env::Env;
 use crate::env::lock::{Mutex, rank};
@@ -86,6 +86,8 @@ pub(crate) struct ReplicaState {
     command_bytes: u64,
     /// Whether a step has failed or is under way.
     is_broken: bool,
+    /// Whether an entry has failed or is under way, so that it may be applied in part.
+    is_torn: bool,
     /// The present state, if there was a reader since the last change.
     view: Mutex<Option<MachineView>, rank::ReplicaView>,
 }
@@ -193,6 +195,7 @@ impl ReplicaState {
             draft,
             command_bytes: 0,
             is_broken: false,
+            is_torn: false,
             view: Mutex::new(None),
         })
     }
@@ -211,7 +214,10 @@ impl ReplicaState {
 
     /// Returns the present state.
     pub(crate) fn view(&self) -> MachineView {
-        self.view.lock().get_or_insert_with(|| self.machine.view(&self.trees)).clone()
+        let mut view =
+            self.view.lock().get_or_insert_with(|| self.machine.view(&self.trees)).clone();
+        view.is_torn = self.is_torn;
+        view
     }
 
     /// Returns the present state and its log index.
@@ -242,10 +248,11 @@ impl ReplicaState {
 
         for entry in round.left.by_ref() {
             let log_id = entry.log_id;
-            let applied = self
-                .check_usable()
-                .and_then(|()| self.run_or_break(|replica| replica.apply_entry(entry, limits)));
+            self.check_usable().map_err(|error| (log_id, error))?;
+            self.is_torn = true;
+            let applied = self.run_or_break(|replica| replica.apply_entry(entry, limits));
             round.answers.push(applied.map_err(|error| (log_id, error))?);
+            self.is_torn = false;
             if must_pause(&self.trees) {
                 break;
             }
@@ -311,8 +318,9 @@ impl ReplicaState {
     pub(crate) fn answer_to(
         &self,
         request: &ScopedId,
+        recall: Recall,
     ) -> Result<Option<(LogId, Bytes)>, StateError> {
-        let answer = self.raft_state.answer_to(&self.trees, request)?;
+        let answer = self.raft_state.answer_to(&self.trees, request, recall)?;
         Ok(self.raft_state.applied.zip(answer))
     }
 

@@ -113,6 +113,12 @@ pub trait StateMachine: Sized + Send + Sync + 'static {
         0
     }
 
+    /// Returns whether a response is the answer to its request. If not, the command has changed
+    /// nothing, and the request may be proposed again under its id. By default all are final.
+    fn is_final(_response: &Self::Response) -> bool {
+        true
+    }
+
     /// Makes the state machine follow the rules of `level` from the next command on. `Group` calls
     /// this when the group is raised to the level, and after [`StateMachine::open`] if it was
     /// raised before. `raft::state::level` lists the rules. `time` is the group's time: the latest

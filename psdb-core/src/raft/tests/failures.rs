@@ -116,3 +116,14 @@ async fn a_shutdown_is_no_failure() {
     group.shutdown().await;
     assert!(env.timeout(TIMEOUT, failed).await.is_err(), "it was asked to end");
 }
+
+#[tokio::test(start_paused = true)]
+async fn what_a_failed_entry_left_half_done_is_not_read() {
+    for command in ["fail", "panic"] {
+        let (_env, group) = single(&SimDisk::new()).await;
+        assert_eq!(group.whole_state(), Ok(()));
+        group.propose(None, &command.to_owned(), TIMEOUT).await.expect_err("it is not answered");
+        let read = group.whole_state();
+        assert!(matches!(read, Err(Error::Unavailable { .. })), "{command}: {read:?}");
+    }
+}

@@ -7,9 +7,9 @@ use proptest::test_runner::RngSeed;
 use crate::codec::document::EncodedDocument;
 use crate::protocol::{IndexDefinition, WriteOp};
 use crate::raft::Position;
+use crate::shard::Command;
 use crate::shard::testing::TestShard;
-use crate::shard::{Command, RUNS_LEVEL};
-use crate::types::{DatabaseId, Limits, LogIndex, Term, Timestamp};
+use crate::types::{DatabaseId, Feature, Limits, LogIndex, Term, Timestamp};
 
 const DATABASE: DatabaseId = DatabaseId(1);
 
@@ -45,7 +45,10 @@ fn building(level: u32) -> TestShard {
 #[test]
 fn runs_are_used_only_when_all_replicas_know_them() {
     let entries = |level| building(level).indexes(DATABASE).unwrap()[0].entries;
-    assert_eq!((entries(RUNS_LEVEL - 1), entries(RUNS_LEVEL)), (4, 0));
+    assert_eq!(
+        (entries(Feature::SortedRuns.level() - 1), entries(Feature::SortedRuns.level())),
+        (4, 0)
+    );
 }
 
 #[test]
@@ -55,7 +58,7 @@ fn runs_go_with_their_index() {
         Command::Close { database: DATABASE },
         Command::SetIndexes { database: DATABASE, version: 2, definitions: Vec::new() },
     ] {
-        let mut shard = building(RUNS_LEVEL);
+        let mut shard = building(Feature::SortedRuns.level());
         apply(&mut shard, command);
         // A snapshot with a tree that belongs to nothing is refused.
         assert_eq!(shard.reloaded().hash(), shard.hash());
@@ -72,8 +75,8 @@ proptest! {
             12,
         ),
     ) {
-        let mut shard = building(RUNS_LEVEL);
-        let mut other = building(RUNS_LEVEL);
+        let mut shard = building(Feature::SortedRuns.level());
+        let mut other = building(Feature::SortedRuns.level());
         let mut writes = writes.into_iter();
         while let Some(step) = shard.next_build(2) {
             let operations = writes.next().into_iter().flatten().map(operation).collect();

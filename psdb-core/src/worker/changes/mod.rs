@@ -9,13 +9,15 @@
 //! applied, and no other one can come in between. So a change finds the document as it is, however
 //! many other writes there are. The group writes nothing meanwhile, so such a round must be short.
 //! Changes that take longer are planned before they are proposed, on another thread. Other writes
-//! can then come first, and the client sends the change again.
+//! can then come first. The change is then planned again, and holds its document (`holds`).
 //!
 //! Invariants:
-//! 1. A change is applied at most once, and only to the version that it was computed from (`plan`).
+//! 1. A change is applied at most once, and only to the document that it was computed from
+//!    (`plan`).
 //! 2. A queue has a task as long as a change waits in it. Changes of one queue do not run at the
 //!    same time, so they do not disturb each other.
-//! 3. "No such document" is answered only if this replica still led after the request had arrived.
+//! 3. "No document matches" is answered only if this replica still led after the request had
+//!    arrived.
 //!
 //! **See also:** `protocol::change` for the requests.
 
@@ -35,14 +37,17 @@ use bytes::Bytes;
 use tokio::sync::oneshot;
 
 use super::Core;
+use super::commits::Received;
+use super::holds::{Hold, drain};
+use super::legacy::check_size;
 use super::service::Answer;
 use crate::codec::frame;
 use crate::env::Instant;
 use crate::env::lock::{Mutex, rank};
-use crate::protocol::{DocumentChange, Edit, Fields, ShardResponse, Target};
-use crate::raft::{Commands, Group, ProposeError, ScopedId};
+use crate::protocol::{DocumentChange, Edit, Expected, Fields, ShardResponse, Target};
+use crate::raft::{Commands, Group, ProposeError};
 use crate::shard::Shard;
-use crate::types::{DatabaseId, Error, Outcome, ShardId, validate_document_id};
+use crate::types::{DocumentId, Error, Outcome, ShardId, validate_document_id};
 use plan::Pace;
 use round::Round;
 
@@ -51,11 +56,21 @@ const MAX_WAITING: usize = 10_000;
 /// The most changes in one round.
 const ROUND_CHANGES: usize = 256;
 
+/// The request for a change.
+pub(super) struct ChangeRequest {
+    pub(super) write: Received,
+    pub(super) change: DocumentChange,
+    /// Further conditions of the caller.
+    pub(super) conditions: Vec<Expected>,
+    /// Whether it came as `ShardRequest::Change` (`legacy`).
+    pub(super) is_old: bool,
+}
+
 /// A change that waits for its answer.
 pub(super) struct Waiting {
-    pub(super) request: ScopedId,
-    pub(super) database: DatabaseId,
-    pub(super) change: DocumentChange,
+    pub(super) request: ChangeRequest,
+    /// Holds its document after a conflict.
+    pub(super) hold: Option<Hold>,
     pub(super) deadline: Instant,
     pub(super) answer: oneshot::Sender<Answer<ShardResponse>>,
     /// Whether this replica has confirmed that it leads since the request arrived.
@@ -149,17 +164,19 @@ impl Core {
     /// Changes one document.
     pub(super) async fn change(
         self: &Arc<Self>,
-        shard: ShardId,
         replica: &Group<Shard>,
-        (request, database): (ScopedId, DatabaseId),
-        change: DocumentChange,
+        request: ChangeRequest,
         timeout: Duration,
     ) -> Answer<ShardResponse> {
-        check(&change)?;
+        check(replica, &request)?;
+        let Received { shard, database, .. } = request.write;
+        let id = if let Target::Id(id) = &request.change.target { Some(id) } else { None };
+        let timeout = self.holds.on(database, id.into_iter()).pass(&self.env, timeout).await;
+
         let (answer, answered) = oneshot::channel();
         let deadline = self.env.instant() + timeout;
         let is_confirmed = false;
-        let waiting = Waiting { request, database, change, deadline, answer, is_confirmed };
+        let waiting = Waiting { request, hold: None, deadline, answer, is_confirmed };
 
         let long = replica.reads_may_wait().then(|| long_key(&waiting));
         self.wait_in_queue(QueueKey { shard, long }, replica, waiting);
@@ -249,7 +266,7 @@ impl Core {
             self.wait_in_queue(QueueKey { shard: key.shard, long }, replica, waiting);
         }
         self.changes.put_back(key, round.take_later());
-        round.finish(replica, applied);
+        self.plan_again(key, round.finish(replica, applied));
     }
 
     /// Plans changes on a blocking thread, and then proposes them.
@@ -264,6 +281,11 @@ impl Core {
             Ok(running) => running,
             Err(refusal) => return round.fail(&refusal.into()),
         };
+        if round.has_holds()
+            && let Err(refusal) = drain(replica, timeout).await
+        {
+            return round.fail(&refusal);
+        }
 
         let owner = replica.clone();
         let programs = self.programs.clone();
@@ -279,13 +301,24 @@ impl Core {
         let commands = round.take_commands();
         self.changes.put_back(key, round.take_later());
         let applied = replica.propose_together(Commands::Ready(commands), timeout).await;
-        round.finish(replica, applied);
+        self.plan_again(key, round.finish(replica, applied));
+    }
+
+    /// Puts changes first whose documents have changed since they were planned, and holds these.
+    fn plan_again(&self, key: &QueueKey, outdated: Vec<(Waiting, DocumentId)>) {
+        let hold = |(waiting, id): (Waiting, DocumentId)| {
+            let hold = Some(self.holds.take(waiting.request.write.database, vec![id]));
+            Waiting { hold, ..waiting }
+        };
+        if !outdated.is_empty() {
+            self.changes.put_back(key, outdated.into_iter().map(hold).collect());
+        }
     }
 }
 
 /// The changes that would disturb each other have the same key.
 fn long_key(waiting: &Waiting) -> Bytes {
-    frame::encode(&(waiting.database, &waiting.change.target))
+    frame::encode(&(waiting.request.write.database, &waiting.request.change.target))
 }
 
 fn stopped(shard: ShardId) -> Error {
@@ -297,7 +330,13 @@ fn stopped(shard: ShardId) -> Error {
 }
 
 /// Checks a change as far as this is possible without the documents.
-fn check(change: &DocumentChange) -> Result<(), ProposeError> {
+fn check(replica: &Group<Shard>, request: &ChangeRequest) -> Result<(), ProposeError> {
+    let ChangeRequest { change, conditions, .. } = request;
+    let is_of_target = |condition: &Expected| matches!((condition, &change.target), (Expected::CreatedAt { id, .. }, Target::Id(target)) if id == target);
+    if !conditions.iter().all(is_of_target) {
+        let reason = "a change can only require the time of creation of its own document".into();
+        return Err(Error::InvalidRequest { reason }.into());
+    }
     if let Target::Id(id) = &change.target {
         validate_document_id(id.as_str())?;
     } else if change.upsert {
@@ -307,7 +346,7 @@ fn check(change: &DocumentChange) -> Result<(), ProposeError> {
     if let Edit::Update { fields: Fields::Given(given), .. } | Edit::Replace(Fields::Given(given)) =
         &change.edit
     {
-        super::service::check_size(given)?;
+        check_size(replica, given)?;
     }
     Ok(())
 }

@@ -23,6 +23,10 @@ impl PendingDocuments {
         self.0.get(id)?.as_ref()
     }
 
+    pub(super) fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
     pub(super) fn is_deleted(&self, id: &DocumentId) -> bool {
         matches!(self.0.get(id), Some(None))
     }

@@ -1,18 +1,24 @@
 //! One round: the changes that share a log entry.
+//!
+//! Invariant: no answer rests on a change that is only planned. A refusal is a commit like any
+//! other, whose condition checks its reason, and it is answered after its entry.
 
-use std::collections::BTreeMap;
 use std::mem;
 
-use super::Waiting;
-use super::plan::{Pace, Planned, Planner, Step};
-use crate::codec::EncodedDocument;
-use crate::protocol::{
-    ChangeOutcome, ChangedDocument, Returned, ShardResponse, Target, WriteOp, Written,
-};
+use super::plan::{Pace, Planner, Step};
+use super::{ChangeRequest, Waiting};
+use crate::codec::{EncodedDocument, digest};
+use crate::protocol::{ChangeOutcome, Commit, Committed, Kept, Note, Returned, ShardResponse};
 use crate::query::Programs;
 use crate::raft::{Applied, AppliedTogether, Group, ProposeError, ScopedId};
-use crate::shard::{Command, Response, Shard};
-use crate::types::{DatabaseId, DocumentId, Error, Result, Timestamp};
+use crate::shard::{Command, Response, Shard, ShardView};
+use crate::types::{
+    Code, DatabaseId, DocumentId, Error, Feature, PlantedBug, Timestamp, is_planted,
+};
+use crate::worker::commits::answered;
+use crate::worker::editor::{Planned, with_times};
+use crate::worker::legacy;
+use crate::worker::service::Answer;
 
 /// The most bytes of documents that a round writes, unless a single one is larger.
 const ROUND_BYTES: usize = 4 << 20;
@@ -26,9 +32,8 @@ pub(super) struct Round {
     /// Why documents must not grow, if the disk is nearly full.
     full: Option<Error>,
     commands: Requests,
-    /// The first commands have no caller.
-    guards: usize,
-    planned: Vec<(Waiting, Planned)>,
+    /// The changes that have a command, each with its mutation if it has one.
+    proposed: Vec<(Waiting, Option<Box<Planned>>)>,
     /// Changes that need more time than a short round has.
     long: Vec<Waiting>,
     /// Changes for the next round.
@@ -37,18 +42,11 @@ pub(super) struct Round {
 
 impl Round {
     pub(super) fn new(waiting: Vec<Waiting>, full: Option<Error>) -> Round {
-        Round {
-            waiting,
-            full,
-            commands: Vec::new(),
-            guards: 0,
-            planned: Vec::new(),
-            long: Vec::new(),
-            later: Vec::new(),
-        }
+        let (commands, proposed) = (Vec::new(), Vec::new());
+        Round { waiting, full, commands, proposed, long: Vec::new(), later: Vec::new() }
     }
 
-    /// Plans all changes on the present state of the replica, and answers those that need no write.
+    /// Plans all changes on the present state of the replica, and answers those that need no entry.
     pub(super) fn plan(
         &mut self,
         replica: &Group<Shard>,
@@ -56,85 +54,126 @@ impl Round {
         now: Timestamp,
         pace: &Pace,
     ) {
-        let state = replica.state();
         let waiting = mem::take(&mut self.waiting);
-        let changes = waiting.len();
-        let mut planners: BTreeMap<DatabaseId, Planner<'_>> = BTreeMap::new();
+        let state = match replica.whole_state() {
+            Ok(state) => state,
+            Err(error) => {
+                return waiting.into_iter().for_each(|w| w.answer(Err(error.clone().into())));
+            }
+        };
+        let (level, changes, full) = (replica.level(), waiting.len(), self.full.take());
+        let new_planner = |state: &ShardView, database| {
+            let planner = Planner::new(state.database(database)?, programs, (level, now), changes);
+            Ok(planner.refusing_growth(full.clone()))
+        };
+        let has_commits = Feature::Commits.exists_at(level);
+        let mut planners: Vec<(DatabaseId, Planner<'_>)> = Vec::new();
         let mut bytes = 0;
 
         for waiting in waiting {
-            let is_repeated = |(other, _): &(Waiting, _)| other.request.is_same(&waiting.request);
-            if bytes > ROUND_BYTES || self.planned.iter().any(is_repeated) {
+            let ChangeRequest { write, change, conditions, .. } = &waiting.request;
+            let is_repeated =
+                |(other, _): &(Waiting, _)| other.request.write.request.is_same(&write.request);
+            if bytes > ROUND_BYTES || self.proposed.iter().any(is_repeated) {
                 self.later.push(waiting);
                 continue;
             }
-            match replica.first_answer(&waiting.request) {
-                Ok(None) => {}
-                Ok(Some(first)) => {
-                    let answer = repeated(replica, &waiting, first);
-                    waiting.answer(answer.map_err(ProposeError::from));
-                    continue;
-                }
-                Err(error) => {
-                    waiting.answer(Err(error.into()));
-                    continue;
-                }
+            if let Some(first) = replica.first_answer(&write.request).transpose() {
+                let first = first.map_err(ProposeError::from);
+                let answer =
+                    first.and_then(|first| respond(replica, &waiting.request, first, None));
+                waiting.answer(answer);
+                continue;
             }
 
-            let planner = match planners.entry(waiting.database) {
-                std::collections::btree_map::Entry::Occupied(planner) => planner.into_mut(),
-                std::collections::btree_map::Entry::Vacant(place) => {
-                    match state.database(waiting.database) {
-                        Ok(view) => {
-                            let planner = Planner::new(view, programs, now, changes);
-                            place.insert(planner.refusing_growth(self.full.clone()))
-                        }
-                        // The state may be older than the database.
-                        Err(_) if !waiting.is_confirmed => {
-                            self.later.push(waiting);
-                            continue;
-                        }
-                        Err(error) => {
-                            waiting.answer(Err(error.into()));
-                            continue;
-                        }
-                    }
-                }
+            let step = match planners.iter_mut().find(|(known, _)| *known == write.database) {
+                Some((_, planner)) => planner.plan(change, conditions, pace),
+                None => new_planner(&state, write.database).and_then(|mut planner| {
+                    let step = planner.plan(change, conditions, pace);
+                    planners.push((write.database, planner));
+                    step
+                }),
             };
-
-            let step = planner.plan(&waiting.change, pace);
-            bytes += self.note(waiting, step, pace);
+            bytes += self.note(waiting, step, pace, has_commits);
         }
 
-        // The guards come before all other commands.
-        let guards = planners.iter().map(|(database, planner)| (*database, planner.guard()));
-        let guards = guards.filter(|(_, operations)| !operations.is_empty());
-        self.commands = guards
-            .map(|(database, operations)| (None, Command::Write { database, operations }))
-            .collect();
-        self.guards = self.commands.len();
-        let commands = self.planned.iter().map(|(waiting, planned)| command(waiting, planned));
-        self.commands.extend(commands);
+        if !has_commits {
+            let proposed = self.proposed.iter();
+            let planned =
+                proposed.filter_map(|(w, planned)| Some((&w.request, planned.as_deref()?)));
+            self.commands = legacy::commands(planned);
+        }
     }
 
     /// Sorts a change by what planning it has led to. Returns how many bytes it writes.
-    fn note(&mut self, waiting: Waiting, step: Result<Step>, pace: &Pace) -> usize {
+    fn note(
+        &mut self,
+        waiting: Waiting,
+        step: Result<Step, Error>,
+        pace: &Pace,
+        has_commits: bool,
+    ) -> usize {
+        let ChangeRequest { change, is_old, .. } = &waiting.request;
         match step {
-            Ok(Step::Write(planned)) => {
-                let bytes = planned.new.as_ref().map_or(0, |(body, _)| body.bytes().len());
-                self.planned.push((waiting, *planned));
+            Ok(Step::Write(planned, seen)) => {
+                let bytes = planned.size_bytes();
+                let mutations = vec![planned.operation.clone()];
+                let note = Note::Change { id: planned.id.clone(), returned: change.returned };
+                self.propose(
+                    waiting,
+                    vec![Commit { conditions: vec![seen], mutations }],
+                    note,
+                    Some(planned),
+                );
                 return bytes;
             }
+            Ok(Step::Long) => self.long.push(waiting),
+            Ok(Step::Refused(Error::QueryLimit { .. }, _)) | Err(Error::QueryLimit { .. })
+                if matches!(pace, Pace::Brief) =>
+            {
+                self.long.push(waiting);
+            }
+            Ok(Step::Refused(error, _))
+                if error.code() == Code::Unavailable
+                    || (waiting.is_confirmed && is_planted(PlantedBug::ErrorBeforeEntry)) =>
+            {
+                waiting.answer(Err(error.into()));
+            }
+            Ok(Step::Refused(error, seen)) if has_commits => {
+                let check = Commit { conditions: vec![seen], mutations: Vec::new() };
+                self.propose(waiting, vec![check], Note::Refused(error), None);
+            }
+
+            // No condition checks the rest. So it has to come from a state that is written, and
+            // that is not older than the request.
             Ok(Step::Later) => self.later.push(waiting),
-            Err(Error::QueryLimit { .. }) if matches!(pace, Pace::Brief) => self.long.push(waiting),
-            // The state may be older than the request: look again after the next barrier.
             _ if !waiting.is_confirmed => self.later.push(waiting),
-            Ok(Step::NoMatch) => {
+            Ok(Step::Refused(..)) if !self.proposed.is_empty() => self.later.push(waiting),
+            Ok(Step::NoMatch) if *is_old => {
                 waiting.answer(Ok(ShardResponse::Changed(ChangeOutcome::NoMatch)));
             }
-            Err(error) => waiting.answer(Err(error.into())),
+            // Logged, so that a late attempt of this request cannot change a document any more.
+            Ok(Step::NoMatch) => self.propose(waiting, Vec::new(), Note::NoMatch, None),
+            Ok(Step::Refused(error, _)) | Err(error) => waiting.answer(Err(error.into())),
         }
         0
+    }
+
+    fn propose(
+        &mut self,
+        waiting: Waiting,
+        commits: Vec<Commit>,
+        note: Note,
+        planned: Option<Box<Planned>>,
+    ) {
+        let write = &waiting.request.write;
+        self.commands.push((Some(write.request), write.command(commits, note)));
+        self.proposed.push((waiting, planned));
+    }
+
+    /// Whether a change of this round holds its document.
+    pub(super) fn has_holds(&self) -> bool {
+        self.waiting.iter().any(|waiting| waiting.hold.is_some())
     }
 
     pub(super) fn take_commands(&mut self) -> Requests {
@@ -151,136 +190,91 @@ impl Round {
 
     /// Answers all changes with an error.
     pub(super) fn fail(self, error: &ProposeError) {
-        let planned = self.planned.into_iter().map(|(waiting, _)| waiting);
-        for waiting in self.waiting.into_iter().chain(planned).chain(self.long).chain(self.later) {
+        let proposed = self.proposed.into_iter().map(|(waiting, _)| waiting);
+        for waiting in self.waiting.into_iter().chain(proposed).chain(self.long).chain(self.later) {
             waiting.answer(Err(error.clone()));
         }
     }
 
-    /// Answers the changes that were proposed.
+    /// Answers the changes that were proposed. Returns those whose documents have changed since
+    /// they were planned, each with the id of its document.
     pub(super) fn finish(
         self,
         replica: &Group<Shard>,
         applied: Result<AppliedTogether<Response>, ProposeError>,
-    ) {
+    ) -> Vec<(Waiting, DocumentId)> {
+        let mut outdated = Vec::new();
         let AppliedTogether { time, answers } = match applied {
             Ok(applied) => applied,
-            Err(error) => return self.fail(&error),
+            Err(error) => {
+                self.fail(&error);
+                return outdated;
+            }
         };
-        let answers = answers.into_iter().skip(self.guards);
-        for ((waiting, planned), answer) in self.planned.into_iter().zip(answers) {
-            let answer =
-                answer.and_then(|applied| outcome(replica, &waiting, planned, applied, time));
-            waiting.answer(answer.map_err(ProposeError::from));
+
+        // The guards of an old group come first, and have no caller.
+        let guards = answers.len().saturating_sub(self.proposed.len());
+        let answers = answers.into_iter().skip(guards);
+        for ((waiting, planned), applied) in self.proposed.into_iter().zip(answers) {
+            if let Ok(Applied { response: Response::Committed(committed), .. }) = &applied
+                && let Some(id) = committed.outdated()
+            {
+                outdated.push((waiting, id.clone()));
+                continue;
+            }
+            let planned = planned.as_deref().map(|planned| (planned, time));
+            let applied = applied.map_err(ProposeError::from);
+            let answer = applied.and_then(|it| respond(replica, &waiting.request, it, planned));
+            waiting.answer(answer);
         }
+        outdated
     }
 }
 
-/// The command for a planned change.
-///
-/// The answer to a command is all that is known when its request is repeated. It does not name the
-/// document. So a change that has searched for its document ends with an operation that changes
-/// nothing: no document has version 0, and the refusal names the document.
-fn command(waiting: &Waiting, planned: &Planned) -> (Option<ScopedId>, Command) {
-    let mut operations = vec![planned.operation.clone()];
-    if let Target::First { .. } = &waiting.change.target {
-        operations.push(WriteOp::Delete { id: planned.id.clone(), if_version: Some(0) });
-    }
-    let command = Command::Write { database: waiting.database, operations };
-    (Some(waiting.request), command)
-}
-
-/// What a write has done: the result of its first operation, and the document that the last one
-/// names.
-fn written(response: Response) -> Result<(Result<Written>, Option<DocumentId>)> {
-    let results = match response {
-        Response::Written(results) => results,
-        Response::Refused(error) => return Err(error),
-        Response::Changed { .. } => return Err(Error::unexpected_response("a shard")),
-    };
-    let mut results = results.into_iter();
-    let first = results.next().ok_or_else(|| Error::unexpected_response("a shard"))?;
-    let named = match results.next() {
-        Some(Err(Error::VersionConflict { id, .. } | Error::DocumentNotFound { id })) => Some(id),
-        _ => None,
-    };
-    Ok((first, named))
-}
-
-/// The outcome of a change that was proposed.
-fn outcome(
+/// The answer to a change. `planned` has the plan and the time of its entry, if this attempt was
+/// proposed.
+fn respond(
     replica: &Group<Shard>,
-    waiting: &Waiting,
-    planned: Planned,
+    request: &ChangeRequest,
     applied: Applied<Response>,
-    time: Timestamp,
-) -> Result<ShardResponse> {
-    let Applied { term, index, response } = applied;
-    let version = planned.version;
-    let (result, named) = written(response.clone())?;
-    let is_planned = matches!(result, Ok(Written { version: written }) if written == version)
-        && named.is_none_or(|named| named == planned.id);
-    if !is_planned {
-        // Another write came first, or this is the answer to an earlier attempt.
-        return repeated(replica, waiting, Applied { term, index, response });
+    planned: Option<(&Planned, Timestamp)>,
+) -> Answer<ShardResponse> {
+    let mut answer = answered(applied)?;
+    if let ShardResponse::Committed(committed) = &mut answer
+        && let Some(large) = large_document(replica, request, committed, planned.map(|(it, _)| it))
+    {
+        committed.document = Kept::Document(large.bytes().clone());
     }
-
-    let document = match waiting.change.returned {
-        Returned::Nothing => None,
-        Returned::Old => planned.old,
-        Returned::New => planned.new.map(|(body, mut metadata)| {
-            metadata.updated_at = time;
-            if version == 1 {
-                metadata.created_at = time;
-            }
-            body.with_metadata(&metadata)
-        }),
-    };
-    let document = document.map(|document| document.detached().bytes().clone());
-    let id = planned.id;
-    let changed = ChangedDocument { id, version, term, index, document };
-    Ok(ShardResponse::Changed(ChangeOutcome::Changed(changed)))
+    if request.is_old {
+        Ok(legacy::changed(replica, request, answer, planned)?)
+    } else {
+        Ok(answer)
+    }
 }
 
-/// The answer to a request that was applied before.
-fn repeated(
+/// The returned document, if it was too large for the answer in the log, and the plan or the shard
+/// has it.
+fn large_document(
     replica: &Group<Shard>,
-    waiting: &Waiting,
-    first: Applied<Response>,
-) -> Result<ShardResponse> {
-    let Applied { term, index, response } = first;
-    let (result, named) = written(response)?;
-    let version = match result {
-        Ok(written) => written.version,
-        Err(
-            Error::VersionConflict { .. }
-            | Error::DocumentNotFound { .. }
-            | Error::DocumentExists { .. },
-        ) => return Ok(ShardResponse::Changed(ChangeOutcome::Conflict)),
-        Err(error) => return Err(error),
+    request: &ChangeRequest,
+    committed: &Committed,
+    planned: Option<&Planned>,
+) -> Option<EncodedDocument> {
+    let (Kept::TooLarge { digest, created_at, updated_at }, Note::Change { id, returned }) =
+        (&committed.document, &committed.memo.note)
+    else {
+        return None;
     };
-    let id = match (&waiting.change.target, named) {
-        (Target::Id(id), _) => id.clone(),
-        (Target::First { .. }, Some(id)) => id,
-        (Target::First { .. }, None) => return Err(Error::unexpected_response("a shard")),
+    let checked = |candidate: &EncodedDocument| {
+        let document = with_times(candidate, *created_at, *updated_at).ok()?;
+        (digest::hash(document.bytes()) == *digest).then_some(document)
     };
-
-    // The document may have changed since.
-    let document = match waiting.change.returned {
-        Returned::Nothing => None,
-        Returned::Old | Returned::New => {
-            let stored = replica.state().database(waiting.database)?.get(&id)?;
-            let is_same = |stored: &EncodedDocument| {
-                stored.metadata().is_ok_and(|metadata| metadata.version == version)
-            };
-            match stored.filter(is_same) {
-                Some(stored) if waiting.change.returned == Returned::New => {
-                    Some(stored.detached().bytes().clone())
-                }
-                _ => return Err(Error::ContentLost { id, version }),
-            }
-        }
-    };
-    let changed = ChangedDocument { id, version, term, index, document };
-    Ok(ShardResponse::Changed(ChangeOutcome::Changed(changed)))
+    let of_plan = planned.and_then(|planned| match returned {
+        Returned::Old => planned.old.as_ref(),
+        _ => planned.new.as_ref(),
+    });
+    of_plan.and_then(checked).or_else(|| {
+        let view = replica.whole_state().ok()?.database(request.write.database).ok()?;
+        checked(&view.get(id).ok()??)
+    })
 }

@@ -1,13 +1,23 @@
-//! Proves what a planned change writes, and that a write in between makes it fail as a whole.
+//! Proves what a planned change writes, and that a write in between makes it fail as a whole: with
+//! commits, and with the writes of a group that has none yet.
 
 use crate::codec::EncodedDocument;
-use crate::protocol::{DocumentChange, Edit, Fields, Order, Returned, Target, WriteOp};
+use crate::protocol::{
+    Commit, CommitResult, Commits, DocumentChange, Edit, Fields, Memo, Order, Returned, Target,
+    WriteOp,
+};
 use crate::query::Programs;
-use crate::raft::Position;
+use crate::raft::{NEWEST_LEVEL, Position, ScopedId};
 use crate::shard::testing::TestShard;
 use crate::shard::{Command, Response};
-use crate::types::{DatabaseId, DocumentId, Error, Limits, LogIndex, Term, Timestamp};
+use crate::types::{
+    ClientId, DatabaseId, DocumentId, Error, Limits, LogIndex, RequestId, ShardId, Term, Timestamp,
+};
+use crate::worker::commits::Received;
+use crate::worker::editor::Planned;
+use crate::worker::legacy;
 
+use super::ChangeRequest;
 use super::plan::{Pace, Planner, Step};
 
 const DATABASE: DatabaseId = DatabaseId(1);
@@ -17,17 +27,19 @@ fn body(json: &str) -> bytes::Bytes {
     body.expect("a document").bytes().clone()
 }
 
-/// A shard, and how many entries it has applied.
+fn insert(id: &str, json: &str) -> Commit {
+    Commit::of(WriteOp::Insert { id: id.into(), body: body(json) })
+}
+
+/// A shard, and how many entries it has applied. All entries have the same time.
 struct Entries(TestShard, u64);
 
 impl Entries {
     /// A shard with these documents.
     fn with(documents: &[(&str, &str)]) -> Entries {
-        let mut entries = Entries(TestShard::default(), 0);
+        let mut entries = Entries(TestShard::default().at_level(NEWEST_LEVEL), 0);
         entries.apply(Command::Open { database: DATABASE, indexes: Vec::new() });
-        let insert =
-            |(id, json): &(&str, &str)| WriteOp::Insert { id: (*id).into(), body: body(json) };
-        entries.write(documents.iter().map(insert).collect());
+        entries.write(documents.iter().map(|(id, json)| insert(id, json)).collect());
         entries
     }
 
@@ -37,12 +49,13 @@ impl Entries {
         self.0.apply(position, command).expect("applies")
     }
 
-    /// Returns which operations were applied.
-    fn write(&mut self, operations: Vec<WriteOp>) -> Vec<bool> {
-        match self.apply(Command::Write { database: DATABASE, operations }) {
-            Response::Written(results) => results.iter().map(Result::is_ok).collect(),
-            other => panic!("{other:?}"),
-        }
+    /// Returns which commits were applied.
+    fn write(&mut self, commits: Vec<Commit>) -> Vec<bool> {
+        let commits = Commits { database: DATABASE, commits, memo: Memo::default() };
+        let Response::Committed(committed) = self.apply(Command::Commit(commits.into())) else {
+            panic!("the database is open")
+        };
+        committed.results.iter().map(|it| matches!(it, CommitResult::Applied { .. })).collect()
     }
 
     /// A document as JSON, without its metadata.
@@ -52,26 +65,55 @@ impl Entries {
         found.map(|found| found.without_metadata().to_json())
     }
 
-    /// The guard and the operations of some changes.
-    fn plan(&self, changes: &[DocumentChange]) -> (Vec<WriteOp>, Vec<WriteOp>) {
+    /// Plans changes in one round, at another time than that of their entry.
+    fn steps(&self, changes: &[DocumentChange], full: Option<Error>) -> Vec<Result<Step, Error>> {
         let programs = Programs::default();
         let view = self.0.database(DATABASE).expect("it is open");
-        let mut planner = Planner::new(view, &programs, Timestamp(2), changes.len());
-        let mut operations = Vec::new();
-        for change in changes {
-            match planner.plan(change, &Pace::Brief) {
-                Ok(Step::Write(planned)) => operations.push(planned.operation),
-                other => panic!("{change:?}: {other:?}"),
+        let planner = Planner::new(view, &programs, (NEWEST_LEVEL, Timestamp(7)), changes.len());
+        let mut planner = planner.refusing_growth(full);
+        let pace = Pace::Full(std::sync::Arc::default());
+        changes.iter().map(|change| planner.plan(change, &[], &pace)).collect()
+    }
+
+    fn planned(&self, changes: &[DocumentChange]) -> Vec<(Box<Planned>, Commit)> {
+        let commit = |step| match step {
+            Ok(Step::Write(planned, seen)) => {
+                let mutations = vec![planned.operation.clone()];
+                (planned, Commit { conditions: vec![seen], mutations })
             }
-        }
-        (planner.guard(), operations)
+            other => panic!("{other:?}"),
+        };
+        self.steps(changes, None).into_iter().map(commit).collect()
+    }
+
+    /// The commits of some changes.
+    fn plan(&self, changes: &[DocumentChange]) -> Vec<Commit> {
+        self.planned(changes).into_iter().map(|(_, commit)| commit).collect()
+    }
+
+    /// The commands of some changes for a group without commits.
+    fn plan_old(&self, changes: &[DocumentChange]) -> Vec<Command> {
+        let id =
+            RequestId { client: ClientId(1), sequence: 1, settled_below: 1, observed: LogIndex(0) };
+        let request = ScopedId::unowned(id);
+        let write = Received { shard: ShardId(0), database: DATABASE, request, content: None };
+        let request = |change: &DocumentChange| ChangeRequest {
+            write,
+            change: change.clone(),
+            conditions: Vec::new(),
+            is_old: true,
+        };
+        let (requests, planned) =
+            (changes.iter().map(request).collect::<Vec<_>>(), self.planned(changes));
+        let commands = legacy::commands(requests.iter().zip(planned.iter().map(|(it, _)| &**it)));
+        commands.into_iter().map(|(_, command)| command).collect()
     }
 
     fn refusal(&self, change: &DocumentChange) -> String {
-        let programs = Programs::default();
-        let view = self.0.database(DATABASE).expect("it is open");
-        let planned = Planner::new(view, &programs, Timestamp(2), 1).plan(change, &Pace::Brief);
-        planned.expect_err("it is refused").to_string()
+        match self.steps(std::slice::from_ref(change), None).remove(0) {
+            Ok(Step::Refused(error, _)) => error.to_string(),
+            other => panic!("{other:?}"),
+        }
     }
 }
 
@@ -96,32 +138,77 @@ const COUNT: &str = "lambda d: {'n': d.get('n', 0) + 1}";
 fn changes_of_one_entry_build_on_each_other() {
     let mut entries = Entries::with(&[("a", r#"{"n": 3, "x": {"y": 1, "z": 2}}"#)]);
     let whole = by_id("lambda d: {**d, 'n': d['n'] * 10}", &["x.y"]);
-    let (guard, operations) = entries.plan(&[by_id(COUNT, &[]), by_id(COUNT, &[]), whole]);
-    assert_eq!(entries.write(guard), [false, false], "nothing came in between");
-    assert_eq!(entries.write(operations), [true, true, true]);
+    let commits = entries.plan(&[by_id(COUNT, &[]), by_id(COUNT, &[]), whole]);
+    assert_eq!(entries.write(commits), [true, true, true]);
     assert_eq!(entries.read("a").as_deref(), Some(r#"{"n": 50, "x": {"z": 2}}"#));
 }
 
-/// Each number of writes in between would make another operation of the entry fit.
+/// Each number of writes in between gives the document a version that one of the changes expects.
 #[test]
 fn a_write_in_between_refuses_all_that_follow() {
-    for exists in [true, false] {
+    for (exists, has_commits) in [(true, true), (false, true), (true, false), (false, false)] {
         for between in 1..6 {
             let documents: &[_] = if exists { &[("a", r#"{"n": 3}"#)] } else { &[] };
             let mut entries = Entries::with(documents);
             let count = DocumentChange { upsert: true, ..by_id(COUNT, &[]) };
-            let (guard, operations) = entries.plan(&[count.clone(), count.clone(), count]);
+            let changes = [count.clone(), count.clone(), count];
+            let (commits, commands) = (entries.plan(&changes), entries.plan_old(&changes));
 
-            let other = WriteOp::Update { id: "a".into(), patch: body("{}"), if_version: None };
+            let patch = body(r#"{"n": 30}"#);
+            let other = Commit::of(WriteOp::Update { id: "a".into(), patch, if_version: None });
             if !exists {
-                entries.write(vec![WriteOp::Insert { id: "a".into(), body: body(r#"{"n": 3}"#) }]);
+                entries.write(vec![insert("a", r#"{"n": 3}"#)]);
             }
             entries.write(vec![other; between]);
-            entries.write(guard);
-            assert_eq!(entries.write(operations), [false; 3], "{exists} {between}");
-            assert_eq!(entries.read("a").as_deref(), Some(r#"{"n": 3}"#));
+            if has_commits {
+                assert_eq!(entries.write(commits), [false; 3], "{exists} {between}");
+            } else {
+                for command in commands {
+                    entries.apply(command);
+                }
+            }
+            assert_eq!(entries.read("a").as_deref(), Some(r#"{"n": 30}"#), "{exists} {between}");
         }
     }
+}
+
+#[test]
+fn old_commands_build_on_each_other() {
+    let mut entries = Entries::with(&[("a", r#"{"n": 3}"#)]);
+    for command in entries.plan_old(&[by_id(COUNT, &[]), by_id(COUNT, &[]), by_id(COUNT, &[])]) {
+        entries.apply(command);
+    }
+    assert_eq!(entries.read("a").as_deref(), Some(r#"{"n": 6}"#));
+}
+
+/// The new document has the id, the version and the fields of the old one, and its entry has the
+/// same time.
+#[test]
+fn a_change_is_not_applied_to_a_document_that_was_inserted_again() {
+    let mut entries = Entries::with(&[("a", r#"{"n": 3}"#)]);
+    let commits = entries.plan(&[by_id(COUNT, &[])]);
+    let delete = Commit::of(WriteOp::Delete { id: "a".into(), if_version: None });
+    assert_eq!(entries.write(vec![delete, insert("a", r#"{"n": 3}"#)]), [true, true]);
+    assert_eq!(entries.write(commits), [false]);
+}
+
+#[test]
+fn a_commit_is_all_or_nothing() {
+    let mut entries = Entries::with(&[("a", r#"{"n": 3}"#)]);
+    let update =
+        |id: &str| WriteOp::Update { id: id.into(), patch: body(r#"{"n": 4}"#), if_version: None };
+    let mut mutations = insert("b", "{}").mutations;
+    mutations.extend([update("a"), update("b"), update("missing")]);
+    let commit =
+        |mutations: &[WriteOp]| Commit { conditions: Vec::new(), mutations: mutations.to_vec() };
+
+    assert_eq!(entries.write(vec![commit(&mutations), insert("c", "{}")]), [false, true]);
+    assert_eq!((entries.read("a").as_deref(), entries.read("b")), (Some(r#"{"n": 3}"#), None));
+    assert_eq!(entries.write(vec![commit(&mutations[..3])]), [true]);
+    assert_eq!(
+        [entries.read("a"), entries.read("b")],
+        [(); 2].map(|()| Some(r#"{"n": 4}"#.into()))
+    );
 }
 
 #[test]
@@ -140,17 +227,18 @@ fn searches_see_what_earlier_changes_do() {
     let claim = update(first(), "lambda d: {'new': False, 'by': d['at']}", &[]);
     let later = update(first(), "lambda d: {'at': 9}", &[]);
     let changes = [claim.clone(), later, claim.clone(), claim.clone()];
-    let (guard, operations) = entries.plan(&changes);
-    entries.write(guard);
-    assert_eq!(entries.write(operations), [true; 4]);
+    let commits = entries.plan(&changes);
+    let mut with_one_more = changes.to_vec();
+    with_one_more.push(claim.clone());
+    let last = entries.steps(&with_one_more, None).pop();
+    assert!(matches!(last, Some(Ok(Step::Later))), "the others are not written yet: {last:?}");
+    assert_eq!(entries.write(commits), [true; 4]);
     for (id, by) in [("b", 1), ("a", 3), ("c", 9)] {
         let read = entries.read(id).expect("it is there");
         assert!(read.ends_with(&format!(r#""by": {by}}}"#)), "{id}: {read}");
     }
 
-    let programs = Programs::default();
-    let view = entries.0.database(DATABASE).expect("it is open");
-    let none = Planner::new(view, &programs, Timestamp(2), 1).plan(&claim, &Pace::Brief);
+    let none = entries.steps(&[claim], None).remove(0);
     assert!(matches!(none, Ok(Step::NoMatch)), "{none:?}");
 }
 
@@ -168,7 +256,7 @@ fn what_a_lambda_returns_is_checked() {
         let refusal = entries.refusal(&by_id(lambda, &[]));
         assert!(refusal.contains(expected), "{lambda}: {refusal}");
     }
-    let (_, operations) = entries.plan(&[by_id("lambda d: {**d, 'zip.code': 2}", &[])]);
+    let operations = entries.plan(&[by_id("lambda d: {**d, 'zip.code': 2}", &[])]);
     assert_eq!(operations.len(), 1, "the field exists");
 
     let missing = DocumentChange { target: Target::Id("b".into()), ..by_id(COUNT, &[]) };
@@ -182,25 +270,18 @@ fn what_a_lambda_returns_is_checked() {
 #[test]
 fn later_changes_do_not_see_a_refused_one() {
     let entries = Entries::with(&[("a", r#"{"n": 3}"#)]);
-    let programs = Programs::default();
-    let view = entries.0.database(DATABASE).expect("it is open");
     let full = Error::InvalidRequest { reason: "the disk is full".into() };
-    let planner = Planner::new(view, &programs, Timestamp(2), 2);
-    let mut planner = planner.refusing_growth(Some(full.clone()));
-
-    assert_eq!(planner.plan(&by_id(COUNT, &[]), &Pace::Brief).expect_err("it grows"), full);
     let deletion = DocumentChange { edit: Edit::Delete, if_version: Some(1), ..by_id(COUNT, &[]) };
-    let planned = planner.plan(&deletion, &Pace::Brief);
-    assert!(matches!(planned, Ok(Step::Write(_))), "{planned:?}");
-    assert!(planner.guard().is_empty());
+    let steps = entries.steps(&[by_id(COUNT, &[]), deletion], Some(full.clone()));
+    assert!(matches!(&steps[..], [Err(error), Ok(Step::Write(..))] if *error == full), "{steps:?}");
 }
 
 #[test]
 fn paths_are_removed_in_any_order_and_number() {
     let document = r#"{"a": {"b": {"c": 1, "d": 2}, "e": 3}, "ab": 4, "f": [5], "g": {"h": 6}}"#;
     let mut entries = Entries::with(&[("a", document)]);
-    let paths = ["g.h", "a.b.c", "f.0", "g", "a.b.c", "a.e.x", "missing.y", "g.z"];
-    let (_, operations) = entries.plan(&[by_id("lambda d: {}", &paths)]);
+    let paths = ["g.h", "a.b.c", "f.0.x", "g", "a.b.c", "a.e.x", "missing.y", "g.z"];
+    let operations = entries.plan(&[by_id("lambda d: {}", &paths)]);
     assert_eq!(entries.write(operations), [true]);
     let left = r#"{"a": {"b": {"d": 2}, "e": 3}, "ab": 4, "f": [5]}"#;
     assert_eq!(entries.read("a").as_deref(), Some(left));
@@ -216,7 +297,7 @@ fn many_paths_and_many_fields_take_the_sum_of_their_times() {
             fields: Fields::Given(body("{}")),
             unset: (0..100_000).map(|n| format!("g{n:05}")).collect(),
         };
-        ends.send(entries.plan(&[DocumentChange { edit, ..by_id("", &[]) }]).1.len())
+        ends.send(entries.plan(&[DocumentChange { edit, ..by_id("", &[]) }]).len())
     });
     assert_eq!(ended.recv_timeout(std::time::Duration::from_secs(10)), Ok(1));
 }

@@ -28,9 +28,6 @@ use super::sessions::Session;
 use crate::protocol::RequestOwner;
 use crate::types::{ClientId, DatabaseId, RequestId};
 
-/// The level of a group from which on request ids have scopes.
-pub(crate) const SCOPES_LEVEL: u32 = 4;
-
 /// The scope of a request id, as the log has it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Scope {

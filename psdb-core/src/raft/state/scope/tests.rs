@@ -9,7 +9,7 @@ use super::ScopedId;
 use crate::env::SimDisk;
 use crate::protocol::{RequestOwner, UserKey};
 use crate::raft::state::raft_state::RaftState;
-use crate::raft::state::sessions::{SessionLimits, Verdict};
+use crate::raft::state::sessions::{Recall, SessionLimits, Verdict};
 use crate::storage::{PageCache, Store};
 use crate::types::{ClientId, DatabaseId, LogIndex, RequestId, Timestamp};
 
@@ -48,7 +48,7 @@ impl Group {
     /// Sends a request with a scope. The leader must know the same answer as the log does.
     fn send(&mut self, request: &ScopedId) -> Verdict {
         self.state.level = 4;
-        let known = self.state.answer_to(&self.trees, request).expect("reads");
+        let known = self.state.answer_to(&self.trees, request, Recall::Own).expect("reads");
         let verdict = self.state.check_in_scope(&self.trees, request).expect("reads");
         match &verdict {
             Verdict::Duplicate(answer) => assert_eq!(known.as_ref(), Some(answer)),

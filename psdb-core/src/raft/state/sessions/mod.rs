@@ -54,6 +54,16 @@ pub(crate) enum Verdict {
     Evicted(LogIndex),
 }
 
+/// Which answer a repeated request asks for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Recall {
+    /// Its own.
+    Own,
+    /// Its own or a later one of its session, whichever is the newest. This serves requests that
+    /// are steps of one call.
+    Newest,
+}
+
 /// The answers to requests that one client may still repeat.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub(crate) struct Session {
@@ -207,9 +217,12 @@ impl Sessions {
 }
 
 impl Session {
-    /// Returns the answer to the request with this sequence number, if it is known.
-    pub(crate) fn answer(&self, sequence: u64) -> Option<&Bytes> {
-        self.answers.get(&sequence)
+    /// Returns the answer for the request with this sequence number, if it is known.
+    pub(crate) fn answer(&self, sequence: u64, recall: Recall) -> Option<&Bytes> {
+        match recall {
+            Recall::Own => self.answers.get(&sequence),
+            Recall::Newest => self.answers.range(sequence..).next_back().map(|(_, answer)| answer),
+        }
     }
 
     /// Returns whether the request with this sequence number was answered or is settled.

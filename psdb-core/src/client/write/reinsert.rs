@@ -15,24 +15,24 @@
 
 use bytes::Bytes;
 
-use super::router::RouterCore;
+use crate::client::route::router::RouterCore;
 use crate::codec::EncodedDocument;
 use crate::env::Instant;
-use crate::protocol::{ShardRequest, ShardResponse, WriteOp, Written};
+use crate::protocol::{Commit, ShardRequest, ShardResponse, WriteOp, Written};
 use crate::types::{DatabaseId, DocumentId, Error, Result, ShardId};
 
 impl RouterCore {
-    /// Replaces the results of those `operations` that have found their `_id` taken.
+    /// Replaces the results of those `commits` that have found their `_id` taken.
     pub(crate) async fn judge_existing(
         &self,
         place: (ShardId, DatabaseId),
-        operations: &[WriteOp],
+        commits: &[Commit],
         results: &mut [Result<Written>],
         deadline: Instant,
     ) {
-        for (operation, result) in operations.iter().zip(results) {
-            if let (WriteOp::Insert { id, body }, Err(Error::DocumentExists { .. })) =
-                (operation, &*result)
+        for (commit, result) in commits.iter().zip(results) {
+            if let ([WriteOp::Insert { id, body }], Err(Error::DocumentExists { .. })) =
+                (&commit.mutations[..], &*result)
             {
                 let stored = self.stored(place, id, deadline).await.map_err(Error::unsettled);
                 *result = stored.and_then(|stored| judge(id, body, stored));

@@ -1,0 +1,227 @@
+//! Sends one write to the leader of a shard, until it has an answer or its deadline has passed.
+//! This is the retry loop of all writes of documents.
+//!
+//! Invariants:
+//! 1. A write is sent again only under the request id that it was first sent with, unless no
+//!    attempt can have been applied.
+//! 2. The outcome of an error covers all attempts, also those of an earlier call with the same
+//!    idempotency key, if the caller has said that there may be one.
+//!
+//! **See also:** `write_id` for how an id is renewed.
+
+use super::combiner::Place;
+use super::idempotency::NamedRequest;
+use super::router::{RouterCore, attempts_before, require_answer};
+use super::write_id::WriteId;
+use crate::codec::digest::Hasher;
+use crate::env::Instant;
+use crate::protocol::{CommitRequest, Committed, Note, ShardRequest, ShardResponse, Work};
+use crate::transport::BoxFuture;
+use crate::transport::leader_caller::Attempts;
+use crate::types::{Error, Feature, GroupId, LogIndex, RequestId, Result, ShardId};
+
+/// What all writes of one call share.
+#[derive(Clone, Copy)]
+pub(crate) struct WriteCall {
+    pub(crate) deadline: Instant,
+    pub(crate) named: Option<NamedRequest>,
+    /// The hash of what the caller has asked for, if the call has an idempotency key.
+    content: Option<u64>,
+}
+
+impl WriteCall {
+    /// A call without an idempotency key.
+    pub(crate) fn unnamed(deadline: Instant) -> WriteCall {
+        WriteCall { deadline, named: None, content: None }
+    }
+
+    /// A call whose arguments `content` hashes. What the client generates is not among them.
+    pub(crate) fn new(
+        deadline: Instant,
+        named: Option<NamedRequest>,
+        content: &dyn Fn(&mut Hasher),
+    ) -> WriteCall {
+        let content = named.map(|_| {
+            let mut hasher = Hasher::default();
+            content(&mut hasher);
+            hasher.finish()
+        });
+        WriteCall { deadline, named, content }
+    }
+
+    /// The same call with another deadline.
+    pub(crate) fn until(self, deadline: Instant) -> WriteCall {
+        WriteCall { deadline, ..self }
+    }
+
+    /// The error of this call for a failure before it has sent its write.
+    pub(crate) fn unsent(&self, error: Error) -> Error {
+        attempts_before(self.named).unsent(error)
+    }
+}
+
+/// Which write has an idempotency key on one shard.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum KeyUse {
+    Unused,
+    /// An attempt of this call.
+    Own,
+    /// A write with other content.
+    Other,
+    /// A write of an earlier release, whose content is not known.
+    Old,
+}
+
+/// The refusal of a write whose idempotency key another write has.
+pub(crate) fn used_by_another() -> Error {
+    let reason = "this request id was used for another write; give each write an id of its own";
+    Error::InvalidRequest { reason: reason.into() }
+}
+
+/// One write to one shard, with all its attempts.
+pub(crate) struct ShardWrite<'a> {
+    router: &'a RouterCore,
+    place: Place,
+    call: WriteCall,
+    id: WriteId<'a>,
+    attempts: Attempts,
+    /// Whether the write may be applied again after the shard has forgotten its request id.
+    pub(crate) may_repeat: bool,
+    /// Whether that has happened.
+    pub(crate) is_repeated: bool,
+    /// Whether a message of this write has no answer, and may still arrive.
+    pub(crate) may_arrive: bool,
+}
+
+impl RouterCore {
+    /// Whether a shard has commits. If not, a call has to use `legacy`.
+    pub(crate) async fn has_commits(&self, shard: ShardId, call: WriteCall) -> Result<bool> {
+        let group = GroupId::of_shard(shard);
+        // Another client may know the new level, and may have sent this key as a commit.
+        let supports = if call.named.is_some() {
+            self.supports(group, Feature::Commits, call.deadline).await
+        } else {
+            self.supported_recently(group, Feature::Commits, call.deadline).await
+        };
+        supports.map_err(|error| call.unsent(error))
+    }
+
+    /// Begins a write. `number` counts the writes of an idempotency key to this shard, from 1.
+    pub(crate) fn begin_write(&self, place: Place, call: WriteCall, number: u64) -> ShardWrite<'_> {
+        let name = call.named.map(|named| (named, number));
+        ShardWrite {
+            router: self,
+            place,
+            call,
+            id: WriteId::new(self.env(), &self.session, GroupId::of_shard(place.0), name),
+            attempts: attempts_before(call.named),
+            may_repeat: false,
+            is_repeated: false,
+            may_arrive: false,
+        }
+    }
+}
+
+impl ShardWrite<'_> {
+    /// The request id of the next attempt.
+    pub(crate) fn id(&self) -> RequestId {
+        self.id.request
+    }
+
+    /// Says that this write follows the answer from the entry `index`, and replaces that answer.
+    pub(crate) fn following(mut self, index: LogIndex) -> Self {
+        self.id.follow(index);
+        self
+    }
+
+    /// Sends commits, or asks the leader to plan them. Returns `None` if the write of an earlier
+    /// release has this idempotency key: the call has to go on in `legacy`.
+    ///
+    /// # Errors
+    ///
+    /// [`Error::InvalidRequest`] if another write has this idempotency key.
+    pub(crate) async fn commit(&mut self, work: Work) -> Result<Option<Committed>> {
+        let (database, content) = (self.place.1, self.call.content);
+        let request = CommitRequest { request: self.id(), database, content, work };
+        match self.send(ShardRequest::Commit(request)).await? {
+            ShardResponse::Committed(answer) if answer.memo.content == content => Ok(Some(*answer)),
+            ShardResponse::Committed(answer) if answer.memo.content.is_some() => {
+                Err(used_by_another())
+            }
+            ShardResponse::Committed(_) | ShardResponse::Written(_) if content.is_some() => {
+                Ok(None)
+            }
+            _ => Err(self.unexpected()),
+        }
+    }
+
+    /// Asks which write has the idempotency key. Writes nothing.
+    pub(crate) async fn recall(&mut self) -> Result<KeyUse> {
+        let (database, content) = (self.place.1, self.call.content);
+        let request = CommitRequest { request: self.id(), database, content, work: Work::Recall };
+        Ok(match self.send(ShardRequest::Commit(request)).await? {
+            ShardResponse::Committed(answer) => match answer.memo.content {
+                _ if answer.memo.note == Note::Unused => KeyUse::Unused,
+                None => KeyUse::Old,
+                first if first == content => KeyUse::Own,
+                Some(_) => KeyUse::Other,
+            },
+            ShardResponse::Written(_) => KeyUse::Old,
+            _ => return Err(self.unexpected()),
+        })
+    }
+
+    /// Sends a request under the id of this write.
+    #[inline(never)]
+    pub(crate) fn send(&mut self, request: ShardRequest) -> BoxFuture<'_, Result<ShardResponse>> {
+        Box::pin(async move {
+            let (router, (shard, _), deadline) = (self.router, self.place, self.call.deadline);
+            let mut message = self.id.owned(request);
+            loop {
+                message.set_request_id(self.id.request);
+                let was_uncertain = std::mem::take(&mut self.attempts.uncertain);
+                let answer = router.ask_leader_with(shard, &message, deadline, &mut self.attempts);
+                let answer = answer.await;
+                self.may_arrive |= self.attempts.uncertain;
+                self.attempts.uncertain |= was_uncertain;
+
+                match answer {
+                    Ok((_, response)) => {
+                        if let Some(index) = response.written_at() {
+                            router.session.observe(GroupId::of_shard(shard), index);
+                        }
+                        return Ok(response);
+                    }
+                    // No attempt can have been applied. So the write is safe as a new request,
+                    // which has observed the log up to the eviction.
+                    Err(Error::SessionEvicted { horizon, .. }) if !self.attempts.uncertain => {
+                        self.id.renew(horizon);
+                    }
+                    // An attempt may have been applied, but it was first sent `age` ago. What the
+                    // group had applied before that cannot be this write.
+                    Err(Error::SessionEvicted { .. }) if let Some(age) = self.id.take_age() => {
+                        let request = ShardRequest::IndexBefore { age };
+                        let observed = router.ask_leader(shard, &request, deadline).await;
+                        let observed = require_answer(observed, &self.attempts)?;
+                        if let Ok(ShardResponse::ReadIndex(index)) = observed.map(|it| it.response)
+                        {
+                            self.id.request.observed = index;
+                        }
+                    }
+                    Err(Error::SessionEvicted { horizon, .. })
+                        if self.may_repeat && !self.is_repeated =>
+                    {
+                        self.is_repeated = true;
+                        self.id.request.observed = horizon;
+                    }
+                    Err(error) => return Err(self.attempts.conclude(error)),
+                }
+            }
+        })
+    }
+
+    /// The error for an answer that does not belong to this write.
+    pub(crate) fn unexpected(&self) -> Error {
+        Error::unexpected_response(&format!("shard {}", self.place.0))
+    }
+}

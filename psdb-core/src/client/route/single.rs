@@ -1,0 +1,86 @@
+//! Reads one document by its id. A busy client sends several reads in one request.
+//!
+//! Invariant: a read has the same result with others as alone. It is repeated alone if the shared
+//! request does not answer it.
+//!
+//! **See also:** `combiner`, which decides what is sent together, and when.
+
+use std::sync::Arc;
+
+use super::combiner::{Call, Combiner, Place};
+use super::options::ClientOptions;
+use super::receipt::Updated;
+use super::router::{Router, RouterCore};
+use crate::env::{Env, Instant};
+use crate::protocol::{Commit, ShardRequest, ShardResponse};
+use crate::transport::Found;
+use crate::types::{DocumentId, Error, Result};
+
+/// The combiners of one client.
+pub(crate) struct Combiners {
+    /// The answer is `None` for a read that has to be repeated alone.
+    reads: Combiner<DocumentId, Option<Found>>,
+    pub(crate) writes: Combiner<Commit, Result<Updated>>,
+    /// Deletions have their own batches, because a shard with a full disk still accepts them.
+    pub(crate) deletions: Combiner<Commit, Result<Updated>>,
+}
+
+impl Combiners {
+    pub(crate) fn new(env: &Env, options: ClientOptions) -> Combiners {
+        Combiners {
+            reads: Combiner::new(env, options),
+            writes: Combiner::new(env, options),
+            deletions: Combiner::new(env, options),
+        }
+    }
+}
+
+impl Router {
+    /// Reads a document from the leader of its shard.
+    pub(crate) async fn read_single(
+        &self,
+        place: Place,
+        id: &DocumentId,
+        deadline: Instant,
+    ) -> Result<Found> {
+        let core = self.core();
+        let call = Call { place, request: id.clone(), bytes: id.as_str().len(), deadline };
+        let send = move |ids, deadline| read(core, place, ids, deadline);
+        if let Some(found) = self.combiners.reads.call(call, send).await? {
+            return Ok(found);
+        }
+
+        let mut alone = read(self.core(), place, vec![id.clone()], deadline).await?;
+        alone.pop().flatten().ok_or_else(|| unexpected(place))
+    }
+}
+
+/// Reads documents. If there are several, some may be left without an answer.
+pub(crate) async fn read(
+    router: Arc<RouterCore>,
+    place @ (shard, database): Place,
+    ids: Vec<DocumentId>,
+    deadline: Instant,
+) -> Result<Vec<Option<Found>>> {
+    let count = ids.len();
+    let request = match count {
+        1 => ShardRequest::Get { database, ids },
+        _ => ShardRequest::GetFirst { database, ids },
+    };
+
+    let answer = router.ask_leader(shard, &request, deadline).await;
+    let documents = match answer.map(|answer| answer.response) {
+        Ok(ShardResponse::Documents(documents)) if documents.len() <= count => documents,
+        Ok(_) => return Err(unexpected(place)),
+        // The leader may be of an earlier release, or one of the documents may be damaged.
+        Err(error) if count > 1 && !error.is_retryable() => Vec::new(),
+        Err(error) => return Err(error),
+    };
+
+    let mut documents = documents.into_iter();
+    Ok((0..count).map(|_| documents.next()).collect())
+}
+
+fn unexpected((shard, _): Place) -> Error {
+    Error::unexpected_response(&format!("shard {shard}"))
+}

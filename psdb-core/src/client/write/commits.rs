@@ -1,0 +1,119 @@
+//! Sends commits that the client has made itself: insertions, given fields, deletions.
+//!
+//! Invariant: a call has the same result with others as alone. So a commit shares a request only
+//! with commits that a shard would refuse for the same reasons.
+
+use std::sync::Arc;
+
+use crate::client::legacy;
+use crate::client::route::combiner::{Call, Place};
+use crate::client::route::receipt::Updated;
+use crate::client::route::router::{Router, RouterCore};
+use crate::client::route::shard_write::WriteCall;
+use crate::codec::EncodedDocument;
+use crate::protocol::{Commit, Note, Work, WriteOp, WriteReceipt, Written};
+use crate::transport::BoxFuture;
+use crate::types::{DocumentId, Error, Result};
+
+/// Commits for one shard. They share a log entry, and each succeeds or fails by itself.
+pub(crate) struct Batch {
+    pub(crate) commits: Vec<Commit>,
+    /// Which batch of its call this is for the shard, from 1.
+    pub(crate) number: u64,
+    /// Whether a retry may have other ids, because the client has generated them.
+    pub(crate) keeps_ids: bool,
+}
+
+impl Batch {
+    /// The only batch of a call.
+    pub(crate) fn only(commits: Vec<Commit>) -> Batch {
+        Batch { commits, number: 1, keeps_ids: false }
+    }
+}
+
+/// The results of a batch.
+pub(crate) struct BatchResults {
+    pub(crate) receipt: WriteReceipt,
+    /// The ids of the first attempt, if the batch keeps them.
+    pub(crate) ids: Vec<DocumentId>,
+}
+
+impl RouterCore {
+    /// Writes a batch, and applies it once.
+    #[inline(never)]
+    pub(crate) fn write_batch(
+        &self,
+        place: Place,
+        Batch { commits, number, keeps_ids }: Batch,
+        call: WriteCall,
+    ) -> BoxFuture<'_, Result<BatchResults>> {
+        Box::pin(async move {
+            let has_commits = self.has_commits(place.0, call).await?;
+            // Only a call with an idempotency key can meet an earlier attempt.
+            let copy = if call.named.is_some() { commits.clone() } else { Vec::new() };
+            let mut write = self.begin_write(place, call, number);
+            write.may_repeat = call.named.is_some_and(|named| named.makes_ids_of(&commits));
+
+            let mut ids = Vec::new();
+            let mut receipt = if !has_commits {
+                legacy::write(self, &mut write, place, commits, call).await?
+            } else if let Some(mut done) =
+                write.commit(Work::Commits { commits, keeps_ids }).await?
+            {
+                if let Note::Ids(kept) = std::mem::take(&mut done.memo.note) {
+                    ids = kept;
+                }
+                done.into_receipt()
+            } else {
+                legacy::write(self, &mut write, place, copy.clone(), call).await?
+            };
+
+            if write.is_repeated {
+                Box::pin(self.judge_existing(place, &copy, &mut receipt.results, call.deadline))
+                    .await;
+            }
+            Ok(BatchResults { receipt, ids })
+        })
+    }
+}
+
+impl Router {
+    /// Applies one commit, together with those of other callers if this client is busy.
+    pub(crate) async fn write_single(
+        &self,
+        place: Place,
+        commit: Commit,
+        call: WriteCall,
+    ) -> Result<Updated> {
+        let core = self.core();
+        let send = move |commits, deadline| write(core, place, commits, call.until(deadline));
+        let is_valid = |body: &bytes::Bytes| EncodedDocument::check(body).is_ok();
+        let combiner = match &commit.mutations[..] {
+            // An idempotency key is the id of a whole request.
+            _ if call.named.is_some() => None,
+            [WriteOp::Delete { .. }] => Some(&self.combiners.deletions),
+            [mutation] if mutation.fields().is_some_and(is_valid) => Some(&self.combiners.writes),
+            _ => None,
+        };
+
+        let deadline = call.deadline;
+        let Some(combiner) = combiner else {
+            let alone = send(vec![commit], deadline).await?.pop();
+            return alone.ok_or_else(|| Error::unexpected_response("a shard"))?;
+        };
+        let bytes = commit.size_bytes();
+        combiner.call(Call { place, request: commit, bytes, deadline }, send).await?
+    }
+}
+
+async fn write(
+    router: Arc<RouterCore>,
+    place @ (shard, _): Place,
+    commits: Vec<Commit>,
+    call: WriteCall,
+) -> Result<Vec<Result<Updated>>> {
+    let written = router.write_batch(place, Batch::only(commits), call).await?;
+    let WriteReceipt { term, index, results } = written.receipt;
+    let updated = |Written { version }| Updated { version, shard, term, index };
+    Ok(results.into_iter().map(|result| result.map(updated)).collect())
+}

@@ -1,0 +1,46 @@
+//! Checks the idempotency key of a call that may write to any shard, before it writes.
+//!
+//! A shard refuses a key that it knows with other content. Without this check the other shards
+//! would apply the call, and a caller who has used a key twice would get half of the second write.
+
+use futures_util::future::try_join_all;
+
+use crate::client::route::map_cache::Route;
+use crate::client::route::router::RouterCore;
+use crate::client::route::shard_write::{KeyUse, WriteCall, used_by_another};
+use crate::transport::BoxFuture;
+use crate::types::{Result, ShardId};
+
+impl RouterCore {
+    /// Asks all shards about the key of a call. Returns whether a write of an earlier release has
+    /// it.
+    ///
+    /// # Errors
+    ///
+    /// [`crate::Error::InvalidRequest`] if another write has it, and this call has not begun.
+    #[inline(never)]
+    pub(crate) fn check_key<'a>(
+        &'a self,
+        route: &'a Route,
+        call: WriteCall,
+    ) -> BoxFuture<'a, Result<bool>> {
+        Box::pin(async move {
+            if call.named.is_none() {
+                return Ok(false);
+            }
+            let ask = |shard: ShardId| async move {
+                if !self.has_commits(shard, call).await? {
+                    return Ok(KeyUse::Unused);
+                }
+                self.begin_write((shard, route.info.id), call, 1).recall().await
+            };
+            let uses = try_join_all(route.info.shards.iter().copied().map(ask)).await?;
+
+            // A call that has begun must get its answer, whatever has used its key since.
+            if uses.contains(&KeyUse::Other) && !uses.contains(&KeyUse::Own) {
+                return Err(used_by_another());
+            }
+            Ok(uses.contains(&KeyUse::Old) && !uses.contains(&KeyUse::Own))
+        })
+    }
+}

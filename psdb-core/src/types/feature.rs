@@ -1,0 +1,57 @@
+//! The features that need all nodes of a group, each with the level from which it exists.
+//!
+//! Invariant: no other code compares a level with a number. Nodes ask `Group::supports`, and
+//! clients `RouterCore::supports`.
+//!
+//! **See also:** `raft::state::level` for how a group gets a level.
+
+/// Something that nodes of earlier releases do not know.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Feature {
+    /// Definitions of indexes have names in quotes, and lambdas.
+    QuotedNames,
+    /// Documents are stored with the versions and times that their sender chooses.
+    Restore,
+    /// The metadata has users.
+    Users,
+    /// A new index of more than one batch is built from sorted runs.
+    SortedRuns,
+    /// A request id belongs to its user and database.
+    Scopes,
+    /// Tokens are limited for each user.
+    UserTokens,
+    /// PSDB has databases of its own.
+    OwnDatabases,
+    /// Writes are commits, with conditions and a memo.
+    Commits,
+}
+
+impl Feature {
+    /// The level from which a group has it.
+    pub(crate) fn level(self) -> u32 {
+        match self {
+            Feature::QuotedNames | Feature::Restore => 1,
+            Feature::Users => 2,
+            Feature::SortedRuns => 3,
+            Feature::Scopes | Feature::UserTokens | Feature::OwnDatabases | Feature::Commits => 4,
+        }
+    }
+
+    /// Whether a group of this level has it.
+    pub(crate) fn exists_at(self, level: u32) -> bool {
+        level >= self.level()
+    }
+
+    /// Its name in the error of a request that has to wait for it.
+    pub(crate) fn what(self) -> &'static str {
+        match self {
+            Feature::QuotedNames => "an index on a lambda or on a field whose name needs quotes",
+            Feature::Restore => "storing documents with their versions and times",
+            Feature::Users | Feature::UserTokens => "changing users",
+            Feature::SortedRuns => "building an index from sorted runs",
+            Feature::Scopes => "a request id that belongs to its user",
+            Feature::OwnDatabases => "a database of PSDB's own",
+            Feature::Commits => "a write with a condition on more than the version",
+        }
+    }
+}

@@ -1,0 +1,192 @@
+//! Answers the writes of clients: each becomes commits in one log entry.
+//!
+//! ```text
+//! Work::Commits   checked as far as possible without the state ─┐
+//! Work::Change    planned by `changes`                          ├─► Command::Commit ─► Committed
+//! Work::Many      planned by `many`                             │
+//! Work::Choose    only a memo                                  ─┘
+//! ```
+//!
+//! **See also:** `legacy` for the writes of earlier releases.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use super::Core;
+use super::changes::ChangeRequest;
+use super::service::Answer;
+use crate::codec::EncodedDocument;
+use crate::protocol::{
+    Commit, CommitRequest, Commits, Committed, Expected, Memo, Note, RequestOwner, ShardResponse,
+    Work, WriteOp, WriteReceipt,
+};
+use crate::raft::{Applied, Group, ProposeError, Recall, ScopedId};
+use crate::shard::{Command, Response, Shard, check_sent};
+use crate::types::{DatabaseId, Error, Feature, Result, ShardId, validate_document_id};
+
+/// The most mutations in one request.
+const MAX_MUTATIONS: usize = 10_000;
+/// The largest restored document. Release 0.1.1 has stored none that is larger.
+const RESTORED_BYTES: usize = 105 << 20;
+
+/// A write that this worker has received.
+#[derive(Clone, Copy)]
+pub(super) struct Received {
+    pub(super) shard: ShardId,
+    pub(super) database: DatabaseId,
+    pub(super) request: ScopedId,
+    /// See [`Memo::content`].
+    pub(super) content: Option<u64>,
+}
+
+impl Received {
+    /// The command that answers this write.
+    pub(super) fn command(&self, commits: Vec<Commit>, note: Note) -> Command {
+        let memo = Memo { content: self.content, note };
+        Command::Commit(Box::new(Commits { database: self.database, commits, memo }))
+    }
+}
+
+impl Core {
+    /// Answers a write.
+    pub(super) async fn commit(
+        self: &Arc<Self>,
+        (shard, replica): (ShardId, &Group<Shard>),
+        owner: RequestOwner,
+        CommitRequest { request, database, content, work }: CommitRequest,
+        timeout: Duration,
+    ) -> Answer<ShardResponse> {
+        replica.require(Feature::Commits, timeout).await?;
+        let request = ScopedId::new(request, owner, Some(database));
+        let write = Received { shard, database, request, content };
+        if owner.has_key
+            && let Some(step) = later_step(replica, &request)?
+        {
+            return Ok(step);
+        }
+
+        let answer = match work {
+            Work::Commits { commits, keeps_ids } => {
+                self.write(replica, write, commits, keeps_ids, timeout).await
+            }
+            Work::Change { change, conditions } => {
+                let request = ChangeRequest { write, change, conditions, is_old: false };
+                Box::pin(self.change(replica, request, timeout)).await
+            }
+            Work::Many(step) => Box::pin(self.change_many(replica, write, step, timeout)).await,
+            Work::Choose(shard) => {
+                let command = write.command(Vec::new(), Note::Chosen(shard));
+                answered(
+                    Box::pin(replica.propose_in_scope(Some(request), &command, timeout)).await?,
+                )
+            }
+            Work::Recall => {
+                Box::pin(replica.read_barrier(timeout)).await?;
+                let memo = Memo { content, note: Note::Unused };
+                let unused = Box::new(Committed { memo, ..Committed::default() });
+                let newest = replica.recall(&request, Recall::Newest)?;
+                newest.map_or(Ok(ShardResponse::Committed(unused)), answered)
+            }
+        };
+
+        // Another attempt may have gone on meanwhile.
+        if let Err(ProposeError::Failed(Error::SessionEvicted { .. })) = &answer
+            && owner.has_key
+            && let Some(step) = later_step(replica, &request)?
+        {
+            return Ok(step);
+        }
+        answer
+    }
+
+    /// Proposes the commits of a client.
+    async fn write(
+        &self,
+        replica: &Group<Shard>,
+        write: Received,
+        commits: Vec<Commit>,
+        keeps_ids: bool,
+        timeout: Duration,
+    ) -> Answer<ShardResponse> {
+        let request = Some(write.request);
+        let mutations = || commits.iter().flat_map(|commit| &commit.mutations);
+        let bodies = mutations().filter_map(WriteOp::fields).try_for_each(|body| {
+            check_sent(body)?;
+            EncodedDocument::check(body)
+        });
+        let are_checked = bodies.is_ok();
+        // Among several commits, one with a wrong body fails by itself when it is applied.
+        let alone = if commits.len() > 1 { Ok(()) } else { bodies };
+        if let Err(refusal) = check_request(&commits).and(alone) {
+            return answered(Box::pin(replica.answered_in_scope(request, refusal, timeout)).await?);
+        }
+
+        let held = self.holds.on(write.database, commits.iter().flat_map(Commit::ids));
+        let timeout = held.pass(&self.env, timeout).await;
+        let ids = || commits.iter().flat_map(Commit::ids).cloned().collect();
+        let note = if keeps_ids { Note::Ids(ids()) } else { Note::None };
+        let command = write.command(commits, note);
+        answered(if are_checked {
+            replica.propose_checked(request, &command, timeout).await?
+        } else {
+            Box::pin(replica.propose_in_scope(request, &command, timeout)).await?
+        })
+    }
+}
+
+/// The newest answer under an idempotency key, if it is a step of a change of many documents, and
+/// not an earlier one than `request`. The shard keeps only that one, and a retry continues there.
+fn later_step(replica: &Group<Shard>, request: &ScopedId) -> Result<Option<ShardResponse>> {
+    Ok(match replica.recall(request, Recall::Newest)?.map(|newest| newest.response) {
+        Some(Response::Committed(step)) if matches!(step.memo.note, Note::Many(_)) => {
+            Some(ShardResponse::Committed(step))
+        }
+        _ => None,
+    })
+}
+
+/// The answer for a response of the shard. It has the old form if an earlier attempt was a write of
+/// an earlier release.
+pub(super) fn answered(applied: Applied<Response>) -> Answer<ShardResponse> {
+    let Applied { term, index, response } = applied;
+    match response {
+        Response::Committed(committed) => Ok(ShardResponse::Committed(committed)),
+        Response::Written(results) => {
+            Ok(ShardResponse::Written(WriteReceipt { term, index, results }))
+        }
+        Response::Refused(error) => Err(error.into()),
+        Response::Changed { .. } => Err(Error::unexpected_response("a shard").into()),
+    }
+}
+
+/// Checks what refuses a request as a whole.
+fn check_request(commits: &[Commit]) -> Result<()> {
+    let size = |commit: &Commit| commit.conditions.len().max(commit.mutations.len()).max(1);
+    check_count(commits.iter().map(size).sum())?;
+    commits.iter().try_for_each(|commit| {
+        let conditions = commit.conditions.iter().map(Expected::id);
+        conditions.chain(commit.ids()).try_for_each(|id| validate_document_id(id.as_str()))?;
+        commit.mutations.iter().try_for_each(check_restored)
+    })
+}
+
+/// Refuses a restored document that no answer could carry.
+pub(super) fn check_restored(mutation: &WriteOp) -> Result<()> {
+    match mutation {
+        WriteOp::Restore { document } if document.len() > RESTORED_BYTES => {
+            let size = document.len();
+            let reason = format!("its stored form has {size} bytes, the limit is {RESTORED_BYTES}");
+            Err(Error::InvalidDocument { reason })
+        }
+        _ => Ok(()),
+    }
+}
+
+/// Checks the number of mutations in one request.
+pub(super) fn check_count(count: usize) -> Result<()> {
+    if count <= MAX_MUTATIONS {
+        return Ok(());
+    }
+    let reason = format!("{count} operations in one write; the limit is {MAX_MUTATIONS}");
+    Err(Error::InvalidRequest { reason })
+}

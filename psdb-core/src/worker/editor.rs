@@ -1,0 +1,176 @@
+//! Turns the edit of a request into the mutation of one document: this is where the leader
+//! evaluates the lambda of a patch.
+//!
+//! Invariant: what a lambda returns is checked like a document of a user.
+//!
+//! **See also:** `changes` and `many`, which choose the documents and add the conditions.
+
+use super::unset;
+use crate::codec::{EncodedDocument, Metadata};
+use crate::protocol::{Edit, Fields, WriteOp};
+use crate::query::{Meter, Program, Programs, check_names, computed_fields};
+use crate::shard::check_limits;
+use crate::types::{DocumentId, Error, FieldPath, Result, Timestamp, Value};
+
+/// The mutation that an edit leads to.
+#[derive(Debug)]
+pub(super) struct Planned {
+    pub(super) id: DocumentId,
+    pub(super) operation: WriteOp,
+    /// The version that the document has afterwards. For a deletion, the deleted version.
+    pub(super) version: u64,
+    /// The stored document before.
+    pub(super) old: Option<EncodedDocument>,
+    /// The stored document afterwards, with the time of planning; `None` after a deletion.
+    pub(super) new: Option<EncodedDocument>,
+}
+
+impl Planned {
+    /// About how many bytes a replica reads and writes for it.
+    pub(super) fn size_bytes(&self) -> usize {
+        let size = |document: &Option<EncodedDocument>| document.as_ref().map(|d| d.bytes().len());
+        size(&self.old).max(size(&self.new)).unwrap_or(0)
+    }
+}
+
+/// An edit whose fields, lambda and paths are ready for use.
+pub(super) struct Editor {
+    action: Action,
+    /// The level of the group, which decides the limits of a document.
+    level: u32,
+    now: Timestamp,
+    /// Whether given fields are stored under any name, as a plain update stores them.
+    allows_any_name: bool,
+}
+
+enum Action {
+    Update(NewFields, Vec<FieldPath>),
+    Replace(NewFields),
+    Delete,
+}
+
+enum NewFields {
+    Given(EncodedDocument),
+    Computed(Program),
+}
+
+impl NewFields {
+    fn new(fields: &Fields, programs: &Programs) -> Result<NewFields> {
+        match fields {
+            Fields::Given(bytes) => match EncodedDocument::from_bytes(bytes.clone())?.split_id()? {
+                (None, fields) => Ok(NewFields::Given(fields)),
+                (Some(_), _) => {
+                    let reason = "_id cannot be changed; leave it out".into();
+                    Err(Error::InvalidDocument { reason })
+                }
+            },
+            Fields::Computed(lambda) => programs.compile(lambda).map(NewFields::Computed),
+        }
+    }
+
+    fn of(&self, document: &EncodedDocument, meter: &Meter) -> Result<EncodedDocument> {
+        match self {
+            NewFields::Given(fields) => Ok(fields.clone()),
+            NewFields::Computed(lambda) => computed_fields(lambda, document, meter),
+        }
+    }
+}
+
+impl Editor {
+    pub(super) fn new(
+        edit: &Edit,
+        programs: &Programs,
+        level: u32,
+        now: Timestamp,
+    ) -> Result<Editor> {
+        let action = match edit {
+            Edit::Update { fields, unset } => {
+                Action::Update(NewFields::new(fields, programs)?, unset::parse(unset)?)
+            }
+            Edit::Replace(fields) => Action::Replace(NewFields::new(fields, programs)?),
+            Edit::Delete => Action::Delete,
+        };
+        Ok(Editor { action, level, now, allows_any_name: false })
+    }
+
+    /// Stores given fields also under names such as `$inc` and `a.b`.
+    pub(super) fn allowing_any_name(self) -> Editor {
+        Editor { allows_any_name: true, ..self }
+    }
+
+    /// Plans the edit of a document that does not exist yet.
+    pub(super) fn insert(&self, id: &DocumentId, meter: &Meter) -> Result<Planned> {
+        let own_id = ("_id".to_owned(), Value::String(id.as_str().to_owned()));
+        let empty = EncodedDocument::from_value(&Value::Object(vec![own_id]))?;
+        let body = match &self.action {
+            Action::Update(fields, paths) => {
+                unset::without(self.patch(fields, &empty, meter)?, paths)?
+            }
+            Action::Replace(fields) => fields.of(&empty, meter)?,
+            Action::Delete => return Err(Error::DocumentNotFound { id: id.clone() }),
+        };
+        check_limits(self.level, None, &body)?;
+
+        let operation = WriteOp::Insert { id: id.clone(), body: body.bytes().clone() };
+        let (created_at, updated_at) = (self.now, self.now);
+        let new =
+            body.with_metadata(&Metadata { id: id.clone(), version: 1, created_at, updated_at });
+        Ok(Planned { id: id.clone(), operation, version: 1, old: None, new: Some(new) })
+    }
+
+    /// Plans the edit of a stored document.
+    pub(super) fn change(&self, stored: EncodedDocument, meter: &Meter) -> Result<Planned> {
+        let metadata = stored.metadata()?;
+        let (id, if_version) = (metadata.id.clone(), Some(metadata.version));
+        let replace = |body: EncodedDocument| {
+            (WriteOp::Replace { id: id.clone(), body: body.bytes().clone(), if_version }, body)
+        };
+        let (operation, body) = match &self.action {
+            Action::Delete => {
+                let operation = WriteOp::Delete { id: id.clone(), if_version };
+                let version = metadata.version;
+                return Ok(Planned { id, operation, version, old: Some(stored), new: None });
+            }
+            Action::Update(fields, paths) => {
+                let patch = self.patch(fields, &stored, meter)?;
+                let body = stored.without_metadata().merged(&patch);
+                if paths.is_empty() {
+                    let patch = patch.bytes().clone();
+                    (WriteOp::Update { id: id.clone(), patch, if_version }, body)
+                } else {
+                    replace(unset::without(body, paths)?)
+                }
+            }
+            Action::Replace(fields) => replace(fields.of(&stored, meter)?),
+        };
+        check_limits(self.level, Some(&stored), &body)?;
+
+        let version = metadata.version.saturating_add(1);
+        let new = body.with_metadata(&Metadata { version, updated_at: self.now, ..metadata });
+        Ok(Planned { id, operation, version, old: Some(stored), new: Some(new) })
+    }
+
+    /// The fields that an update sets in `document`.
+    fn patch(
+        &self,
+        fields: &NewFields,
+        document: &EncodedDocument,
+        meter: &Meter,
+    ) -> Result<EncodedDocument> {
+        let patch = fields.of(document, meter)?;
+        if !(self.allows_any_name && matches!(fields, NewFields::Given(_))) {
+            check_names(&patch, document)?;
+        }
+        Ok(patch)
+    }
+}
+
+/// A stored document with other times.
+pub(super) fn with_times(
+    stored: &EncodedDocument,
+    created_at: Timestamp,
+    updated_at: Timestamp,
+) -> Result<EncodedDocument> {
+    let metadata = Metadata { created_at, updated_at, ..stored.metadata()? };
+    Ok(stored.without_metadata().with_metadata(&metadata))
+}

@@ -1,0 +1,222 @@
+//! Plans and writes one step of a change of all documents that a lambda matches.
+//!
+//! ```text
+//! progress ─► search a snapshot after the last id, or check the conflicts of the step before
+//!          ─► a commit for each match: "if it is unchanged" ─► one entry, with the new progress
+//! ```
+//! The search goes through the ids in order, so it meets each document once, even one that matches
+//! again after its change. The leader keeps nothing between two steps: the next one may go to
+//! another leader. Documents that had a conflict are held while they are planned again (`holds`).
+//!
+//! Invariants:
+//! 1. A document is changed only in a state in which it matched.
+//! 2. A step is bounded in documents, bytes and steps of lambdas. It is planned on a blocking
+//!    thread, so other writes wait only for its entry.
+//! 3. Every step is logged, also one without commits. So all attempts of a step have one answer.
+//!
+//! **See also:** `client::write::many`, which sends the steps.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use super::Core;
+use super::commits::{Received, answered, check_count};
+use super::editor::Editor;
+use super::holds::drain;
+use super::queries::skipped_documents;
+use super::service::Answer;
+use super::slow_queries::Described;
+use crate::codec::EncodedDocument;
+use crate::protocol::{Commit, ManyStep, Note, Progress, ShardResponse, SkippedDocuments};
+use crate::query::{Among, Asked, Meter, Program, Skipped, candidates, id_of};
+use crate::raft::Group;
+use crate::shard::{DatabaseView, Shard, unchanged};
+use crate::types::{Code, DocumentId, Error, Outcome, Result, ShardId, validate_document_id};
+
+/// The most documents that one step changes.
+const STEP_DOCUMENTS: usize = 2_000;
+/// A step ends when the documents that it changes have this many bytes.
+const STEP_BYTES: usize = 4 << 20;
+/// A step ends when it has looked at documents of this many bytes.
+const SEARCHED_BYTES: usize = 128 << 20;
+/// A step ends when its lambdas have taken this many steps.
+const STEP_FUEL: u64 = 20_000_000;
+
+impl Core {
+    /// Makes the next step.
+    pub(super) async fn change_many(
+        self: &Arc<Self>,
+        replica: &Group<Shard>,
+        write: Received,
+        step: ManyStep,
+        timeout: Duration,
+    ) -> Answer<ShardResponse> {
+        // The progress comes from the client, and goes into the log.
+        let Progress { again, after, .. } = &step.progress;
+        check_count(again.len())?;
+        again.iter().chain(after).try_for_each(|id| validate_document_id(id.as_str()))?;
+
+        let begun = self.env.instant();
+        let running = self.cursors.begin(step.handle, write.shard)?;
+        replica.read_barrier(timeout).await?;
+        if let Some(first) = replica.first_answer(&write.request)? {
+            return answered(first);
+        }
+
+        let hold = (!again.is_empty()).then(|| self.holds.take(write.database, again.clone()));
+        if hold.is_some() {
+            drain(replica, timeout).await?;
+        }
+
+        let view = replica.whole_state()?.database(write.database)?;
+        let described = Described::of_filter(step.handle, &step.filter);
+        let (programs, level, now) = (self.programs.clone(), replica.level(), self.env.now());
+        let (source, stop) = (view.clone(), running.stop());
+        let plan = move || {
+            let editor = Editor::new(&step.edit, &programs, level, now)?.allowing_any_name();
+            let filter = programs.compile(&step.filter)?;
+            StepPlan { filter, editor, meter: Meter::new(Some(stop)) }.make(&source, step)
+        };
+        let planned = self.run(&running, plan).await;
+
+        let took = self.env.instant().elapsed_since(begun);
+        if took > self.slow_queries.limit() {
+            self.log_slow_query(write.shard, described, view, took).await;
+        } else {
+            // A snapshot would make the entry copy each page that it changes.
+            drop(view);
+        }
+
+        let (commits, progress) = planned.map_err(|error| retryable(error, write.shard))?;
+        let command = write.command(commits, Note::Many(progress));
+        let left = timeout.saturating_sub(took);
+        answered(replica.propose_checked(Some(write.request), &command, left).await?)
+    }
+}
+
+/// The commits of one step, while they are planned.
+struct StepPlan {
+    filter: Program,
+    editor: Editor,
+    meter: Meter,
+}
+
+/// What a step has found so far.
+#[derive(Default)]
+struct Matches {
+    commits: Vec<Commit>,
+    changed_bytes: usize,
+    searched_bytes: usize,
+    /// The documents on which the filter raised.
+    unmatched: Skipped,
+    /// The documents on which the patch raised.
+    unchanged: SkippedDocuments,
+    /// The last document that was looked at, if the step has ended before the last candidate.
+    stopped_after: Option<DocumentId>,
+}
+
+impl StepPlan {
+    /// Returns the commits, and the progress after them. A mistake of the user ends the change, and
+    /// is part of the progress. Other errors may not happen again.
+    fn make(&self, view: &DatabaseView, step: ManyStep) -> Result<(Vec<Commit>, Progress)> {
+        let ManyStep { deny_full_scan, max_documents, mut progress, .. } = step;
+        progress.steps = progress.steps.saturating_add(1);
+        let among = match &progress.again[..] {
+            [] => Among::After(progress.after.clone()),
+            again => Among::Ids(again.to_vec()),
+        };
+        if deny_full_scan && progress.again.is_empty() {
+            Asked { filter: Some(&self.filter), ..Asked::default() }.allowed(view)?;
+        }
+
+        let found = match self.search(view, &among, STEP_DOCUMENTS.min(max_documents as usize)) {
+            Ok(found) => found,
+            Err(error) if error.code() == Code::InvalidArgument => {
+                return Ok((Vec::new(), Progress { failure: Some(error), ..progress }));
+            }
+            Err(error) => return Err(error),
+        };
+
+        progress.skipped.add(skipped_documents(found.unmatched));
+        progress.skipped.add(found.unchanged);
+        if progress.again.is_empty() {
+            progress.is_searched = found.stopped_after.is_none();
+            progress.after = found.stopped_after;
+        } else {
+            let last =
+                progress.again.iter().position(|id| Some(id) == found.stopped_after.as_ref());
+            progress.again.drain(..last.map_or(progress.again.len(), |last| last + 1));
+        }
+        Ok((found.commits, progress))
+    }
+
+    /// Plans the documents that match, until the step is full.
+    fn search(&self, view: &DatabaseView, among: &Among, max_documents: usize) -> Result<Matches> {
+        let mut found = Matches::default();
+        let documents = candidates(view, &self.filter, among, &self.meter)?;
+        let max_fuel = self.meter.spent() + STEP_FUEL;
+        for document in documents {
+            let document = document?;
+            self.consider(&document, &mut found)
+                .map_err(|error| naming(error, id_of(&document)))?;
+
+            if found.commits.len() >= max_documents.max(1)
+                || found.changed_bytes >= STEP_BYTES
+                || found.searched_bytes >= SEARCHED_BYTES
+                || self.meter.spent() >= max_fuel
+            {
+                found.stopped_after = Some(id_of(&document).into());
+                break;
+            }
+        }
+        Ok(found)
+    }
+
+    fn consider(&self, document: &EncodedDocument, found: &mut Matches) -> Result<()> {
+        found.searched_bytes += document.bytes().len();
+        if !found.unmatched.matches(Some(&self.filter), document, &self.meter)? {
+            return Ok(());
+        }
+        match self.editor.change(document.clone(), &self.meter) {
+            Ok(planned) => {
+                found.changed_bytes += planned.size_bytes();
+                let conditions = vec![unchanged(planned.id, document)];
+                found.commits.push(Commit { conditions, mutations: vec![planned.operation] });
+            }
+            Err(Error::LambdaRaised { id, raised }) => {
+                found.unchanged.add(SkippedDocuments { count: 1, first: Some((id, raised)) });
+            }
+            Err(error) => return Err(error),
+        }
+        Ok(())
+    }
+}
+
+/// A search that was stopped has written nothing, so the next leader can make its step.
+fn retryable(error: Error, shard: ShardId) -> Error {
+    match error {
+        Error::QueryLimit { .. } if error.code() == Code::Unavailable => Error::Unavailable {
+            what: format!("shard {shard}"),
+            reason: error.to_string(),
+            outcome: Outcome::NotApplied,
+        },
+        error => error,
+    }
+}
+
+/// The same error, which says at which document it happened.
+fn naming(error: Error, id: &str) -> Error {
+    let is_mistake = error.code() == Code::InvalidArgument;
+    match error {
+        Error::InvalidDocument { reason } => {
+            Error::InvalidDocument { reason: format!("'{id}': {reason}") }
+        }
+        Error::InvalidRequest { reason } => {
+            Error::InvalidRequest { reason: format!("{reason} (document '{id}')") }
+        }
+        Error::QueryLimit { limit } if is_mistake => {
+            Error::QueryLimit { limit: format!("{limit} (document '{id}')") }
+        }
+        error => error,
+    }
+}
