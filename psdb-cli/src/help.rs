@@ -258,11 +258,12 @@ pub(crate) const TOPICS: &[Topic] = &[
     ),
     topic(
         "update",
-        "update ID JSON|LAMBDA [if_version=N] [upsert=true] [unset=FIELD,...]",
+        "update ID JSON|LAMBDA [if_version=N] [if_created_at=TIME] [upsert=true] [unset=FIELD,...]",
         "set the given top-level fields of a document, and keep the others",
-        "With if_version the document is changed only if it has that version. A lambda returns the \
-         fields to set. With upsert=true a missing document is inserted. unset removes \
-         fields.\n\n  update a1 {} unset=addr.city\n  \
+        "With if_version the document is changed only if it has that version, and with \
+         if_created_at only if it has that _created_at. Use both if an id may be deleted and \
+         inserted again. A lambda returns the fields to set. With upsert=true a missing document \
+         is inserted. unset removes fields.\n\n  update a1 {} unset=addr.city\n  \
          update a1 {\"role\": \"Lead\"} if_version=1\n  update a1 lambda d: \
          {\"n\": d[\"n\"] + 1}",
     ),
@@ -284,11 +285,17 @@ pub(crate) const TOPICS: &[Topic] = &[
     ),
     topic(
         "replace",
-        "replace ID JSON [if_version=N] [upsert=true]",
+        "replace ID JSON [if_version=N] [if_created_at=TIME] [upsert=true]",
         "replace all fields of a document",
+        "A document that was read has _version and _created_at. It replaces only the document \
+         that still has both.",
+    ),
+    topic(
+        "delete_doc",
+        "delete_doc ID [if_version=N] [if_created_at=TIME]",
+        "delete one document",
         "",
     ),
-    topic("delete_doc", "delete_doc ID [if_version=N]", "delete one document", ""),
     topic(
         "import",
         "import FILE [OPTION ...]",

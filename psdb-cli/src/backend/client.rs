@@ -17,7 +17,7 @@ use psdb::query::PlanTree;
 use psdb::{Address, Client, Cluster, Document, DocumentId, Error, Lock, Outcome, Result, ShardId};
 use tokio::task::JoinHandle;
 
-use crate::command::{OnConflict, Page};
+use crate::command::{Condition, OnConflict, Page};
 use crate::files::NewDocument;
 use crate::parameters::is_lambda;
 use crate::settings::{Location, Settings};
@@ -346,14 +346,9 @@ impl Backend for ClientBackend {
         change_one(write, change)
     }
 
-    fn delete<'a>(
-        &'a self,
-        database: &'a str,
-        id: &'a str,
-        if_version: Option<u64>,
-    ) -> Reply<'a, ()> {
+    fn delete<'a>(&'a self, database: &'a str, id: &'a str, condition: Condition) -> Reply<'a, ()> {
         let write = self.client.database(database).delete_one(&DocumentId::from(id));
-        Box::pin(async move { write_one(write, if_version).await.map(|_| ()) })
+        Box::pin(async move { write_one(write, condition).await.map(|_| ()) })
     }
 
     fn workers(&self) -> Reply<'_, Vec<WorkerInfo>> {
@@ -497,17 +492,19 @@ async fn finish_changes(
 }
 
 /// Changes one document and returns its new version.
-fn write_one<'a>(write: WriteOne, if_version: Option<u64>) -> Reply<'a, u64> {
-    let write = match if_version {
-        Some(version) => write.if_version(version),
-        None => write,
-    };
+fn write_one<'a>(mut write: WriteOne, condition: Condition) -> Reply<'a, u64> {
+    if let Some(version) = condition.version {
+        write = write.if_version(version);
+    }
+    if let Some(created_at) = condition.created_at {
+        write = write.if_created_at(created_at);
+    }
     Box::pin(async move { Ok(write.await?.version) })
 }
 
 fn change_one(write: WriteOne, change: Change<'_>) -> Reply<'_, u64> {
     let write = change.unset.iter().fold(write, WriteOne::unset);
-    write_one(if change.upsert { write.upsert() } else { write }, change.if_version)
+    write_one(if change.upsert { write.upsert() } else { write }, change.condition)
 }
 
 /// Documents as JSON texts, in the order of the query.

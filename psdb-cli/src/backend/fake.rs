@@ -17,7 +17,7 @@ use super::{
     Backend, Change, ChangedMany, Cursor, DatabaseSummary, Faults, Find, Group, Groups, Inserted,
     Node, Releases, Reply, Stored,
 };
-use crate::command::{OnConflict, Page};
+use crate::command::{Condition, OnConflict, Page};
 use crate::files::NewDocument;
 
 /// The state of the fake database, which the test reads and changes.
@@ -333,13 +333,8 @@ impl Backend for FakeBackend {
         })
     }
 
-    fn delete<'a>(
-        &'a self,
-        database: &'a str,
-        id: &'a str,
-        if_version: Option<u64>,
-    ) -> Reply<'a, ()> {
-        self.with(format!("delete {id} {if_version:?}"), |state| {
+    fn delete<'a>(&'a self, database: &'a str, id: &'a str, condition: Condition) -> Reply<'a, ()> {
+        self.with(format!("delete {id} {:?}", condition.version), |state| {
             existing(state, database, id)?;
             documents(state, database)?.remove(id);
             Ok(())

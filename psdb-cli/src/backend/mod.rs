@@ -23,7 +23,7 @@ use psdb::query::{Aggregate, PlanTree};
 use psdb::transport::BoxFuture;
 use psdb::{Client, DocumentId, Result, ShardId};
 
-use crate::command::{OnConflict, Page};
+use crate::command::{Condition, OnConflict, Page};
 use crate::files::NewDocument;
 
 pub(crate) use open::open;
@@ -175,12 +175,7 @@ pub(crate) trait Backend: Send + Sync {
     fn update<'a>(&'a self, database: &'a str, change: Change<'a>) -> Reply<'a, u64>;
     /// Returns the new version of the document.
     fn replace<'a>(&'a self, database: &'a str, change: Change<'a>) -> Reply<'a, u64>;
-    fn delete<'a>(
-        &'a self,
-        database: &'a str,
-        id: &'a str,
-        if_version: Option<u64>,
-    ) -> Reply<'a, ()>;
+    fn delete<'a>(&'a self, database: &'a str, id: &'a str, condition: Condition) -> Reply<'a, ()>;
 
     fn workers(&self) -> Reply<'_, Vec<WorkerInfo>>;
     fn masters(&self) -> Reply<'_, Vec<MasterInfo>>;
@@ -234,7 +229,7 @@ pub(crate) trait Backend: Send + Sync {
 pub(crate) struct Change<'a> {
     pub(crate) id: &'a str,
     pub(crate) document: &'a str,
-    pub(crate) if_version: Option<u64>,
+    pub(crate) condition: Condition,
     pub(crate) upsert: bool,
     pub(crate) unset: &'a [String],
 }

@@ -11,6 +11,8 @@ mod users;
 
 use std::time::Duration;
 
+use psdb::Timestamp;
+
 pub(crate) use users::User;
 
 use crate::files::csv::ColumnType;
@@ -83,7 +85,7 @@ pub(crate) enum Command {
     Replace(Change),
     DeleteDocument {
         id: String,
-        if_version: Option<u64>,
+        condition: Condition,
     },
     Import(Import),
     Export(Export),
@@ -283,11 +285,18 @@ impl Aggregate {
 pub(crate) struct Change {
     pub(crate) id: String,
     pub(crate) document: String,
-    pub(crate) if_version: Option<u64>,
+    pub(crate) condition: Condition,
     /// Insert the document if there is none with this id.
     pub(crate) upsert: bool,
     /// The paths of the fields to remove.
     pub(crate) unset: Vec<String>,
+}
+
+/// What a document must have to be changed or deleted.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Condition {
+    pub(crate) version: Option<u64>,
+    pub(crate) created_at: Option<Timestamp>,
 }
 
 /// An import of a file, or of standard input if its name is `-`.

@@ -20,10 +20,11 @@ mod users;
 
 use std::time::Duration;
 
-use psdb::FieldPath;
+use psdb::{FieldPath, Timestamp};
 
 use crate::command::{
-    Aggregate, Change, Column, Command, Fault, Group, Lambda, Lock, Query, Setting, SystemShell,
+    Aggregate, Change, Column, Command, Condition, Fault, Group, Lambda, Lock, Query, Setting,
+    SystemShell,
 };
 use crate::failure::Failure;
 use crate::help::Place;
@@ -134,7 +135,7 @@ impl Parser<'_> {
             "replace" => Command::Replace(self.change()?),
             "delete_doc" => {
                 let id = self.word("a document's id")?;
-                Command::DeleteDocument { id, if_version: self.if_version()? }
+                Command::DeleteDocument { id, condition: self.condition()? }
             }
             "import" => Command::Import(self.import()?),
             "export" => Command::Export(self.export()?),
@@ -411,7 +412,8 @@ impl Parser<'_> {
 
         // In a line the document has spaces, so the options are taken from the end.
         let is_option = |word: &str| {
-            ["if_version=", "unset=", "upsert="].iter().any(|name| word.starts_with(name))
+            let names = ["if_created_at=", "if_version=", "unset=", "upsert="];
+            names.iter().any(|name| word.starts_with(name))
         };
         let mut options: Vec<&str> =
             std::iter::from_fn(|| self.tokens.trailing_option(is_option)).collect();
@@ -422,27 +424,24 @@ impl Parser<'_> {
 
         for option in options {
             match option.split_once('=') {
-                Some((name @ "if_version", value)) => {
-                    once(&mut change.if_version, number(name, value)?, "'if_version'")?;
-                }
                 Some((name @ "upsert", value)) => change.upsert = boolean(name, value)?,
                 Some(("unset", paths)) => {
                     change
                         .unset
                         .extend(FieldPath::split_list(paths)?.into_iter().map(String::from));
                 }
-                _ => return Err(format!("unexpected '{option}'")),
+                _ => add_condition(&mut change.condition, option)?,
             }
         }
         Ok(change)
     }
 
-    fn if_version(&mut self) -> Parsed<Option<u64>> {
-        let Some(word) = self.tokens.word()? else { return Ok(None) };
-        match word.strip_prefix("if_version=") {
-            Some(value) => number("if_version", value).map(Some),
-            None => Err(format!("unexpected '{word}'")),
+    fn condition(&mut self) -> Parsed<Condition> {
+        let mut condition = Condition::default();
+        while let Some(option) = self.tokens.word()? {
+            add_condition(&mut condition, option)?;
         }
+        Ok(condition)
     }
 
     fn lock(&mut self) -> Parsed<Lock> {
@@ -558,6 +557,22 @@ fn number(keyword: &str, text: &str) -> Parsed<u64> {
         return Err(format!("'{keyword}' needs a whole number, not '{text}'"));
     }
     text.parse().map_err(|_| format!("{text} is too large for '{keyword}'"))
+}
+
+/// Reads `if_version=N` or `if_created_at=TIME`, and refuses any other option.
+fn add_condition(condition: &mut Condition, option: &str) -> Parsed<()> {
+    match option.split_once('=') {
+        Some((name @ "if_version", value)) => {
+            once(&mut condition.version, number(name, value)?, "'if_version'")
+        }
+        Some(("if_created_at", value)) => {
+            let time = Timestamp::parse(value).ok_or_else(|| {
+                format!("'if_created_at' needs a time like 2026-11-22T08:15:30.250Z, not '{value}'")
+            })?;
+            once(&mut condition.created_at, time, "'if_created_at'")
+        }
+        _ => Err(format!("unexpected '{option}'")),
+    }
 }
 
 /// Puts `value` into `slot`, which must be empty.

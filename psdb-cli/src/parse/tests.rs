@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use super::{arguments, first_word, line};
 use crate::command::{
-    Aggregate, Change, Column, Command, Fault, Index, Lambda, Lock, MemberChange, Page, Query,
-    Setting, SystemShell,
+    Aggregate, Change, Column, Command, Condition, Fault, Index, Lambda, Lock, MemberChange, Page,
+    Query, Setting, SystemShell,
 };
 use crate::failure::Failure;
 use crate::settings::Format;
@@ -100,10 +100,11 @@ fn documents_keep_their_spaces() {
 
 #[test]
 fn changes() {
-    let change = |if_version| Change {
+    let at = |version| Condition { version, created_at: None };
+    let change = |version| Change {
         id: "a1".into(),
         document: "{\"x\":  \"y if_version=9\"}".into(),
-        if_version,
+        condition: at(version),
         ..Change::default()
     };
     let text = "{\"x\":  \"y if_version=9\"}";
@@ -115,11 +116,20 @@ fn changes() {
     );
     assert_eq!(
         parsed("delete_doc a1 if_version=2"),
-        Command::DeleteDocument { id: "a1".into(), if_version: Some(2) }
+        Command::DeleteDocument { id: "a1".into(), condition: at(Some(2)) }
     );
     assert_eq!(
         from_arguments(&["delete_doc", "a 1"]).expect("valid"),
-        Command::DeleteDocument { id: "a 1".into(), if_version: None }
+        Command::DeleteDocument { id: "a 1".into(), condition: at(None) }
+    );
+
+    let options = "if_created_at=1970-01-01T00:00:01.250Z if_version=2";
+    let condition = Condition { version: Some(2), created_at: Some(psdb::Timestamp(1_250)) };
+    let both = Change { condition, ..change(None) };
+    assert_eq!(parsed(&format!("update a1 {text} {options}")), Command::Update(both));
+    assert_eq!(
+        parsed(&format!("delete_doc a1 {options}")),
+        Command::DeleteDocument { id: "a1".into(), condition }
     );
 }
 
@@ -436,6 +446,8 @@ fn mistakes_are_named_and_the_usage_is_shown() {
         ("query 'lambda d: d['x']'", "without a space"),
         ("query 'lambda d: True", "not closed"),
         ("update a {} if_version=x", "'if_version' needs a whole number, not 'x'"),
+        ("replace a {} if_created_at=today", "'if_created_at' needs a time like 2026-"),
+        ("delete_doc a if_version=1 if_version=2", "'if_version' is given twice"),
         ("update a", "needs a document"),
         ("delete_doc a 3", "unexpected '3'"),
         ("import", "needs a file"),
@@ -507,7 +519,7 @@ fn no_line_makes_the_parser_panic() {
     // begin with one of the two commands that have the most parts. Among the parts are brackets and
     // quotes that are not closed, options in the wrong place, characters of several bytes, and
     // control characters.
-    const PARTS: [&str; 22] = [
+    const PARTS: [&str; 23] = [
         "create",
         "query",
         "update",
@@ -522,6 +534,7 @@ fn no_line_makes_the_parser_panic() {
         "[\"a\"]",
         "{}",
         "if_version=",
+        "if_created_at=",
         "shards=99999999999",
         "sort",
         "limit",

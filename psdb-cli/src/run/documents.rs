@@ -2,7 +2,7 @@
 
 use super::{Done, Runner};
 use crate::backend::Change;
-use crate::command;
+use crate::command::{self, Condition};
 use crate::output::Json;
 
 impl Runner {
@@ -46,9 +46,9 @@ impl Runner {
         self.change_answer("replace", "Replaced", &change.id, version)
     }
 
-    pub(super) async fn delete_document(&mut self, id: &str, if_version: Option<u64>) -> Done {
+    pub(super) async fn delete_document(&mut self, id: &str, condition: Condition) -> Done {
         let database = self.current()?;
-        self.backend.delete(&database, id, if_version).await?;
+        self.backend.delete(&database, id, condition).await?;
         let fields = vec![("id", Json::text(id))];
         self.output.answer("delete_doc", "Document deleted successfully", fields)
     }
@@ -61,8 +61,8 @@ impl Runner {
 }
 
 fn borrowed(change: &command::Change) -> Change<'_> {
-    let command::Change { id, document, if_version, upsert, unset } = change;
-    Change { id, document, if_version: *if_version, upsert: *upsert, unset }
+    let command::Change { id, document, condition, upsert, unset } = change;
+    Change { id, document, condition: *condition, upsert: *upsert, unset }
 }
 
 /// Escapes line feeds in an id, because an answer for people is one line.

@@ -131,9 +131,7 @@ impl Runner {
             Command::DeleteMany { filter, .. } => self.delete_many(&filter).await,
             Command::Update(change) => self.update(&change).await,
             Command::Replace(change) => self.replace(&change).await,
-            Command::DeleteDocument { id, if_version } => {
-                self.delete_document(&id, if_version).await
-            }
+            Command::DeleteDocument { id, condition } => self.delete_document(&id, condition).await,
             Command::Import(import) => self.import(&import).await,
             Command::Export(export) => self.export(&export).await,
             Command::Backup(backup) => self.backup(backup).await,

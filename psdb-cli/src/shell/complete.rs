@@ -10,6 +10,7 @@
 //! | `d["year"] == ` and `"` after it | values of that field |
 //! | `.` in a lambda | methods |
 //! | after the quoted lambda of a query | options |
+//! | after the document of `update` and `replace`, or the id of `delete_doc` | options |
 //!
 //! The names of databases and fields are from the last answers of the cluster, so a key press never
 //! waits for the cluster.
@@ -163,14 +164,21 @@ fn outside_of_lambdas(helper: &EditorHelper, before: &str) -> Option<Completions
         (Some("import" | "export"), _) => return None,
         (Some(_), _) if previous == Some("into") => return None,
         (Some(command), None) if takes_lambda(command) => owned(&["lambda d: "]),
+        (Some("delete_doc"), Some(_)) => owned(&["if_created_at=", "if_version="]),
+        (Some("replace"), Some(_)) if follows_document(&before[..start]) => {
+            owned(&["if_created_at=", "if_version=", "upsert=true"])
+        }
+        (Some("update"), Some(_)) if follows_document(&before[..start]) => {
+            owned(&["if_created_at=", "if_version=", "unset=", "upsert=true"])
+        }
         (Some(command), Some(_)) => after_lambda(command, before[..start].trim_ascii()),
         _ => Vec::new(),
     };
 
     let matching = candidates.into_iter().filter(|name| name.starts_with(word));
-    // A lambda goes on behind its colon, which has a space already.
+    // A lambda goes on behind its colon, which has a space already, and an option behind its `=`.
     let with_end = |word: String| {
-        let end = if word.ends_with(' ') { "" } else { " " };
+        let end = if word.ends_with([' ', '=']) { "" } else { " " };
         (word, end.to_owned())
     };
     Some(Completions { start, words: matching.map(with_end).collect() })
@@ -181,6 +189,13 @@ fn takes_lambda(command: &str) -> bool {
         command,
         "query" | "explain" | "count" | "distinct" | "group" | "update_many" | "delete_many"
     )
+}
+
+/// Whether the text has a document, and all its braces are closed.
+fn follows_document(before: &str) -> bool {
+    let pieces = without_spaces(before);
+    let count = |brace: &str| pieces.iter().filter(|piece| is(before, piece, brace)).count();
+    count("{") > 0 && count("{") == count("}")
 }
 
 /// The options that can follow a quoted lambda.
@@ -245,6 +260,15 @@ mod tests {
         assert_eq!(words(false, "delete "), ["films", "flights", "users"]);
         assert!(words(false, "delete films ").is_empty());
         assert!(words(false, "read fi").is_empty());
+    }
+
+    #[test]
+    fn options_follow_a_document() {
+        assert_eq!(completed("delete_doc a if_c"), "delete_doc a if_created_at=");
+        assert_eq!(words(false, "update a {} if_version=1 u"), ["unset=", "upsert=true"]);
+        assert_eq!(words(false, "replace a {\"b\": {}} i"), ["if_created_at=", "if_version="]);
+        assert!(words(false, "replace a {\"b\": {}, i").is_empty());
+        assert!(words(false, "delete_doc i").is_empty());
     }
 
     #[test]

@@ -6,6 +6,7 @@
 mod backup;
 mod bad_input;
 mod command_line;
+mod conditions;
 mod crash;
 mod dev;
 mod docs;
