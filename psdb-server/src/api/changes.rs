@@ -1,13 +1,11 @@
 //! Answers requests that change documents.
 
-use std::future::{Future, IntoFuture};
-
 use bytes::Bytes;
 use psdb::client::{FindOneAnd, Updated, UpdatedMany, WriteOne};
 use psdb::codec::EncodedDocument;
 use psdb::proto::v1;
 use psdb::wire::document;
-use psdb::{Client, Document, DocumentId, Error, Limits, Result, Value};
+use psdb::{Client, Document, DocumentId, Error, Limits, Result, Timestamp, Value};
 
 use super::parameters;
 
@@ -50,7 +48,8 @@ pub(super) async fn update(client: &Client, request: v1::UpdateDocumentRequest) 
     }
     write = request.unset.into_iter().fold(write, WriteOne::unset);
     let write = if request.upsert { write.upsert() } else { write };
-    finish(write, request.if_version, request.returned).await
+    let write = only_if(write, request.if_version, request.if_created_at.as_deref())?;
+    finish(write, request.returned).await
 }
 
 /// Replaces one document.
@@ -62,7 +61,14 @@ pub(super) async fn replace(
     let write = client.database(&request.database);
     let write = write.replace_one_json(&id, text(&request.document)?);
     let write = if request.upsert { write.upsert() } else { write };
-    finish(write, request.if_version, request.returned).await
+    let write = only_if(write, request.if_version, request.if_created_at.as_deref())?;
+    finish(write, request.returned).await
+}
+
+/// Deletes one document.
+pub(super) async fn delete(client: &Client, request: v1::DeleteDocumentRequest) -> Result<Updated> {
+    let write = client.database(&request.database).delete_one(&request.id.into());
+    only_if(write, request.if_version, request.if_created_at.as_deref())?.await
 }
 
 /// Updates all documents that a lambda matches.
@@ -130,23 +136,26 @@ async fn first(
     Ok(json(find.await?))
 }
 
-/// Sends a write that may depend on the version of the document.
-pub(super) fn at_version(
-    write: WriteOne,
-    if_version: Option<u64>,
-) -> impl Future<Output = Result<Updated>> {
-    match if_version {
-        Some(version) => write.if_version(version).into_future(),
-        None => write.into_future(),
+/// Adds the conditions of a request to its write.
+fn only_if(
+    mut write: WriteOne,
+    version: Option<u64>,
+    created_at: Option<&str>,
+) -> Result<WriteOne> {
+    if let Some(version) = version {
+        write = write.if_version(version);
     }
+    if let Some(text) = created_at {
+        let time = Timestamp::parse(text).ok_or_else(|| Error::InvalidRequest {
+            reason: "if_created_at needs a time like 2026-11-22T08:15:30.250Z".into(),
+        })?;
+        write = write.if_created_at(time);
+    }
+    Ok(write)
 }
 
 /// Sends a write, and returns the requested document.
-async fn finish(write: WriteOne, if_version: Option<u64>, returned: i32) -> Result<Changed> {
-    let write = match if_version {
-        Some(version) => write.if_version(version),
-        None => write,
-    };
+async fn finish(write: WriteOne, returned: i32) -> Result<Changed> {
     let (updated, document) = match returned_document(returned)? {
         v1::ReturnedDocument::Unspecified => (write.await?, None),
         v1::ReturnedDocument::Old => write.returning_old().with_receipt().await?,

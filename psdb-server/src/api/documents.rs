@@ -96,7 +96,9 @@ impl DocumentService for Api {
             self.client(&request, Need::Database(Role::Write, &request.get_ref().database)).await?;
         let request = request.into_inner();
         let client = idempotency::with_key(client, request.request_id.as_ref()).map_err(failed)?;
-        let (receipt, document) = changes::replace(&client, request).await.map_err(failed)?;
+        let fields = Fields::default().returned(request.returned);
+        let replaced = changes::replace(&client, request).await;
+        let (receipt, document) = replaced.map_err(|error| fields.status(&error))?;
         let receipt = Some(receipt);
         Ok(Response::new(v1::ReplaceDocumentResponse { receipt, document }))
     }
@@ -139,8 +141,7 @@ impl DocumentService for Api {
             self.client(&request, Need::Database(Role::Write, &request.get_ref().database)).await?;
         let request = request.into_inner();
         let client = idempotency::with_key(client, request.request_id.as_ref()).map_err(failed)?;
-        let write = client.database(&request.database).delete_one(&request.id.into());
-        let deleted = changes::at_version(write, request.if_version).await.map_err(failed)?;
+        let deleted = changes::delete(&client, request).await.map_err(failed)?;
         let receipt = Some(document::from_updated(&deleted));
         Ok(Response::new(v1::DeleteDocumentResponse { receipt }))
     }
@@ -170,6 +171,8 @@ impl DocumentService for Api {
             self.client(&request, Need::Database(Role::Read, &request.get_ref().database)).await?;
         let request = request.into_inner();
         let database = client.database(&request.database);
+        let fields = Fields::with_parameters(&request.parameters);
+        let failed = |error| fields.status(&error);
         let counted = match &request.filter {
             Some(filter) => {
                 let filter = parameters::bound(filter, &request.parameters).map_err(failed)?;
@@ -210,6 +213,8 @@ impl DocumentService for Api {
         let request = request.into_inner();
         let client = idempotency::with_key(client, request.request_id.as_ref()).map_err(failed)?;
         let database = client.database(&request.database);
+        let fields = Fields::with_parameters(&request.parameters);
+        let failed = |error| fields.status(&error);
         let filter = parameters::bound(&request.filter, &request.parameters).map_err(failed)?;
         let done = database.delete_many(filter).await.map_err(failed)?;
         let skipped = Some(document::from_skipped(&done.skipped));
