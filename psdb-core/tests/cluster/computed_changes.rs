@@ -1,9 +1,10 @@
 //! Proves that changes which the database computes lose nothing and are applied once, whichever
 //! clients write at the same time, whichever node crashes, and however often they are sent.
+//!
+//! **See also:** `claims` for idempotency keys, `conditions` for ids that are inserted again.
 
 use std::collections::BTreeSet;
 
-use psdb_core::client::NamedRequest;
 use psdb_core::cluster::invariants::Invariants;
 use psdb_core::{Database, DocumentId, Error, Outcome};
 use serde_json::json;
@@ -106,37 +107,6 @@ async fn every_job_is_claimed_once() {
     }
     assert_eq!(claimed.len(), 60);
     assert_eq!(claimed.into_iter().collect::<BTreeSet<_>>().len(), 60, "one was claimed twice");
-}
-
-/// The caller does not get the answer to a claim, and sends it again under its name. It gets the
-/// same job, although another one is the first now.
-#[tokio::test(start_paused = true)]
-async fn a_claim_that_is_sent_again_returns_the_same_job() {
-    let cluster = three_and_three(33).start().await.expect("starts");
-    let jobs = cluster.client().create_database("jobs").shards(4).await.expect("creates");
-    for n in 0..6 {
-        jobs.insert_one(&json!({"at": n, "state": "new"})).await.expect("inserts");
-    }
-
-    let name = NamedRequest::new("claim-1", false).expect("a name");
-    let claim = |client: psdb_core::Client, name| async move {
-        let jobs = client.named(name).database("jobs");
-        let filter = "lambda d: d['state'] == 'new'";
-        let job = jobs.find_one_and_update(filter, &json!({"state": "taken"}));
-        job.sort("lambda d: d['at']").await
-    };
-    let first = claim(cluster.new_client(), name).await.expect("answers").expect("a job");
-    let again = NamedRequest::new("claim-1", true).expect("a name");
-    let second = claim(cluster.new_client(), again).await.expect("answers").expect("a job");
-    assert_eq!(first, second);
-
-    // Its content then is not known any more, but it is not claimed again.
-    jobs.update_one(first.id(), &json!({"state": "done"})).await.expect("updates");
-    let lost = claim(cluster.new_client(), again).await.expect_err("it has changed");
-    let id = first.id().clone();
-    assert_eq!(lost, Error::ContentLost { id, version: first.version() });
-    let left = jobs.count("lambda d: d['state'] == 'new'").await.expect("counts");
-    assert_eq!(left.count, 5);
 }
 
 /// The reply to a computed change is lost. The client sends it again by itself, and it is applied

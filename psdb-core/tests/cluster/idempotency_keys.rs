@@ -1,11 +1,17 @@
 //! Proves that an idempotency key belongs to its user, and that of a write of documents also to its
-//! database: the same key elsewhere is another write, and a retry is still applied once.
+//! database: the same key elsewhere is another write, and a retry is still applied once. Within its
+//! scope a key names one write.
+
+use std::time::Duration;
 
 use psdb_core::client::NamedRequest;
 use psdb_core::protocol::UserKey;
 use psdb_core::query::lambda;
-use psdb_core::{Client, Cluster, Database, Document, DocumentId, Error, Result};
+use psdb_core::{Client, Cluster, Database, Document, DocumentId, Error, Outcome, Result};
 use serde_json::json;
+
+use crate::outcomes::one_and_one;
+use crate::three_and_three;
 
 /// Every call that writes documents.
 const WRITES: [&str; 10] = [
@@ -80,15 +86,11 @@ async fn the_same_key_of_another_user_or_database_is_another_write() {
         let expected = versions(&databases[0]).await;
         assert_ne!(expected, before, "{call}");
 
-        for retry in [false, true] {
+        for retry in [false, true, false] {
             for database in &databases[1..] {
                 for (user, id) in users {
                     let named = writer(&cluster, user, "order-1", retry).database(database.name());
-                    match write(call, &named, id).await {
-                        // The deleted document cannot be returned again.
-                        Err(Error::ContentLost { .. }) if retry => {}
-                        written => written.expect(call),
-                    }
+                    write(call, &named, id).await.expect(call);
                 }
                 assert_eq!(versions(database).await, expected, "{call}, retry: {retry}");
             }
@@ -116,6 +118,85 @@ async fn a_key_of_a_deleted_database_does_not_swallow_a_write_to_the_next_one() 
             administrator.delete_database(call).await.expect("deletes");
         }
     }
+}
+
+/// The second write is of another kind, or for another document of the shard.
+#[tokio::test(start_paused = true)]
+async fn the_same_key_with_other_content_is_refused() {
+    let cluster = one_and_one(3_021).await;
+    let notes = cluster.client().database("notes");
+
+    for (at, call) in WRITES.into_iter().enumerate() {
+        let (id, other_id) = (format!("{call}-a"), format!("{call}-b"));
+        let documents = [&id, &other_id].map(|id| json!({"_id": id, "n": 0}));
+        notes.insert_all(documents).await.expect("inserts");
+        let named = |retry| writer(&cluster, 1, call, retry).database("notes");
+        write(call, &named(false), &id).await.expect(call);
+        let expected = versions(&notes).await;
+
+        let other_call = WRITES[(at + 2) % WRITES.len()];
+        for (second, id) in [(call, &other_id), (other_call, &id)] {
+            for retry in [false, true] {
+                let refused = write(second, &named(retry), id).await;
+                let Err(error @ Error::InvalidRequest { .. }) = refused else {
+                    panic!("{call}, then {second} of {id}, retry: {retry}: {refused:?}")
+                };
+                assert_eq!(error.outcome(), Outcome::NotApplied);
+            }
+        }
+
+        write(call, &named(true), &id).await.expect("the first write keeps its key");
+        assert_eq!(versions(&notes).await, expected, "{call}");
+    }
+}
+
+/// On several shards, the second write differs only in a value or in its filter.
+#[tokio::test(start_paused = true)]
+async fn other_content_is_refused_on_any_number_of_shards() {
+    let cluster = three_and_three(3_022).start().await.expect("starts");
+    let notes = cluster.client().create_database("notes").shards(4).await.expect("creates");
+    notes.insert_all((0..8).map(|n| json!({"_id": n.to_string()}))).await.expect("inserts");
+
+    for call in ["insert_one", "update_one", "update_many", "claim"] {
+        let send = async |n: u8| {
+            let notes = writer(&cluster, 1, call, false).database("notes");
+            let only = format!("lambda d: d['_id'] == '{n}'");
+            match call {
+                "insert_one" => notes.insert_one(&json!({"_id": "new", "n": n})).await.map(drop),
+                "update_one" => notes.update_one(&"0".into(), &json!({"n": n})).await.map(drop),
+                "update_many" => notes.update_many(only, &json!({"n": 1})).await.map(drop),
+                _ => notes.find_one_and_delete(only).await.map(drop),
+            }
+        };
+        send(0).await.expect(call);
+        let expected = versions(&notes).await;
+        for n in 1..8 {
+            let refused = send(n).await;
+            assert!(matches!(refused, Err(Error::InvalidRequest { .. })), "{call}: {refused:?}");
+        }
+        assert_eq!(versions(&notes).await, expected, "{call}");
+    }
+}
+
+/// Generated ids are not content: another client, at a later time, gets those of the first attempt.
+#[tokio::test(start_paused = true)]
+async fn a_repeated_insert_without_an_id_inserts_once() {
+    let cluster = three_and_three(3_023).start().await.expect("starts");
+    let notes = cluster.client().create_database("notes").shards(4).await.expect("creates");
+
+    let mut first = None;
+    for retry in [false, false, true, true] {
+        let named = |name| {
+            let key = NamedRequest::new(name, retry).expect("a name");
+            cluster.new_client().named(key).database("notes")
+        };
+        let one = named("one").insert_one(&json!({"n": 0})).await.expect("inserts");
+        let many = named("many").insert_all(vec![json!({"n": 0}); 9]).await.expect("inserts");
+        let ids: Vec<_> = many.into_iter().chain([one]).map(|inserted| inserted.id).collect();
+        assert_eq!(first.get_or_insert(ids.clone()), &ids, "retry: {retry}");
+        cluster.env().sleep(Duration::from_millis(10)).await;
+    }
+    assert_eq!(notes.count_all().await.expect("counts").count, 10);
 }
 
 /// The keys of other changes belong to the user alone.

@@ -55,10 +55,10 @@ fn measured(cluster: &Cluster, repetitions: usize) -> (Client, Arc<Measuring>) {
     (Client::new(cluster.env().clone(), transport.clone(), masters, options), transport)
 }
 
-/// Large patches are written a few at a time, and large documents are read a few at a time. Each
-/// document changes once, also when the call is sent again.
+/// Neither large documents nor large computed patches pass through the client. Each document
+/// changes once, also when the call is sent again.
 #[tokio::test(start_paused = true)]
-async fn computed_changes_are_read_and_written_in_parts() {
+async fn computed_changes_stay_on_the_shard() {
     let cluster = three_and_three(41).shards(1).start().await.expect("starts");
     let items = cluster.client().create_database("items").await.expect("creates");
     items.insert_all((0..40).map(|n| json!({"n": n}))).await.expect("inserts");
@@ -72,16 +72,16 @@ async fn computed_changes_are_read_and_written_in_parts() {
             let done = named.database("items").update_many("lambda d: True", patch).await;
             let done = done.expect("updates");
             assert_eq!((done.matched, done.modified), (modified, modified), "{name}");
-            assert!(retry || done.skipped.count == skipped, "{done:?}");
+            assert_eq!(done.skipped.count, skipped, "{done:?}");
         }
         let longest = transport.longest_bytes.load(Ordering::Relaxed);
-        assert!(longest < 2 << 20, "{name}: a message of {longest} bytes");
+        assert!(longest < 100_000, "{name}: a message of {longest} bytes");
     }
     let twice_changed = items.count("lambda d: d['_version'] == 3").await.expect("counts");
     assert_eq!(twice_changed.count, 39);
 }
 
-/// A document that waits for room in a write has no conflict, however many writes it waits for.
+/// Large results are written in several entries, and no document that waits for room is left out.
 #[tokio::test(start_paused = true)]
 async fn documents_that_wait_for_many_writes_are_changed() {
     let cluster = three_and_three(42).shards(1).start().await.expect("starts");
@@ -89,8 +89,11 @@ async fn documents_that_wait_for_many_writes_are_changed() {
     items.insert_all(vec![json!({}); 18]).await.expect("inserts");
 
     let items = measured(&cluster, 1).0.database("items");
+    let before = items.insert_one(&json!({})).await.expect("inserts").index;
     let done = items.update_many("lambda d: True", "lambda d: {'s': 'x' * 2**20}").await;
-    assert_eq!(done.map(|done| (done.matched, done.modified)), Ok((18, 18)));
+    assert_eq!(done.map(|done| (done.matched, done.modified)), Ok((19, 19)));
+    let after = items.insert_one(&json!({})).await.expect("inserts").index;
+    assert!(after.0 - before.0 > 2, "19 MiB were written in one entry");
 }
 
 #[tokio::test(start_paused = true)]

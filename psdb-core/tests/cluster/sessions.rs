@@ -108,6 +108,26 @@ async fn a_retry_works_for_an_hour_and_is_refused_after_it() {
     assert_eq!(version(&cluster, &id).await, 5, "a write was applied twice");
 }
 
+/// The shard keeps the returned document as long as the key, also when the key has left its memory.
+#[tokio::test(start_paused = true)]
+async fn a_deleted_document_is_returned_again_for_an_hour() {
+    let (cluster, id) = forgetful(95).await;
+    let take_out = async |key: NamedRequest| {
+        let counters = cluster.new_client().named(key).database("counters");
+        counters.find_one_and_delete("lambda d: True").await
+    };
+    let key = NamedRequest::new("take-out", false).expect("a name");
+    let first = take_out(key).await.expect("deletes").expect("a document");
+    assert_eq!(first.id(), &id);
+
+    write_for(&cluster, 55, 0).await;
+    assert_eq!(take_out(key.first_sent_ago(Duration::from_mins(55))).await, Ok(Some(first)));
+
+    write_for(&cluster, 90, 60).await;
+    let late = take_out(key.first_sent_ago(Duration::from_mins(150))).await;
+    assert!(matches!(late, Err(Error::SessionEvicted { .. })), "{late:?}");
+}
+
 /// Inserts a document whose `_id` is the idempotency key.
 async fn insert(cluster: &Cluster, name: &str, retry: bool) -> Result<Inserted> {
     let named = NamedRequest::new(name, retry).expect("a name").with_ids_from_name();

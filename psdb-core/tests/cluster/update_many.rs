@@ -3,7 +3,9 @@
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::time::Duration;
 
+use futures_util::future::join_all;
 use psdb_core::client::{Client, ClientOptions, NamedRequest};
 use psdb_core::cluster::invariants::Invariants;
 use psdb_core::{Address, Cluster, Database, DocumentId, Error, Outcome};
@@ -11,6 +13,9 @@ use serde_json::json;
 
 use crate::support::writers::DELAY;
 use crate::{TIMEOUT, eventually, three_and_three};
+
+const ALL: &str = "lambda d: True";
+const COUNT_UP: &str = "lambda d: {'n': d['n'] + 1}";
 
 fn id(n: u64) -> DocumentId {
     DocumentId::from(format!("item-{n:03}"))
@@ -217,8 +222,8 @@ async fn a_named_update_that_is_tried_again_changes_nothing_twice() {
         .await;
 
         drop(trying);
-        for _ in 0..3 {
-            let again = in_small_batches(&cluster, 4).named(name(true)).database("items");
+        for retry in [seed % 2 == 0, true, false] {
+            let again = in_small_batches(&cluster, 4).named(name(retry)).database("items");
             let done = again.update_many("lambda d: True", &json!({"done": True})).await;
             let done = done.expect("updates the rest");
             assert_eq!((done.matched, done.modified), (COUNT, COUNT), "seed {seed}");
@@ -227,6 +232,86 @@ async fn a_named_update_that_is_tried_again_changes_nothing_twice() {
         let twice = items.count("lambda d: d['_version'] != 2").await.expect("counts").count;
         assert_eq!(twice, 0, "seed {seed}");
         cluster.close().await.expect("closes");
+    }
+}
+
+/// Attempts with one key run at the same time, in steps of different sizes.
+#[tokio::test(start_paused = true)]
+async fn overlapping_attempts_change_each_document_once_and_return_the_same_counts() {
+    let cluster = three_and_three(3_031).start().await.expect("starts");
+    let items = items(&cluster, 60).await;
+    cluster.delay(DELAY);
+    let attempts = |name: &str| {
+        [(2, false), (3, false), (5, true)].map(|(step, retry)| {
+            let key = NamedRequest::new(name, retry).expect("a name");
+            in_small_batches(&cluster, step).named(key).database("items")
+        })
+    };
+
+    let updating = attempts("update");
+    for done in join_all(updating.iter().map(|items| items.update_many(ALL, COUNT_UP))).await {
+        assert_eq!(done.map(|done| (done.matched, done.modified)), Ok((60, 60)));
+    }
+    assert_eq!(items.count("lambda d: d['_version'] == 2").await.expect("counts").count, 60);
+
+    // A call that has ended does not take documents that came later.
+    let deleting = attempts("delete");
+    for _ in 0..2 {
+        for done in join_all(deleting.iter().map(|items| items.delete_many(ALL))).await {
+            assert_eq!(done.map(|done| (done.matched, done.deleted)), Ok((60, 60)));
+        }
+        items.insert_all(["a", "z"].map(|at| json!({"at": at}))).await.expect("inserts");
+    }
+    assert_eq!(items.count_all().await.expect("counts").count, 4);
+}
+
+/// The call has more steps than a shard remembers writes of one client.
+#[tokio::test(start_paused = true)]
+async fn an_update_of_any_length_can_be_repeated() {
+    const COUNT: u64 = 1_100;
+    let cluster = three_and_three(3_032).workers(1).replicas(1).shards(1).start().await;
+    let cluster = cluster.expect("starts");
+    let notes = cluster.client().create_database("notes").await.expect("creates");
+    notes.insert_all((0..COUNT).map(|_| json!({"n": 0}))).await.expect("inserts");
+
+    for retry in [false, true, false] {
+        let key = NamedRequest::new("long", retry).expect("a name");
+        let named = in_small_batches(&cluster, 1).named(key).database("notes");
+        let done = named.update_many(ALL, COUNT_UP).await.expect("updates");
+        assert_eq!((done.matched, done.modified), (COUNT, COUNT), "retry: {retry}");
+    }
+    assert_eq!(notes.count("lambda d: d['n'] == 1").await.expect("counts").count, COUNT);
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_time_limit_is_for_each_step() {
+    const LIMIT: Duration = Duration::from_secs(1);
+    let cluster = three_and_three(3_033).shards(1).start().await.expect("starts");
+    let items = cluster.client().create_database("items").await.expect("creates");
+    items.insert_all(vec![json!({"n": 0}); 80]).await.expect("inserts");
+    cluster.delay(10 * DELAY);
+
+    let slow = in_small_batches(&cluster, 1).with_timeout(LIMIT).database("items");
+    let began = cluster.env().instant();
+    assert_eq!(slow.update_many(ALL, COUNT_UP).await.expect("updates").modified, 80);
+    assert_eq!(slow.delete_many(ALL).await.expect("deletes").deleted, 80);
+    let taken = cluster.env().instant().elapsed_since(began);
+    assert!(taken > 2 * LIMIT, "the calls were too fast to prove anything: {taken:?}");
+}
+
+/// The lambda returns something that cannot be stored, for one document of many.
+#[tokio::test(start_paused = true)]
+async fn an_error_names_its_document() {
+    let cluster = three_and_three(3_034).start().await.expect("starts");
+    let items = items(&cluster, 20).await;
+    items.insert_one(&json!({"_id": "the-full-one", "n": u64::MAX})).await.expect("inserts");
+
+    let failed = items.update_many(ALL, COUNT_UP).await.expect_err("a number is too large");
+    assert!(failed.to_string().contains("the-full-one"), "{failed}");
+    let changed = items.count("lambda d: d['_version'] == 2").await.expect("counts").count;
+    match failed {
+        Error::PartlyDone { changed: reported, .. } => assert_eq!(reported, changed),
+        other => assert_eq!(changed, 0, "{other}"),
     }
 }
 
@@ -275,5 +360,28 @@ async fn a_failure_in_the_middle_tells_how_many_were_changed() {
     let failed = failed.expect_err("one document grows too large");
     let Error::PartlyDone { changed: 3, cause } = &failed else { panic!("{failed}") };
     assert!(matches!(**cause, Error::InvalidDocument { .. }), "{cause}");
+    assert!(failed.to_string().contains("'large'"), "{failed}");
     assert_eq!(failed.outcome(), Outcome::Unknown);
+}
+
+/// A new key would change the other documents twice, so the old one has to go on.
+#[tokio::test(start_paused = true)]
+async fn a_retry_continues_at_a_document_that_was_repaired() {
+    let cluster = three_and_three(3_021).start().await.expect("starts");
+    let counters = cluster.client().create_database("counters").shards(4).await.expect("creates");
+    counters.insert_all((0..40).map(|_| json!({"n": 0}))).await.expect("inserts");
+    let full = counters.insert_one(&json!({"n": u64::MAX})).await.expect("inserts").id;
+
+    let count_up = async |retry| {
+        let key = NamedRequest::new("count-up", retry).expect("a name");
+        let counters = cluster.client().named(key).database("counters");
+        counters.update_many(ALL, COUNT_UP).await
+    };
+    for retry in [false, true] {
+        let error = count_up(retry).await.expect_err("one number is too large");
+        assert!(error.to_string().contains(full.as_str()), "{error}");
+    }
+    counters.update_one(&full, &json!({"n": 0})).await.expect("repairs");
+    assert_eq!(count_up(true).await.expect("finishes").modified, 41);
+    assert_eq!(counters.count("lambda d: d['n'] == 1").await.expect("counts").count, 41);
 }

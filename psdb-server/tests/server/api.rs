@@ -84,6 +84,61 @@ async fn every_node_answers_and_errors_have_the_outcome_of_the_write() {
     }
 }
 
+/// `if_created_at`, and the metadata of a document that was read, tell it from a later one with the
+/// same id and version.
+#[tokio::test]
+async fn a_document_that_was_inserted_again_is_not_the_one_that_was_read() {
+    let cluster = small_cluster().await;
+    let notes = cluster.client(&["m1"]).await.database("notes");
+    let mut api = documents(&cluster, "w1").await;
+    let id = psdb::DocumentId::from("a");
+    notes.insert_json(r#"{"_id": "a"}"#).await.expect("inserts");
+    let first = notes.get(&id).await.expect("reads").expect("it is there");
+    notes.delete_one(&id).await.expect("deletes");
+    notes.insert_json(r#"{"_id": "a"}"#).await.expect("inserts");
+    let second = notes.get(&id).await.expect("reads").expect("it is there");
+
+    let update = |time: &str| v1::UpdateDocumentRequest {
+        database: "notes".into(),
+        id: "a".into(),
+        patch: "{}".into(),
+        if_created_at: Some(time.into()),
+        ..Default::default()
+    };
+    let replace = |document: String, time: Option<&str>| v1::ReplaceDocumentRequest {
+        database: "notes".into(),
+        id: "a".into(),
+        document: document.into(),
+        if_created_at: time.map(Into::into),
+        ..Default::default()
+    };
+    let delete = |time: &str| v1::DeleteDocumentRequest {
+        database: "notes".into(),
+        id: "a".into(),
+        if_created_at: Some(time.into()),
+        ..Default::default()
+    };
+
+    let old = first.created_at().to_string();
+    for status in [
+        refused(api.update_document(update(&old)).await),
+        refused(api.replace_document(replace("{}".into(), Some(&old))).await),
+        refused(api.replace_document(replace(first.to_json(), None)).await),
+        refused(api.delete_document(delete(&old)).await),
+    ] {
+        assert_eq!(reason_of(&status).as_deref(), Some("VERSION_CONFLICT"), "{status:?}");
+    }
+    for no_time in ["", "today"] {
+        let status = refused(api.delete_document(delete(no_time)).await);
+        assert_eq!(reason_of(&status).as_deref(), Some("INVALID_REQUEST"), "{status:?}");
+    }
+
+    let new = second.created_at().to_string();
+    api.replace_document(replace(second.to_json(), None)).await.expect("it is this document");
+    api.update_document(update(&new)).await.expect("it is this document");
+    api.delete_document(delete(&new)).await.expect("it is this document");
+}
+
 /// Wrong documents are refused with the reason and the wrong field. The largest allowed document is
 /// stored.
 #[tokio::test]

@@ -9,8 +9,10 @@ use bytes::Bytes;
 use prost::Message as _;
 use psdb::client::NamedRequest;
 use psdb::proto::v1;
+use psdb::proto::v1::document_service_client::DocumentServiceClient;
 use psdb::protocol::UserKey;
-use psdb::{Client, Connector};
+use psdb::wire::status::outcome_of;
+use psdb::{Client, Connector, Outcome};
 use serde_json::json;
 use tonic::Code;
 
@@ -136,6 +138,38 @@ async fn the_key_of_a_user_does_not_swallow_a_change_of_the_administrator() {
     assert_eq!(send(at, administrator, delete).await, Code::Ok);
     let rules = client(at, administrator).await.access().await.expect("lists");
     assert!(!rules.users.contains_key("user0"), "{:?}", rules.users.keys());
+}
+
+/// A proxy repeats a request as it is, without `retry`.
+#[tokio::test]
+async fn a_claim_that_is_repeated_takes_one_job_and_its_key_serves_no_other_write() {
+    let cluster = Processes::start(1, 1, 4).await;
+    let client = cluster.serving(&["m1"], |client| client.create_database("jobs")).await;
+    let jobs = client.database("jobs");
+    jobs.insert_all(vec![json!({}); 8]).await.expect("inserts");
+
+    let take_out = async |node: &str, filter: &str, retry| {
+        let request = v1::FindAndDeleteDocumentRequest {
+            database: "jobs".into(),
+            filter: Some(filter.into()),
+            request_id: key("claim", retry),
+            ..Default::default()
+        };
+        let mut api = DocumentServiceClient::new(channel(&cluster.clients[node]).await);
+        api.find_and_delete_document(request).await.map(|answer| answer.into_inner().document)
+    };
+    let first = take_out("m1", "lambda d: True", false).await.expect("deletes");
+    assert!(!first.is_empty());
+
+    for (node, retry) in [("m1", false), ("w1", false), ("w1", true)] {
+        assert_eq!(take_out(node, "lambda d: True", retry).await.expect("answers"), first);
+        let status = take_out(node, "lambda d: 'n' not in d", retry).await.expect_err("is another");
+        assert_eq!(
+            (status.code(), outcome_of(&status)),
+            (Code::InvalidArgument, Outcome::NotApplied)
+        );
+    }
+    assert_eq!(jobs.count_all().await.expect("counts").count, 7);
 }
 
 /// Starts a node again with this build.

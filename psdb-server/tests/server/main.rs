@@ -35,6 +35,7 @@
 //! - `descriptors` proves that idle clients do not use up the open files that a node needs.
 //! - `unopened` proves that no data is lost when a page file cannot be opened or a log is missing.
 //! - `upgrade` proves that a cluster is upgraded node by node while it serves, and back.
+//! - `upgrade_changes` proves that no computed change is lost or doubled meanwhile.
 //! - `slow_queries` proves that slow queries are logged with their plans and requests.
 //! - `traces` proves that an OpenTelemetry collector gets the spans of requests.
 //! - `document_limits` proves that connections carry every document that can be stored.
@@ -84,4 +85,5 @@ mod tokens;
 mod traces;
 mod unopened;
 mod upgrade;
+mod upgrade_changes;
 mod waiting;

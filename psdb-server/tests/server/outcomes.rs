@@ -168,8 +168,12 @@ async fn by_name(nodes: Vec<Channel>, change: Change, id: String) -> Option<Outc
                     node.update_document(update).await.map(drop)
                 }
                 Change::Delete => {
-                    let delete =
-                        v1::DeleteDocumentRequest { database, id, request_id, if_version: None };
+                    let delete = v1::DeleteDocumentRequest {
+                        database,
+                        id,
+                        request_id,
+                        ..Default::default()
+                    };
                     node.delete_document(delete).await.map(drop)
                 }
             }

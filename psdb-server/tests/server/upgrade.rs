@@ -132,7 +132,7 @@ fn insert_by_shell(shell: &str, nodes: &str, name: &str, pace: &Pace) -> Vec<Str
     acknowledged
 }
 
-fn shell_command(shell: &str, arguments: &[&str]) -> Command {
+pub(crate) fn shell_command(shell: &str, arguments: &[&str]) -> Command {
     let mut command = Command::new(shell);
     for name in ["PSDB_MASTERS", "PSDB_DATA_DIR", "PSDB_DATABASE", "PSDB_OUTPUT", "PSDB_CONFIG"] {
         command.env_remove(name);
