@@ -7,6 +7,9 @@
 //! | `ledgers` | changes with `if_version` are serializable |
 //! | `documents` | no acknowledged write is lost, and none is applied that was reported as not applied |
 //! | `counter` | a change by a lambda is applied once, also when its application crashes |
+//! | `races` | all answers are linearizable, errors too, while ids are deleted and inserted again |
+//! | `claims` | a named claim takes one job, however often it is sent |
+//! | `sweeps` | a named `update_many` or `delete_many` changes each document once, beside writers |
 //! | `queries` | an index returns what a scan returns |
 //! | `holders` | a lock has one holder at a time, and its tokens grow |
 //! | `catalog` | databases exist from their creation to their deletion |
@@ -16,6 +19,7 @@
 //! `scripts/simulate` runs many seeds, and goes on after a break.
 
 mod catalog;
+mod claims;
 mod counter;
 mod documents;
 mod holders;
@@ -23,22 +27,31 @@ mod ledgers;
 mod long_run;
 mod members;
 mod queries;
+mod races;
 mod random_documents;
 mod registers;
+mod repeater;
+mod sweeps;
 mod terms;
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use psdb_core::cluster::invariants::{Invariants, check_trees};
 use psdb_core::env::Instant;
 use psdb_core::raft::RaftConfig;
 use psdb_core::testing::simulation::each_seed;
-use psdb_core::{Client, Cluster, World, simulate};
+use psdb_core::{
+    Client, Cluster, Code, Database, Document, DocumentId, Error, Value, World, simulate,
+};
+use serde_json::json;
 
 /// How long the clients work, in virtual time.
 const WORK: Duration = Duration::from_secs(25);
 /// How long the cluster may take to work again after the last fault.
 const RECOVERY: Duration = Duration::from_mins(3);
+/// The size of a document that only fills the page cache.
+const BALLAST_BYTES: usize = 16 << 10;
 
 /// A cluster, and how long its clients work.
 #[derive(Clone)]
@@ -78,6 +91,50 @@ pub(crate) async fn eventually(setting: &Setting, what: &str, condition: impl As
     assert!(waited.await.is_ok(), "{what}: not reached within {RECOVERY:?}");
 }
 
+/// Fails on an error that no fault can cause. Otherwise a part whose requests are all refused would
+/// pass, and prove nothing.
+pub(crate) fn assert_no_mistake(error: &Error) {
+    let is_mistake =
+        error.code() == Code::InvalidArgument || matches!(error, Error::NotReady { .. });
+    assert!(!is_mistake, "a valid request is refused: {error:?}");
+}
+
+/// Inserts documents and returns their ids. Returns `None` if a fault may have left some out.
+pub(crate) async fn insert_documents(
+    database: &Database,
+    documents: Vec<serde_json::Value>,
+) -> Option<Vec<DocumentId>> {
+    let inserted = database.insert_all(documents).await.inspect_err(assert_no_mistake).ok()?;
+    Some(inserted.into_iter().map(|inserted| inserted.id).collect())
+}
+
+/// Reads a whole database, after the faults have ended.
+pub(crate) async fn all_documents(setting: &Setting, name: &str) -> BTreeMap<DocumentId, Document> {
+    let cursor = setting.cluster.client().database(name).find_all().await.expect("finds");
+    let documents: Vec<Document> = cursor.try_collect().await.expect("reads");
+    documents.into_iter().map(|document| (document.id().clone(), document)).collect()
+}
+
+/// The number in a field of a document.
+pub(crate) fn number(document: &Document, field: &str) -> u64 {
+    let Some(Value::Int(number)) = document.get(field) else { panic!("no {field} in {document}") };
+    number as u64
+}
+
+/// Makes the page cache drop pages. From then on replicas expect that reads wait for the disk, so a
+/// leader plans changes before it proposes them, and other writes can come in between.
+async fn fill_cache(cluster: &Cluster) {
+    // The three replicas share the cache.
+    let documents = cluster.cache_budget_bytes() / 2 / BALLAST_BYTES;
+    let document = json!({"text": "x".repeat(BALLAST_BYTES)});
+    let ballast = cluster.client().create_database("ballast").await.expect("creates");
+    ballast.insert_all(vec![document; documents]).await.expect("inserts");
+    cluster.settle(RECOVERY).await.expect("all replicas store it");
+
+    // It would make every snapshot slow.
+    cluster.client().delete_database("ballast").await.expect("deletes");
+}
+
 fn short_logs() -> RaftConfig {
     RaftConfig {
         snapshot_after: 40,
@@ -93,15 +150,25 @@ pub(crate) async fn mixed_workload(world: World) {
     // With short logs, replicas that were down get snapshots. With a small cache, pages are read
     // from the disks.
     let has_short_logs = world.random_below(2) == 0;
-    let builder = if has_short_logs { builder.raft(short_logs()).cache_bytes(1) } else { builder };
+    let has_full_cache = world.random_below(3) == 0;
+    let builder = if has_short_logs { builder.raft(short_logs()) } else { builder };
+    let builder = if has_short_logs || has_full_cache { builder.cache_bytes(1) } else { builder };
+
+    // This waits until all groups have the newest level, whose promises the parts check.
     let cluster = builder.start().await.expect("starts without faults");
+    if has_full_cache {
+        fill_cache(&cluster).await;
+    }
     let end = world.env().instant() + WORK;
     let setting = Setting { world: world.clone(), cluster: cluster.clone(), end };
 
     // Each seed has about half of the parts. So a part may also have the cluster for itself.
     let [has_registers, has_ledgers, has_documents, has_queries, has_holders, has_catalog, changes] =
         [(); 7].map(|()| world.random_below(2) == 0);
-    let nothing_else = !(has_ledgers || has_documents || has_queries || has_holders || has_catalog);
+    let has_races = world.random_below(2) == 0;
+    let [has_claims, has_sweeps] = [(); 2].map(|()| world.random_below(3) == 0);
+    let others = [has_ledgers, has_documents, has_races, has_queries, has_holders, has_catalog];
+    let nothing_else = !others.contains(&true);
 
     let registers = if has_registers || nothing_else {
         Some(registers::Registers::start(&setting).await)
@@ -111,6 +178,9 @@ pub(crate) async fn mixed_workload(world: World) {
     let ledgers = if has_ledgers { Some(ledgers::Ledgers::start(&setting).await) } else { None };
     let documents =
         if has_documents { Some(documents::Documents::start(&setting).await) } else { None };
+    let races = if has_races { Some(races::Races::start(&setting).await) } else { None };
+    let claims = if has_claims { Some(claims::Claims::start(&setting).await) } else { None };
+    let sweeps = if has_sweeps { Some(sweeps::Sweeps::start(&setting).await) } else { None };
     let queries = if has_queries { queries::start(&setting).await } else { Vec::new() };
     let holders = has_holders.then(|| holders::Holders::start(&setting));
     let catalog = has_catalog.then(|| catalog::Catalog::start(&setting));
@@ -146,6 +216,15 @@ pub(crate) async fn mixed_workload(world: World) {
     }
     if let Some(documents) = documents {
         documents.judge(&setting).await;
+    }
+    if let Some(races) = races {
+        races.judge(&setting).await;
+    }
+    if let Some(claims) = claims {
+        claims.judge(&setting).await;
+    }
+    if let Some(sweeps) = sweeps {
+        sweeps.judge(&setting).await;
     }
     if let Some(holders) = holders {
         holders.judge().await;
