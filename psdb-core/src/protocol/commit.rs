@@ -72,7 +72,7 @@ pub enum Expected {
     Planned {
         /// Its id.
         id: DocumentId,
-        /// The hash of its version and body. Its times are not known before the entry is written.
+        /// The hash of its stored form up to its times, which depend on the entry.
         digest: u64,
     },
     /// The document exists, and is not another one that was inserted under its id later.
@@ -127,7 +127,7 @@ pub enum Work {
         conditions: Vec<Expected>,
     },
     /// The next step of a change of all documents that match.
-    Many(ManyStep),
+    Many(Box<ManyStep>),
     /// Writes no document, and keeps [`Note::Chosen`] under the request id.
     Choose(Option<ShardId>),
     /// Writes nothing. Returns the newest answer under the idempotency key, or [`Note::Unused`].
@@ -213,7 +213,7 @@ pub enum Note {
     /// The shard on which all attempts of this call search; `None` if no shard has a match.
     Chosen(Option<ShardId>),
     /// The progress after this step, without the results of its commits.
-    Many(Progress),
+    Many(Box<Progress>),
     /// The idempotency key has no answer. This is never in the log.
     Unused,
 }

@@ -5,7 +5,7 @@
 //!
 //! **See also:** `just_deleted`, which makes that time differ between the documents of one id.
 
-use crate::codec::digest::{self, Hasher};
+use crate::codec::digest;
 use crate::codec::{EncodedDocument, Metadata};
 use crate::protocol::Expected;
 use crate::types::{DocumentId, Error, PlantedBug, Result, is_planted};
@@ -16,12 +16,8 @@ pub(crate) fn unchanged(id: DocumentId, stored: &EncodedDocument) -> Expected {
 }
 
 /// The condition that a document is this one, whatever its times are.
-pub(crate) fn as_planned(planned: &EncodedDocument) -> Result<Expected> {
-    let Metadata { id, version, .. } = planned.metadata()?;
-    let mut hasher = Hasher::default();
-    hasher.number(version);
-    hasher.bytes(planned.without_metadata().bytes());
-    Ok(Expected::Planned { id, digest: hasher.finish() })
+pub(crate) fn as_planned(id: DocumentId, planned: &EncodedDocument) -> Expected {
+    Expected::Planned { id, digest: digest::hash(planned.bytes_before_times()) }
 }
 
 /// Whether a condition holds for the document under its id.
@@ -36,7 +32,9 @@ pub(crate) fn holds(condition: &Expected, found: Option<&EncodedDocument>) -> Re
         (Expected::Unchanged { digest, .. }, Some(found)) => {
             Ok(*digest == digest::hash(found.bytes()) || is_planted(PlantedBug::ConditionByVersion))
         }
-        (Expected::Planned { .. }, Some(found)) => Ok(*condition == as_planned(found)?),
+        (Expected::Planned { digest, .. }, Some(found)) => {
+            Ok(*digest == digest::hash(found.bytes_before_times()))
+        }
         (Expected::CreatedAt { id, .. }, None) => Err(Error::DocumentNotFound { id: id.clone() }),
         (Expected::CreatedAt { time, .. }, Some(found)) => {
             let Metadata { id, version, created_at, .. } = found.metadata()?;

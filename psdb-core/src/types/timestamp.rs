@@ -49,6 +49,14 @@ impl Timestamp {
         is_valid.then(|| Timestamp(seconds * 1_000 + part(20, 23)))
     }
 
+    /// Calls `take` with the printed form. This allocates nothing for years of four digits.
+    pub(crate) fn with_text(self, take: impl FnOnce(&str)) {
+        match self.printed().as_ref().map(|text| std::str::from_utf8(text)) {
+            Some(Ok(text)) => take(text),
+            _ => take(&self.to_string()),
+        }
+    }
+
     /// The printed form; `None` from the year 10000 on.
     fn printed(self) -> Option<[u8; LENGTH]> {
         let [year, month, day, hour, minute, second, milli] = self.parts();
@@ -56,16 +64,19 @@ impl Timestamp {
             return None;
         }
         let mut text = *FORM;
-        // The position of each field's last digit, and its value.
-        let fields = [(3, year), (6, month), (9, day), (12, hour), (15, minute), (18, second)];
-        for (last, mut number) in fields.into_iter().chain([(22, milli)]) {
-            let mut at = last;
-            while number > 0 {
-                text[at] = b'0' + (number % 10) as u8;
-                number /= 10;
-                at = at.saturating_sub(1);
-            }
-        }
+        let mut put = |at: usize, number: u64| {
+            text[at] = b'0' + (number / 10) as u8;
+            text[at + 1] = b'0' + (number % 10) as u8;
+        };
+        put(0, year / 100);
+        put(2, year % 100);
+        put(5, month);
+        put(8, day);
+        put(11, hour);
+        put(14, minute);
+        put(17, second);
+        put(20, milli / 10);
+        text[22] = b'0' + (milli % 10) as u8;
         Some(text)
     }
 

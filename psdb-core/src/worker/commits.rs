@@ -73,7 +73,7 @@ impl Core {
                 let request = ChangeRequest { write, change, conditions, is_old: false };
                 Box::pin(self.change(replica, request, timeout)).await
             }
-            Work::Many(step) => Box::pin(self.change_many(replica, write, step, timeout)).await,
+            Work::Many(step) => Box::pin(self.change_many(replica, write, *step, timeout)).await,
             Work::Choose(shard) => {
                 let command = write.command(Vec::new(), Note::Chosen(shard));
                 answered(

@@ -88,7 +88,7 @@ impl Core {
         }
 
         let (commits, progress) = planned.map_err(|error| retryable(error, write.shard))?;
-        let command = write.command(commits, Note::Many(progress));
+        let command = write.command(commits, Note::Many(Box::new(progress)));
         let left = timeout.saturating_sub(took);
         answered(replica.propose_checked(Some(write.request), &command, left).await?)
     }

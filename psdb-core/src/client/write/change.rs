@@ -57,7 +57,7 @@ impl Database {
         let changed = self.write_routed(call, |route| async move {
             let place @ (shard, _) = (shard_of(&route, id)?, route.info.id);
             if needs_commits {
-                self.require_commits(shard, call).await?;
+                Box::pin(self.require_commits(shard, call)).await?;
             }
             if router.has_commits(shard, call).await? {
                 let work = Work::Change { change: change.clone(), conditions: conditions.to_vec() };

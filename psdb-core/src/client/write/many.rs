@@ -261,7 +261,8 @@ impl ShardJob {
         loop {
             let before = &self.step.progress;
             let write = router.begin_write(self.place, self.call, before.steps + 1);
-            let answer = write.following(last_entry).commit(Work::Many(self.step.clone())).await;
+            let answer =
+                write.following(last_entry).commit(Work::Many(Box::new(self.step.clone()))).await;
             let committed = match (answer, before.again.first()) {
                 (Ok(Some(committed)), _) => committed,
                 (Ok(None), _) if before.steps == 0 => return legacy::change_many(self).await,
@@ -311,7 +312,7 @@ fn progress_after(committed: Committed, is_second_chance: bool) -> Result<Progre
             CommitResult::Refused(error) => drop(progress.failure.get_or_insert(error)),
         }
     }
-    Ok(progress)
+    Ok(*progress)
 }
 
 /// The same error, which names a document that is left because other writes kept changing it.

@@ -16,6 +16,10 @@ pub const RESERVED_FIELDS: [&str; 3] = ["_version", "_created_at", "_updated_at"
 /// About as many bytes as metadata adds to a body, besides the id itself.
 const METADATA_BYTES: usize = 160;
 
+/// The bytes of the fields `_created_at` and `_updated_at`. Each has a name of 11 bytes and a text
+/// of 24, both with their lengths, and a tag.
+const TIMES_BYTES: usize = 2 * (4 + 11 + 1 + 4 + 24);
+
 /// The metadata of a stored document.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Metadata {
@@ -52,7 +56,23 @@ impl EncodedDocument {
 
     /// The document without `_id` and without the fields that only PSDB sets.
     pub fn without_metadata(&self) -> EncodedDocument {
-        self.without(&["_id", RESERVED_FIELDS[0], RESERVED_FIELDS[1], RESERVED_FIELDS[2]])
+        let [version, created, updated] = RESERVED_FIELDS;
+        let root = self.root();
+        let end = root.len().saturating_sub(RESERVED_FIELDS.len());
+        let places = [(0, "_id"), (end, version), (end + 1, created), (end + 2, updated)];
+        if !places.iter().all(|(at, field)| root.at(*at, field).is_some()) {
+            return self.without(&["_id", version, created, updated]);
+        }
+
+        // A stored document, as in each update: its body is in one piece.
+        let mut builder = Builder::with_capacity(self.0.len());
+        builder.copy_fields(root, 1..end);
+        finish(builder).expect("the fields of a document are distinct")
+    }
+
+    /// The bytes of a stored document up to its two times, which come last.
+    pub(crate) fn bytes_before_times(&self) -> &[u8] {
+        &self.0[..self.0.len().saturating_sub(TIMES_BYTES)]
     }
 
     /// The document without the fields that only PSDB sets. It keeps its `_id`.
@@ -121,9 +141,9 @@ impl EncodedDocument {
         builder.name("_version");
         builder.int(i128::from(metadata.version));
         builder.name("_created_at");
-        builder.string(&metadata.created_at.to_string());
+        metadata.created_at.with_text(|text| builder.string(text));
         builder.name("_updated_at");
-        builder.string(&metadata.updated_at.to_string());
+        metadata.updated_at.with_text(|text| builder.string(text));
         finish(builder).expect("a body has no metadata")
     }
 

@@ -434,3 +434,17 @@ fn nothing_can_follow_a_value() {
         assert!(Value::from_json(text).is_err(), "{text}");
     }
 }
+
+#[test]
+fn only_the_times_of_a_stored_document_are_left_out_of_its_first_bytes() {
+    let stored = |json: &str, version, time| {
+        let body = EncodedDocument::from_json(json.as_bytes(), &Limits::DEFAULT);
+        let (created_at, updated_at) = (Timestamp(time), Timestamp(2 * time));
+        let metadata = Metadata { id: "a".into(), version, created_at, updated_at };
+        body.expect("a document").with_metadata(&metadata).bytes_before_times().to_vec()
+    };
+    let first = stored(r#"{"n": 1}"#, 1, 0);
+    assert_eq!(first, stored(r#"{"n": 1}"#, 1, 99_999_999_999_999));
+    assert_ne!(first, stored(r#"{"n": 2}"#, 1, 0));
+    assert_ne!(first, stored(r#"{"n": 1}"#, 1 + (1 << 56), 0));
+}

@@ -128,7 +128,7 @@ impl<'p> Planner<'p> {
         let seen = match &stored {
             None => Expected::Absent(id.clone()),
             Some(stored) if is_too_large(stored.bytes().len()) => return Ok(Step::Long),
-            Some(stored) if self.pending.knows(id.as_str()) => as_planned(stored)?,
+            Some(stored) if self.pending.knows(id.as_str()) => as_planned(id.clone(), stored),
             Some(stored) => unchanged(id.clone(), stored),
         };
         // A planned document does not have its final times yet.
@@ -226,13 +226,15 @@ fn check(
     id: &DocumentId,
     stored: Option<&EncodedDocument>,
 ) -> Result<()> {
-    let version = stored.map(|stored| stored.metadata().map(|found| found.version)).transpose()?;
-    match (change.if_version, version) {
+    match (change.if_version, stored) {
         (required, None) if required.is_some() || !change.upsert => {
             return Err(Error::DocumentNotFound { id: id.clone() });
         }
-        (Some(expected), Some(actual)) if actual != expected => {
-            return Err(Error::VersionConflict { id: id.clone(), expected, actual });
+        (Some(expected), Some(stored)) => {
+            let actual = stored.metadata()?.version;
+            if actual != expected {
+                return Err(Error::VersionConflict { id: id.clone(), expected, actual });
+            }
         }
         _ => {}
     }
