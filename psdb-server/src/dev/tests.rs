@@ -84,12 +84,13 @@ impl Served {
     }
 
     /// Asks twice, and stops waiting: the first time as soon as the query runs, the second time
-    /// when the shards have also answered that the client has to ask again.
+    /// when the shards have also answered that the client has to ask again. The steps of an update
+    /// are bounded, so it never gets that answer.
     async fn give_up<F>(&self, what: &str, ask: impl Fn() -> F)
     where
         F: Future<Output = ()> + Send + 'static,
     {
-        for is_held in [false, true] {
+        for is_held in [false, what != "update"] {
             let asking = tokio::spawn(ask());
             let runs = |(running, held): (usize, usize)| running > 0 && (held > 0 || !is_held);
             self.until(START_TIMEOUT, what, runs).await;
