@@ -77,7 +77,7 @@ impl OneShard {
         match response {
             Response::Written(results) => assert!(results.iter().all(Result::is_ok)),
             Response::Refused(error) => panic!("{error}"),
-            Response::Changed { .. } => {}
+            Response::Changed { .. } | Response::Committed(_) => {}
         }
     }
 
