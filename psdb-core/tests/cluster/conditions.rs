@@ -33,7 +33,7 @@ async fn replicated(seed: u64) -> (Cluster, Database) {
     (cluster, notes)
 }
 
-/// The clock is paused, so many of the insertions are in the same millisecond.
+/// The clock is paused. Several insertions therefore have the same millisecond.
 #[tokio::test(start_paused = true)]
 async fn a_document_that_is_inserted_again_has_version_1_and_another_time() {
     let cluster = one_and_one(3_001).await;

@@ -13,7 +13,7 @@ use crate::repeater::Repeater;
 use crate::{Setting, all_documents, assert_no_mistake, insert_documents, number};
 
 const DATABASE: &str = "sweeps";
-/// The size of a group. So many writes at once make a client combine them.
+/// The size of a group. A client combines this number of writes if they overlap.
 const DOCUMENTS: u64 = 12;
 /// The documents at the beginning of a group that are deleted.
 const DELETED: u64 = 4;

@@ -29,7 +29,7 @@ const DATABASE: &str = "races";
 const CLIENTS: u64 = 2;
 /// A client stops after this many races. This limits the cost of a seed.
 const MOST_RACES: usize = 90;
-/// So many races at once make a client combine its reads, its writes and its deletions.
+/// With this number of races at once, a client combines its reads, writes and deletions.
 const BUSY_RACES: usize = 12;
 /// Races that take longer than this have met a fault.
 const SLOW: Duration = Duration::from_millis(100);
