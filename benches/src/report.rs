@@ -92,6 +92,28 @@ impl Report {
         fs::write(path, page).expect("the page is written");
     }
 
+    /// Replaces the text below `## {heading}` in a page that several runs share. The page stays as
+    /// it is if it does not have this heading.
+    pub fn write_section(
+        &self,
+        path: &Path,
+        heading: &str,
+        table: &str,
+        machine: &[(String, String)],
+    ) {
+        let marker = format!("\n## {heading}\n");
+        let old = fs::read_to_string(path).unwrap_or_default();
+        let Some((before, rest)) = old.split_once(&marker) else {
+            println!("{} has no heading '{heading}', and is not written", path.display());
+            return;
+        };
+
+        let after = rest.find("\n## ").map_or("", |end| &rest[end..]);
+        let section = self.page(table, machine);
+        let page = format!("{before}{marker}\n{}\n{after}", section.trim_end());
+        fs::write(path, page).expect("the page is written");
+    }
+
     fn page(&self, head: &str, machine: &[(String, String)]) -> String {
         let mut page = format!("{head}\n");
         for (name, value) in machine {
@@ -136,5 +158,13 @@ impl Report {
 
         page.push('\n');
         page
+    }
+}
+
+/// Writes a number as the manual does: `100,000`.
+pub fn with_commas(number: u64) -> String {
+    match number / 1_000 {
+        0 => number.to_string(),
+        thousands => format!("{},{:03}", with_commas(thousands), number % 1_000),
     }
 }
