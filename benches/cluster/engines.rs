@@ -11,13 +11,13 @@ use futures_util::StreamExt as _;
 use psdb::proto::v1;
 use psdb::proto::v1::document_service_client::DocumentServiceClient;
 use psdb::{Client, Cluster, Database};
-use psdb_benches::{Etcd, Servers, scratch};
+use psdb_benches::{Etcd, Measured, Round, Servers, in_tasks, in_threads, scratch};
 use serde_json::json;
 use tempfile::TempDir;
 use tonic::transport::Channel;
 
 use crate::grpc::{self, ECHO, ETCD_PUT, ETCD_RANGE};
-use crate::load::{Measured, Operation, Round, STORED, document, in_tasks, in_threads, stored_id};
+use crate::load::{Operation, STORED, document, stored_id};
 
 const DATABASE: &str = "people";
 /// The default of `psdb-server`.

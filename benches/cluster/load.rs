@@ -1,8 +1,5 @@
-//! Clients that repeat one operation without a pause, and what is measured of them.
+//! The operations that clients repeat, and their documents.
 
-use std::time::{Duration, Instant};
-
-use psdb_benches::cpu_time;
 use serde_json::{Value, json};
 
 /// How many documents there are for reads and updates.
@@ -34,98 +31,4 @@ pub fn document() -> Value {
 /// The id of a stored document. Numbers that follow each other have ids that are far apart.
 pub fn stored_id(number: u64) -> String {
     format!("stored-{:05}", number * 7_919 % STORED)
-}
-
-/// The result of one round.
-#[derive(Clone, Copy, Debug)]
-pub struct Measured {
-    pub per_second: f64,
-    pub p50: Duration,
-    pub p99: Duration,
-    /// The processor time of one operation in all servers together.
-    pub servers_micros: f64,
-    /// The processor time of one operation in this process.
-    pub clients_micros: f64,
-}
-
-/// A round that has begun.
-pub struct Round {
-    begun: Instant,
-    servers: Duration,
-    clients: Duration,
-}
-
-impl Round {
-    /// `servers` is the processor time that they have used so far.
-    pub fn begin(servers: Duration) -> Round {
-        Round { begun: Instant::now(), servers, clients: cpu_time() }
-    }
-
-    pub fn end(self, servers: Duration, mut latencies: Vec<Duration>) -> Measured {
-        let took = self.begun.elapsed();
-        let clients = cpu_time() - self.clients;
-
-        latencies.sort_unstable();
-        let count = latencies.len();
-        let each = |time: Duration| time.as_secs_f64() * 1e6 / count as f64;
-        Measured {
-            per_second: count as f64 / took.as_secs_f64(),
-            p50: latencies[count / 2],
-            p99: latencies[count * 99 / 100],
-            servers_micros: each(servers - self.servers),
-            clients_micros: each(clients),
-        }
-    }
-}
-
-/// Lets tasks repeat an operation, and returns how long each took. Each call has its own number.
-pub async fn in_tasks<F: Future<Output = ()> + Send>(
-    clients: usize,
-    time: Duration,
-    operation: impl Fn(u64) -> F + Clone + Send + 'static,
-) -> Vec<Duration> {
-    let end = Instant::now() + time;
-    let client = |first: u64| {
-        let operation = operation.clone();
-        tokio::spawn(async move {
-            let mut latencies = Vec::new();
-            for number in (first..).step_by(clients) {
-                let begun = Instant::now();
-                if begun >= end {
-                    break;
-                }
-                operation(number).await;
-                latencies.push(begun.elapsed());
-            }
-            latencies
-        })
-    };
-
-    let mut all = Vec::new();
-    for task in (0..clients as u64).map(client).collect::<Vec<_>>() {
-        all.extend(task.await.expect("no operation fails"));
-    }
-    all
-}
-
-/// Measures an operation that blocks, with a thread for each client.
-pub fn in_threads(clients: usize, time: Duration, operation: impl Fn(u64) + Sync) -> Measured {
-    let round = Round::begin(Duration::ZERO);
-    let end = Instant::now() + time;
-    let timed = |number| {
-        let begun = Instant::now();
-        (begun < end).then(|| {
-            operation(number);
-            begun.elapsed()
-        })
-    };
-
-    let latencies = std::thread::scope(|scope| {
-        let client = |first: u64| {
-            scope.spawn(move || (first..).step_by(clients).map_while(timed).collect::<Vec<_>>())
-        };
-        let threads: Vec<_> = (0..clients as u64).map(client).collect();
-        threads.into_iter().flat_map(|thread| thread.join().expect("no operation fails")).collect()
-    });
-    round.end(Duration::ZERO, latencies)
 }

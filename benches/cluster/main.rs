@@ -17,9 +17,8 @@ use std::path::Path;
 use std::time::Duration;
 
 use engines::{Engine, Kind};
-use load::Measured;
 use load::Operation::{self, Get, Insert, Update};
-use psdb_benches::{Etcd, Report, machine, psdb_server, unless_stopped};
+use psdb_benches::{Etcd, Measured, Report, machine, psdb_server, unless_stopped};
 
 const HEAD: &str = "# Single reads and writes, beside etcd and SQLite
 

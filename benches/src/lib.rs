@@ -2,6 +2,7 @@
 //!
 //! `cargo bench --manifest-path benches/Cargo.toml --bench FOLDER`
 
+mod clients;
 mod cpu;
 mod etcd;
 mod machine;
@@ -15,6 +16,7 @@ mod servers;
 mod stopped;
 mod until;
 
+pub use clients::{Measured, Round, in_tasks, in_threads};
 pub use cpu::cpu_time;
 pub use etcd::Etcd;
 pub use machine::{load, machine};
