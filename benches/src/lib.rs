@@ -6,6 +6,8 @@ mod clients;
 mod cpu;
 mod etcd;
 mod machine;
+#[cfg(feature = "mongodb")]
+mod mongo;
 mod options;
 mod people;
 mod process;
@@ -20,6 +22,8 @@ pub use clients::{Measured, Round, in_tasks, in_threads};
 pub use cpu::cpu_time;
 pub use etcd::Etcd;
 pub use machine::{load, machine};
+#[cfg(feature = "mongodb")]
+pub use mongo::Mongo;
 pub use options::Options;
 pub use people::{People, Person, TEAM_SIZE};
 pub use rate::{Rate, median_rate, rate, rate_of_many, rate_of_rounds};
