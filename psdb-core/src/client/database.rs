@@ -11,14 +11,13 @@ use futures_util::FutureExt as _;
 use serde::Serialize;
 
 use super::document::{Document, FromDocument};
-use super::read::cursor::merge_skipped;
+use super::read::count::Count;
 use super::read::find::Find;
 use super::read::group::GroupBy;
 use super::read::scatter::ShardAnswer;
-use super::read::stale::{Stale, StaleReads};
+use super::read::stale::StaleReads;
 use super::route::idempotency::NamedRequest;
 use super::route::map_cache::Route;
-use super::route::query_handle::QueryHandle;
 use super::route::receipt::Inserted;
 use super::route::router::Router;
 use super::route::shard_write::WriteCall;
@@ -27,23 +26,14 @@ use super::write::one::{Change, WriteOne};
 use super::write::patch::Patch;
 use crate::codec::EncodedDocument;
 use crate::codec::digest::Hasher;
-use crate::env::Instant;
-use crate::protocol::{ShardRequest, ShardResponse, ShardStats, SkippedDocuments};
-use crate::query::{Aggregate, Lambda, PlanTree};
+use crate::env::{Env, Instant};
+use crate::protocol::{ShardRequest, ShardResponse, ShardStats};
+use crate::query::{Aggregate, Brief, BriefAnswer, Lambda, PlanTree};
 use crate::transport::BoxFuture;
 use crate::types::{
     DocumentId, Error, Feature, GroupId, Limits, Outcome, Result, ShardId, validate_database_name,
     validate_document_id,
 };
-
-/// The answer to a count.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Count {
-    /// How many documents match.
-    pub count: u64,
-    /// Documents on which the lambda raised; they do not match.
-    pub skipped: SkippedDocuments,
-}
 
 /// A database. Reads are linearizable, writes durable on a quorum before they are acknowledged.
 ///
@@ -122,6 +112,12 @@ impl<T> Database<T> {
     /// The same database without its type. The code behind it is compiled once, in this crate.
     pub(super) fn untyped(&self) -> Database {
         self.typed()
+    }
+
+    /// As [`Database::untyped`], without a copy.
+    pub(super) fn into_untyped(self) -> Database {
+        let Database { router, timeout, named, name, is_own, .. } = self;
+        Database { router, timeout, named, name, is_own, _type: PhantomData }
     }
 
     /// Refuses a name that no database of a user can have.
@@ -325,6 +321,7 @@ impl<T: FromDocument> Database<T> {
     pub async fn get(&self, id: &DocumentId) -> Result<Option<T>> {
         validate_document_id(id.as_str())?;
         self.check_name()?;
+        Env::cooperate().await;
         let found = match self.router.get_at_once(&self.name, id) {
             Some(found) => found,
             None => self.untyped().get_from_leader(id).await?,
@@ -400,7 +397,7 @@ impl<T: FromDocument> Database<T> {
     where
         T: Send + 'static,
     {
-        self.find(filter).limit(1).await?.next().await.transpose()
+        self.find(filter).limit(1).run().await?.next().await.transpose()
     }
 
     /// Counts the documents a lambda matches.
@@ -409,7 +406,7 @@ impl<T: FromDocument> Database<T> {
     ///
     /// [`Error::InvalidQuery`], [`Error::DatabaseNotFound`], [`Error::Unavailable`].
     pub async fn count(&self, filter: impl Into<Lambda>) -> Result<Count> {
-        Ok(self.untyped().count_matching(Some(filter.into().to_text()?), None).await?.value)
+        Ok(self.untyped().count_matching(Some(filter.into()), None).await?.value)
     }
 
     /// Returns the plan of a query with this lambda. For a query with a sort or a limit use
@@ -564,40 +561,14 @@ impl Database {
         })
     }
 
-    /// Counts on all shards at once. The age is that of the oldest answer.
-    #[inline(never)]
-    pub(super) fn count_matching(
+    /// Runs a query without messages, if the database is embedded and the query needs little time.
+    pub(super) fn query_at_once(
         &self,
-        filter: Option<String>,
-        max_age: Option<Duration>,
-    ) -> BoxFuture<'_, Result<Stale<Count>>> {
-        Box::pin(async move {
-            // Compiled here for the error only; the shards compile the text themselves.
-            filter.as_deref().map(|text| self.router.programs().compile(text)).transpose()?;
-
-            let handle = QueryHandle::new(self.router.clone(), self.timeout);
-            let asked = self.ask_all(max_age, Some(&handle), |info| ShardRequest::Count {
-                database: info.id,
-                handle: handle.number(),
-                filter: filter.clone(),
-                deny_full_scan: info.deny_full_scan,
-            });
-
-            let mut sum = 0;
-            let mut parts = Vec::new();
-            let mut age = Duration::ZERO;
-            for ShardAnswer { shard, response, age: old, .. } in asked.await? {
-                handle.ended(shard);
-                let ShardResponse::Count { count, skipped } = response else {
-                    return Err(Error::unexpected_response(&format!("shard {shard}")));
-                };
-                sum += count;
-                age = age.max(old);
-                parts.push(skipped);
-            }
-            let skipped = merge_skipped(parts.into_iter());
-            Ok(Stale { value: Count { count: sum, skipped }, age })
-        })
+        query: Brief<'_>,
+        take: &mut dyn FnMut(ShardId, BriefAnswer),
+    ) -> Option<()> {
+        self.check_name().ok()?;
+        self.router.query_at_once(&self.name, query, take)
     }
 
     #[inline(never)]

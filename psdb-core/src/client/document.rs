@@ -133,6 +133,8 @@ pub struct Stored<T> {
 }
 
 impl<T: DeserializeOwned> FromDocument for Stored<T> {
+    const KEEPS_BYTES: bool = false;
+
     fn from_document(encoded: EncodedDocument) -> Result<Self> {
         let Metadata { id, version, created_at, updated_at } = encoded.metadata()?;
         Ok(Stored { id, version, created_at, updated_at, value: encoded.deserialize()? })
@@ -157,6 +159,11 @@ impl<T: Serialize> Serialize for Stored<T> {
 
 /// A type that a [`super::Database`] can return documents as: [`Document`], or any serde type.
 pub trait FromDocument: Sized {
+    /// Whether the value may keep the encoded document. If not, it is read straight from the page
+    /// of an embedded database.
+    #[cfg_attr(not(psdb_internals), doc(hidden))]
+    const KEEPS_BYTES: bool = true;
+
     /// Converts a stored document.
     ///
     /// # Errors
@@ -173,6 +180,8 @@ impl FromDocument for Document {
 }
 
 impl<T: DeserializeOwned> FromDocument for T {
+    const KEEPS_BYTES: bool = false;
+
     fn from_document(encoded: EncodedDocument) -> Result<Self> {
         encoded.deserialize()
     }

@@ -29,8 +29,8 @@ use super::write::many::{ShardJob, while_busy};
 use crate::codec::EncodedDocument;
 use crate::env::Instant;
 use crate::protocol::{
-    Among, ChangeOutcome, ChangedDocument, Commit, DocumentChange, Edit, Fields, Returned,
-    Selection, ShardRequest, ShardResponse, SkippedDocuments, WriteOp, WriteReceipt,
+    Among, ChangeOutcome, ChangedDocument, Commit, DocumentChange, Edit, Fields, ManyStep,
+    Returned, Selection, ShardRequest, ShardResponse, SkippedDocuments, WriteOp, WriteReceipt,
 };
 use crate::query::{Meter, Program, check_names, computed_fields};
 use crate::sorted::SortedMap;
@@ -206,6 +206,9 @@ pub(super) fn claim<'a>(claim: &'a Claim<'_>) -> BoxFuture<'a, Result<Option<Byt
     Box::pin(async move {
         let (router, info, call) = (claim.database.router(), &claim.route.info, claim.call);
 
+        let filled =
+            claim.change.with_constants(claim.bindings).map_err(|error| call.unsent(error))?;
+
         // An earlier attempt may have changed a document on any shard.
         let mut used = SortedMap::new();
         let is_retry = call.named.is_some_and(NamedRequest::is_retry);
@@ -231,9 +234,7 @@ pub(super) fn claim<'a>(claim: &'a Claim<'_>) -> BoxFuture<'a, Result<Option<Byt
         // If other callers took the last match of a shard, another shard may have more.
         while let Some(shard) = claim.first_shard().await? {
             let used = used.get(&shard).copied().unwrap_or_default();
-            if let Some(changed) =
-                change(router, (shard, info.id), &claim.change, call, used).await?
-            {
+            if let Some(changed) = change(router, (shard, info.id), &filled, call, used).await? {
                 return changed
                     .document
                     .map(Some)
@@ -260,6 +261,10 @@ async fn claimed_before(claim: &Claim<'_>, id: &DocumentId, version: u64) -> Res
 #[inline(never)]
 pub(super) fn change_many(job: &mut ShardJob) -> BoxFuture<'_, Result<()>> {
     Box::pin(async move {
+        let ManyStep { filter, edit, bindings, .. } = &mut job.step;
+        let filled = std::mem::take(bindings).put_into([Some(filter), None, edit.lambda_mut()]);
+        filled.map_err(|error| job.call.unsent(error))?;
+
         let database = job.database.clone();
         OldJob { job, router: database.router(), number: 0 }.run().await
     })

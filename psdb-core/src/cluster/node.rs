@@ -19,6 +19,7 @@ use tokio::sync::watch;
 use crate::env::{DiskStats, Env, SimDisk, Task};
 use crate::master::{Master, MasterOptions};
 use crate::protocol::WorkerTraits;
+use crate::query::{Brief, BriefAnswer};
 use crate::raft::{LogHome, RaftConfig};
 use crate::storage::{Directory, PageCache, WalOptions};
 use crate::transport::in_process::{CLOSED, Network};
@@ -145,6 +146,15 @@ impl Handler for NodeHandler {
 
     fn get_at_once(&self, shard: ShardId, database: DatabaseId, id: &DocumentId) -> Option<Found> {
         self.worker.as_ref()?.get_at_once(shard, database, id)
+    }
+
+    fn query_at_once(
+        &self,
+        shard: ShardId,
+        database: DatabaseId,
+        query: &Brief<'_>,
+    ) -> Option<BriefAnswer> {
+        self.worker.as_ref()?.query_at_once(shard, database, query)
     }
 }
 

@@ -36,6 +36,10 @@ impl Clock {
         Clock { source: Source::Simulated { started: Instant::now() } }
     }
 
+    pub(super) fn is_simulated(&self) -> bool {
+        matches!(self.source, Source::Simulated { .. })
+    }
+
     /// The present time. If the system's clock is set before 1970, it is the beginning of 1970.
     pub fn now(&self) -> Timestamp {
         match self.source {

@@ -156,6 +156,12 @@ pub trait File: Debug + Send + Sync {
     /// The error of the operating system.
     fn read_at(&self, buffer: &mut [u8], offset: u64) -> io::Result<usize>;
 
+    /// Fills `buffer` from `offset` on, if the operating system has these bytes in memory. Returns
+    /// whether it did. It never waits for the disk.
+    fn read_cached_at(&self, _buffer: &mut [u8], _offset: u64) -> bool {
+        false
+    }
+
     /// Writes all of `data` at `offset`. The file grows if necessary, and a gap is read as zeros.
     ///
     /// # Errors

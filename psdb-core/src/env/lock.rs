@@ -155,6 +155,8 @@ order_of_locks! {
 
     // Queries.
     Programs: "Lambdas that were compiled.",
+    Variants: "The programs of one lambda.",
+    IndexedLambdas: "The compiled lambdas of the indexes that a query may use.",
     AccessPaths: "How the documents of a lambda are found.",
     IndexOrders: "Which indexes have the order that a lambda sorts by.",
 

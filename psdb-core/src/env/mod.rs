@@ -10,6 +10,7 @@
 //!     -- disk         trait Disk: RealDisk or SimDisk; one for each node, see Env::with_disk
 //!     -- system       the calls that differ between Linux, macOS and Windows
 //!     -- task         tasks, and blocking work on other threads; `stop` ends tasks cleanly
+//!     -- cores        spare threads for the parts of a scan
 //!     -- wall_clock   whether this node's clock is right; one for each node, like the disk
 //!     -- virtual_time a runtime whose clock jumps to the next event
 //!     -- wake_order   the order of its tasks
@@ -49,6 +50,7 @@ pub mod task;
 #[cfg_attr(not(psdb_internals), doc(hidden))]
 pub mod virtual_time;
 
+mod cores;
 mod instant;
 pub(crate) mod request;
 mod stop;
@@ -68,6 +70,7 @@ use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 
+pub(crate) use cores::Cores;
 pub use instant::Elapsed;
 pub use sim_disk::{Fault, SimDisk};
 pub use task::{Task, TaskError};
@@ -346,6 +349,17 @@ impl Env {
     #[cfg_attr(not(psdb_internals), doc(hidden))]
     pub fn blocks_inline(&self) -> bool {
         self.shared.blocks_inline
+    }
+
+    /// The cores that blocking work may use: one in a simulation.
+    pub(crate) fn cores(&self) -> Cores {
+        if self.shared.clock.is_simulated() { Cores::ONE } else { Cores::of_process() }
+    }
+
+    /// Lets other tasks run now and then. A request that is answered without waiting calls this, so
+    /// that a loop of such requests does not keep its thread.
+    pub(crate) fn cooperate() -> impl Future<Output = ()> {
+        tokio::task::coop::consume_budget()
     }
 
     /// Starts a task. It is aborted when the returned [`Task`] is dropped, unless it is detached.

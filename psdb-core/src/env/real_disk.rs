@@ -155,6 +155,10 @@ impl File for RealFile {
         retry::read_fully(buffer, offset, |part, at| system::read_at(&self.file, part, at))
     }
 
+    fn read_cached_at(&self, buffer: &mut [u8], offset: u64) -> bool {
+        system::read_cached_at(&self.file, buffer, offset)
+    }
+
     fn write_at(&self, data: &[u8], offset: u64) -> io::Result<()> {
         before_io();
         self.counters.count_write(data.len());

@@ -459,9 +459,9 @@ impl ShardRequest {
             | ShardRequest::Explain { database, .. }
             | ShardRequest::Stats { database }
             | ShardRequest::Indexes { database } => ShardNeed::Database(Role::Read, *database),
-            ShardRequest::Stale { request, .. } | ShardRequest::Owned { request, .. } => {
-                request.need()
-            }
+            ShardRequest::Stale { request, .. }
+            | ShardRequest::Owned { request, .. }
+            | ShardRequest::Bound { request, .. } => request.need(),
             ShardRequest::NextPage { handle, .. } | ShardRequest::CloseCursor { handle } => {
                 ShardNeed::Query(*handle)
             }

@@ -10,7 +10,8 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 use super::Order;
-use crate::types::{DocumentId, LogIndex, Term};
+use crate::query::{Bindings, ByPurpose};
+use crate::types::{DocumentId, LogIndex, Result, Term};
 
 /// A change of one document.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -25,6 +26,36 @@ pub struct DocumentChange {
     pub upsert: bool,
     /// Which document to return.
     pub returned: Returned,
+}
+
+impl DocumentChange {
+    /// The texts of its lambdas.
+    pub(crate) fn lambdas(&self) -> ByPurpose<Option<&str>> {
+        let patch = self.edit.lambda().map(String::as_str);
+        match &self.target {
+            Target::Id(_) => [None, None, patch],
+            Target::First { filter, order, .. } => {
+                [filter.as_deref(), order.as_ref().map(|order| order.key.as_str()), patch]
+            }
+        }
+    }
+
+    /// The same change with the values of its parameters as constants in the texts.
+    ///
+    /// # Errors
+    ///
+    /// [`crate::Error::InvalidQuery`] if they are too large for that.
+    pub(crate) fn with_constants(&self, bindings: &Bindings) -> Result<DocumentChange> {
+        let mut change = self.clone();
+        let patch = change.edit.lambda_mut();
+        bindings.put_into(match &mut change.target {
+            Target::Id(_) => [None, None, patch],
+            Target::First { filter, order, .. } => {
+                [filter.as_mut(), order.as_mut().map(|order| &mut order.key), patch]
+            }
+        })?;
+        Ok(change)
+    }
 }
 
 /// The document that a change is for.

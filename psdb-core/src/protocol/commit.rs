@@ -18,6 +18,7 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 use super::{DocumentChange, Edit, Returned, SkippedDocuments, WriteOp, WriteReceipt, Written};
+use crate::query::Bindings;
 use crate::types::{DatabaseId, DocumentId, Error, LogIndex, RequestId, ShardId, Term, Timestamp};
 
 /// The largest returned document that is kept for a retry, in its stored form.
@@ -125,6 +126,8 @@ pub enum Work {
         change: DocumentChange,
         /// Further conditions of the caller.
         conditions: Vec<Expected>,
+        /// The values of the parameters of its lambdas.
+        bindings: Box<Bindings>,
     },
     /// The next step of a change of all documents that match.
     Many(Box<ManyStep>),
@@ -143,6 +146,8 @@ pub struct ManyStep {
     pub filter: String,
     /// What to do with each document.
     pub edit: Edit,
+    /// The values of the parameters of both lambdas.
+    pub bindings: Bindings,
     /// Whether to refuse a filter that has to read every document.
     pub deny_full_scan: bool,
     /// The most documents to change in this step.

@@ -1,7 +1,7 @@
 //! The requests that clients and masters send to a shard, and the answers.
 //!
 //! Documents are sent in binary form ([`crate::codec::EncodedDocument`]), and queries as the text
-//! of Python lambdas.
+//! of Python lambdas, with the values of their parameters ([`ShardRequest::Bound`]).
 //!
 //! The results of a query come in pages. The answer to [`ShardRequest::Query`] has the first page.
 //! [`ShardRequest::NextPage`] returns the others. Meanwhile the worker keeps a cursor with a
@@ -27,7 +27,9 @@ use super::{
     ChangeOutcome, Commit, CommitRequest, Committed, DocumentChange, IndexDefinition, RequestOwner,
     Work,
 };
-use crate::query::{Aggregate, Groups, PlanTree};
+use crate::query::{
+    Aggregate, Asked, Bindings, Brief, ByPurpose, Groups, PlanTree, Program, Skipped,
+};
 use crate::types::{
     Address, DatabaseId, DocumentId, Epoch, Error, IndexName, LogIndex, NodeId, RequestId, Term,
     Value,
@@ -244,6 +246,15 @@ pub enum ShardRequest {
     /// Writes documents. From level 4 on it takes the place of [`ShardRequest::Write`],
     /// [`ShardRequest::Select`] and [`ShardRequest::Change`].
     Commit(CommitRequest),
+    /// A query whose lambdas have parameters. Workers before release 0.1.2 refuse this request.
+    Bound {
+        /// The values of the parameters.
+        bindings: Box<Bindings>,
+        /// [`ShardRequest::Query`], [`ShardRequest::Count`], [`ShardRequest::Group`] or
+        /// [`ShardRequest::Explain`].
+        #[serde(deserialize_with = "crate::types::nested")]
+        request: Box<ShardRequest>,
+    },
 }
 
 impl ShardRequest {
@@ -258,8 +269,45 @@ impl ShardRequest {
             ShardRequest::Commit(CommitRequest { database, work: Work::Many(step), .. }) => {
                 Some((*database, step.handle))
             }
+            ShardRequest::Bound { request, .. } => request.query(),
             _ => None,
         }
+    }
+
+    /// The same query with values for its parameters.
+    pub(crate) fn bound(self, bindings: &Bindings) -> ShardRequest {
+        if bindings.is_empty() {
+            return self;
+        }
+        ShardRequest::Bound { bindings: Box::new(bindings.clone()), request: Box::new(self) }
+    }
+
+    /// The values of the parameters, and the request without them.
+    pub(crate) fn split_bindings(self) -> (Bindings, ShardRequest) {
+        match self {
+            ShardRequest::Bound { bindings, request } => (*bindings, *request),
+            request => (Bindings::default(), request),
+        }
+    }
+
+    /// The same query with the values of its parameters as constants in the texts.
+    ///
+    /// # Errors
+    ///
+    /// [`Error::InvalidQuery`] if they are too large for that.
+    pub(crate) fn with_constants(self) -> Result<ShardRequest, Error> {
+        let (bindings, mut request) = self.split_bindings();
+        bindings.put_into(match &mut request {
+            ShardRequest::Query { query, .. } | ShardRequest::Explain { query, .. } => {
+                query.lambdas_mut()
+            }
+            ShardRequest::Count { filter, .. } => [filter.as_mut(), None, None],
+            ShardRequest::Group { grouping: GroupQuery { filter, key, aggregate, .. }, .. } => {
+                [filter.as_mut(), Some(key), aggregate.lambda_mut()]
+            }
+            _ => [None, None, None],
+        })?;
+        Ok(request)
     }
 
     /// About how many bytes the documents in this request take.
@@ -272,6 +320,7 @@ impl ShardRequest {
                 commits.iter().map(Commit::size_bytes).sum()
             }
             ShardRequest::Owned { request, .. } => request.size_bytes(),
+            ShardRequest::Bound { bindings, .. } => bindings.size_bytes(),
             _ => 0,
         }
     }
@@ -431,6 +480,33 @@ pub struct Query {
     pub after: Option<After>,
 }
 
+impl Query {
+    /// The texts of its lambdas.
+    pub(crate) fn lambdas(&self) -> ByPurpose<Option<&str>> {
+        let key = self.order.as_ref().map(|order| order.key.as_str());
+        [self.filter.as_deref(), key, self.select.as_deref()]
+    }
+
+    pub(crate) fn lambdas_mut(&mut self) -> ByPurpose<Option<&mut String>> {
+        let key = self.order.as_mut().map(|order| &mut order.key);
+        [self.filter.as_mut(), key, self.select.as_mut()]
+    }
+
+    /// This query with its compiled lambdas.
+    pub(crate) fn asked<'q>(&self, programs: &'q ByPurpose<Option<Program>>) -> Asked<'q> {
+        let [filter, key, select] = programs.each_ref().map(Option::as_ref);
+        let order = key.zip(self.order.as_ref().map(|order| order.descending));
+        Asked { filter, order, limit: self.limit, select, strict: self.strict }
+    }
+
+    /// As [`Query::asked`], to be run within a small budget.
+    pub(crate) fn brief<'q>(&'q self, programs: &'q ByPurpose<Option<Program>>) -> Brief<'q> {
+        let after = self.after.as_ref().map(|after| (&after.key, &after.id));
+        let deny_full_scan = self.deny_full_scan;
+        Brief { asked: self.asked(programs), after, deny_full_scan, is_count: false }
+    }
+}
+
 /// The position of a result in the order of a query.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct After {
@@ -474,6 +550,10 @@ pub struct SkippedDocuments {
 }
 
 impl SkippedDocuments {
+    pub(crate) fn of(skipped: Skipped) -> SkippedDocuments {
+        SkippedDocuments { count: skipped.count, first: skipped.first }
+    }
+
     /// Counts these documents too.
     pub(crate) fn add(&mut self, more: SkippedDocuments) {
         self.count += more.count;

@@ -13,7 +13,6 @@
 use std::fmt;
 use std::ops::{Add, Div, Mul, Neg, Not, Rem, Sub};
 
-use num_bigint::BigInt;
 use serde::{Serialize, Serializer};
 
 use super::syntax::ast::{Argument, Binary, Comparator, Conditional, Kind, Literal, Node, Unary};
@@ -92,18 +91,6 @@ impl Expr {
     pub fn parse(text: &str) -> Result<Expr> {
         let (parameter, node) = parser::parse(text)?;
         Ok(Expr { parameter, node })
-    }
-
-    pub(super) fn from_parts(parameter: String, node: Node) -> Expr {
-        Expr { parameter, node }
-    }
-
-    pub(super) fn into_parts(self) -> (String, Node) {
-        (self.parameter, self.node)
-    }
-
-    pub(super) fn into_node(self) -> Node {
-        self.node
     }
 
     /// Compiles this expression.
@@ -302,26 +289,7 @@ operators!(Add add Add, Sub sub Subtract, Mul mul Multiply, Div div Divide, Rem 
 
 impl From<Value> for Expr {
     fn from(value: Value) -> Expr {
-        let constant = |literal| built(Kind::Constant(literal));
-        match value {
-            Value::Null => constant(Literal::None),
-            Value::Bool(value) => constant(Literal::Bool(value)),
-            // In Python a minus is an operator, also before a number.
-            Value::Int(value) if value < 0 => -constant(Literal::Int(-BigInt::from(value))),
-            Value::Int(value) => constant(Literal::Int(BigInt::from(value))),
-            Value::Float(value) if value.is_nan() => function("float", ["nan"]),
-            Value::Float(value) if value.is_sign_negative() => -constant(Literal::Float(-value)),
-            Value::Float(value) => constant(Literal::Float(value)),
-            Value::String(text) => constant(Literal::Str(text)),
-            Value::Array(values) => {
-                built(Kind::List(values.into_iter().map(|value| Expr::from(value).node).collect()))
-            }
-            Value::Object(fields) => {
-                let entry =
-                    |(name, value): (String, Value)| (Some(string(&name)), Expr::from(value).node);
-                built(Kind::Dict(fields.into_iter().map(entry).collect()))
-            }
-        }
+        Expr { parameter: DOCUMENT.to_owned(), node: Node::of_value(&value) }
     }
 }
 

@@ -1,23 +1,27 @@
 //! Lambdas with parameters: an application passes its users' input as values and never writes it
 //! into the text of a lambda.
 //!
+//! A request has the text of each lambda and the values of its parameters apart (`bindings`), so
+//! the text is parsed and compiled once for all values (`program_cache`). A lambda can also be
+//! printed with its values as constants, for a node of an earlier release:
+//!
 //! ```text
 //! lambda d: d['name'] == name      name = "O'Brien"
 //! lambda d: d['name'] == "O'Brien"
 //! ```
-//! The client puts the values into the lambda as constants, and sends the text. So each node runs
-//! it like any other lambda, also a node of an earlier release, and indexes are used as usual.
 //!
 //! Invariant: a value can only be compared, computed with and returned. It cannot change what the
 //! lambda does.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::fmt;
 
 use serde::{Serialize, Serializer};
 
-use super::expr::Expr;
-use super::syntax::bind::bind;
+use super::Programs;
+use super::bindings::used_by;
+use super::syntax::bind::{Room, bind};
+use super::syntax::{parser, printer};
 use crate::types::{Error, Result, Value};
 
 /// The name of the newtype as which lambdas serialize. No Rust type can have this name, and JSON
@@ -49,8 +53,8 @@ pub(crate) const LAMBDA_MARK: &str = "$psdb::Lambda";
 #[derive(Clone, Debug)]
 #[must_use = "a lambda does nothing until it is part of a request"]
 pub struct Lambda {
-    text: String,
-    parameters: Parameters,
+    pub(super) text: String,
+    pub(super) parameters: Parameters,
 }
 
 /// A lambda without parameters. [`Lambda::bind`] adds them.
@@ -74,6 +78,11 @@ impl Lambda {
         self
     }
 
+    /// A lambda with parameters that are in the order of their names.
+    pub(super) fn with_values(text: &str, values: Vec<Named>) -> Lambda {
+        Lambda { text: text.to_owned(), parameters: Parameters { values, mistake: None } }
+    }
+
     /// The text of the lambda, with its values as constants.
     ///
     /// # Errors
@@ -81,8 +90,12 @@ impl Lambda {
     /// [`Error::InvalidQuery`] if the lambda does not parse, or if its values have more than 1 MiB.
     /// [`Error::InvalidRequest`] if a value is not JSON, or if the lambda does not use a parameter.
     pub fn to_text(&self) -> Result<String> {
-        let mut text = self.text.clone();
-        self.parameters.put_into([&mut text])?;
+        let values = self.parameters.values()?;
+        if values.is_empty() {
+            return Ok(self.text.clone());
+        }
+        let (text, used) = print_with(&self.text, values)?;
+        self.parameters.check_used(|name| used.contains(name))?;
         Ok(text)
     }
 }
@@ -95,18 +108,22 @@ impl Serialize for Lambda {
     }
 }
 
+/// A parameter: its name and its value.
+pub(crate) type Named = (String, Value);
+
 /// Values for names in lambdas.
 #[derive(Clone, Default)]
 pub struct Parameters {
-    values: BTreeMap<String, Value>,
+    /// In the order of their names.
+    values: Vec<Named>,
     /// The first value that could not be used.
-    mistake: Option<Error>,
+    mistake: Option<Box<Error>>,
 }
 
 impl fmt::Debug for Parameters {
     /// Shows the names only. The values may be secrets of a user.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_set().entries(self.values.keys()).finish()
+        f.debug_set().entries(self.values.iter().map(|(name, _)| name)).finish()
     }
 }
 
@@ -117,13 +134,12 @@ impl Parameters {
     }
 
     fn set_converted(&mut self, name: &str, value: Result<Value>) {
-        match value {
-            Ok(value) => {
-                self.values.insert(name.to_owned(), value);
-            }
-            Err(error) => {
+        match (value, self.values.binary_search_by(|(known, _)| known.as_str().cmp(name))) {
+            (Ok(value), Ok(at)) => self.values[at].1 = value,
+            (Ok(value), Err(at)) => self.values.insert(at, (name.to_owned(), value)),
+            (Err(error), _) => {
                 let reason = format!("parameter '{name}': {error}");
-                self.mistake.get_or_insert(Error::InvalidRequest { reason });
+                self.mistake.get_or_insert(Box::new(Error::InvalidRequest { reason }));
             }
         }
     }
@@ -137,52 +153,70 @@ impl Parameters {
     /// A value counts each time that the lambda names it. [`Error::InvalidRequest`] if a value is
     /// not JSON.
     pub fn fill(&self, lambda: &str) -> Result<String> {
-        self.fill_noting(lambda, &mut BTreeSet::new())
+        Parameters::fill_with(lambda, self.values()?)
     }
 
-    fn fill_noting(&self, lambda: &str, used: &mut BTreeSet<String>) -> Result<String> {
-        if let Some(mistake) = &self.mistake {
-            return Err(mistake.clone());
-        }
-        if self.values.is_empty() {
-            return Ok(lambda.to_owned());
-        }
-        let (parameter, body) = Expr::parse(lambda)?.into_parts();
-        let body = bind(&parameter, body, &self.values, used)?;
-        Ok(Expr::from_parts(parameter, body).to_string())
+    /// As [`Parameters::fill`], with these values.
+    pub(super) fn fill_with(lambda: &str, values: &[Named]) -> Result<String> {
+        if values.is_empty() { Ok(lambda.to_owned()) } else { Ok(print_with(lambda, values)?.0) }
     }
 
-    /// Puts the values into all lambdas of a request.
+    /// Returns a lambda with those of these values that it uses.
     ///
     /// # Errors
     ///
-    /// The same as [`Parameters::fill`], and [`Error::InvalidRequest`] if no lambda uses one of
-    /// them: its name is probably misspelt.
-    pub(crate) fn put_into<'t>(
-        &self,
-        lambdas: impl IntoIterator<Item = &'t mut String>,
-    ) -> Result<()> {
-        let mut used = BTreeSet::new();
-        for lambda in lambdas {
-            *lambda = self.fill_noting(lambda, &mut used)?;
-        }
-        match self.values.keys().find(|name| !used.contains(*name)) {
-            None => Ok(()),
-            Some(name) => Err(Error::InvalidRequest {
-                reason: format!("no lambda uses the parameter '{name}'; is its name right?"),
-            }),
-        }
+    /// [`Error::InvalidQuery`] if the lambda is not valid, and [`Error::InvalidRequest`] if a value
+    /// is not JSON.
+    #[cfg_attr(not(psdb_internals), doc(hidden))]
+    pub fn bind_to(&self, text: &str) -> Result<Lambda> {
+        let program = Programs::default().bind(text, &[], self.values()?)?;
+        Ok(Lambda::with_values(text, used_by(Some(&program))))
     }
 
-    /// Takes the text of a lambda, with the values that belong to it alone. If that is not
-    /// possible, the request fails later.
-    #[allow(clippy::needless_pass_by_value, reason = "the values move into the text")]
-    pub(crate) fn take(&mut self, lambda: Lambda) -> String {
-        lambda.to_text().unwrap_or_else(|error| {
-            self.mistake.get_or_insert(error);
-            String::new()
-        })
+    pub(super) fn values(&self) -> Result<&[Named]> {
+        self.mistake.as_ref().map_or(Ok(&self.values), |mistake| Err((**mistake).clone()))
     }
+
+    /// Returns an error for the first parameter that is not used: its name is probably misspelt.
+    pub(super) fn check_used(&self, is_used: impl Fn(&str) -> bool) -> Result<()> {
+        let unused = self.values.iter().find(|(name, _)| !is_used(name));
+        unused.map_or(Ok(()), |(name, _)| Err(Parameters::unused(name)))
+    }
+
+    pub(super) fn has(&self, name: &str) -> bool {
+        value_in(&self.values, name).is_some()
+    }
+
+    /// The names of these parameters that a lambda uses; `None` if it does not parse.
+    pub(super) fn names_in(&self, lambda: &str) -> Option<BTreeSet<String>> {
+        let (parameter, body) = parser::parse(lambda).ok()?;
+        let any = |name: &str| self.has(name).then_some(&Value::Null);
+        bind(&parameter, body, &any, Room::Values).ok().map(|(_, used)| used)
+    }
+
+    /// The error for a parameter that no lambda uses.
+    pub(super) fn unused(name: &str) -> Error {
+        let reason = format!("no lambda uses the parameter '{name}'; is its name right?");
+        Error::InvalidRequest { reason }
+    }
+}
+
+/// The value of a name among parameters that are in the order of their names.
+pub(super) fn value_in<'v>(values: &'v [Named], name: &str) -> Option<&'v Value> {
+    values.binary_search_by(|(known, _)| known.as_str().cmp(name)).ok().map(|at| &values[at].1)
+}
+
+/// The same parameters in the order of their names.
+pub(super) fn in_order(mut values: Vec<Named>) -> Vec<Named> {
+    values.sort_unstable_by(|(a, _), (b, _)| a.cmp(b));
+    values
+}
+
+/// The text of a lambda with values as constants, and the names that it uses.
+fn print_with(lambda: &str, values: &[Named]) -> Result<(String, BTreeSet<String>)> {
+    let (parameter, body) = parser::parse(lambda)?;
+    let (body, used) = bind(&parameter, body, &|name| value_in(values, name), Room::Text)?;
+    Ok((printer::print_lambda(&parameter, &body), used))
 }
 
 #[cfg(test)]

@@ -15,6 +15,11 @@ pub(crate) const LIST_TEXT_BYTES: usize = 1 << 20;
 /// How many characters of such a lambda may be anything else. Compiling cannot be cancelled, and
 /// computes the operators between constants.
 pub(crate) const LIST_CODE_CHARS: u32 = 8 << 10;
+/// The most bytes of the parameters of one lambda. Each value counts [`VALUE_BYTES`] besides its
+/// text.
+pub(crate) const PARAMETER_BYTES: usize = 4 << 20;
+/// What each value of a parameter counts besides its text, also each element of a list or a dict.
+pub(crate) const VALUE_BYTES: usize = 8;
 /// The most bytes of texts that compiling one lambda computes from constants, as in `'a' * 9`. The
 /// lambda of an index is too short to reach it.
 pub(crate) const FOLDED_BYTES: usize = 1 << 20;

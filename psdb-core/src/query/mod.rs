@@ -7,6 +7,8 @@
 //!                          printer            planner -> plan -> executor over a source
 //!                          expr (built by hand)
 //! ```
+//! `program_cache` and `template` do these steps once for all values of a lambda's parameters.
+//!
 //! A lambda returns exactly what CPython 3.11 returns, or the query is refused with a column and a
 //! hint. It never matches a wrong document silently. `docs/query-language.md` lists the intended
 //! differences.
@@ -18,6 +20,7 @@
 //!
 //! **See also:** `client`, which merges the results of several shards.
 
+mod bindings;
 mod eval;
 mod execute;
 mod explain;
@@ -31,11 +34,13 @@ mod program;
 mod program_cache;
 mod source;
 mod syntax;
+mod template;
 #[cfg(test)]
 mod tests;
 #[cfg_attr(not(psdb_internals), doc(hidden))]
 pub mod words;
 
+pub(crate) use bindings::{Arguments, BoundPrograms, ByPurpose, Purpose};
 pub use execute::aggregate::Aggregate;
 pub(crate) use execute::aggregate::size as value_size;
 pub(crate) use execute::executor::id_of;
@@ -47,11 +52,15 @@ pub(crate) use patch::{check_names, computed_fields};
 #[cfg_attr(not(psdb_internals), doc(hidden))]
 pub use crate::types::PyError;
 #[cfg_attr(not(psdb_internals), doc(hidden))]
+pub use bindings::Bindings;
+#[cfg_attr(not(psdb_internals), doc(hidden))]
 pub use eval::exception::EvalError;
 #[cfg_attr(not(psdb_internals), doc(hidden))]
 pub use eval::meter::Meter;
 #[cfg_attr(not(psdb_internals), doc(hidden))]
 pub use execute::aggregate::{Grouping, Groups, GroupsInOrder, Sum, group};
+#[cfg_attr(not(psdb_internals), doc(hidden))]
+pub use execute::brief::{Brief, BriefAnswer};
 #[cfg_attr(not(psdb_internals), doc(hidden))]
 pub use execute::executor::{Counted, Execution, Found, Results, Skipped, count, count_within};
 #[cfg_attr(not(psdb_internals), doc(hidden))]
@@ -66,4 +75,7 @@ pub use program::Program;
 #[cfg_attr(not(psdb_internals), doc(hidden))]
 pub use program_cache::Programs;
 #[cfg_attr(not(psdb_internals), doc(hidden))]
-pub use source::{Direction, Documents, Entry, Estimate, Ids, LookAtEntry, Source, SourceIndex};
+pub use source::{
+    Direction, Documents, Entry, Estimate, Ids, LookAtDocuments, LookAtEntry, Part, Source,
+    SourceIndex,
+};

@@ -1,9 +1,15 @@
-//! A compiled lambda, ready to run on encoded documents.
+//! A compiled lambda with the values of its parameters, ready to run on encoded documents.
 //!
-//! **See also:** `parser` and `compiler`, which create it, and `eval`, which runs it.
+//! ```text
+//! Program ─┬─ the values, and the ranges of indexes for them
+//!          └─ Compiled: code, shortcut and shape, shared by the programs of one template
+//! ```
+//!
+//! **See also:** `parser`, `compiler` and `template`, which create it, and `eval`, which runs it.
 
 use std::borrow::Cow;
-use std::sync::{Arc, OnceLock};
+use std::fmt;
+use std::sync::{Arc, OnceLock, Weak};
 
 use super::eval::code::{Code, FieldName};
 use super::eval::exception::EvalError;
@@ -13,11 +19,13 @@ use super::eval::shortcut::{self, Shortcut};
 use super::eval::times::{Noting, Times};
 use super::eval::{self, compiler};
 use super::plan::access_paths::AccessPaths;
-use super::plan::condition::{self, KnownCondition};
+use super::plan::condition::{self, KnownCondition, Shape};
 use super::plan::field::{Field, Indexed};
 use super::plan::index_order::IndexOrder;
 use super::source::SourceIndex;
+use super::syntax::slots::Slots;
 use super::syntax::{ast, parser, printer};
+use super::template::Tree;
 use crate::codec::{EncodedDocument, ObjectRef, touch_fields};
 use crate::env::lock::{Mutex, rank};
 use crate::types::{Result, Value};
@@ -37,24 +45,18 @@ use crate::types::{Result, Value};
 /// assert_eq!(program.matches(&ada), Ok(true));
 /// # Ok::<(), psdb_core::Error>(())
 /// ```
-#[derive(Clone, Debug)]
-pub struct Program {
-    compiled: Arc<CompiledLambda>,
-    text: Arc<str>,
-}
+#[derive(Clone)]
+pub struct Program(Arc<Instance>);
 
-#[derive(Debug)]
-struct CompiledLambda {
-    code: Code,
-    /// A fast test that decides most documents, if the code has a form for which there is one.
-    shortcut: Option<Shortcut>,
-    /// The fields that are touched ahead of the evaluation.
-    fields: Box<[FieldName]>,
-    /// What the planner needs to know about the lambda. It is computed when it is first needed.
+/// A compiled lambda with values. What the planner needs is computed when it is first needed.
+struct Instance {
+    compiled: Arc<Compiled>,
+    /// The values of the parameters, by slot.
+    values: Vec<Value>,
+    text: OnceLock<Box<str>>,
+    /// The same lambda with all values in its code.
+    with_constants: OnceLock<Option<Program>>,
     known: OnceLock<Option<KnownCondition>>,
-    field: OnceLock<Option<Field>>,
-    /// The path of the field that the lambda reads, if it does nothing else.
-    path: Option<Box<[FieldName]>>,
     /// The access paths for the indexes of the last plan.
     paths: Mutex<Option<CachedPaths>, rank::AccessPaths>,
     /// The indexes of the last plan that have the order of this lambda. They depend on the filter
@@ -62,11 +64,89 @@ struct CompiledLambda {
     orders: Mutex<Option<CachedOrders>, rank::IndexOrders>,
 }
 
+/// The part of a program that is the same for all values of its open parameters.
+pub(super) struct Compiled {
+    code: Code,
+    /// The tree that the code was compiled from, if it has parameters.
+    tree: Option<Arc<Tree>>,
+    /// Whether the code reads any value of a parameter.
+    is_open: bool,
+    /// How many bytes of texts were computed from constants.
+    folded_bytes: usize,
+    /// A fast test that decides most documents, if the code has a form for which there is one.
+    shortcut: Option<Shortcut>,
+    /// The fields that are touched ahead of the evaluation.
+    fields: Box<[FieldName]>,
+    shape: OnceLock<Shape>,
+    field: OnceLock<Option<Field>>,
+    /// The path of the field that the lambda reads, if it does nothing else.
+    path: Option<Box<[FieldName]>>,
+    /// The indexes of the last plan that had lambdas, and these lambdas.
+    indexed: Mutex<Option<CachedLambdas>, rank::IndexedLambdas>,
+}
+
 /// Indexes, and the access paths through them.
 type CachedPaths = (Arc<[SourceIndex]>, Option<Arc<AccessPaths>>);
 
-/// Indexes, the text of a filter, and the orders that both allow.
-type CachedOrders = (Arc<[SourceIndex]>, Option<Arc<str>>, Arc<[IndexOrder]>);
+/// Indexes, a filter, and the orders that both allow.
+type CachedOrders = (Arc<[SourceIndex]>, Option<Weak<Instance>>, Arc<[IndexOrder]>);
+
+/// Indexes, and their compiled lambdas.
+type CachedLambdas = (Arc<[SourceIndex]>, Arc<Indexed>);
+
+impl Compiled {
+    /// Compiles `body`. It is that of `tree` with the fixed values in it, if there is a tree.
+    pub(super) fn new(
+        parameter: &str,
+        body: &ast::Node,
+        tree: Option<Arc<Tree>>,
+        is_open: bool,
+    ) -> Result<Arc<Compiled>> {
+        parser::check_height(body)?;
+        let none = Slots::default();
+        let slots = tree.as_ref().map_or(&none, |tree| tree.slots());
+        let (code, folded_bytes) = compiler::compile(parameter, slots, body)?;
+        let shortcut = Shortcut::of(&code);
+        Ok(Arc::new(Compiled {
+            fields: shortcut::fields_read(shortcut.as_ref(), &code),
+            path: shortcut::path(&code),
+            code,
+            tree,
+            is_open,
+            folded_bytes,
+            shortcut,
+            shape: OnceLock::new(),
+            field: OnceLock::new(),
+            indexed: Mutex::default(),
+        }))
+    }
+
+    pub(super) fn folded_bytes(&self) -> usize {
+        self.folded_bytes
+    }
+
+    /// The lambdas of these indexes; `None` if they have none.
+    fn lambdas_of(&self, indexes: &Arc<[SourceIndex]>) -> Option<Arc<Indexed>> {
+        if !Indexed::are_any(indexes) {
+            return None;
+        }
+        if let Some((of, indexed)) = &*self.indexed.lock()
+            && are_same(of, indexes)
+        {
+            return Some(indexed.clone());
+        }
+        let indexed = Arc::new(Indexed::of(indexes));
+        let _older = self.indexed.lock().replace((indexes.clone(), indexed.clone()));
+        Some(indexed)
+    }
+}
+
+impl fmt::Debug for Program {
+    /// Shows the code only. The values may be secrets of a user.
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Program").field("code", self.code()).finish_non_exhaustive()
+    }
+}
 
 impl Program {
     /// Compiles `lambda d: ...`.
@@ -82,26 +162,56 @@ impl Program {
 
     /// Compiles a tree that was parsed, or built by hand.
     pub(super) fn from_tree(parameter: &str, body: &ast::Node) -> Result<Program> {
-        parser::check_height(body)?;
-        let code = compiler::compile(parameter, body)?;
-        let text = printer::print_lambda(parameter, body);
-
-        let shortcut = Shortcut::of(&code);
-        let fields = shortcut::fields_read(shortcut.as_ref(), &code);
-        let path = shortcut::path(&code);
-
-        let known = OnceLock::new();
-        let field = OnceLock::new();
-        let paths = Mutex::default();
-        let orders = Mutex::default();
-
-        let compiled = CompiledLambda { code, shortcut, fields, known, field, path, paths, orders };
-        Ok(Program { compiled: Arc::new(compiled), text: text.into() })
+        let program = Program::new(Compiled::new(parameter, body, None, false)?, Vec::new());
+        program.0.text.get_or_init(|| printer::print_lambda(parameter, body).into());
+        Ok(program)
     }
 
-    /// The lambda as Python text. Compiling it returns an equal program.
+    pub(super) fn new(compiled: Arc<Compiled>, values: Vec<Value>) -> Program {
+        Program(Arc::new(Instance {
+            compiled,
+            values,
+            text: OnceLock::new(),
+            with_constants: OnceLock::new(),
+            known: OnceLock::new(),
+            paths: Mutex::default(),
+            orders: Mutex::default(),
+        }))
+    }
+
+    /// The lambda as Python text, with the values of its parameters as constants. Compiling it
+    /// returns an equal program. If the values are too large for a text, it has their names.
     pub fn text(&self) -> &str {
-        &self.text
+        let tree = self.0.compiled.tree.as_ref();
+        self.0
+            .text
+            .get_or_init(|| tree.map(|tree| tree.shown(&self.0.values)).unwrap_or_default().into())
+    }
+
+    /// The names and values of the parameters that the caller has bound and the lambda uses.
+    pub(crate) fn parameters(&self) -> impl Iterator<Item = (&str, &Value)> {
+        self.0.compiled.tree.iter().flat_map(|tree| tree.named(&self.0.values))
+    }
+
+    /// Whether the lambda uses a parameter with this name.
+    pub(super) fn uses(&self, name: &str) -> bool {
+        self.0.compiled.tree.as_ref().is_some_and(|tree| tree.uses(name))
+    }
+
+    pub(super) fn compiled(&self) -> &Arc<Compiled> {
+        &self.0.compiled
+    }
+
+    pub(super) fn values(&self) -> &[Value] {
+        &self.0.values
+    }
+
+    /// The same lambda with all values in its code, if they fit.
+    pub(super) fn with_constants(&self) -> &Program {
+        let Instance { compiled, values, with_constants, .. } = &*self.0;
+        let Some(tree) = compiled.tree.as_ref().filter(|_| compiled.is_open) else { return self };
+        let compile = || Some(Program::new(tree.compile(values, &|_| true).ok()?, values.clone()));
+        with_constants.get_or_init(compile).as_ref().unwrap_or(self)
     }
 
     /// Whether the lambda is true of every document, and never raises.
@@ -110,38 +220,44 @@ impl Program {
     }
 
     pub(super) fn code(&self) -> &Code {
-        &self.compiled.code
+        &self.0.compiled.code
     }
 
     /// What must be true of a document if the lambda is true of it, as far as this is known.
     pub(super) fn known_condition(&self) -> Option<&KnownCondition> {
-        self.compiled.known.get_or_init(|| condition::of(self.code())).as_ref()
+        let shape = || Shape::of(self.code(), &Indexed::default());
+        self.0
+            .known
+            .get_or_init(|| self.0.compiled.shape.get_or_init(shape).with(&self.0.values))
+            .as_ref()
     }
 
     /// As [`Program::known_condition`], also with conditions on the lambdas of indexes.
-    fn condition_with(&self, indexed: &Indexed) -> Option<Cow<'_, KnownCondition>> {
-        let plain = self.known_condition();
-        if !indexed.is_empty()
-            && let Some(more) = condition::with_lambdas(self.code(), indexed)
-            && Some(&more) != plain
+    fn condition_with(&self, indexed: Option<&Indexed>) -> Option<Cow<'_, KnownCondition>> {
+        // The lambda of an index may have constants, and is recognized by its code.
+        if let Some(indexed) = indexed
+            && let constant = self.with_constants()
+            && let Some(more) = condition::of(constant.code(), indexed)
+            && Some(&more) != constant.known_condition()
         {
             return Some(Cow::Owned(more));
         }
-        plain.map(Cow::Borrowed)
+        self.known_condition().map(Cow::Borrowed)
     }
 
     /// The access paths through these indexes to the documents for which the lambda is true.
     /// Returns `None` if nothing is known about them. They are computed again only if the indexes
     /// have changed.
     pub(super) fn access_paths(&self, indexes: &Arc<[SourceIndex]>) -> Option<Arc<AccessPaths>> {
-        let mut cached = self.compiled.paths.lock();
+        let indexed = self.0.compiled.lambdas_of(indexes);
+        let mut cached = self.0.paths.lock();
         if let Some((of, paths)) = &*cached
             && are_same(of, indexes)
         {
             return paths.clone();
         }
 
-        let known = self.condition_with(&Indexed::of(indexes));
+        let known = self.condition_with(indexed.as_deref());
         let paths = known.map(|known| Arc::new(AccessPaths::of(&known.condition, indexes)));
         *cached = Some((indexes.clone(), paths.clone()));
         paths
@@ -154,27 +270,27 @@ impl Program {
         filter: Option<&Program>,
         indexes: &Arc<[SourceIndex]>,
     ) -> Arc<[IndexOrder]> {
-        let text = filter.map(|filter| &filter.text);
-        let mut cached = self.compiled.orders.lock();
+        let indexed = self.0.compiled.lambdas_of(indexes);
+        let mut cached = self.0.orders.lock();
         if let Some((of, filtered_by, orders)) = &*cached
-            && filtered_by.as_ref() == text
+            && filtered_by.as_ref().map(Weak::as_ptr) == filter.map(|filter| Arc::as_ptr(&filter.0))
             && are_same(of, indexes)
         {
             return orders.clone();
         }
 
-        let indexed = Indexed::of(indexes);
-        let known = filter.and_then(|filter| filter.condition_with(&indexed));
-        let field = indexed.field(self.code());
-        let orders: Arc<[IndexOrder]> =
-            IndexOrder::all(field.as_ref(), known.as_deref(), indexes).into();
-        *cached = Some((indexes.clone(), text.cloned(), orders.clone()));
+        let known = filter.and_then(|filter| filter.condition_with(indexed.as_deref()));
+        let by_lambda = indexed.and_then(|indexed| indexed.field(self.with_constants().code()));
+        let field = by_lambda.as_ref().or(self.field());
+        let orders: Arc<[IndexOrder]> = IndexOrder::all(field, known.as_deref(), indexes).into();
+        let filter = filter.map(|filter| Arc::downgrade(&filter.0));
+        *cached = Some((indexes.clone(), filter, orders.clone()));
         orders
     }
 
     /// The field that the lambda reads, if it does nothing else.
     pub(super) fn field(&self) -> Option<&Field> {
-        self.compiled.field.get_or_init(|| Field::of(self.code())).as_ref()
+        self.0.compiled.field.get_or_init(|| Field::of(self.code())).as_ref()
     }
 
     /// Touches the parts of some documents that the evaluation will read first. `documents` is
@@ -183,11 +299,11 @@ impl Program {
         // In most databases, a field is at the same place in all documents. So find the places in
         // the first document.
         if let Some(first) = documents().next() {
-            for field in &self.compiled.fields {
+            for field in &self.0.compiled.fields {
                 let _ = first.get_near(&field.name, &field.place);
             }
         }
-        touch_fields(documents, || self.compiled.fields.iter().map(|field| &field.place));
+        touch_fields(documents, || self.0.compiled.fields.iter().map(|field| &field.place));
     }
 
     /// Whether the value of the lambda on `document` is true in Python.
@@ -205,6 +321,7 @@ impl Program {
     /// # Errors
     ///
     /// The same as [`Program::matches`], and [`EvalError::Limit`] when the query is cancelled.
+    #[inline]
     pub fn matches_within<'d>(
         &self,
         document: impl Into<ObjectRef<'d>>,
@@ -213,9 +330,9 @@ impl Program {
         let document = document.into();
         meter.next_document();
         let read = steps_to_read(document);
-        if let Some(shortcut) = &self.compiled.shortcut {
+        if let Some(shortcut) = &self.0.compiled.shortcut {
             meter.charge(shortcut.tests() + read)?;
-            if let Some(matches) = shortcut.matches(document) {
+            if let Some(matches) = shortcut.matches(document, self.values()) {
                 return Ok(matches);
             }
         } else {
@@ -231,12 +348,12 @@ impl Program {
         meter: &Meter,
     ) -> Result<bool, EvalError> {
         let truth = |value: Object<'_>| Ok(value.truthy());
-        eval::evaluate(&self.compiled.code, document.into(), meter, truth)
+        eval::evaluate((self.code(), self.values()), document.into(), meter, truth)
     }
 
     #[cfg(test)]
     pub(super) fn has_shortcut(&self) -> bool {
-        self.compiled.shortcut.is_some()
+        self.0.compiled.shortcut.is_some()
     }
 
     /// The value of the lambda on `document`, as JSON.
@@ -273,14 +390,14 @@ impl Program {
         meter.charge(steps_to_read(document))?;
 
         // A lambda that only reads a field needs no evaluation.
-        if let Some(path) = &self.compiled.path
+        if let Some(path) = &self.0.compiled.path
             && let Some(value) = shortcut::value_at(document, path)
         {
             meter.charge(path.len() as u64)?;
             return Ok((Object::of(value).to_value(meter)?, Times::default()));
         }
 
-        eval::evaluate(&self.compiled.code, document, meter, |value| {
+        eval::evaluate((self.code(), self.values()), document, meter, |value| {
             let mut noting = Noting::default();
             let value = value.to_noted_value(meter, &mut noting)?;
             Ok((value, noting.done()))

@@ -68,6 +68,22 @@ pub struct Estimate {
     pub ids: Option<Vec<DocumentId>>,
 }
 
+/// A function that is called with several documents at a time, until it returns `Break`.
+pub type LookAtDocuments<'l> = dyn FnMut(&[ObjectRef<'_>]) -> Result<ControlFlow<()>> + 'l;
+
+/// Consecutive documents of a source, which any thread may read.
+pub trait Part: Send + Sync {
+    /// Calls `look` with the documents in `_id` order.
+    ///
+    /// # Errors
+    ///
+    /// The errors of reading the source, and those of `look`.
+    fn visit(&self, look: &mut LookAtDocuments<'_>) -> Result<()>;
+
+    /// The id of the last document; `None` if the source ends with this part.
+    fn last(&self) -> Option<&DocumentId>;
+}
+
 /// A snapshot of one database on one shard.
 pub trait Source: Send + 'static {
     /// The documents in `_id` order, beginning after the id `after`.
@@ -89,6 +105,21 @@ pub trait Source: Send + 'static {
             }
             look(&batch.iter().map(EncodedDocument::root).collect::<Vec<_>>())?;
         }
+    }
+
+    /// Divides about `documents` documents after the id `after` into at most `parts` parts of
+    /// similar size, in order. Returns none if the source cannot do that.
+    ///
+    /// # Errors
+    ///
+    /// The errors of reading the source.
+    fn split(
+        &self,
+        _after: Option<&DocumentId>,
+        _documents: u64,
+        _parts: usize,
+    ) -> Result<Vec<Box<dyn Part>>> {
+        Ok(Vec::new())
     }
 
     /// Calls `look` with the entries of an index whose keys are from the first of `bounds`,
@@ -147,6 +178,12 @@ pub trait Source: Send + 'static {
     ///
     /// The errors of reading the source.
     fn document(&self, id: &str) -> Result<Option<EncodedDocument>>;
+
+    /// For the first of these ids, their documents if they are small and in memory. That takes less
+    /// time than [`Source::document`] for each, which finds the others.
+    fn documents_at_hand(&self, _ids: &[&str]) -> Vec<Option<EncodedDocument>> {
+        Vec::new()
+    }
 
     /// All indexes, complete or not.
     fn indexes(&self) -> Arc<[SourceIndex]>;

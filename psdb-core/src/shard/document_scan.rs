@@ -13,7 +13,8 @@ use crate::storage::{Snapshot, StorageError};
 /// How many leaves are loaded at once.
 const LEAVES_PER_BATCH: usize = 8;
 
-/// Calls `look` with batches of the documents behind the id `after`, until it returns `Break`.
+/// Calls `look` with batches of the documents behind the id `after`, until it returns `Break`. With
+/// `last`, which is the last id of a leaf, they end there.
 ///
 /// # Errors
 ///
@@ -21,12 +22,15 @@ const LEAVES_PER_BATCH: usize = 8;
 pub(super) fn visit_documents<E: From<StorageError>>(
     trees: &Snapshot,
     tree: &[u8],
-    after: Option<&[u8]>,
+    (after, last): (Option<&[u8]>, Option<&[u8]>),
     mut look: impl FnMut(&[ObjectRef<'_>]) -> Result<ControlFlow<()>, E>,
 ) -> Result<ControlFlow<()>, E> {
     let mut leaves = trees.leaves(tree, after);
     loop {
-        let leaf_batch = leaves.next_leaves(LEAVES_PER_BATCH)?;
+        let mut leaf_batch = leaves.next_leaves(LEAVES_PER_BATCH)?;
+        while leaf_batch.last().zip(last).is_some_and(|(leaf, last)| leaf.ends_after(last)) {
+            leaf_batch.pop();
+        }
         if leaf_batch.is_empty() {
             return Ok(ControlFlow::Continue(()));
         }

@@ -126,7 +126,7 @@ impl Database {
 
         // The snapshot is dropped before the index changes, so no page has to be copied for it.
         let after = after.map(|id| id.as_str().as_bytes());
-        let ended = visit_documents(&trees.snapshot(), &self.documents_tree, after, add)?;
+        let ended = visit_documents(&trees.snapshot(), &self.documents_tree, (after, None), add)?;
 
         index.coverage = match (run, ended) {
             (None, ControlFlow::Break(())) => Coverage::Building { up_to: last },

@@ -5,7 +5,7 @@
 //! during that time, so the page file grows by what is written, not by what is read.
 //!
 //! A view of a database caches the trees that it has looked up, with their upper pages. Its clones
-//! share this cache.
+//! share this cache, and the view of the shard keeps the first few for later reads.
 //!
 //! As a [`Source`] it returns documents in a leaf without copying them. Such a document keeps its
 //! page in memory, so a caller that keeps documents for long has to copy them. Documents are not
@@ -23,16 +23,26 @@ use super::index::{Coverage, Index};
 use crate::codec::document::{EncodedDocument, ObjectRef};
 use crate::codec::entry::id_in;
 use crate::protocol::{DatabaseTotals, IndexDefinition, ShardStats};
-use crate::query::{Direction, Documents, Entry, Estimate, Ids, LookAtEntry, Source, SourceIndex};
+use crate::query::{
+    Direction, Documents, Entry, Estimate, Ids, LookAtDocuments, LookAtEntry, Part, Source,
+    SourceIndex,
+};
 use crate::storage::{self, BPlusTree, Range, Snapshot, StorageError, Tree};
 use crate::types::{DatabaseId, DocumentId, Error, IndexName, Result};
 
+/// How many views of databases the view of a shard keeps.
+const KEPT_VIEWS: usize = 16;
+
 /// An immutable snapshot of a shard. It has no lifetime and is cheap to clone.
 #[derive(Clone)]
-pub struct ShardView {
+pub struct ShardView(Arc<ShardState>);
+
+struct ShardState {
     databases: BPlusTree<DatabaseId, Arc<Database>>,
     closed: ClosedIds,
     trees: Snapshot,
+    /// The views of the databases that were read first.
+    views: [OnceLock<DatabaseView>; KEPT_VIEWS],
 }
 
 impl ShardView {
@@ -41,7 +51,7 @@ impl ShardView {
         closed: ClosedIds,
         trees: Snapshot,
     ) -> ShardView {
-        ShardView { databases, closed, trees }
+        ShardView(Arc::new(ShardState { databases, closed, trees, views: Default::default() }))
     }
 
     /// One of its databases.
@@ -50,13 +60,22 @@ impl ShardView {
     ///
     /// [`Error::DatabaseGone`] if it is not open here.
     pub fn database(&self, id: DatabaseId) -> Result<DatabaseView> {
-        let database = self.databases.get(&id).ok_or(Error::DatabaseGone { database: id })?;
-        Ok(DatabaseView::new(id, Arc::clone(database), self.trees.clone()))
+        let views = &self.0.views;
+        if let Some(view) = views.iter().map_while(OnceLock::get).find(|view| view.id() == id) {
+            return Ok(view.clone());
+        }
+
+        let database = self.0.databases.get(&id).ok_or(Error::DatabaseGone { database: id })?;
+        let view = DatabaseView::new(id, Arc::clone(database), self.0.trees.clone());
+        if let Some(free) = views.iter().find(|kept| kept.get().is_none()) {
+            free.get_or_init(|| view.clone());
+        }
+        Ok(view)
     }
 
     /// The ids of the databases that are open here, in order.
     pub fn databases(&self) -> impl Iterator<Item = DatabaseId> {
-        self.databases.iter().map(|(id, _)| *id)
+        self.0.databases.iter().map(|(id, _)| *id)
     }
 
     /// Reads everything and checks the invariants of the shard; for tests and repairs.
@@ -65,25 +84,27 @@ impl ShardView {
     ///
     /// A description of the first invariant that does not hold.
     pub fn check_invariants(&self) -> std::result::Result<(), String> {
-        self.databases.check_invariants()?;
-        for (id, database) in &self.databases {
-            if self.closed.remembers(*id) {
+        self.0.databases.check_invariants()?;
+        for (id, database) in &self.0.databases {
+            if self.0.closed.remembers(*id) {
                 return Err(format!("database {id} is both open and closed"));
             }
-            let checked = database.check_invariants(&self.trees);
+            let checked = database.check_invariants(&self.0.trees);
             checked.map_err(|reason| format!("database {id}: {reason}"))?;
         }
-        self.closed.check_invariants()
+        self.0.closed.check_invariants()
     }
 }
 
 /// An immutable snapshot of one database on one shard. It has no lifetime and is cheap to clone.
 #[derive(Clone)]
-pub struct DatabaseView {
+pub struct DatabaseView(Arc<DatabaseState>);
+
+struct DatabaseState {
     id: DatabaseId,
     database: Arc<Database>,
     trees: Snapshot,
-    cache: Arc<LookupCache>,
+    cache: LookupCache,
 }
 
 /// What a view has looked up already.
@@ -100,7 +121,7 @@ impl DatabaseView {
         let indexes = database.indexes.iter().map(|_| OnceLock::new()).collect();
         let cache =
             LookupCache { descriptions: OnceLock::new(), documents: OnceLock::new(), indexes };
-        DatabaseView { id, database, trees, cache: Arc::new(cache) }
+        DatabaseView(Arc::new(DatabaseState { id, database, trees, cache }))
     }
 
     /// The tree called `name`. The first call looks it up and puts it into `cached`.
@@ -108,20 +129,20 @@ impl DatabaseView {
         if let Some(tree) = cached.get() {
             return Ok(tree);
         }
-        let tree = self.trees.tree(name)?;
+        let tree = self.0.trees.tree(name)?;
         Ok(cached.get_or_init(|| tree))
     }
 
     /// The tree of an index; `None` if there is no such index.
     fn index_tree(&self, index: &IndexName) -> Option<(&Index, Result<&Tree>)> {
-        let mut indexes = self.database.indexes.iter().zip(&self.cache.indexes);
+        let mut indexes = self.0.database.indexes.iter().zip(&self.0.cache.indexes);
         let (index, cached) = indexes.find(|(known, _)| known.definition.name == *index)?;
         Some((index, self.tree(cached, &index.tree)))
     }
 
     /// The id of the database.
     pub fn id(&self) -> DatabaseId {
-        self.id
+        self.0.id
     }
 
     /// A copy of the document with this id, with its metadata; `None` if there is none.
@@ -130,38 +151,38 @@ impl DatabaseView {
     ///
     /// [`Error::Storage`] or [`Error::Corrupt`] when a page cannot be read.
     pub fn get(&self, id: &DocumentId) -> Result<Option<EncodedDocument>> {
-        let found = self.trees.get(&self.database.documents_tree, id.as_str().as_bytes())?;
+        let found = self.documents_tree()?.get(id.as_str().as_bytes())?;
         Ok(found.map(EncodedDocument::from_verified))
     }
 
     /// How many documents it has, and how many bytes their encoded forms have in total.
     pub fn stats(&self) -> ShardStats {
-        self.database.stats()
+        self.0.database.stats()
     }
 
     /// How many documents it has, their bytes, and the sum of their digests.
     pub fn totals(&self) -> DatabaseTotals {
-        let Totals { documents, bytes, digest } = self.database.totals;
-        DatabaseTotals { database: self.id, documents, bytes, digest }
+        let Totals { documents, bytes, digest } = self.0.database.totals;
+        DatabaseTotals { database: self.0.id, documents, bytes, digest }
     }
 
     /// The definitions of its secondary indexes.
     pub fn definitions(&self) -> impl Iterator<Item = &IndexDefinition> {
-        self.database.definitions()
+        self.0.database.definitions()
     }
 
     /// The documents in the order of their ids; only those behind `after`, if it is given.
     pub fn documents(&self, after: Option<&DocumentId>) -> DocumentsOf {
         let after = after.map(|id| id.as_str().as_bytes());
         let low = after.map_or(Bound::Unbounded, Bound::Excluded);
-        let tree = &self.database.documents_tree;
+        let tree = &self.0.database.documents_tree;
         let direction = storage::Direction::Ascending;
-        DocumentsOf(self.trees.range(tree, low, Bound::Unbounded, direction))
+        DocumentsOf(self.0.trees.range(tree, low, Bound::Unbounded, direction))
     }
 
     /// The tree of the documents.
     fn documents_tree(&self) -> Result<&Tree> {
-        self.tree(&self.cache.documents, &self.database.documents_tree)
+        self.tree(&self.0.cache.documents, &self.0.database.documents_tree)
     }
 
     /// The entries of an index within bounds; `None` if there is no such index.
@@ -179,7 +200,7 @@ impl DatabaseView {
             tree.range(Bound::Included(low), Bound::Excluded(high), direction)
         };
 
-        if id_index::is_named(index, &self.database.indexes) {
+        if id_index::is_named(index, &self.0.database.indexes) {
             let (low, high) = (id_index::position(low), id_index::position(high));
             return Ok(Some(Entries::OfIds(
                 range(self.documents_tree()?, &low, &high),
@@ -253,15 +274,57 @@ impl Iterator for IdsOf {
     }
 }
 
+/// The documents after one id, up to another.
+struct PartOfView {
+    view: DatabaseView,
+    after: Option<DocumentId>,
+    last: Option<DocumentId>,
+}
+
+impl Part for PartOfView {
+    fn visit(&self, look: &mut LookAtDocuments<'_>) -> Result<()> {
+        let [after, last] =
+            [&self.after, &self.last].map(|id| Some(id.as_ref()?.as_str().as_bytes()));
+        let DatabaseState { database, trees, .. } = &*self.view.0;
+        visit_documents(trees, &database.documents_tree, (after, last), look).map(|_| ())
+    }
+
+    fn last(&self) -> Option<&DocumentId> {
+        self.last.as_ref()
+    }
+}
+
 impl Source for DatabaseView {
     fn documents<'a>(&'a self, after: Option<&DocumentId>) -> Documents<'a> {
         Box::new(self.documents(after))
     }
 
     fn visit(&self, look: &mut dyn FnMut(&[ObjectRef<'_>]) -> Result<()>) -> Result<()> {
-        let tree = &self.database.documents_tree;
-        visit_documents(&self.trees, tree, None, |some| look(some).map(ControlFlow::Continue))
-            .map(|_| ())
+        let tree = &self.0.database.documents_tree;
+        visit_documents(&self.0.trees, tree, (None, None), |some| {
+            look(some).map(ControlFlow::Continue)
+        })
+        .map(|_| ())
+    }
+
+    fn split(
+        &self,
+        after: Option<&DocumentId>,
+        documents: u64,
+        parts: usize,
+    ) -> Result<Vec<Box<dyn Part>>> {
+        let start = after.map_or(&[][..], |id| id.as_str().as_bytes());
+        let (ends, is_to_end) = self.documents_tree()?.divide(start, documents, parts)?;
+        let ends = ends.into_iter().map(|id| String::from_utf8(id).ok().map(DocumentId::from));
+        // A key that is no id is damaged. A scan in one piece does not need it.
+        let Some(ends) = ends.collect::<Option<Vec<_>>>() else { return Ok(Vec::new()) };
+
+        let mut after = after.cloned();
+        let part = |last: Option<DocumentId>| -> Box<dyn Part> {
+            let after = std::mem::replace(&mut after, last.clone());
+            Box::new(PartOfView { view: self.clone(), after, last })
+        };
+        Ok(ends.into_iter().map(Some).chain(is_to_end.then_some(None)).map(part).collect())
     }
 
     fn visit_entries(
@@ -301,7 +364,7 @@ impl Source for DatabaseView {
 
     fn estimate_entries(&self, index: &IndexName, (low, high): (&[u8], &[u8])) -> Result<Estimate> {
         let mut ids = Vec::new();
-        let found = if id_index::is_named(index, &self.database.indexes) {
+        let found = if id_index::is_named(index, &self.0.database.indexes) {
             let (low, high) = (id_index::position(low), id_index::position(high));
             let take = |key: &[u8], _: &[u8]| {
                 ids.extend(std::str::from_utf8(key).ok().map(DocumentId::from));
@@ -323,6 +386,13 @@ impl Source for DatabaseView {
         Ok(tree.get_shared(id.as_bytes())?.map(EncodedDocument::from_verified))
     }
 
+    fn documents_at_hand(&self, ids: &[&str]) -> Vec<Option<EncodedDocument>> {
+        let Ok(tree) = self.documents_tree() else { return Vec::new() };
+        let keys: Vec<&[u8]> = ids.iter().map(|id| id.as_bytes()).collect();
+        let found = tree.get_cached(&keys).into_iter();
+        found.map(|found| found.map(EncodedDocument::from_verified)).collect()
+    }
+
     fn indexes(&self) -> Arc<[SourceIndex]> {
         let index = |index: &Index| SourceIndex {
             name: index.definition.name.clone(),
@@ -330,9 +400,9 @@ impl Source for DatabaseView {
             complete: index.coverage == Coverage::Ready,
             cut: index.cuts > 0,
         };
-        let own = &self.database.indexes;
+        let own = &self.0.database.indexes;
         let all = || own.iter().map(index).chain(id_index::description(own)).collect();
-        self.cache.descriptions.get_or_init(all).clone()
+        self.0.cache.descriptions.get_or_init(all).clone()
     }
 
     fn count(&self) -> u64 {

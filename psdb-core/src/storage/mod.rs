@@ -40,6 +40,7 @@ pub(crate) use headroom::Claim;
 #[cfg_attr(not(psdb_internals), doc(hidden))]
 pub use memory_tree as btree;
 pub use memory_tree::{BPlusTree, NotAscending};
+pub(crate) use pager::without_waiting;
 pub(crate) use wal::lock_directory;
 
 #[cfg_attr(not(psdb_internals), doc(hidden))]

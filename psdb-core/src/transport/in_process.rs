@@ -30,6 +30,7 @@ use super::fault::{Fate, Faults};
 use super::{BoxFuture, Found, Handler, Message, Service, Transport, TransportError};
 use crate::env::lock::{Mutex, rank};
 use crate::env::{Env, task};
+use crate::query::{Brief, BriefAnswer};
 use crate::sorted::SortedMap;
 use crate::types::{Address, DatabaseId, DocumentId, ShardId};
 
@@ -278,12 +279,16 @@ impl Transport for InProcess {
     }
 
     fn get_at_once(&self, shard: ShardId, database: DatabaseId, id: &DocumentId) -> Option<Found> {
-        let handler = {
-            let state = self.network.0.state.lock();
-            let is_direct = self.network.0.has_one_node && state.faults == Faults::default();
-            state.handlers.values().next().filter(|_| is_direct)?.clone()
-        };
-        handler.get_at_once(shard, database, id)
+        self.only_handler()?.get_at_once(shard, database, id)
+    }
+
+    fn query_at_once(
+        &self,
+        shard: ShardId,
+        database: DatabaseId,
+        query: &Brief<'_>,
+    ) -> Option<BriefAnswer> {
+        self.only_handler()?.query_at_once(shard, database, query)
     }
 
     fn has_ended(&self) -> Option<String> {
@@ -294,6 +299,13 @@ impl Transport for InProcess {
 }
 
 impl InProcess {
+    /// The node of a network that has only one, unless there are faults.
+    fn only_handler(&self) -> Option<Arc<dyn Handler>> {
+        let state = self.network.0.state.lock();
+        let is_direct = self.network.0.has_one_node && state.faults == Faults::default();
+        state.handlers.values().next().filter(|_| is_direct).cloned()
+    }
+
     async fn exchange(&self, to: &Address, message: Message) -> CallResult {
         match message.service {
             Service::Raft => self.send_bundled(to, message).await,

@@ -38,6 +38,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
+use crate::query::{Brief, BriefAnswer};
 use crate::types::{Address, DatabaseId, DocumentId, GroupId, ShardId};
 
 /// The boxed future that async methods of trait objects return.
@@ -118,6 +119,17 @@ pub trait Transport: Debug + Send + Sync + 'static {
         None
     }
 
+    /// Calls [`Handler::query_at_once`], if the cluster is one node in this process.
+    #[cfg_attr(not(psdb_internals), doc(hidden))]
+    fn query_at_once(
+        &self,
+        _shard: ShardId,
+        _database: DatabaseId,
+        _query: &Brief<'_>,
+    ) -> Option<BriefAnswer> {
+        None
+    }
+
     /// Returns the reason if no node can answer any more, so that another attempt is useless: the
     /// only node has ended, or all nodes were closed. A real network always returns `None`.
     fn has_ended(&self) -> Option<String> {
@@ -138,6 +150,18 @@ pub trait Handler: Send + Sync + 'static {
         _database: DatabaseId,
         _id: &DocumentId,
     ) -> Option<Found> {
+        None
+    }
+
+    /// As [`Handler::get_at_once`], for a query that needs little time. The message also gets its
+    /// error, if it has one.
+    #[cfg_attr(not(psdb_internals), doc(hidden))]
+    fn query_at_once(
+        &self,
+        _shard: ShardId,
+        _database: DatabaseId,
+        _query: &Brief<'_>,
+    ) -> Option<BriefAnswer> {
         None
     }
 }

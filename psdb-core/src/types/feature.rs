@@ -24,6 +24,8 @@ pub(crate) enum Feature {
     OwnDatabases,
     /// Writes are commits, with conditions and a memo.
     Commits,
+    /// Requests have the values of parameters apart from the texts of their lambdas.
+    Bindings,
 }
 
 impl Feature {
@@ -33,7 +35,11 @@ impl Feature {
             Feature::QuotedNames | Feature::Restore => 1,
             Feature::Users => 2,
             Feature::SortedRuns => 3,
-            Feature::Scopes | Feature::UserTokens | Feature::OwnDatabases | Feature::Commits => 4,
+            Feature::Scopes
+            | Feature::UserTokens
+            | Feature::OwnDatabases
+            | Feature::Commits
+            | Feature::Bindings => 4,
         }
     }
 
@@ -51,6 +57,7 @@ impl Feature {
             Feature::SortedRuns => "building an index from sorted runs",
             Feature::Scopes => "a request id that belongs to its user",
             Feature::OwnDatabases => "a database of PSDB's own",
+            Feature::Bindings => "a lambda whose parameters do not fit into its text",
             Feature::Commits => "a write with a condition on more than the version",
         }
     }

@@ -23,6 +23,7 @@
 
 use std::borrow::Cow;
 use std::fmt::{self, Write as _};
+use std::sync::Arc;
 
 use super::Value;
 
@@ -38,8 +39,8 @@ pub struct FieldPath(Way);
 
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 enum Way {
-    Names(Box<[Box<str>]>),
-    Lambda(Box<str>),
+    Names(Arc<[Box<str>]>),
+    Lambda(Arc<str>),
 }
 
 impl FieldPath {

@@ -20,6 +20,7 @@ use crate::protocol::{
     Commit, CommitRequest, Commits, Committed, Expected, Memo, Note, RequestOwner, ShardResponse,
     Work, WriteOp, WriteReceipt,
 };
+use crate::query::BoundPrograms;
 use crate::raft::{Applied, Group, ProposeError, Recall, ScopedId};
 use crate::shard::{Command, Response, Shard, check_sent};
 use crate::types::{DatabaseId, Error, Feature, Result, ShardId, validate_document_id};
@@ -69,8 +70,9 @@ impl Core {
             Work::Commits { commits, keeps_ids } => {
                 self.write(replica, write, commits, keeps_ids, timeout).await
             }
-            Work::Change { change, conditions } => {
-                let request = ChangeRequest { write, change, conditions, is_old: false };
+            Work::Change { change, conditions, bindings } => {
+                let programs = BoundPrograms::new(&self.programs, *bindings);
+                let request = ChangeRequest { write, change, programs, conditions, is_old: false };
                 Box::pin(self.change(replica, request, timeout)).await
             }
             Work::Many(step) => Box::pin(self.change_many(replica, write, *step, timeout)).await,

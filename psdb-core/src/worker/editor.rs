@@ -8,7 +8,7 @@
 use super::unset;
 use crate::codec::{EncodedDocument, Metadata};
 use crate::protocol::{Edit, Fields, WriteOp};
-use crate::query::{Meter, Program, Programs, check_names, computed_fields};
+use crate::query::{BoundPrograms, Meter, Program, Purpose, check_names, computed_fields};
 use crate::shard::check_limits;
 use crate::types::{DocumentId, Error, FieldPath, Result, Timestamp, Value};
 
@@ -55,7 +55,7 @@ enum NewFields {
 }
 
 impl NewFields {
-    fn new(fields: &Fields, programs: &Programs) -> Result<NewFields> {
+    fn new(fields: &Fields, programs: &BoundPrograms) -> Result<NewFields> {
         match fields {
             Fields::Given(bytes) => match EncodedDocument::from_bytes(bytes.clone())?.split_id()? {
                 (None, fields) => Ok(NewFields::Given(fields)),
@@ -64,7 +64,9 @@ impl NewFields {
                     Err(Error::InvalidDocument { reason })
                 }
             },
-            Fields::Computed(lambda) => programs.compile(lambda).map(NewFields::Computed),
+            Fields::Computed(lambda) => {
+                programs.compile(Purpose::Result, lambda).map(NewFields::Computed)
+            }
         }
     }
 
@@ -79,7 +81,7 @@ impl NewFields {
 impl Editor {
     pub(super) fn new(
         edit: &Edit,
-        programs: &Programs,
+        programs: &BoundPrograms,
         level: u32,
         now: Timestamp,
     ) -> Result<Editor> {

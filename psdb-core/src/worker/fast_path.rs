@@ -1,85 +1,86 @@
-//! The fast path: small queries run on the thread that receives them.
+//! The fast path: small reads run on the thread that receives them.
 //!
-//! Looking up some documents by an index takes some microseconds. Running this on another thread
-//! and waiting for it takes ten times as long. So a query whose plan expects to read few documents
-//! first runs here, with a budget of about 50 µs. If the budget is too small, only this time is
-//! lost: the query starts again on a blocking thread, where it may take as long as it needs
-//! (`queries`).
-//!
-//! The fast path is not used if a page may have to be read from disk, or if there is more than one
-//! page of results.
+//! A query gets a small budget there (`query::Brief`). If that is not enough, it starts again on a
+//! blocking thread (`queries`). So does a read that would wait for the disk once the cache is full.
+//! Until then each page is read from disk only once, and a read waits for it.
 
-use super::queries::{Lambdas, page, skipped_documents};
-use crate::protocol::{Query, ShardRequest, ShardResponse};
-use crate::query::{Asked, Meter, Programs, count_within};
-use crate::shard::DatabaseView;
-use crate::types::{Error, Result};
+use super::Core;
+use super::queries::row;
+use crate::protocol::{Page, ShardRequest, ShardResponse, SkippedDocuments};
+use crate::query::{BoundPrograms, Brief, BriefAnswer};
+use crate::raft::Group;
+use crate::shard::{DatabaseView, Shard};
+use crate::storage::without_waiting;
+use crate::types::{DatabaseId, Result, ShardId};
 
-/// The most results of the fast path.
-const MAX_RESULTS: usize = 100;
-/// The most bytes of results, unless the first one is larger.
-const MAX_BYTES: usize = 64 << 10;
-
-/// The longest filter of the fast path, in bytes. Compiling a longer one takes too long.
-const MAX_FILTER_BYTES: usize = 1 << 10;
-
-/// The answer, if it is ready within the budget.
-pub(super) fn answer_fast(
-    view: &DatabaseView,
-    request: &ShardRequest,
-    programs: &Programs,
-) -> Option<Result<ShardResponse>> {
-    let filter = match request {
-        ShardRequest::Query { query, .. } => &query.filter,
-        ShardRequest::Count { filter, .. } => filter,
-        _ => return None,
-    };
-    if filter.as_ref().is_some_and(|filter| filter.len() > MAX_FILTER_BYTES) {
-        return None;
+impl Core {
+    /// The newest state of a database, if its replica needs no other node to know that.
+    pub(super) fn confirmed_view(
+        &self,
+        shard: ShardId,
+        database: DatabaseId,
+    ) -> Option<(Group<Shard>, DatabaseView)> {
+        let replica = self.replicas.get(shard).filter(|replica| !replica.reads_need_quorum())?;
+        let view = replica.whole_state().ok()?.database(database).ok()?;
+        Some((replica, view))
     }
 
-    let answer = match request {
-        ShardRequest::Query { query, .. } => first_page(view, query, programs),
-        ShardRequest::Count { filter, deny_full_scan, .. } => {
-            count(view, filter.as_deref(), *deny_full_scan, programs).map(Some)
+    /// The answer to a query, if it is ready at once.
+    pub(super) fn run_brief(
+        &self,
+        replica: &Group<Shard>,
+        view: DatabaseView,
+        query: &Brief<'_>,
+    ) -> Option<Result<BriefAnswer>> {
+        if self.cursors.are_held_up() {
+            return None;
+        }
+        at_once(replica, || query.run(view))?
+    }
+}
+
+/// The result of `read`, unless it has to run on a blocking thread.
+pub(super) fn at_once<T>(replica: &Group<Shard>, read: impl FnOnce() -> T) -> Option<T> {
+    if replica.reads_may_wait() { without_waiting(read) } else { Some(read()) }
+}
+
+/// The answer to a request, if it is a small query and `run` answers it.
+pub(super) fn answer_fast(
+    request: &ShardRequest,
+    programs: &BoundPrograms,
+    run: &dyn Fn(&Brief<'_>) -> Option<Result<BriefAnswer>>,
+) -> Option<Result<ShardResponse>> {
+    let texts = match request {
+        ShardRequest::Query { query, .. } => query.lambdas(),
+        ShardRequest::Count { filter, .. } => [filter.as_deref(), None, None],
+        _ => return None,
+    };
+    if !Brief::allows(texts, programs.size_bytes()) {
+        return None;
+    }
+    let lambdas = match programs.compile_all(texts) {
+        Ok(lambdas) => lambdas,
+        Err(error) => return Some(Err(error)),
+    };
+
+    let query = match request {
+        ShardRequest::Query { query, .. } => query.brief(&lambdas),
+        ShardRequest::Count { deny_full_scan, .. } => {
+            Brief::count(lambdas[0].as_ref(), *deny_full_scan)
         }
         _ => return None,
     };
-    match answer {
-        // The budget is used up. Or it is another limit, which the query reaches again later.
-        Err(Error::QueryLimit { .. }) => None,
-        answer => answer.transpose(),
-    }
-}
-
-/// The results of a query, if all of them fit on this page.
-fn first_page(
-    view: &DatabaseView,
-    query: &Query,
-    programs: &Programs,
-) -> Result<Option<ShardResponse>> {
-    let lambdas = Lambdas::compile(query, programs)?;
-    if query.deny_full_scan {
-        lambdas.asked(query).allowed(view)?;
-    }
-    let mut execution = lambdas.start(view.clone(), query).metered(Meter::brief());
-    let results = execution.next_page(MAX_RESULTS, MAX_BYTES)?;
-    Ok(results.finished.then(|| ShardResponse::Page(page(results, None))))
-}
-
-fn count(
-    view: &DatabaseView,
-    filter: Option<&str>,
-    deny_full_scan: bool,
-    programs: &Programs,
-) -> Result<ShardResponse> {
-    let filter = filter.map(|text| programs.compile(text)).transpose()?;
-    if deny_full_scan {
-        Asked { filter: filter.as_ref(), ..Asked::default() }.allowed(view)?;
-    }
-    let counted = count_within(view, filter.as_ref(), &Meter::brief())?;
-    let skipped = skipped_documents(counted.skipped);
-    Ok(ShardResponse::Count { count: counted.count, skipped })
+    Some(run(&query)?.map(|BriefAnswer { found, count, skipped }| {
+        let skipped = SkippedDocuments::of(skipped);
+        if query.is_count {
+            return ShardResponse::Count { count, skipped };
+        }
+        ShardResponse::Page(Page {
+            rows: found.into_iter().map(row).collect(),
+            cursor: None,
+            skipped,
+        })
+    }))
 }
 
 #[cfg(test)]
@@ -89,7 +90,7 @@ mod tests {
     use super::answer_fast;
     use crate::codec::EncodedDocument;
     use crate::protocol::{IndexDefinition, Order, Query, ShardRequest, ShardResponse, WriteOp};
-    use crate::query::Programs;
+    use crate::query::BoundPrograms;
     use crate::raft::Position;
     use crate::shard::Command;
     use crate::shard::testing::TestShard;
@@ -119,16 +120,18 @@ mod tests {
     #[test]
     fn what_needs_little_is_answered_and_nothing_else() {
         let shard = shard_of_a_thousand();
-        let programs = Programs::default();
+        let programs = BoundPrograms::default();
         let view = shard.database(DATABASE).expect("it is open");
         let found = |filter: &str, order: Option<&str>, limit| {
             let order = order.map(|key| Order { key: key.into(), descending: false });
             let query = Query { filter: Some(filter.into()), order, limit, ..Query::default() };
             let request = ShardRequest::Query { database: DATABASE, handle: 1, query };
-            answer_fast(&view, &request, &programs).map(|answer| match answer {
-                Ok(ShardResponse::Page(page)) => Ok((page.rows.len(), page.cursor)),
-                Ok(other) => panic!("{other:?}"),
-                Err(error) => Err(error),
+            answer_fast(&request, &programs, &|query| query.run(view.clone())).map(|answer| {
+                match answer {
+                    Ok(ShardResponse::Page(page)) => Ok((page.rows.len(), page.cursor)),
+                    Ok(other) => panic!("{other:?}"),
+                    Err(error) => Err(error),
+                }
             })
         };
         assert_eq!(found("lambda d: d['n'] == 7", None, None), Some(Ok((1, None))));

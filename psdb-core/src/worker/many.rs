@@ -23,12 +23,13 @@ use super::Core;
 use super::commits::{Received, answered, check_count};
 use super::editor::Editor;
 use super::holds::drain;
-use super::queries::skipped_documents;
 use super::service::Answer;
 use super::slow_queries::Described;
 use crate::codec::EncodedDocument;
 use crate::protocol::{Commit, ManyStep, Note, Progress, ShardResponse, SkippedDocuments};
-use crate::query::{Among, Asked, Meter, Program, Skipped, candidates, id_of};
+use crate::query::{
+    Among, Asked, BoundPrograms, Meter, Program, Purpose, Skipped, candidates, id_of,
+};
 use crate::raft::Group;
 use crate::shard::{DatabaseView, Shard, unchanged};
 use crate::types::{Code, DocumentId, Error, Outcome, Result, ShardId, validate_document_id};
@@ -48,7 +49,7 @@ impl Core {
         self: &Arc<Self>,
         replica: &Group<Shard>,
         write: Received,
-        step: ManyStep,
+        mut step: ManyStep,
         timeout: Duration,
     ) -> Answer<ShardResponse> {
         // The progress comes from the client, and goes into the log.
@@ -69,12 +70,13 @@ impl Core {
         }
 
         let view = replica.whole_state()?.database(write.database)?;
-        let described = Described::of_filter(step.handle, &step.filter);
-        let (programs, level, now) = (self.programs.clone(), replica.level(), self.env.now());
+        let programs = BoundPrograms::new(&self.programs, std::mem::take(&mut step.bindings));
+        let described = Described::of_filter(step.handle, &step.filter, &programs);
+        let (level, now) = (replica.level(), self.env.now());
         let (source, stop) = (view.clone(), running.stop());
         let plan = move || {
             let editor = Editor::new(&step.edit, &programs, level, now)?.allowing_any_name();
-            let filter = programs.compile(&step.filter)?;
+            let filter = programs.compile(Purpose::Filter, &step.filter)?;
             StepPlan { filter, editor, meter: Meter::new(Some(stop)) }.make(&source, step)
         };
         let planned = self.run(&running, plan).await;
@@ -137,7 +139,7 @@ impl StepPlan {
             Err(error) => return Err(error),
         };
 
-        progress.skipped.add(skipped_documents(found.unmatched));
+        progress.skipped.add(SkippedDocuments::of(found.unmatched));
         progress.skipped.add(found.unchanged);
         if progress.again.is_empty() {
             progress.is_searched = found.stopped_after.is_none();

@@ -52,11 +52,11 @@ use std::time::Duration;
 use bytes::Bytes;
 use tokio::sync::{Notify, watch};
 
-use crate::codec::frame;
+use crate::codec::{EncodedDocument, frame};
 use crate::env::lock::{Mutex, RwLock, rank};
 use crate::env::{Env, Instant, Stop, Task};
 use crate::protocol::{MasterRequest, MasterResponse, NodeRelease, Reply, WorkerTraits};
-use crate::query::Programs;
+use crate::query::{Brief, BriefAnswer, Programs};
 use crate::raft::{Group, LogHome, Permitted, RaftConfig};
 use crate::shard::Shard;
 use crate::storage::Directory;
@@ -356,13 +356,19 @@ impl Handler for Worker {
     }
 
     fn get_at_once(&self, shard: ShardId, database: DatabaseId, id: &DocumentId) -> Option<Found> {
-        let replica = self.core.replicas.get(shard)?;
-        if replica.reads_need_quorum() || replica.reads_may_wait() {
-            return None;
-        }
-        let found = replica.whole_state().ok()?.database(database).ok()?.get(id).ok()?;
-        // A copy, so that the caller does not keep the whole page in memory.
-        Some(found.map(|document| Bytes::copy_from_slice(document.bytes())))
+        let (replica, view) = self.core.confirmed_view(shard, database)?;
+        let found = fast_path::at_once(&replica, || view.get(id))?.ok()?;
+        Some(found.map(EncodedDocument::into_bytes))
+    }
+
+    fn query_at_once(
+        &self,
+        shard: ShardId,
+        database: DatabaseId,
+        query: &Brief<'_>,
+    ) -> Option<BriefAnswer> {
+        let (replica, view) = self.core.confirmed_view(shard, database)?;
+        self.core.run_brief(&replica, view, query)?.ok()
     }
 }
 

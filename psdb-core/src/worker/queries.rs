@@ -23,8 +23,8 @@ use crate::protocol::{
     SkippedDocuments,
 };
 use crate::query::{
-    self, Asked, Counted, Execution, Found, Grouping, GroupsInOrder, Meter, PlanTree, Program,
-    Programs, Results, Skipped,
+    self, Asked, BoundPrograms, Brief, Counted, Execution, Found, Grouping, GroupsInOrder, Meter,
+    PlanTree, Program, Purpose, Results, Skipped,
 };
 use crate::raft::Group;
 use crate::shard::{DatabaseView, Shard};
@@ -112,18 +112,20 @@ impl Core {
         timeout: Duration,
     ) -> Answer<ShardResponse> {
         let (database, _) = request.query().ok_or_else(|| Error::unexpected_response("a shard"))?;
-        let core = self.clone();
         let view = replica.whole_state()?.database(database)?;
 
-        // Small queries are answered on this thread, if no page has to be read from disk.
-        let is_in_memory = !replica.reads_may_wait() && !self.cursors.are_held_up();
-        if is_in_memory && let Some(answer) = answer_fast(&view, &request, &self.programs) {
+        let (bindings, request) = request.split_bindings();
+        let programs = BoundPrograms::new(&self.programs, bindings);
+
+        let run = |query: &Brief<'_>| self.run_brief(replica, view.clone(), query);
+        if let Some(answer) = answer_fast(&request, &programs, &run) {
             return Ok(answer?);
         }
 
+        let core = self.clone();
         let place = running.place();
         self.answer_or_put_off(place, timeout, async move {
-            core.compute_and_log(running, view, request).await
+            core.compute_and_log(running, view, request, programs).await
         })
         .await
     }
@@ -149,11 +151,13 @@ impl Core {
         running: Running,
         view: DatabaseView,
         request: ShardRequest,
+        programs: BoundPrograms,
     ) -> Answer<ShardResponse> {
-        let described = Described::of(&request).map(|described| (described, view.clone()));
+        let described =
+            Described::of(&request, &programs).map(|described| (described, view.clone()));
         let shard = running.shard();
         let begun = self.env.instant();
-        let answer = self.compute(running, view, request).await;
+        let answer = self.compute(running, view, request, programs).await;
 
         let took = self.env.instant().elapsed_since(begun);
         if let Some((described, view)) = described
@@ -169,41 +173,59 @@ impl Core {
         running: Running,
         view: DatabaseView,
         request: ShardRequest,
+        programs: BoundPrograms,
     ) -> Answer<ShardResponse> {
+        let meter = self.meter(&running);
         match request {
             ShardRequest::Query { query, .. } => {
-                let stop = running.stop();
-                let programs = self.programs.clone();
                 let begin = move || {
-                    let lambdas = Lambdas::compile(&query, &programs)?;
+                    let lambdas = programs.compile_all(query.lambdas())?;
+                    let asked = query.asked(&lambdas);
                     if query.deny_full_scan {
-                        lambdas.asked(&query).allowed(&view)?;
+                        asked.allowed(&view)?;
                     }
-                    Ok((
-                        Box::new(lambdas.start(view, &query).metered(Meter::new(Some(stop)))),
-                        None,
-                    ))
+                    let after = query.after.map(|after| (after.key, after.id));
+                    Ok((Box::new(Execution::of(view, &asked).after(after).metered(meter())), None))
                 };
                 self.page(running, begin).await
             }
             ShardRequest::Group { grouping, .. } => {
-                match self.group(&running, view, grouping).await? {
+                let work = move || group(view, grouping, &programs, &meter);
+                match self.run(&running, work).await? {
                     Grouped::InMemory(groups, skipped) => self.groups(running, groups, skipped),
                     Grouped::InOrder(groups) => self.groups_in_order(running, groups).await,
                 }
             }
             ShardRequest::Select { filter, among, deny_full_scan, .. } => {
-                let denied = deny_full_scan && matches!(among, Among::After(_));
-                self.select(&running, view, filter, among, denied).await
+                let work = move || {
+                    let filter = programs.compile(Purpose::Filter, &filter)?;
+                    select(&view, &filter, among, deny_full_scan, &meter())
+                };
+                Ok(ShardResponse::Selected(self.run(&running, work).await?))
             }
             ShardRequest::Explain { query, analyze, .. } => {
-                Ok(ShardResponse::Explained(self.explain(&running, view, query, analyze).await?))
+                let tree = self.explain(&running, view, (query, programs), analyze).await?;
+                Ok(ShardResponse::Explained(tree))
             }
             ShardRequest::Count { filter, deny_full_scan, .. } => {
-                self.count(&running, view, filter, deny_full_scan).await
+                let work = move || {
+                    let [filter, ..] = programs.compile_all([filter.as_deref(), None, None])?;
+                    if deny_full_scan {
+                        Asked { filter: filter.as_ref(), ..Asked::default() }.allowed(&view)?;
+                    }
+                    query::count_within(&view, filter.as_ref(), &meter())
+                };
+                let Counted { count, skipped } = self.run(&running, work).await?;
+                Ok(ShardResponse::Count { count, skipped: SkippedDocuments::of(skipped) })
             }
             _ => Err(Error::unexpected_response("a shard").into()),
         }
+    }
+
+    /// Returns a function that makes the full budgets of a query, on the thread that runs it.
+    fn meter(&self, running: &Running) -> impl Fn() -> Meter + Send + use<> {
+        let (stop, cores) = (running.stop(), self.env.cores());
+        move || Meter::new(Some(stop.clone())).with_cores(cores)
     }
 
     /// Runs `work` on a blocking thread, after waiting for its turn.
@@ -247,39 +269,6 @@ impl Core {
         Ok(ShardResponse::Page(page(results, cursor)))
     }
 
-    async fn group(
-        &self,
-        running: &Running,
-        view: DatabaseView,
-        asked: GroupQuery,
-    ) -> Result<Grouped> {
-        let stop = running.stop();
-        let programs = self.programs.clone();
-        let work = move || {
-            let meter = || Meter::new(Some(stop.clone()));
-            let filter = asked.filter.map(|text| programs.compile(&text)).transpose()?;
-            let filter = filter.as_ref();
-            let grouping = Grouping::compile(&asked.key, asked.aggregate)?.strict(asked.strict);
-            if asked.deny_full_scan {
-                // The key's lambda is evaluated on every document that matches the filter.
-                let select = Some(grouping.key());
-                Asked { filter, select, ..Asked::default() }.allowed(&view)?;
-            }
-            let refused = match query::group(&view, filter, &grouping, &meter()) {
-                Ok((groups, skipped)) => return Ok(Grouped::InMemory(groups, skipped)),
-                Err(Error::QueryLimit { limit }) => Error::QueryLimit { limit },
-                Err(error) => return Err(error),
-            };
-
-            // The groups may be too large for the memory. An index may have their order.
-            match GroupsInOrder::new(view, filter.cloned(), grouping, meter())? {
-                Some(groups) => Ok(Grouped::InOrder(Box::new(groups))),
-                None => Err(refused),
-            }
-        };
-        self.run(running, work).await
-    }
-
     /// Returns the next page of groups and keeps the rest.
     fn groups(
         &self,
@@ -288,7 +277,7 @@ impl Core {
         skipped: Skipped,
     ) -> Answer<ShardResponse> {
         let page = groups.take_page(PAGE_BYTES as u64);
-        let skipped_so_far = skipped_documents(skipped.clone());
+        let skipped_so_far = SkippedDocuments::of(skipped.clone());
         let cursor = if groups.is_empty() {
             None
         } else {
@@ -306,7 +295,7 @@ impl Core {
         let work = move || Ok((groups.next_page(PAGE_BYTES as u64)?, groups));
         let (page, groups) = self.run(&running, work).await?;
 
-        let skipped = skipped_documents(groups.skipped().clone());
+        let skipped = SkippedDocuments::of(groups.skipped().clone());
         let cursor = if groups.is_finished() {
             None
         } else {
@@ -319,15 +308,14 @@ impl Core {
         &self,
         running: &Running,
         view: DatabaseView,
-        asked: Query,
+        (asked, programs): (Query, BoundPrograms),
         analyze: bool,
     ) -> Result<PlanTree> {
         let stop = running.stop();
         let begun = self.env.instant();
-        let programs = self.programs.clone();
         let work = move || {
-            let lambdas = Lambdas::compile(&asked, &programs)?;
-            let query = lambdas.asked(&asked);
+            let lambdas = programs.compile_all(asked.lambdas())?;
+            let query = asked.asked(&lambdas);
             if !analyze {
                 return query::explain(&view, &query);
             }
@@ -347,54 +335,55 @@ impl Core {
         let micros = Value::Int(took.as_micros() as i128);
         Ok(PlanTree::new("analyzed", text).fact("micros", micros).over([tree]))
     }
+}
 
-    async fn select(
-        &self,
-        running: &Running,
-        view: DatabaseView,
-        filter: String,
-        among: Among,
-        deny_full_scan: bool,
-    ) -> Answer<ShardResponse> {
-        let among = match among {
-            Among::After(id) => query::Among::After(id),
-            Among::Ids(ids) => query::Among::Ids(ids),
-        };
-        let stop = running.stop();
-        let programs = self.programs.clone();
-        let work = move || {
-            let filter = programs.compile(&filter)?;
-            if deny_full_scan {
-                Asked { filter: Some(&filter), ..Asked::default() }.allowed(&view)?;
-            }
-            let meter = Meter::new(Some(stop));
-            query::select(&view, &filter, &among, SELECTED_DOCUMENTS, &meter)
-        };
-        let query::Selection { versions, next, skipped } = self.run(running, work).await?;
-        let skipped = skipped_documents(skipped);
-        Ok(ShardResponse::Selected(Selection { versions, next, skipped }))
+/// Groups the documents of a snapshot.
+fn group(
+    view: DatabaseView,
+    asked: GroupQuery,
+    programs: &BoundPrograms,
+    meter: &dyn Fn() -> Meter,
+) -> Result<Grouped> {
+    let GroupQuery { filter, key, aggregate, strict, deny_full_scan } = asked;
+    let [filter, _, value] = programs.compile_all([filter.as_deref(), None, aggregate.lambda()])?;
+    let key = programs.compile(Purpose::Key, &key)?;
+    let grouping = Grouping::new(key, aggregate, value).strict(strict);
+    if deny_full_scan {
+        // The key's lambda is evaluated on every document that matches the filter.
+        let select = Some(grouping.key());
+        Asked { filter: filter.as_ref(), select, ..Asked::default() }.allowed(&view)?;
     }
+    let refused = match query::group(&view, filter.as_ref(), &grouping, &meter()) {
+        Ok((groups, skipped)) => return Ok(Grouped::InMemory(groups, skipped)),
+        Err(Error::QueryLimit { limit }) => Error::QueryLimit { limit },
+        Err(error) => return Err(error),
+    };
 
-    /// Counts the documents of a snapshot that match.
-    async fn count(
-        &self,
-        running: &Running,
-        view: DatabaseView,
-        filter: Option<String>,
-        deny_full_scan: bool,
-    ) -> Answer<ShardResponse> {
-        let stop = running.stop();
-        let programs = self.programs.clone();
-        let work = move || {
-            let filter = filter.map(|text| programs.compile(&text)).transpose()?;
-            if deny_full_scan {
-                Asked { filter: filter.as_ref(), ..Asked::default() }.allowed(&view)?;
-            }
-            query::count_within(&view, filter.as_ref(), &Meter::new(Some(stop)))
-        };
-        let Counted { count, skipped } = self.run(running, work).await?;
-        Ok(ShardResponse::Count { count, skipped: skipped_documents(skipped) })
+    // The groups may be too large for the memory. An index may have their order.
+    match GroupsInOrder::new(view, filter, grouping, meter())? {
+        Some(groups) => Ok(Grouped::InOrder(Box::new(groups))),
+        None => Err(refused),
     }
+}
+
+/// The ids and versions of the documents of a snapshot that match.
+fn select(
+    view: &DatabaseView,
+    filter: &Program,
+    among: Among,
+    deny_full_scan: bool,
+    meter: &Meter,
+) -> Result<Selection> {
+    let among = match among {
+        Among::After(id) => query::Among::After(id),
+        Among::Ids(ids) => query::Among::Ids(ids),
+    };
+    if deny_full_scan && matches!(among, query::Among::After(_)) {
+        Asked { filter: Some(filter), ..Asked::default() }.allowed(view)?;
+    }
+    let query::Selection { versions, next, skipped } =
+        query::select(view, filter, &among, SELECTED_DOCUMENTS, meter)?;
+    Ok(Selection { versions, next, skipped: SkippedDocuments::of(skipped) })
 }
 
 /// The groups of a shard.
@@ -408,63 +397,23 @@ enum Grouped {
 /// A running query, and how many bytes of results it keeps, if that is known.
 type SizedQuery = (Box<Execution<DatabaseView>>, Option<u64>);
 
-/// The lambdas of a query: filter, order and selection.
-pub(super) struct Lambdas {
-    filter: Option<Program>,
-    order: Option<(Program, bool)>,
-    select: Option<Program>,
-}
-
-impl Lambdas {
-    pub(super) fn compile(query: &Query, programs: &Programs) -> Result<Lambdas> {
-        let compile =
-            |text: &Option<String>| text.as_deref().map(|text| programs.compile(text)).transpose();
-        let order = match &query.order {
-            Some(order) => Some((programs.compile(&order.key)?, order.descending)),
-            None => None,
-        };
-        Ok(Lambdas { filter: compile(&query.filter)?, order, select: compile(&query.select)? })
-    }
-
-    pub(super) fn start(self, view: DatabaseView, query: &Query) -> Execution<DatabaseView> {
-        let Lambdas { filter, order, select } = self;
-        let after = query.after.clone().map(|after| (after.key, after.id));
-        let execution = Execution::new(view, filter, order, query.limit);
-        execution.selecting(select).after(after).strict(query.strict)
-    }
-
-    pub(super) fn asked(&self, query: &Query) -> Asked<'_> {
-        Asked {
-            filter: self.filter.as_ref(),
-            order: self.order.as_ref().map(|(key, descending)| (key, *descending)),
-            limit: query.limit,
-            select: self.select.as_ref(),
-            strict: query.strict,
-        }
-    }
-}
-
 /// A result in the form of the protocol. A caller in this process may keep it for a long time, so
 /// it must not keep a page of a tree in memory.
-fn row(found: Found) -> (Option<Value>, Row) {
+pub(super) fn row(found: Found) -> (Option<Value>, Row) {
     let row = match found.selected {
         None if found.document.bytes().len() <= MAX_INLINE_BYTES => {
-            Row::Document(found.document.detached().bytes().clone())
+            Row::Document(found.document.into_detached().into_bytes())
         }
-        None => Row::Document(found.document.bytes().clone()),
+        None => Row::Document(found.document.into_bytes()),
         Some(value) => Row::Selected(DocumentId::from(query::id_of(&found.document)), value),
     };
     (found.key, row)
 }
 
 /// A page of results in the form of the protocol, with the number of the cursor for the next page.
-pub(super) fn page(results: Results, cursor: Option<u64>) -> Page {
+fn page(results: Results, cursor: Option<u64>) -> Page {
     let rows = results.found.into_iter().map(row).collect();
-    Page { rows, cursor, skipped: skipped_documents(results.skipped) }
-}
-
-pub(super) fn skipped_documents(skipped: Skipped) -> SkippedDocuments {
-    SkippedDocuments { count: skipped.count, first: skipped.first }
+    Page { rows, cursor, skipped: SkippedDocuments::of(results.skipped) }
 }
 
 #[cfg(test)]

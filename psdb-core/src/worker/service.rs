@@ -12,10 +12,12 @@ use bytes::Bytes;
 use super::Core;
 use super::changes::ChangeRequest;
 use super::commits::Received;
+use super::fast_path::at_once;
 use crate::codec::frame;
 use crate::protocol::{
     IndexDefinition, MasterResponse, Ownable as _, Reply, ShardRequest, ShardResponse,
 };
+use crate::query::{Bindings, BoundPrograms};
 use crate::raft::{Group, NEWEST_LEVEL, ProposeError, Reconfigured, ScopedId};
 use crate::shard::{Command, DatabaseView, Response, Shard};
 use crate::transport::{Message, Service};
@@ -114,7 +116,9 @@ impl Core {
             }
             ShardRequest::Change { request, database, change } => {
                 let write = received(request, database);
-                let request = ChangeRequest { write, change, conditions: Vec::new(), is_old: true };
+                let programs = BoundPrograms::new(&self.programs, Bindings::default());
+                let conditions = Vec::new();
+                let request = ChangeRequest { write, change, programs, conditions, is_old: true };
                 Box::pin(self.change(replica, request, timeout)).await
             }
             ShardRequest::Level => {
@@ -145,7 +149,8 @@ impl Core {
             | ShardRequest::Group { .. }
             | ShardRequest::Select { .. }
             | ShardRequest::Explain { .. }
-            | ShardRequest::Count { .. } => {
+            | ShardRequest::Count { .. }
+            | ShardRequest::Bound { .. } => {
                 Box::pin(self.query(shard, replica, request, timeout)).await
             }
             ShardRequest::NextPage { handle, cursor } => {
@@ -193,7 +198,8 @@ impl Core {
         let (response, age) = match request {
             request @ (ShardRequest::Query { .. }
             | ShardRequest::Group { .. }
-            | ShardRequest::Count { .. }) => {
+            | ShardRequest::Count { .. }
+            | ShardRequest::Bound { .. }) => {
                 self.stale_query(shard, replica, request, max_age, timeout).await?
             }
             request => {
@@ -261,7 +267,10 @@ impl Core {
         };
 
         // If no page has to be read from disk, the work is shorter than a change of threads.
-        if replica.reads_may_wait() { self.env.blocking(read).await } else { read() }
+        match at_once(replica, &read) {
+            Some(answer) => answer,
+            None => self.env.blocking(read).await,
+        }
     }
 
     /// Makes another member of a shard's group the leader.

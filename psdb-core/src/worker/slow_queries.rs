@@ -8,10 +8,9 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use super::Core;
-use super::queries::Lambdas;
 use crate::env::request;
 use crate::protocol::{Among, Query, ShardRequest};
-use crate::query::{PlanTree, Programs};
+use crate::query::{BoundPrograms, PlanTree, Program, Purpose};
 use crate::shard::DatabaseView;
 use crate::types::{Result, ShardId};
 
@@ -44,11 +43,14 @@ pub(super) struct Described {
     handle: u64,
     /// What the query reads, without its skip and its limit on results that no plan depends on.
     query: Query,
+    programs: BoundPrograms,
+    /// What the lambda in `select` is for.
+    selecting: Purpose,
 }
 
 impl Described {
     /// Describes a request; `None` if it is no query of a user.
-    pub(super) fn of(request: &ShardRequest) -> Option<Described> {
+    pub(super) fn of(request: &ShardRequest, programs: &BoundPrograms) -> Option<Described> {
         let (_, handle) = request.query()?;
         let filtered =
             |filter: &Option<String>| Query { filter: filter.clone(), ..Query::default() };
@@ -63,17 +65,30 @@ impl Described {
             ShardRequest::Count { filter, .. } => filtered(filter),
             _ => return None,
         };
-        Some(Described { handle, query })
+        let is_group = matches!(request, ShardRequest::Group { .. });
+        let selecting = if is_group { Purpose::Key } else { Purpose::Result };
+        Some(Described { handle, query, programs: programs.clone(), selecting })
     }
 
     /// Describes the search of a change of many documents.
-    pub(super) fn of_filter(handle: u64, filter: &str) -> Described {
-        Described { handle, query: Query { filter: Some(filter.to_owned()), ..Query::default() } }
+    pub(super) fn of_filter(handle: u64, filter: &str, programs: &BoundPrograms) -> Described {
+        let query = Query { filter: Some(filter.to_owned()), ..Query::default() };
+        Described { handle, query, programs: programs.clone(), selecting: Purpose::Result }
     }
 
-    fn plan(&self, view: &DatabaseView, programs: &Programs) -> Result<PlanTree> {
-        let lambdas = Lambdas::compile(&self.query, programs)?;
-        crate::query::explain(view, &lambdas.asked(&self.query))
+    /// The texts of the lambdas with their values, and the plan.
+    fn explain(&self, view: &DatabaseView) -> Result<([String; 3], PlanTree)> {
+        let [filter, key, select] = self.query.lambdas();
+        let mut lambdas = self.programs.compile_all([filter, key, None])?;
+        lambdas[2] = select.map(|text| self.programs.compile(self.selecting, text)).transpose()?;
+        let plan = crate::query::explain(view, &self.query.asked(&lambdas))?;
+
+        let shown = |(program, text): (&Option<Program>, Option<&str>)| match program {
+            Some(program) if program.parameters().next().is_some() => program.text().to_owned(),
+            _ => text.unwrap_or_default().to_owned(),
+        };
+        let [a, b, c] = &lambdas;
+        Ok(([(a, filter), (b, key), (c, select)].map(shown), plan))
     }
 }
 
@@ -86,21 +101,23 @@ impl Core {
         view: DatabaseView,
         took: Duration,
     ) {
-        let programs = self.programs.clone();
-        let database = view.id();
-        let explain = move || {
-            let plan = described.plan(&view, &programs);
-            (described, plan.map_or_else(|error| error.to_string(), |plan| plan.to_string()))
+        let (handle, database) = (described.handle, view.id());
+        let explain = move || match described.explain(&view) {
+            Ok((texts, plan)) => (texts, plan.to_string()),
+            Err(error) => {
+                let texts = described.query.lambdas();
+                (texts.map(|text| text.unwrap_or_default().to_owned()), error.to_string())
+            }
         };
-        let (Described { handle, query }, plan) = self.env.blocking(explain).await;
+        let ([filter, sort, select], plan) = self.env.blocking(explain).await;
         tracing::warn!(
             request = request::shown(handle),
             %shard,
             %database,
             took_ms = took.as_millis() as u64,
-            filter = query.filter.as_deref().unwrap_or(""),
-            sort = query.order.as_ref().map_or("", |order| order.key.as_str()),
-            select = query.select.as_deref().unwrap_or(""),
+            filter,
+            sort,
+            select,
             plan = plan.trim_end(),
             "a slow query"
         );

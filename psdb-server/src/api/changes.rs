@@ -86,7 +86,7 @@ pub(super) async fn update_many(
     };
     // Both lambdas may use the same parameters, and each need not use all.
     let values = parameters::all(&request.parameters)?;
-    let filter = values.fill(&request.filter)?;
+    let filter = values.bind_to(&request.filter)?;
     database.update_many(filter, &values.fill(patch)?).await
 }
 

@@ -1,19 +1,19 @@
 //! The parameters of lambdas: JSON texts that stand for names.
 
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
 
 use bytes::Bytes;
 use psdb::query::{Lambda, Parameters, lambda};
 use psdb::{Error, Value};
 
 /// The most bytes of JSON in all parameters of a request. A decoded value takes many times as much
-/// memory. The longest lambda has 1 MiB, and escapes can make its values three times as long.
+/// memory.
 const JSON_BYTES: usize = 4 << 20;
 
 /// The parameters in a request.
 pub(super) type Texts = HashMap<String, Bytes>;
 
-/// Reads the values of the parameters.
+/// Reads the values of the parameters, in the order of their names.
 pub(super) fn read(texts: &Texts) -> psdb::Result<Vec<(String, Value)>> {
     let bytes: usize = texts.iter().map(|(name, text)| name.len() + text.len()).sum();
     if bytes > JSON_BYTES {
@@ -29,7 +29,7 @@ pub(super) fn read(texts: &Texts) -> psdb::Result<Vec<(String, Value)>> {
         let value = Value::from_json(text).map_err(|error| refused(error.to_string()))?;
         Ok((name.clone(), value))
     };
-    texts.iter().map(value).collect()
+    texts.iter().collect::<BTreeMap<_, _>>().into_iter().map(value).collect()
 }
 
 /// All parameters of a request together.

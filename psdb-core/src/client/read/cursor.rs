@@ -25,13 +25,14 @@ use futures_util::FutureExt as _;
 use futures_util::StreamExt as _;
 use futures_util::stream::{BoxStream, unfold};
 
+use super::scatter::ShardAnswer;
 use crate::client::document::FromDocument;
 use crate::client::route::query_handle::QueryHandle;
 use crate::client::route::router::Router;
 use crate::codec::EncodedDocument;
 use crate::env::Task;
 use crate::protocol::{Page, Row, ShardResponse, SkippedDocuments};
-use crate::query::{id_of, value_size};
+use crate::query::{BriefAnswer, Found, id_of, value_size};
 use crate::types::{Address, DocumentId, Error, Outcome, Result, ShardId, Value};
 
 /// One result.
@@ -46,8 +47,8 @@ type KeyedItem = (Option<Value>, Item);
 /// The rest of one shard's results.
 struct ShardResults {
     shard: ShardId,
-    /// The replica that has the next pages.
-    at: Address,
+    /// The replica that has the next pages; `None` if the shard has answered at once.
+    at: Option<Address>,
     page: DecodedPage,
     /// The next page, once it was requested.
     next: Option<Task<Result<DecodedPage>>>,
@@ -68,25 +69,22 @@ struct DecodedPage {
 pub(crate) struct Merge {
     router: Arc<Router>,
     timeout: Duration,
-    /// `None` when the query is over.
+    /// `None` when no shard works for the query.
     handle: Option<QueryHandle>,
     descending: bool,
     skip: u64,
+    /// How many more results are returned; 0 when the query is over.
     left: u64,
     age: Duration,
     parts: Vec<ShardResults>,
 }
 
-/// A query that was started: its first pages and options.
-pub(crate) struct StartedQuery {
-    pub(crate) handle: QueryHandle,
+/// Which of the results of the shards are returned, and in which order.
+#[derive(Clone, Copy)]
+pub(crate) struct Window {
     pub(crate) descending: bool,
     pub(crate) skip: u64,
     pub(crate) limit: Option<u64>,
-    pub(crate) timeout: Duration,
-    /// How old the state may have been when the query began.
-    pub(crate) age: Duration,
-    pub(crate) pages: Vec<(ShardId, Address, Page)>,
 }
 
 /// The results of a query; read them with [`Cursor::next`] or [`Cursor::try_collect`]. Dropping the
@@ -244,29 +242,41 @@ impl<V> SelectedCursor<V> {
 }
 
 impl Merge {
-    pub(crate) fn new(router: Arc<Router>, start: StartedQuery) -> Result<Merge> {
-        let mut parts = Vec::with_capacity(start.pages.len());
-        for (shard, at, page) in start.pages {
-            let mut part = ShardResults {
-                shard,
-                at,
-                page: DecodedPage::default(),
-                next: None,
-                prefetch_at: 0,
+    /// A merge without shards. `timeout` is that of each further page.
+    pub(crate) fn new(router: Arc<Router>, timeout: Duration, window: Window) -> Merge {
+        let Window { descending, skip, limit } = window;
+        let left = limit.unwrap_or(u64::MAX);
+        let parts = Vec::with_capacity(1);
+        Merge { router, timeout, handle: None, descending, skip, left, age: Duration::ZERO, parts }
+    }
+
+    /// Adds all results of a shard. With `copies`, they keep no page of its tree in memory.
+    pub(crate) fn add_all(&mut self, shard: ShardId, answer: BriefAnswer, copies: bool) {
+        let item = |Found { key, document, selected }| match selected {
+            Some(value) => (key, Item::Selected(id_of(&document).into(), value)),
+            None if copies => (key, Item::Document(document.into_detached())),
+            None => (key, Item::Document(document)),
+        };
+        let results = answer.found.into_iter().map(item).collect();
+        let page =
+            DecodedPage { results, cursor: None, skipped: SkippedDocuments::of(answer.skipped) };
+        self.parts.push(ShardResults { shard, at: None, page, next: None, prefetch_at: 0 });
+    }
+
+    /// Adds the first pages of all shards, which work for the query `handle`.
+    pub(crate) fn begin(&mut self, handle: QueryHandle, answers: Vec<ShardAnswer>) -> Result<()> {
+        for ShardAnswer { shard, response, age, at } in answers {
+            let ShardResponse::Page(page) = response else {
+                return Err(Error::unexpected_response(&format!("shard {shard}")));
             };
-            part.set_page(DecodedPage::new(page, &router)?, &start.handle, &router);
-            parts.push(part);
+            let (at, empty) = (Some(at), DecodedPage::default());
+            let mut part = ShardResults { shard, at, page: empty, next: None, prefetch_at: 0 };
+            part.set_page(DecodedPage::new(page, &self.router)?, &handle, &self.router);
+            self.parts.push(part);
+            self.age = self.age.max(age);
         }
-        Ok(Merge {
-            router,
-            timeout: start.timeout,
-            handle: Some(start.handle),
-            descending: start.descending,
-            skip: start.skip,
-            left: start.limit.unwrap_or(u64::MAX),
-            age: start.age,
-            parts,
-        })
+        self.handle = Some(handle);
+        Ok(())
     }
 
     /// The next row with its sort key. The query ends after the last row and after an error.
@@ -291,10 +301,11 @@ impl Merge {
     /// Stops the query on all shards.
     pub(crate) fn end(&mut self) {
         self.handle = None;
+        self.left = 0;
     }
 
     fn advance(&mut self, context: &mut Context<'_>) -> Poll<Result<Option<KeyedItem>>> {
-        while self.left > 0 && self.handle.is_some() {
+        while self.left > 0 {
             ready!(self.refill(context))?;
             let Some(next) = self.take_smallest() else { break };
             if self.skip > 0 {
@@ -313,15 +324,10 @@ impl Merge {
         let Some(handle) = &self.handle else { return Poll::Ready(Ok(())) };
         for part in &mut self.parts {
             while part.page.results.len() <= part.prefetch_at
-                && let Some(cursor) = part.page.cursor
+                && let (Some(cursor), Some(at)) = (part.page.cursor, &part.at)
             {
                 let next = part.next.get_or_insert_with(|| {
-                    fetch(
-                        &self.router,
-                        (part.shard, &part.at),
-                        (handle.number(), cursor),
-                        self.timeout,
-                    )
+                    fetch(&self.router, (part.shard, at), (handle.number(), cursor), self.timeout)
                 });
                 if !part.page.results.is_empty() {
                     break;

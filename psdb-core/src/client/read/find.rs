@@ -9,14 +9,15 @@ use std::time::Duration;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use super::cursor::{Cursor, Merge, SelectedCursor, StartedQuery};
+use super::cursor::{Cursor, Merge, SelectedCursor, Window};
 use super::explain;
 use super::scatter::ShardAnswer;
 use crate::client::database::Database;
 use crate::client::document::{Document, FromDocument};
 use crate::client::route::query_handle::QueryHandle;
+use crate::env::Env;
 use crate::protocol::{Order, Query, ShardRequest, ShardResponse};
-use crate::query::{Lambda, Parameters, PlanTree};
+use crate::query::{Arguments, Bindings, Brief, ByPurpose, Lambda, PlanTree, Program, Purpose};
 use crate::transport::BoxFuture;
 use crate::types::{Error, Result, Value};
 
@@ -29,16 +30,16 @@ pub struct Find<T> {
     pub(crate) limit: Option<u64>,
     /// How old the results may be; `None` for a read from the leaders.
     pub(crate) max_age: Option<Duration>,
-    /// The values of the lambdas' parameters, until they are put into the lambdas.
-    pub(crate) parameters: Parameters,
+    /// The values of the lambdas' parameters.
+    pub(crate) arguments: Arguments,
 }
 
 impl<T: FromDocument> Find<T> {
     pub(crate) fn new(database: Database<T>, filter: Option<Lambda>) -> Find<T> {
-        let mut parameters = Parameters::default();
-        let filter = filter.map(|filter| parameters.take(filter));
+        let mut arguments = Arguments::default();
+        let filter = filter.map(|filter| arguments.take(Purpose::Filter, filter));
         let query = Query { filter, ..Query::default() };
-        Find { database, query, skip: 0, limit: None, max_age: None, parameters }
+        Find { database, query, skip: 0, limit: None, max_age: None, arguments }
     }
 
     /// The same query on any replica whose state is at most `max_age` old.
@@ -70,7 +71,7 @@ impl<T: FromDocument> Find<T> {
     /// # Ok::<(), Box<dyn std::error::Error>>(())
     /// ```
     pub fn bind<S: Serialize + ?Sized>(mut self, name: &str, value: &S) -> Self {
-        self.parameters.set(name, value);
+        self.arguments.shared.set(name, value);
         self
     }
 
@@ -79,7 +80,7 @@ impl<T: FromDocument> Find<T> {
     /// skipped.
     pub fn sort(mut self, key: impl Into<Lambda>) -> Self {
         let descending = self.query.order.as_ref().is_some_and(|order| order.descending);
-        let key = self.parameters.take(key.into());
+        let key = self.arguments.take(Purpose::Key, key.into());
         self.query.order = Some(Order { key, descending });
         self
     }
@@ -119,13 +120,13 @@ impl<T: FromDocument> Find<T> {
     /// The shards evaluate the lambda. The order is still that of the documents. A document on
     /// which the lambda raises an error is skipped.
     pub fn select(mut self, lambda: impl Into<Lambda>) -> Select {
-        self.query.select = Some(self.parameters.take(lambda.into()));
+        self.query.select = Some(self.arguments.take(Purpose::Result, lambda.into()));
         Select { find: self.untyped(), read: Ok }
     }
 
     pub(crate) fn untyped(self) -> Find<Document> {
-        let Find { database, query, skip, limit, max_age, parameters } = self;
-        Find { database: database.untyped(), query, skip, limit, max_age, parameters }
+        let Find { database, query, skip, limit, max_age, arguments } = self;
+        Find { database: database.into_untyped(), query, skip, limit, max_age, arguments }
     }
 
     /// Returns the plan of the query without running it: the steps of the client, and below them
@@ -197,8 +198,8 @@ impl<T: FromDocument> Find<T> {
         self.untyped().explain_with(true).await
     }
 
-    async fn run(self) -> Result<Cursor<T>> {
-        Ok(Cursor::new(self.untyped().merge().await?))
+    pub(crate) async fn run(self) -> Result<Cursor<T>> {
+        Ok(Cursor::new(self.untyped().merge(T::KEEPS_BYTES).await?))
     }
 }
 
@@ -206,13 +207,12 @@ impl Find<Document> {
     #[inline(never)]
     fn explain_with(mut self, analyze: bool) -> BoxFuture<'static, Result<PlanTree>> {
         Box::pin(async move {
-            self.prepare()?;
+            let bindings = Bindings::of(&self.prepare()?);
             let handle = QueryHandle::new(self.database.router().clone(), self.database.timeout());
-            let asked = self.database.ask_all(None, Some(&handle), |info| ShardRequest::Explain {
-                database: info.id,
-                handle: handle.number(),
-                query: Query { deny_full_scan: info.deny_full_scan, ..self.query.clone() },
-                analyze,
+            let asked = self.database.ask_all(None, Some(&handle), |info| {
+                let query = Query { deny_full_scan: info.deny_full_scan, ..self.query.clone() };
+                let (database, handle) = (info.id, handle.number());
+                ShardRequest::Explain { database, handle, query, analyze }.bound(&bindings)
             });
             let mut parts = Vec::new();
             for ShardAnswer { shard, response, .. } in asked.await? {
@@ -222,63 +222,68 @@ impl Find<Document> {
                     _ => return Err(Error::unexpected_response(&format!("shard {shard}"))),
                 }
             }
+            // Values that are too large for a text are shown by their names.
+            let _too_large = bindings.put_into(self.query.lambdas_mut());
             Ok(explain::merged(&self.query, self.skip, self.limit, parts))
         })
     }
 
-    /// Puts the values of the parameters into the lambdas.
-    pub(crate) fn put_parameters(&mut self) -> Result<()> {
-        let Query { filter, order, select, .. } = &mut self.query;
-        let order = order.as_mut().map(|order| &mut order.key);
-        let lambdas = [filter.as_mut(), order, select.as_mut()].into_iter().flatten();
-        std::mem::take(&mut self.parameters).put_into(lambdas)
-    }
-
-    /// Checks the lambdas, and sets how many results each shard must return.
-    fn prepare(&mut self) -> Result<()> {
-        self.put_parameters()?;
-        // Compiled here for the error only; the shards compile the text themselves.
-        let Query { filter, order, select, .. } = &self.query;
-        let order = order.as_ref().map(|order| &order.key);
-        for text in [filter.as_ref(), order, select.as_ref()].into_iter().flatten() {
-            self.database.router().programs().compile(text)?;
-        }
+    /// Compiles the lambdas, and sets how many results each shard must return.
+    pub(crate) fn prepare(&mut self) -> Result<ByPurpose<Option<Program>>> {
         self.query.limit = self.limit.map(|limit| limit.saturating_add(self.skip));
-        Ok(())
+        self.arguments.compile(self.database.router().programs(), self.query.lambdas())
     }
 
-    /// Starts the query and returns its rows as the shards send them.
+    /// Starts the query and returns its rows. With `keeps_bytes` the caller may keep documents for
+    /// long.
+    pub(crate) async fn merge(self, keeps_bytes: bool) -> Result<Merge> {
+        Env::cooperate().await;
+        match self.start(keeps_bytes)? {
+            Started::Answered(merge) => Ok(merge),
+            Started::Asking(asking) => asking.await,
+        }
+    }
+
     #[inline(never)]
-    pub(crate) fn merge(mut self) -> BoxFuture<'static, Result<Merge>> {
-        Box::pin(async move {
-            self.prepare()?;
-            let descending = self.query.order.as_ref().is_some_and(|order| order.descending);
-            let query = self.query;
-            let timeout = self.database.timeout();
-            let handle = QueryHandle::new(self.database.router().clone(), timeout);
-            let asked =
-                self.database.ask_all(self.max_age, Some(&handle), |info| ShardRequest::Query {
-                    database: info.id,
-                    handle: handle.number(),
-                    query: Query { deny_full_scan: info.deny_full_scan, ..query.clone() },
-                });
+    fn start(mut self, keeps_bytes: bool) -> Result<Started> {
+        let lambdas = self.prepare()?;
+        let descending = self.query.order.as_ref().is_some_and(|order| order.descending);
+        let window = Window { descending, skip: self.skip, limit: self.limit };
+        let Find { database, query, max_age, arguments, .. } = self;
+        let new_merge = move |database: &Database| {
+            Merge::new(database.router().clone(), database.timeout(), window)
+        };
 
-            let mut pages = Vec::new();
-            let mut age = Duration::ZERO;
-            for ShardAnswer { shard, response, age: old, at } in asked.await? {
-                age = age.max(old);
-                match response {
-                    ShardResponse::Page(page) => pages.push((shard, at, page)),
-                    _ => return Err(Error::unexpected_response(&format!("shard {shard}"))),
-                }
+        if Brief::allows(query.lambdas(), arguments.size_bytes()) {
+            let mut merge = new_merge(&database);
+            let take = &mut |shard, answer| merge.add_all(shard, answer, keeps_bytes);
+            if database.query_at_once(query.brief(&lambdas), take).is_some() {
+                return Ok(Started::Answered(merge));
             }
+        }
 
-            let skip = self.skip;
-            let limit = self.limit;
-            let start = StartedQuery { handle, descending, skip, limit, timeout, age, pages };
-            Merge::new(self.database.router().clone(), start)
-        })
+        let bindings = Bindings::of(&lambdas);
+        Ok(Started::Asking(Box::pin(async move {
+            let handle = QueryHandle::new(database.router().clone(), database.timeout());
+            let asked = database.ask_all(max_age, Some(&handle), |info| {
+                let query = Query { deny_full_scan: info.deny_full_scan, ..query.clone() };
+                ShardRequest::Query { database: info.id, handle: handle.number(), query }
+                    .bound(&bindings)
+            });
+            let answers = asked.await?;
+            let mut merge = new_merge(&database);
+            merge.begin(handle, answers)?;
+            Ok(merge)
+        })))
     }
+}
+
+/// A query that has begun.
+enum Started {
+    /// An embedded database has answered at once.
+    Answered(Merge),
+    /// The shards get messages.
+    Asking(BoxFuture<'static, Result<Merge>>),
 }
 
 /// A query for values, made by [`Find::select`]; await it for a [`SelectedCursor`].
@@ -336,7 +341,7 @@ impl<V> Select<V> {
     }
 
     async fn run(self) -> Result<SelectedCursor<V>> {
-        Ok(SelectedCursor::new(self.find.merge().await?, self.read))
+        Ok(SelectedCursor::new(self.find.merge(false).await?, self.read))
     }
 }
 

@@ -23,7 +23,7 @@ use crate::client::database::Database;
 use crate::client::route::query_handle::QueryHandle;
 use crate::client::route::router::Router;
 use crate::protocol::{GroupPage, GroupQuery, ShardRequest, ShardResponse, SkippedDocuments};
-use crate::query::{Aggregate, Grouping, Groups, Lambda, Parameters};
+use crate::query::{Aggregate, Arguments, Groups, Lambda, Purpose};
 use crate::types::{Address, Error, Result, ShardId, Value};
 
 /// A request for groups that has not started yet. Set its options, then await it for a
@@ -35,7 +35,7 @@ pub struct GroupBy {
     /// How old the groups may be; `None` for a read from the leaders.
     max_age: Option<Duration>,
     /// The values of the lambdas' parameters.
-    parameters: Parameters,
+    arguments: Arguments,
 }
 
 /// One group.
@@ -72,11 +72,11 @@ struct ShardGroups {
 
 impl GroupBy {
     pub(crate) fn new(database: Database, key: Lambda, aggregate: Aggregate) -> GroupBy {
-        let mut parameters = Parameters::default();
-        let key = parameters.take(key);
+        let mut arguments = Arguments::default();
+        let key = arguments.take(Purpose::Key, key);
         let grouping =
             GroupQuery { filter: None, key, aggregate, strict: false, deny_full_scan: false };
-        GroupBy { database, grouping, max_age: None, parameters }
+        GroupBy { database, grouping, max_age: None, arguments }
     }
 
     /// The same groups from any replica whose state is at most `max_age` old.
@@ -86,14 +86,14 @@ impl GroupBy {
 
     /// Groups only the documents that this lambda matches.
     pub fn filter(mut self, filter: impl Into<Lambda>) -> Self {
-        self.grouping.filter = Some(self.parameters.take(filter.into()));
+        self.grouping.filter = Some(self.arguments.take(Purpose::Filter, filter.into()));
         self
     }
 
     /// Sets the value of a name in the lambdas of this query, as [`crate::client::Find::bind`]
     /// does.
     pub fn bind<S: Serialize + ?Sized>(mut self, name: &str, value: &S) -> Self {
-        self.parameters.set(name, value);
+        self.arguments.shared.set(name, value);
         self
     }
 
@@ -105,22 +105,18 @@ impl GroupBy {
     }
 
     async fn run(self) -> Result<GroupCursor> {
-        let GroupBy { database, mut grouping, max_age, parameters } = self;
-        let GroupQuery { filter, key, aggregate, .. } = &mut grouping;
-        parameters.put_into(filter.iter_mut().chain([key]).chain(aggregate.lambda_mut()))?;
-
-        // Compiled here for the error only; the shards compile the texts themselves.
-        let programs = database.router().programs();
-        grouping.filter.as_deref().map(|text| programs.compile(text)).transpose()?;
-        Grouping::compile(&grouping.key, grouping.aggregate.clone())?;
+        let GroupBy { database, grouping, max_age, arguments } = self;
+        let GroupQuery { filter, key, aggregate, .. } = &grouping;
+        let texts = [filter.as_deref(), Some(key.as_str()), aggregate.lambda()];
+        let bindings = arguments.check(database.router().programs(), texts)?;
 
         let router = database.router().clone();
         let timeout = database.timeout();
         let handle = QueryHandle::new(router.clone(), timeout);
-        let asked = database.ask_all(max_age, Some(&handle), |info| ShardRequest::Group {
-            database: info.id,
-            handle: handle.number(),
-            grouping: GroupQuery { deny_full_scan: info.deny_full_scan, ..grouping.clone() },
+        let asked = database.ask_all(max_age, Some(&handle), |info| {
+            let grouping = GroupQuery { deny_full_scan: info.deny_full_scan, ..grouping.clone() };
+            ShardRequest::Group { database: info.id, handle: handle.number(), grouping }
+                .bound(&bindings)
         });
 
         let mut parts = Vec::new();

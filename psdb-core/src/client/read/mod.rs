@@ -1,5 +1,6 @@
 //! Reads of many documents: queries, groups, their cursors and their pages.
 
+pub(super) mod count;
 pub(super) mod cursor;
 pub(super) mod explain;
 pub(super) mod find;

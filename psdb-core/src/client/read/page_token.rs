@@ -18,6 +18,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::codec::{PageKey, frame};
 use crate::protocol::{After, Query};
+use crate::query::Bindings;
 use crate::sharding::HashVersion;
 use crate::types::{DatabaseId, Error, Result, Timestamp};
 
@@ -40,9 +41,23 @@ pub(crate) struct PageToken {
 }
 
 /// A hash of all parts of a query that change its results.
-pub(crate) fn fingerprint(query: &Query, skip: u64, limit: Option<u64>) -> u64 {
-    let asked = (&query.filter, &query.order, &query.select, query.strict, skip, limit);
-    HashVersion::V1.hash(&[b"page/", &frame::encode(&asked)])
+pub(crate) fn fingerprint(
+    query: &Query,
+    bindings: &Bindings,
+    skip: u64,
+    limit: Option<u64>,
+) -> u64 {
+    let encoded = |query: &Query| {
+        frame::encode(&(&query.filter, &query.order, &query.select, query.strict, skip, limit))
+    };
+    // Release 0.1.1 has the values in the texts, and its tokens have to stay valid.
+    let mut filled = query.clone();
+    match bindings.put_into(filled.lambdas_mut()) {
+        Ok(()) => HashVersion::V1.hash(&[b"page/", &encoded(&filled)]),
+        Err(_too_large) => {
+            HashVersion::V1.hash(&[b"page/", &encoded(query), &frame::encode(bindings)])
+        }
+    }
 }
 
 fn refused(reason: impl Into<String>) -> Error {

@@ -20,6 +20,7 @@ use super::find::{Find, Select};
 use super::page_token::{LIFETIME, PageToken, fingerprint};
 use crate::client::document::{Document, FromDocument};
 use crate::protocol::{After, SkippedDocuments};
+use crate::query::Bindings;
 use crate::transport::BoxFuture;
 use crate::types::{Error, Result, Timestamp, Value};
 
@@ -153,7 +154,7 @@ fn read_items(
             });
         }
 
-        find.put_parameters()?;
+        let bindings = Bindings::of(&find.prepare()?);
         let router = find.database.router().clone();
         let deadline = router.deadline(find.database.timeout());
         let key = router.page_key(deadline).await?;
@@ -161,7 +162,7 @@ fn read_items(
         let database = router.route(&name, deadline).await?.info.id;
 
         // Begin after the last result of the page before.
-        let query = fingerprint(&find.query, find.skip, find.limit);
+        let query = fingerprint(&find.query, &bindings, find.skip, find.limit);
         let mut left = find.limit;
         if let Some(text) = &token {
             let token = PageToken::open(text, &key, router.env().now(), database, query)?;
@@ -171,7 +172,7 @@ fn read_items(
         // Request one more result, to know whether there is a next page.
         let wanted = left.map_or(size, |left| left.min(size));
         find.limit = Some(wanted.saturating_add(1));
-        let mut merge = find.merge().await?;
+        let mut merge = find.merge(true).await?;
         let (items, more) = take_page(&mut merge, wanted).await?;
         if router.route(&name, deadline).await?.info.id != database {
             // The database was deleted and created again since the token was checked.

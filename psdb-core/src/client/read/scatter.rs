@@ -59,6 +59,9 @@ impl Database {
                 let request = request(&route.info);
                 async move {
                     let shards = &route.info.shards;
+                    let is_stale = max_age.is_some();
+                    let request =
+                        self.router().understood(request, shards, is_stale, deadline).await?;
                     let ask = |shard: &ShardId| {
                         if let Some(handle) = handle {
                             let anyone =

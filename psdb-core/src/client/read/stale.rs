@@ -7,9 +7,10 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
+use super::count::Count;
 use super::find::Find;
 use super::group::GroupBy;
-use crate::client::database::{Count, Database, shard_of};
+use crate::client::database::{Database, shard_of};
 use crate::client::document::{Document, FromDocument};
 use crate::protocol::{ShardRequest, ShardResponse};
 use crate::query::{Aggregate, Lambda};
@@ -96,7 +97,7 @@ impl<T: FromDocument> StaleReads<T> {
     ///
     /// As [`StaleReads::get`], and [`crate::Error::InvalidQuery`].
     pub async fn count(&self, filter: Option<&str>) -> Result<Stale<Count>> {
-        self.database.untyped().count_matching(filter.map(str::to_owned), Some(self.max_age)).await
+        self.database.untyped().count_matching(filter.map(Lambda::from), Some(self.max_age)).await
     }
 }
 

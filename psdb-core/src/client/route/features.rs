@@ -7,6 +7,8 @@
 
 use std::time::Duration;
 
+use futures_util::future::join_all;
+
 use super::router::RouterCore;
 use crate::env::Instant;
 use crate::env::lock::{Mutex, rank};
@@ -14,7 +16,7 @@ use crate::protocol::{MasterRequest, MasterResponse, ShardRequest, ShardResponse
 use crate::sorted::SortedMap;
 use crate::transport::BoxFuture;
 use crate::transport::leader_caller::means_older;
-use crate::types::{Error, Feature, GroupId, Outcome, Result};
+use crate::types::{Error, Feature, GroupId, Outcome, Result, ShardId};
 
 /// For how long a level that is too low is used.
 const LOW_LEVEL_AGE: Duration = Duration::from_secs(1);
@@ -42,6 +44,38 @@ impl RouterCore {
         deadline: Instant,
     ) -> Result<bool> {
         self.supported_within(LOW_LEVEL_AGE, group, feature, deadline).await
+    }
+
+    /// Returns the form of a query that these shards understand: with the values of its parameters
+    /// as constants, unless all have [`Feature::Bindings`].
+    pub(crate) async fn understood(
+        &self,
+        request: ShardRequest,
+        shards: &[ShardId],
+        is_stale: bool,
+        deadline: Instant,
+    ) -> Result<ShardRequest> {
+        let is_known = |shard: &ShardId| {
+            let known = self.levels.0.lock().get(&GroupId::of_shard(*shard)).copied();
+            known.is_some_and(|(level, _)| Feature::Bindings.exists_at(level))
+        };
+        if !matches!(request, ShardRequest::Bound { .. }) || shards.iter().all(is_known) {
+            return Ok(request);
+        }
+        // Only a leader tells the level, and a stale read has to work without one.
+        if is_stale && let Ok(request) = request.clone().with_constants() {
+            return Ok(request);
+        }
+
+        let ask = |shard: &ShardId| {
+            self.supported_recently(GroupId::of_shard(*shard), Feature::Bindings, deadline)
+        };
+        for is_supported in Box::pin(join_all(shards.iter().map(ask))).await {
+            if !is_supported? {
+                return request.with_constants();
+            }
+        }
+        Ok(request)
     }
 
     async fn supported_within(

@@ -36,6 +36,9 @@ impl Route {
 
     /// The shard of a document; `None` for a database without shards, which masters never create.
     pub(crate) fn shard_of(&self, id: &DocumentId) -> Option<ShardId> {
+        if let [only] = self.info.shards[..] {
+            return Some(only);
+        }
         self.ring.locate(id.as_str().as_bytes()).copied()
     }
 }

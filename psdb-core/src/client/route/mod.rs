@@ -2,6 +2,7 @@
 //!
 //! Invariant: this module imports nothing else of `client`.
 
+mod at_once;
 pub(super) mod combiner;
 pub(super) mod features;
 pub(super) mod idempotency;

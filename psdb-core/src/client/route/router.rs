@@ -36,11 +36,11 @@ use crate::protocol::{
 };
 use crate::query::Programs;
 use crate::transport::leader_caller::{ATTEMPT, Attempts, CallError, LeaderCaller, Target};
-use crate::transport::{BoxFuture, Found, Message, Service, Transport};
-use crate::types::{Address, DocumentId, Error, GroupId, Outcome, RequestId, Result, ShardId};
+use crate::transport::{BoxFuture, Message, Service, Transport};
+use crate::types::{Address, Error, GroupId, Outcome, RequestId, Result, ShardId};
 
 /// How old a copy of a database's settings may be when a query uses it.
-const MAX_ROUTE_AGE: Duration = Duration::from_secs(5);
+pub(super) const MAX_ROUTE_AGE: Duration = Duration::from_secs(5);
 /// How long a request waits for a newer copy before it goes on with the old one.
 const REFRESH_TIMEOUT: Duration = Duration::from_millis(250);
 /// How long one attempt to get a page of results may take. Workers keep an answer that no client
@@ -166,14 +166,10 @@ impl RouterCore {
         EncodedDocument::from_bytes(document)
     }
 
-    /// Reads a document without a message, if the database is embedded and nothing has to wait.
-    pub(crate) fn get_at_once(&self, name: &str, id: &DocumentId) -> Option<Found> {
+    /// The transport and the known route to a database, if all nodes are in this process.
+    pub(super) fn route_within_process(&self, name: &str) -> Option<(&dyn Transport, Arc<Route>)> {
         let transport = self.caller.transport();
-        if !transport.is_within_process() {
-            return None;
-        }
-        let route = self.cache.route(name)?;
-        transport.get_at_once(route.shard_of(id)?, route.info.id, id)
+        transport.is_within_process().then(|| Some((transport, self.cache.route(name)?)))?
     }
 
     /// The deadline of a request that begins now.

@@ -14,6 +14,7 @@ use crate::client::legacy;
 use crate::client::route::receipt::Updated;
 use crate::codec::frame;
 use crate::protocol::{CommitResult, Committed, DocumentChange, Expected, Kept, Note, Work};
+use crate::query::Bindings;
 use crate::types::{DocumentId, Error, Result, ShardId};
 
 /// A changed document, and the position of the change.
@@ -49,23 +50,27 @@ impl Database {
     pub(crate) async fn change_by_id(
         &self,
         id: &DocumentId,
-        change: &DocumentChange,
+        (change, bindings): (&DocumentChange, &Bindings),
         (conditions, needs_commits): (&[Expected], bool),
     ) -> Result<Changed> {
         let router = self.router();
-        let call = self.begin_call(&|content| content.bytes(&frame::encode(&(change, conditions))));
+        let call = self
+            .begin_call(&|content| content.bytes(&frame::encode(&(change, conditions, bindings))));
         let changed = self.write_routed(call, |route| async move {
             let place @ (shard, _) = (shard_of(&route, id)?, route.info.id);
             if needs_commits {
                 Box::pin(self.require_commits(shard, call)).await?;
             }
             if router.has_commits(shard, call).await? {
-                let work = Work::Change { change: change.clone(), conditions: conditions.to_vec() };
+                let (change, conditions) = (change.clone(), conditions.to_vec());
+                let work =
+                    Work::Change { change, conditions, bindings: Box::new(bindings.clone()) };
                 if let Some(committed) = router.begin_write(place, call, 1).commit(work).await? {
                     return Changed::of(shard, committed);
                 }
             }
-            legacy::change(router, place, change, call, 0).await
+            let change = change.with_constants(bindings).map_err(|error| call.unsent(error))?;
+            legacy::change(router, place, &change, call, 0).await
         });
         changed.await?.ok_or_else(|| Error::DocumentNotFound { id: id.clone() })
     }

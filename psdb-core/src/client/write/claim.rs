@@ -28,7 +28,7 @@ use crate::client::route::map_cache::Route;
 use crate::client::route::shard_write::WriteCall;
 use crate::codec::frame;
 use crate::protocol::{DocumentChange, Edit, Note, Order, Returned, Target, Work};
-use crate::query::{Lambda, Parameters};
+use crate::query::{Arguments, Bindings, Lambda, Purpose};
 use crate::transport::BoxFuture;
 use crate::types::{Error, PlantedBug, Result, ShardId, is_planted};
 
@@ -40,6 +40,7 @@ pub(crate) struct Claim<'a> {
     filter: &'a str,
     order: Option<&'a Order>,
     pub(crate) change: DocumentChange,
+    pub(crate) bindings: &'a Bindings,
 }
 
 impl Claim<'_> {
@@ -52,7 +53,11 @@ impl Claim<'_> {
         let named = call.named.filter(|_| !is_planted(PlantedBug::ClaimWithoutChoice));
         let home = named.map(|named| shard_of(route, &named.stand_in(0))).transpose()?;
 
-        let change = || Work::Change { change: self.change.clone(), conditions: Vec::new() };
+        let change = || Work::Change {
+            change: self.change.clone(),
+            conditions: Vec::new(),
+            bindings: Box::new(self.bindings.clone()),
+        };
         let mut round = 0;
         loop {
             round += 1;
@@ -83,9 +88,10 @@ impl Claim<'_> {
 
     /// The shard that has the first match.
     pub(crate) async fn first_shard(&self) -> Result<Option<ShardId>> {
-        let mut find = self.database.until(self.call.deadline).find(self.filter).limit(1);
+        let filter = self.bindings.lambda(Purpose::Filter, self.filter);
+        let mut find = self.database.until(self.call.deadline).find(filter).limit(1);
         if let Some(Order { key, descending }) = self.order {
-            find = find.sort(key.clone());
+            find = find.sort(self.bindings.lambda(Purpose::Key, key));
             find = if *descending { find.descending() } else { find };
         }
         let first = async { find.await?.next().await.transpose() };
@@ -153,7 +159,7 @@ pub struct FindOneAnd<T = Document> {
     order: Option<Order>,
     edit: Result<Edit>,
     returned: Returned,
-    parameters: Parameters,
+    arguments: Arguments,
     _type: PhantomData<fn() -> T>,
 }
 
@@ -164,16 +170,16 @@ impl<T: FromDocument> FindOneAnd<T> {
         edit: Result<Edit>,
         returned: Returned,
     ) -> FindOneAnd<T> {
-        let mut parameters = Parameters::default();
-        let filter = parameters.take(filter);
+        let mut arguments = Arguments::default();
+        let filter = arguments.take(Purpose::Filter, filter);
         let order = None;
-        FindOneAnd { database, filter, order, edit, returned, parameters, _type: PhantomData }
+        FindOneAnd { database, filter, order, edit, returned, arguments, _type: PhantomData }
     }
 
     /// Chooses the first document by the value that this lambda returns, as
     /// [`crate::client::Find::sort`] does.
     pub fn sort(mut self, key: impl Into<Lambda>) -> Self {
-        let key = self.parameters.take(key.into());
+        let key = self.arguments.take(Purpose::Key, key.into());
         self.order = Some(Order { key, descending: false });
         self
     }
@@ -188,7 +194,7 @@ impl<T: FromDocument> FindOneAnd<T> {
 
     /// Sets the value of a name in the lambdas, as [`crate::client::Find::bind`] does.
     pub fn bind<S: Serialize + ?Sized>(mut self, name: &str, value: &S) -> Self {
-        self.parameters.set(name, value);
+        self.arguments.shared.set(name, value);
         self
     }
 
@@ -212,9 +218,9 @@ impl<T: FromDocument> FindOneAnd<T> {
     }
 
     async fn run(self) -> Result<Option<T>> {
-        let FindOneAnd { database, filter, order, edit, returned, parameters, .. } = self;
+        let FindOneAnd { database, filter, order, edit, returned, arguments, .. } = self;
         let untyped =
-            FindOneAnd { database, filter, order, edit, returned, parameters, _type: PhantomData };
+            FindOneAnd { database, filter, order, edit, returned, arguments, _type: PhantomData };
         let changed = untyped.change_first().await?;
         changed.map(|document| T::from_document(document.encoded().clone())).transpose()
     }
@@ -224,19 +230,15 @@ impl FindOneAnd {
     #[inline(never)]
     fn change_first(self) -> BoxFuture<'static, Result<Option<Document>>> {
         Box::pin(async move {
-            let FindOneAnd { database, mut filter, mut order, edit, returned, parameters, .. } =
-                self;
-            let mut edit = edit?;
-            let key = order.as_mut().map(|order| &mut order.key);
-            parameters.put_into([&mut filter].into_iter().chain(key).chain(edit.lambda_mut()))?;
-            let compiled = [Some(&filter), order.as_ref().map(|order| &order.key), edit.lambda()];
-            for lambda in compiled.into_iter().flatten() {
-                database.router().programs().compile(lambda)?;
-            }
+            let FindOneAnd { database, filter, order, edit, returned, arguments, .. } = self;
+            let edit = edit?;
+            let key = order.as_ref().map(|order| order.key.as_str());
+            let texts = [Some(filter.as_str()), key, edit.lambda().map(String::as_str)];
+            let bindings = &arguments.check(database.router().programs(), texts)?;
 
             let (database, filter, order, edit) = (&database, &filter, &order, &edit);
-            let arguments = (filter, order, edit, returned);
-            let call = database.begin_call(&|content| content.bytes(&frame::encode(&arguments)));
+            let asked = (filter, order, edit, returned, bindings);
+            let call = database.begin_call(&|content| content.bytes(&frame::encode(&asked)));
             let claimed = database.write_routed(call, |route| async move {
                 let target = Target::First {
                     filter: Some(filter.clone()),
@@ -246,9 +248,17 @@ impl FindOneAnd {
                 let edit = edit.clone();
                 let change =
                     DocumentChange { target, edit, if_version: None, upsert: false, returned };
-                Claim { database, route: &route, call, filter, order: order.as_ref(), change }
-                    .run()
-                    .await
+                Claim {
+                    database,
+                    route: &route,
+                    call,
+                    filter,
+                    order: order.as_ref(),
+                    change,
+                    bindings,
+                }
+                .run()
+                .await
             });
             claimed.await?.map(|document| database.read_changed(document)).transpose()
         })

@@ -34,7 +34,7 @@ use crate::codec::{EncodedDocument, frame};
 use crate::protocol::{
     CommitResult, Committed, Edit, Fields, ManyStep, Note, Progress, SkippedDocuments, Work,
 };
-use crate::query::Lambda;
+use crate::query::{Arguments, Lambda, Purpose};
 use crate::transport::BoxFuture;
 use crate::types::{DocumentId, Error, Limits, LogIndex, Outcome, Result};
 
@@ -100,7 +100,7 @@ impl<T: FromDocument> Database<T> {
         filter: impl Into<Lambda>,
         patch: &S,
     ) -> Result<UpdatedMany> {
-        let filter = filter.into().to_text()?;
+        let filter = filter.into();
         match Patch::of(patch)? {
             Patch::Fields(fields) => self.update_many_encoded(filter, fields).await,
             Patch::Lambda(lambda) => self.update_matching(filter, Fields::Computed(lambda)).await,
@@ -121,12 +121,12 @@ impl<T: FromDocument> Database<T> {
         patch: &str,
     ) -> Result<UpdatedMany> {
         let patch = EncodedDocument::from_json(patch.as_bytes(), &Limits::DEFAULT)?;
-        self.update_many_encoded(filter.into().to_text()?, patch).await
+        self.update_many_encoded(filter.into(), patch).await
     }
 
     async fn update_many_encoded(
         &self,
-        filter: String,
+        filter: Lambda,
         patch: EncodedDocument,
     ) -> Result<UpdatedMany> {
         let (None, patch) = patch.split_id()? else {
@@ -137,7 +137,7 @@ impl<T: FromDocument> Database<T> {
         self.update_matching(filter, Fields::Given(patch.bytes().clone())).await
     }
 
-    async fn update_matching(&self, filter: String, fields: Fields) -> Result<UpdatedMany> {
+    async fn update_matching(&self, filter: Lambda, fields: Fields) -> Result<UpdatedMany> {
         let edit = Edit::Update { fields, unset: Vec::new() };
         let Progress { changed, skipped, .. } = change_many(&self.typed(), filter, edit).await?;
         Ok(UpdatedMany { matched: changed, modified: changed, skipped })
@@ -153,23 +153,24 @@ impl<T: FromDocument> Database<T> {
     /// [`Error::InvalidQuery`] and [`Error::DatabaseNotFound`] before anything is deleted;
     /// [`Error::PartlyDone`] when something fails after some documents were.
     pub async fn delete_many(&self, filter: impl Into<Lambda>) -> Result<DeletedMany> {
-        let done = change_many(&self.typed(), filter.into().to_text()?, Edit::Delete).await?;
+        let done = change_many(&self.typed(), filter.into(), Edit::Delete).await?;
         Ok(DeletedMany { matched: done.changed, deleted: done.changed, skipped: done.skipped })
     }
 }
 
 /// Changes the documents of all shards. Returns the sum of their counts.
 #[inline(never)]
-fn change_many(database: &Database, filter: String, edit: Edit) -> BoxFuture<'_, Result<Progress>> {
+fn change_many(database: &Database, filter: Lambda, edit: Edit) -> BoxFuture<'_, Result<Progress>> {
     Box::pin(async move {
-        // Compiled here for the error only; the shards compile the texts themselves.
         let router = database.router();
-        for lambda in edit.lambda().into_iter().chain([&filter]) {
-            router.programs().compile(lambda)?;
-        }
+        let mut arguments = Arguments::default();
+        let filter = arguments.take(Purpose::Filter, filter);
+        let texts = [Some(filter.as_str()), None, edit.lambda().map(String::as_str)];
+        let bindings = &arguments.check(router.programs(), texts)?;
         database.check_name()?;
 
-        let call = database.begin_call(&|content| content.bytes(&frame::encode(&(&filter, &edit))));
+        let call = database
+            .begin_call(&|content| content.bytes(&frame::encode(&(&filter, &edit, bindings))));
         let route = router.fresh_route(database.name(), call.deadline).await;
         route.map_err(|error| call.unsent(error))?;
 
@@ -181,6 +182,7 @@ fn change_many(database: &Database, filter: String, edit: Edit) -> BoxFuture<'_,
                 handle: handle.number(),
                 filter: filter.clone(),
                 edit: edit.clone(),
+                bindings: bindings.clone(),
                 deny_full_scan: route.info.deny_full_scan,
                 max_documents: u32::try_from(router.options.batch_operations).unwrap_or(u32::MAX),
                 progress: Progress::default(),

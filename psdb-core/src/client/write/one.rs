@@ -16,7 +16,7 @@ use crate::client::document::{Document, FromDocument};
 use crate::client::route::receipt::Updated;
 use crate::codec::{EncodedDocument, RESERVED_FIELDS, ValueRef, frame};
 use crate::protocol::{Commit, DocumentChange, Edit, Expected, Fields, Returned, Target, WriteOp};
-use crate::query::Parameters;
+use crate::query::Arguments;
 use crate::transport::BoxFuture;
 use crate::types::{DocumentId, Error, Result, Timestamp, validate_document_id};
 
@@ -80,7 +80,7 @@ pub struct WriteOne<T = Document> {
     required: Required,
     upsert: bool,
     unset: Vec<String>,
-    parameters: Parameters,
+    arguments: Arguments,
     _type: PhantomData<fn() -> T>,
 }
 
@@ -93,7 +93,7 @@ impl<T> WriteOne<T> {
             required: Required::default(),
             upsert: false,
             unset: Vec::new(),
-            parameters: Parameters::default(),
+            arguments: Arguments::default(),
             _type: PhantomData,
         }
     }
@@ -176,19 +176,19 @@ impl<T> WriteOne<T> {
 
     /// Sets the value of a name in the lambda of the patch, as [`crate::client::Find::bind`] does.
     pub fn bind<S: Serialize + ?Sized>(mut self, name: &str, value: &S) -> Self {
-        self.parameters.set(name, value);
+        self.arguments.shared.set(name, value);
         self
     }
 
     fn untyped(self) -> WriteOne {
-        let WriteOne { database, id, change, required, upsert, unset, parameters, .. } = self;
-        WriteOne { database, id, change, required, upsert, unset, parameters, _type: PhantomData }
+        let WriteOne { database, id, change, required, upsert, unset, arguments, .. } = self;
+        WriteOne { database, id, change, required, upsert, unset, arguments, _type: PhantomData }
     }
 }
 
 impl WriteOne {
     #[inline(never)]
-    fn run(mut self) -> BoxFuture<'static, Result<Updated>> {
+    fn run(self) -> BoxFuture<'static, Result<Updated>> {
         Box::pin(async move {
             let is_lambda = matches!(
                 &self.change,
@@ -197,7 +197,7 @@ impl WriteOne {
             if is_lambda || self.upsert || !self.unset.is_empty() {
                 return Ok(self.compute(Returned::Nothing).await?.1.updated);
             }
-            std::mem::take(&mut self.parameters).put_into([])?;
+            self.arguments.check(self.database.router().programs(), [None; 3])?;
 
             let id = self.id.clone();
             let mut required = self.required;
@@ -223,9 +223,9 @@ impl WriteOne {
     #[inline(never)]
     fn compute(self, returned: Returned) -> BoxFuture<'static, Result<(Database, Changed)>> {
         Box::pin(async move {
-            let WriteOne { database, id, change, mut required, upsert, unset, parameters, .. } =
+            let WriteOne { database, id, change, mut required, upsert, unset, arguments, .. } =
                 self;
-            let mut edit = match change {
+            let edit = match change {
                 Change::Update(patch) => {
                     Edit::Update { fields: patch?.into_fields(Some(&id))?, unset }
                 }
@@ -239,17 +239,13 @@ impl WriteOne {
                 }
                 Change::Delete => Edit::Delete,
             };
-            parameters.put_into(edit.lambda_mut())?;
-            if let Some(lambda) = edit.lambda() {
-                // Compiled here for the error only.
-                database.router().programs().compile(lambda)?;
-            }
 
             let target = Target::Id(id.clone());
             let if_version = required.version;
             let change = DocumentChange { target, edit, if_version, upsert, returned };
+            let bindings = arguments.check(database.router().programs(), change.lambdas())?;
             let conditions = (&required.conditions(&id)[..], required.needs_commits);
-            let changed = database.change_by_id(&id, &change, conditions).await?;
+            let changed = database.change_by_id(&id, (&change, &bindings), conditions).await?;
             Ok((database, changed))
         })
     }

@@ -112,7 +112,7 @@ fn eight(bytes: &[u8]) -> [u8; 8] {
 
 /// Reads the value at the beginning of `bytes`. Other bytes may follow it.
 #[inline]
-fn read_value(bytes: &[u8]) -> ValueRef<'_> {
+pub(super) fn read_value(bytes: &[u8]) -> ValueRef<'_> {
     let payload = &bytes[1..];
     let sized = |payload: &'_ [u8]| 4..4 + word(payload, 0);
     match bytes[0] {
@@ -129,7 +129,8 @@ fn read_value(bytes: &[u8]) -> ValueRef<'_> {
     }
 }
 
-fn text(bytes: &[u8]) -> &str {
+#[inline]
+pub(super) fn text(bytes: &[u8]) -> &str {
     std::str::from_utf8(bytes).expect("strings were validated")
 }
 
@@ -153,9 +154,15 @@ impl<'a> ArrayRef<'a> {
 
     /// The elements in order.
     pub fn iter(&self) -> impl ExactSizeIterator<Item = ValueRef<'a>> + use<'a> {
+        self.unread().map(read_value)
+    }
+
+    /// The bytes of each element, with all after it.
+    #[inline]
+    pub(super) fn unread(&self) -> impl ExactSizeIterator<Item = &'a [u8]> + use<'a> {
         let body = self.body;
         let table = Table::of(self.body);
-        (0..table.count()).map(move |index| read_value(&body[table.item(index)..]))
+        (0..table.count()).map(move |index| &body[table.item(index)..])
     }
 }
 
@@ -186,16 +193,13 @@ impl<'a> ObjectRef<'a> {
         self.find_near(name, place).map(read_value)
     }
 
-    /// Whether the field called `name` is equal to `text`. `None` if the field is missing or is not
+    /// The bytes of the string in the field called `name`. `None` if the field is missing or is not
     /// a string. Searches as [`ObjectRef::get_near`] does.
     #[inline]
-    pub(crate) fn is_text_near(&self, name: &str, place: &Place, text: &str) -> Option<bool> {
+    pub(crate) fn text_near(&self, name: &str, place: &Place) -> Option<&'a [u8]> {
         let value = self.find_near(name, place)?;
-        (value[0] == STRING).then(|| {
-            let start = 1 + 4;
-            let bytes = text.as_bytes();
-            word(value, 1) == bytes.len() && value[start..start + bytes.len()] == *bytes
-        })
+        let start = 1 + 4;
+        (value[0] == STRING).then(|| &value[start..start + word(value, 1)])
     }
 
     /// The bytes of a field's value, and all after it.
@@ -272,12 +276,18 @@ impl<'a> ObjectRef<'a> {
 
     /// The fields in the order in which they were written.
     pub fn iter(&self) -> impl ExactSizeIterator<Item = (&'a str, ValueRef<'a>)> + use<'a> {
+        self.unread().map(|(name, value)| (text(name), read_value(value)))
+    }
+
+    /// The bytes of each field's name, and of its value with all after it.
+    #[inline]
+    pub(super) fn unread(&self) -> impl ExactSizeIterator<Item = (&'a [u8], &'a [u8])> + use<'a> {
         let object = *self;
         let table = Table::of(self.body);
         (0..table.count()).map(move |index| {
             let entry = table.item(index);
             let name = object.name_at(entry);
-            (text(name), read_value(&object.body[entry + 4 + name.len()..]))
+            (name, &object.body[entry + 4 + name.len()..])
         })
     }
 

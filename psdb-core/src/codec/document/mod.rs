@@ -142,9 +142,23 @@ impl EncodedDocument {
         EncodedDocument(Bytes::copy_from_slice(&self.0))
     }
 
+    /// As [`EncodedDocument::detached`], without a copy if it has memory of its own already.
+    pub(crate) fn into_detached(self) -> Self {
+        if self.0.is_unique() { self } else { self.detached() }
+    }
+
+    /// A copy of the document whose outermost object this is.
+    pub(crate) fn copy_of(root: ObjectRef<'_>) -> Self {
+        EncodedDocument([&[layout::VERSION], root.body].concat().into())
+    }
+
     /// The encoded bytes.
     pub fn bytes(&self) -> &Bytes {
         &self.0
+    }
+
+    pub(crate) fn into_bytes(self) -> Bytes {
+        self.0
     }
 
     /// The document as an object.
@@ -175,7 +189,7 @@ impl EncodedDocument {
     ///
     /// [`Error::InvalidDocument`] when the document does not fit the type.
     pub fn deserialize<T: DeserializeOwned>(&self) -> Result<T> {
-        serde_de::from_value_ref(ValueRef::Object(self.root())).map_err(invalid)
+        serde_de::from_object(self.root()).map_err(invalid)
     }
 }
 
@@ -206,8 +220,7 @@ impl Value {
         // Only an object has an encoded form.
         let wrapped = Value::Object(vec![(String::new(), self)]);
         let encoded = EncodedDocument::from_value(&wrapped)?;
-        let value = encoded.get("").unwrap_or(ValueRef::Null);
-        serde_de::from_value_ref(value).map_err(invalid)
+        serde_de::from_first_field(encoded.root()).map_err(invalid)
     }
 }
 

@@ -1,6 +1,7 @@
 //! Deserializes any serde type directly from an encoded document.
 //!
-//! The mapping is the reverse of that in `serde_ser`.
+//! The mapping is the reverse of that in `serde_ser`. Checking that a text is UTF-8 takes most of
+//! the time. So a value that the type ignores is not read, nor is a name that the type has too.
 //!
 //! **Not supported:** types that borrow from the document.
 
@@ -10,7 +11,7 @@ use serde::de::value::{MapAccessDeserializer, MapDeserializer, SeqDeserializer};
 use serde::de::{self, DeserializeOwned, IntoDeserializer, Visitor};
 use serde::forward_to_deserialize_any;
 
-use super::layout::{ObjectRef, ValueRef};
+use super::layout::{NULL, ObjectRef, ValueRef, read_value, text};
 
 /// Why a document does not fit a type.
 #[derive(Debug)]
@@ -36,14 +37,36 @@ impl From<DeError> for String {
     }
 }
 
-/// Builds a `T` from `value`.
-pub(super) fn from_value_ref<T: DeserializeOwned>(value: ValueRef<'_>) -> Result<T, DeError> {
-    T::deserialize(Source(value))
+/// The names that every stored document has.
+const OWN_NAMES: [&str; 4] = ["_id", "_version", "_created_at", "_updated_at"];
+
+/// Builds a `T` from an object.
+pub(super) fn from_object<T: DeserializeOwned>(object: ObjectRef<'_>) -> Result<T, DeError> {
+    T::deserialize(Source::Object(object))
 }
 
-/// A value to deserialize. It is a type of its own so that the public [`ValueRef`] does not
-/// implement the serde trait.
-struct Source<'de>(ValueRef<'de>);
+/// Builds a `T` from the value of the first field of an object, or from null if it has none.
+pub(super) fn from_first_field<T: DeserializeOwned>(object: ObjectRef<'_>) -> Result<T, DeError> {
+    T::deserialize(Source::Unread(object.unread().next().map_or(&[NULL], |(_, value)| value)))
+}
+
+/// A value to deserialize.
+#[derive(Clone, Copy)]
+enum Source<'de> {
+    Object(ObjectRef<'de>),
+    /// The value is at the beginning of these bytes.
+    Unread(&'de [u8]),
+}
+
+impl<'de> Source<'de> {
+    #[inline]
+    fn read(self) -> ValueRef<'de> {
+        match self {
+            Source::Object(object) => ValueRef::Object(object),
+            Source::Unread(bytes) => read_value(bytes),
+        }
+    }
+}
 
 impl<'de> IntoDeserializer<'de, DeError> for Source<'de> {
     type Deserializer = Self;
@@ -55,8 +78,30 @@ impl<'de> IntoDeserializer<'de, DeError> for Source<'de> {
 
 type Entries<'de, I> = MapDeserializer<'de, I, DeError>;
 
-fn entries(object: ObjectRef<'_>) -> Entries<'_, impl Iterator<Item = (Name<'_>, Source<'_>)>> {
-    MapDeserializer::new(object.iter().map(|(name, value)| (Name(name), Source(value))))
+/// The fields of an object. `names` are those that it probably has, in their probable order.
+#[inline]
+fn entries<'de>(
+    object: ObjectRef<'de>,
+    names: &'static [&'static str],
+) -> Entries<'de, impl Iterator<Item = (Name<'de>, Source<'de>)>> {
+    let mut expected = names;
+    MapDeserializer::new(
+        object
+            .unread()
+            .map(move |(name, value)| (Name(name_of(name, &mut expected)), Source::Unread(value))),
+    )
+}
+
+/// A name as text. If it is the first of `expected`, it is removed from them.
+#[inline]
+fn name_of<'de>(name: &'de [u8], expected: &mut &'static [&'static str]) -> &'de str {
+    match expected.split_first() {
+        Some((next, rest)) if next.as_bytes() == name => {
+            *expected = rest;
+            next
+        }
+        _ => OWN_NAMES.into_iter().find(|own| own.as_bytes() == name).unwrap_or_else(|| text(name)),
+    }
 }
 
 /// The name of a field. It can also be read as a number or a truth value, because the key of a map
@@ -124,7 +169,7 @@ impl<'de> de::Deserializer<'de> for Source<'de> {
     type Error = DeError;
 
     fn deserialize_any<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, DeError> {
-        match self.0 {
+        match self.read() {
             ValueRef::Null => visitor.visit_unit(),
             ValueRef::Bool(value) => visitor.visit_bool(value),
             ValueRef::Int(value) => match (i64::try_from(value), u64::try_from(value)) {
@@ -135,17 +180,33 @@ impl<'de> de::Deserializer<'de> for Source<'de> {
             ValueRef::Float(value) => visitor.visit_f64(value),
             ValueRef::Str(text) => visitor.visit_borrowed_str(text),
             ValueRef::Array(array) => {
-                visitor.visit_seq(SeqDeserializer::new(array.iter().map(Source)))
+                visitor.visit_seq(SeqDeserializer::new(array.unread().map(Source::Unread)))
             }
-            ValueRef::Object(object) => visitor.visit_map(entries(object)),
+            ValueRef::Object(object) => visitor.visit_map(entries(object, &[])),
         }
     }
 
     fn deserialize_option<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, DeError> {
-        match self.0 {
-            ValueRef::Null => visitor.visit_none(),
-            value => visitor.visit_some(Source(value)),
+        match self {
+            Source::Unread([NULL, ..]) => visitor.visit_none(),
+            value => visitor.visit_some(value),
         }
+    }
+
+    fn deserialize_struct<V: Visitor<'de>>(
+        self,
+        _name: &'static str,
+        fields: &'static [&'static str],
+        visitor: V,
+    ) -> Result<V::Value, DeError> {
+        match self.read() {
+            ValueRef::Object(object) => visitor.visit_map(entries(object, fields)),
+            _ => self.deserialize_any(visitor),
+        }
+    }
+
+    fn deserialize_ignored_any<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, DeError> {
+        visitor.visit_unit()
     }
 
     fn deserialize_newtype_struct<V: Visitor<'de>>(
@@ -162,10 +223,10 @@ impl<'de> de::Deserializer<'de> for Source<'de> {
         _variants: &'static [&'static str],
         visitor: V,
     ) -> Result<V::Value, DeError> {
-        match self.0 {
+        match self.read() {
             ValueRef::Str(variant) => visitor.visit_enum(variant.into_deserializer()),
             ValueRef::Object(object) if object.len() == 1 => {
-                visitor.visit_enum(MapAccessDeserializer::new(entries(object)))
+                visitor.visit_enum(MapAccessDeserializer::new(entries(object, &[])))
             }
             _ => Err(DeError("an enum is a string or an object of one field".into())),
         }
@@ -173,6 +234,6 @@ impl<'de> de::Deserializer<'de> for Source<'de> {
 
     forward_to_deserialize_any! {
         bool i8 i16 i32 i64 i128 u8 u16 u32 u64 u128 f32 f64 char str string bytes byte_buf unit
-        unit_struct seq tuple tuple_struct map struct identifier ignored_any
+        unit_struct seq tuple tuple_struct map identifier
     }
 }

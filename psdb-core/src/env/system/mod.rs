@@ -3,6 +3,7 @@
 //! | | Linux | macOS | Windows |
 //! |---|---|---|---|
 //! | read and write | `pread`, `pwrite` | the same | `ReadFile`, `WriteFile` with an offset |
+//! | read without waiting | `preadv2` with `RWF_NOWAIT` | none | none |
 //! | sync of a file | `fdatasync` | `F_FULLFSYNC` | `FlushFileBuffers` |
 //! | sync of a directory | `fsync` | `F_FULLFSYNC` | `FlushFileBuffers` |
 //! | lock | `flock` | the same | a handle that lets others only read |

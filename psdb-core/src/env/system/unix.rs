@@ -59,6 +59,18 @@ pub(in crate::env) fn read_at(file: &File, buffer: &mut [u8], offset: u64) -> io
     file.read_at(buffer, offset)
 }
 
+#[cfg(target_os = "linux")]
+pub(in crate::env) fn read_cached_at(file: &File, buffer: &mut [u8], offset: u64) -> bool {
+    let length = buffer.len();
+    let buffers = &mut [io::IoSliceMut::new(buffer)];
+    rustix::io::preadv2(file, buffers, offset, rustix::io::ReadWriteFlags::NOWAIT) == Ok(length)
+}
+
+#[cfg(not(target_os = "linux"))]
+pub(in crate::env) fn read_cached_at(_file: &File, _buffer: &mut [u8], _offset: u64) -> bool {
+    false
+}
+
 pub(in crate::env) fn write_at(file: &File, data: &[u8], offset: u64) -> io::Result<usize> {
     file.write_at(data, offset)
 }

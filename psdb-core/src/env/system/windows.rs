@@ -72,6 +72,10 @@ pub(in crate::env) fn read_at(file: &File, buffer: &mut [u8], offset: u64) -> io
     file.seek_read(buffer, offset)
 }
 
+pub(in crate::env) fn read_cached_at(_file: &File, _buffer: &mut [u8], _offset: u64) -> bool {
+    false
+}
+
 /// Uses the offset and moves the cursor as [`read_at`] does.
 pub(in crate::env) fn write_at(file: &File, data: &[u8], offset: u64) -> io::Result<usize> {
     file.seek_write(data, offset)

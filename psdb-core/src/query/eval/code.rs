@@ -21,6 +21,8 @@ pub(crate) enum Code {
     Big(BigInt),
     Float(f64),
     Str(Box<str>),
+    /// The value of a parameter, by its slot. It is a scalar.
+    Parameter(usize),
     /// The document itself.
     Document,
     /// The variable in `slot` of the frame that is `depth` levels outside of the innermost one.

@@ -70,7 +70,7 @@ impl Table {
     fn new(values: &[Code]) -> Eval<Table> {
         let meter = Meter::default();
         let document = ObjectRef { body: &[0; 4] };
-        let objects = values.iter().map(|code| evaluate(code, document, &meter, Ok));
+        let objects = values.iter().map(|code| evaluate((code, &[]), document, &meter, Ok));
         let objects = objects.collect::<Eval<Vec<Object<'_>>>>()?;
 
         let mut hashes = Vec::with_capacity(objects.len());

@@ -17,6 +17,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use super::exception::{Eval, EvalError};
+use crate::env::Cores;
 use crate::query::limits::{
     BRIEF_DOCUMENTS, CANCEL_EVERY, DOCUMENT_FUEL, MEMORY_BYTES, QUERY_FUEL, SWEPT_BYTES,
 };
@@ -43,6 +44,8 @@ pub struct Meter {
     /// The most documents that a plan of the query may be expected to read.
     max_documents: u64,
     cancelled: Option<Arc<AtomicBool>>,
+    /// The cores among which a scan may be divided.
+    cores: Cores,
 }
 
 impl Default for Meter {
@@ -63,7 +66,44 @@ impl Meter {
             document_fuel: DOCUMENT_FUEL,
             max_documents: u64::MAX,
             cancelled,
+            cores: Cores::ONE,
         }
+    }
+
+    /// Lets scans use these cores.
+    #[must_use]
+    pub(crate) fn with_cores(self, cores: Cores) -> Meter {
+        Meter { cores, ..self }
+    }
+
+    pub(crate) fn cores(&self) -> Cores {
+        self.cores
+    }
+
+    /// Whether the query may read any number of documents.
+    pub(crate) fn may_scan(&self) -> bool {
+        self.max_documents == u64::MAX
+    }
+
+    /// Returns a function that makes a meter for one part of a scan, on any thread. Each has the
+    /// steps that are left here. Charge what they have spent with [`Meter::charge_parts`].
+    pub(crate) fn for_parts(&self) -> impl Fn() -> Meter + Sync + use<> {
+        let (cancelled, fuel, steps) =
+            (self.cancelled.clone(), self.document_fuel, self.query_steps.get());
+        move || {
+            let meter = Meter::new(cancelled.clone()).with_document_fuel(fuel);
+            meter.query_steps.set(steps);
+            meter
+        }
+    }
+
+    /// Charges the steps of parts, from what [`Meter::spent`] has returned at the end of each.
+    pub(crate) fn charge_parts(&self, spent: impl Iterator<Item = u64>) -> Result<(), Error> {
+        let before = QUERY_FUEL - self.query_steps.get();
+        let steps = spent.map(|spent| spent - before).sum();
+        let left = self.query_steps.get().checked_sub(steps);
+        self.query_steps.set(left.ok_or_else(|| ended(out_of_steps()))?);
+        Ok(())
     }
 
     /// A budget for queries that are very fast: about 50 µs of work, and only plans that read few
@@ -174,10 +214,7 @@ impl Meter {
             let message = format!("one document took more than {} steps", self.document_fuel);
             return Err(EvalError::Limit(message));
         };
-        let Some(query) = self.query_steps.get().checked_sub(needed) else {
-            let message = format!("the query took more than {QUERY_FUEL} steps");
-            return Err(EvalError::Limit(message));
-        };
+        let query = self.query_steps.get().checked_sub(needed).ok_or_else(out_of_steps)?;
 
         self.document_steps.set(document);
         self.query_steps.set(query);
@@ -230,6 +267,10 @@ impl Meter {
             (len > 0).then(|| self.charge(len as u64 / 4 + 1).map(|()| chunk))
         })
     }
+}
+
+fn out_of_steps() -> EvalError {
+    EvalError::Limit(format!("the query took more than {QUERY_FUEL} steps"))
 }
 
 /// The error of a query that was ended between two documents.

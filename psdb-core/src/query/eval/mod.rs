@@ -50,6 +50,7 @@ use std::rc::{Rc, Weak};
 use super::limits::EVALUATION_DEPTH;
 use super::syntax::ast::Comparator;
 use crate::codec::ObjectRef;
+use crate::types::Value;
 use code::{Choice, Code, Container, Lambda, Otherwise};
 use constants::Constants;
 use exception::{Eval, EvalError, raised, refused};
@@ -63,6 +64,8 @@ type Env<'a> = Option<Rc<Frame<'a>>>;
 /// One evaluation of a lambda on one document.
 pub(super) struct Context<'a> {
     document: ObjectRef<'a>,
+    /// The values of the parameters, by slot.
+    values: &'a [Value],
     meter: &'a Meter,
     /// How deep evaluation is nested at the moment.
     depth: u32,
@@ -73,12 +76,12 @@ pub(super) struct Context<'a> {
 
 /// Evaluates `code` on `document` and returns what `take` makes of the value.
 pub(super) fn evaluate<'a, T>(
-    code: &'a Code,
+    (code, values): (&'a Code, &'a [Value]),
     document: ObjectRef<'a>,
     meter: &'a Meter,
     take: impl FnOnce(Object<'a>) -> Eval<T>,
 ) -> Eval<T> {
-    let mut context = Context { document, meter, depth: 0, captured: Vec::new() };
+    let mut context = Context { document, values, meter, depth: 0, captured: Vec::new() };
     let value = context.eval(code, &None).and_then(take);
     for frame in context.captured {
         if let Some(frame) = frame.upgrade() {
@@ -108,7 +111,7 @@ pub(super) fn constant(code: &Code) -> Option<Code> {
             _ => None,
         })
     };
-    evaluate(code, document, &meter, scalar).ok().flatten()
+    evaluate((code, &[]), document, &meter, scalar).ok().flatten()
 }
 
 impl<'a> Context<'a> {
@@ -121,6 +124,7 @@ impl<'a> Context<'a> {
             Code::Float(value) => Object::Float(*value),
             Code::Str(text) => Object::Str(Text::Borrowed(text)),
             Code::Big(value) => Object::Big(Rc::new(value.clone())),
+            Code::Parameter(slot) => scalar(&self.values[*slot]),
             Code::Document => Object::Fields(self.document),
             Code::Builtin(builtin) => Object::Builtin(*builtin),
             Code::Type(kind) => Object::Type(*kind),
@@ -298,6 +302,17 @@ impl<'a> Context<'a> {
             self.captured.push(Rc::downgrade(&frame));
         }
         Ok(frame)
+    }
+}
+
+fn scalar(value: &Value) -> Object<'_> {
+    match value {
+        Value::Null => Object::None,
+        Value::Bool(value) => Object::Bool(*value),
+        Value::Int(value) => Object::Int(*value),
+        Value::Float(value) => Object::Float(*value),
+        Value::String(text) => Object::Str(Text::Borrowed(text)),
+        Value::Array(_) | Value::Object(_) => unreachable!("lists and dicts are compiled in"),
     }
 }
 

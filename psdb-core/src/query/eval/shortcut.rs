@@ -1,9 +1,9 @@
 //! A fast path for predicates that compare fields with constants.
 //!
-//! Most filters are `d["role"] == "Dev"`, or several such comparisons joined by `and`. If a field
-//! has the type of its constant, one machine comparison has the same result as Python. In all other
-//! cases (a missing field, another type, an integer and a float) the evaluation decides. It knows
-//! which comparisons raise an exception and which values are equal.
+//! Most filters are `d["role"] == "Dev"` or `d["name"].endswith("son")`, or several of them joined
+//! by `and`. If a field has the type of its constant or parameter, one machine comparison has the
+//! same result as Python. In all other cases (a missing field, another type, an integer and a float)
+//! the evaluation decides. It knows which comparisons raise an exception and which values are equal.
 //!
 //! Invariant: a shortcut returns what the evaluation would return.
 //!
@@ -12,28 +12,36 @@
 
 use std::cmp::Ordering;
 
-use super::code::{Code, FieldName, Key};
+use super::code::{Code, Element, FieldName, Key};
+use super::object::Method;
 use crate::codec::{ObjectRef, ValueRef};
 use crate::query::syntax::ast::Comparator;
 use crate::sorted::Sort as _;
+use crate::types::Value;
 
 /// A conjunction of comparisons.
 #[derive(Debug)]
 pub(crate) struct Shortcut(Box<[Test]>);
 
-/// `d["a"]["b"] < constant`.
+/// `d["a"]["b"] < operand`.
 #[derive(Debug)]
 struct Test {
     path: Box<[FieldName]>,
-    comparator: Comparator,
-    constant: Constant,
+    relation: Relation,
+    operand: Operand,
+}
+
+#[derive(Clone, Copy, Debug)]
+enum Relation {
+    Compares(Comparator),
+    StartsWith,
+    EndsWith,
 }
 
 #[derive(Debug)]
-enum Constant {
-    Str(Box<str>),
-    Int(i128),
-    Float(f64),
+enum Operand {
+    Constant(Value),
+    Parameter(usize),
 }
 
 impl Shortcut {
@@ -52,9 +60,10 @@ impl Shortcut {
     }
 
     /// Whether `document` matches. Returns `None` if the evaluation must decide.
-    pub(crate) fn matches(&self, document: ObjectRef<'_>) -> Option<bool> {
+    #[inline]
+    pub(crate) fn matches(&self, document: ObjectRef<'_>, values: &[Value]) -> Option<bool> {
         for test in &self.0 {
-            if !test.holds(document)? {
+            if !test.holds(document, values)? {
                 return Some(false);
             }
         }
@@ -64,38 +73,64 @@ impl Shortcut {
 
 impl Test {
     fn of(code: &Code) -> Option<Test> {
-        let Code::Compare(first, rest) = code else { return None };
-        let [(comparator, second)] = &**rest else { return None };
-        let constant = match second {
-            Code::Str(text) => Constant::Str(text.clone()),
-            Code::Int(value) => Constant::Int(*value),
-            Code::Float(value) => Constant::Float(*value),
+        let (field, relation, operand) = match code {
+            Code::Compare(first, rest) => {
+                let [(comparator, second)] = &**rest else { return None };
+                comparator.holds(Ordering::Equal)?;
+                (&**first, Relation::Compares(*comparator), second)
+            }
+            Code::MethodCall(call) if call.arguments.by_name.is_empty() => {
+                let [Element { spread: false, code }] = &*call.arguments.by_position else {
+                    return None;
+                };
+                match call.method? {
+                    Method::StartsWith => (&call.receiver, Relation::StartsWith, code),
+                    Method::EndsWith => (&call.receiver, Relation::EndsWith, code),
+                    _ => return None,
+                }
+            }
             _ => return None,
         };
-        let is_comparison = comparator.holds(Ordering::Equal).is_some();
-        let path = path(first)?;
-        is_comparison.then_some(Test { path, comparator: *comparator, constant })
+
+        let operand = match operand {
+            Code::Str(text) => Operand::Constant(Value::from(&**text)),
+            Code::Int(value) => Operand::Constant(Value::Int(*value)),
+            Code::Float(value) => Operand::Constant(Value::Float(*value)),
+            Code::Parameter(slot) => Operand::Parameter(*slot),
+            _ => return None,
+        };
+        Some(Test { path: path(field)?, relation, operand })
     }
 
-    fn holds(&self, document: ObjectRef<'_>) -> Option<bool> {
+    #[inline]
+    fn holds(&self, document: ObjectRef<'_>, values: &[Value]) -> Option<bool> {
         let (last, outer) = self.path.split_last()?;
         let object = object_at(document, outer)?;
-        if let (Constant::Str(constant), Comparator::Equal | Comparator::NotEqual) =
-            (&self.constant, self.comparator)
-        {
-            // If the lengths differ, the texts differ, and their bytes are not read.
-            let is_equal = object.is_text_near(&last.name, &last.place, constant)?;
-            return Some(is_equal == (self.comparator == Comparator::Equal));
+        let operand = match &self.operand {
+            Operand::Constant(value) => value,
+            Operand::Parameter(slot) => &values[*slot],
+        };
+
+        // Texts in UTF-8 compare as their bytes do.
+        if let Value::String(operand) = operand {
+            let text = object.text_near(&last.name, &last.place)?;
+            let operand = operand.as_bytes();
+            return match self.relation {
+                Relation::Compares(Comparator::Equal) => Some(text == operand),
+                Relation::Compares(Comparator::NotEqual) => Some(text != operand),
+                Relation::Compares(comparator) => comparator.holds(text.cmp(operand)),
+                Relation::StartsWith => Some(text.starts_with(operand)),
+                Relation::EndsWith => Some(text.ends_with(operand)),
+            };
         }
 
-        let value = object.get_near(&last.name, &last.place)?;
-        let order = match (value, &self.constant) {
-            (ValueRef::Str(value), Constant::Str(constant)) => value.cmp(constant),
-            (ValueRef::Int(value), Constant::Int(constant)) => value.cmp(constant),
-            (ValueRef::Float(value), Constant::Float(constant)) => value.partial_cmp(constant)?,
+        let Relation::Compares(comparator) = self.relation else { return None };
+        let order = match (object.get_near(&last.name, &last.place)?, operand) {
+            (ValueRef::Int(value), Value::Int(operand)) => value.cmp(operand),
+            (ValueRef::Float(value), Value::Float(operand)) => value.partial_cmp(operand)?,
             _ => return None,
         };
-        self.comparator.holds(order)
+        comparator.holds(order)
     }
 }
 
@@ -167,6 +202,8 @@ mod tests {
         let cases = [
             ("d['a'] == 'x'", true),
             ("d['a']['b'] >= 1 and d.get('c') != 0.5", true),
+            ("d['a'].endswith('x') and d['b'].startswith('y')", true),
+            ("d['a'].endswith('x', 1)", false),
             ("d.a < 3", false),
             ("1 < d['a'] < 3", false),
             ("d['a'] == d['b']", false),
@@ -200,6 +237,8 @@ mod tests {
             Just("9007199254740993"),
             Just("9007199254740992.0"),
             Just("\"x\""),
+            Just("\"xé\""),
+            Just("\"éx\""),
             Just("\"\""),
             Just("[1]"),
             Just("{\"b\": 1}"),
@@ -241,7 +280,11 @@ mod tests {
             Just("18446744073709551615"),
             Just("1e400"),
         ];
-        let test = (field, comparator, constant).prop_map(|(a, b, c)| format!("{a} {b} {c}"));
+        let test = (field, comparator, constant, 0..4).prop_map(|(a, b, c, form)| match form {
+            0 => format!("{a}.startswith({c})"),
+            1 => format!("{a}.endswith({c})"),
+            _ => format!("{a} {b} {c}"),
+        });
         proptest::collection::vec(test, 1..4).prop_map(|t| format!("lambda d: {}", t.join(" and ")))
     }
 

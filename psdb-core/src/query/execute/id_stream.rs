@@ -111,6 +111,11 @@ impl IdStream {
         self.ready.len()
     }
 
+    /// The next ids that are in memory, `count` at most.
+    pub(crate) fn first(&self, count: usize) -> Vec<&str> {
+        self.ready.iter().take(count).map(DocumentId::as_str).collect()
+    }
+
     /// The next id.
     ///
     /// # Errors

@@ -131,7 +131,7 @@ impl TopK {
         }
 
         if self.limit > MAX_SHARED_RESULTS {
-            ranked.found.document = ranked.found.document.detached();
+            ranked.found.document = ranked.found.document.into_detached();
         }
 
         self.bytes += ranked.found.kept_size();
@@ -163,6 +163,24 @@ impl TopK {
         is_last: bool,
     ) -> Result<()> {
         if ranked.comes_after(after) { self.add(ranked, is_last) } else { Ok(()) }
+    }
+
+    /// Whether a result with this key may be among the first, if its id is above all that were
+    /// added.
+    pub(crate) fn has_room_for(&self, key: Option<&Value>, descending: bool) -> bool {
+        let before = if descending { Ordering::Greater } else { Ordering::Less };
+        let worst = self.kept.worst().and_then(|worst| worst.found.key.as_ref());
+        !self.is_full() || key.zip(worst).is_some_and(|(key, worst)| key.total_cmp(worst) == before)
+    }
+
+    /// The first K of the results of both.
+    pub(crate) fn joined(mut self, other: TopK) -> Result<TopK> {
+        let results = match other.kept {
+            KeptResults::InOrder(results) => results,
+            KeptResults::Heap(heap) => heap.into_vec(),
+        };
+        results.into_iter().try_for_each(|ranked| self.add(ranked, false))?;
+        Ok(self)
     }
 
     /// About how many bytes the kept results take.

@@ -42,6 +42,11 @@ pub struct Asked<'q> {
 }
 
 impl<'q> Asked<'q> {
+    /// The same query, whose plan names the values of the parameters.
+    fn with_constants(&self) -> Asked<'q> {
+        Asked { filter: self.filter.map(Program::with_constants), ..*self }
+    }
+
     /// The query as the planner needs it.
     pub(super) fn plan_request(&self) -> PlanRequest<'q> {
         let Asked { filter, order, limit, strict, .. } = *self;
@@ -55,6 +60,7 @@ impl<'q> Asked<'q> {
 ///
 /// The errors of counting the entries of indexes.
 pub fn explain<S: Source>(source: &S, query: &Asked<'_>) -> Result<PlanTree> {
+    let query = &query.with_constants();
     let chosen = choose(source, query.plan_request())?;
     Ok(steps(query, &chosen, chosen_step(source, query, &chosen)))
 }
@@ -70,14 +76,13 @@ pub fn analyze<S: Source>(
     query: &Asked<'_>,
     cancelled: Option<Arc<AtomicBool>>,
 ) -> Result<PlanTree> {
+    let query = &query.with_constants();
     let mut chosen = choose(&source, query.plan_request())?;
 
     // Run the query on a source that counts what is read.
     let read = ReadCounters::default();
     let counting = CountingSource { source, read: read.clone() };
-    let order = query.order.map(|(key, descending)| (key.clone(), descending));
-    let execution = Execution::new(counting, query.filter.cloned(), order, query.limit);
-    let mut execution = execution.selecting(query.select.cloned()).strict(query.strict);
+    let mut execution = Execution::of(counting, query);
     if let Some(cancelled) = cancelled {
         execution = execution.metered(Meter::new(Some(cancelled)));
     }

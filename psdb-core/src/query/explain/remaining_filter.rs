@@ -13,6 +13,7 @@ use std::sync::Arc;
 use crate::query::Program;
 use crate::query::eval::code::Code;
 use crate::query::plan::condition::{self, Condition, KnownCondition};
+use crate::query::plan::field::Indexed;
 use crate::query::plan::{Access, Plan};
 use crate::query::syntax::ast::{Kind, Node};
 use crate::query::syntax::{parser, printer};
@@ -54,7 +55,7 @@ fn undecided(filter: &Program, decided: &[Arc<str>]) -> Vec<bool> {
     let mut conditions =
         filter.known_condition().map_or(&[][..], KnownCondition::conditions).iter();
     let is_left = |operand: &Code| {
-        let Some(alone) = condition::of(operand) else { return true };
+        let Some(alone) = condition::of(operand, &Indexed::default()) else { return true };
         // The conditions of the filter are those of its operands, one after another.
         let own = conditions.by_ref().take(alone.conditions().len());
         let undecided = own.filter(|condition| match condition {

@@ -6,8 +6,8 @@
 //!     indexes   role "Dev"
 //!     unions    age above 60 | name "Ada"        if both have an index
 //! ```
-//! They depend only on the lambda and on the indexes, so a [`crate::query::Program`] keeps them.
-//! When the same query comes again, only the costs of the paths must be estimated.
+//! They depend only on the lambda, its values and the indexes, so a [`crate::query::Program`] keeps
+//! them. When the same query comes again, only the costs of the paths must be estimated.
 //!
 //! **See also:** `planner`, which chooses a path.
 

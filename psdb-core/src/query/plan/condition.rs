@@ -10,6 +10,9 @@
 //! Each part is a field and the set of its values (`spans`). A part of the lambda that is not
 //! understood is left out of an `All`. Inside an `Any` it makes the whole `Any` unknown.
 //!
+//! There are two steps. A [`Shape`] says which fields are tested and how, and is made once for a
+//! program. The values of the parameters then make it a condition.
+//!
 //! The sets have every document that matches, for three reasons. Equal values have equal keys, also
 //! `True`, 1 and 1.0. Values of one kind have keys in Python's order. And a comparison between
 //! values of two kinds is false or raises.
@@ -76,64 +79,132 @@ impl KnownCondition {
     }
 }
 
-/// What must be true of a document if `code` is true of it. Returns `None` if nothing is known.
-pub(crate) fn of(code: &Code) -> Option<KnownCondition> {
-    with_lambdas(code, &Indexed::default())
+/// What is known about a lambda before its parameters have values.
+#[derive(Debug)]
+pub(crate) enum Shape {
+    /// This part has no parameter. `None` if nothing is known about it.
+    Known(Option<FieldCondition>),
+    /// A test of a field with the parameter in `slot`. The text has a question mark for its value.
+    Open {
+        field: Field,
+        test: Test,
+        slot: usize,
+        text: Arc<str>,
+    },
+    All(Vec<Shape>),
+    Any(Vec<Shape>),
 }
 
-/// As [`of`], also with conditions on the lambdas of indexes.
-pub(crate) fn with_lambdas(code: &Code, indexed: &Indexed) -> Option<KnownCondition> {
-    let by_parts = of_parts(code, indexed);
-    let Some(field) = indexed.field(code) else { return by_parts };
-
-    // An index on the whole expression must not hide the indexes on its parts.
-    let text = format!("{} is true", field.path);
-    let whole = field.condition(Spans::truthy(), text, true).into();
-    all(by_parts.into_iter().chain([whole]).map(Some))
+/// How a field is tested with a value.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Test {
+    /// `field < value`.
+    Compares(Comparator),
+    /// `value in field`.
+    Holds,
+    /// `field.startswith(value)`.
+    StartsWith,
 }
 
-/// What the operator of `code` requires of its operands.
-fn of_parts(code: &Code, indexed: &Indexed) -> Option<KnownCondition> {
-    let of = |code| with_lambdas(code, indexed);
-    match code {
-        Code::And(operands) => all(operands.iter().map(of)),
-        Code::Or(operands) => any(operands.iter().map(of)),
-        Code::Compare(first, rest) => {
-            let lefts = std::iter::once(&**first).chain(rest.iter().map(|(_, right)| right));
-            let pairs = lefts.zip(rest.iter());
-            all(pairs.map(|(left, (comparator, right))| {
-                comparison(left, *comparator, right, indexed).map(KnownCondition::from)
-            }))
-        }
-        Code::Among { value, constants, container, negated: false } => {
-            let field = indexed.field(value)?;
-            let constants = constants.values();
-            let values = constants.iter().map(constant).collect::<Option<Vec<Value>>>()?;
+/// What must be true of a document if `code`, which has no parameters, is true of it. Returns `None`
+/// if nothing is known.
+pub(crate) fn of(code: &Code, indexed: &Indexed) -> Option<KnownCondition> {
+    Shape::of(code, indexed).with(&[])
+}
 
-            let text = format!("{} in ({})", field.path, listed(constants));
-            // Searching in a set or a dict raises if the value cannot be hashed.
-            let never_raises = *container == Container::Sequence;
-            Some(field.condition(Spans::values(&values), text, never_raises).into())
-        }
-        Code::MethodCall(call) if call.method == Some(Method::StartsWith) => {
-            let field = indexed.field(&call.receiver)?;
-            let [Element { spread: false, code }] = &*call.arguments.by_position else {
-                return None;
-            };
-            if !call.arguments.by_name.is_empty() {
-                return None;
+impl Shape {
+    /// The shape of `code`, also with conditions on the lambdas of indexes.
+    pub(crate) fn of(code: &Code, indexed: &Indexed) -> Shape {
+        let by_parts = Shape::of_parts(code, indexed);
+        let Some(field) = indexed.field(code) else {
+            return by_parts.unwrap_or(Shape::Known(None));
+        };
+
+        // An index on the whole expression must not hide the indexes on its parts.
+        let text = format!("{} is true", field.path);
+        let whole = field.condition(Spans::truthy(), text.into(), true).into();
+        let by_parts = by_parts.filter(|parts| parts.with(&[]).is_some());
+        Shape::All(by_parts.into_iter().chain([whole]).collect())
+    }
+
+    /// What the operator of `code` requires of its operands.
+    fn of_parts(code: &Code, indexed: &Indexed) -> Option<Shape> {
+        let of = |code| Shape::of(code, indexed);
+        match code {
+            Code::And(operands) => Some(Shape::All(operands.iter().map(of).collect())),
+            Code::Or(operands) => Some(Shape::Any(operands.iter().map(of).collect())),
+            Code::Compare(first, rest) => {
+                let lefts = std::iter::once(&**first).chain(rest.iter().map(|(_, right)| right));
+                let pairs = lefts.zip(rest.iter()).map(|(left, (comparator, right))| {
+                    comparison(left, *comparator, right, indexed).unwrap_or(Shape::Known(None))
+                });
+                Some(Shape::All(pairs.collect()))
             }
+            Code::Among { value, constants, container, negated: false } => {
+                let field = indexed.field(value)?;
+                let constants = constants.values();
+                let values = constants.iter().map(constant).collect::<Option<Vec<Value>>>()?;
 
-            let values = prefixes(code)?;
-            let text = format!("{} starts with {}", field.path, python_text(code));
-            Some(field.condition(values, text, false).into())
+                let text = format!("{} in ({})", field.path, listed(constants));
+                // Searching in a set or a dict raises if the value cannot be hashed.
+                let never_raises = *container == Container::Sequence;
+                Some(field.condition(Spans::values(&values), text.into(), never_raises).into())
+            }
+            Code::MethodCall(call) if call.method == Some(Method::StartsWith) => {
+                let field = indexed.field(&call.receiver)?;
+                let [Element { spread: false, code }] = &*call.arguments.by_position else {
+                    return None;
+                };
+                if !call.arguments.by_name.is_empty() {
+                    return None;
+                }
+
+                let text = format!("{} starts with {}", field.path, python_text(code));
+                match code {
+                    Code::Tuple(items) => {
+                        Some(field.condition(prefixes(items)?, text.into(), false).into())
+                    }
+                    _ => Shape::tested(field, Test::StartsWith, code, text),
+                }
+            }
+            Code::Unary(Unary::Not, operand) => {
+                let field = indexed.field(operand)?;
+                let text = format!("not {}", field.path);
+                Some(field.condition(Spans::falsy(), text.into(), true).into())
+            }
+            _ => None,
         }
-        Code::Unary(Unary::Not, operand) => {
-            let field = indexed.field(operand)?;
-            let text = format!("not {}", field.path);
-            Some(field.condition(Spans::falsy(), text, true).into())
+    }
+
+    /// A test of a field with a constant or a parameter.
+    fn tested(field: Field, test: Test, operand: &Code, text: String) -> Option<Shape> {
+        let text = text.into();
+        match operand {
+            Code::Parameter(slot) => Some(Shape::Open { field, test, slot: *slot, text }),
+            _ => Some(Shape::Known(field.tested(test, &constant(operand)?, text))),
         }
-        _ => None,
+    }
+
+    /// The condition for these values of the parameters. Returns `None` if nothing is known.
+    pub(crate) fn with(&self, values: &[Value]) -> Option<KnownCondition> {
+        match self {
+            Shape::Known(condition) => condition.clone().map(KnownCondition::from),
+            Shape::Open { field, test, slot, text } => {
+                let value = values.get(*slot).filter(|value| has_key(value))?;
+                field.clone().tested(*test, value, text.clone()).map(KnownCondition::from)
+            }
+            Shape::All(parts) => match &parts[..] {
+                [only] => only.with(values),
+                parts => all(parts.iter().map(|part| part.with(values))),
+            },
+            Shape::Any(parts) => any(parts.iter().map(|part| part.with(values))),
+        }
+    }
+}
+
+impl From<FieldCondition> for Shape {
+    fn from(condition: FieldCondition) -> Shape {
+        Shape::Known(Some(condition))
     }
 }
 
@@ -208,8 +279,29 @@ impl FieldCondition {
 }
 
 impl Field {
+    /// The condition that this field passes a test with `value`, if an index can find it.
+    fn tested(self, test: Test, value: &Value, text: Arc<str>) -> Option<FieldCondition> {
+        let (values, never_raises) = match (test, value) {
+            // 1 and 1.0 equal `True`, but they are not `True`.
+            (Test::Compares(Comparator::Is), _) if *value != Value::Null => {
+                (Spans::value(value).inexact(), true)
+            }
+            (Test::Compares(Comparator::Equal | Comparator::Is), _) => (Spans::value(value), true),
+            (Test::Compares(Comparator::Less), _) => (Spans::below(value, false)?, false),
+            (Test::Compares(Comparator::LessEqual), _) => (Spans::below(value, true)?, false),
+            (Test::Compares(Comparator::Greater), _) => (Spans::above(value, false)?, false),
+            (Test::Compares(Comparator::GreaterEqual), _) => (Spans::above(value, true)?, false),
+            (Test::StartsWith, Value::String(prefix)) => (Spans::prefix(prefix), false),
+            (Test::Compares(_) | Test::StartsWith, _) | (Test::Holds, Value::Array(_)) => {
+                return None;
+            }
+            (Test::Holds, _) => (Spans::holding(value), false),
+        };
+        Some(self.condition(values, text, never_raises))
+    }
+
     /// The condition that the value of this field is in `values`.
-    fn condition(self, values: Spans, text: String, never_raises: bool) -> FieldCondition {
+    fn condition(self, values: Spans, text: Arc<str>, never_raises: bool) -> FieldCondition {
         let certain_if_missing = match &self.missing {
             Missing::Raises => None,
             Missing::Unknown => Some(false),
@@ -227,7 +319,6 @@ impl Field {
         };
 
         let path = self.path;
-        let text = text.into();
         let missing = self.missing;
         FieldCondition { path, values, text, never_raises, missing }
     }
@@ -239,7 +330,7 @@ fn comparison(
     comparator: Comparator,
     right: &Code,
     indexed: &Indexed,
-) -> Option<FieldCondition> {
+) -> Option<Shape> {
     if comparator == Comparator::In {
         return membership(left, right, indexed);
     }
@@ -251,72 +342,65 @@ fn comparison(
         _ => return None,
     };
 
-    let value = match time_text(other) {
-        Some(text) if field.path.lambda().is_some() => {
-            Value::String(DateTime::parse(text).filter(|time| time.out_of_range().is_none())?.key())
-        }
-        _ => constant(other)?,
-    };
+    let test = Test::Compares(comparator);
     let text = format!("{} {} {}", field.path, comparator.symbol(), python_text(other));
-    let (values, never_raises) = match comparator {
-        // 1 and 1.0 equal `True`, but they are not `True`.
-        Comparator::Is if value != Value::Null => (Spans::value(&value).inexact(), true),
-        Comparator::Equal | Comparator::Is => (Spans::value(&value), true),
-        Comparator::Less => (Spans::below(&value, false)?, false),
-        Comparator::LessEqual => (Spans::below(&value, true)?, false),
-        Comparator::Greater => (Spans::above(&value, false)?, false),
-        Comparator::GreaterEqual => (Spans::above(&value, true)?, false),
-        Comparator::NotEqual | Comparator::In | Comparator::NotIn | Comparator::IsNot => {
-            return None;
+    match time_text(other) {
+        Some(time) if field.path.lambda().is_some() => {
+            let time = DateTime::parse(time).filter(|time| time.out_of_range().is_none())?;
+            Some(Shape::Known(field.tested(test, &Value::String(time.key()), text.into())))
         }
-    };
-    Some(field.condition(values, text, never_raises))
+        _ => Shape::tested(field, test, other, text),
+    }
 }
 
 /// The condition of `left in right`.
-fn membership(left: &Code, right: &Code, indexed: &Indexed) -> Option<FieldCondition> {
+fn membership(left: &Code, right: &Code, indexed: &Indexed) -> Option<Shape> {
     if let (Code::Str(name), Code::Document) = (left, right) {
         let field = Field::presence(name);
         let text = format!("{} is there", field.path);
-        return Some(field.condition(Spans::present(), text, true));
+        return Some(field.condition(Spans::present(), text.into(), true).into());
     }
-    let value = constant(left)?;
     let field = indexed.field(right)?;
-    if matches!(value, Value::Array(_)) {
-        return None;
-    }
     let text = format!("{} in {}", python_text(left), field.path);
-    Some(field.condition(Spans::holding(&value), text, false))
+    Shape::tested(field, Test::Holds, left, text)
 }
 
-/// The strings that begin with the prefix in `code`, or with one of a tuple of prefixes.
-fn prefixes(code: &Code) -> Option<Spans> {
-    let one_prefix = |code: &Code| match code {
-        Code::Str(prefix) => Some(Spans::prefix(prefix)),
+/// The strings that begin with one of a tuple of prefixes.
+fn prefixes(items: &[Element]) -> Option<Spans> {
+    let spans = items.iter().map(|item| match item {
+        Element { spread: false, code: Code::Str(prefix) } => Some(Spans::prefix(prefix)),
         _ => None,
-    };
-    let Code::Tuple(items) = code else { return one_prefix(code) };
-    let spans = items.iter().map(|item| if item.spread { None } else { one_prefix(&item.code) });
+    });
     spans.collect::<Option<Vec<_>>>().filter(|spans| !spans.is_empty()).map(Spans::union_of)
 }
 
 /// The value of a constant, if a document can hold it or be compared with it.
 pub(crate) fn constant(code: &Code) -> Option<Value> {
-    /// No document has integers beyond 64 bits, and their keys would not be different from each
-    /// other.
-    const LARGE: i128 = 1 << 64;
-    Some(match code {
+    let value = match code {
         Code::None => Value::Null,
         Code::Bool(value) => Value::Bool(*value),
-        Code::Int(value) if (-LARGE..=LARGE).contains(value) => Value::Int(*value),
-        Code::Float(value) if !value.is_nan() => Value::Float(*value),
+        Code::Int(value) => Value::Int(*value),
+        Code::Float(value) => Value::Float(*value),
         Code::Str(text) => Value::String(text.to_string()),
         Code::List(items) => {
             let item = |item: &Element| if item.spread { None } else { constant(&item.code) };
             Value::Array(items.iter().map(item).collect::<Option<_>>()?)
         }
         _ => return None,
-    })
+    };
+    has_key(&value).then_some(value)
+}
+
+/// Whether an index can find a number. True for all other values.
+fn has_key(value: &Value) -> bool {
+    /// No document has integers beyond 64 bits, and their keys would not be different from each
+    /// other.
+    const LARGE: i128 = 1 << 64;
+    match value {
+        Value::Int(value) => (-LARGE..=LARGE).contains(value),
+        Value::Float(value) => !value.is_nan(),
+        _ => true,
+    }
 }
 
 /// The text in `datetime.fromisoformat("...")`.
@@ -359,6 +443,7 @@ fn python_text(code: &Code) -> String {
             quoted(value, &mut text);
             text
         }
+        Code::Parameter(_) => "?".into(),
         Code::List(items) => format!("[{}]", listed(items)),
         Code::Tuple(items) => format!("({})", listed(items)),
         _ => time_text(code).unwrap_or("None").into(),

@@ -38,7 +38,7 @@ pub(crate) struct Field {
 }
 
 /// The lambdas of indexes.
-#[derive(Default)]
+#[derive(Debug, Default)]
 pub(crate) struct Indexed(Vec<Program>);
 
 impl Indexed {
@@ -49,8 +49,9 @@ impl Indexed {
         Indexed(lambdas.filter(|program| constant(program.code()).is_none()).collect())
     }
 
-    pub(crate) fn is_empty(&self) -> bool {
-        self.0.is_empty()
+    /// Whether one of these indexes has a lambda.
+    pub(crate) fn are_any(indexes: &[SourceIndex]) -> bool {
+        usable(indexes).flat_map(|index| index.fields.paths()).any(|path| path.lambda().is_some())
     }
 
     /// The field that `code` reads, or the lambda that has the same code.

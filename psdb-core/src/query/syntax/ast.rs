@@ -9,6 +9,8 @@ use std::cmp::Ordering;
 
 use num_bigint::BigInt;
 
+use crate::types::Value;
+
 /// An expression and its place in the text.
 #[derive(Clone, Debug)]
 pub(crate) struct Node {
@@ -261,6 +263,85 @@ impl Node {
         let height = 1 + kind.children_height();
         Node { kind, column, height }
     }
+
+    /// The constant expression that has this value.
+    pub(crate) fn of_value(value: &Value) -> Node {
+        let node = |kind| Node::new(kind, 0);
+        let constant = |literal| node(Kind::Constant(literal));
+        // In Python a minus is an operator, also before a number.
+        let negative = |literal| node(Kind::Unary(Unary::Negative, Box::new(constant(literal))));
+        let text = |text: &str| constant(Literal::Str(text.to_owned()));
+        match value {
+            Value::Null => constant(Literal::None),
+            Value::Bool(value) => constant(Literal::Bool(*value)),
+            Value::Int(value) if *value < 0 => negative(Literal::Int(-BigInt::from(*value))),
+            Value::Int(value) => constant(Literal::Int(BigInt::from(*value))),
+            Value::Float(value) if value.is_nan() => {
+                let float = Box::new(node(Kind::Name("float".to_owned())));
+                node(Kind::Call(float, vec![Argument { name: None, value: text("nan") }]))
+            }
+            Value::Float(value) if value.is_sign_negative() => negative(Literal::Float(-value)),
+            Value::Float(value) => constant(Literal::Float(*value)),
+            Value::String(value) => text(value),
+            Value::Array(values) => node(Kind::List(values.iter().map(Node::of_value).collect())),
+            Value::Object(fields) => {
+                let entry =
+                    |(name, value): &(String, Value)| (Some(text(name)), Node::of_value(value));
+                node(Kind::Dict(fields.iter().map(entry).collect()))
+            }
+        }
+    }
+
+    /// Calls `visit` with each expression that is a direct part of this one. `visit` must not
+    /// change their heights.
+    pub(crate) fn visit_parts(&mut self, visit: &mut dyn FnMut(&mut Node)) {
+        match &mut self.kind {
+            Kind::Constant(_) | Kind::Name(_) => {}
+            Kind::FString(parts) => Part::visit_values(parts, visit),
+            Kind::List(nodes)
+            | Kind::Tuple(nodes)
+            | Kind::Set(nodes)
+            | Kind::And(nodes)
+            | Kind::Or(nodes) => nodes.iter_mut().for_each(visit),
+            Kind::Dict(entries) => {
+                entries
+                    .iter_mut()
+                    .flat_map(|(key, value)| key.iter_mut().chain([value]))
+                    .for_each(visit);
+            }
+            Kind::Starred(node) | Kind::Attribute(node, _) | Kind::Unary(_, node) => visit(node),
+            Kind::Comprehension(parts) => {
+                visit(&mut parts.element);
+                parts.value.iter_mut().for_each(&mut *visit);
+                for clause in &mut parts.clauses {
+                    visit(&mut clause.source);
+                    clause.conditions.iter_mut().for_each(&mut *visit);
+                }
+            }
+            Kind::Subscript(a, b) | Kind::Binary(_, a, b) => {
+                visit(a);
+                visit(b);
+            }
+            Kind::Slice(parts) => parts.iter_mut().flatten().for_each(visit),
+            Kind::Call(function, arguments) => {
+                visit(function);
+                arguments.iter_mut().for_each(|argument| visit(&mut argument.value));
+            }
+            Kind::Compare(first, rest) => {
+                visit(first);
+                rest.iter_mut().for_each(|(_, node)| visit(node));
+            }
+            Kind::Conditional(parts) => {
+                visit(&mut parts.condition);
+                visit(&mut parts.then);
+                visit(&mut parts.otherwise);
+            }
+            Kind::Lambda(parameters, body) => {
+                parameters.iter_mut().filter_map(|p| p.default.as_mut()).for_each(&mut *visit);
+                visit(body);
+            }
+        }
+    }
 }
 
 impl Kind {
@@ -304,6 +385,15 @@ impl Kind {
 }
 
 impl Part {
+    fn visit_values(parts: &mut [Part], visit: &mut dyn FnMut(&mut Node)) {
+        for part in parts {
+            if let Part::Field { value, spec, .. } = part {
+                visit(value);
+                Part::visit_values(spec, visit);
+            }
+        }
+    }
+
     fn height(&self) -> usize {
         match self {
             Part::Text(_) => 0,

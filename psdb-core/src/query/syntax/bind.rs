@@ -9,53 +9,92 @@
 //!
 //! Invariants:
 //! 1. A value is a constant in the new tree. It never becomes a name or an operator.
-//! 2. A value is measured before each copy. All copies together fit into the longest lambda.
+//! 2. A value is measured before each copy. All copies together fit into their [`Room`].
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use super::ast::{
     Argument, Clause, Comprehension, Conditional, Kind, Node, Parameter, Part, Target,
 };
 use super::lexer::invalid;
-use crate::query::expr::Expr;
-use crate::query::limits::LIST_TEXT_BYTES;
-use crate::types::{Result, Value};
+use crate::query::limits::{LIST_TEXT_BYTES, PARAMETER_BYTES, VALUE_BYTES};
+use crate::types::{Error, Result, Value};
+
+/// Returns the value that a name stands for, if there is one.
+pub(crate) type Lookup<'v> = dyn Fn(&str) -> Option<&'v Value> + 'v;
+
+/// What limits the values in a tree.
+#[derive(Clone, Copy)]
+pub(crate) enum Room {
+    /// The tree is printed, and has to fit into the longest lambda.
+    Text,
+    /// The tree is compiled.
+    Values,
+}
+
+impl Room {
+    pub(crate) fn bytes(self) -> usize {
+        match self {
+            Room::Text => LIST_TEXT_BYTES,
+            Room::Values => PARAMETER_BYTES,
+        }
+    }
+
+    /// How many of these bytes a value takes.
+    pub(crate) fn taken_by(self, value: &Value) -> usize {
+        match self {
+            Room::Text => least_text_bytes(value),
+            Room::Values => value_bytes(value),
+        }
+    }
+
+    /// The error for a parameter that does not fit.
+    pub(crate) fn exceeded_by(self, name: &str) -> Error {
+        let what = match self {
+            Room::Text => "the lambda longer",
+            Room::Values => "the values of the lambda larger",
+        };
+        let limit = self.bytes();
+        let message =
+            format!("the parameter '{name:.64}' makes {what} than the limit of {limit} bytes");
+        invalid(message, 1, Some("a value counts each time that the lambda names it"))
+    }
+}
 
 /// Puts `values` in place of their names in the body of a lambda whose parameter is `parameter`.
-/// Adds the names that occur to `used`.
+/// Returns the new body, and the names that occur.
 ///
 /// # Errors
 ///
-/// [`crate::Error::InvalidQuery`] if the values alone make the lambda too long.
-pub(crate) fn bind(
+/// [`crate::Error::InvalidQuery`] if the values do not fit into `room`.
+pub(crate) fn bind<'v>(
     parameter: &str,
     body: Node,
-    values: &BTreeMap<String, Value>,
-    used: &mut BTreeSet<String>,
-) -> Result<Node> {
-    let hidden = vec![parameter.to_owned()];
+    values: &Lookup<'v>,
+    room: Room,
+) -> Result<(Node, BTreeSet<String>)> {
     let mut binder = Binder {
         values,
-        hidden,
-        used,
-        room_bytes: LIST_TEXT_BYTES,
+        hidden: vec![parameter.to_owned()],
+        used: BTreeSet::new(),
+        room,
+        room_bytes: room.bytes(),
         too_long: None,
         is_searching: false,
     };
     let body = binder.node(body);
-
-    let Some(name) = binder.too_long else { return Ok(body) };
-    let message = format!(
-        "the parameter '{name:.64}' makes the lambda longer than the limit of {LIST_TEXT_BYTES} bytes"
-    );
-    Err(invalid(message, 1, Some("a value counts each time that the lambda names it")))
+    match binder.too_long {
+        None => Ok((body, binder.used)),
+        Some(name) => Err(room.exceeded_by(&name)),
+    }
 }
 
-struct Binder<'v> {
-    values: &'v BTreeMap<String, Value>,
+struct Binder<'l, 'v> {
+    values: &'l Lookup<'v>,
     /// The variables that the current node can see.
     hidden: Vec<String>,
-    used: &'v mut BTreeSet<String>,
+    used: BTreeSet<String>,
+    room: Room,
     /// How many bytes further copies of values may have.
     room_bytes: usize,
     /// The first parameter for which there was no room.
@@ -64,7 +103,7 @@ struct Binder<'v> {
     is_searching: bool,
 }
 
-impl<'v> Binder<'v> {
+impl<'v> Binder<'_, 'v> {
     fn node(&mut self, node: Node) -> Node {
         let column = node.column;
         Node::new(self.kind(node.kind), column)
@@ -139,7 +178,7 @@ impl<'v> Binder<'v> {
         if self.hidden.iter().any(|hidden| hidden == name) {
             return None;
         }
-        let value = self.values.get(name)?;
+        let value = (self.values)(name)?;
         self.used.insert(name.to_owned());
         Some(value)
     }
@@ -147,7 +186,7 @@ impl<'v> Binder<'v> {
     /// The value for a name as a constant, if the name is to be replaced.
     fn constant_for(&mut self, name: &str) -> Option<Node> {
         let value = self.value_of(name)?;
-        self.reserve(name, value).then(|| Expr::from(value.clone()).into_node())
+        self.reserve(name, value).then(|| Node::of_value(value))
     }
 
     /// Reserves room for one copy of a value. Returns whether to make the copy.
@@ -155,7 +194,7 @@ impl<'v> Binder<'v> {
         if self.is_searching || self.too_long.is_some() {
             return false;
         }
-        match self.room_bytes.checked_sub(least_text_bytes(value)) {
+        match self.room_bytes.checked_sub(self.room.taken_by(value)) {
             Some(left) => self.room_bytes = left,
             None => self.too_long = Some(name.to_owned()),
         }
@@ -219,11 +258,11 @@ impl<'v> Binder<'v> {
         let parts: Vec<Part> = parts.into_iter().map(|part| self.plain_field(part)).collect();
 
         // The names that are left become parameters of a lambda around the f-string.
-        let outer_used = std::mem::take(self.used);
+        let outer_used = std::mem::take(&mut self.used);
         let was_searching = std::mem::replace(&mut self.is_searching, true);
         self.find_in_parts(&parts);
         self.is_searching = was_searching;
-        let names = std::mem::replace(self.used, outer_used);
+        let names = std::mem::replace(&mut self.used, outer_used);
         if names.is_empty() {
             return Kind::FString(parts);
         }
@@ -273,6 +312,19 @@ fn least_text_bytes(value: &Value) -> usize {
             fields.iter().map(|(name, value)| name.len() + 4 + least_text_bytes(value) + 2).sum()
         }
     }
+}
+
+/// The bytes of a value, as the limit of parameters counts them.
+fn value_bytes(value: &Value) -> usize {
+    let inside = match value {
+        Value::Null | Value::Bool(_) | Value::Int(_) | Value::Float(_) => 0,
+        Value::String(text) => text.len(),
+        Value::Array(values) => values.iter().map(value_bytes).sum(),
+        Value::Object(fields) => {
+            fields.iter().map(|(name, value)| VALUE_BYTES + name.len() + value_bytes(value)).sum()
+        }
+    };
+    VALUE_BYTES + inside
 }
 
 /// Adds the names that `for` assigns.

@@ -40,7 +40,7 @@ fn outcome(body: &str, document: &EncodedDocument) -> Result<String, String> {
         Program::compile(&format!("lambda d: {body}")).map_err(|error| error.to_string())?;
     let meter = Meter::default();
     let run = |object: Object<'_>| represent(&object, &meter);
-    match eval::evaluate(program.code(), document.root(), &meter, run) {
+    match eval::evaluate((program.code(), program.values()), document.root(), &meter, run) {
         Ok(text) => Ok(text),
         Err(EvalError::Raised(raised)) => Ok(format!("!{raised}")),
         Err(EvalError::Limit(reason)) => Err(reason),

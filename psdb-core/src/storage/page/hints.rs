@@ -80,6 +80,20 @@ impl Page {
         self.hints = Hints::of(self);
     }
 
+    /// Reads the hints and the first slots, so that their memory is loaded. The result has no
+    /// meaning.
+    pub(in crate::storage) fn touch_hints(&self) -> u8 {
+        let hints = self.hints.as_ref().map_or(&[][..], |hints| &hints.0);
+        let ends = hints.first().zip(hints.last()).map_or(0, |(first, last)| first ^ last);
+        ends ^ self.bytes[2 * super::BODY]
+    }
+
+    /// Reads the cell that is compared with `key` first, as [`Page::touch_hints`] does.
+    pub(in crate::storage) fn touch_cell_for(&self, key: &[u8]) -> u8 {
+        let (low, high) = self.hinted(key);
+        if low < high { self.bytes[self.slot(low.midpoint(high))] } else { 0 }
+    }
+
     /// The range of places where `key` can be.
     pub(super) fn hinted(&self, key: &[u8]) -> (usize, usize) {
         let count = self.count();

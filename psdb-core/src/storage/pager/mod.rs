@@ -25,6 +25,7 @@
 //! **See also:** `freelist` for which pages are free; `checkpoint` and `store` for when pages are
 //! written.
 
+mod at_once;
 mod cache;
 
 use std::collections::HashMap;
@@ -33,6 +34,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
+pub(crate) use at_once::without_waiting;
 use cache::Key;
 pub use cache::PageCache;
 
@@ -146,9 +148,14 @@ impl Pager {
 
     /// Returns several pages. Their memory is loaded in parallel.
     pub(super) fn get_all(&self, pointers: &[Pointer]) -> Result<Vec<Arc<Page>>, StorageError> {
-        let keys: Vec<Key> = pointers.iter().map(|pointer| self.key(pointer.id)).collect();
-        let found = self.cache.get_all(&keys).into_iter().zip(pointers);
+        let found = self.cached(pointers).into_iter().zip(pointers);
         found.map(|(page, pointer)| page.map_or_else(|| self.load(*pointer), Ok)).collect()
+    }
+
+    /// As [`Pager::get_all`], with `None` for each page that is not in the cache.
+    pub(super) fn cached(&self, pointers: &[Pointer]) -> Vec<Option<Arc<Page>>> {
+        let keys: Vec<Key> = pointers.iter().map(|pointer| self.key(pointer.id)).collect();
+        self.cache.get_all(&keys)
     }
 
     /// Reads a page into the cache.
@@ -163,7 +170,15 @@ impl Pager {
         let mut bytes = [0; PAGE_BYTES];
         self.pages_read.fetch_add(1, Ordering::Relaxed);
         let offset = pointer.id.offset();
-        match self.file.read_exact_at(&mut bytes, offset) {
+        let read = if at_once::may_wait() {
+            self.file.read_exact_at(&mut bytes, offset)
+        } else if self.file.read_cached_at(&mut bytes, offset) {
+            Ok(())
+        } else {
+            at_once::note_miss();
+            Err(io::ErrorKind::WouldBlock.into())
+        };
+        match read {
             Ok(()) => {}
             Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => {
                 return Err(

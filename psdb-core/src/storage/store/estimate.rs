@@ -74,6 +74,62 @@ pub(super) fn entries_between(
     Ok(Estimate { entries: (fraction * entries as f64).round() as u64, shown: false })
 }
 
+/// Divides a `share` of all entries behind the key `after` into parts; see [`super::Tree::divide`].
+pub(super) fn divide(
+    pager: &Pager,
+    upper_pages: &UpperPages,
+    after: &[u8],
+    share: f64,
+    parts: usize,
+) -> Result<(Vec<Vec<u8>>, bool), StorageError> {
+    let start = locate(pager, upper_pages, after)?.fraction;
+    let is_to_end = start + share >= 1.0;
+    let width = share.min(1.0 - start) / parts as f64;
+
+    let mut ends: Vec<Vec<u8>> = Vec::new();
+    for part in 1..=parts - usize::from(is_to_end) {
+        let leaf = leaf_at(pager, upper_pages, start + width * part as f64)?;
+        let last = leaf.count().checked_sub(1).map(|at| leaf.key(at));
+        let before = ends.last().map_or(after, Vec::as_slice);
+        ends.extend(last.filter(|last| *last > before).map(<[u8]>::to_vec));
+    }
+    let is_to_end = is_to_end || ends.is_empty();
+    Ok((ends, is_to_end))
+}
+
+/// The leaf that has about this `fraction` of all entries to its left; the reverse of [`locate`].
+fn leaf_at(
+    pager: &Pager,
+    upper_pages: &UpperPages,
+    mut fraction: f64,
+) -> Result<Arc<Page>, StorageError> {
+    let mut pointer = upper_pages.pointer();
+    let (mut depth, mut at) = (0, 0);
+    loop {
+        let page = upper_pages.page(pager, pointer, (depth, at))?;
+        match page.kind() {
+            Kind::Branch => {}
+            Kind::Leaf => return Ok(page),
+            Kind::Overflow => return Err(misplaced(pager, pointer)),
+        }
+
+        let children = page.children();
+        for child in 0..children {
+            let (before, width) = match depth {
+                0 => upper_pages.child_share(pager, child)?,
+                _ => (child as f64 / children as f64, 1.0 / children as f64),
+            };
+            if fraction < before + width || child + 1 == children {
+                (at, fraction) = (child, (fraction - before) / width);
+                break;
+            }
+        }
+        depth += 1;
+        check_depth(pager, pointer, page.level(), depth)?;
+        pointer = page.child(at);
+    }
+}
+
 /// Counts the entries at some places of a leaf, and shows them if they are few.
 fn within(leaf: &Page, places: Range<usize>, mut look: impl FnMut(&[u8], &[u8])) -> Estimate {
     let is_inline = |at| matches!(leaf.value(at), Value::Inline(_));

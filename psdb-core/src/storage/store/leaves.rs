@@ -74,6 +74,11 @@ impl Leaf {
         black_box(self.page.touch_cells(self.from));
     }
 
+    /// Whether its last key is above `key`.
+    pub(crate) fn ends_after(&self, key: &[u8]) -> bool {
+        self.page.count().checked_sub(1).is_some_and(|last| self.page.key(last) > key)
+    }
+
     /// The values in the order of their keys.
     pub fn values(&self) -> impl ExactSizeIterator<Item = LeafValue<'_>> {
         (self.from..self.page.count()).map(|at| match self.page.value(at) {

@@ -2,6 +2,7 @@
 //!
 //! **See also:** `cursor` for ranges.
 
+use std::hint::black_box;
 use std::ops::Range;
 use std::sync::Arc;
 
@@ -121,6 +122,55 @@ pub(super) fn shared_below(
         Ok(place(&page).map(|place| page_part(page, place)))
     });
     found?.read(pager)
+}
+
+/// Returns the value of each key below the page that belongs to it, as [`shared_below`] does.
+/// Returns `None` for a value that is not in a leaf of the cache.
+///
+/// A lookup waits for memory several times in a row. Here each step is taken for all keys before the
+/// next one, so that the waits overlap.
+pub(super) fn shared_together(
+    pager: &Pager,
+    keys: &[&[u8]],
+    mut pages: Vec<Option<Arc<Page>>>,
+) -> Vec<Option<Bytes>> {
+    const LINE_BYTES: usize = 64;
+    let touch = |pages: &[Option<Arc<Page>>]| {
+        black_box(pages.iter().flatten().fold(0, |sum, page| sum ^ page.touch_hints()));
+        let cells = pages
+            .iter()
+            .zip(keys)
+            .filter_map(|(page, key)| Some(page.as_ref()?.touch_cell_for(key)));
+        black_box(cells.fold(0, |sum, byte| sum ^ byte));
+    };
+
+    for _ in 0..MAX_DEPTH {
+        let is_branch = |page: &Arc<Page>| page.kind() == Kind::Branch;
+        let child = |(page, key): (&Option<Arc<Page>>, &&[u8])| {
+            page.as_ref().filter(|page| is_branch(page)).map(|page| page.child(page.child_for(key)))
+        };
+        let pointers: Vec<Pointer> = pages.iter().zip(keys).filter_map(child).collect();
+        if pointers.is_empty() {
+            break;
+        }
+        let branches = pages.iter_mut().filter(|page| page.as_ref().is_some_and(is_branch));
+        branches.zip(pager.cached(&pointers)).for_each(|(branch, child)| *branch = child);
+        touch(&pages);
+    }
+
+    let place = |(page, key): (&Option<Arc<Page>>, &&[u8])| {
+        let page = page.as_ref()?;
+        let mut look = |value: &[u8]| {
+            black_box(value.iter().step_by(LINE_BYTES).fold(0, |sum, byte| sum ^ byte));
+            page.place_of(value)
+        };
+        match look_in_page(page, key, &mut look) {
+            PageLookup::Inline(place) => Some(place),
+            _ => None,
+        }
+    };
+    let places: Vec<_> = pages.iter().zip(keys).map(place).collect();
+    pages.into_iter().zip(places).map(|(page, place)| Some(page_part(page?, place?))).collect()
 }
 
 /// Returns a part of a page, which stays in memory with it. `Bytes::slice` would raise and lower a

@@ -193,10 +193,14 @@ impl UpperPages {
             return Ok((at as f64 / count as f64, 1.0 / count as f64));
         }
 
-        let children = |at| Ok(self.branch(pager, at)?.children() as f64);
-        let children = (0..count).map(children).collect::<Result<Vec<f64>, StorageError>>()?;
-        let all: f64 = children.iter().sum();
-        Ok((children[..at].iter().sum::<f64>() / all, children[at] / all))
+        let (mut before, mut all) = (0, 0);
+        for child in 0..count {
+            let children = self.branch(pager, child)?.children();
+            before += if child < at { children } else { 0 };
+            all += children;
+        }
+        let own = self.branch(pager, at)?.children();
+        Ok((before as f64 / all as f64, own as f64 / all as f64))
     }
 
     fn branch(&self, pager: &Pager, at: usize) -> Result<&Arc<Page>, StorageError> {
@@ -245,6 +249,35 @@ impl Tree {
         let pager = self.snapshot.pager();
         let (pointer, page) = upper_pages.page_for(pager, key)?;
         read::shared_below(pager, pointer, page, key)
+    }
+
+    /// As [`Tree::get_shared`] for each key, in less time. Returns `None` for a value that is not in
+    /// a leaf of the cache.
+    pub(crate) fn get_cached(&self, keys: &[&[u8]]) -> Vec<Option<Bytes>> {
+        let pager = self.snapshot.pager();
+        let upper_page = |key: &&[u8]| {
+            let (_, page) = self.upper_pages.as_ref()?.page_for(pager, key).ok()?;
+            Some(page.clone())
+        };
+        read::shared_together(pager, keys, keys.iter().map(upper_page).collect())
+    }
+
+    /// Divides about `entries` entries behind the key `after` into `parts` parts. Returns the last
+    /// key of each part in ascending order, except of one with which the tree ends. Each is the
+    /// last key of a leaf. Also returns whether there is a part with which the tree ends.
+    ///
+    /// # Errors
+    ///
+    /// As for [`Snapshot::get`].
+    pub(crate) fn divide(
+        &self,
+        after: &[u8],
+        entries: u64,
+        parts: usize,
+    ) -> Result<(Vec<Vec<u8>>, bool), StorageError> {
+        let Some(upper_pages) = &self.upper_pages else { return Ok((Vec::new(), true)) };
+        let share = entries as f64 / self.entries() as f64;
+        estimate::divide(self.snapshot.pager(), upper_pages, after, share, parts)
     }
 
     /// Returns about how many entries have keys from `low`, included, up to `high`, excluded. If

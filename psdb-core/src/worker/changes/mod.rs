@@ -45,6 +45,7 @@ use crate::codec::frame;
 use crate::env::Instant;
 use crate::env::lock::{Mutex, rank};
 use crate::protocol::{DocumentChange, Edit, Expected, Fields, ShardResponse, Target};
+use crate::query::BoundPrograms;
 use crate::raft::{Commands, Group, ProposeError};
 use crate::shard::Shard;
 use crate::types::{DocumentId, Error, Outcome, ShardId, validate_document_id};
@@ -60,6 +61,8 @@ const ROUND_CHANGES: usize = 256;
 pub(super) struct ChangeRequest {
     pub(super) write: Received,
     pub(super) change: DocumentChange,
+    /// Compiles its lambdas.
+    pub(super) programs: BoundPrograms,
     /// Further conditions of the caller.
     pub(super) conditions: Vec<Expected>,
     /// Whether it came as `ShardRequest::Change` (`legacy`).
@@ -236,7 +239,7 @@ impl Core {
         let make = move |time| {
             let mut round = Round::new(core.changes.take(&queue), owner.check_room().err());
             // A panic here would end all writes of the group.
-            let plan = || round.plan(&owner, &core.programs, time, &Pace::Brief);
+            let plan = || round.plan(&owner, time, &Pace::Brief);
             if catch_unwind(AssertUnwindSafe(plan)).is_err() {
                 round = Round::new(Vec::new(), None);
             }
@@ -288,11 +291,10 @@ impl Core {
         }
 
         let owner = replica.clone();
-        let programs = self.programs.clone();
         let time = self.env.now();
         let pace = Pace::Full(running.stop());
         let work = move || {
-            round.plan(&owner, &programs, time, &pace);
+            round.plan(&owner, time, &pace);
             Ok(round)
         };
         // If the work panics, the changes are dropped, and their callers get an error.

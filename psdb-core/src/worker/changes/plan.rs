@@ -17,8 +17,8 @@ use std::sync::atomic::AtomicBool;
 
 use super::pending::PendingDocuments;
 use crate::codec::EncodedDocument;
-use crate::protocol::{DocumentChange, Edit, Expected, Fields, Order, Target};
-use crate::query::{Asked, Execution, Found, Meter, Programs, id_of};
+use crate::protocol::{DocumentChange, Edit, Expected, Fields, Target};
+use crate::query::{Asked, BoundPrograms, Execution, Found, Meter, id_of};
 use crate::shard::{DatabaseView, as_planned, holds, unchanged};
 use crate::types::{DocumentId, Error, Result, Timestamp};
 use crate::worker::editor::{Editor, Planned};
@@ -61,9 +61,8 @@ pub(super) enum Step {
 }
 
 /// Plans changes of one database.
-pub(super) struct Planner<'p> {
+pub(super) struct Planner {
     view: DatabaseView,
-    programs: &'p Programs,
     /// The level of the group.
     level: u32,
     now: Timestamp,
@@ -80,22 +79,22 @@ pub(super) struct Planner<'p> {
 /// A search for documents. Its results are in order, and those that were taken are gone.
 struct Search {
     target: Target,
+    programs: BoundPrograms,
     found: VecDeque<Found>,
 }
 
-impl<'p> Planner<'p> {
+impl Planner {
     pub(super) fn new(
         view: DatabaseView,
-        programs: &'p Programs,
         (level, now): (u32, Timestamp),
         changes: usize,
-    ) -> Planner<'p> {
+    ) -> Planner {
         let pending = PendingDocuments::default();
-        Planner { view, programs, level, now, changes, full: None, pending, searches: Vec::new() }
+        Planner { view, level, now, changes, full: None, pending, searches: Vec::new() }
     }
 
     /// Refuses all changes but deletions with this error, if there is one.
-    pub(super) fn refusing_growth(self, full: Option<Error>) -> Planner<'p> {
+    pub(super) fn refusing_growth(self, full: Option<Error>) -> Planner {
         Planner { full, ..self }
     }
 
@@ -107,19 +106,19 @@ impl<'p> Planner<'p> {
     /// and failures of the storage.
     pub(super) fn plan(
         &mut self,
-        change: &DocumentChange,
+        (change, programs): (&DocumentChange, &BoundPrograms),
         conditions: &[Expected],
         pace: &Pace,
     ) -> Result<Step> {
         let is_too_large = |bytes| matches!(pace, Pace::Brief) && bytes > BRIEF_BYTES;
-        if is_too_large(size_bytes(&change.edit)) {
+        if is_too_large(size_bytes(&change.edit) + programs.size_bytes()) {
             return Ok(Step::Long);
         }
-        let editor = Editor::new(&change.edit, self.programs, self.level, self.now)?;
+        let editor = Editor::new(&change.edit, programs, self.level, self.now)?;
         let (id, stored) = match &change.target {
             Target::Id(id) if self.pending.is_deleted(id) => return Ok(Step::Later),
             Target::Id(id) => (id.clone(), self.document(id)?),
-            Target::First { .. } => match self.first(&change.target, pace)? {
+            Target::First { .. } => match self.first(&change.target, programs, pace)? {
                 Some(found) => (DocumentId::from(id_of(&found)), Some(found)),
                 None if self.pending.is_empty() => return Ok(Step::NoMatch),
                 None => return Ok(Step::Later),
@@ -161,16 +160,22 @@ impl<'p> Planner<'p> {
     }
 
     /// The first document that a lambda matches, in the order of the search.
-    fn first(&mut self, target: &Target, pace: &Pace) -> Result<Option<EncodedDocument>> {
+    fn first(
+        &mut self,
+        target: &Target,
+        programs: &BoundPrograms,
+        pace: &Pace,
+    ) -> Result<Option<EncodedDocument>> {
         let Target::First { filter, order, deny_full_scan } = target else { return Ok(None) };
-        let filter = filter.as_deref().map(|filter| self.programs.compile(filter)).transpose()?;
-        let by_key = match order {
-            Some(Order { key, descending }) => Some((self.programs.compile(key)?, *descending)),
-            None => None,
-        };
+        let key = order.as_ref().map(|order| order.key.as_str());
+        let [filter, key, _] = programs.compile_all([filter.as_deref(), key, None])?;
+        let by_key = key.zip(order.as_ref().map(|order| order.descending));
 
         // The same search serves all changes that look for the same documents.
-        let known = self.searches.iter().position(|search| search.target == *target);
+        let known = self
+            .searches
+            .iter()
+            .position(|search| search.target == *target && search.programs.search_alike(programs));
         let search = match known {
             Some(at) => &mut self.searches[at],
             None => {
@@ -192,7 +197,11 @@ impl<'p> Planner<'p> {
                         break;
                     }
                 }
-                self.searches.push(Search { target: target.clone(), found });
+                self.searches.push(Search {
+                    target: target.clone(),
+                    programs: programs.clone(),
+                    found,
+                });
                 let last = self.searches.len() - 1;
                 &mut self.searches[last]
             }

@@ -9,7 +9,6 @@ use super::plan::{Pace, Planner, Step};
 use super::{ChangeRequest, Waiting};
 use crate::codec::{EncodedDocument, digest};
 use crate::protocol::{ChangeOutcome, Commit, Committed, Kept, Note, Returned, ShardResponse};
-use crate::query::Programs;
 use crate::raft::{Applied, AppliedTogether, Group, ProposeError, ScopedId};
 use crate::shard::{Command, Response, Shard, ShardView};
 use crate::types::{
@@ -47,13 +46,7 @@ impl Round {
     }
 
     /// Plans all changes on the present state of the replica, and answers those that need no entry.
-    pub(super) fn plan(
-        &mut self,
-        replica: &Group<Shard>,
-        programs: &Programs,
-        now: Timestamp,
-        pace: &Pace,
-    ) {
+    pub(super) fn plan(&mut self, replica: &Group<Shard>, now: Timestamp, pace: &Pace) {
         let waiting = mem::take(&mut self.waiting);
         let state = match replica.whole_state() {
             Ok(state) => state,
@@ -63,15 +56,15 @@ impl Round {
         };
         let (level, changes, full) = (replica.level(), waiting.len(), self.full.take());
         let new_planner = |state: &ShardView, database| {
-            let planner = Planner::new(state.database(database)?, programs, (level, now), changes);
+            let planner = Planner::new(state.database(database)?, (level, now), changes);
             Ok(planner.refusing_growth(full.clone()))
         };
         let has_commits = Feature::Commits.exists_at(level);
-        let mut planners: Vec<(DatabaseId, Planner<'_>)> = Vec::new();
+        let mut planners: Vec<(DatabaseId, Planner)> = Vec::new();
         let mut bytes = 0;
 
         for waiting in waiting {
-            let ChangeRequest { write, change, conditions, .. } = &waiting.request;
+            let ChangeRequest { write, change, programs, conditions, .. } = &waiting.request;
             let is_repeated =
                 |(other, _): &(Waiting, _)| other.request.write.request.is_same(&write.request);
             if bytes > ROUND_BYTES || self.proposed.iter().any(is_repeated) {
@@ -87,9 +80,9 @@ impl Round {
             }
 
             let step = match planners.iter_mut().find(|(known, _)| *known == write.database) {
-                Some((_, planner)) => planner.plan(change, conditions, pace),
+                Some((_, planner)) => planner.plan((change, programs), conditions, pace),
                 None => new_planner(&state, write.database).and_then(|mut planner| {
-                    let step = planner.plan(change, conditions, pace);
+                    let step = planner.plan((change, programs), conditions, pace);
                     planners.push((write.database, planner));
                     step
                 }),

@@ -6,7 +6,7 @@ use crate::protocol::{
     Commit, CommitResult, Commits, DocumentChange, Edit, Fields, Memo, Order, Returned, Target,
     WriteOp,
 };
-use crate::query::Programs;
+use crate::query::BoundPrograms;
 use crate::raft::{NEWEST_LEVEL, Position, ScopedId};
 use crate::shard::testing::TestShard;
 use crate::shard::{Command, Response};
@@ -67,12 +67,12 @@ impl Entries {
 
     /// Plans changes in one round, at another time than that of their entry.
     fn steps(&self, changes: &[DocumentChange], full: Option<Error>) -> Vec<Result<Step, Error>> {
-        let programs = Programs::default();
+        let programs = BoundPrograms::default();
         let view = self.0.database(DATABASE).expect("it is open");
-        let planner = Planner::new(view, &programs, (NEWEST_LEVEL, Timestamp(7)), changes.len());
+        let planner = Planner::new(view, (NEWEST_LEVEL, Timestamp(7)), changes.len());
         let mut planner = planner.refusing_growth(full);
         let pace = Pace::Full(std::sync::Arc::default());
-        changes.iter().map(|change| planner.plan(change, &[], &pace)).collect()
+        changes.iter().map(|change| planner.plan((change, &programs), &[], &pace)).collect()
     }
 
     fn planned(&self, changes: &[DocumentChange]) -> Vec<(Box<Planned>, Commit)> {
@@ -100,6 +100,7 @@ impl Entries {
         let request = |change: &DocumentChange| ChangeRequest {
             write,
             change: change.clone(),
+            programs: BoundPrograms::default(),
             conditions: Vec::new(),
             is_old: true,
         };

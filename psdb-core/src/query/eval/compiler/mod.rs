@@ -1,8 +1,9 @@
 //! Turns a parsed lambda into code: resolves names, recognizes shapes, computes constants.
 //!
-//! A name refers to the innermost variable with that name, or else to a built-in. Any other name is
-//! an error: a misspelt name must not lead to a query that runs and finds nothing. Python features
-//! that PSDB does not support are also refused here, with a hint, before any document is read.
+//! A name refers to the innermost variable with that name, or else to a parameter or a built-in. Any
+//! other name is an error: a misspelt name must not lead to a query that runs and finds nothing.
+//! Python features that PSDB does not support are also refused here, with a hint, before any
+//! document is read. Where a constant leads to other code, `syntax::fixed` has to know it.
 //!
 //! Errors that depend on values are found later, by the evaluation ([`eval`]).
 
@@ -20,18 +21,22 @@ use crate::query::eval;
 use crate::query::limits::FOLDED_BYTES;
 use crate::query::syntax::ast::{self, Comparator, Kind, Literal, Made, Node};
 use crate::query::syntax::lexer::invalid;
+use crate::query::syntax::slots::Slots;
 use crate::types::Result;
 
-/// Compiles the body of a lambda whose parameter is called `parameter`.
-pub(crate) fn compile(parameter: &str, body: &Node) -> Result<Code> {
-    let mut compiler = Compiler { parameter, scopes: Vec::new(), folded_bytes: 0 };
-    compiler.node(body)
+/// Compiles the body of a lambda whose document is called `parameter`. `slots` are the names of its
+/// parameters. Also returns how many bytes of texts were computed from constants.
+pub(crate) fn compile(parameter: &str, slots: &Slots, body: &Node) -> Result<(Code, usize)> {
+    let mut compiler = Compiler { parameter, slots, scopes: Vec::new(), folded_bytes: 0 };
+    Ok((compiler.node(body)?, compiler.folded_bytes))
 }
 
 /// Compiles nodes and keeps track of the variables that they can see.
 struct Compiler<'t> {
     /// The lambda's name for the document.
     parameter: &'t str,
+    /// The names of the parameters.
+    slots: &'t Slots,
     /// The lambdas and comprehensions around the current node, outermost first.
     scopes: Vec<Scope>,
     /// The bytes of the texts that were computed from constants.
@@ -416,7 +421,10 @@ impl Compiler<'_> {
     }
 
     fn is_bound(&self, name: &str) -> bool {
-        name == self.parameter || self.scopes.iter().any(|s| s.names.iter().any(|n| n == name))
+        let mut variables = self.scopes.iter().flat_map(|scope| &scope.names);
+        name == self.parameter
+            || variables.any(|other| other == name)
+            || self.slots.of(name).is_some()
     }
 
     fn name(&mut self, name: &str, column: u32) -> Result<Code> {
@@ -427,6 +435,9 @@ impl Compiler<'_> {
         }
         if name == self.parameter {
             return Ok(Code::Document);
+        }
+        if let Some(slot) = self.slots.of(name) {
+            return Ok(Code::Parameter(slot));
         }
         if let Some(kind) = names::type_named(name) {
             return Ok(Code::Type(kind));

@@ -33,7 +33,7 @@ pub use sum::Sum;
 
 use super::executor::{Skipped, id_of};
 use super::index_only;
-use super::prefetch::for_each;
+use super::parallel::fold;
 use crate::codec::{EncodedDocument, ObjectRef};
 use crate::query::eval::times::Times;
 use crate::query::plan::planner::{self, PlanRequest};
@@ -101,7 +101,7 @@ impl Aggregate {
         Aggregate::Collect(lambda.into())
     }
 
-    fn lambda(&self) -> Option<&str> {
+    pub(crate) fn lambda(&self) -> Option<&str> {
         match self {
             Aggregate::Count => None,
             Aggregate::Sum(lambda)
@@ -130,7 +130,12 @@ impl Grouping {
     /// [`Error::InvalidQuery`] if a lambda is not valid in the query language.
     pub fn compile(key: &str, aggregate: Aggregate) -> Result<Grouping> {
         let value = aggregate.lambda().map(Program::compile).transpose()?;
-        Ok(Grouping { key: Program::compile(key)?, aggregate, value, strict: false })
+        Ok(Grouping::new(Program::compile(key)?, aggregate, value))
+    }
+
+    /// As [`Grouping::compile`], with the compiled lambdas of the key and of the aggregate.
+    pub(crate) fn new(key: Program, aggregate: Aggregate, value: Option<Program>) -> Grouping {
+        Grouping { key, aggregate, value, strict: false }
     }
 
     /// The lambda whose values are the groups.
@@ -417,7 +422,9 @@ pub fn group<S: Source>(
     let request = PlanRequest { filter, strict: grouping.strict, ..PlanRequest::default() };
     let chosen = planner::choose(source, request)?;
     let first_program = filter.unwrap_or(&grouping.key);
-    for_each(source, &chosen, meter, Some(first_program), |document| {
+    let begin = || (Groups::default(), Skipped::new(grouping.strict));
+    let plan = (&chosen, Some(first_program));
+    let parts = fold(source, plan, meter, begin, |(groups, skipped), document, meter| {
         if !skipped.matches(filter, document, meter)? {
             return Ok(());
         }
@@ -428,6 +435,15 @@ pub fn group<S: Source>(
         let first = DocumentId::from(id_of(document));
         groups.add(Group { key, first, count: 1, partial, times }, &grouping.aggregate)
     })?;
+
+    for (more, more_skipped) in parts {
+        skipped.join(more_skipped);
+        if groups.is_empty() {
+            groups = more;
+        } else {
+            groups.merge(more, &grouping.aggregate)?;
+        }
+    }
     Ok((groups, skipped))
 }
 

@@ -8,6 +8,8 @@
 //! order              finds every match with its key; sorts them, or keeps the first K (`top_k`)
 //! count              uses the keys alone where they are certain (`index_only`)
 //! ```
+//! A long scan uses several cores (`parallel`).
+//!
 //! The whole filter runs on every document that the plan yields. So a plan can only save work, and
 //! cannot change the answer. The `select` lambda runs as soon as a document matches, before the
 //! limit applies: a document on which it raises does not use up a place among the results.
@@ -30,7 +32,8 @@ use super::index_only;
 use super::index_order_scan::{IndexOrderScan, ValueGroup};
 use super::index_scan::documents;
 use super::ordered_ids::{NextDocuments, OrderedIds};
-use super::prefetch::{Prefetch, for_each};
+use super::parallel::{Sifted, fold, sift};
+use super::prefetch::Prefetch;
 use super::resume::PageStart;
 use super::top_k::{RankedResult, TopK};
 use crate::codec::{EncodedDocument, ObjectRef, Place, ValueRef};
@@ -38,11 +41,17 @@ use crate::query::plan::planner::{PlanRequest, choose, in_order_of_index};
 use crate::query::plan::ranges::IndexRanges;
 use crate::query::plan::{ChosenPlan, Plan};
 use crate::query::source::Source;
-use crate::query::{EvalError, Meter, Program};
+use crate::query::{Asked, EvalError, Meter, Program};
 use crate::types::{DocumentId, Error, Result, Value};
 
 /// About how many bytes a waiting result takes besides its values.
 const RESULT_OVERHEAD: u64 = 96;
+/// How many documents a scan reads before it decides whether matches are rare.
+const SAMPLED_DOCUMENTS: u64 = 512;
+/// Matches are rare if there is at most one in this many documents.
+const RARE: u64 = 32;
+/// How many documents are looked up together.
+pub(super) const DOCUMENTS_AT_ONCE: usize = 16;
 
 /// The documents on which a lambda raised, and which therefore do not match.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -107,6 +116,8 @@ enum State {
     NotStarted,
     /// A scan that continues after this id.
     Scan(Option<DocumentId>),
+    /// A scan that has found some of its next documents already.
+    Sifted(Sifted),
     /// The documents with these ids are still to be read. The ids come from indexes.
     Ids(IdStream),
     /// Everything has been read. These results are not returned yet.
@@ -156,6 +167,12 @@ impl Skipped {
         }
     }
 
+    /// Adds the documents that another part of the same scan has skipped.
+    pub(crate) fn join(&mut self, later: Skipped) {
+        self.count += later.count;
+        self.first = self.first.take().or(later.first);
+    }
+
     /// The value in `evaluated`. Returns `None` for a document that is skipped.
     pub(crate) fn value<'d, T>(
         &mut self,
@@ -178,6 +195,7 @@ impl Skipped {
     }
 
     /// Whether `filter` is true of `document`. Every document matches if there is no filter.
+    #[inline]
     pub(crate) fn matches<'d>(
         &mut self,
         filter: Option<&Program>,
@@ -186,7 +204,10 @@ impl Skipped {
     ) -> Result<bool> {
         let Some(filter) = filter else { return Ok(true) };
         let document = document.into();
-        Ok(self.value(document, filter.matches_within(document, meter))?.unwrap_or(false))
+        match filter.matches_within(document, meter) {
+            Ok(matches) => Ok(matches),
+            failed => Ok(self.value(document, failed)?.unwrap_or(false)),
+        }
     }
 }
 
@@ -221,11 +242,13 @@ pub fn count_within<S: Source>(
     }
 
     // Otherwise run the filter on every document that the plan yields.
-    let mut count = 0;
-    for_each(source, &chosen, meter, filter, |document| {
-        count += u64::from(skipped.matches(filter, document, meter)?);
+    let begin = || Counted { count: 0, skipped: Skipped::default() };
+    let parts = fold(source, (&chosen, filter), meter, begin, |part, document, meter| {
+        part.count += u64::from(part.skipped.matches(filter, document, meter)?);
         Ok(())
     })?;
+    let count = parts.iter().map(|part| part.count).sum();
+    parts.into_iter().for_each(|part| skipped.join(part.skipped));
     Ok(Counted { count, skipped })
 }
 
@@ -247,6 +270,13 @@ impl<S: Source> Execution<S> {
         let after = None;
         let second_plan = None;
         Execution { source, lambdas, after, remaining, skipped, meter, state, second_plan }
+    }
+
+    /// The query that `asked` describes.
+    pub(crate) fn of(source: S, asked: &Asked<'_>) -> Self {
+        let order = asked.order.map(|(key, descending)| (key.clone(), descending));
+        let execution = Execution::new(source, asked.filter.cloned(), order, asked.limit);
+        execution.selecting(asked.select.cloned()).strict(asked.strict)
     }
 
     /// Returns the value of `select` for each document, instead of the document.
@@ -296,7 +326,9 @@ impl<S: Source> Execution<S> {
                 self.state = State::Ready(ready);
                 (found, finished)
             }
-            State::Scan(after) => self.next_by_scan(after.as_ref(), max_documents, max_bytes)?,
+            scan @ (State::Scan(_) | State::Sifted(_)) => {
+                self.next_by_scan(scan, max_documents, max_bytes)?
+            }
             State::Ids(ids) => self.next_by_ids(ids, max_documents, max_bytes)?,
             State::InOrder(ready, ids) => {
                 self.next_in_order(ready, ids, max_documents, max_bytes)?
@@ -311,6 +343,7 @@ impl<S: Source> Execution<S> {
     pub fn kept_bytes(&self) -> u64 {
         match &self.state {
             State::NotStarted | State::Scan(_) => 0,
+            State::Sifted(sifted) => sifted.ids.len() as u64 * RESULT_OVERHEAD,
             State::Ids(ids) => ids.len() as u64 * RESULT_OVERHEAD,
             State::Ready(ready) => ready.iter().map(Found::kept_size).sum(),
             State::InOrder(ready, ids) => {
@@ -410,12 +443,48 @@ impl<S: Source> Execution<S> {
         let after = self.after.as_ref();
         let mut best = TopK::new(self.remaining);
         self.meter.set_kept(0);
+        if matches!(chosen.plan, Plan::Scan) {
+            return self.first_of_scan(chosen);
+        }
 
         let documents = documents(&self.source, chosen, &self.meter)?;
         for document in Prefetch::new(documents, lambdas.filter.as_ref()) {
             lambdas.rank((document?, false), &mut best, after, &mut self.skipped, &self.meter)?;
         }
         Ok(best.in_order())
+    }
+
+    /// The first results among all documents. Only documents that may be among them are copied.
+    fn first_of_scan(&mut self, chosen: &ChosenPlan) -> Result<VecDeque<Found>> {
+        let (lambdas, after) = (&self.lambdas, self.after.as_ref());
+        let (limit, strict) = (self.remaining, self.skipped.strict);
+        let descending = lambdas.is_descending();
+
+        let begin = || (TopK::new(limit), Skipped::new(strict));
+        let plan = (chosen, lambdas.filter.as_ref());
+        let parts =
+            fold(&self.source, plan, &self.meter, begin, |(best, skipped), document, meter| {
+                if let Some((key, selected)) = lambdas.values(document, skipped, meter)?
+                    && best.has_room_for(key.as_ref(), descending)
+                {
+                    let found =
+                        Found { key, document: EncodedDocument::copy_of(document), selected };
+                    best.add_after(RankedResult { found, descending }, after, false)?;
+                }
+                meter.set_kept(best.bytes());
+                Ok(())
+            })?;
+
+        let mut all: Option<TopK> = None;
+        for (best, skipped) in parts {
+            self.skipped.join(skipped);
+            all = Some(match all {
+                Some(earlier) => earlier.joined(best)?,
+                None => best,
+            });
+        }
+        self.meter.set_kept(all.as_ref().map_or(0, TopK::bytes));
+        Ok(all.map(TopK::in_order).unwrap_or_default())
     }
 
     /// The first results in the order of an index.
@@ -458,13 +527,24 @@ impl<S: Source> Execution<S> {
         max_documents: usize,
         max_bytes: usize,
     ) -> Result<(Vec<Found>, bool)> {
-        let mut results = Vec::new();
+        let mut results = Vec::with_capacity(ids.len().min(DOCUMENTS_AT_ONCE));
         let mut bytes = 0;
+        let mut at_hand = Vec::new().into_iter();
 
         while self.remaining > 0 && results.len() < max_documents && bytes < max_bytes {
+            if ids.peek(&self.source, &self.meter)?.is_some() && at_hand.len() == 0 {
+                let wanted = self.remaining.min(DOCUMENTS_AT_ONCE as u64) as usize;
+                if wanted > 1 && ids.len() > 1 {
+                    at_hand = self.source.documents_at_hand(&ids.first(wanted)).into_iter();
+                }
+            }
             let Some(id) = ids.next(&self.source, &self.meter)? else { break };
+            let document = match at_hand.next().flatten() {
+                Some(document) => Some(document),
+                None => self.source.document(id.as_str())?,
+            };
             // An index has entries for existing documents only, so the document is found.
-            let Some(document) = self.source.document(id.as_str())? else { continue };
+            let Some(document) = document else { continue };
 
             let found = self.lambdas.evaluate(document, &mut self.skipped, &self.meter)?;
             if let Some(found) = found {
@@ -529,37 +609,104 @@ impl<S: Source> Execution<S> {
     /// The next page of a scan in `_id` order, and whether it is the last.
     fn next_by_scan(
         &mut self,
-        after: Option<&DocumentId>,
+        mut state: State,
         max_documents: usize,
         max_bytes: usize,
     ) -> Result<(Vec<Found>, bool)> {
-        let mut results = Vec::new();
-        let mut bytes = 0;
-
-        for document in Prefetch::new(self.source.documents(after), self.lambdas.filter.as_ref()) {
-            let document = document?;
-
-            // The page is full, or the query has all its results.
-            let full = results.len() >= max_documents || bytes >= max_bytes;
-            if self.remaining == 0 || full {
-                let finished = self.remaining == 0;
-                // No document is read after the page is full. So the last result is also the last
-                // document that was evaluated.
-                let last = results.last().map(|found: &Found| id_of(&found.document).into());
-                self.state = State::Scan(last.or_else(|| after.cloned()));
-                return Ok((results, finished));
-            }
-
-            let found = self.lambdas.evaluate(document, &mut self.skipped, &self.meter)?;
-            if let Some(found) = found {
-                self.remaining -= 1;
-                bytes += found.page_size();
-                results.push(found);
-            }
+        let remaining = self.remaining;
+        let mut page =
+            ScanPage { results: Vec::new(), bytes: 0, remaining, max_documents, max_bytes };
+        while !page.is_full() {
+            state = match state {
+                State::Scan(after) => self.scan_on(after, &mut page)?,
+                State::Sifted(sifted) => self.read_sifted(sifted, &mut page)?,
+                _ => break,
+            };
         }
 
-        self.state = State::Ready(VecDeque::new());
-        Ok((results, true))
+        self.remaining = page.remaining;
+        let finished = self.remaining == 0 || matches!(state, State::Ready(_));
+        self.state = state;
+        Ok((page.results, finished))
+    }
+
+    /// Adds the documents after an id to a page, one by one. Returns where to continue: when the
+    /// page is full, or when matches are so rare that it pays to sift the next documents.
+    fn scan_on(&mut self, after: Option<DocumentId>, page: &mut ScanPage) -> Result<State> {
+        let filter = self.lambdas.filter.as_ref();
+        let notable =
+            |page: &ScanPage, skipped: &Skipped| page.results.len() as u64 + skipped.count;
+        let before = notable(page, &self.skipped);
+
+        let mut documents = Prefetch::new(self.source.documents(after.as_ref()), filter);
+        let mut read = 0;
+        while let Some(document) = documents.next().transpose()? {
+            if let Some((key, selected)) =
+                self.lambdas.values(document.root(), &mut self.skipped, &self.meter)?
+            {
+                page.add(Found { key, document: document.clone(), selected });
+            }
+            if page.is_full() {
+                let is_last = documents.next().is_none();
+                if is_last {
+                    break;
+                }
+                return Ok(State::Scan(Some(id_of(&document).into())));
+            }
+
+            read += 1;
+            if read == SAMPLED_DOCUMENTS
+                && (notable(page, &self.skipped) - before) * RARE <= read
+                && let Some(filter) = filter
+                && let last = id_of(&document).into()
+                && let Some(sifted) =
+                    sift(&self.source, filter, &last, page.remaining, &self.meter)?
+            {
+                return Ok(State::Sifted(sifted));
+            }
+        }
+        Ok(State::Ready(VecDeque::new()))
+    }
+
+    /// Adds the documents that were sifted to a page. Returns where to continue.
+    fn read_sifted(&mut self, mut sifted: Sifted, page: &mut ScanPage) -> Result<State> {
+        while let Some(id) = sifted.ids.front() {
+            if page.is_full() {
+                return Ok(State::Sifted(sifted));
+            }
+            if let Some(document) = self.source.document(id.as_str())?
+                && let Some(found) =
+                    self.lambdas.evaluate(document, &mut self.skipped, &self.meter)?
+            {
+                page.add(found);
+            }
+            sifted.ids.pop_front();
+        }
+        Ok(sifted.next.map_or(State::Ready(VecDeque::new()), |next| State::Scan(Some(next))))
+    }
+}
+
+/// A page of a scan, while it is filled.
+struct ScanPage {
+    results: Vec<Found>,
+    bytes: usize,
+    /// How many more results the query may return.
+    remaining: u64,
+    max_documents: usize,
+    max_bytes: usize,
+}
+
+impl ScanPage {
+    fn add(&mut self, found: Found) {
+        self.remaining -= 1;
+        self.bytes += found.page_size();
+        self.results.push(found);
+    }
+
+    fn is_full(&self) -> bool {
+        self.remaining == 0
+            || self.results.len() >= self.max_documents
+            || self.bytes >= self.max_bytes
     }
 }
 
@@ -572,6 +719,10 @@ struct Lambdas {
 }
 
 impl Lambdas {
+    fn is_descending(&self) -> bool {
+        self.order.as_ref().is_some_and(|(_, descending)| *descending)
+    }
+
     /// Adds the result for `document` to the best, unless it comes before `after`. `is_last` is
     /// true if the document is known to come after all earlier ones.
     fn rank(
@@ -582,7 +733,7 @@ impl Lambdas {
         skipped: &mut Skipped,
         meter: &Meter,
     ) -> Result<()> {
-        let descending = self.order.as_ref().is_some_and(|(_, descending)| *descending);
+        let descending = self.is_descending();
         if let Some(found) = self.evaluate(document, skipped, meter)? {
             best.add_after(RankedResult { found, descending }, after, is_last)?;
         }
@@ -598,12 +749,24 @@ impl Lambdas {
         skipped: &mut Skipped,
         meter: &Meter,
     ) -> Result<Option<Found>> {
-        if !skipped.matches(self.filter.as_ref(), &document, meter)? {
+        let values = self.values(document.root(), skipped, meter)?;
+        Ok(values.map(|(key, selected)| Found { key, document, selected }))
+    }
+
+    /// The sort key and the selected value of `document`, as far as the query has them. Returns
+    /// `None` if it does not match or is skipped.
+    fn values(
+        &self,
+        document: ObjectRef<'_>,
+        skipped: &mut Skipped,
+        meter: &Meter,
+    ) -> Result<Option<(Option<Value>, Option<Value>)>> {
+        if !skipped.matches(self.filter.as_ref(), document, meter)? {
             return Ok(None);
         }
 
         let mut value =
-            |program: &Program| skipped.value(&document, program.evaluate_noted(&document, meter));
+            |program: &Program| skipped.value(document, program.evaluate_noted(document, meter));
 
         let mut key = None;
         let mut selected = None;
@@ -619,7 +782,7 @@ impl Lambdas {
             selected = Some(found);
         }
 
-        Ok(Some(Found { key, document, selected }))
+        Ok(Some((key, selected)))
     }
 }
 

@@ -1,0 +1,98 @@
+//! Counts documents on all shards of a database at once.
+
+use std::time::Duration;
+
+use super::scatter::ShardAnswer;
+use super::stale::Stale;
+use crate::client::database::Database;
+use crate::client::route::query_handle::QueryHandle;
+use crate::env::Env;
+use crate::protocol::{ShardRequest, ShardResponse, SkippedDocuments};
+use crate::query::{Arguments, Bindings, Brief, BriefAnswer, Lambda, Purpose};
+use crate::transport::BoxFuture;
+use crate::types::{Error, Result};
+
+/// The answer to a count.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Count {
+    /// How many documents match.
+    pub count: u64,
+    /// Documents on which the lambda raised; they do not match.
+    pub skipped: SkippedDocuments,
+}
+
+impl Count {
+    fn none() -> Count {
+        Count { count: 0, skipped: SkippedDocuments::default() }
+    }
+
+    fn add(&mut self, count: u64, skipped: SkippedDocuments) {
+        self.count += count;
+        self.skipped.add(skipped);
+    }
+}
+
+/// A count that has begun.
+enum Started<'d> {
+    /// An embedded database has answered at once.
+    Answered(Count),
+    /// The shards get messages.
+    Asking(BoxFuture<'d, Result<Stale<Count>>>),
+}
+
+impl Database {
+    /// Counts the documents that match, or all. The age is that of the oldest answer.
+    pub(crate) async fn count_matching(
+        &self,
+        filter: Option<Lambda>,
+        max_age: Option<Duration>,
+    ) -> Result<Stale<Count>> {
+        Env::cooperate().await;
+        match self.start_count(filter, max_age)? {
+            Started::Answered(value) => Ok(Stale { value, age: Duration::ZERO }),
+            Started::Asking(asking) => asking.await,
+        }
+    }
+
+    #[inline(never)]
+    fn start_count(
+        &self,
+        filter: Option<Lambda>,
+        max_age: Option<Duration>,
+    ) -> Result<Started<'_>> {
+        let mut arguments = Arguments::default();
+        let filter = filter.map(|filter| arguments.take(Purpose::Filter, filter));
+        let texts = [filter.as_deref(), None, None];
+        let lambdas = arguments.compile(self.router().programs(), texts)?;
+
+        if Brief::allows(texts, arguments.size_bytes()) {
+            let mut sum = Count::none();
+            let take =
+                &mut |_, part: BriefAnswer| sum.add(part.count, SkippedDocuments::of(part.skipped));
+            if self.query_at_once(Brief::count(lambdas[0].as_ref(), false), take).is_some() {
+                return Ok(Started::Answered(sum));
+            }
+        }
+
+        let bindings = Bindings::of(&lambdas);
+        Ok(Started::Asking(Box::pin(async move {
+            let handle = QueryHandle::new(self.router().clone(), self.timeout());
+            let asked = self.ask_all(max_age, Some(&handle), |info| {
+                let (database, deny_full_scan) = (info.id, info.deny_full_scan);
+                let (handle, filter) = (handle.number(), filter.clone());
+                ShardRequest::Count { database, handle, filter, deny_full_scan }.bound(&bindings)
+            });
+
+            let mut sum = Stale { value: Count::none(), age: Duration::ZERO };
+            for ShardAnswer { shard, response, age, .. } in asked.await? {
+                handle.ended(shard);
+                let ShardResponse::Count { count, skipped } = response else {
+                    return Err(Error::unexpected_response(&format!("shard {shard}")));
+                };
+                sum.value.add(count, skipped);
+                sum.age = sum.age.max(age);
+            }
+            Ok(sum)
+        })))
+    }
+}

@@ -1,0 +1,209 @@
+//! The parameters of all lambdas of one request.
+//!
+//! ```text
+//! client   Arguments ── compile ─► programs ─► run at once, in an embedded database
+//!                                          └─► Bindings, sent with the texts
+//! worker   BoundPrograms ── compile ─► programs
+//! ```
+//! A lambda has parameters of its own ([`Lambda::bind`]), and shares those of its request.
+
+use std::fmt;
+use std::sync::Arc;
+
+use serde::{Deserialize, Serialize};
+
+use super::lambda::{Named, in_order};
+use super::syntax::bind::Room;
+use super::template::are_identical;
+use super::{Lambda, Parameters, Program, Programs};
+use crate::types::{Error, Result, Value};
+
+/// What a lambda is for. A request has at most one lambda for each purpose.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Purpose {
+    /// It selects documents.
+    Filter,
+    /// It computes the key of a sort or of a group.
+    Key,
+    /// It computes a result, the value of an aggregate, or a patch.
+    Result,
+}
+
+/// Something for each lambda of a request, in the order of [`Purpose`].
+pub(crate) type ByPurpose<T> = [T; 3];
+
+/// The parameters that a caller has set for a request.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Arguments {
+    own: ByPurpose<Parameters>,
+    pub(crate) shared: Parameters,
+}
+
+impl Arguments {
+    /// Keeps the parameters of a lambda, and returns its text.
+    pub(crate) fn take(&mut self, purpose: Purpose, lambda: Lambda) -> String {
+        self.own[purpose as usize] = lambda.parameters;
+        lambda.text
+    }
+
+    /// About how many bytes the values have.
+    pub(crate) fn size_bytes(&self) -> usize {
+        let all = self.own.iter().chain([&self.shared]);
+        all.map(|parameters| parameters.values().map_or(0, size_bytes)).sum()
+    }
+
+    /// Compiles the lambdas of the request, for their errors, and returns their values.
+    ///
+    /// # Errors
+    ///
+    /// As [`Arguments::compile`].
+    pub(crate) fn check(
+        &self,
+        programs: &Programs,
+        texts: ByPurpose<Option<&str>>,
+    ) -> Result<Bindings> {
+        Ok(Bindings::of(&self.compile(programs, texts)?))
+    }
+
+    /// Compiles the lambdas of the request.
+    ///
+    /// # Errors
+    ///
+    /// [`Error::InvalidQuery`], and [`Error::InvalidRequest`] for a parameter that is
+    /// not JSON or that no lambda uses.
+    pub(crate) fn compile(
+        &self,
+        programs: &Programs,
+        texts: ByPurpose<Option<&str>>,
+    ) -> Result<ByPurpose<Option<Program>>> {
+        let shared = self.shared.values()?;
+        let mut compiled = [None, None, None];
+        for ((program, text), own) in compiled.iter_mut().zip(texts).zip(&self.own) {
+            let Some(text) = text else { continue };
+            let bound = programs.bind(text, own.values()?, shared);
+            // A misspelt parameter explains an unknown name, so it is reported first.
+            *program = Some(bound.map_err(|error| self.misspelt(texts).unwrap_or(error))?);
+        }
+
+        self.shared.check_used(|name| {
+            let mut lambdas = compiled.iter().zip(&self.own);
+            lambdas.any(|(program, own)| {
+                program.as_ref().is_some_and(|program| program.uses(name)) && !own.has(name)
+            })
+        })?;
+        Ok(compiled)
+    }
+
+    /// The error for a shared parameter that no lambda uses, if all of them parse.
+    fn misspelt(&self, texts: ByPurpose<Option<&str>>) -> Option<Error> {
+        let used = texts.into_iter().flatten().map(|text| self.shared.names_in(text));
+        let used = used.collect::<Option<Vec<_>>>()?;
+        self.shared.check_used(|name| used.iter().any(|names| names.contains(name))).err()
+    }
+}
+
+/// The values of the parameters in the lambdas of a request, as a worker gets them.
+#[derive(Clone, Default, PartialEq, Serialize, Deserialize)]
+pub struct Bindings(ByPurpose<Vec<(String, Value)>>);
+
+impl fmt::Debug for Bindings {
+    /// Shows the names only. The values may be secrets of a user.
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_list().entries(self.0.iter().flatten().map(|(name, _)| name)).finish()
+    }
+}
+
+impl Bindings {
+    /// The parameters that these programs use.
+    pub(crate) fn of(programs: &ByPurpose<Option<Program>>) -> Bindings {
+        Bindings(programs.each_ref().map(|program| used_by(program.as_ref())))
+    }
+
+    pub(crate) fn is_empty(&self) -> bool {
+        self.0.iter().all(Vec::is_empty)
+    }
+
+    /// About how many bytes the values have.
+    pub(crate) fn size_bytes(&self) -> usize {
+        self.0.iter().map(|values| size_bytes(values)).sum()
+    }
+
+    /// The lambda that has this purpose, with its parameters.
+    pub(crate) fn lambda(&self, purpose: Purpose, text: &str) -> Lambda {
+        Lambda::with_values(text, self.0[purpose as usize].clone())
+    }
+
+    /// Puts the values into the texts of the lambdas, as constants.
+    ///
+    /// # Errors
+    ///
+    /// [`Error::InvalidQuery`] if they are too large for a text.
+    pub(crate) fn put_into(&self, texts: ByPurpose<Option<&mut String>>) -> Result<()> {
+        for (text, values) in texts.into_iter().zip(&self.0) {
+            if let Some(text) = text {
+                *text = Parameters::fill_with(text, values)?;
+            }
+        }
+        Ok(())
+    }
+}
+
+/// A worker's cache of lambdas, with the values of one request. Cloning is cheap.
+#[derive(Clone, Default)]
+pub(crate) struct BoundPrograms {
+    programs: Programs,
+    bindings: Option<Arc<Bindings>>,
+}
+
+impl BoundPrograms {
+    pub(crate) fn new(programs: &Programs, bindings: Bindings) -> BoundPrograms {
+        let bindings = (!bindings.is_empty()).then(|| Arc::new(bindings));
+        BoundPrograms { programs: programs.clone(), bindings }
+    }
+
+    /// Compiles the lambda that has this purpose.
+    pub(crate) fn compile(&self, purpose: Purpose, text: &str) -> Result<Program> {
+        let values = self.bindings.as_ref().map_or(&[][..], |all| &all.0[purpose as usize]);
+        self.programs.bind(text, values, &[])
+    }
+
+    /// Compiles all lambdas of the request.
+    pub(crate) fn compile_all(
+        &self,
+        [filter, key, result]: ByPurpose<Option<&str>>,
+    ) -> Result<ByPurpose<Option<Program>>> {
+        let compile =
+            |purpose, text: Option<&str>| text.map(|text| self.compile(purpose, text)).transpose();
+        Ok([
+            compile(Purpose::Filter, filter)?,
+            compile(Purpose::Key, key)?,
+            compile(Purpose::Result, result)?,
+        ])
+    }
+
+    /// About how many bytes the values have.
+    pub(crate) fn size_bytes(&self) -> usize {
+        self.bindings.as_ref().map_or(0, |bindings| bindings.size_bytes())
+    }
+
+    /// Whether both have the same values for the filter and for the key.
+    pub(crate) fn search_alike(&self, other: &BoundPrograms) -> bool {
+        let none = Bindings::default();
+        let [a, b] = [self, other].map(|bound| bound.bindings.as_deref().unwrap_or(&none));
+        [Purpose::Filter, Purpose::Key].into_iter().all(|purpose| {
+            let (a, b) = (&a.0[purpose as usize], &b.0[purpose as usize]);
+            a.len() == b.len()
+                && a.iter().zip(b).all(|(a, b)| a.0 == b.0 && are_identical(&a.1, &b.1))
+        })
+    }
+}
+
+fn size_bytes(values: &[Named]) -> usize {
+    values.iter().map(|(name, value)| name.len() + Room::Values.taken_by(value)).sum()
+}
+
+/// A copy of the parameters that a program uses.
+pub(super) fn used_by(program: Option<&Program>) -> Vec<Named> {
+    let parameters = program.into_iter().flat_map(Program::parameters);
+    in_order(parameters.map(|(name, value)| (name.to_owned(), value.clone())).collect())
+}
