@@ -229,14 +229,20 @@ mod tests {
 
     use super::{Lambda, lambda};
     use crate::codec::EncodedDocument;
-    use crate::query::Program;
+    use crate::query::{Program, Programs};
     use crate::types::{Limits, Value};
 
     fn result(lambda: &Lambda) -> Value {
         let text = lambda.to_text().expect("it can be bound");
         let document = EncodedDocument::from_json(br#"{"x": 5}"#, &Limits::DEFAULT);
+        let document = document.expect("a document");
         let program = Program::compile(&text).unwrap_or_else(|error| panic!("{text}: {error}"));
-        program.evaluate(&document.expect("a document")).expect("a value")
+        let value = program.evaluate(&document).expect("a value");
+
+        let bound = Programs::default().bind(&lambda.text, &lambda.parameters.values, &[]);
+        let bound = bound.expect("it compiles");
+        assert_eq!((bound.text(), bound.evaluate(&document)), (program.text(), Ok(value.clone())));
+        value
     }
 
     #[test]

@@ -36,6 +36,8 @@ struct Question {
     limit: Option<u64>,
     /// The expression whose distinct values are asked for.
     distinct: &'static str,
+    /// The numbers of documents that parameters exclude.
+    left_out: [u64; 3],
 }
 
 /// What the database returned.
@@ -50,7 +52,8 @@ impl Question {
     fn drawn(draw: &Draw) -> Question {
         let order = (draw.below(2) == 0).then(|| (draw.field(), draw.below(2) == 0));
         let limit = (draw.below(2) == 0).then(|| draw.below(9));
-        Question { filter: draw.predicate(), order, limit, distinct: draw.field() }
+        let left_out = [(); 3].map(|()| draw.below(60));
+        Question { filter: draw.predicate(), order, limit, distinct: draw.field(), left_out }
     }
 
     /// The same question about documents that no client changes.
@@ -64,7 +67,11 @@ impl Question {
         let (open, close) = if scanned { ("(", ") if d else None") } else { ("", "") };
         let lambda = |body: &str| format!("lambda d: {open}{body}{close}");
 
-        let filter = lambda(&self.filter);
+        // The scan has the values in its text.
+        let filter = lambda(&format!("({}) and d['_id'] != one and d['_id'] not in more", self.filter));
+        let [one, more @ ..] = self.left_out.map(|n| format!("still-{n:03}"));
+        let filter = psdb_core::lambda(filter).bind("one", &one).bind("more", &more);
+        let filter = if scanned { filter.to_text()?.into() } else { filter };
 
         let mut find = database.find(filter.clone());
         if let Some((key, descending)) = self.order {
@@ -137,7 +144,10 @@ async fn write(database: &Database, draw: &Draw) -> Result<()> {
             let filter = format!("lambda d: 'still' not in d and ({})", draw.predicate());
             match many {
                 18 => database.update_many(filter, &fields).await.map(|_| ()),
-                _ => database.delete_many(filter + " and d['n'] == 3").await.map(|_| ()),
+                _ => {
+ let filter = psdb_core::lambda(filter + " and d['n'] == n").bind("n", &3);
+ database.delete_many(filter).await.map(|_| ())
+}
             }
         }
     }

@@ -36,6 +36,11 @@ const IS_ITEM: &str = "lambda d: d['kind'] == 'item'";
 const IS_NEW: &str = "lambda d: d['kind'] == 'new'";
 const TAKE: &str = "lambda d: {'kind': 'taken', 'n': d['n'] + 1}";
 
+/// A filter with a parameter. Old nodes get its value in the text, and new ones beside it.
+fn of_kind(kind: &str) -> psdb::Lambda {
+    psdb::lambda("lambda d: d['kind'] == kind").bind("kind", kind)
+}
+
 /// One of the ways to send a change.
 enum Caller {
     Library(Database),
@@ -47,7 +52,7 @@ impl Caller {
     async fn count_up(&self) -> Result<(), Outcome> {
         match self {
             Caller::Library(work) => {
-                let counted = work.update_one(&"counter".into(), COUNT).await;
+                let counted = work.update_one(&"counter".into(), "lambda d: {'n': d['n'] + by}").bind("by", &1).await;
                 counted.map(drop).map_err(|error| error.outcome())
             }
             Caller::Grpc { node, .. } => {
@@ -69,7 +74,7 @@ impl Caller {
     async fn update_items(&self) -> Result<(), Outcome> {
         let (matched, modified) = match self {
             Caller::Library(work) => {
-                let done = work.update_many(IS_ITEM, COUNT).await;
+                let done = work.update_many(of_kind("item"), COUNT).await;
                 done.map(|done| (done.matched, done.modified)).map_err(|error| error.outcome())?
             }
             Caller::Grpc { node, request_id } => {
@@ -99,7 +104,7 @@ impl Caller {
     async fn claim(&self) -> Result<Option<String>, Outcome> {
         match self {
             Caller::Library(work) => {
-                let job = work.find_one_and_update(IS_NEW, TAKE).await;
+                let job = work.find_one_and_update(of_kind("new"), TAKE).await;
                 Ok(job.map_err(|error| error.outcome())?.map(|job| job.id().to_string()))
             }
             Caller::Grpc { node, request_id } => {

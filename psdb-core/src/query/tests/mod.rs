@@ -3,6 +3,7 @@
 mod bounds;
 mod compiler;
 mod language;
+mod parameters;
 mod plan;
 mod property;
 mod python;

@@ -1,11 +1,14 @@
 //! Proves that plans do not change answers. For random documents, lambdas and indexes, a query
-//! through indexes returns the same results as a scan, in the same order, page by page.
+//! through indexes returns the same results as a scan, in the same order, page by page. So does the
+//! same query with its constants as parameters.
 
 use proptest::prelude::*;
 
+use super::parameters::Replaced;
 use crate::query::execute::executor::tests::Memory;
+use crate::query::plan::planner::choose;
 use crate::query::{
-    Aggregate, Among, Execution, Found, Grouping, GroupsInOrder, Meter, Program, Skipped, count,
+    Aggregate, Among, Asked, PlanTree, Programs, explain, Execution, Found, Grouping, GroupsInOrder, Meter, Program, Skipped, count,
     group, id_of, select,
 };
 use crate::types::{DocumentId, Value};
@@ -153,6 +156,14 @@ fn compile(text: &str) -> Program {
 
 /// The ids and keys of all results, or the error.
 fn answer(source: &Memory, question: &Question) -> Result<Vec<(String, Option<Value>)>, String> {
+    answer_with(source, question, &compile)
+}
+
+fn answer_with(
+    source: &Memory,
+    question: &Question,
+    compile: &dyn Fn(&str) -> Program,
+) -> Result<Vec<(String, Option<Value>)>, String> {
     let order = question.order.as_ref().map(|(key, descending)| (compile(key), *descending));
     let filter = Some(compile(&question.filter));
     let mut execution = Execution::new(source.clone(), filter, order, question.limit);
@@ -192,6 +203,12 @@ fn answer_by_places(
             return Ok(all);
         }
     }
+}
+
+/// The indexes of a plan, and the keys that it reads.
+fn keys_of(plan: &PlanTree) -> Vec<Value> {
+    let own = ["index", "keys"].into_iter().filter_map(|fact| plan.get(fact).cloned());
+    own.chain(plan.inputs.iter().flat_map(keys_of)).collect()
 }
 
 /// The ids and versions of all matches, or the error.
@@ -276,6 +293,39 @@ proptest! {
             } else {
                 prop_assert_eq!(groups(Some(found)), groups(expected), "{} with {:?}", &key, &indexes);
             }
+        }
+    }
+
+    #[test]
+    fn parameters_change_no_answer_and_no_plan(
+        bodies in prop::collection::vec(body(), 0..30),
+        indexes in prop::sample::subsequence(INDEXES.to_vec(), 1..4),
+        question in question(),
+    ) {
+        let scanned = Memory::new(&bodies, None);
+        let indexed = Memory::new(&bodies, Some(&indexes.join(";"))).with_inflated_count();
+        let expected = answer(&scanned, &question);
+        let described = |compile: &dyn Fn(&str) -> Program| {
+            let filter = compile(&question.filter);
+            let order = question.order.as_ref().map(|(key, descending)| (compile(key), *descending));
+            let order = order.as_ref().map(|(key, descending)| (key, *descending));
+            let asked = Asked { filter: Some(&filter), order, limit: question.limit, ..Asked::default() };
+            // The plan that runs has no values in its texts, so its keys are compared.
+            let chosen = choose(&indexed, asked.plan_request()).expect("a source in memory");
+            let ran = (keys_of(&chosen.plan.tree()), chosen.documents, chosen.is_complete);
+            let counts = [&scanned, &indexed].map(|source| count(source, Some(&filter)));
+            (explain(&indexed, &asked), ran, counts)
+        };
+        let written = described(&compile);
+
+        let programs = Programs::default();
+        for replaced in Replaced::ALL {
+            let bound = |body: &str| replaced.compile(&programs, &format!("lambda d: {body}")).expect("a lambda");
+            for source in [&scanned, &indexed] {
+                let found = answer_with(source, &question, &bound);
+                prop_assert_eq!(&found, &expected, "{:?}: {:?} with {:?}", replaced, &question, &indexes);
+            }
+            prop_assert_eq!(&described(&bound), &written, "{:?}: {:?} with {:?}", replaced, &question, &indexes);
         }
     }
 

@@ -3,9 +3,10 @@
 
 use std::collections::BTreeMap;
 
+use super::parameters::Replaced;
 use crate::codec::EncodedDocument;
 use crate::query::eval::object::{Object, repr, unicode};
-use crate::query::{EvalError, Meter, Program, eval};
+use crate::query::{EvalError, Meter, Program, Programs, eval};
 use crate::types::Limits;
 
 const CASES: &str = include_str!("../../../tests/data/python_cases.ndjson");
@@ -35,9 +36,8 @@ fn represent(object: &Object<'_>, meter: &Meter) -> Result<String, EvalError> {
 }
 
 /// The outcome in the notation of the cases, or the reason why the lambda is refused.
-fn outcome(body: &str, document: &EncodedDocument) -> Result<String, String> {
-    let program =
-        Program::compile(&format!("lambda d: {body}")).map_err(|error| error.to_string())?;
+fn outcome(program: crate::types::Result<Program>, document: &EncodedDocument) -> Result<String, String> {
+    let program = program.map_err(|error| error.to_string())?;
     let meter = Meter::default();
     let run = |object: Object<'_>| represent(&object, &meter);
     match eval::evaluate((program.code(), program.values()), document.root(), &meter, run) {
@@ -49,6 +49,18 @@ fn outcome(body: &str, document: &EncodedDocument) -> Result<String, String> {
 
 #[test]
 fn lambdas_agree_with_cpython() {
+    compare_with_cpython(&Program::compile);
+}
+
+#[test]
+fn lambdas_with_parameters_agree_with_cpython() {
+    for replaced in Replaced::ALL {
+        let programs = Programs::default();
+        compare_with_cpython(&|text| replaced.compile(&programs, text));
+    }
+}
+
+fn compare_with_cpython(compile: &dyn Fn(&str) -> crate::types::Result<Program>) {
     let mut document = EncodedDocument::from_json(b"{}", &Limits::DEFAULT).expect("a document");
     let mut agreed = 0;
     let mut disagreed = Vec::new();
@@ -63,7 +75,7 @@ fn lambdas_agree_with_cpython() {
 
         let body = line[0].as_str().expect("text");
         let expected = line[1].as_str().expect("text");
-        match outcome(body, &document) {
+        match outcome(compile(&format!("lambda d: {body}")), &document) {
             // Text that is not valid Python must be refused, but the message may differ.
             Err(_) if expected == "!SyntaxError" => agreed += 1,
             Ok(found) if found == expected => agreed += 1,

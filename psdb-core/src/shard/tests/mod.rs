@@ -1,6 +1,7 @@
 //! Tests of a shard as a whole: scripts, a model, and snapshots that travel.
 
 mod model;
+mod parallel;
 mod runs;
 mod scripts;
 mod transfer;

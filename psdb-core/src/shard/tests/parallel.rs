@@ -1,0 +1,140 @@
+//! Proves that a scan which is divided among cores has the results, the skipped documents and the
+//! errors that arithmetic predicts.
+
+use std::ops::ControlFlow;
+
+use crate::codec::EncodedDocument;
+use crate::env::Cores;
+use crate::protocol::WriteOp;
+use crate::query::{
+    Aggregate, Execution, Grouping, Meter, Program, Source, count_within, group, id_of,
+};
+use crate::raft::Position;
+use crate::shard::testing::TestShard;
+use crate::shard::{Command, DatabaseView};
+use crate::types::{DatabaseId, DocumentId, Error, Limits, LogIndex, Term, Timestamp, Value};
+
+const DATABASE: DatabaseId = DatabaseId(1);
+const DOCUMENTS: u64 = 20_000;
+
+fn id(n: u64) -> DocumentId {
+    format!("{n:05}").into()
+}
+
+/// Some documents have no field `n`, and a few are too long for a leaf.
+fn lacks_field(n: u64) -> bool {
+    n % 6_000 == 5_999
+}
+
+fn shard() -> TestShard {
+    let insert = |n| {
+        let name = if lacks_field(n) { "other" } else { "n" };
+        let text = "x".repeat(if n % 4_999 == 0 { 9_000 } else { 100 });
+        let json = format!(r#"{{"{name}": {n}, "text": "{text}"}}"#);
+        let body = EncodedDocument::from_json(json.as_bytes(), &Limits::DEFAULT).unwrap();
+        WriteOp::Insert { id: id(n), body: body.bytes().clone() }
+    };
+    let open = Command::Open { database: DATABASE, indexes: Vec::new() };
+    let write = Command::Write { database: DATABASE, operations: (0..DOCUMENTS).map(insert).collect() };
+    let mut shard = TestShard::default();
+    for (index, command) in (1..).zip([open, write]) {
+        let position = Position { term: Term(1), index: LogIndex(index), time: Timestamp(1) };
+        shard.apply(position, command).unwrap();
+    }
+    shard
+}
+
+fn compile(body: &str) -> Program {
+    Program::compile(&format!("lambda d: {body}")).unwrap()
+}
+
+/// The numbers of all results, and how many documents were skipped.
+fn read(mut execution: Execution<DatabaseView>, page: usize) -> Result<(Vec<u64>, u64), Error> {
+    let mut numbers = Vec::new();
+    loop {
+        let page = execution.next_page(page, usize::MAX)?;
+        numbers.extend(page.found.iter().map(|it| id_of(&it.document).parse::<u64>().unwrap()));
+        if page.finished {
+            return Ok((numbers, page.skipped.count));
+        }
+    }
+}
+
+#[test]
+fn parts_have_each_document_once_and_similar_sizes() {
+    let view = shard().database(DATABASE).unwrap();
+    for (after, documents, count) in [(None, u64::MAX, 4), (Some(7), 9_000, 3), (Some(19_990), 99, 8)] {
+        let parts = view.split(after.map(id).as_ref(), documents, count).unwrap();
+        let first = after.map_or(0, |after| after + 1);
+        let share = documents.min(DOCUMENTS - first) / count as u64;
+        let mut next = first;
+        for part in &parts {
+            let begin = next;
+            let look = &mut |batch: &[crate::codec::ObjectRef<'_>]| {
+                for document in batch {
+                    assert_eq!(id_of(*document), id(next).as_str());
+                    next += 1;
+                }
+                Ok(ControlFlow::Continue(()))
+            };
+            part.visit(look).unwrap();
+            assert!((next - begin).abs_diff(share) <= share / 3 + 50, "{begin} to {next}");
+            assert_eq!(part.last().cloned().unwrap_or(id(DOCUMENTS - 1)), id(next - 1));
+        }
+        assert!(next > first);
+    }
+}
+
+#[test]
+fn scans_on_several_cores_have_the_results_of_one() {
+    let view = shard().database(DATABASE).unwrap();
+    let numbers = || (0..DOCUMENTS).filter(|n| !lacks_field(*n));
+    for cores in [1, 2, 4] {
+        let meter = || Meter::default().with_cores(Cores::exactly(cores));
+        let find = |filter: &str, order, limit| {
+            Execution::new(view.clone(), Some(compile(filter)), order, limit).metered(meter())
+        };
+
+        let counted = count_within(&view, Some(&compile("d['n'] % 3 == 0")), &meter()).unwrap();
+        assert_eq!(counted.count, numbers().filter(|n| n % 3 == 0).count() as u64);
+        assert_eq!((counted.skipped.count, counted.skipped.first.unwrap().0), (3, id(5_999)));
+
+        // Rare matches, and frequent ones that begin after the sample.
+        let rare: Vec<u64> = numbers().filter(|n| n % 700 == 0).collect();
+        let late: Vec<u64> = numbers().filter(|n| *n > 900).collect();
+        assert_eq!(read(find("d['n'] % 700 == 0", None, None), 3), Ok((rare.clone(), 3)));
+        assert_eq!(read(find("d['n'] + 0 > 900", None, None), 1_000), Ok((late, 3)));
+        assert_eq!(read(find("d['n'] % 700 == 0", None, Some(10)), 100), Ok((rare[..10].to_vec(), 1)));
+
+        // An error counts only if a scan in one piece would reach it.
+        let strict = |limit| read(find("d['n'] % 700 == 0", None, limit).strict(true), 100);
+        assert_eq!(strict(Some(9)), Ok((rare[..9].to_vec(), 0)));
+        assert!(matches!(strict(None), Err(Error::LambdaRaised { id: at, .. }) if at == id(5_999)));
+        let endless = "d['n'] == 700 or d['n'] == 15_000 and sum(range(10**9))";
+        assert_eq!(read(find(endless, None, Some(1)), 100), Ok((vec![700], 0)));
+        assert!(matches!(read(find(endless, None, None), 100), Err(Error::QueryLimit { .. })));
+
+        // Equal keys are in all parts, and come in the order of their ids.
+        let order = Some((compile("d['n'] % 5_000"), true));
+        let largest = vec![4_999, 9_999, 14_999, 19_999, 4_998, 9_998];
+        assert_eq!(read(find("True", order, Some(6)), 4), Ok((largest, 3)));
+
+        let sum = Aggregate::sum("lambda d: d['n']");
+        let grouping = Grouping::compile("lambda d: d['n'] % 2", sum.clone()).unwrap();
+        let (groups, skipped) = group(&view, None, &grouping, &meter()).unwrap();
+        let of = |rest: u64| (rest.into(), Value::from(numbers().filter(|n| n % 2 == rest).sum::<u64>()));
+        assert_eq!((groups.finish(&sum), skipped.count), (vec![of(0), of(1)], 3));
+    }
+}
+
+#[test]
+fn documents_at_hand_are_those_that_a_lookup_finds() {
+    let view = shard().database(DATABASE).unwrap();
+    let ids = ["19998", "00001", "04999", "none", "00001", "12345"];
+    let found = view.documents_at_hand(&ids);
+    assert_eq!(found.len(), ids.len());
+    for (id, found) in ids.into_iter().zip(found) {
+        let expected = view.document(id).unwrap().filter(|_| id != "04999");
+        assert_eq!(found, expected, "{id}");
+    }
+}
