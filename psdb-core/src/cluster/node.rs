@@ -17,7 +17,7 @@ use bytes::Bytes;
 use tokio::sync::watch;
 
 use crate::env::{DiskStats, Env, SimDisk, Task};
-use crate::master::{Master, MasterOptions};
+use crate::master::{Homes, Master, MasterOptions};
 use crate::protocol::WorkerTraits;
 use crate::query::{Brief, BriefAnswer};
 use crate::raft::{LogHome, RaftConfig};
@@ -361,9 +361,10 @@ impl Node {
                 join: self.joins,
                 ..MasterOptions::new(name, settings.masters.clone())
             };
-            let directory = directory.clone();
+            let homes = if settings.is_embedded { Homes::First } else { Homes::LeastLoaded };
+            let (directory, transport) = (directory.clone(), transport.clone());
             let master =
-                Master::start(options, env.clone(), directory, home.clone(), transport.clone());
+                Master::start_with(options, homes, env.clone(), directory, home.clone(), transport);
             handler.master = Some(master.await?);
         }
 

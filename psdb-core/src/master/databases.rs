@@ -9,7 +9,7 @@
 use std::time::Duration;
 
 use super::service::{Answer, Loads, incomplete};
-use super::{Core, placement};
+use super::{Core, Homes, placement};
 use crate::metadata::{Command, DatabaseRecord, Metadata, Response};
 use crate::protocol::{
     DatabaseInfo, DatabaseState, IndexDefinition, MasterRequest, MasterResponse, RequestOwner,
@@ -122,7 +122,7 @@ impl Core {
         }
     }
 
-    /// Chooses the shards of a new database: those with the least load by the last heartbeats.
+    /// Chooses the shards of a new database. Loads are those of the last heartbeats.
     fn choose_shards(&self, metadata: &Metadata, requested: Option<u32>) -> Result<Vec<ShardId>> {
         let Some(settings) = metadata.settings().filter(|_| !metadata.map().shards.is_empty())
         else {
@@ -143,6 +143,10 @@ impl Core {
                     settings.shards
                 ),
             });
+        }
+
+        if self.homes == Homes::First {
+            return Ok((0..count).map(ShardId).collect());
         }
 
         let sizes = shard_sizes(&self.health.loads(metadata));

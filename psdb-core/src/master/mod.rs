@@ -113,6 +113,15 @@ impl MasterOptions {
     }
 }
 
+/// Which shards a new database gets.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Homes {
+    /// Those with the least load, so that all machines get work.
+    LeastLoaded,
+    /// The first ones. On one machine it gains nothing to keep databases apart.
+    First,
+}
+
 /// A running master: a node that keeps the metadata of a cluster.
 ///
 /// [`Cluster`](crate::Cluster) starts masters for you. The example `by_hand` starts one itself, and
@@ -126,6 +135,7 @@ pub struct Master {
 /// What a master has from its start on, before it is admitted.
 struct Shared {
     options: MasterOptions,
+    homes: Homes,
     env: Env,
     directory: Directory,
     home: LogHome,
@@ -142,6 +152,7 @@ struct Shared {
 /// What the parts of an admitted master share.
 struct Core {
     options: MasterOptions,
+    homes: Homes,
     env: Env,
     directory: Directory,
     admission: Arc<Admission>,
@@ -177,23 +188,27 @@ impl Master {
         home: LogHome,
         transport: Arc<dyn Transport>,
     ) -> Result<Master> {
-        Master::start_boxed(options, env, directory, home, transport).await
+        Master::start_with(options, Homes::LeastLoaded, env, directory, home, transport).await
     }
 
+    /// As [`Master::start`], with a rule for the shards of new databases.
+    ///
     /// Not an `async fn`, which every program that calls it would compile again, with the engine.
     #[inline(never)]
-    fn start_boxed(
+    pub(crate) fn start_with(
         options: MasterOptions,
+        homes: Homes,
         env: Env,
         directory: Directory,
         home: LogHome,
         transport: Arc<dyn Transport>,
     ) -> BoxFuture<'static, Result<Master>> {
-        Box::pin(Master::assemble(options, env, directory, home, transport))
+        Box::pin(Master::assemble(options, homes, env, directory, home, transport))
     }
 
     async fn assemble(
         options: MasterOptions,
+        homes: Homes,
         env: Env,
         directory: Directory,
         home: LogHome,
@@ -205,6 +220,7 @@ impl Master {
         let (failure, _) = watch::channel(None);
         let shared = Arc::new(Shared {
             options,
+            homes,
             env: env.clone(),
             directory,
             home,
@@ -326,6 +342,7 @@ impl Shared {
             Arc::new(Reconciler::new(env.clone(), self.transport.clone(), group.clone()));
         let core = Arc::new(Core {
             options,
+            homes: self.homes,
             env,
             directory: self.directory.clone(),
             admission: self.admission.clone(),

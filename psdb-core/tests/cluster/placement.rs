@@ -1,9 +1,9 @@
 //! Proves that a new database is placed on the shards with the least data, and that its documents
-//! are spread evenly over its shards.
+//! are spread evenly over its shards. The databases of an embedded node share one shard.
 
 use std::collections::BTreeSet;
 
-use psdb_core::ShardId;
+use psdb_core::{Cluster, ShardId};
 use serde_json::json;
 
 use crate::{eventually, three_and_three};
@@ -41,6 +41,28 @@ async fn a_new_database_is_placed_on_the_least_loaded_shards() {
 
     client.create_database("fifth").shards(1).await.expect("creates");
     assert_eq!(shards_of("fifth").await, shards_of("third").await);
+}
+
+/// In memory and in a directory, all databases get the first shard, however much it holds. A
+/// database that asks for more shards gets them.
+#[tokio::test]
+async fn embedded_databases_share_the_first_shard() {
+    let folder = tempfile::tempdir().expect("a folder for the test");
+    for cluster in [Cluster::memory().await, Cluster::open(folder.path()).await] {
+        let cluster = cluster.expect("opens");
+        let client = cluster.client();
+        for name in ["first", "second"] {
+            let database = client.create_database(name).await.expect("creates");
+            database.insert_one(&json!({"n": 1})).await.expect("inserts");
+            assert_eq!(client.get_database(name).await.expect("exists").shards, [ShardId(0)]);
+        }
+
+        let wide = client.create_database("wide").shards(4).await.expect("creates");
+        let inserted = wide.insert_many((0..100).map(|n| json!({"n": n}))).await.expect("inserts");
+        let used = inserted.into_iter().map(|inserted| inserted.expect("inserts").shard);
+        assert_eq!(used.collect::<BTreeSet<_>>(), (0..4).map(ShardId).collect());
+        cluster.close().await.expect("closes");
+    }
 }
 
 /// Each of four shards gets its part of the documents of a database.

@@ -8,12 +8,10 @@ use std::pin::Pin;
 use super::own_databases::hide_own;
 use super::quoted_fields::clarify_error;
 use crate::client::{Client, Database};
-use crate::env::virtual_time::processors;
 use crate::protocol::{
     DatabaseInfo, IndexDefinition, MasterInfo, MasterRequest, MasterResponse, NodeProblem,
     ShardInfo, ShardStats, WorkerInfo,
 };
-use crate::sharding::EMBEDDED_SHARDS;
 use crate::transport::leader_caller::Attempts;
 use crate::types::{Address, Error, Result, ShardId, validate_database_name};
 
@@ -53,7 +51,7 @@ impl CreateDatabase {
     }
 
     /// Sets how many shards the database uses; by default a quarter of the cluster's. An embedded
-    /// database in a folder uses one for each processor, up to 4.
+    /// database has 4 shards, and by default all its databases share the first one.
     pub fn shards(mut self, shards: u32) -> Self {
         self.shards = Some(shards);
         self
@@ -95,17 +93,11 @@ impl CreateDatabase {
         let deadline = router.deadline(self.client.timeout);
         router.check_quoted_names(&indexes, deadline).await?;
 
-        // Each shard is scanned by one processor. Tests and simulations must not depend on the
-        // machine.
-        let is_in_folder = router.is_embedded() && !router.env().blocks_inline();
-        let fastest = || EMBEDDED_SHARDS.min(processors() as u32);
-        let shards = self.shards.or_else(|| is_in_folder.then(fastest));
-
         let request = |request| MasterRequest::CreateDatabase {
             request,
             name: self.name.clone(),
             indexes: indexes.clone(),
-            shards,
+            shards: self.shards,
             deny_full_scan: self.deny_full_scan,
         };
         let created = router.command_masters_once(&request, deadline, self.client.named);
@@ -127,7 +119,7 @@ impl IntoFuture for CreateDatabase {
 }
 
 impl Client {
-    /// Creates a database on the least-loaded shards; add indexes, then await.
+    /// Creates a database, in a cluster on the least-loaded shards; add indexes, then await.
     ///
     /// # Errors
     ///
