@@ -459,6 +459,8 @@ impl ShardRequest {
             | ShardRequest::Explain { database, .. }
             | ShardRequest::Stats { database }
             | ShardRequest::Indexes { database } => ShardNeed::Database(Role::Read, *database),
+            // The worker only reads, and only from this database, whatever the lookups say.
+            ShardRequest::Lookups(lookups) => ShardNeed::Database(Role::Read, lookups.database),
             ShardRequest::Stale { request, .. }
             | ShardRequest::Owned { request, .. }
             | ShardRequest::Bound { request, .. } => request.need(),

@@ -13,6 +13,7 @@ mod framed;
 mod index;
 mod introduction;
 mod lock;
+mod lookup;
 mod master;
 mod owner;
 mod release;
@@ -34,6 +35,8 @@ pub use framed::Framed;
 pub use index::IndexDefinition;
 pub use introduction::{Introduction, Stage};
 pub use lock::{LockClaim, LockInfo, LockLease, LockRequest, LockResponse};
+#[cfg_attr(not(psdb_internals), doc(hidden))]
+pub use lookup::{LookedUp, Lookup, Lookups, TermReport};
 pub use master::{
     Condition, DatabaseInfo, DatabaseState, Heartbeat, HeartbeatReply, MasterInfo, MasterRequest,
     MasterResponse, NodeProblem, ShardInfo, ShardLoad, WorkerInfo, WorkerStatus, WorkerTraits,

@@ -24,8 +24,8 @@ use serde::{Deserialize, Serialize};
 
 use super::backup::{DatabaseTotals, DocumentBlock};
 use super::{
-    ChangeOutcome, Commit, CommitRequest, Committed, DocumentChange, IndexDefinition, RequestOwner,
-    Work,
+    ChangeOutcome, Commit, CommitRequest, Committed, DocumentChange, IndexDefinition, LookedUp,
+    Lookups, RequestOwner, Work,
 };
 use crate::query::{
     Aggregate, Asked, Bindings, Brief, ByPurpose, Groups, PlanTree, Program, Skipped,
@@ -255,6 +255,9 @@ pub enum ShardRequest {
         #[serde(deserialize_with = "crate::types::nested")]
         request: Box<ShardRequest>,
     },
+    /// Short reads on all shards of the worker, from level 4 on. The message may name any group
+    /// that has a replica there.
+    Lookups(Lookups),
 }
 
 impl ShardRequest {
@@ -308,6 +311,15 @@ impl ShardRequest {
             _ => [None, None, None],
         })?;
         Ok(request)
+    }
+
+    /// Returns the database, if this is a query that may be short enough for a lookup.
+    pub(crate) fn lookup_database(&self) -> Option<DatabaseId> {
+        match self {
+            ShardRequest::Group { .. } | ShardRequest::Explain { .. } => None,
+            ShardRequest::Bound { request, .. } => request.lookup_database(),
+            request => request.query().map(|(database, _)| database),
+        }
     }
 
     /// About how many bytes the documents in this request take.
@@ -718,6 +730,8 @@ pub enum ShardResponse {
     Level(u32),
     /// The answer to a [`ShardRequest::Commit`].
     Committed(Box<Committed>),
+    /// The answer to [`ShardRequest::Lookups`].
+    LookedUp(LookedUp),
 }
 
 impl ShardResponse {

@@ -44,6 +44,7 @@ mod state;
 mod status;
 #[cfg(test)]
 mod tests;
+mod witness;
 
 pub use config::RaftConfig;
 pub use engine::message::refuse;

@@ -153,6 +153,15 @@ impl Probation {
         }
     }
 
+    /// Returns the last term in which the replica may have given a vote that it has forgotten;
+    /// `None` while it does not know.
+    pub(crate) fn known_term(&self) -> Option<u64> {
+        match *self.standing.borrow() {
+            Standing::Limited { term, .. } | Standing::Over { term } => Some(term),
+            Standing::Asking | Standing::Refused(_) => None,
+        }
+    }
+
     /// Returns whether the replica may lead its group.
     pub(crate) fn may_lead(&self) -> bool {
         matches!(*self.standing.borrow(), Standing::Over { .. })

@@ -111,6 +111,11 @@ impl LeaderCaller {
         &*self.transport
     }
 
+    /// Returns the node that last answered as the leader of a group.
+    pub(crate) fn known_leader(&self, group: GroupId) -> Option<Address> {
+        self.leaders.lock().get(&group).cloned()
+    }
+
     /// Sends `request` to the group's leader, which is one of `candidates`, and returns its answer.
     /// Takes at most `timeout`.
     ///
@@ -243,7 +248,7 @@ impl LeaderCaller {
     /// Returns the known leader and the candidates. The first one to ask is the last in the list,
     /// because the caller pops them.
     fn known_leader_first(&self, group: GroupId, candidates: &[Address]) -> Vec<Address> {
-        let known = self.leaders.lock().get(&group).cloned();
+        let known = self.known_leader(group);
         let others = candidates.iter().rev().filter(|address| Some(*address) != known.as_ref());
         others.cloned().chain(known.clone()).collect()
     }

@@ -26,6 +26,8 @@ pub(crate) enum Feature {
     Commits,
     /// Requests have the values of parameters apart from the texts of their lambdas.
     Bindings,
+    /// Short reads on all shards of a worker share one request.
+    Lookups,
 }
 
 impl Feature {
@@ -39,7 +41,8 @@ impl Feature {
             | Feature::UserTokens
             | Feature::OwnDatabases
             | Feature::Commits
-            | Feature::Bindings => 4,
+            | Feature::Bindings
+            | Feature::Lookups => 4,
         }
     }
 
@@ -59,6 +62,7 @@ impl Feature {
             Feature::OwnDatabases => "a database of PSDB's own",
             Feature::Bindings => "a lambda whose parameters do not fit into its text",
             Feature::Commits => "a write with a condition on more than the version",
+            Feature::Lookups => "reading from several shards in one request",
         }
     }
 }

@@ -52,11 +52,13 @@ pub enum PlantedBug {
     ClaimWithoutChoice,
     /// A computed change is refused because of changes that are only planned.
     ErrorBeforeEntry,
+    /// A client uses the answer to a lookup although no majority has the term of its leader.
+    LookupWithoutMajority,
 }
 
 impl PlantedBug {
     /// All bugs.
-    pub const ALL: [PlantedBug; 19] = [
+    pub const ALL: [PlantedBug; 20] = [
         PlantedBug::NoSync,
         PlantedBug::NoMajority,
         PlantedBug::VoteNotSynced,
@@ -76,6 +78,7 @@ impl PlantedBug {
         PlantedBug::ConditionByVersion,
         PlantedBug::ClaimWithoutChoice,
         PlantedBug::ErrorBeforeEntry,
+        PlantedBug::LookupWithoutMajority,
     ];
 
     /// The name with which it is chosen.
@@ -100,6 +103,7 @@ impl PlantedBug {
             PlantedBug::ConditionByVersion => "condition-by-version",
             PlantedBug::ClaimWithoutChoice => "claim-without-choice",
             PlantedBug::ErrorBeforeEntry => "error-before-entry",
+            PlantedBug::LookupWithoutMajority => "lookup-without-majority",
         }
     }
 }

@@ -36,6 +36,7 @@ mod holds;
 mod index_builder;
 mod legacy;
 mod long_poll;
+mod lookups;
 mod many;
 mod queries;
 mod query_bounds;

@@ -2,7 +2,8 @@
 //!
 //! A read waits for the read barrier and then reads a snapshot.
 //!
-//! **See also:** `commits` answers writes, `queries` runs queries.
+//! **See also:** `commits` answers writes, `queries` runs queries, `lookups` answers short reads
+//! on several shards.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -153,6 +154,7 @@ impl Core {
             | ShardRequest::Bound { .. } => {
                 Box::pin(self.query(shard, replica, request, timeout)).await
             }
+            ShardRequest::Lookups(lookups) => Box::pin(self.look_up(shard, lookups, timeout)).await,
             ShardRequest::NextPage { handle, cursor } => {
                 Box::pin(self.next_page(shard, (handle, cursor), Vec::new(), timeout)).await
             }

@@ -24,7 +24,7 @@ const CALLS: usize = 60;
 #[derive(Debug)]
 struct Watched {
     inner: Arc<dyn Transport>,
-    /// Whether shards cannot read the request for shared reads, as in an earlier release.
+    /// Whether shards cannot read the requests for shared reads, as in an earlier release.
     is_old: bool,
     requests: AtomicUsize,
     largest_reply: AtomicUsize,
@@ -39,7 +39,10 @@ impl Transport for Watched {
         if message.service == Service::Shard {
             self.requests.fetch_add(1, Ordering::Relaxed);
             if self.is_old
-                && matches!(frame::decode(&message.body), Ok(ShardRequest::GetFirst { .. }))
+                && matches!(
+                    frame::decode(&message.body),
+                    Ok(ShardRequest::GetFirst { .. } | ShardRequest::Lookups(_))
+                )
             {
                 message.body = frame::encode(&u32::MAX);
             }

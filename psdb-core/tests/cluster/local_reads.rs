@@ -24,7 +24,10 @@ async fn lookups_are_ready_when_they_are_first_polled() -> Result<(), Error> {
         };
 
         let (first, count, by_id) = lookups().await?;
-        assert_eq!((first.get("n"), count, Some(&first)), (Some(n.into()), 5_000 - n, by_id.as_ref()));
+        assert_eq!(
+            (first.get("n"), count, Some(&first)),
+            (Some(n.into()), 5_000 - n, by_id.as_ref())
+        );
         // Their pages are in the cache now.
         let again = tokio::task::coop::unconstrained(lookups()).now_or_never();
         assert_eq!(again, Some(Ok((first, count, by_id))), "{n}");
@@ -38,7 +41,8 @@ async fn a_loop_of_reads_lets_a_writer_on_its_thread_run() -> Result<(), Error> 
     let items = cluster.client().create_database("items").await?;
     for n in 0..3_u64 {
         let writer = items.clone();
-        let written = tokio::spawn(async move { writer.insert_one(&json!({"_id": n.to_string()})).await });
+        let written =
+            tokio::spawn(async move { writer.insert_one(&json!({"_id": n.to_string()})).await });
         let filter = || lambda("lambda d: d['_id'] == id").bind("id", &n.to_string());
         let mut reads = 0;
         while !match n {

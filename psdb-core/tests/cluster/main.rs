@@ -30,6 +30,7 @@ mod lifecycle;
 mod local_reads;
 mod locks;
 mod long_queries;
+mod lookups;
 mod masters;
 mod newer_formats;
 mod offline;

@@ -61,13 +61,15 @@ async fn each_lambda_has_its_own_values() -> Result<(), Error> {
         let numbers = numbers(&cluster).await;
         let with = |text: &str, x: i32| lambda(text).bind("x", &x);
 
-        let find = numbers.find(with("lambda d: d['n'] < x", 3)).sort(with("lambda d: d['n'] * x", -1));
+        let find =
+            numbers.find(with("lambda d: d['n'] < x", 3)).sort(with("lambda d: d['n'] * x", -1));
         let found = find.select("lambda d: d['n'] + x").bind("x", &100).typed::<u32>().await?;
         assert_eq!(found.try_collect::<Vec<_>>().await?, [102, 101, 100]);
 
         let sums = numbers.group(with("lambda d: d['n'] % x", 2), Aggregate::sum("lambda d: x"));
         let sums = sums.filter(with("lambda d: d['n'] < x", 5)).bind("x", &10).await?;
-        let sums: Vec<Value> = sums.try_collect::<Vec<_>>().await?.into_iter().map(|sum| sum.value).collect();
+        let sums: Vec<Value> =
+            sums.try_collect::<Vec<_>>().await?.into_iter().map(|sum| sum.value).collect();
         assert_eq!(sums, [30.into(), 20.into()]);
 
         let hidden = numbers.find(with("lambda d: d['n'] < x", 3)).bind("x", &1).await.map(drop);

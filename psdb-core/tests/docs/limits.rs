@@ -43,7 +43,10 @@ fn the_limits_in_the_manual_are_those_of_the_source() {
         ("fields of an index", Limits::INDEX_FIELDS.to_string()),
         ("text", format!("{} KiB", lambdas::TEXT_BYTES >> 10)),
         ("text with long lists", format!("{} MiB", lambdas::LIST_TEXT_BYTES >> 20)),
-        ("values of the parameters of one lambda", format!("{} MiB", lambdas::PARAMETER_BYTES >> 20)),
+        (
+            "values of the parameters of one lambda",
+            format!("{} MiB", lambdas::PARAMETER_BYTES >> 20),
+        ),
         ("nested evaluation, with calls of lambdas", lambdas::EVALUATION_DEPTH.to_string()),
         ("integers", format!("{} bits", grouped(lambdas::INTEGER_BITS))),
         ("steps for one document", grouped(lambdas::DOCUMENT_FUEL)),

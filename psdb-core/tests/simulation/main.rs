@@ -11,6 +11,7 @@
 //! | `claims` | a named claim takes one job, however often it is sent |
 //! | `sweeps` | a named `update_many` or `delete_many` changes each document once, beside writers |
 //! | `queries` | an index returns what a scan returns |
+//! | `lookups` | a find by index, or a read of a busy client, shows no old version |
 //! | `holders` | a lock has one holder at a time, and its tokens grow |
 //! | `catalog` | databases exist from their creation to their deletion |
 //! | `members` | all of that while workers, masters and replicas change; an old order changes nothing |
@@ -25,6 +26,7 @@ mod documents;
 mod holders;
 mod ledgers;
 mod long_run;
+mod lookups;
 mod members;
 mod queries;
 mod races;
@@ -166,7 +168,7 @@ pub(crate) async fn mixed_workload(world: World) {
     let [has_registers, has_ledgers, has_documents, has_queries, has_holders, has_catalog, changes] =
         [(); 7].map(|()| world.random_below(2) == 0);
     let has_races = world.random_below(2) == 0;
-    let [has_claims, has_sweeps] = [(); 2].map(|()| world.random_below(3) == 0);
+    let [has_claims, has_sweeps, has_lookups] = [(); 3].map(|()| world.random_below(3) == 0);
     let others = [has_ledgers, has_documents, has_races, has_queries, has_holders, has_catalog];
     let nothing_else = !others.contains(&true);
 
@@ -182,6 +184,7 @@ pub(crate) async fn mixed_workload(world: World) {
     let claims = if has_claims { Some(claims::Claims::start(&setting).await) } else { None };
     let sweeps = if has_sweeps { Some(sweeps::Sweeps::start(&setting).await) } else { None };
     let queries = if has_queries { queries::start(&setting).await } else { Vec::new() };
+    let lookups = if has_lookups { lookups::start(&setting).await } else { Vec::new() };
     let holders = has_holders.then(|| holders::Holders::start(&setting));
     let catalog = has_catalog.then(|| catalog::Catalog::start(&setting));
     let counter = counter::Counter::start(&setting).await;
@@ -200,7 +203,7 @@ pub(crate) async fn mixed_workload(world: World) {
 
     // Clients that wait for an answer get one after the faults.
     world.settle(RECOVERY).await.expect("works again after the faults");
-    for task in queries.into_iter().chain(members).chain([terms]) {
+    for task in queries.into_iter().chain(lookups).chain(members).chain([terms]) {
         task.await.expect("no client panics");
     }
     // A write that its client gave up may be applied until now.

@@ -68,7 +68,8 @@ impl Question {
         let lambda = |body: &str| format!("lambda d: {open}{body}{close}");
 
         // The scan has the values in its text.
-        let filter = lambda(&format!("({}) and d['_id'] != one and d['_id'] not in more", self.filter));
+        let filter =
+            lambda(&format!("({}) and d['_id'] != one and d['_id'] not in more", self.filter));
         let [one, more @ ..] = self.left_out.map(|n| format!("still-{n:03}"));
         let filter = psdb_core::lambda(filter).bind("one", &one).bind("more", &more);
         let filter = if scanned { filter.to_text()?.into() } else { filter };
@@ -145,9 +146,9 @@ async fn write(database: &Database, draw: &Draw) -> Result<()> {
             match many {
                 18 => database.update_many(filter, &fields).await.map(|_| ()),
                 _ => {
- let filter = psdb_core::lambda(filter + " and d['n'] == n").bind("n", &3);
- database.delete_many(filter).await.map(|_| ())
-}
+                    let filter = psdb_core::lambda(filter + " and d['n'] == n").bind("n", &3);
+                    database.delete_many(filter).await.map(|_| ())
+                }
             }
         }
     }

@@ -103,8 +103,14 @@ impl OpenLine {
 
     fn end(&mut self, code: Code) {
         let Some(path) = self.path.take() else { return };
+        let recorded = self.slot.record.get();
+        if code == Code::Ok && recorded.is_some_and(|record| record.mode > self.mode) {
+            // Most requests have no line, and need no text for one.
+            return;
+        }
+
         let name = method_of(&path);
-        let mut record = self.slot.record.get().cloned().unwrap_or_default();
+        let mut record = recorded.cloned().unwrap_or_default();
         if is_reading(name) {
             record.mode = AuditMode::All;
         }

@@ -15,6 +15,8 @@
 //! Invariant: only the value of `:authority` in the headers of HTTP/2 changes.
 //!
 //! **Not supported:** compressed values, which no client with such targets sends.
+//!
+//! **See also:** `gathering`, through which such a connection writes.
 
 use std::io::{self, IoSlice};
 use std::pin::Pin;
@@ -24,6 +26,7 @@ use psdb::tls::Stream;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tonic::transport::server::Connected;
 
+use super::gathering::Gathered;
 use crate::tls::Caller;
 
 /// The first bytes of every HTTP/2 connection.
@@ -44,11 +47,12 @@ pub(crate) struct Connection {
     stream: Stream,
     caller: Caller,
     frames: Frames,
+    gathered: Gathered,
 }
 
 impl Connection {
     pub(crate) fn new((stream, caller): (Stream, Caller)) -> Connection {
-        Connection { stream, caller, frames: Frames::default() }
+        Connection { stream, caller, frames: Frames::default(), gathered: Gathered::default() }
     }
 }
 
@@ -78,6 +82,10 @@ impl Default for FramePosition {
 }
 
 impl Frames {
+    fn is_http2(&self) -> bool {
+        !matches!(self.position, FramePosition::Preface(_) | FramePosition::OtherProtocol)
+    }
+
     /// Reads the next bytes of a connection, and changes those of `:authority` values.
     fn pass(&mut self, mut bytes: &mut [u8]) {
         use FramePosition::{FrameHeader, OtherProtocol, Payload, Preface};
@@ -202,31 +210,39 @@ impl AsyncRead for Connection {
 
 impl AsyncWrite for Connection {
     fn poll_write(
-        mut self: Pin<&mut Self>,
+        self: Pin<&mut Self>,
         context: &mut Context<'_>,
         bytes: &[u8],
     ) -> Poll<io::Result<usize>> {
-        Pin::new(&mut self.stream).poll_write(context, bytes)
+        self.poll_write_vectored(context, &[IoSlice::new(bytes)])
     }
 
     fn poll_write_vectored(
-        mut self: Pin<&mut Self>,
+        self: Pin<&mut Self>,
         context: &mut Context<'_>,
         parts: &[IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
-        Pin::new(&mut self.stream).poll_write_vectored(context, parts)
+        let Connection { stream, frames, gathered, .. } = self.get_mut();
+        if frames.is_http2() {
+            gathered.poll_write(stream, context, parts)
+        } else {
+            Pin::new(stream).poll_write_vectored(context, parts)
+        }
     }
 
     fn is_write_vectored(&self) -> bool {
         self.stream.is_write_vectored()
     }
 
-    fn poll_flush(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.stream).poll_flush(context)
+    fn poll_flush(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
+        let Connection { stream, gathered, .. } = self.get_mut();
+        gathered.poll_flush(stream, context)
     }
 
-    fn poll_shutdown(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.stream).poll_shutdown(context)
+    fn poll_shutdown(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
+        let Connection { stream, gathered, .. } = self.get_mut();
+        ready!(gathered.poll_empty(stream, context))?;
+        Pin::new(stream).poll_shutdown(context)
     }
 }
 

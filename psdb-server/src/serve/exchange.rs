@@ -4,7 +4,7 @@
 //! message ─► room for it? ── no ──► "overloaded", at once
 //!                │ yes
 //!                ▼
-//!            answered in a task of its own ─► queue of replies ─► sent in batches
+//!            answered, in a task if it waits ─► queue of replies ─► sent in batches
 //! ```
 //! The stream is always read, so a slow message does not delay others. [`Load`] limits the number
 //! and the bytes of open messages. Each stream has its own limits: if one sender sends too much,
@@ -18,7 +18,7 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-use futures_util::{Stream, StreamExt as _};
+use futures_util::{FutureExt as _, Stream, StreamExt as _};
 use psdb::Error;
 use psdb::env::Instant;
 use psdb::proto::internal as proto;
@@ -94,6 +94,7 @@ async fn receive(
             }
             return;
         }
+        let is_alone = batch.messages.len() == 1;
         for message in batch.messages {
             let refusal = if is_stopping {
                 Some(refused("this node is shutting down"))
@@ -111,12 +112,18 @@ async fn receive(
             let mut open = load.begin(message.body.len(), service.under_way());
             let service = service.clone();
             let replies = replies.clone();
-            tokio::spawn(async move {
+            let begins_here = is_alone && message.service() == proto::Service::Shard;
+            let mut answer = Box::pin(async move {
                 let reply = service.answer(message, arrived).await;
                 open.add_bytes(size(&reply));
                 // This fails only if the stream has ended. Then no sender waits for the reply.
                 let _gone = replies.send((reply, Some(open))).await;
             });
+
+            // A lookup is answered without waiting. A task for it would wake another thread.
+            if !begins_here || (&mut answer).now_or_never().is_none() {
+                tokio::spawn(answer);
+            }
         }
     }
 }

@@ -15,6 +15,7 @@
 
 mod authority;
 mod exchange;
+mod gathering;
 mod incoming;
 mod plain_http;
 mod target;

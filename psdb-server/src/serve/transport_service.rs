@@ -1,8 +1,8 @@
 //! Receives and answers the core's own messages.
 //!
-//! Every message is answered in a task of its own. So the work continues if the sender gives up,
-//! and a slow answer does not delay others. If the sender has given up before the work begins, the
-//! message is refused.
+//! A message that has to wait is answered in a task of its own. So the work continues if the sender
+//! gives up, and a slow answer does not delay others. If the sender has given up before the work
+//! begins, the message is refused.
 //!
 //! Invariants:
 //! 1. The listener for clients accepts no messages of Raft.
@@ -92,8 +92,8 @@ impl NodeService {
         &self.under_way
     }
 
-    /// Answers a message that arrived at `arrived`. Call this in a task of its own: the work must
-    /// continue if the sender gives up.
+    /// Answers a message that arrived at `arrived`. If this waits, run it in a task of its own: the
+    /// work must continue if the sender gives up.
     pub(super) async fn answer(
         &self,
         mut message: proto::Message,

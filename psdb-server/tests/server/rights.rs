@@ -20,7 +20,7 @@ use psdb::proto::internal::{self, CallRequest};
 use psdb::proto::v1;
 use psdb::protocol::{
     AccessChange, AccessRequest, Among, Condition, DocumentChange, Edit, GroupQuery, Heartbeat,
-    IndexDefinition, Introduction, LockRequest, MasterRequest, Ownable as _, Query, Reply,
+    IndexDefinition, Introduction, LockRequest, Lookups, MasterRequest, Ownable as _, Query, Reply,
     RequestOwner, Returned, Right, ShardRequest, Stage, Target, WorkerTraits,
 };
 use psdb::query::Aggregate;
@@ -469,6 +469,7 @@ fn shard_messages(database: DatabaseId) -> Vec<(ShardRequest, &'static str)> {
         (ShardRequest::Snapshot { handle: 6, databases: vec![database], saved: Vec::new() }, ""),
         (ShardRequest::NextBlocks { handle: 6, cursor: 1, known: Vec::new() }, ""),
         (ShardRequest::Change { request: request_id(), database, change }, "write admin"),
+        (ShardRequest::Lookups(Lookups { database, shards: vec![], lookups: vec![] }), readers),
         (ShardRequest::TakeOver.with_owner(RequestOwner::default()), ""),
     ]
 }

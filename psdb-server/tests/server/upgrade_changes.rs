@@ -52,7 +52,10 @@ impl Caller {
     async fn count_up(&self) -> Result<(), Outcome> {
         match self {
             Caller::Library(work) => {
-                let counted = work.update_one(&"counter".into(), "lambda d: {'n': d['n'] + by}").bind("by", &1).await;
+                let counted = work
+                    .update_one(&"counter".into(), "lambda d: {'n': d['n'] + by}")
+                    .bind("by", &1)
+                    .await;
                 counted.map(drop).map_err(|error| error.outcome())
             }
             Caller::Grpc { node, .. } => {

@@ -8,6 +8,8 @@
 //! 1. The result has an answer of each shard, in the order of shards, or is the failure of the
 //!    first shard that failed.
 //! 2. The database's settings are at most some seconds old, if the masters answer.
+//!
+//! **See also:** `route::lookup`, which sends a short query in one request to each worker.
 
 use std::time::Duration;
 
@@ -15,7 +17,7 @@ use futures_util::future::join_all;
 
 use crate::client::database::Database;
 use crate::client::route::long_poll::ReplicaAnswer;
-use crate::client::route::query_handle::{QueryHandle, Responder};
+use crate::client::route::query_handle::QueryHandle;
 use crate::protocol::{DatabaseInfo, ShardRequest, ShardResponse};
 use crate::transport::BoxFuture;
 use crate::types::{Address, PlantedBug, Result, ShardId, is_planted};
@@ -59,28 +61,25 @@ impl Database {
                 let request = request(&route.info);
                 async move {
                     let shards = &route.info.shards;
-                    let is_stale = max_age.is_some();
+                    let router = self.router();
                     let request =
-                        self.router().understood(request, shards, is_stale, deadline).await?;
-                    let ask = |shard: &ShardId| {
-                        if let Some(handle) = handle {
-                            let anyone =
-                                max_age.map_or(Responder::Leader, |_| Responder::AnyReplica);
-                            handle.begun(*shard, anyone);
+                        router.understood(request, shards, max_age.is_some(), deadline).await?;
+                    let replies = match max_age {
+                        None => router.ask_leaders(shards, &request, handle, deadline).await?,
+                        Some(_) => {
+                            let ask = |shard: &ShardId| {
+                                router.ask_for(handle, *shard, &request, max_age, deadline)
+                            };
+                            join_all(shards.iter().map(ask)).await
                         }
-                        self.router().ask(*shard, &request, max_age, deadline)
                     };
 
-                    let replies = join_all(shards.iter().map(ask)).await;
                     let mut answers = Vec::with_capacity(replies.len());
                     for (shard, reply) in shards.iter().copied().zip(replies) {
                         if reply.is_err() && is_planted(PlantedBug::QueryIncomplete) {
                             continue;
                         }
                         let ReplicaAnswer { response, age, at } = reply?;
-                        if let Some(handle) = handle {
-                            handle.begun(shard, Responder::Replica(at.clone()));
-                        }
                         answers.push(ShardAnswer { shard, response, age, at });
                     }
                     Ok(answers)

@@ -1,5 +1,5 @@
 //! Combines the single reads, or the single writes, of a busy client into one request for each
-//! shard.
+//! place. A place is a database on one shard, or for lookups a whole database.
 //!
 //! ```text
 //! a, b, c ─► open batch ─► waits for the answer to the batch before it ─► one request ─► a, b, c
@@ -16,7 +16,7 @@
 //! 3. Nothing is sent for a caller that gave up while its batch was open. After that its request is
 //!    repeated with the batch, because a request must not change under its id.
 //!
-//! **See also:** `single` and `write::commits` for the reads and writes themselves.
+//! **See also:** `single`, `lookup` and `write::commits` for the reads and writes themselves.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -48,28 +48,29 @@ const MIN_TIME: Duration = Duration::from_millis(250);
 pub(crate) type Place = (ShardId, DatabaseId);
 
 /// What one caller wants.
-pub(crate) struct Call<Q> {
-    pub(crate) place: Place,
+pub(crate) struct Call<Q, P = Place> {
+    pub(crate) place: P,
     pub(crate) request: Q,
     pub(crate) bytes: usize,
     pub(crate) deadline: Instant,
 }
 
-/// Combines requests of the type `Q`, whose answers have the type `A`.
-pub(crate) struct Combiner<Q, A> {
+/// Combines requests of the type `Q`, whose answers have the type `A`, for places of the type `P`.
+pub(crate) struct Combiner<Q, A, P = Place> {
     env: Env,
+    busy_calls: usize,
     max_calls: usize,
     max_bytes: usize,
     under_way: AtomicUsize,
-    newest: NewestBatches<Q, A>,
+    newest: NewestBatches<Q, A, P>,
 }
 
 /// The newest batch of each place, until it has ended.
-type NewestBatches<Q, A> = Arc<Mutex<SortedMap<Place, Batch<Q, A>>, rank::NewestBatches>>;
+type NewestBatches<Q, A, P> = Arc<Mutex<SortedMap<P, Batch<Q, A, P>>, rank::NewestBatches>>;
 
-struct Batch<Q, A> {
+struct Batch<Q, A, P> {
     /// Closed when the batch is sent.
-    queue: mpsc::UnboundedSender<Caller<Q, A>>,
+    queue: mpsc::UnboundedSender<Caller<Q, A, P>>,
     calls: usize,
     bytes: usize,
     deadline: Instant,
@@ -78,34 +79,39 @@ struct Batch<Q, A> {
     ended: oneshot::Receiver<()>,
 }
 
-struct Caller<Q, A> {
-    call: Call<Q>,
+struct Caller<Q, A, P> {
+    call: Call<Q, P>,
     answer: oneshot::Sender<Result<A>>,
 }
 
 /// What the task of a batch owns.
-struct BatchTask<Q, A> {
+struct BatchTask<Q, A, P> {
     env: Env,
-    place: Place,
-    queue: mpsc::UnboundedReceiver<Caller<Q, A>>,
+    place: P,
+    queue: mpsc::UnboundedReceiver<Caller<Q, A, P>>,
     earlier_ended: Option<oneshot::Receiver<()>>,
     ended: oneshot::Sender<()>,
-    newest: NewestBatches<Q, A>,
+    newest: NewestBatches<Q, A, P>,
 }
 
 /// Counts a call until this is dropped.
-struct UnderWay<'a>(&'a AtomicUsize);
+pub(crate) struct UnderWay<'a> {
+    calls: &'a AtomicUsize,
+    /// Whether the client was busy when the call began.
+    pub(crate) is_busy: bool,
+}
 
 impl Drop for UnderWay<'_> {
     fn drop(&mut self) {
-        self.0.fetch_sub(1, Ordering::Relaxed);
+        self.calls.fetch_sub(1, Ordering::Relaxed);
     }
 }
 
-impl<Q: Send + 'static, A: Send + 'static> Combiner<Q, A> {
+impl<Q: Send + 'static, A: Send + 'static, P: Copy + Ord + Send + 'static> Combiner<Q, A, P> {
     pub(crate) fn new(env: &Env, options: ClientOptions) -> Self {
         Combiner {
             env: env.clone(),
+            busy_calls: BUSY_CALLS,
             max_calls: MAX_CALLS.min(options.batch_operations),
             max_bytes: MAX_BYTES.min(options.batch_bytes),
             under_way: AtomicUsize::new(0),
@@ -113,18 +119,37 @@ impl<Q: Send + 'static, A: Send + 'static> Combiner<Q, A> {
         }
     }
 
+    /// The same combiner, which is busy if at least `calls` other calls are under way.
+    pub(crate) fn busy_with(self, calls: usize) -> Self {
+        Combiner { busy_calls: calls, ..self }
+    }
+
+    /// Counts a call as under way.
+    pub(crate) fn begin(&self) -> UnderWay<'_> {
+        let others = self.under_way.fetch_add(1, Ordering::Relaxed);
+        UnderWay { calls: &self.under_way, is_busy: others >= self.busy_calls }
+    }
+
     /// Answers a call, alone or with others. `send` sends requests to the place of the call, and
     /// returns an answer for each. It must do the same for all calls to this place.
     pub(crate) async fn call<F: Future<Output = Result<Vec<A>>> + Send + 'static>(
         &self,
-        call: Call<Q>,
+        call: Call<Q, P>,
         send: impl FnOnce(Vec<Q>, Instant) -> F + Send + 'static,
     ) -> Result<A> {
-        let is_busy = self.under_way.fetch_add(1, Ordering::Relaxed) >= BUSY_CALLS;
-        let _under_way = UnderWay(&self.under_way);
-        let Call { place: (shard, _), deadline, .. } = call;
+        self.call_begun(&self.begin(), call, send).await
+    }
+
+    /// As [`Combiner::call`], for a call that is counted already.
+    pub(crate) async fn call_begun<F: Future<Output = Result<Vec<A>>> + Send + 'static>(
+        &self,
+        under_way: &UnderWay<'_>,
+        call: Call<Q, P>,
+        send: impl FnOnce(Vec<Q>, Instant) -> F + Send + 'static,
+    ) -> Result<A> {
+        let deadline = call.deadline;
         let time = deadline.elapsed_since(self.env.instant());
-        if !is_busy || time < MIN_TIME || call.bytes > self.max_bytes / 2 {
+        if !under_way.is_busy || time < MIN_TIME || call.bytes > self.max_bytes / 2 {
             return required(send(vec![call.request], deadline).await?.pop());
         }
 
@@ -133,16 +158,16 @@ impl<Q: Send + 'static, A: Send + 'static> Combiner<Q, A> {
             self.env.spawn(batch.run(send)).detach();
         }
         answered.await.map_err(|_dropped| Error::Internal {
-            reason: format!("a request to shard {shard} was stopped"),
+            reason: "a request to a shard was stopped".into(),
             outcome: Outcome::Unknown,
         })?
     }
 
     /// Adds a caller to the open batch, or else to a new one, whose task is returned.
-    fn join(&self, mut caller: Caller<Q, A>) -> Option<BatchTask<Q, A>> {
+    fn join(&self, mut caller: Caller<Q, A, P>) -> Option<BatchTask<Q, A, P>> {
         let Call { place, bytes, deadline, .. } = caller.call;
         let runtime = task::runtime_id();
-        let is_alike = |batch: &Batch<Q, A>| {
+        let is_alike = |batch: &Batch<Q, A, P>| {
             let spread = deadline.max(batch.deadline).elapsed_since(deadline.min(batch.deadline));
             batch.runtime == runtime && spread <= DEADLINE_SPREAD
         };
@@ -180,7 +205,7 @@ impl<Q: Send + 'static, A: Send + 'static> Combiner<Q, A> {
     }
 }
 
-impl<Q, A> BatchTask<Q, A> {
+impl<Q, A, P: Ord> BatchTask<Q, A, P> {
     async fn run<F: Future<Output = Result<Vec<A>>>>(
         mut self,
         send: impl FnOnce(Vec<Q>, Instant) -> F,
@@ -191,7 +216,7 @@ impl<Q, A> BatchTask<Q, A> {
         // Forget this batch, unless a later one has replaced it.
         drop(self.ended);
         let mut newest = self.newest.lock();
-        let has_ended = |batch: &mut Batch<Q, A>| {
+        let has_ended = |batch: &mut Batch<Q, A, P>| {
             batch.ended.try_recv() == Err(oneshot::error::TryRecvError::Closed)
         };
         if newest.get_mut(&self.place).is_some_and(has_ended) {
@@ -200,7 +225,7 @@ impl<Q, A> BatchTask<Q, A> {
     }
 
     /// Waits for more calls, and closes the batch. Returns the callers that still wait.
-    async fn gather(&mut self) -> Vec<Caller<Q, A>> {
+    async fn gather(&mut self) -> Vec<Caller<Q, A, P>> {
         if let Some(earlier) = self.earlier_ended.take() {
             let _ended_or_slow = self.env.timeout(MAX_WAIT, earlier).await;
         }
@@ -216,8 +241,8 @@ impl<Q, A> BatchTask<Q, A> {
 }
 
 /// Sends the requests of the callers as one. Ends early if all of them give up.
-async fn send_and_answer<Q, A, F: Future<Output = Result<Vec<A>>>>(
-    callers: Vec<Caller<Q, A>>,
+async fn send_and_answer<Q, A, P, F: Future<Output = Result<Vec<A>>>>(
+    callers: Vec<Caller<Q, A, P>>,
     send: impl FnOnce(Vec<Q>, Instant) -> F,
 ) {
     let Some(deadline) = callers.iter().map(|caller| caller.call.deadline).min() else { return };

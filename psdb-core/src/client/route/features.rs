@@ -7,8 +7,6 @@
 
 use std::time::Duration;
 
-use futures_util::future::join_all;
-
 use super::router::RouterCore;
 use crate::env::Instant;
 use crate::env::lock::{Mutex, rank};
@@ -46,8 +44,23 @@ impl RouterCore {
         self.supported_within(LOW_LEVEL_AGE, group, feature, deadline).await
     }
 
-    /// Returns the form of a query that these shards understand: with the values of its parameters
-    /// as constants, unless all have [`Feature::Bindings`].
+    /// As [`RouterCore::supported_recently`], for a feature that needs all nodes and no entry of a
+    /// log. If any group has it, all nodes know it. `group` is asked if no group is known to.
+    pub(super) async fn known_to_all_nodes(
+        &self,
+        group: GroupId,
+        feature: Feature,
+        deadline: Instant,
+    ) -> Result<bool> {
+        Ok(self.any_group_has(feature) || self.supported_recently(group, feature, deadline).await?)
+    }
+
+    fn any_group_has(&self, feature: Feature) -> bool {
+        self.levels.0.lock().values().any(|(level, _)| feature.exists_at(*level))
+    }
+
+    /// Returns the form of a query that the workers of these shards understand: with the values of
+    /// its parameters as constants, unless they have [`Feature::Bindings`].
     pub(crate) async fn understood(
         &self,
         request: ShardRequest,
@@ -55,27 +68,20 @@ impl RouterCore {
         is_stale: bool,
         deadline: Instant,
     ) -> Result<ShardRequest> {
-        let is_known = |shard: &ShardId| {
-            let known = self.levels.0.lock().get(&GroupId::of_shard(*shard)).copied();
-            known.is_some_and(|(level, _)| Feature::Bindings.exists_at(level))
-        };
-        if !matches!(request, ShardRequest::Bound { .. }) || shards.iter().all(is_known) {
+        let feature = Feature::Bindings;
+        let (ShardRequest::Bound { .. }, Some(shard)) = (&request, shards.first()) else {
             return Ok(request);
-        }
+        };
         // Only a leader tells the level, and a stale read has to work without one.
-        if is_stale && let Ok(request) = request.clone().with_constants() {
+        if is_stale
+            && !self.any_group_has(feature)
+            && let Ok(request) = request.clone().with_constants()
+        {
             return Ok(request);
         }
-
-        let ask = |shard: &ShardId| {
-            self.supported_recently(GroupId::of_shard(*shard), Feature::Bindings, deadline)
-        };
-        for is_supported in Box::pin(join_all(shards.iter().map(ask))).await {
-            if !is_supported? {
-                return request.with_constants();
-            }
-        }
-        Ok(request)
+        let is_known =
+            self.known_to_all_nodes(GroupId::of_shard(*shard), feature, deadline).await?;
+        if is_known { Ok(request) } else { request.with_constants() }
     }
 
     async fn supported_within(

@@ -7,6 +7,8 @@ pub(super) mod combiner;
 pub(super) mod features;
 pub(super) mod idempotency;
 pub(super) mod long_poll;
+pub(super) mod lookup;
+mod lookup_round;
 pub(super) mod map_cache;
 pub(super) mod options;
 pub(super) mod query_handle;

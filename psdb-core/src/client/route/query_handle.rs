@@ -9,13 +9,14 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::long_poll::SILENCE_TIMEOUT;
+use super::long_poll::{ReplicaAnswer, SILENCE_TIMEOUT};
 use super::router::Router;
+use crate::env::Instant;
 use crate::env::lock::{Mutex, rank};
 use crate::env::request::query_handle;
 use crate::protocol::ShardRequest;
 use crate::sorted::SortedMap;
-use crate::types::{Address, ShardId};
+use crate::types::{Address, Result, ShardId};
 
 /// A running query.
 pub(crate) struct QueryHandle {
@@ -56,6 +57,28 @@ impl QueryHandle {
     /// Records that a shard has no work and no cursor for the query any more.
     pub(crate) fn ended(&self, shard: ShardId) {
         self.shards.lock().remove(&shard);
+    }
+}
+
+impl Router {
+    /// As [`RouterCore::ask`](super::router::RouterCore::ask). For a query, `handle` keeps track of
+    /// the replica that works for it.
+    pub(crate) async fn ask_for(
+        &self,
+        handle: Option<&QueryHandle>,
+        shard: ShardId,
+        request: &ShardRequest,
+        max_age: Option<Duration>,
+        deadline: Instant,
+    ) -> Result<ReplicaAnswer> {
+        if let Some(handle) = handle {
+            handle.begun(shard, max_age.map_or(Responder::Leader, |_| Responder::AnyReplica));
+        }
+        let answer = self.ask(shard, request, max_age, deadline).await?;
+        if let Some(handle) = handle {
+            handle.begun(shard, Responder::Replica(answer.at.clone()));
+        }
+        Ok(answer)
     }
 }
 

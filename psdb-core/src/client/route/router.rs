@@ -407,6 +407,16 @@ impl RouterCore {
         self.cache.replicas(shard)
     }
 
+    /// The worker that last answered as the leader of a shard.
+    pub(super) fn known_leader(&self, shard: ShardId) -> Option<Address> {
+        self.caller.known_leader(GroupId::of_shard(shard))
+    }
+
+    /// Fetches the shard map again. If no master answers soon, the old map stays.
+    pub(super) async fn refresh_map(&self, deadline: Instant) {
+        let _unheard = self.fetch_map(deadline.min(self.deadline(REFRESH_TIMEOUT))).await;
+    }
+
     /// Asks the node at `to` once; `None` if it does not answer.
     pub(crate) async fn ask_node<A: DeserializeOwned>(
         &self,
@@ -556,11 +566,7 @@ impl RouterCore {
                 Err(CallError::NotHere) if replicas.is_empty() => {
                     self.fetch_map(deadline).await.map_err(|error| name_shard(error, &what))?;
                 }
-                Err(CallError::NotHere | CallError::NoLeader) => {
-                    // If no master answers soon, the next attempt uses the old map.
-                    let soon = deadline.min(self.deadline(REFRESH_TIMEOUT));
-                    let _unheard = self.fetch_map(soon).await;
-                }
+                Err(CallError::NotHere | CallError::NoLeader) => self.refresh_map(deadline).await,
             }
 
             // A new map is tried at once, the same one after a pause.

@@ -1,4 +1,5 @@
-//! Reads one document by its id. A busy client sends several reads in one request.
+//! Reads one document by its id. A busy client sends several reads in one request: as lookups, or
+//! else in one request for each shard.
 //!
 //! Invariant: a read has the same result with others as alone. It is repeated alone if the shared
 //! request does not answer it.
@@ -8,6 +9,7 @@
 use std::sync::Arc;
 
 use super::combiner::{Call, Combiner, Place};
+use super::lookup::{self, LookupCombiner};
 use super::options::ClientOptions;
 use super::receipt::Updated;
 use super::router::{Router, RouterCore};
@@ -18,6 +20,7 @@ use crate::types::{DocumentId, Error, Result};
 
 /// The combiners of one client.
 pub(crate) struct Combiners {
+    pub(super) lookups: LookupCombiner,
     /// The answer is `None` for a read that has to be repeated alone.
     reads: Combiner<DocumentId, Option<Found>>,
     pub(crate) writes: Combiner<Commit, Result<Updated>>,
@@ -28,6 +31,7 @@ pub(crate) struct Combiners {
 impl Combiners {
     pub(crate) fn new(env: &Env, options: ClientOptions) -> Combiners {
         Combiners {
+            lookups: lookup::combiner(env, options),
             reads: Combiner::new(env, options),
             writes: Combiner::new(env, options),
             deletions: Combiner::new(env, options),
@@ -39,10 +43,23 @@ impl Router {
     /// Reads a document from the leader of its shard.
     pub(crate) async fn read_single(
         &self,
-        place: Place,
+        place @ (shard, database): Place,
         id: &DocumentId,
         deadline: Instant,
     ) -> Result<Found> {
+        let under_way = self.combiners.lookups.begin();
+        if under_way.is_busy {
+            let request = ShardRequest::Get { database, ids: vec![id.clone()] };
+            let mut answers =
+                self.look_up(&under_way, (database, &[shard]), &request, deadline).await?;
+            if let Some(Some(answer)) = answers.pop() {
+                let ShardResponse::Documents(mut found) = answer.response else {
+                    return Err(unexpected(place));
+                };
+                return found.pop().ok_or_else(|| unexpected(place));
+            }
+        }
+
         let core = self.core();
         let call = Call { place, request: id.clone(), bytes: id.as_str().len(), deadline };
         let send = move |ids, deadline| read(core, place, ids, deadline);

@@ -20,7 +20,8 @@ pub(super) enum Replaced {
 }
 
 impl Replaced {
-    pub(super) const ALL: [Replaced; 3] = [Replaced::Nothing, Replaced::Operands, Replaced::Everything];
+    pub(super) const ALL: [Replaced; 3] =
+        [Replaced::Nothing, Replaced::Operands, Replaced::Everything];
 
     /// Compiles a lambda through a cache that has seen it with other values.
     pub(super) fn compile(self, programs: &Programs, text: &str) -> Result<Program> {
@@ -62,7 +63,8 @@ impl Replaced {
 
         match (self, &mut node.kind) {
             (Replaced::Operands, Kind::Subscript(target, _)) => self.replace(target, values),
-            (Replaced::Operands, Kind::Call(function, _)) if matches!(&function.kind, Kind::Attribute(_, name) if name == "get") => {}
+            (Replaced::Operands, Kind::Call(function, _)) if matches!(&function.kind, Kind::Attribute(_, name) if name == "get") =>
+                {}
             _ => node.visit_parts(&mut |part| self.replace(part, values)),
         }
     }
@@ -72,19 +74,54 @@ impl Replaced {
 fn a_warm_cache_changes_no_text_and_no_error() {
     let programs = Programs::default();
     let bodies = [
-        "d.a == 1", "d.a == 01", "d.a == 00", "d.a == 1_0", "d.a == 0x1f", "d.a == 1e3",
-        "d.a == 1.5", "d.a == 1.", "d.a == .5", "d.a == 1.5.real", "d.a == 1j", "d.a == -1",
-        "d.a == 99999999999999999999999", "d.a == 1 # 2", "d.a == 1if d else 2", "d.a1 == 1",
-        "d.a == 'x'", "d.a == \"x'\"", "d.a == ''", "d.a == \'\'\'x\'\'\'", "d.a == 'x' 'y'",
-        "d.a == 'x' ''", "d.a == 'x\\n'", "d.a == r'x'", "d.a == b'x'", "d.a == f'{1}'",
-        "d.a == 'x' f'y'", "d.a == 'x", "d.a == 'x\ny'", "d.a == 'é' and d.é == 2",
-        "d.a == ('x'\n'y')", "d.a == 'x' u''", "d.a is 1", "d.a is 'x'", "d.1", "d.a == 1 2",
-        "[1 for 1 in d]", "(lambda 1: 1)(1)", "max(1=2)", "d['a':'b']", "d.a == 1 and e",
+        "d.a == 1",
+        "d.a == 01",
+        "d.a == 00",
+        "d.a == 1_0",
+        "d.a == 0x1f",
+        "d.a == 1e3",
+        "d.a == 1.5",
+        "d.a == 1.",
+        "d.a == .5",
+        "d.a == 1.5.real",
+        "d.a == 1j",
+        "d.a == -1",
+        "d.a == 99999999999999999999999",
+        "d.a == 1 # 2",
+        "d.a == 1if d else 2",
+        "d.a1 == 1",
+        "d.a == 'x'",
+        "d.a == \"x'\"",
+        "d.a == ''",
+        "d.a == \'\'\'x\'\'\'",
+        "d.a == 'x' 'y'",
+        "d.a == 'x' ''",
+        "d.a == 'x\\n'",
+        "d.a == r'x'",
+        "d.a == b'x'",
+        "d.a == f'{1}'",
+        "d.a == 'x' f'y'",
+        "d.a == 'x",
+        "d.a == 'x\ny'",
+        "d.a == 'é' and d.é == 2",
+        "d.a == ('x'\n'y')",
+        "d.a == 'x' u''",
+        "d.a is 1",
+        "d.a is 'x'",
+        "d.1",
+        "d.a == 1 2",
+        "[1 for 1 in d]",
+        "(lambda 1: 1)(1)",
+        "max(1=2)",
+        "d['a':'b']",
+        "d.a == 1 and e",
     ];
     // The second time, each text meets the templates of all others.
     for body in bodies.iter().chain(&bodies) {
         let text = format!("lambda d: {body}");
-        let shown = |program: Result<Program>| program.map(|it| (it.text().to_owned(), it.with_constants().code().clone()));
+        let shown = |program: Result<Program>| {
+            program.map(|it| (it.text().to_owned(), it.with_constants().code().clone()))
+        };
         assert_eq!(shown(programs.compile(&text)), shown(Program::compile(&text)), "{body}");
     }
 }

@@ -8,8 +8,8 @@ use super::parameters::Replaced;
 use crate::query::execute::executor::tests::Memory;
 use crate::query::plan::planner::choose;
 use crate::query::{
-    Aggregate, Among, Asked, PlanTree, Programs, explain, Execution, Found, Grouping, GroupsInOrder, Meter, Program, Skipped, count,
-    group, id_of, select,
+    Aggregate, Among, Asked, Execution, Found, Grouping, GroupsInOrder, Meter, PlanTree, Program,
+    Programs, Skipped, count, explain, group, id_of, select,
 };
 use crate::types::{DocumentId, Value};
 

@@ -36,7 +36,10 @@ fn represent(object: &Object<'_>, meter: &Meter) -> Result<String, EvalError> {
 }
 
 /// The outcome in the notation of the cases, or the reason why the lambda is refused.
-fn outcome(program: crate::types::Result<Program>, document: &EncodedDocument) -> Result<String, String> {
+fn outcome(
+    program: crate::types::Result<Program>,
+    document: &EncodedDocument,
+) -> Result<String, String> {
     let program = program.map_err(|error| error.to_string())?;
     let meter = Meter::default();
     let run = |object: Object<'_>| represent(&object, &meter);

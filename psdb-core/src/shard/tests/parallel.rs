@@ -35,7 +35,8 @@ fn shard() -> TestShard {
         WriteOp::Insert { id: id(n), body: body.bytes().clone() }
     };
     let open = Command::Open { database: DATABASE, indexes: Vec::new() };
-    let write = Command::Write { database: DATABASE, operations: (0..DOCUMENTS).map(insert).collect() };
+    let write =
+        Command::Write { database: DATABASE, operations: (0..DOCUMENTS).map(insert).collect() };
     let mut shard = TestShard::default();
     for (index, command) in (1..).zip([open, write]) {
         let position = Position { term: Term(1), index: LogIndex(index), time: Timestamp(1) };
@@ -63,7 +64,9 @@ fn read(mut execution: Execution<DatabaseView>, page: usize) -> Result<(Vec<u64>
 #[test]
 fn parts_have_each_document_once_and_similar_sizes() {
     let view = shard().database(DATABASE).unwrap();
-    for (after, documents, count) in [(None, u64::MAX, 4), (Some(7), 9_000, 3), (Some(19_990), 99, 8)] {
+    for (after, documents, count) in
+        [(None, u64::MAX, 4), (Some(7), 9_000, 3), (Some(19_990), 99, 8)]
+    {
         let parts = view.split(after.map(id).as_ref(), documents, count).unwrap();
         let first = after.map_or(0, |after| after + 1);
         let share = documents.min(DOCUMENTS - first) / count as u64;
@@ -104,7 +107,10 @@ fn scans_on_several_cores_have_the_results_of_one() {
         let late: Vec<u64> = numbers().filter(|n| *n > 900).collect();
         assert_eq!(read(find("d['n'] % 700 == 0", None, None), 3), Ok((rare.clone(), 3)));
         assert_eq!(read(find("d['n'] + 0 > 900", None, None), 1_000), Ok((late, 3)));
-        assert_eq!(read(find("d['n'] % 700 == 0", None, Some(10)), 100), Ok((rare[..10].to_vec(), 1)));
+        assert_eq!(
+            read(find("d['n'] % 700 == 0", None, Some(10)), 100),
+            Ok((rare[..10].to_vec(), 1))
+        );
 
         // An error counts only if a scan in one piece would reach it.
         let strict = |limit| read(find("d['n'] % 700 == 0", None, limit).strict(true), 100);
@@ -122,7 +128,9 @@ fn scans_on_several_cores_have_the_results_of_one() {
         let sum = Aggregate::sum("lambda d: d['n']");
         let grouping = Grouping::compile("lambda d: d['n'] % 2", sum.clone()).unwrap();
         let (groups, skipped) = group(&view, None, &grouping, &meter()).unwrap();
-        let of = |rest: u64| (rest.into(), Value::from(numbers().filter(|n| n % 2 == rest).sum::<u64>()));
+        let of = |rest: u64| {
+            (rest.into(), Value::from(numbers().filter(|n| n % 2 == rest).sum::<u64>()))
+        };
         assert_eq!((groups.finish(&sum), skipped.count), (vec![of(0), of(1)], 3));
     }
 }

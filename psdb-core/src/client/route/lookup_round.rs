@@ -1,0 +1,293 @@
+//! One round of lookups: a request to each worker, whose answers confirm each other.
+//!
+//! ```text
+//! worker a   leads shard 1 in term 7: results      follows shard 2 in term 4
+//! worker b   follows shard 1 in term 7             leads shard 2 in term 4: results
+//! ```
+//! The results of a leader count when a majority of its voters has reported its term. The leaders
+//! of the other shards are usually enough for that. If they are not, all replicas of the shard are
+//! asked, so that the round does not depend on a particular one.
+//!
+//! Invariants:
+//! 1. Only reports from the same round confirm an answer. All its requests are sent after each of
+//!    its lookups began.
+//! 2. The leader says who the voters are. The client's map only says whom to ask.
+//! 3. A lookup ends as soon as its own shards are decided.
+//!
+//! **See also:** `raft::witness` for why this is linearizable.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures_util::StreamExt as _;
+use futures_util::stream::FuturesUnordered;
+use tokio::sync::oneshot;
+
+use super::long_poll::ReplicaAnswer;
+use super::router::RouterCore;
+use crate::codec::frame;
+use crate::env::Instant;
+use crate::protocol::{LookedUp, Lookup, Lookups, Reply, ShardRequest, ShardResponse, TermReport};
+use crate::sorted::SortedMap;
+use crate::transport::Service;
+use crate::types::{Address, DatabaseId, GroupId, NodeId, PlantedBug, ShardId, is_planted};
+
+/// The answers to a lookup, in the order of its shards; `None` for a shard that has to be asked
+/// again.
+pub(super) type Answers = Vec<Option<ReplicaAnswer>>;
+
+/// A lookup, and its caller.
+pub(super) struct WaitingLookup {
+    request: Bytes,
+    parts: Vec<Part>,
+    answered: oneshot::Sender<Answers>,
+}
+
+/// One shard of a lookup.
+struct Part {
+    shard: ShardId,
+    /// The number of its worker, and of its answer there; `None` if its leader is not known.
+    place: Option<(usize, usize)>,
+}
+
+#[derive(Default)]
+struct Round {
+    workers: Vec<AskedWorker>,
+    shards: SortedMap<ShardId, AskedShard>,
+}
+
+struct AskedWorker {
+    address: Address,
+    /// A shard that has a replica there.
+    shard: ShardId,
+    lookups: Vec<Lookup>,
+    parts: usize,
+    /// `None` until it has answered or failed.
+    answers: Option<Vec<Option<ShardResponse>>>,
+}
+
+struct AskedShard {
+    /// The number of the worker that is asked as its leader.
+    leader: usize,
+    /// The report of that worker.
+    claim: Option<TermReport>,
+    /// The reports of all workers.
+    reports: Vec<TermReport>,
+    /// Whether the leader is confirmed; `None` while further reports may decide that.
+    is_confirmed: Option<bool>,
+}
+
+impl WaitingLookup {
+    pub(super) fn new(
+        request: Bytes,
+        shards: &[ShardId],
+        answered: oneshot::Sender<Answers>,
+    ) -> WaitingLookup {
+        let parts = shards.iter().map(|shard| Part { shard: *shard, place: None }).collect();
+        WaitingLookup { request, parts, answered }
+    }
+}
+
+/// Sends the lookups of one database, and answers each of them.
+pub(super) async fn run(
+    router: &Arc<RouterCore>,
+    database: DatabaseId,
+    mut lookups: Vec<WaitingLookup>,
+    deadline: Instant,
+) {
+    let mut round = Round::default();
+    for lookup in &mut lookups {
+        round.add(router, lookup);
+    }
+    round.add_witnesses(router);
+
+    // Half of the time is left for the parts that this round does not answer.
+    let timeout = router.time_left(deadline) / 2;
+    let shards: Vec<ShardId> = round.shards.keys().copied().collect();
+    let mut replies = FuturesUnordered::new();
+    for (number, worker) in round.workers.iter_mut().enumerate() {
+        let lookups = std::mem::take(&mut worker.lookups);
+        let request = ShardRequest::Lookups(Lookups { database, shards: shards.clone(), lookups });
+        let body = frame::encode(&request);
+        let to = worker.address.clone();
+        let group = GroupId::of_shard(worker.shard);
+        replies.push(async move {
+            match router.ask_node(&to, Service::Shard, group, &body, timeout).await {
+                Some(Reply::Done(ShardResponse::LookedUp(reply))) => (number, reply),
+                _ => (number, LookedUp::default()),
+            }
+        });
+    }
+
+    while let Some((number, reply)) = replies.next().await {
+        round.note(number, reply);
+        let decided: Vec<_> = lookups.extract_if(.., |lookup| round.decides(lookup)).collect();
+        for lookup in decided {
+            round.answer(lookup);
+        }
+        if lookups.is_empty() {
+            return;
+        }
+    }
+
+    // Too few voters have answered. They may have moved, and no other request would notice that.
+    if round.shards.values().any(|shard| shard.is_confirmed.is_none()) {
+        let core = router.clone();
+        router.env().spawn(async move { core.refresh_map(deadline).await }).detach();
+    }
+    for lookup in lookups {
+        round.answer(lookup);
+    }
+}
+
+impl Round {
+    /// Adds each part of a lookup to the request for its leader.
+    fn add(&mut self, router: &RouterCore, lookup: &mut WaitingLookup) {
+        for part in &mut lookup.parts {
+            let Some(number) = self.leader(router, part.shard) else { continue };
+            let worker = &mut self.workers[number];
+            part.place = Some((number, worker.parts));
+            worker.parts += 1;
+        }
+
+        for (number, worker) in self.workers.iter_mut().enumerate() {
+            let is_here = |part: &&Part| part.place.is_some_and(|(worker, _)| worker == number);
+            let shards: Vec<_> =
+                lookup.parts.iter().filter(is_here).map(|part| part.shard).collect();
+            if !shards.is_empty() {
+                worker.lookups.push(Lookup { request: lookup.request.clone(), shards });
+            }
+        }
+    }
+
+    /// Returns the number of the worker that is asked as the leader of a shard.
+    fn leader(&mut self, router: &RouterCore, shard: ShardId) -> Option<usize> {
+        if let Some(asked) = self.shards.get(&shard) {
+            return Some(asked.leader);
+        }
+        let leader = self.worker(router.known_leader(shard)?, shard);
+        let asked = AskedShard { leader, claim: None, reports: Vec::new(), is_confirmed: None };
+        self.shards.insert(shard, asked);
+        Some(leader)
+    }
+
+    /// Returns the number of the worker at `address`, which has a replica of `shard`. That worker
+    /// is asked from now on.
+    fn worker(&mut self, address: Address, shard: ShardId) -> usize {
+        self.workers.iter().position(|worker| worker.address == address).unwrap_or_else(|| {
+            let lookups = Vec::new();
+            self.workers.push(AskedWorker { address, shard, lookups, parts: 0, answers: None });
+            self.workers.len() - 1
+        })
+    }
+
+    /// Adds the replicas of each shard of which no majority is asked yet.
+    fn add_witnesses(&mut self, router: &RouterCore) {
+        let leaders = self.workers.len();
+        let shards: Vec<ShardId> = self.shards.keys().copied().collect();
+        for shard in shards {
+            let replicas = router.replicas(shard);
+            let has_replica = |worker: &&AskedWorker| replicas.contains(&worker.address);
+            if 2 * self.workers[..leaders].iter().filter(has_replica).count() <= replicas.len() {
+                for address in replicas {
+                    self.worker(address, shard);
+                }
+            }
+        }
+    }
+
+    /// Notes the reply of a worker. That of a failed request is empty.
+    fn note(&mut self, worker: usize, LookedUp { terms, answers }: LookedUp) {
+        self.workers[worker].answers = Some(answers);
+        for mut report in terms {
+            let Some(shard) = self.shards.get_mut(&report.shard) else { continue };
+            if shard.leader == worker {
+                shard.claim = Some(TermReport { voters: report.voters.take(), ..report });
+            }
+            shard.reports.push(report);
+        }
+
+        for shard in self.shards.values_mut() {
+            if shard.is_confirmed.is_none() && self.workers[shard.leader].answers.is_some() {
+                shard.is_confirmed = confirms(&shard.reports, shard.claim.as_ref());
+            }
+        }
+    }
+
+    /// Whether no further reply can change the answers to a lookup.
+    fn decides(&self, lookup: &WaitingLookup) -> bool {
+        lookup.parts.iter().all(|part| {
+            let Some((worker, number)) = part.place else { return true };
+            let Some(answers) = &self.workers[worker].answers else { return false };
+            !matches!(answers.get(number), Some(Some(_))) || self.is_confirmed(part).is_some()
+        })
+    }
+
+    fn is_confirmed(&self, part: &Part) -> Option<bool> {
+        self.shards.get(&part.shard)?.is_confirmed
+    }
+
+    /// Sends the caller of a lookup its confirmed answers.
+    fn answer(&mut self, lookup: WaitingLookup) {
+        let confirmed = |part: &Part| {
+            let (worker, number) = part.place.filter(|_| self.is_confirmed(part) == Some(true))?;
+            let worker = &mut self.workers[worker];
+            let response = worker.answers.as_mut()?.get_mut(number)?.take()?;
+            Some(ReplicaAnswer { response, age: Duration::ZERO, at: worker.address.clone() })
+        };
+        let _gave_up = lookup.answered.send(lookup.parts.iter().map(confirmed).collect());
+    }
+}
+
+/// Whether a majority of voters has the term of the leader's `claim`; `None` if that depends on
+/// voters that have not reported.
+fn confirms(reports: &[TermReport], claim: Option<&TermReport>) -> Option<bool> {
+    let Some(TermReport { term, voters: Some(voters), .. }) = claim else { return Some(false) };
+    if is_planted(PlantedBug::LookupWithoutMajority) {
+        return Some(true);
+    }
+
+    // Voters are counted, and not reports: one replica may answer at two addresses.
+    let term_of = |voter: &NodeId| {
+        reports.iter().find(|report| report.replica == *voter).map(|report| report.term)
+    };
+    let agree = voters.iter().filter(|voter| term_of(voter) == Some(*term)).count();
+    let silent = voters.iter().filter(|voter| term_of(voter).is_none()).count();
+    let is_majority = |count: usize| 2 * count > voters.len();
+    (is_majority(agree) || !is_majority(agree + silent)).then_some(is_majority(agree))
+}
+
+#[cfg(test)]
+mod tests {
+    //! Proves that only a majority of the leader's voters with the leader's term confirms it.
+
+    use super::*;
+    use crate::types::Term;
+
+    fn report(replica: u64, term: u64) -> TermReport {
+        TermReport { shard: ShardId(0), replica: NodeId(replica), term: Term(term), voters: None }
+    }
+
+    #[test]
+    fn a_majority_of_voters_has_the_term() {
+        for (voters, terms, expected) in [
+            (&[1][..], &[(1, 7)][..], Some(true)),
+            (&[1, 2], &[(1, 7)], None),
+            (&[1, 2], &[(1, 7), (2, 8)], Some(false)),
+            (&[1, 2, 3], &[(1, 7), (1, 7)], None),
+            (&[1, 2, 3], &[(1, 7), (4, 7)], None),
+            (&[1, 2, 3], &[(1, 7), (2, 8)], None),
+            (&[1, 2, 3], &[(1, 7), (2, 8), (3, 7)], Some(true)),
+            (&[1, 2, 3], &[(1, 7), (2, 8), (3, 8)], Some(false)),
+            // The leader has been removed from the voters.
+            (&[2, 3, 4], &[(1, 7), (2, 7)], None),
+        ] {
+            let ids = voters.iter().copied().map(NodeId).collect();
+            let claim = TermReport { voters: Some(ids), ..report(1, 7) };
+            let reports: Vec<_> = terms.iter().map(|(id, term)| report(*id, *term)).collect();
+            assert_eq!(confirms(&reports, Some(&claim)), expected, "{voters:?}: {terms:?}");
+        }
+        assert_eq!(confirms(&[report(1, 7), report(2, 7)], Some(&report(1, 7))), Some(false));
+    }
+}

@@ -1,0 +1,166 @@
+//! Answers short reads on all shards that this worker leads, without a message to another node.
+//!
+//! ```text
+//! each requested replica ─► its term ─► a leader adds its voters, and takes a snapshot
+//! each lookup, each shard ─► a read by id, or the fast path of a query
+//! ```
+//! Whatever does not end at once gets no answer: a long query, an error, a shard that is not led
+//! here. The client sends that part again by itself. So no lookup waits long for another one, and
+//! nothing remains on the worker after the answer.
+//!
+//! Invariants:
+//! 1. Only the database of the request is read, because rights are checked for that one.
+//! 2. The answer ends after the part with which it reaches [`MAX_BYTES`], or after [`MAX_PARTS`].
+//!
+//! **See also:** `client::route::lookup_round` checks that the leaders still led.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+
+use super::Core;
+use super::fast_path::answer_fast;
+use super::service::Answer;
+use crate::codec::{EncodedDocument, frame};
+use crate::protocol::{LookedUp, Lookup, Lookups, Row, ShardRequest, ShardResponse, TermReport};
+use crate::query::{BoundPrograms, value_size};
+use crate::shard::DatabaseView;
+use crate::sorted::{SortedMap, SortedSet};
+use crate::storage::without_waiting;
+use crate::types::{DatabaseId, ShardId, Value};
+
+/// After how many bytes the answer ends.
+const MAX_BYTES: usize = 1 << 20;
+/// The most parts that are answered. A part is one lookup on one shard.
+const MAX_PARTS: usize = 4_096;
+/// More parts than these run on a blocking thread, because they would delay other tasks.
+const MAX_INLINE_PARTS: usize = 256;
+
+/// The state of one database on the shards that are led here.
+struct Snapshots {
+    database: DatabaseId,
+    views: SortedMap<ShardId, DatabaseView>,
+    /// Whether a read may have to wait for the disk.
+    may_wait: bool,
+}
+
+impl Core {
+    /// Answers lookups. Together they count as one running query of `shard`.
+    pub(super) async fn look_up(
+        self: &Arc<Self>,
+        shard: ShardId,
+        Lookups { database, shards, lookups }: Lookups,
+        timeout: Duration,
+    ) -> Answer<ShardResponse> {
+        let running = self.cursors.begin(self.env.random_u64(), shard)?;
+        let (terms, snapshots) = self.take_snapshots(database, shards, timeout).await;
+
+        let parts: usize = lookups.iter().map(|lookup| lookup.shards.len()).sum();
+        let answer = || self.answer_all(&snapshots, &lookups);
+        let at_once = match (parts <= MAX_INLINE_PARTS, snapshots.may_wait) {
+            (true, false) => Some(answer()),
+            (true, true) => without_waiting(answer),
+            (false, _) => None,
+        };
+        let answers = match at_once {
+            Some(answers) => answers,
+            None => {
+                let core = self.clone();
+                let work = move || {
+                    let _running = running;
+                    core.answer_all(&snapshots, &lookups)
+                };
+                self.env.blocking(work).await
+            }
+        };
+        Ok(ShardResponse::LookedUp(LookedUp { terms, answers }))
+    }
+
+    /// Returns the terms of the replicas of `shards`, and the state of those that lead.
+    async fn take_snapshots(
+        &self,
+        database: DatabaseId,
+        shards: Vec<ShardId>,
+        timeout: Duration,
+    ) -> (Vec<TermReport>, Snapshots) {
+        // A replica that applies a long entry must not keep the others waiting.
+        let deadline = self.env.instant() + self.options.raft.heartbeat.min(timeout / 2);
+        let shards: SortedSet<ShardId> = shards.into_iter().take(MAX_PARTS).collect();
+        let mut terms = Vec::new();
+        let mut snapshots = Snapshots { database, views: SortedMap::new(), may_wait: false };
+
+        for shard in shards {
+            let Some(replica) = self.replicas.get(shard) else { continue };
+            let Some(term) = replica.voted_term() else { continue };
+            let left = deadline.elapsed_since(self.env.instant());
+            let voters = replica.voters_to_confirm(term, left).await;
+            if voters.is_some()
+                && let Ok(view) = replica.whole_state().and_then(|state| state.database(database))
+            {
+                snapshots.views.insert(shard, view);
+                snapshots.may_wait |= replica.reads_may_wait();
+            }
+            terms.push(TermReport { shard, replica: replica.node(), term, voters });
+        }
+        (terms, snapshots)
+    }
+
+    fn answer_all(&self, snapshots: &Snapshots, lookups: &[Lookup]) -> Vec<Option<ShardResponse>> {
+        let are_held_up = self.cursors.are_held_up();
+        let is_wanted = |request: &ShardRequest| match request {
+            ShardRequest::Get { database, .. } => *database == snapshots.database,
+            request => {
+                !are_held_up && request.query().is_some_and(|(id, _)| id == snapshots.database)
+            }
+        };
+
+        let mut answers = Vec::new();
+        let mut bytes = 0;
+        for lookup in lookups {
+            let request = frame::decode(&lookup.request).ok().filter(is_wanted).map(|request| {
+                let (bindings, request) = request.split_bindings();
+                (request, BoundPrograms::new(&self.programs, bindings))
+            });
+            for shard in &lookup.shards {
+                if bytes >= MAX_BYTES || answers.len() >= MAX_PARTS {
+                    return answers;
+                }
+                let part = request.as_ref().zip(snapshots.views.get(shard));
+                let answer = part.and_then(|(request, view)| answer_part(view, request));
+                bytes += answer.as_ref().map_or(0, size_bytes);
+                answers.push(answer);
+            }
+        }
+        answers
+    }
+}
+
+fn answer_part(
+    view: &DatabaseView,
+    (request, programs): &(ShardRequest, BoundPrograms),
+) -> Option<ShardResponse> {
+    let ShardRequest::Get { ids, .. } = request else {
+        return answer_fast(request, programs, &|query| query.run(view.clone()))?.ok();
+    };
+    let [id] = &ids[..] else { return None };
+    let found = view.get(id).ok()?.map(EncodedDocument::into_bytes);
+    Some(ShardResponse::Documents(vec![found]))
+}
+
+/// About how many bytes the results in an answer take.
+fn size_bytes(answer: &ShardResponse) -> usize {
+    let of_value = |value: &Value| value_size(value) as usize;
+    let of_row = |(key, row): &(Option<Value>, Row)| {
+        let key = key.as_ref().map_or(0, of_value);
+        match row {
+            Row::Document(document) => key + document.len(),
+            Row::Selected(id, value) => key + id.as_str().len() + of_value(value),
+        }
+    };
+    match answer {
+        ShardResponse::Documents(found) => found.iter().flatten().map(Bytes::len).sum(),
+        ShardResponse::Page(page) => page.rows.iter().map(of_row).sum(),
+        _ => 0,
+    }
+}
