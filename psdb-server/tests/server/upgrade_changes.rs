@@ -37,7 +37,7 @@ const IS_NEW: &str = "lambda d: d['kind'] == 'new'";
 const TAKE: &str = "lambda d: {'kind': 'taken', 'n': d['n'] + 1}";
 
 /// A filter with a parameter. Old nodes get its value in the text, and new ones beside it.
-fn of_kind(kind: &str) -> psdb::Lambda {
+fn of_kind(kind: &str) -> psdb::query::Lambda {
     psdb::lambda("lambda d: d['kind'] == kind").bind("kind", kind)
 }
 

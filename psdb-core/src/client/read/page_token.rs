@@ -184,6 +184,8 @@ mod tests {
             Query { select: Some("lambda d: d".into()), ..query.clone() },
             Query { strict: true, ..query.clone() },
         ];
+        let none = crate::query::Bindings::default();
+        let fingerprint = |query, skip, limit| fingerprint(query, &none, skip, limit);
         let known = fingerprint(&query, 0, None);
         assert!(others.iter().all(|other| fingerprint(other, 0, None) != known));
         assert!(fingerprint(&query, 1, None) != known && fingerprint(&query, 0, Some(1)) != known);

@@ -27,6 +27,8 @@
 //! Invariant: this module reads only bytes that `validate` has checked, or that `builder` has
 //! written. An index out of bounds would be a bug there. It causes a panic, never a wrong answer.
 
+#![allow(clippy::inline_always, reason = "a scan calls these for each document")]
+
 use std::cmp::Ordering::{Equal, Greater, Less};
 use std::hint::black_box;
 use std::sync::atomic::{AtomicU32, Ordering};
@@ -102,19 +104,43 @@ impl Eq for Place {}
 
 #[inline]
 pub(crate) fn word(bytes: &[u8], at: usize) -> usize {
-    u32::from_le_bytes([bytes[at], bytes[at + 1], bytes[at + 2], bytes[at + 3]]) as usize
+    let word = &bytes[at..at + 4];
+    u32::from_le_bytes([word[0], word[1], word[2], word[3]]) as usize
 }
 
 #[inline]
-fn eight(bytes: &[u8]) -> [u8; 8] {
-    [0, 1, 2, 3, 4, 5, 6, 7].map(|at| bytes[at])
+pub(super) fn eight(bytes: &[u8]) -> [u8; 8] {
+    *bytes.first_chunk().expect("numbers were validated")
+}
+
+/// Whether two byte strings are equal. For short ones, such as names, this is faster than `==`,
+/// which calls a function that also loads the memory behind them.
+#[inline(always)]
+pub(crate) fn are_equal(a: &[u8], b: &[u8]) -> bool {
+    fn ends<const N: usize>(bytes: &[u8]) -> Option<(&[u8; N], &[u8; N])> {
+        bytes.first_chunk().zip(bytes.last_chunk())
+    }
+    a.len() == b.len()
+        && match a.len() {
+            0 => true,
+            1 => a[0] == b[0],
+            2..4 => ends::<2>(a) == ends(b),
+            4..8 => ends::<4>(a) == ends(b),
+            8..=16 => ends::<8>(a) == ends(b),
+            _ => a == b,
+        }
+}
+
+/// The content of a string, an array or an object. `payload` are the bytes after its tag.
+#[inline]
+pub(super) fn content(payload: &[u8]) -> &[u8] {
+    &payload[4..4 + word(payload, 0)]
 }
 
 /// Reads the value at the beginning of `bytes`. Other bytes may follow it.
 #[inline]
-pub(super) fn read_value(bytes: &[u8]) -> ValueRef<'_> {
+fn read_value(bytes: &[u8]) -> ValueRef<'_> {
     let payload = &bytes[1..];
-    let sized = |payload: &'_ [u8]| 4..4 + word(payload, 0);
     match bytes[0] {
         NULL => ValueRef::Null,
         FALSE => ValueRef::Bool(false),
@@ -122,9 +148,9 @@ pub(super) fn read_value(bytes: &[u8]) -> ValueRef<'_> {
         INT => ValueRef::Int(i128::from(i64::from_le_bytes(eight(payload)))),
         LARGE_INT => ValueRef::Int(i128::from(u64::from_le_bytes(eight(payload)))),
         FLOAT => ValueRef::Float(f64::from_le_bytes(eight(payload))),
-        STRING => ValueRef::Str(text(&payload[sized(payload)])),
-        ARRAY => ValueRef::Array(ArrayRef { body: &payload[sized(payload)] }),
-        OBJECT => ValueRef::Object(ObjectRef { body: &payload[sized(payload)] }),
+        STRING => ValueRef::Str(text(content(payload))),
+        ARRAY => ValueRef::Array(ArrayRef { body: content(payload) }),
+        OBJECT => ValueRef::Object(ObjectRef { body: content(payload) }),
         tag => unreachable!("tag {tag} passed validation"),
     }
 }
@@ -195,15 +221,14 @@ impl<'a> ObjectRef<'a> {
 
     /// The bytes of the string in the field called `name`. `None` if the field is missing or is not
     /// a string. Searches as [`ObjectRef::get_near`] does.
-    #[inline]
+    #[inline(always)]
     pub(crate) fn text_near(&self, name: &str, place: &Place) -> Option<&'a [u8]> {
         let value = self.find_near(name, place)?;
-        let start = 1 + 4;
-        (value[0] == STRING).then(|| &value[start..start + word(value, 1)])
+        (value[0] == STRING).then(|| content(&value[1..]))
     }
 
     /// The bytes of a field's value, and all after it.
-    #[inline]
+    #[inline(always)]
     fn find_near(&self, name: &str, place: &Place) -> Option<&'a [u8]> {
         let near = place.0.load(Ordering::Relaxed) as usize;
         let table = Table::of(self.body);
@@ -212,13 +237,19 @@ impl<'a> ObjectRef<'a> {
         {
             return Some(value);
         }
+        self.find_and_note(name, place)
+    }
+
+    /// As [`ObjectRef::find_near`], for a field that is at another place.
+    #[inline(never)]
+    fn find_and_note(&self, name: &str, place: &Place) -> Option<&'a [u8]> {
         let (found, value) = self.find(name)?;
         place.0.store(found as u32, Ordering::Relaxed);
         Some(value)
     }
 
     /// The offset of the entry at `place`; 0 if the object has fewer fields.
-    #[inline]
+    #[inline(always)]
     fn entry_near(&self, place: &Place) -> usize {
         let near = place.0.load(Ordering::Relaxed) as usize;
         let table = Table::of(self.body);
@@ -264,31 +295,31 @@ impl<'a> ObjectRef<'a> {
         None
     }
 
-    #[inline]
+    #[inline(always)]
     pub(super) fn name_at(&self, entry: usize) -> &'a [u8] {
         &self.body[entry + 4..entry + 4 + word(self.body, entry)]
     }
 
-    #[inline]
+    #[inline(always)]
     fn value_if_named(&self, entry: usize, name: &str) -> Option<&'a [u8]> {
-        (self.name_at(entry) == name.as_bytes()).then(|| &self.body[entry + 4 + name.len()..])
+        are_equal(self.name_at(entry), name.as_bytes())
+            .then(|| &self.body[entry + 4 + name.len()..])
     }
 
     /// The fields in the order in which they were written.
     pub fn iter(&self) -> impl ExactSizeIterator<Item = (&'a str, ValueRef<'a>)> + use<'a> {
-        self.unread().map(|(name, value)| (text(name), read_value(value)))
+        let object = *self;
+        (0..self.len()).map(move |index| {
+            let (name, value) = object.unread(index);
+            (text(name), read_value(value))
+        })
     }
 
-    /// The bytes of each field's name, and of its value with all after it.
-    #[inline]
-    pub(super) fn unread(&self) -> impl ExactSizeIterator<Item = (&'a [u8], &'a [u8])> + use<'a> {
-        let object = *self;
-        let table = Table::of(self.body);
-        (0..table.count()).map(move |index| {
-            let entry = table.item(index);
-            let name = object.name_at(entry);
-            (name, &object.body[entry + 4 + name.len()..])
-        })
+    /// The bytes of the `index`-th field's name, and of its value with all after it.
+    #[inline(always)]
+    pub(super) fn unread(&self, index: usize) -> (&'a [u8], &'a [u8]) {
+        let entry = &self.body[Table::of(self.body).item(index)..];
+        entry[4..].split_at(word(entry, 0))
     }
 
     /// The value of the first field, if it is called `name`.
@@ -306,7 +337,7 @@ impl<'a> ObjectRef<'a> {
 }
 
 /// Most fields with a small value are not longer than this.
-const SHORT_FIELD_BYTES: usize = 28;
+const SHORT_FIELD_BYTES: usize = 40;
 
 /// Loads the fields at `places` into the processor's cache, for all `documents`. Both closures are
 /// called several times, and must return the same items each time.

@@ -26,7 +26,7 @@ use crate::types::{Error, Limits, Result, Value};
 
 pub(crate) use builder::{Builder, DuplicateName, duplicate};
 pub use layout::{ArrayRef, ObjectRef, ValueRef};
-pub(crate) use layout::{Place, touch_fields};
+pub(crate) use layout::{Place, are_equal, touch_fields};
 pub use metadata::{Metadata, RESERVED_FIELDS};
 pub(crate) use size::too_large_to_store;
 

@@ -6,12 +6,16 @@
 //! **Not supported:** types that borrow from the document.
 
 use std::fmt::{self, Display};
+use std::ops::Range;
 
-use serde::de::value::{MapAccessDeserializer, MapDeserializer, SeqDeserializer};
-use serde::de::{self, DeserializeOwned, IntoDeserializer, Visitor};
+use serde::de::value::MapAccessDeserializer;
+use serde::de::{self, DeserializeOwned, DeserializeSeed, IntoDeserializer, Visitor};
 use serde::forward_to_deserialize_any;
 
-use super::layout::{NULL, ObjectRef, ValueRef, read_value, text};
+use super::layout::{
+    ARRAY, ArrayRef, FALSE, FLOAT, INT, LARGE_INT, NULL, OBJECT, ObjectRef, STRING, TRUE,
+    are_equal, content, eight, text,
+};
 
 /// Why a document does not fit a type.
 #[derive(Debug)]
@@ -42,79 +46,94 @@ const OWN_NAMES: [&str; 4] = ["_id", "_version", "_created_at", "_updated_at"];
 
 /// Builds a `T` from an object.
 pub(super) fn from_object<T: DeserializeOwned>(object: ObjectRef<'_>) -> Result<T, DeError> {
-    T::deserialize(Source::Object(object))
+    T::deserialize(Object(object))
 }
 
 /// Builds a `T` from the value of the first field of an object, or from null if it has none.
 pub(super) fn from_first_field<T: DeserializeOwned>(object: ObjectRef<'_>) -> Result<T, DeError> {
-    T::deserialize(Source::Unread(object.unread().next().map_or(&[NULL], |(_, value)| value)))
+    T::deserialize(Source(if object.is_empty() { &[NULL] } else { object.unread(0).1 }))
 }
 
-/// A value to deserialize.
-#[derive(Clone, Copy)]
-enum Source<'de> {
-    Object(ObjectRef<'de>),
-    /// The value is at the beginning of these bytes.
-    Unread(&'de [u8]),
-}
+/// The value at the beginning of these bytes.
+struct Source<'de>(&'de [u8]);
 
-impl<'de> Source<'de> {
-    #[inline]
-    fn read(self) -> ValueRef<'de> {
-        match self {
-            Source::Object(object) => ValueRef::Object(object),
-            Source::Unread(bytes) => read_value(bytes),
-        }
-    }
-}
+/// An object. The outermost one of a document has no tag.
+struct Object<'de>(ObjectRef<'de>);
 
-impl<'de> IntoDeserializer<'de, DeError> for Source<'de> {
-    type Deserializer = Self;
+/// The elements of an array that are not read yet.
+struct Elements<I>(I);
 
-    fn into_deserializer(self) -> Self {
-        self
-    }
-}
-
-type Entries<'de, I> = MapDeserializer<'de, I, DeError>;
-
-/// The fields of an object. `names` are those that it probably has, in their probable order.
-#[inline]
-fn entries<'de>(
+/// The fields of an object that are not read yet.
+struct Fields<'de> {
     object: ObjectRef<'de>,
-    names: &'static [&'static str],
-) -> Entries<'de, impl Iterator<Item = (Name<'de>, Source<'de>)>> {
-    let mut expected = names;
-    MapDeserializer::new(
-        object
-            .unread()
-            .map(move |(name, value)| (Name(name_of(name, &mut expected)), Source::Unread(value))),
-    )
+    unread: Range<usize>,
+    /// The value of the last name.
+    value: &'de [u8],
+    /// The names that probably come next, in their order.
+    expected: &'static [&'static str],
 }
 
-/// A name as text. If it is the first of `expected`, it is removed from them.
 #[inline]
-fn name_of<'de>(name: &'de [u8], expected: &mut &'static [&'static str]) -> &'de str {
-    match expected.split_first() {
-        Some((next, rest)) if next.as_bytes() == name => {
-            *expected = rest;
-            next
-        }
-        _ => OWN_NAMES.into_iter().find(|own| own.as_bytes() == name).unwrap_or_else(|| text(name)),
+fn fields<'de>(object: ObjectRef<'de>, expected: &'static [&'static str]) -> Fields<'de> {
+    Fields { object, unread: 0..object.len(), value: &[NULL], expected }
+}
+
+impl<'de, I: ExactSizeIterator<Item = &'de [u8]>> de::SeqAccess<'de> for Elements<I> {
+    type Error = DeError;
+
+    #[inline]
+    fn next_element_seed<S: DeserializeSeed<'de>>(
+        &mut self,
+        seed: S,
+    ) -> Result<Option<S::Value>, DeError> {
+        self.0.next().map(|value| seed.deserialize(Source(value))).transpose()
     }
+
+    fn size_hint(&self) -> Option<usize> {
+        Some(self.0.len())
+    }
+}
+
+impl<'de> de::MapAccess<'de> for Fields<'de> {
+    type Error = DeError;
+
+    #[inline]
+    fn next_key_seed<S: DeserializeSeed<'de>>(
+        &mut self,
+        seed: S,
+    ) -> Result<Option<S::Value>, DeError> {
+        let Some(index) = self.unread.next() else { return Ok(None) };
+        let (name, value) = self.object.unread(index);
+        self.value = value;
+        let name = match self.expected.split_first() {
+            Some((next, rest)) if are_equal(next.as_bytes(), name) => {
+                self.expected = rest;
+                next
+            }
+            _ => other_name(name),
+        };
+        seed.deserialize(Name(name)).map(Some)
+    }
+
+    #[inline]
+    fn next_value_seed<S: DeserializeSeed<'de>>(&mut self, seed: S) -> Result<S::Value, DeError> {
+        seed.deserialize(Source(self.value))
+    }
+
+    fn size_hint(&self) -> Option<usize> {
+        Some(self.unread.len())
+    }
+}
+
+/// A name that the type does not expect at its place, as text.
+fn other_name(name: &[u8]) -> &str {
+    let own = OWN_NAMES.into_iter().find(|own| are_equal(own.as_bytes(), name));
+    own.unwrap_or_else(|| text(name))
 }
 
 /// The name of a field. It can also be read as a number or a truth value, because the key of a map
 /// may have been one.
 struct Name<'de>(&'de str);
-
-impl<'de> IntoDeserializer<'de, DeError> for Name<'de> {
-    type Deserializer = Self;
-
-    fn into_deserializer(self) -> Self {
-        self
-    }
-}
 
 macro_rules! parsed_names {
     ($($method:ident $visit:ident $type:ty),*) => {
@@ -130,6 +149,7 @@ macro_rules! parsed_names {
 impl<'de> de::Deserializer<'de> for Name<'de> {
     type Error = DeError;
 
+    #[inline]
     fn deserialize_any<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, DeError> {
         visitor.visit_borrowed_str(self.0)
     }
@@ -165,48 +185,100 @@ impl<'de> de::Deserializer<'de> for Name<'de> {
     }
 }
 
+impl<'de> Source<'de> {
+    /// The object that this value is, if it is one.
+    #[inline]
+    fn object(&self) -> Option<Object<'de>> {
+        (self.0[0] == OBJECT).then(|| Object(ObjectRef { body: content(&self.0[1..]) }))
+    }
+}
+
 impl<'de> de::Deserializer<'de> for Source<'de> {
     type Error = DeError;
 
+    #[inline]
     fn deserialize_any<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, DeError> {
-        match self.read() {
-            ValueRef::Null => visitor.visit_unit(),
-            ValueRef::Bool(value) => visitor.visit_bool(value),
-            ValueRef::Int(value) => match (i64::try_from(value), u64::try_from(value)) {
-                (Ok(value), _) => visitor.visit_i64(value),
-                (_, Ok(value)) => visitor.visit_u64(value),
-                _ => visitor.visit_i128(value),
-            },
-            ValueRef::Float(value) => visitor.visit_f64(value),
-            ValueRef::Str(text) => visitor.visit_borrowed_str(text),
-            ValueRef::Array(array) => {
-                visitor.visit_seq(SeqDeserializer::new(array.unread().map(Source::Unread)))
-            }
-            ValueRef::Object(object) => visitor.visit_map(entries(object, &[])),
+        let payload = &self.0[1..];
+        match self.0[0] {
+            NULL => visitor.visit_unit(),
+            FALSE => visitor.visit_bool(false),
+            TRUE => visitor.visit_bool(true),
+            INT => visitor.visit_i64(i64::from_le_bytes(eight(payload))),
+            LARGE_INT => visitor.visit_u64(u64::from_le_bytes(eight(payload))),
+            FLOAT => visitor.visit_f64(f64::from_le_bytes(eight(payload))),
+            STRING => visitor.visit_borrowed_str(text(content(payload))),
+            ARRAY => visitor.visit_seq(Elements(ArrayRef { body: content(payload) }.unread())),
+            OBJECT => visitor.visit_map(fields(ObjectRef { body: content(payload) }, &[])),
+            tag => unreachable!("tag {tag} passed validation"),
         }
     }
 
     fn deserialize_option<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, DeError> {
-        match self {
-            Source::Unread([NULL, ..]) => visitor.visit_none(),
-            value => visitor.visit_some(value),
+        if self.0[0] == NULL { visitor.visit_none() } else { visitor.visit_some(self) }
+    }
+
+    fn deserialize_struct<V: Visitor<'de>>(
+        self,
+        name: &'static str,
+        fields: &'static [&'static str],
+        visitor: V,
+    ) -> Result<V::Value, DeError> {
+        match self.object() {
+            Some(object) => object.deserialize_struct(name, fields, visitor),
+            None => self.deserialize_any(visitor),
         }
+    }
+
+    #[inline]
+    fn deserialize_ignored_any<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, DeError> {
+        visitor.visit_unit()
+    }
+
+    fn deserialize_newtype_struct<V: Visitor<'de>>(
+        self,
+        _name: &'static str,
+        visitor: V,
+    ) -> Result<V::Value, DeError> {
+        visitor.visit_newtype_struct(self)
+    }
+
+    fn deserialize_enum<V: Visitor<'de>>(
+        self,
+        name: &'static str,
+        variants: &'static [&'static str],
+        visitor: V,
+    ) -> Result<V::Value, DeError> {
+        match (self.object(), self.0[0]) {
+            (Some(object), _) => object.deserialize_enum(name, variants, visitor),
+            (None, STRING) => visitor.visit_enum(text(content(&self.0[1..])).into_deserializer()),
+            (None, _) => Err(no_enum()),
+        }
+    }
+
+    forward_to_deserialize_any! {
+        bool i8 i16 i32 i64 i128 u8 u16 u32 u64 u128 f32 f64 char str string bytes byte_buf unit
+        unit_struct seq tuple tuple_struct map identifier
+    }
+}
+
+impl<'de> de::Deserializer<'de> for Object<'de> {
+    type Error = DeError;
+
+    fn deserialize_any<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, DeError> {
+        visitor.visit_map(fields(self.0, &[]))
+    }
+
+    fn deserialize_option<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, DeError> {
+        visitor.visit_some(self)
     }
 
     fn deserialize_struct<V: Visitor<'de>>(
         self,
         _name: &'static str,
-        fields: &'static [&'static str],
+        names: &'static [&'static str],
         visitor: V,
     ) -> Result<V::Value, DeError> {
-        match self.read() {
-            ValueRef::Object(object) => visitor.visit_map(entries(object, fields)),
-            _ => self.deserialize_any(visitor),
-        }
-    }
-
-    fn deserialize_ignored_any<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, DeError> {
-        visitor.visit_unit()
+        visitor.visit_map(fields(self.0, names))
     }
 
     fn deserialize_newtype_struct<V: Visitor<'de>>(
@@ -223,17 +295,18 @@ impl<'de> de::Deserializer<'de> for Source<'de> {
         _variants: &'static [&'static str],
         visitor: V,
     ) -> Result<V::Value, DeError> {
-        match self.read() {
-            ValueRef::Str(variant) => visitor.visit_enum(variant.into_deserializer()),
-            ValueRef::Object(object) if object.len() == 1 => {
-                visitor.visit_enum(MapAccessDeserializer::new(entries(object, &[])))
-            }
-            _ => Err(DeError("an enum is a string or an object of one field".into())),
+        if self.0.len() != 1 {
+            return Err(no_enum());
         }
+        visitor.visit_enum(MapAccessDeserializer::new(fields(self.0, &[])))
     }
 
     forward_to_deserialize_any! {
         bool i8 i16 i32 i64 i128 u8 u16 u32 u64 u128 f32 f64 char str string bytes byte_buf unit
-        unit_struct seq tuple tuple_struct map identifier
+        unit_struct seq tuple tuple_struct map identifier ignored_any
     }
+}
+
+fn no_enum() -> DeError {
+    DeError("an enum is a string or an object of one field".into())
 }

@@ -448,3 +448,17 @@ fn only_the_times_of_a_stored_document_are_left_out_of_its_first_bytes() {
     assert_ne!(first, stored(r#"{"n": 2}"#, 1, 0));
     assert_ne!(first, stored(r#"{"n": 1}"#, 1 + (1 << 56), 0));
 }
+
+#[test]
+fn byte_strings_differ_at_any_place() {
+    for length in 0..20 {
+        let bytes = vec![7; length];
+        assert!(super::are_equal(&bytes, &bytes.clone()));
+        assert!(!super::are_equal(&bytes, &vec![7; length + 1]));
+        for at in 0..length {
+            let mut other = bytes.clone();
+            other[at] = 8;
+            assert!(!super::are_equal(&bytes, &other), "{at} of {length}");
+        }
+    }
+}

@@ -14,6 +14,7 @@ use std::cmp::Ordering;
 
 use super::code::{Code, Element, FieldName, Key};
 use super::object::Method;
+use crate::codec::document::are_equal;
 use crate::codec::{ObjectRef, ValueRef};
 use crate::query::syntax::ast::Comparator;
 use crate::sorted::Sort as _;
@@ -115,12 +116,13 @@ impl Test {
         if let Value::String(operand) = operand {
             let text = object.text_near(&last.name, &last.place)?;
             let operand = operand.as_bytes();
+            let common = text.len().min(operand.len());
             return match self.relation {
-                Relation::Compares(Comparator::Equal) => Some(text == operand),
-                Relation::Compares(Comparator::NotEqual) => Some(text != operand),
+                Relation::Compares(Comparator::Equal) => Some(are_equal(text, operand)),
+                Relation::Compares(Comparator::NotEqual) => Some(!are_equal(text, operand)),
                 Relation::Compares(comparator) => comparator.holds(text.cmp(operand)),
-                Relation::StartsWith => Some(text.starts_with(operand)),
-                Relation::EndsWith => Some(text.ends_with(operand)),
+                Relation::StartsWith => Some(are_equal(&text[..common], operand)),
+                Relation::EndsWith => Some(are_equal(&text[text.len() - common..], operand)),
             };
         }
 
@@ -135,6 +137,7 @@ impl Test {
 }
 
 /// The object at a path of field names. `None` if there is no object.
+#[inline]
 fn object_at<'d>(document: ObjectRef<'d>, path: &[FieldName]) -> Option<ObjectRef<'d>> {
     let mut object = document;
     for field in path {

@@ -21,6 +21,7 @@
 use std::borrow::Cow;
 use std::ops::ControlFlow;
 
+use super::prefetch::{AtHand, DOCUMENTS_AT_ONCE};
 use super::top_k::TopK;
 use crate::codec::EncodedDocument;
 use crate::codec::key::{MISSING, NULL};
@@ -51,6 +52,8 @@ pub(crate) struct IndexOrderScan<'w, S, F> {
     pub(crate) look: F,
     /// The entries of the current value whose documents have not been read yet.
     pub(crate) group: ValueGroup,
+    /// The documents to read next, each with the flag for `look`. There are too few to fill `best`.
+    pub(crate) waiting: Vec<(DocumentId, bool)>,
 }
 
 /// The documents that have one value.
@@ -101,6 +104,7 @@ where
         }
 
         self.finish_group()?;
+        self.read_waiting()?;
         Ok(self.best)
     }
 
@@ -130,7 +134,7 @@ where
 
             // The ids are in order already, so read the document at once.
             if !self.descending && self.has_ids_in_order() {
-                self.look_at(entry.id, true)?;
+                self.look_at(entry.id.into(), true)?;
                 return Ok(ControlFlow::Continue(()));
             }
 
@@ -155,7 +159,7 @@ where
         let name = &self.ranges.name;
         source.visit_entries(name, (&low, &high), Direction::Ascending, &mut |entry| {
             self.meter.entry()?;
-            self.look_at(entry.id, true)?;
+            self.look_at(entry.id.into(), true)?;
             let is_full = self.best.is_full();
             Ok(if is_full { ControlFlow::Break(()) } else { ControlFlow::Continue(()) })
         })?;
@@ -197,15 +201,26 @@ where
             if self.best.is_full() && !group.cut {
                 break;
             }
-            self.look_at(id.as_str(), !group.cut)?;
+            self.look_at(id, !group.cut)?;
         }
         Ok(())
     }
 
-    fn look_at(&mut self, id: &str, is_last: bool) -> Result<()> {
-        match self.source.document(id)? {
-            Some(document) => (self.look)(&mut self.best, (document, is_last)),
-            None => Ok(()),
+    /// Reads a document, now or together with the next ones.
+    fn look_at(&mut self, id: DocumentId, is_last: bool) -> Result<()> {
+        self.waiting.push((id, is_last));
+        let is_enough = self.waiting.len() as u64 >= self.best.room().min(DOCUMENTS_AT_ONCE as u64);
+        if is_enough { self.read_waiting() } else { Ok(()) }
+    }
+
+    fn read_waiting(&mut self) -> Result<()> {
+        let ids: Vec<&str> = self.waiting.iter().map(|(id, _)| id.as_str()).collect();
+        let mut at_hand = AtHand::of(self.source, &ids);
+        for (id, is_last) in self.waiting.drain(..) {
+            if let Some(document) = at_hand.next(self.source, &id)? {
+                (self.look)(&mut self.best, (document, is_last))?;
+            }
         }
+        Ok(())
     }
 }

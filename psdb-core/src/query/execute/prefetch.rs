@@ -8,17 +8,20 @@
 //! at once. Touching changes only the time that a scan takes, and never its result.
 //!
 //! A caller that only reads the documents uses [`for_each`], which does not copy them. A caller
-//! that keeps some of them uses [`Prefetch`].
+//! that keeps some of them uses [`Prefetch`]. [`AtHand`] does the same for lookups by id.
 
 use super::index_scan::documents;
 use crate::codec::{EncodedDocument, ObjectRef};
 use crate::query::plan::{ChosenPlan, Plan};
 use crate::query::source::Source;
 use crate::query::{Meter, Program};
-use crate::types::Result;
+use crate::types::{DocumentId, Result};
 
 /// How many documents [`Prefetch`] touches at once.
 const BATCH_DOCUMENTS: usize = 16;
+
+/// How many documents are looked up together by their ids.
+pub(crate) const DOCUMENTS_AT_ONCE: usize = 16;
 
 /// A batch ends when it has this many bytes. The query cannot notice a cancellation while a batch
 /// is read.
@@ -49,6 +52,36 @@ pub(crate) fn for_each<S: Source>(
         look(document?.root())?;
     }
     Ok(())
+}
+
+/// The documents of some ids, looked up together.
+#[derive(Default)]
+pub(crate) struct AtHand(std::vec::IntoIter<Option<EncodedDocument>>);
+
+impl AtHand {
+    pub(crate) fn of<S: Source>(source: &S, ids: &[&str]) -> AtHand {
+        if ids.len() > 1 {
+            AtHand(source.documents_at_hand(ids).into_iter())
+        } else {
+            AtHand::default()
+        }
+    }
+
+    pub(crate) fn is_empty(&self) -> bool {
+        self.0.len() == 0
+    }
+
+    /// The document of `id`, which is the next of these ids if any is left.
+    pub(crate) fn next<S: Source>(
+        &mut self,
+        source: &S,
+        id: &DocumentId,
+    ) -> Result<Option<EncodedDocument>> {
+        self.0
+            .next()
+            .flatten()
+            .map_or_else(|| source.document(id.as_str()), |found| Ok(Some(found)))
+    }
 }
 
 /// An iterator over the documents of `inner`, which touches each batch before it returns the first

@@ -188,6 +188,11 @@ impl TopK {
         self.bytes
     }
 
+    /// How many more results make K.
+    pub(crate) fn room(&self) -> u64 {
+        self.limit - self.kept.len() as u64
+    }
+
     /// Whether K results are kept.
     pub(crate) fn is_full(&self) -> bool {
         self.kept.len() as u64 >= self.limit

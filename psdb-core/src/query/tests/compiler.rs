@@ -51,6 +51,7 @@ fn shown(code: &Code) -> String {
         Code::Big(value) => format!("big:{value}"),
         Code::Float(value) => format!("{value:?}"),
         Code::Str(text) => format!("{text:?}"),
+        Code::Parameter(slot) => format!("parameter {slot}"),
         Code::Document => "doc".into(),
         Code::Variable { depth, slot, .. } => format!("{}${slot}", "^".repeat(*depth)),
         Code::Builtin(builtin) => builtin.name().into(),

@@ -111,7 +111,8 @@ impl Page {
     }
 
     /// The value of the `at`-th entry.
-    #[inline]
+    #[allow(clippy::inline_always, reason = "a scan calls this for each entry")]
+    #[inline(always)]
     pub(in crate::storage) fn value(&self, at: usize) -> Value<'_> {
         let cell = &self.bytes[self.slot(at)..];
         let value = &cell[KEY + slots::key_length(cell)..];

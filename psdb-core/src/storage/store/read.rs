@@ -145,6 +145,7 @@ pub(super) fn shared_together(
     };
 
     for _ in 0..MAX_DEPTH {
+        touch(&pages);
         let is_branch = |page: &Arc<Page>| page.kind() == Kind::Branch;
         let child = |(page, key): (&Option<Arc<Page>>, &&[u8])| {
             page.as_ref().filter(|page| is_branch(page)).map(|page| page.child(page.child_for(key)))
@@ -155,21 +156,25 @@ pub(super) fn shared_together(
         }
         let branches = pages.iter_mut().filter(|page| page.as_ref().is_some_and(is_branch));
         branches.zip(pager.cached(&pointers)).for_each(|(branch, child)| *branch = child);
-        touch(&pages);
     }
 
     let place = |(page, key): (&Option<Arc<Page>>, &&[u8])| {
         let page = page.as_ref()?;
-        let mut look = |value: &[u8]| {
-            black_box(value.iter().step_by(LINE_BYTES).fold(0, |sum, byte| sum ^ byte));
-            page.place_of(value)
-        };
-        match look_in_page(page, key, &mut look) {
+        match look_in_page(page, key, &mut |value| page.place_of(value)) {
             PageLookup::Inline(place) => Some(place),
             _ => None,
         }
     };
     let places: Vec<_> = pages.iter().zip(keys).map(place).collect();
+
+    let mut sum = 0;
+    for (page, place) in pages.iter().zip(&places) {
+        let (Some(page), Some(place)) = (page, place) else { continue };
+        for line in page.bytes()[place.clone()].chunks(LINE_BYTES) {
+            sum ^= line[line.len() - 1];
+        }
+    }
+    black_box(sum);
     pages.into_iter().zip(places).map(|(page, place)| Some(page_part(page?, place?))).collect()
 }
 

@@ -33,7 +33,7 @@ use super::index_order_scan::{IndexOrderScan, ValueGroup};
 use super::index_scan::documents;
 use super::ordered_ids::{NextDocuments, OrderedIds};
 use super::parallel::{Sifted, fold, sift};
-use super::prefetch::Prefetch;
+use super::prefetch::{AtHand, DOCUMENTS_AT_ONCE, Prefetch};
 use super::resume::PageStart;
 use super::top_k::{RankedResult, TopK};
 use crate::codec::{EncodedDocument, ObjectRef, Place, ValueRef};
@@ -50,8 +50,6 @@ const RESULT_OVERHEAD: u64 = 96;
 const SAMPLED_DOCUMENTS: u64 = 512;
 /// Matches are rare if there is at most one in this many documents.
 const RARE: u64 = 32;
-/// How many documents are looked up together.
-pub(super) const DOCUMENTS_AT_ONCE: usize = 16;
 
 /// The documents on which a lambda raised, and which therefore do not match.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -514,8 +512,18 @@ impl<S: Source> Execution<S> {
         let source = &self.source;
         let best = TopK::new(self.remaining);
         let group = ValueGroup::default();
-        let walk =
-            IndexOrderScan { source, ranges, fixed, descending, last, meter, best, look, group };
+        let walk = IndexOrderScan {
+            source,
+            ranges,
+            fixed,
+            descending,
+            last,
+            meter,
+            best,
+            look,
+            group,
+            waiting: Vec::new(),
+        };
         Ok(walk.run()?.in_order())
     }
 
@@ -529,22 +537,16 @@ impl<S: Source> Execution<S> {
     ) -> Result<(Vec<Found>, bool)> {
         let mut results = Vec::with_capacity(ids.len().min(DOCUMENTS_AT_ONCE));
         let mut bytes = 0;
-        let mut at_hand = Vec::new().into_iter();
+        let mut at_hand = AtHand::default();
 
         while self.remaining > 0 && results.len() < max_documents && bytes < max_bytes {
-            if ids.peek(&self.source, &self.meter)?.is_some() && at_hand.len() == 0 {
+            if at_hand.is_empty() && ids.peek(&self.source, &self.meter)?.is_some() {
                 let wanted = self.remaining.min(DOCUMENTS_AT_ONCE as u64) as usize;
-                if wanted > 1 && ids.len() > 1 {
-                    at_hand = self.source.documents_at_hand(&ids.first(wanted)).into_iter();
-                }
+                at_hand = AtHand::of(&self.source, &ids.first(wanted));
             }
             let Some(id) = ids.next(&self.source, &self.meter)? else { break };
-            let document = match at_hand.next().flatten() {
-                Some(document) => Some(document),
-                None => self.source.document(id.as_str())?,
-            };
             // An index has entries for existing documents only, so the document is found.
-            let Some(document) = document else { continue };
+            let Some(document) = at_hand.next(&self.source, &id)? else { continue };
 
             let found = self.lambdas.evaluate(document, &mut self.skipped, &self.meter)?;
             if let Some(found) = found {
