@@ -1,5 +1,6 @@
 //! Opens the database that the settings name.
 
+use psdb::env::Env;
 use psdb::{Cluster, ConnectOptions};
 
 use super::Backend;
@@ -20,8 +21,11 @@ pub(crate) async fn open(settings: &Settings) -> Result<Box<dyn Backend>, Failur
     }
     let cluster = match &settings.location {
         Location::Memory => Cluster::memory().await?,
-        Location::Directory(path) => Cluster::open(path).await?,
-        Location::Dev(dev) => start_cluster(dev).await?,
+        Location::Directory(path) => match settings.cache_bytes {
+            Some(bytes) => Cluster::open_with_cache(Env::real(), path, bytes).await?,
+            None => Cluster::open(path).await?,
+        },
+        Location::Dev(dev) => start_cluster(dev, settings.cache_bytes).await?,
         Location::Remote(addresses) => {
             let mut options = ConnectOptions::default();
             if let Some(timeout) = settings.timeout {
@@ -36,7 +40,7 @@ pub(crate) async fn open(settings: &Settings) -> Result<Box<dyn Backend>, Failur
     Ok(Box::new(ClientBackend::new(cluster, settings)))
 }
 
-async fn start_cluster(dev: &DevCluster) -> psdb::Result<Cluster> {
+async fn start_cluster(dev: &DevCluster, cache_bytes: Option<u64>) -> psdb::Result<Cluster> {
     let mut builder =
         Cluster::builder().masters(dev.masters).workers(dev.workers).shards(dev.shards);
     if let Some(replicas) = dev.replicas {
@@ -47,6 +51,9 @@ async fn start_cluster(dev: &DevCluster) -> psdb::Result<Cluster> {
     }
     if let Some(path) = &dev.data_dir {
         builder = builder.data_dir(path);
+    }
+    if let Some(bytes) = cache_bytes {
+        builder = builder.cache_bytes(bytes);
     }
     builder.start().await
 }

@@ -48,6 +48,10 @@ pub(crate) struct Common {
     /// Keep the database in DIR; without this option it is temporary [env: PSDB_DATA_DIR]
     #[arg(long, value_name = "DIR", global = true)]
     pub(crate) data_dir: Option<PathBuf>,
+    /// Keep at most N bytes of a database on disk in memory; the default is a quarter of the memory
+    /// [env: PSDB_CACHE_BYTES]
+    #[arg(long, value_name = "N", global = true)]
+    pub(crate) cache_bytes: Option<u64>,
     /// Work on this database, as after `use NAME` [env: PSDB_DATABASE]
     #[arg(short, long, value_name = "NAME", global = true)]
     pub(crate) database: Option<String>,

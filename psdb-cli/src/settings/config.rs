@@ -32,6 +32,7 @@ pub(crate) struct Config {
     pub(crate) masters: Option<Vec<String>>,
     /// The directory of an embedded database.
     pub(crate) data_dir: Option<PathBuf>,
+    pub(crate) cache_bytes: Option<u64>,
     pub(crate) database: Option<String>,
     pub(crate) output: Option<String>,
     pub(crate) timeout: Option<String>,

@@ -108,6 +108,8 @@ pub(crate) struct ScreenSettings {
 #[derive(Clone, Debug)]
 pub(crate) struct Settings {
     pub(crate) location: Location,
+    /// The size of the page cache of a database in this process; `None` for the default.
+    pub(crate) cache_bytes: Option<u64>,
     pub(crate) security: Security,
     pub(crate) input: Input,
     pub(crate) database: Option<String>,
@@ -155,6 +157,12 @@ impl Settings {
 
         let in_config = (config.masters, config.data_dir);
         let location = location(dev, masters, common.data_dir, &environment, in_config)?;
+        let cache_bytes = match (common.cache_bytes, environment("PSDB_CACHE_BYTES")) {
+            (None, Some(text)) => Some(text.parse().map_err(|_| {
+                Failure::usage(format!("PSDB_CACHE_BYTES needs a number of bytes, not '{text}'"))
+            })?),
+            (by_flag, _) => by_flag.or(config.cache_bytes),
+        };
         let input = input(command, common.file, terminal)?;
         let format = match common.output.or_else(|| environment("PSDB_OUTPUT")).or(config.output) {
             Some(name) => format(&name)?,
@@ -179,6 +187,7 @@ impl Settings {
 
         Ok(Settings {
             location,
+            cache_bytes,
             security,
             database: database.or(config.database),
             format,
@@ -377,6 +386,21 @@ mod tests {
         );
         assert_eq!(by_flag.timeout, Some(Duration::from_secs(1)));
         assert!(matches!(resolve(&["dev"], &[]).location, Location::Dev(_)));
+    }
+
+    #[test]
+    fn the_cache_is_set_by_flag_environment_or_file() {
+        let cache = |words: &[&str], environment: &[(&str, &str)]| {
+            let config = Config { cache_bytes: Some(3), ..Config::default() };
+            resolve_with(config, words, environment, PIPED).map(|settings| settings.cache_bytes)
+        };
+        let variable = [("PSDB_CACHE_BYTES", "2")];
+        assert_eq!(cache(&["--cache-bytes", "1"], &variable).expect("valid"), Some(1));
+        assert_eq!(cache(&[], &variable).expect("valid"), Some(2));
+        assert_eq!(cache(&[], &[]).expect("valid"), Some(3));
+        assert_eq!(settings(&[], &[]).cache_bytes, None);
+        let failure = cache(&[], &[("PSDB_CACHE_BYTES", "1G")]).expect_err("not a number");
+        assert!(failure.message().contains("'1G'"), "{}", failure.message());
     }
 
     #[test]

@@ -62,7 +62,7 @@ fn an_undamaged_directory_has_exit_code_0() {
     assert_eq!(ran.code, 0, "{}{}", ran.out, ran.err);
     let answer = &ran.objects()[0];
     assert_eq!(answer["ok"], true);
-    assert_eq!(answer["files"].as_array().expect("a list").len(), 5);
+    assert_eq!(answer["files"].as_array().expect("a list").len(), 2);
     assert_eq!(answer["log"]["sealed"], true);
 
     let ran = run(&["-o", "simple", "check", "--repair", &path], "");

@@ -1,34 +1,33 @@
 //! The embedded database: one node that is master and worker, with one log for both.
 //!
-//! It has all features of a cluster. Every shard has its only replica here, so the database is open
-//! only when all replicas can answer. If one cannot be started, opening fails, since no other node
-//! could answer for it.
+//! It has all features of a cluster. Every shard in use has its only replica here, so the database
+//! is open only when all replicas can answer. If one cannot be started, opening fails, since no
+//! other node could answer for it.
+//!
+//! Invariant: opening and closing wait for no timer. A step begins when the last has ended.
 
 use std::collections::BTreeMap;
 use std::path::Path;
-use std::time::Duration;
 
 use tokio::sync::watch;
 
 use super::Cluster;
 use super::REPLACE_AFTER;
 use super::builder::{READY_TIMEOUT, assemble};
-use super::node::{ClusterSettings, Node, NodeRole};
+use super::node::{ClusterSettings, Node, NodeHandler, NodeRole};
 use crate::env::Env;
-use crate::raft::{Group, RaftConfig, Role};
-use crate::shard::Shard;
+use crate::master::Master;
+use crate::raft::{Group, GroupStatus, NEWEST_LEVEL, RaftConfig, Role, StateMachine};
 use crate::sharding::EMBEDDED_SHARDS;
 use crate::sorted::SortedMap;
 use crate::storage::PageCache;
 use crate::transport::BoxFuture;
 use crate::transport::in_process::Network;
-use crate::types::{Address, Result, ShardId};
+use crate::types::{Address, Result};
 use crate::worker::QueryBounds;
 
 /// The name and address of the only node.
 const NODE_NAME: &str = "node-1";
-/// How often opening checks whether all replicas run.
-const CHECK_INTERVAL: Duration = Duration::from_millis(2);
 
 /// Starts the embedded database in `path`, and waits until it can answer.
 #[inline(never)]
@@ -69,38 +68,52 @@ pub(super) fn start(
 }
 
 impl Cluster {
-    /// Waits until the replicas of all shards can answer, with all features of this release. The
-    /// error says why one cannot.
+    /// Waits until all replicas can answer, with all features of this release. The error says why
+    /// one cannot.
     async fn wait_until_served(&self) -> Result<()> {
-        self.wait_until_placed().await?;
-        let shards: Vec<ShardId> = self.client().shards().await?.iter().map(|s| s.shard).collect();
-        let deadline = self.env().instant() + READY_TIMEOUT;
-        // Replaying a long log may take longer than this. Then the first requests wait for it.
-        while !(self.serves_all(&shards).await? && self.has_newest_rules().await)
-            && self.env().instant() < deadline
-        {
-            self.env().sleep(CHECK_INTERVAL).await;
+        let served = async {
+            let nodes = self.0.nodes.lock().await;
+            let Some(handler) = super::find(&nodes, NODE_NAME)?.handler() else { return Ok(()) };
+            tokio::select! {
+                biased;
+                failure = self.failed() => Err(failure),
+                served = serve_all(handler) => served,
+            }
+        };
+        match self.env().timeout(READY_TIMEOUT, served).await {
+            Ok(served) => served,
+            // Replaying a long log may take longer. Then the first requests wait for it.
+            Err(_elapsed) => self.wait_until_placed().await,
         }
-        Ok(())
+    }
+}
+
+/// Waits until the groups of the node can answer. Never returns if one of them has ended.
+async fn serve_all(node: &NodeHandler) -> Result<()> {
+    let Some(worker) = &node.worker else { return Ok(()) };
+    worker.joined().await;
+    if let Some(error) = worker.unusable().into_values().next() {
+        return Err(error);
     }
 
-    /// Whether the replicas of all these shards lead and have applied their whole logs.
-    async fn serves_all(&self, shards: &[ShardId]) -> Result<bool> {
-        let nodes = self.0.nodes.lock().await;
-        let node = super::find(&nodes, NODE_NAME)?;
-        if let Some(failure) = node.failure() {
-            return Err(failure);
-        }
-        let Some(worker) = node.handler().and_then(|handler| handler.worker.as_ref()) else {
-            return Ok(false);
-        };
-        if let Some(error) = worker.unusable().into_values().next() {
-            return Err(error);
-        }
-        let serves = |replica: Group<Shard>| {
-            let status = replica.status();
-            status.role == Role::Leader && status.applied >= status.last_log
-        };
-        Ok(shards.iter().all(|shard| worker.replica(*shard).is_some_and(serves)))
+    if let Some(metadata) = node.master.as_ref().and_then(Master::group) {
+        serve(metadata).await;
+    }
+    for replica in worker.shards().into_iter().filter_map(|shard| worker.replica(shard)) {
+        serve(&replica).await;
+    }
+    Ok(())
+}
+
+/// Waits until a replica leads, has applied its whole log, and follows the newest rules.
+async fn serve<S: StateMachine>(replica: &Group<S>) {
+    let serves = |status: &GroupStatus| {
+        status.role == Role::Leader
+            && status.applied >= status.last_log
+            && replica.level() == NEWEST_LEVEL
+    };
+    if replica.watch().until(serves).await.is_none() {
+        // The node reports why.
+        std::future::pending::<()>().await;
     }
 }

@@ -191,7 +191,12 @@ impl Cluster {
         for replica in self.observe().await.0 {
             groups.entry(replica.group).or_default().push(replica);
         }
-        if groups.len() <= self.0.settings.shards as usize {
+        let unused: usize = {
+            let nodes = self.0.nodes.lock().await;
+            let workers = nodes.values().filter_map(|node| node.handler()?.worker.as_ref());
+            workers.map(Worker::unused_shards).sum()
+        };
+        if groups.len() + unused <= self.0.settings.shards as usize {
             return Some(format!("{} groups run", groups.len()));
         }
         groups.into_iter().find_map(|(group, replicas)| {

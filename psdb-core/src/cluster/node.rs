@@ -21,7 +21,7 @@ use crate::master::{Homes, Master, MasterOptions};
 use crate::protocol::WorkerTraits;
 use crate::query::{Brief, BriefAnswer};
 use crate::raft::{LogHome, RaftConfig};
-use crate::storage::{Directory, PageCache, WalOptions};
+use crate::storage::{Directory, PageCache, Reserve, WalOptions};
 use crate::transport::in_process::{CLOSED, Network};
 use crate::transport::{BoxFuture, Found, Handler, Message, Service};
 use crate::types::{Address, DatabaseId, DocumentId, Error, GroupId, Result, ShardId};
@@ -251,6 +251,10 @@ impl Node {
         self.address = address;
     }
 
+    fn is_embedded(&self) -> bool {
+        self.role == NodeRole::Both
+    }
+
     /// Whether it runs, and its directory was created for this start.
     pub(super) fn is_in_first_start(&self) -> bool {
         self.running.as_ref().is_some_and(|running| running.directory.identity().incarnation == 1)
@@ -315,7 +319,9 @@ impl Node {
             return Ok(());
         }
 
-        let directory = Directory::open(&self.env, &self.directory, &self.name).await?;
+        let reserve = if self.is_embedded() { Reserve::Growing } else { Reserve::Complete };
+        let directory =
+            Directory::open_with(&self.env, &self.directory, &self.name, reserve).await?;
         let opened = self.start_roles(settings, network, &directory).await;
         let (handler, home) = match opened {
             Ok(opened) => opened,
@@ -327,6 +333,10 @@ impl Node {
 
         let address = self.address.clone();
         network.bind(address.clone(), handler.clone());
+        // Only now can its heartbeats reach a master on this node.
+        if let Some(worker) = &handler.worker {
+            worker.begin_duties();
+        }
 
         let failure = Arc::new(OnceLock::new());
         let reports = (failure.clone(), settings.first_failure.clone());
@@ -361,7 +371,7 @@ impl Node {
                 join: self.joins,
                 ..MasterOptions::new(name, settings.masters.clone())
             };
-            let homes = if settings.is_embedded { Homes::First } else { Homes::LeastLoaded };
+            let homes = if self.is_embedded() { Homes::First } else { Homes::LeastLoaded };
             let (directory, transport) = (directory.clone(), transport.clone());
             let master =
                 Master::start_with(options, homes, env.clone(), directory, home.clone(), transport);
@@ -376,8 +386,12 @@ impl Node {
                 traits: self.traits.clone(),
                 ..WorkerOptions::new(name, self.address.clone(), masters)
             };
-            let worker = Worker::start(options, env, directory.clone(), home.clone(), transport);
-            handler.worker = Some(worker.await?);
+            let worker =
+                Worker::assemble(options, env, directory.clone(), home.clone(), transport)?;
+            if self.is_embedded() {
+                worker.create_replicas_on_demand(settings.shards).await?;
+            }
+            handler.worker = Some(worker);
         }
         Ok((Arc::new(handler), home))
     }
@@ -416,6 +430,7 @@ impl Node {
         Box::pin(async move {
             running.handler.shutdown().await;
             let closed = running.home.close().await;
+            running.directory.grow_reserve(running.home.wal().stats().bytes).await;
             if self.env.timeout(IDLE_TIMEOUT, self.env.idle()).await.is_err() {
                 tracing::warn!(node = %self.name, "work on the disk is still under way");
             }

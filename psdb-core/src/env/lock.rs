@@ -108,6 +108,7 @@ order_of_locks! {
     WorkerMasters: "The addresses at which a worker reaches the masters.",
     WorkerReplicas: "The replicas that run on a worker.",
     UnusableReplicas: "Why replicas of a worker could not be started.",
+    UnusedShards: "The shards of a worker whose replicas are not created yet.",
     PlacedAt: "When a worker received its first shard map.",
     ObeyedMap: "The shard map that a worker follows.",
     Fence: "For each shard, the epoch of the newest map that has set its members.",
@@ -175,6 +176,7 @@ order_of_locks! {
     CacheShard: "A part of the page cache.",
 
     // The environment.
+    BorrowingTask: "Whether a thread polls a task that may run on the thread of a caller.",
     SimDisk: "The names and the faults of a simulated disk.",
     SimFile: "The content of a simulated file.",
     LastId: "The last document id that was generated.",

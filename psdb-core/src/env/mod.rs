@@ -11,6 +11,7 @@
 //!     -- system       the calls that differ between Linux, macOS and Windows
 //!     -- task         tasks, and blocking work on other threads; `stop` ends tasks cleanly
 //!     -- cores        spare threads for the parts of a scan
+//!     -- lending      tasks that run on the thread of the caller that they work for
 //!     -- wall_clock   whether this node's clock is right; one for each node, like the disk
 //!     -- virtual_time a runtime whose clock jumps to the next event
 //!     -- wake_order   the order of its tasks
@@ -52,6 +53,7 @@ pub mod virtual_time;
 
 mod cores;
 mod instant;
+pub(crate) mod lending;
 pub(crate) mod request;
 mod stop;
 mod system;

@@ -113,7 +113,9 @@ impl Disk for RealDisk {
 
         // The number only helps to find this process. So it does not matter if it is lost.
         let number = std::process::id().to_string();
-        let _unwritten = file.set_len(0).and_then(|()| write_at(&file, number.as_bytes(), 0));
+        // Emptying the file first would free its block, which takes longer than a sync.
+        let written = write_at(&file, number.as_bytes(), 0);
+        let _unwritten = written.and_then(|()| file.set_len(number.len() as u64));
         Ok(Box::new(file))
     }
 

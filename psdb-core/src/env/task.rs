@@ -50,8 +50,7 @@ where
     F: Future + Send + 'static,
     F::Output: Send + 'static,
 {
-    let handle = spawn_packed(Box::pin(future.map(pack)));
-    Task { handle, unpack, aborts_on_drop: true }
+    Task::of_packed(Box::pin(future.map(pack)))
 }
 
 fn spawn_packed(future: BoxFuture<'static, Packed>) -> JoinHandle<Packed> {
@@ -99,6 +98,13 @@ pub async fn caught<F: Future + Unpin>(mut future: F) -> Result<F::Output, Box<d
         polled.map_or_else(|panic| Poll::Ready(Err(panic)), |polled| polled.map(Ok))
     };
     std::future::poll_fn(step).await
+}
+
+impl<T: 'static> Task<T> {
+    /// Starts a task whose result is a packed `T`.
+    pub(super) fn of_packed(future: BoxFuture<'static, Packed>) -> Task<T> {
+        Task { handle: spawn_packed(future), unpack, aborts_on_drop: true }
+    }
 }
 
 impl<T> Task<T> {

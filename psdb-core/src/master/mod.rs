@@ -160,6 +160,8 @@ struct Core {
     health: Health,
     reconciler: Arc<Reconciler>,
     mover: Arc<Mover>,
+    /// Held while the cluster is founded or its shards are placed.
+    founding: tokio::sync::Mutex<()>,
     /// Wakes the leader when a worker has registered.
     worker_joined: Notify,
     /// Measures the time of leases while this master leads.
@@ -350,6 +352,7 @@ impl Shared {
             health,
             reconciler,
             mover,
+            founding: tokio::sync::Mutex::default(),
             worker_joined: Notify::new(),
             lease_clock: Mutex::default(),
             conditions: Mutex::default(),
@@ -443,6 +446,17 @@ impl Core {
         }
     }
 
+    /// Founds the cluster, and places its shards if enough workers are here. Does nothing twice.
+    /// Returns the cluster's number.
+    async fn establish(&self) -> Result<u64, ProposeError> {
+        let _founding = self.founding.lock().await;
+        let cluster = self.reconciler.found(&self.options).await?;
+        self.directory.join(cluster).await?;
+        self.reconciler.draw_page_key().await?;
+        self.reconciler.place(&self.options).await?;
+        Ok(cluster)
+    }
+
     /// Does one tick of the leader's work.
     async fn lead(&self, finishing: &mut Finishing) {
         // Everything below is decided on the current state. Without the barrier a leader that was
@@ -452,11 +466,8 @@ impl Core {
         }
 
         let work = async {
-            let cluster = self.reconciler.found(&self.options).await?;
-            self.directory.join(cluster).await?;
-            self.reconciler.draw_page_key().await?;
             self.health.update(&self.group).await?;
-            self.reconciler.place(&self.options).await?;
+            self.establish().await?;
             self.mover.start_steps(&self.options);
             self.reconciler.finish_databases(finishing);
             Ok::<_, ProposeError>(())

@@ -160,12 +160,9 @@ impl Core {
         heartbeat: Heartbeat,
         timeout: Duration,
     ) -> Answer<HeartbeatReply> {
-        let Some(settings) = metadata.settings() else {
-            return Err(ProposeError::Failed(Error::Unavailable {
-                what: "the cluster".into(),
-                reason: "it is being founded".into(),
-                outcome: Outcome::NotApplied,
-            }));
+        let cluster = match metadata.settings() {
+            Some(settings) => settings.cluster,
+            None => self.establish().await.map_err(not_established)?,
         };
 
         let node = NodeId::from_name(&heartbeat.name);
@@ -194,12 +191,16 @@ impl Core {
             self.propose(&Command::SetWorkerStatus { worker: node, status }, timeout).await?;
         }
         self.health.note_heartbeat(node, &heartbeat);
+        if metadata.map().shards.is_empty() {
+            // This may be the worker that a new cluster waits for.
+            self.establish().await.map_err(not_established)?;
+        }
 
         let map = self.group.state().map().clone();
         // The worker gets the map only when its own is older.
         let map = (map.epoch > heartbeat.epoch).then(|| (*map).clone());
         let masters = self.master_addresses();
-        Ok(HeartbeatReply { cluster: settings.cluster, map, masters })
+        Ok(HeartbeatReply { cluster, map, masters })
     }
 
     pub(super) async fn propose(&self, command: &Command, timeout: Duration) -> Answer<Response> {
@@ -311,6 +312,14 @@ fn page_key(metadata: &Metadata) -> Result<PageKey> {
         reason: "the cluster is being founded".into(),
         outcome: Outcome::NotApplied,
     })
+}
+
+/// The answer to a heartbeat while the cluster cannot be founded. The worker tries again: the
+/// failure is this master's, and no refusal.
+fn not_established(error: ProposeError) -> ProposeError {
+    let ProposeError::Failed(error) = error else { return error };
+    let reason = format!("it is being founded: {error}");
+    Error::Unavailable { what: "the cluster".into(), reason, outcome: Outcome::NotApplied }.into()
 }
 
 /// The error of a change that was committed but could not be completed.

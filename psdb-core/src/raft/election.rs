@@ -17,6 +17,8 @@
 
 use std::time::Duration;
 
+use openraft::ServerState;
+
 use super::config::RaftConfig;
 use super::engine::Raft;
 use super::role_watch::RoleWatch;
@@ -37,6 +39,12 @@ impl TieBreaker {
         let task = env.spawn(watch(env.clone(), raft, status, wait));
         TieBreaker { _task: task }
     }
+}
+
+/// Waits until the only voter of a group has elected itself, or until its engine has ended.
+pub(crate) async fn until_elected(raft: &Raft) {
+    let mut metrics = raft.metrics();
+    let _ended = metrics.wait_for(|metrics| metrics.state == ServerState::Leader).await;
 }
 
 /// Starts another election whenever this replica is a candidate for too long.

@@ -28,7 +28,7 @@ use tokio::sync::OwnedRwLockWriteGuard;
 
 use super::account::{Account, Inquiry};
 use super::config::RaftConfig;
-use super::election::TieBreaker;
+use super::election::{TieBreaker, until_elected};
 use super::engine::append_size::Collector;
 use super::engine::message::{RaftMessage, RaftReply, RaftRequest, UNREADABLE};
 use super::engine::{Answer, LogId, Member, Raft, Request};
@@ -137,7 +137,8 @@ impl<S: StateMachine> Clone for Group<S> {
 impl<S: StateMachine> Group<S> {
     /// Founds the group with `members` as its voters. Does nothing if the group has been founded.
     ///
-    /// Each member may call this, all with the same `members`.
+    /// Each member may call this, all with the same `members`. An only member leads when this
+    /// returns.
     ///
     /// # Errors
     ///
@@ -508,6 +509,11 @@ impl<S: StateMachine> Group<S> {
         leads(&self.0.raft)
     }
 
+    /// Returns whether this replica is the only member of its group.
+    pub(crate) fn is_only_member(&self) -> bool {
+        self.0.raft.metrics().borrow().membership_config.nodes().count() == 1
+    }
+
     /// Returns how long ago a majority answered this leader, as of its last heartbeat or other
     /// event. The time grows while the leader cannot reach the others, because it does not step
     /// down by itself. `None` if this replica does not lead.
@@ -561,7 +567,12 @@ impl Parts {
         Box::pin(async move {
             let members: BTreeMap<_, _> =
                 members.iter().map(|(node, address)| (*node, Member::new(address))).gather();
+            let is_alone = members.len() == 1;
             match self.raft.initialize(members).await {
+                Ok(()) if is_alone => {
+                    until_elected(&self.raft).await;
+                    Ok(())
+                }
                 Ok(()) | Err(RaftError::APIError(InitializeError::NotAllowed(_))) => Ok(()),
                 Err(error) => Err(internal(self.options.group, &error)),
             }

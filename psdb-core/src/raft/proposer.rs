@@ -26,7 +26,7 @@ use tokio::sync::{RwLock, mpsc, oneshot};
 
 use super::config::RaftConfig;
 use super::engine::{Answer, Batch, LogId, Raft, Request};
-use crate::env::{Env, Instant, Task, task};
+use crate::env::{Env, Instant, Task, lending, task};
 use crate::transport::BoxFuture;
 use crate::types::{Address, Error, GroupId, Outcome, Timestamp};
 
@@ -177,7 +177,7 @@ impl Proposer {
         let quorum =
             QuorumWatch { env: env.clone(), group, raft, max_silence: 2 * config.election_max };
         let batcher = Batcher { quorum: quorum.clone(), waiting, config: config.clone(), gate };
-        let task = env.spawn(batcher.run());
+        let task = lending::spawn(batcher.run());
         Proposer { queue, quorum, limit: config.waiting_requests, _task: task }
     }
 

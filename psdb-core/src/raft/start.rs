@@ -15,10 +15,10 @@ use std::time::Duration;
 use openraft::SnapshotPolicy;
 
 use super::config::RaftConfig;
-use super::election::TieBreaker;
-use super::engine::Raft;
+use super::election::{TieBreaker, until_elected};
 use super::engine::append_size::Collector;
 use super::engine::network::Links;
+use super::engine::{Membership, Raft};
 use super::group::{Group, GroupOptions, Parts, internal};
 use super::log::home::{LogHome, StartingLog};
 use super::log::retention::Retention;
@@ -39,7 +39,8 @@ use crate::types::{Error, GroupId, PlantedBug, Result, is_planted};
 
 impl<S: StateMachine> Group<S> {
     /// Starts a replica from its page file and its log. A new replica waits until
-    /// [`Group::initialize`] is called, or until a leader finds it.
+    /// [`Group::initialize`] is called, or until a leader finds it. The only voter of a group leads
+    /// when this returns.
     ///
     /// # Errors
     ///
@@ -88,6 +89,8 @@ fn start(
         }
 
         let end = log.last_index();
+        let is_only_voter =
+            past.is_none() && members_of(&log, &applier).voter_ids().eq([options.node]);
         let engine = Arc::new(engine_config(group, config, past.is_none())?);
         recovered.engine_runs();
         let raft = Raft::new(options.node, engine, links.clone(), log.clone(), applier.clone())
@@ -99,6 +102,13 @@ fn start(
             // The engine counts entries only from now on. Without this checkpoint, each of several
             // crashes would leave more entries to replay.
             raft.trigger().snapshot().await.map_err(|fatal| internal(group, &fatal))?;
+        }
+        if is_only_voter {
+            // A replica that has led goes on in its term. Otherwise there is no leader to wait for.
+            if !log.has_led(options.node) {
+                raft.trigger().elect().await.map_err(|fatal| internal(group, &fatal))?;
+            }
+            until_elected(&raft).await;
         }
         Ok(run(options, home, (raft, log, applier, links), past, end))
     })
@@ -236,13 +246,16 @@ fn check_continuous(
     Err(Error::Corrupt { path: applier.place().path().display().to_string(), offset: 0, reason })
 }
 
+/// Returns the members at the start. The log may have a later change than the page file.
+fn members_of(log: &LogStore, applier: &Applier) -> Membership {
+    log.recovered_members().unwrap_or_else(|| applier.opened().1)
+}
+
 /// Returns what a restarted replica needs for its probation. `None` for a new replica, or for one
 /// without other voters.
 fn past_of(options: &GroupOptions, log: &LogStore, applier: &Applier) -> Option<Recovered> {
-    // The log may have a later change of members than the page file.
-    let (applied, members) = applier.opened();
-    let members = log.recovered_members().unwrap_or(members);
-
+    let (applied, _) = applier.opened();
+    let members = members_of(log, applier);
     let summary = log.summary();
     let led = summary.leader == Some((summary.term, options.node));
     let past = Recovered { group: options.group, node: options.node, members, led, applied };

@@ -34,6 +34,7 @@ use std::fmt;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use serde::de::DeserializeOwned;
@@ -57,6 +58,8 @@ const START_RESERVE: &str = "kept";
 /// The size of the reserved space: enough for a start, some deletions, and a checkpoint of each
 /// group.
 const START_RESERVE_BYTES: u64 = 1 << 20;
+/// The first size of a reserve that grows with the data, and the size of its steps.
+const RESERVE_STEP_BYTES: u64 = 64 << 10;
 /// How long opening waits for the last process to release the directory.
 const LOCK_TIMEOUT: Duration = Duration::from_secs(1);
 const LOCK_RETRY: Duration = Duration::from_millis(10);
@@ -95,6 +98,17 @@ pub struct Directory {
     lock: Arc<Mutex<Option<Box<dyn Send + Sync>>, rank::DirectoryLock>>,
     /// Held while a note is written, since a master and a worker may share the directory.
     write_lock: Arc<tokio::sync::Mutex<()>>,
+    /// After how many bytes of log the reserve may have to grow; `u64::MAX` when it is complete.
+    reserve_due: Arc<AtomicU64>,
+}
+
+/// How much space a directory reserves for a start on a full disk.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Reserve {
+    /// All of it from the first start on.
+    Complete,
+    /// Half as much as its data take, until that is complete. See [`Directory::grow_reserve`].
+    Growing,
 }
 
 impl Directory {
@@ -106,13 +120,26 @@ impl Directory {
     /// [`Error::Corrupt`] when its identity is damaged, [`Error::NewerFormat`] when a newer build
     /// has used it in a way that this one does not read, [`Error::Storage`] when the disk refuses.
     pub async fn open(env: &Env, path: &Path, node: &str) -> Result<Directory> {
+        Directory::open_with(env, path, node, Reserve::Complete).await
+    }
+
+    /// As [`Directory::open`], with this kind of reserve.
+    pub(crate) async fn open_with(
+        env: &Env,
+        path: &Path,
+        node: &str,
+        reserve: Reserve,
+    ) -> Result<Directory> {
         let deadline = env.instant() + LOCK_TIMEOUT;
-        let (lock, identity) = loop {
+        let ((lock, identity), is_complete) = loop {
             let task_env = env.clone();
             let place = path.to_owned();
             let name = node.to_owned();
-            let opened = env.blocking(move || open(&task_env, &place, &name)).await;
-            match opened {
+            let opened = env.blocking(move || {
+                let opened = open(&task_env, &place, &name)?;
+                Ok((opened, reserve_space(&task_env, &place, reserve)))
+            });
+            match opened.await {
                 // The last process may be about to release it.
                 Err(Error::DirectoryInUse { .. }) if env.instant() < deadline => {
                     env.sleep(LOCK_RETRY).await;
@@ -127,7 +154,21 @@ impl Directory {
             identity: Arc::new(Mutex::new(identity)),
             lock: Arc::new(Mutex::new(Some(lock))),
             write_lock: Arc::default(),
+            reserve_due: Arc::new(AtomicU64::new(next_growth(is_complete, 0))),
         })
+    }
+
+    /// Lets the reserve follow the data, now that the log has written `logged_bytes` since the
+    /// start. Most calls do nothing.
+    pub(crate) async fn grow_reserve(&self, logged_bytes: u64) {
+        if logged_bytes < self.reserve_due.load(Ordering::Relaxed) {
+            return;
+        }
+        let env = self.env.clone();
+        let path = self.path.clone();
+        let reserve = move || reserve_space(&env, &path, Reserve::Growing);
+        let is_complete = self.env.blocking(reserve).await;
+        self.reserve_due.store(next_growth(is_complete, logged_bytes), Ordering::Relaxed);
     }
 
     /// The node and the cluster that the directory belongs to.
@@ -272,7 +313,6 @@ fn open(env: &Env, path: &Path, node: &str) -> Result<Opened> {
     identity.incarnation += 1;
     write_identity(env, path, &identity)
         .map_err(|error| failed("write the identity of", path, &error))?;
-    reserve_space(env, path);
     Ok((lock, identity))
 }
 
@@ -319,24 +359,56 @@ fn write_identity(env: &Env, path: &Path, identity: &Identity) -> io::Result<()>
 
 /// Reserves some space, so that the directory can be opened and documents can be deleted after the
 /// disk has become full. Reserves nothing on a disk that has little space left, since it is needed
-/// for other things then.
-fn reserve_space(env: &Env, path: &Path) {
-    let disk = env.disk();
+/// for other things then. Returns whether the reserve never has to grow.
+fn reserve_space(env: &Env, path: &Path, kind: Reserve) -> bool {
+    let disk = &**env.disk();
     let reserve = path.join(START_RESERVE);
     let is_endless = disk.space(path).is_ok_and(|space| space.total_bytes == u64::MAX);
-    if is_endless || disk.exists(&reserve) || is_scarce(&**disk, path, START_RESERVE_BYTES) {
-        return;
+    let present = file_bytes(disk, &reserve);
+    if is_endless || present >= START_RESERVE_BYTES {
+        return true;
     }
-    // Not synced: a power loss may leave a shorter file, which does no other harm.
-    let file = disk.open(&reserve, OpenMode::Create);
-    if let Err(error) = file.and_then(|file| file.fill_with_zeros(0, START_RESERVE_BYTES)) {
-        tracing::debug!(
-            path = %reserve.display(),
-            %error,
-            "could not reserve space for a start on a full disk"
-        );
-        let _absent = disk.remove(&reserve);
+
+    let wanted = match kind {
+        Reserve::Complete => START_RESERVE_BYTES,
+        Reserve::Growing => {
+            let steps = (data_bytes(disk, path) / 2 / RESERVE_STEP_BYTES).max(1);
+            START_RESERVE_BYTES.min(steps * RESERVE_STEP_BYTES)
+        }
+    };
+    if present < wanted && !is_scarce(disk, path, wanted) {
+        // Not synced: a power loss may leave a shorter file, which does no other harm.
+        let mode = if present == 0 { OpenMode::Create } else { OpenMode::Write };
+        let filled =
+            disk.open(&reserve, mode).and_then(|file| file.fill_with_zeros(present, wanted));
+        if let Err(error) = filled {
+            tracing::debug!(
+                path = %reserve.display(),
+                %error,
+                "could not reserve space for a start on a full disk"
+            );
+        }
     }
+    wanted == START_RESERVE_BYTES
+}
+
+/// After how many bytes of log a reserve is looked at again.
+fn next_growth(is_complete: bool, logged_bytes: u64) -> u64 {
+    if is_complete { u64::MAX } else { logged_bytes + RESERVE_STEP_BYTES }
+}
+
+/// The size of the log and the page files, as far as it can be found out.
+fn data_bytes(disk: &dyn Disk, path: &Path) -> u64 {
+    let folder_bytes = |folder: &PathBuf| {
+        let names = disk.list(folder).unwrap_or_default();
+        names.iter().map(|name| file_bytes(disk, &folder.join(name))).sum::<u64>()
+    };
+    [path.join(LOG), path.join(PAGE_FILES)].iter().map(folder_bytes).sum()
+}
+
+/// The size of a file; 0 if it cannot be found out.
+fn file_bytes(disk: &dyn Disk, path: &Path) -> u64 {
+    disk.open(path, OpenMode::Read).and_then(|file| file.len()).unwrap_or(0)
 }
 
 /// Refuses a directory in which a file has a format that only newer builds read. Called before
@@ -352,7 +424,8 @@ fn check_formats(disk: &dyn Disk, path: &Path) -> Result<(), StorageError> {
     let page_files = names(&groups).filter(|name| name.strip_suffix(".psdb").is_some());
     let page_files = page_files.map(|name| Store::check_version(disk, &groups.join(name)));
     // The version of a frame is checked before its content is decoded. Other files are not frames.
-    let notes = names(path).map(|name| read::<()>(disk, path, &name).map(drop));
+    let notes = names(path).filter(|name| name != START_RESERVE);
+    let notes = notes.map(|name| read::<()>(disk, path, &name).map(drop));
 
     for checked in notes.chain(page_files).chain([Wal::check_version(disk, &log)]) {
         if let Err(newer @ StorageError::NewerFormat { .. }) = checked {

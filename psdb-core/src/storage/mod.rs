@@ -35,7 +35,7 @@ mod page;
 mod pager;
 mod superblock;
 
-pub(crate) use directory::lock_existing;
+pub(crate) use directory::{Reserve, lock_existing};
 pub(crate) use headroom::Claim;
 #[cfg_attr(not(psdb_internals), doc(hidden))]
 pub use memory_tree as btree;

@@ -7,15 +7,21 @@
 //! Work::Choose    only a memo                                  ─┘
 //! ```
 //!
+//! If a shard has one replica, a write that is alone on its worker lends its thread to the tasks of
+//! the group (`env::lending`). It then passes through the log without a change of threads.
+//!
 //! **See also:** `legacy` for the writes of earlier releases.
 
+use std::pin::pin;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Duration;
 
 use super::Core;
 use super::changes::ChangeRequest;
 use super::service::Answer;
 use crate::codec::EncodedDocument;
+use crate::env::{lending, task};
 use crate::protocol::{
     Commit, CommitRequest, Commits, Committed, Expected, Memo, Note, RequestOwner, ShardResponse,
     Work, WriteOp, WriteReceipt,
@@ -48,9 +54,66 @@ impl Received {
     }
 }
 
+/// The writes that are under way to shards with one replica.
+#[derive(Default)]
+pub(super) struct LocalWrites {
+    count: AtomicUsize,
+    /// Whether a write waits to see if others begin.
+    is_gathering: AtomicBool,
+}
+
+/// Counts a write until this is dropped.
+struct LocalWrite<'a>(&'a LocalWrites);
+
+impl LocalWrites {
+    fn begin(&self) -> LocalWrite<'_> {
+        self.count.fetch_add(1, Ordering::Relaxed);
+        LocalWrite(self)
+    }
+}
+
+impl LocalWrite<'_> {
+    /// Whether no other write is under way or about to begin.
+    async fn is_alone(&self) -> bool {
+        let LocalWrites { count, is_gathering } = self.0;
+        let is_alone = || count.load(Ordering::Relaxed) == 1;
+        if !is_alone() && !is_gathering.load(Ordering::Relaxed) {
+            return false;
+        }
+
+        // Other callers on this thread come first. Otherwise each would be done before the next
+        // begins. They wait here too, so that all share one log entry.
+        is_gathering.store(true, Ordering::Relaxed);
+        task::yield_now().await;
+        is_gathering.store(false, Ordering::Relaxed);
+        is_alone()
+    }
+}
+
+impl Drop for LocalWrite<'_> {
+    fn drop(&mut self) {
+        self.0.count.fetch_sub(1, Ordering::Relaxed);
+    }
+}
+
 impl Core {
     /// Answers a write.
     pub(super) async fn commit(
+        self: &Arc<Self>,
+        (shard, replica): (ShardId, &Group<Shard>),
+        owner: RequestOwner,
+        request: CommitRequest,
+        timeout: Duration,
+    ) -> Answer<ShardResponse> {
+        let answer = pin!(self.carry_out((shard, replica), owner, request, timeout));
+        let local = replica.is_only_member().then(|| self.local_writes.begin());
+        match &local {
+            Some(local) if local.is_alone().await => lending::lend_thread(answer).await,
+            _ => answer.await,
+        }
+    }
+
+    async fn carry_out(
         self: &Arc<Self>,
         (shard, replica): (ShardId, &Group<Shard>),
         owner: RequestOwner,

@@ -20,13 +20,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::Core;
+use super::replicas::Replicas;
 use crate::protocol::{
     Condition, Heartbeat, HeartbeatReply, MasterRequest, MasterResponse, ShardLoad,
 };
 use crate::raft::{Group, NEWEST_LEVEL};
 use crate::shard::Shard;
 use crate::sharding::ShardMap;
-use crate::sorted::{Gather as _, SortedMap};
+use crate::sorted::Gather as _;
 use crate::transport::Service;
 use crate::transport::leader_caller::LeaderCaller;
 use crate::types::{Address, Error, GroupId, Result, ShardId};
@@ -83,8 +84,13 @@ impl Heartbeats {
                 }
             }
 
+            if core.replicas.epoch().0 > 0 {
+                core.has_joined.send_replace(true);
+            }
+
             core.cursors.sweep();
             core.replicas.free_log().await;
+            core.directory.grow_reserve(core.replicas.logged_bytes()).await;
 
             let pause = if core.replicas.epoch().0 == 0 {
                 FIRST_MAP_INTERVAL
@@ -111,7 +117,7 @@ impl Heartbeats {
             start: self.core.start,
             traits: self.core.options.traits.clone(),
             epoch: self.core.replicas.epoch(),
-            shards: loads(&self.core.replicas.all()),
+            shards: loads(&self.core.replicas),
         };
         self.send(heartbeat).await
     }
@@ -203,7 +209,8 @@ impl Heartbeats {
     }
 }
 
-fn loads(replicas: &SortedMap<ShardId, Group<Shard>>) -> BTreeMap<ShardId, ShardLoad> {
+/// The load of each replica. An unused shard is empty, and no other worker can lead it.
+fn loads(replicas: &Replicas) -> BTreeMap<ShardId, ShardLoad> {
     let load = |replica: &Group<Shard>| {
         let (applied, (totals, hash)) = replica.look(|shard| (shard.totals(), shard.hash()));
         let status = replica.status();
@@ -216,5 +223,8 @@ fn loads(replicas: &SortedMap<ShardId, Group<Shard>>) -> BTreeMap<ShardId, Shard
             hash,
         }
     };
-    replicas.iter().map(|(shard, replica)| (*shard, load(replica))).gather()
+    let empty = |shard| (shard, ShardLoad { leads: true, ..ShardLoad::default() });
+    let mut loads: BTreeMap<_, _> = replicas.unused().into_iter().map(empty).gather();
+    loads.extend(replicas.all().iter().map(|(shard, replica)| (*shard, load(replica))));
+    loads
 }

@@ -45,6 +45,7 @@ mod service;
 mod slow_queries;
 mod stale;
 mod unset;
+mod unused;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -66,6 +67,7 @@ use crate::types::{Address, DatabaseId, DocumentId, Error, GroupId, NodeId, Resu
 pub use query_bounds::QueryBounds;
 
 use changes::Changes;
+use commits::LocalWrites;
 use cursors::Cursors;
 use heartbeat::Heartbeats;
 use holds::Holds;
@@ -128,6 +130,7 @@ struct Core {
     replicas: Replicas,
     cursors: Cursors,
     changes: Changes,
+    local_writes: LocalWrites,
     holds: Holds,
     programs: Programs,
     slow_queries: SlowQueries,
@@ -141,6 +144,8 @@ struct Core {
     masters: RwLock<Vec<Address>, rank::WorkerMasters>,
     /// When the masters last accepted a heartbeat.
     heard: Mutex<Option<Instant>, rank::WorkerHeard>,
+    /// Whether it has followed a map: each of its replicas runs, or is unusable or unused.
+    has_joined: watch::Sender<bool>,
     /// The reason why the masters refuse this worker permanently, if they do.
     refusal: watch::Sender<Option<Error>>,
     /// The error of the first replica that has failed, if one has.
@@ -170,11 +175,15 @@ impl Worker {
         home: LogHome,
         transport: Arc<dyn Transport>,
     ) -> Result<Worker> {
-        Worker::assemble(options, env, directory, home, transport)
+        let worker = Worker::assemble(options, env, directory, home, transport)?;
+        worker.begin_duties();
+        Ok(worker)
     }
 
+    /// Returns a worker that does nothing before [`Worker::begin_duties`].
+    ///
     /// Not an `async fn`, which every program that calls it would compile again, with the engine.
-    fn assemble(
+    pub(crate) fn assemble(
         options: WorkerOptions,
         env: Env,
         directory: Directory,
@@ -209,6 +218,7 @@ impl Worker {
             replicas,
             cursors,
             changes: Changes::default(),
+            local_writes: LocalWrites::default(),
             holds: Holds::default(),
             programs: Programs::default(),
             slow_queries: SlowQueries::default(),
@@ -217,15 +227,29 @@ impl Worker {
             start,
             masters,
             heard: Mutex::default(),
+            has_joined: watch::Sender::new(false),
             refusal,
             failure,
             permitted,
             stop: Stop::default(),
         });
 
+        Ok(Worker { core, tasks: Mutex::default() })
+    }
+
+    /// Starts the worker's own tasks. The first heartbeat is sent at once.
+    pub(crate) fn begin_duties(&self) {
+        let core = &self.core;
         let heartbeats = core.env.spawn(Heartbeats::new(core.clone()).run());
         let builder = core.env.spawn(index_builder::run(core.clone()));
-        Ok(Worker { core, tasks: Mutex::new(vec![heartbeats, builder]) })
+        *self.tasks.lock() = vec![heartbeats, builder];
+    }
+
+    /// Waits until the worker has followed a map, and has tried to start its replicas.
+    pub(crate) async fn joined(&self) {
+        let mut has_joined = self.core.has_joined.subscribe();
+        // The sender lives in `core`, which this worker holds.
+        let _never_closed = has_joined.wait_for(|has_joined| *has_joined).await;
     }
 
     /// The worker's name.

@@ -22,6 +22,9 @@
 //! group only if that one does not. All create it with the same members, so it does not matter
 //! which founder is first.
 //!
+//! The worker of an embedded database creates a replica only when its shard gets a request. Until
+//! then the shard is *unused*: it has no file, no log and no task.
+//!
 //! Invariants:
 //! 1. There is one replica for each shard, and its engine is started once.
 //! 2. A replica is removed only if the map shows that its group already works without it.
@@ -45,7 +48,7 @@ use crate::env::{Env, Instant, Task};
 use crate::raft::{Group, GroupOptions, LogHome, RaftConfig};
 use crate::shard::Shard;
 use crate::sharding::ShardMap;
-use crate::sorted::SortedMap;
+use crate::sorted::{SortedMap, SortedSet};
 use crate::storage::Directory;
 use crate::transport::Transport;
 use crate::types::{Address, Epoch, Error, GroupId, NodeId, Result, ShardId};
@@ -68,6 +71,8 @@ pub(super) struct Replicas {
     running: RwLock<SortedMap<ShardId, Running>, rank::WorkerReplicas>,
     /// The replicas that could not be started, with the reasons.
     unusable: RwLock<BTreeMap<ShardId, Error>, rank::UnusableReplicas>,
+    /// The shards whose replicas are created at their first request.
+    unused: RwLock<SortedSet<ShardId>, rank::UnusedShards>,
     /// Locked while replicas are started or removed.
     changes: Mutex<()>,
     /// Set when the worker shuts down. From then on no replica is started or removed.
@@ -109,6 +114,7 @@ impl Replicas {
             transport,
             running: RwLock::default(),
             unusable: RwLock::default(),
+            unused: RwLock::default(),
             changes: Mutex::default(),
             is_closed: AtomicBool::new(false),
             map: RwLock::default(),
@@ -130,6 +136,34 @@ impl Replicas {
     /// The replicas that could not be started, with the reasons.
     pub(super) fn unusable(&self) -> BTreeMap<ShardId, Error> {
         self.unusable.read().clone()
+    }
+
+    /// The shards that have no replica yet because they have had no request.
+    pub(super) fn unused(&self) -> SortedSet<ShardId> {
+        self.unused.read().clone()
+    }
+
+    /// Lets those of the first `shards` shards stay unused of which there is nothing on the disk.
+    /// This worker must be the only one that they are placed on.
+    pub(super) async fn create_on_demand(&self, shards: u32) -> Result<()> {
+        let with_files = self.home.groups_with_files().await?;
+        let known = self.home.known_groups();
+        let is_new = |group| !known.contains_key(&group) && !with_files.contains(&group);
+        let unused = (0..shards).map(ShardId).filter(|shard| is_new(GroupId::of_shard(*shard)));
+        *self.unused.write() = unused.collect();
+        Ok(())
+    }
+
+    /// Creates the replica and the group of an unused shard, if the map has that shard. Do not
+    /// interrupt this: a replica that is only half started could not be shut down.
+    pub(super) async fn begin_use(&self, shard: ShardId) {
+        let _changes = self.changes.lock().await;
+        let map = self.map.read().clone();
+        let is_unused = self.unused.read().contains(&shard);
+        let Some(placement) = map.shards.get(&shard).filter(|_| is_unused) else { return };
+        self.apply_placement(shard, None, placement.replica_of(self.node)).await;
+        self.found_groups().await;
+        self.unused.write().remove(&shard);
     }
 
     /// Problems of this worker that no other node can detect, each in one sentence.
@@ -225,7 +259,8 @@ impl Replicas {
 
     async fn apply_map(&self, map: Arc<ShardMap>) {
         let known = self.home.known_groups();
-        for (shard, placement) in &map.shards {
+        let unused = self.unused();
+        for (shard, placement) in map.shards.iter().filter(|(shard, _)| !unused.contains(shard)) {
             let number = known.get(&GroupId::of_shard(*shard)).copied();
             let existing = number.map(|number| number.unwrap_or(self.node));
             self.apply_placement(*shard, existing, placement.replica_of(self.node)).await;
@@ -336,6 +371,11 @@ impl Replicas {
         if let Err(error) = self.home.forget(GroupId::of_shard(shard)).await {
             report_failure(&self.failure, error);
         }
+    }
+
+    /// How many bytes the log has written since it was opened.
+    pub(super) fn logged_bytes(&self) -> u64 {
+        self.home.wal().stats().bytes
     }
 
     /// Takes snapshots of groups whose old entries keep many log segments from being deleted.

@@ -50,12 +50,12 @@ impl Core {
         let Some(shard) = message.group.shard() else {
             return frame::encode(&Reply::<ShardResponse>::NotHere);
         };
-        let Some(replica) = self.replicas.get(shard) else {
-            // If there are other replicas, the client should ask them (`NotHere`).
-            let only_replica_error = self.replicas.only_replica_error(shard);
-            return frame::encode(
-                &only_replica_error.map_or(Reply::<ShardResponse>::NotHere, Reply::Failed),
-            );
+        let replica = match self.replicas.get(shard) {
+            Some(replica) => replica,
+            None => match Box::pin(self.first_replica(shard, message)).await {
+                Ok(replica) => replica,
+                Err(reply) => return frame::encode(&reply),
+            },
         };
         let reply = match frame::decode(&message.body) {
             Ok(request) => self.answer(shard, &replica, request, message.timeout).await,

@@ -34,6 +34,7 @@ mod lookups;
 mod masters;
 mod newer_formats;
 mod offline;
+mod opening;
 mod outcomes;
 mod overload;
 mod page_files;

@@ -227,7 +227,9 @@ where
     let group = Group::start(options, &home, transport).await.expect("starts");
 
     let members = BTreeMap::from([(node, Address::from("alone"))]);
-    group.initialize(&members).await.expect("founds");
+    if !group.is_initialized() {
+        group.initialize(&members).await.expect("founds");
+    }
     group
 }
 

@@ -99,7 +99,7 @@ async fn a_sound_directory_is_found_sound() {
     assert!(Offline::open(&env, Path::new(DIR)).is_err(), "it is locked");
 
     let groups = offline.groups().expect("lists");
-    assert_eq!(groups.len(), 5, "the masters and four shards");
+    assert_eq!(groups.len(), 2, "the masters and the shard in use");
 
     let (log, streams) = offline.log().expect("whole");
     assert!(log.segments > 0 && !log.is_sealed && !streams.is_empty());

@@ -63,7 +63,7 @@ async fn turns(count: u32) {
 async fn an_embedded_database_may_be_stopped_at_every_step_of_its_start() {
     let (disk, env) = embedded(1).await;
     let files = page_files(&disk);
-    assert_eq!(files.len(), 5, "the masters and four shards");
+    assert_eq!(files.len(), 2, "the masters and the shard in use");
 
     for steps in 0.. {
         let opened = tokio::select! {

@@ -55,7 +55,7 @@ async fn refused(env: &Env) -> Error {
 /// again returns the same error.
 #[tokio::test(start_paused = true)]
 async fn opening_a_database_with_a_damaged_page_file_returns_the_reason() {
-    for group in 0..=4 {
+    for group in 0..=1 {
         let (env, disk) = closed_database(1).await;
         change_superblocks(&disk, &page_file(group), |bytes| bytes[..512].fill(0xa5));
         let error = refused(&env).await;
@@ -90,18 +90,16 @@ async fn opening_a_database_returns_damage_that_is_found_while_the_log_is_applie
 
     // Damage every page that has texts of documents.
     let mut damaged = 0;
-    for group in 1..=4 {
-        let file = disk.open(&page_file(group), OpenMode::Write).expect("opens");
-        for page in 2..file.len().expect("has a length") / PAGE_BYTES as u64 {
-            let mut bytes = vec![0; PAGE_BYTES];
-            file.read_exact_at(&mut bytes, page * PAGE_BYTES as u64).expect("reads");
-            if bytes.windows(64).any(|part| part.iter().all(|byte| *byte == b'x')) {
-                file.write_at(&[0xa5; 64], page * PAGE_BYTES as u64 + 4_000).expect("writes");
-                damaged += 1;
-            }
+    let file = disk.open(&page_file(1), OpenMode::Write).expect("opens");
+    for page in 2..file.len().expect("has a length") / PAGE_BYTES as u64 {
+        let mut bytes = vec![0; PAGE_BYTES];
+        file.read_exact_at(&mut bytes, page * PAGE_BYTES as u64).expect("reads");
+        if bytes.windows(64).any(|part| part.iter().all(|byte| *byte == b'x')) {
+            file.write_at(&[0xa5; 64], page * PAGE_BYTES as u64 + 4_000).expect("writes");
+            damaged += 1;
         }
-        file.sync().expect("syncs");
     }
+    file.sync().expect("syncs");
     assert!(damaged > 100, "{damaged} pages hold documents");
 
     let error = refused(&env).await;

@@ -1,8 +1,8 @@
 //! The engine's async runtime: tokio, with random numbers that depend on a seed.
 //!
 //! The engine takes its random election timeouts from [`openraft::AsyncRuntime::thread_rng`]. Its
-//! tasks are started as all others are. With a paused clock and a seeded thread, the engine's
-//! behavior depends only on its input.
+//! tasks may borrow the thread of a caller (`env::lending`). With a paused clock and a seeded
+//! thread, the engine's behavior depends only on its input.
 //!
 //! **See also:** `env::random::seed_thread`, which a simulation calls at its start.
 
@@ -11,8 +11,9 @@ use std::time::Duration;
 
 use openraft::{AsyncRuntime, OptionalSend, TokioRuntime};
 
+use crate::env::lending;
 use crate::env::random::ThreadRandom;
-use crate::env::task::{self, Task, TaskError};
+use crate::env::task::{Task, TaskError};
 
 /// Tokio with seeded random numbers.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -36,7 +37,7 @@ impl AsyncRuntime for SeededRuntime {
         T: Future + OptionalSend + 'static,
         T::Output: OptionalSend + 'static,
     {
-        task::spawn(future).keep_running()
+        lending::spawn(future).keep_running()
     }
 
     fn sleep(duration: Duration) -> Self::Sleep {

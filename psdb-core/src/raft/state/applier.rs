@@ -19,6 +19,7 @@
 //!   not wait for the disk. Pages that a view shows must be copied before they are changed. So the
 //!   earlier state is kept only if there was a reader since the last change, and if the cache has
 //!   room for more dirty pages.
+//! - A caller that has lent its thread (`env::lending`) reads the pages of one small entry there.
 //! - A reader that finds no earlier state, or that needs the state machine itself
 //!   ([`Applier::look`]), waits until the current entry is applied. It does not wait for the next.
 //! - Some numbers are kept outside the lock ([`Applier::applied`], [`Applier::needs_compaction`]).
@@ -44,15 +45,17 @@ use openraft::storage::RaftStateMachine;
 use openraft::{AnyError, OptionalSend, RaftSnapshotBuilder, StorageIOError};
 use tokio::sync::{Mutex as Turn, Notify, watch};
 
+use super::compactor::compact_closed;
 use super::machine::{Machine, MachineKind, MachineView};
 use super::panic_guard::PanicGuard;
 use super::replica::{CompactionNeed, FrozenState, ReplicaPlace, ReplicaState, Round};
 use super::scope::ScopedId;
 use super::sessions::{Recall, SessionLimits};
 use super::state_machine::StateError;
+use crate::env::lending::is_thread_lent;
 use crate::env::lock::{Mutex, RwLock, RwLockReadGuard, rank};
 use crate::raft::engine::{
-    Answers, Engine, EngineError, Entry, LogId, Membership, Snapshot, SnapshotMeta,
+    Answers, Engine, EngineError, Entry, EntrySize as _, LogId, Membership, Snapshot, SnapshotMeta,
 };
 use crate::raft::log::home::HomeLock;
 use crate::raft::log::store::LogStore;
@@ -62,6 +65,8 @@ use crate::types::{Error, LogIndex, Timestamp};
 
 /// After this many changes in a row that read no page, the next change probably reads none.
 const CHANGES_WITHOUT_READS: u32 = 64;
+/// The largest entry that may read its pages on the thread of its caller.
+const LENT_ENTRY_BYTES: usize = 2 << 10;
 /// How long an async thread waits for a lock before it looks for another way.
 const LOCK_ATTEMPT_TIMEOUT: Duration = Duration::from_millis(1);
 
@@ -385,7 +390,7 @@ impl Applier {
             let _turn = turn;
             // The replica closes whatever the checkpoint returns, and also if it panics.
             let _closing = CloseOnDrop(&shared);
-            if with_checkpoint { shared.checkpoint(ReplicaState::freeze) } else { Ok(()) }
+            if with_checkpoint { shared.last_checkpoints() } else { Ok(()) }
         };
         let result = self.0.place.env.blocking(work).await;
         result.map_err(|error| public_error(&self.0.place, &error))
@@ -528,11 +533,38 @@ impl Shared {
         Ok(())
     }
 
+    /// Makes the last state durable. If no other member may need entries, it is written to both
+    /// superblocks, so that the whole log can go, and a small page file is compacted. The caller
+    /// has the turn.
+    fn last_checkpoints(&self) -> Result<(), StateError> {
+        self.checkpoint(ReplicaState::freeze)?;
+        if self.replica.read().membership().nodes().count() != 1 {
+            return Ok(());
+        }
+        self.checkpoint(ReplicaState::freeze)?;
+        self.log.purge_all()?;
+
+        // The pages of a snapshot could not be cut off.
+        let last = self.last_checkpoint.lock().take();
+        drop(last);
+        let _file_use = self.begin_file_use()?;
+        self.change(|replica| replica.move_pages(compact_closed)).map(drop)
+    }
+
     /// Returns whether entries can probably be applied without waiting for the disk.
     fn is_likely_in_memory(&self) -> bool {
         let unwritten = self.numbers.unwritten_pages.load(Ordering::Relaxed);
         self.numbers.changes_without_reads.load(Ordering::Relaxed) >= CHANGES_WITHOUT_READS
             && !self.needs_disk(unwritten)
+    }
+
+    /// Returns whether a caller that has lent its thread applies `entries` there: they are small,
+    /// so they read few pages, and none has to be written first.
+    fn suits_lender(&self, entries: &[Entry]) -> bool {
+        let unwritten = self.numbers.unwritten_pages.load(Ordering::Relaxed);
+        is_thread_lent()
+            && matches!(entries, [entry] if entry.size_bytes() <= LENT_ENTRY_BYTES)
+            && self.place.cache.surplus(unwritten) == 0
     }
 
     /// Returns whether a change may have to read pages, or has to write some ahead.
@@ -662,11 +694,12 @@ impl RaftStateMachine<Engine> for Applier {
         I: IntoIterator<Item = Entry> + OptionalSend,
         I::IntoIter: OptionalSend,
     {
-        let mut round = Round::new(entries.into_iter().collect());
+        let entries: Vec<Entry> = entries.into_iter().collect();
+        let is_brief = self.0.is_likely_in_memory() || self.0.suits_lender(&entries);
+        let mut round = Round::new(entries);
 
-        // If no entry waits for the disk, applying them here is faster than another thread.
-        let begun =
-            if self.0.is_likely_in_memory() { self.0.apply_in_memory(&mut round) } else { Ok(()) };
+        // If no entry waits long for the disk, applying them here is faster than another thread.
+        let begun = if is_brief { self.0.apply_in_memory(&mut round) } else { Ok(()) };
 
         // A blocking thread applies the entries that are left.
         let applied = match begun {

@@ -5,7 +5,7 @@
 //! more than half of a file is free, the compactor frees the rest of dropped trees and then moves
 //! pages (`storage::store::compact`). Each step locks the replica for itself, so entries wait for
 //! one step at most. While the disk is so full that writes are refused, a sixteenth of free pages
-//! is enough to begin.
+//! is enough to begin. The same holds for a small file when the only replica of a group is closed.
 //!
 //! Invariant: a compaction changes only where pages are. So each replica compacts its file at any
 //! time, and the states of all replicas stay equal.
@@ -18,8 +18,8 @@ use super::applier::Applier;
 use super::state_machine::StateError;
 use crate::env::Env;
 use crate::raft::engine::Raft;
-use crate::storage::Store;
 use crate::storage::store::Cut;
+use crate::storage::{StorageError, Store};
 
 /// A file is compacted when one page in two is free.
 pub(crate) const ONE_HALF: u64 = 2;
@@ -31,6 +31,26 @@ const STEP_PAGES: usize = 32;
 /// How long the compactor waits after a compaction, or after it found that readers still use
 /// deleted pages. Also how often it checks a file to which nothing is written.
 const CHECK_INTERVAL: Duration = Duration::from_secs(30);
+/// A file of more pages (256 MiB) is not compacted at its close, since that reads all of them.
+const MAX_CLOSED_PAGES: u64 = 32_768;
+
+/// Compacts the page file of a replica that is being closed, if that is quick and worth the work.
+/// Both superblocks must have its last state.
+pub(super) fn compact_closed(trees: &mut Store) -> Result<(), StorageError> {
+    // A round also copies the branches above the pages that it moves. Some of the copies find no
+    // free place before the new end, and the second round moves them.
+    for _ in 0..2 {
+        if trees.stats().pages > MAX_CLOSED_PAGES || !trees.is_roomy(ONE_SIXTEENTH) {
+            break;
+        }
+        // This finds out which of the free pages readers still use.
+        trees.begin_compaction()?;
+        if trees.can_shrink(ONE_SIXTEENTH) {
+            trees.compact(&trees.note())?;
+        }
+    }
+    Ok(())
+}
 
 /// Compacts the group's page file whenever enough of it is free.
 pub(crate) async fn compact_when_roomy(env: Env, applier: Applier, raft: Raft) {

@@ -64,7 +64,7 @@ use tokio::sync::oneshot;
 use super::StorageError;
 use super::headroom::{Claim, Headroom};
 use crate::env::lock::{Mutex, rank};
-use crate::env::{Disk, Env, OpenMode, Task};
+use crate::env::{Disk, Env, OpenMode, Task, lending};
 use crate::sorted::SortedMap;
 use queue::{Completion, Queue};
 use reader::SegmentReader;
@@ -230,7 +230,7 @@ impl Wal {
 
         let end = (recovered.segment, recovered.chain);
         let writer = Writer::new(env.clone(), dir.to_owned(), options, shared.clone(), end, lock);
-        let task = env.spawn(writer::run(writer, shared.clone()));
+        let task = lending::spawn(writer::run(writer, shared.clone()));
         let handle = Arc::new(Handle { shared, _writer: task });
         Ok((Wal { handle }, recovered.contents))
     }
@@ -385,8 +385,9 @@ impl Wal {
 
     /// Writes what is queued, seals the log and releases its directory.
     ///
-    /// The seal shows the next opening that the log was not stopped by a crash. Closing a closed
-    /// log does nothing.
+    /// The seal shows the next opening that the log was not stopped by a crash. A log without live
+    /// entries keeps one small segment, with the floors and the slots. Closing a closed log does
+    /// nothing.
     ///
     /// # Errors
     ///

@@ -19,6 +19,9 @@
 //! Each segment is twice as large as the one before, up to the full size. So a small log takes
 //! little space.
 //!
+//! The segment that a log is opened with gets its zeros in growing steps, as it fills. So a log
+//! that is opened for a few records writes few zeros.
+//!
 //! Invariants:
 //! 1. There is at most one spare, and only the writer uses it.
 //! 2. A full disk is not an error here: the spare contains no data and is removed.
@@ -37,10 +40,12 @@ use crate::storage::headroom::is_scarce;
 
 /// The size of the first segment of a log: 64 KiB.
 const FIRST_BYTES: u64 = 64 << 10;
+/// How far opening prepares a segment beyond its last batch.
+pub(super) const OPENING_BYTES: u64 = FIRST_BYTES;
 /// How many zeros are written at once.
 const WRITE_BYTES: u64 = 64 << 10;
 /// After how many zeros they are synced, so that no sync takes long.
-const SYNC_BYTES: u64 = 1 << 20;
+pub(super) const SYNC_BYTES: u64 = 1 << 20;
 
 /// The intended size of segment `number`. `limit` is the full size of a segment.
 pub(super) fn capacity(number: u64, limit: u64) -> u64 {
@@ -141,6 +146,12 @@ impl Preallocator {
         Ok(true)
     }
 
+    /// Whether the spare of segment `number` should get more zeros, to have `due` bytes.
+    pub(super) fn lacks(&self, number: u64, due: u64) -> bool {
+        let filled = self.spare.as_ref().map_or(0, |spare| spare.filled);
+        filled < due && self.given_up != number
+    }
+
     /// Fills the spare of segment `number` until it has `due` bytes. Creates it if there is none.
     pub(super) fn fill(
         &mut self,
@@ -148,8 +159,7 @@ impl Preallocator {
         number: u64,
         due: u64,
     ) -> Result<(), StorageError> {
-        let is_ready = self.spare.as_ref().is_some_and(|spare| spare.filled >= due);
-        if due == 0 || is_ready || self.given_up == number {
+        if !self.lacks(number, due) {
             return Ok(());
         }
         let path = self.dir.join(unfinished_name(number));

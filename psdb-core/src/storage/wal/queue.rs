@@ -20,6 +20,7 @@ use tokio::sync::Notify;
 use super::batch::MAX_RECORD_BYTES;
 use super::record::Record;
 use super::streams::Bounds;
+use crate::env::lending::is_thread_lent;
 use crate::env::lock::{Condvar, Mutex, rank};
 use crate::sorted::SortedMap;
 use crate::storage::StorageError;
@@ -65,7 +66,10 @@ pub(super) struct Submission {
     pub(super) records: Vec<Record>,
     /// `None` when no caller waits.
     pub(super) done: Option<Completion>,
-    bytes: usize,
+    /// The encoded size of the records.
+    pub(super) bytes: usize,
+    /// Whether a caller waits for it that has lent its thread.
+    pub(super) has_lender: bool,
 }
 
 /// What the writer has to do next.
@@ -168,7 +172,8 @@ impl Queue {
         }
         state.plan(&records).map_err(|reason| StorageError::Refused { reason })?;
 
-        let submission = Submission { records, done: done.take(), bytes };
+        let has_lender = done.is_some() && is_thread_lent();
+        let submission = Submission { records, done: done.take(), bytes, has_lender };
         state.awaited += usize::from(submission.done.is_some());
         state.bytes += bytes;
         state.waiting.push_back(submission);

@@ -219,7 +219,8 @@ fn create_segment(
     stats: &mut WalStats,
 ) -> Result<Segment, StorageError> {
     let capacity = preallocation::capacity(header.number, options.segment_bytes);
-    let file = preallocation::prepared_file(disk, dir, header.number, capacity)?;
+    let prepared = capacity.min(preallocation::OPENING_BYTES);
+    let file = preallocation::prepared_file(disk, dir, header.number, prepared)?;
     let segment = Segment::create(disk, dir, header, checkpoint, Some(file))?;
     stats.bytes += segment.len;
     stats.syncs += 2;
@@ -291,7 +292,8 @@ impl LastSegment {
         };
         file.set_len(end).map_err(failed("truncate"))?;
         let capacity = preallocation::capacity(header.number, options.segment_bytes);
-        preallocation::extend(&*file, &path, end, preallocation::ahead(disk, dir, capacity))?;
+        let prepared = capacity.min(end + preallocation::OPENING_BYTES);
+        preallocation::extend(&*file, &path, end, preallocation::ahead(disk, dir, prepared))?;
 
         // Write the last batch again, in case a failed sync has left it in memory only.
         file.write_at(&bytes, offset).map_err(failed("write"))?;

@@ -24,6 +24,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use super::batch::{Chain, Salt};
+use super::preallocation;
 use crate::env::{Disk, File, OpenMode};
 use crate::storage::StorageError;
 use crate::types::{PlantedBug, is_planted};
@@ -182,6 +183,13 @@ impl Segment {
     /// Appends a finished batch and syncs it.
     pub(super) fn append(&mut self, batch: &[u8]) -> Result<(), StorageError> {
         self.put(batch)?;
+        self.sync()
+    }
+
+    /// Writes zeros behind the batches, from `from` to below `to`, and syncs them. Writes fewer if
+    /// the disk is full.
+    pub(super) fn prepare(&self, from: u64, to: u64) -> Result<(), StorageError> {
+        preallocation::extend(&*self.file, &self.path, from.max(self.len), to)?;
         self.sync()
     }
 

@@ -224,6 +224,11 @@ impl Streams {
         is_free.then_some(oldest.number)
     }
 
+    /// Whether any stream has a live entry.
+    pub(super) fn has_entries(&self) -> bool {
+        self.segments.iter().any(|segment| !self.entry_index.is_free(segment.number))
+    }
+
     /// Notes that the oldest segment was removed.
     pub(super) fn segment_removed(&mut self) {
         self.segments.pop_front();

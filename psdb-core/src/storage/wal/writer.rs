@@ -12,6 +12,11 @@
 //! The writer stays on its blocking thread for a short time and waits for the next batch there. So
 //! under load a write costs only two thread switches, one there and one back.
 //!
+//! On a fast disk these switches take half as long as the sync. So a *brief* batch is written
+//! without them: steps 2 to 4 run on the thread that its caller has lent (`env::lending`). A batch
+//! is brief if it is small and the last syncs were fast. So a disk that stalls blocks that thread
+//! once, and then no more.
+//!
 //! Invariants:
 //! 1. A caller is answered only after its batch is durable.
 //! 2. The first error ends the writer. The queue is poisoned before any caller gets the error.
@@ -33,6 +38,7 @@ use super::segment::{Segment, SegmentHeader, file_name};
 use super::{DirectoryLock, Shared, WalOptions};
 use crate::env::Env;
 use crate::storage::StorageError;
+use crate::storage::headroom::is_scarce;
 
 /// How long the writer keeps its thread when there is nothing to do.
 const IDLE_TIMEOUT: Duration = Duration::from_millis(20);
@@ -40,6 +46,16 @@ const IDLE_TIMEOUT: Duration = Duration::from_millis(20);
 const REPEATED_BYTES: usize = 256 << 10;
 /// From how many old batches these entries come at most. Each of them has to be read.
 const REPEATED_RUNS: usize = 64;
+/// By how many bytes the spare grows at once.
+const SPARE_STEP_BYTES: u64 = 256 << 10;
+/// A closed log without live entries begins a new segment if its last one has more bytes.
+const CLOSED_BYTES: u64 = 16 << 10;
+/// The most bytes of a brief batch.
+const BRIEF_BYTES: usize = 16 << 10;
+/// How long a fast sync takes at most.
+const FAST_SYNC: Duration = Duration::from_micros(500);
+/// After how many fast syncs in a row the next one is expected to be fast.
+const FAST_SERIES: u32 = 4;
 
 /// The end of the log, and everything that is needed to append to it.
 pub(super) struct Writer {
@@ -53,6 +69,10 @@ pub(super) struct Writer {
     batch_at: u64,
     buffer: BatchBuffer,
     spare: Preallocator,
+    /// Up to where the segment has zeros; `None` after the one that the log was opened with.
+    prepared: Option<u64>,
+    /// How many batches in a row were synced within [`FAST_SYNC`].
+    fast_syncs: u32,
     _lock: DirectoryLock,
 }
 
@@ -73,7 +93,14 @@ pub(super) async fn run(mut writer: Writer, shared: Arc<Shared>) {
     // Where blocking work runs on the only thread, the writer must not wait there.
     let idle_timeout = (!env.blocks_inline()).then_some(IDLE_TIMEOUT);
     loop {
-        let work = shared.queue.next().await;
+        let work = match shared.queue.next().await {
+            Work::Batch(batch) if writer.is_brief(&batch) => match writer.commit(batch) {
+                Ok(()) if writer.needs_maintenance() => None,
+                Ok(()) => continue,
+                Err(Failure { batch, error }) => return fail(&shared, batch, error),
+            },
+            work => Some(work),
+        };
         let (returned, ended) = env
             .blocking(move || {
                 let ended = writer.serve(work, idle_timeout);
@@ -95,7 +122,7 @@ pub(super) async fn run(mut writer: Writer, shared: Arc<Shared>) {
 
 /// Why the writer returns its thread.
 enum Served {
-    /// The queue was empty for a while.
+    /// The queue was empty for a while, or the next batch is probably brief.
     Idle,
     /// The log is closed.
     Sealed,
@@ -144,32 +171,88 @@ impl Writer {
         let buffer = BatchBuffer::new();
         let spare = Preallocator::new(&dir);
         let batch_at = segment.len;
-        Writer { env, dir, options, shared, segment, chain, batch_at, buffer, spare, _lock: lock }
+        let prepared = Some(segment.len + preallocation::OPENING_BYTES);
+        Writer {
+            env,
+            dir,
+            options,
+            shared,
+            segment,
+            chain,
+            batch_at,
+            buffer,
+            spare,
+            prepared,
+            fast_syncs: 0,
+            _lock: lock,
+        }
     }
 
-    /// Does `work`, and then all work that arrives within `idle_timeout` after the last.
-    fn serve(&mut self, work: Work, idle_timeout: Option<Duration>) -> Result<Served, Failure> {
-        let mut next = Some(work);
-        while let Some(work) = next {
-            let Work::Batch(batch) = work else {
-                self.seal()?;
-                return Ok(Served::Sealed);
+    /// Does `work` and maintains the files. Then does all work that arrives within `idle_timeout`
+    /// after the last.
+    fn serve(
+        &mut self,
+        mut work: Option<Work>,
+        idle_timeout: Option<Duration>,
+    ) -> Result<Served, Failure> {
+        loop {
+            let was_brief = match work {
+                Some(Work::Close) => {
+                    self.seal()?;
+                    return Ok(Served::Sealed);
+                }
+                Some(Work::Batch(batch)) => {
+                    let is_brief = self.is_brief(&batch);
+                    self.commit(batch)?;
+                    is_brief
+                }
+                None => true,
             };
-
-            let records = batch.iter().flat_map(|submission| &submission.records);
-            match self.write(records.clone()).and_then(|()| self.apply(records)) {
-                Ok(()) => answer(batch, &Ok(())),
-                Err(error) => return Err(Failure { batch, error }),
-            }
 
             // Maintain the files while no caller waits.
             self.repeat_oldest()?;
             self.remove_free_segments()?;
-            self.fill_spare()?;
+            self.prepare_segment()?;
+            self.spare.fill(&**self.env.disk(), self.segment.number + 1, self.spare_due())?;
 
-            next = idle_timeout.and_then(|timeout| self.shared.queue.next_within(timeout));
+            let timeout = idle_timeout.filter(|_| !was_brief);
+            work = timeout.and_then(|timeout| self.shared.queue.next_within(timeout));
+            if work.is_none() {
+                return Ok(Served::Idle);
+            }
         }
-        Ok(Served::Idle)
+    }
+
+    /// Whether `batch` is written sooner than it is handed to another thread and back.
+    fn is_brief(&self, batch: &[Submission]) -> bool {
+        let bytes: usize = batch.iter().map(|submission| submission.bytes).sum();
+        batch.iter().any(|submission| submission.has_lender)
+            // There `Env::blocking` changes no thread, and it simulates the delay of the disk.
+            && !self.env.blocks_inline()
+            && self.fast_syncs >= FAST_SERIES
+            && bytes <= BRIEF_BYTES
+            && self.segment.len + (HEADER_BYTES + bytes) as u64 <= self.capacity(0)
+    }
+
+    /// Whether the files need work after a batch.
+    fn needs_maintenance(&self) -> bool {
+        let has_old_segment = {
+            let streams = self.shared.streams.lock();
+            streams.removable().or(streams.repeatable(self.options.log_bytes)).is_some()
+        };
+        has_old_segment
+            || self.unprepared().is_some()
+            || self.spare.lacks(self.segment.number + 1, self.spare_due())
+    }
+
+    /// Makes a batch durable, and answers its callers.
+    fn commit(&mut self, batch: Vec<Submission>) -> Result<(), Failure> {
+        let records = batch.iter().flat_map(|submission| &submission.records);
+        if let Err(error) = self.write(records.clone()).and_then(|()| self.apply(records)) {
+            return Err(Failure { batch, error });
+        }
+        answer(batch, &Ok(()));
+        Ok(())
     }
 
     /// Makes `records` durable as one batch. Writes nothing if there are none.
@@ -201,6 +284,12 @@ impl Writer {
     }
 
     fn seal(&mut self) -> Result<(), StorageError> {
+        // The next opening would read the purged entries only to drop them.
+        if self.segment.len > CLOSED_BYTES && !self.shared.streams.lock().has_entries() {
+            self.begin_segment()?;
+            self.remove_free_segments()?;
+        }
+
         self.buffer.clear(0);
         encode_seal(self.buffer.records());
         let (bytes, chain) = self.buffer.finish(self.segment.salt, self.chain);
@@ -218,7 +307,10 @@ impl Writer {
 
         let (bytes, chain) = self.buffer.finish(self.segment.salt, self.chain);
         self.batch_at = self.segment.len;
+        let began = self.env.instant();
         self.segment.append(bytes)?;
+        let was_fast = self.env.instant().elapsed_since(began) <= FAST_SYNC;
+        self.fast_syncs = if was_fast { self.fast_syncs.saturating_add(1) } else { 0 };
         self.chain = chain;
 
         let mut stats = self.shared.stats.lock();
@@ -245,6 +337,7 @@ impl Writer {
         let spare = self.spare.take(number);
         self.segment = Segment::create(&**self.env.disk(), &self.dir, header, bytes, spare)?;
         self.chain = chain;
+        self.prepared = None;
         self.shared.streams.lock().begin_segment(number);
 
         let mut stats = self.shared.stats.lock();
@@ -324,13 +417,33 @@ impl Writer {
         Ok(())
     }
 
-    /// Prepares the file of the next segment in steps. It begins when the current segment is half
-    /// full, and is complete when that is three quarters full.
-    fn fill_spare(&mut self) -> Result<(), StorageError> {
+    /// Where the zeros of the current segment end, if it needs more soon.
+    fn unprepared(&self) -> Option<u64> {
+        let needed = self.capacity(0).min(self.segment.len + BRIEF_BYTES as u64);
+        self.prepared.filter(|prepared| *prepared < needed)
+    }
+
+    /// Adds zeros to the segment that the log was opened with: about as many as the log has written
+    /// since then.
+    fn prepare_segment(&mut self) -> Result<(), StorageError> {
+        let Some(from) = self.unprepared() else { return Ok(()) };
+        let written = self.shared.stats.lock().bytes;
+        let step = written.clamp(preallocation::OPENING_BYTES, preallocation::SYNC_BYTES);
+        let to = self.capacity(0).min(self.segment.len + step);
+        self.prepared = Some(to);
+        if is_scarce(&**self.env.disk(), &self.dir, step) {
+            return Ok(());
+        }
+        self.segment.prepare(from, to)
+    }
+
+    /// How many bytes the file of the next segment should have by now. It is begun when the current
+    /// segment is half full, and is complete when that is three quarters full.
+    fn spare_due(&self) -> u64 {
         let current = self.capacity(0);
         let next = self.capacity(1);
         let beyond_half = self.segment.len.saturating_sub(current / 2);
-        let due = next.min(next * beyond_half / (current / 4).max(1));
-        self.spare.fill(&**self.env.disk(), self.segment.number + 1, due)
+        let due = next * beyond_half / (current / 4).max(1);
+        next.min(due.next_multiple_of(SPARE_STEP_BYTES))
     }
 }

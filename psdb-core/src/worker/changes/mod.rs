@@ -42,8 +42,8 @@ use super::holds::{Hold, drain};
 use super::legacy::check_size;
 use super::service::Answer;
 use crate::codec::frame;
-use crate::env::Instant;
 use crate::env::lock::{Mutex, rank};
+use crate::env::{Instant, lending};
 use crate::protocol::{DocumentChange, Edit, Expected, Fields, ShardResponse, Target};
 use crate::query::BoundPrograms;
 use crate::raft::{Commands, Group, ProposeError};
@@ -200,7 +200,7 @@ impl Core {
             let core = self.clone();
             let replica = replica.clone();
             // It ends by itself when no change waits any more.
-            self.env.spawn(async move { core.serve_queue(key, replica).await }).detach();
+            lending::detach(async move { core.serve_queue(key, replica).await });
         }
     }
 

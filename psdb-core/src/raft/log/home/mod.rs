@@ -158,6 +158,12 @@ impl LogHome {
         self.replicas.lock().iter().map(|(group, known)| (*group, known.number)).gather()
     }
 
+    /// Returns the groups that have a page file here.
+    pub(crate) async fn groups_with_files(&self) -> Result<Vec<GroupId>> {
+        let dir = self.groups.clone();
+        Ok(self.with_files(move |disk| file::groups_in(disk, &dir)).await?)
+    }
+
     /// Returns the last entry of `group` in the log or in a checkpoint; `None` if there is neither.
     /// Call it before the group is started.
     ///

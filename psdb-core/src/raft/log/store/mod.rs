@@ -152,6 +152,14 @@ impl LogStore {
         }
     }
 
+    /// Returns whether `node` has won the election of the last vote.
+    pub(crate) fn has_led(&self, node: NodeId) -> bool {
+        self.log
+            .lock()
+            .vote
+            .is_some_and(|vote| vote.committed && vote.leader_id.voted_for == Some(node))
+    }
+
     /// Returns what other replicas are told about this log.
     pub(crate) fn summary(&self) -> LogSummary {
         let log = self.log.lock();
@@ -187,6 +195,15 @@ impl LogStore {
     /// If the engine has already requested it, they are purged now.
     pub(crate) fn allow_purge(&self, applied: Option<LogId>) -> Result<(), StorageError> {
         self.log.lock().purge_allowed = applied;
+        self.purge_if_allowed()
+    }
+
+    /// Purges all entries that no checkpoint needs. The engine must have stopped.
+    pub(crate) fn purge_all(&self) -> Result<(), StorageError> {
+        {
+            let mut log = self.log.lock();
+            log.purge_requested = log.purge_allowed;
+        }
         self.purge_if_allowed()
     }
 

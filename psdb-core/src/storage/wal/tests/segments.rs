@@ -150,7 +150,7 @@ fn file_bytes(disk: &SimDisk, number: u64) -> u64 {
 }
 
 /// A write within a segment changes no file's length. The next segment has its full length before
-/// it is needed. A clean close cuts off the unused bytes, and opening adds them again.
+/// it is needed. A clean close cuts off the unused bytes, and opening adds some again.
 #[test]
 fn segments_have_their_length_before_they_are_written() {
     run(async {
@@ -180,9 +180,47 @@ fn segments_have_their_length_before_they_are_written() {
         wal.close().await.unwrap();
         assert_eq!(file_bytes(&disk, 4), used_bytes(&disk, 4));
         assert!(segment_files(&disk).len() == 4 && disk.list(dir()).unwrap().len() == 4);
-        let (_wal, streams) = open(&disk, options).await.unwrap();
+        let (wal, streams) = open(&disk, options).await.unwrap();
         assert_eq!(streams[&1].entries.len() as u64, index);
+        assert_eq!(file_bytes(&disk, 4), used_bytes(&disk, 4) + first);
+
+        // The segment gets the rest before it is needed.
+        while wal.stats().segments == 4 {
+            let before = file_bytes(&disk, 4);
+            index += 1;
+            wal.write(vec![append(1, index, &"x".repeat(5_000))]).await.unwrap();
+            assert!(used_bytes(&disk, 4) <= before, "entry {index}");
+        }
         assert_eq!(file_bytes(&disk, 4), 200 << 10);
+    });
+}
+
+/// Floors and slots stay, whenever the power is lost during the close.
+#[test]
+fn a_closed_log_without_live_entries_keeps_one_small_segment() {
+    run(async {
+        for n in 1.. {
+            let disk = SimDisk::with_seed(n);
+            let (wal, _) = open(&disk, WalOptions::default()).await.unwrap();
+            wal.write(vec![slot(1, 0, "vote"), append(1, 1, &"x".repeat(40_000))]).await.unwrap();
+            wal.write(vec![purge(1, 1, "note")]).await.unwrap();
+            disk.fail_at(n, Fault::PowerLoss);
+            let is_closed = wal.close().await.is_ok();
+            drop(wal);
+            disk.clear_faults();
+            disk.power_loss(n);
+            if is_closed {
+                assert_eq!(segment_files(&disk), ["00000002.log"]);
+                assert!(file_bytes(&disk, 2) < 200 && n > 5, "{n} operations");
+            }
+
+            let stream = &contents(&disk).await[&1];
+            assert_eq!(stream.floor, Some((1, bytes("note"))), "operation {n}");
+            assert_eq!(stream.slots[&0], "vote", "operation {n}");
+            if is_closed {
+                break;
+            }
+        }
     });
 }
 
