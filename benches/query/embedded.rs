@@ -7,8 +7,6 @@ use tokio::runtime::Runtime;
 
 /// How many documents are inserted together.
 const BATCH: usize = 1_000;
-/// The number of shards. This is all that an embedded cluster has.
-const SHARDS: u32 = 4;
 
 pub struct Embedded {
     runtime: Runtime,
@@ -24,12 +22,7 @@ impl Embedded {
         let folder = TempDir::new().expect("a folder");
         let (cluster, people) = runtime.block_on(async {
             let cluster = Cluster::open(folder.path()).await.expect("an embedded database");
-            let people = cluster
-                .client()
-                .create_database("people")
-                .shards(SHARDS)
-                .await
-                .expect("a database");
+            let people = cluster.client().create_database("people").await.expect("a database");
 
             for batch in texts.chunks(BATCH) {
                 let documents: Vec<serde_json::Value> =

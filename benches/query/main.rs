@@ -2,7 +2,7 @@
 //! one run and read the same documents of about 1 KB:
 //!
 //! - `psdb`: an embedded database in a folder. Queries go through its client, as in an application.
-//!   Its four shards are scanned in parallel, on as many cores as the machine has.
+//!   A scan uses all cores.
 //! - `psdb, one thread`: the same lambdas on encoded documents in memory, through `query::count`
 //!   and `query::group`, without shards, storage or client.
 //! - `sqlite, text` and `sqlite, binary`: tables in memory, with JSON texts and with SQLite's
@@ -38,7 +38,7 @@ Documents have about 1 KB. The engines take turns, and each figure is the median
 
 | engine | what runs |
 |---|---|
-| psdb | an embedded database in a directory, through its client. Its four shards are scanned in parallel |
+| psdb | an embedded database in a directory, through its client. A scan uses all cores |
 | psdb, one thread | the query engine alone, on documents in memory. For indexes and inserts: one shard on pages in memory |
 | sqlite | one thread, on a table in memory with binary JSON or JSON text. Indexes are on `json_extract` of the field |
 

@@ -63,8 +63,8 @@ impl Threads {
         self.spare + 1
     }
 
-    /// Calls `work` once with each number below `parts`, and waits for all calls. If one panics, the
-    /// caller panics too.
+    /// Calls `work` once with each number below `parts`, and waits for all calls. If one panics,
+    /// the caller panics too.
     pub(crate) fn run(self, parts: usize, work: &(dyn Fn(usize) + Sync)) {
         let next = AtomicUsize::new(0);
         let take_parts = || {

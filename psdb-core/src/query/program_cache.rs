@@ -86,13 +86,13 @@ impl Programs {
         self.bind(text, &[], &[])
     }
 
-    /// As [`Programs::compile`], with values for names in the lambda. It has to use all of its `own`
-    /// parameters. They hide those that it shares with other lambdas.
+    /// As [`Programs::compile`], with values for names in the lambda. It has to use all of its
+    /// `own` parameters. They hide those that it shares with other lambdas.
     ///
     /// # Errors
     ///
-    /// The same as [`Program::compile`], and [`crate::Error::InvalidRequest`] for a parameter that is not
-    /// used.
+    /// The same as [`Program::compile`], and [`crate::Error::InvalidRequest`] for a parameter that
+    /// is not used.
     pub(crate) fn bind(&self, text: &str, own: &[Named], shared: &[Named]) -> Result<Program> {
         if own.is_empty() && shared.is_empty() && text.len() > MAX_TEXT_BYTES {
             return Program::compile(text);

@@ -1,4 +1,5 @@
-//! A template: a lambda that is parsed once, and becomes a program for any values of its parameters.
+//! A template: a lambda that is parsed once, and becomes a program for any values of its
+//! parameters.
 //!
 //! ```text
 //! lambda d: d["age"] > n and d["role"] in roles
@@ -63,7 +64,9 @@ impl Template {
         }
 
         let mut slots = Slots::default();
-        names.into_iter().for_each(|name| slots.push(name));
+        for name in names {
+            slots.push(name);
+        }
         let any = |name: &str| slots.of(name).map(|_| &Value::Null);
         let (_, found) = bind(&parameter, body.clone(), &any, Room::Values)?;
         let used = slots.names().iter().map(|name| found.contains(name)).collect();

@@ -2,8 +2,9 @@
 //!
 //! Most filters are `d["role"] == "Dev"` or `d["name"].endswith("son")`, or several of them joined
 //! by `and`. If a field has the type of its constant or parameter, one machine comparison has the
-//! same result as Python. In all other cases (a missing field, another type, an integer and a float)
-//! the evaluation decides. It knows which comparisons raise an exception and which values are equal.
+//! same result as Python. In all other cases (a missing field, another type, an integer and a
+//! float) the evaluation decides. It knows which comparisons raise an exception and which values
+//! are equal.
 //!
 //! Invariant: a shortcut returns what the evaluation would return.
 //!

@@ -2,8 +2,9 @@
 //!
 //! Looking up some documents by an index takes some microseconds. Running this on another thread
 //! and waiting for it takes ten times as long. So a query whose plan expects to read few documents
-//! first runs here, with a budget of about 50 µs and for one page of results. If that is not enough,
-//! only this time is lost: the caller starts it again where it may take as long as it needs.
+//! first runs here, with a budget of about 50 µs and for one page of results. If that is not
+//! enough, only this time is lost: the caller starts it again where it may take as long as it
+//! needs.
 
 use super::executor::{Execution, Found, Skipped, count_within};
 use crate::query::{Asked, ByPurpose, Meter, Program, Source};

@@ -106,8 +106,8 @@ pub(crate) enum Test {
     StartsWith,
 }
 
-/// What must be true of a document if `code`, which has no parameters, is true of it. Returns `None`
-/// if nothing is known.
+/// What must be true of a document if `code`, which has no parameters, is true of it. Returns
+/// `None` if nothing is known.
 pub(crate) fn of(code: &Code, indexed: &Indexed) -> Option<KnownCondition> {
     Shape::of(code, indexed).with(&[])
 }

@@ -325,11 +325,11 @@ impl Node {
             Kind::Slice(parts) => parts.iter_mut().flatten().for_each(visit),
             Kind::Call(function, arguments) => {
                 visit(function);
-                arguments.iter_mut().for_each(|argument| visit(&mut argument.value));
+                arguments.iter_mut().map(|argument| &mut argument.value).for_each(visit);
             }
             Kind::Compare(first, rest) => {
                 visit(first);
-                rest.iter_mut().for_each(|(_, node)| visit(node));
+                rest.iter_mut().map(|(_, node)| node).for_each(visit);
             }
             Kind::Conditional(parts) => {
                 visit(&mut parts.condition);

@@ -67,10 +67,10 @@ impl Room {
 /// # Errors
 ///
 /// [`crate::Error::InvalidQuery`] if the values do not fit into `room`.
-pub(crate) fn bind<'v>(
+pub(crate) fn bind(
     parameter: &str,
     body: Node,
-    values: &Lookup<'v>,
+    values: &Lookup<'_>,
     room: Room,
 ) -> Result<(Node, BTreeSet<String>)> {
     let mut binder = Binder {

@@ -6,8 +6,8 @@
 //! d["age"] > n + 1  fixed: the compiler computes the sum
 //! d["id"] in ids    fixed: the compiler builds a hash table
 //! ```
-//! Invariant: putting a constant in place of an open parameter changes nothing else in the code, and
-//! causes no other error. A parameter that is fixed without need costs only time.
+//! Invariant: putting a constant in place of an open parameter changes nothing else in the code,
+//! and causes no other error. A parameter that is fixed without need costs only time.
 
 use super::ast::{Comparator, Kind, Node};
 use super::slots::Slots;

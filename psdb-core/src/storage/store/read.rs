@@ -127,8 +127,8 @@ pub(super) fn shared_below(
 /// Returns the value of each key below the page that belongs to it, as [`shared_below`] does.
 /// Returns `None` for a value that is not in a leaf of the cache.
 ///
-/// A lookup waits for memory several times in a row. Here each step is taken for all keys before the
-/// next one, so that the waits overlap.
+/// A lookup waits for memory several times in a row. Here each step is taken for all keys before
+/// the next one, so that the waits overlap.
 pub(super) fn shared_together(
     pager: &Pager,
     keys: &[&[u8]],

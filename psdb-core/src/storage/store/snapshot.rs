@@ -251,8 +251,8 @@ impl Tree {
         read::shared_below(pager, pointer, page, key)
     }
 
-    /// As [`Tree::get_shared`] for each key, in less time. Returns `None` for a value that is not in
-    /// a leaf of the cache.
+    /// As [`Tree::get_shared`] for each key, in less time. Returns `None` for a value that is not
+    /// in a leaf of the cache.
     pub(crate) fn get_cached(&self, keys: &[&[u8]]) -> Vec<Option<Bytes>> {
         let pager = self.snapshot.pager();
         let upper_page = |key: &&[u8]| {

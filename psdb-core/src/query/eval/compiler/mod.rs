@@ -1,9 +1,9 @@
 //! Turns a parsed lambda into code: resolves names, recognizes shapes, computes constants.
 //!
-//! A name refers to the innermost variable with that name, or else to a parameter or a built-in. Any
-//! other name is an error: a misspelt name must not lead to a query that runs and finds nothing.
-//! Python features that PSDB does not support are also refused here, with a hint, before any
-//! document is read. Where a constant leads to other code, `syntax::fixed` has to know it.
+//! A name refers to the innermost variable with that name, or else to a parameter or a built-in.
+//! Any other name is an error: a misspelt name must not lead to a query that runs and finds
+//! nothing. Python features that PSDB does not support are also refused here, with a hint, before
+//! any document is read. Where a constant leads to other code, `syntax::fixed` has to know it.
 //!
 //! Errors that depend on values are found later, by the evaluation ([`eval`]).
 
