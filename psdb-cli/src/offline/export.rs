@@ -107,11 +107,14 @@ impl Source {
 
         let groups = offline.groups().map_err(Error::from)?;
         let mut shards: BTreeSet<GroupId> = groups.into_iter().chain(log.keys().copied()).collect();
-        let is_of_master = shards.remove(&GroupId::METADATA) && shards.is_empty();
+        let has_only_masters = shards.remove(&GroupId::METADATA) && shards.is_empty();
 
         let stream = log.remove(&GroupId::METADATA).unwrap_or_default();
         let metadata = offline.salvage::<Metadata>(GroupId::METADATA, &stream);
         let metadata = metadata.ok().and_then(|salvaged| salvaged.state.ok());
+        // An embedded directory has no shard either, before its first database.
+        let is_empty = metadata.as_ref().is_some_and(|state| state.databases().next().is_none());
+        let is_of_master = has_only_masters && !is_empty;
         let records = metadata.iter().flat_map(Metadata::databases);
         let names = records.map(|record| (record.info.name.clone(), record.info.id)).collect();
 

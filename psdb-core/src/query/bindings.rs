@@ -98,7 +98,7 @@ impl Arguments {
     fn misspelt(&self, texts: ByPurpose<Option<&str>>) -> Option<Error> {
         let used = texts.into_iter().flatten().map(|text| self.shared.names_in(text));
         let used = used.collect::<Option<Vec<_>>>()?;
-        self.shared.check_used(|name| used.iter().any(|names| names.contains(name))).err()
+        self.shared.check_used(|name| used.iter().any(|names| names.contains_key(name))).err()
     }
 }
 

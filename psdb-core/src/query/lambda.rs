@@ -13,14 +13,13 @@
 //! Invariant: a value can only be compared, computed with and returned. It cannot change what the
 //! lambda does.
 
-use std::collections::BTreeSet;
 use std::fmt;
 
 use serde::{Serialize, Serializer};
 
 use super::Programs;
 use super::bindings::used_by;
-use super::syntax::bind::{Room, bind};
+use super::syntax::bind::{Copies, Room, bind};
 use super::syntax::{parser, printer};
 use crate::types::{Error, Result, Value};
 
@@ -95,7 +94,7 @@ impl Lambda {
             return Ok(self.text.clone());
         }
         let (text, used) = print_with(&self.text, values)?;
-        self.parameters.check_used(|name| used.contains(name))?;
+        self.parameters.check_used(|name| used.contains_key(name))?;
         Ok(text)
     }
 }
@@ -188,7 +187,7 @@ impl Parameters {
     }
 
     /// The names of these parameters that a lambda uses; `None` if it does not parse.
-    pub(super) fn names_in(&self, lambda: &str) -> Option<BTreeSet<String>> {
+    pub(super) fn names_in(&self, lambda: &str) -> Option<Copies> {
         let (parameter, body) = parser::parse(lambda).ok()?;
         let any = |name: &str| self.has(name).then_some(&Value::Null);
         bind(&parameter, body, &any, Room::Values).ok().map(|(_, used)| used)
@@ -213,7 +212,7 @@ pub(super) fn in_order(mut values: Vec<Named>) -> Vec<Named> {
 }
 
 /// The text of a lambda with values as constants, and the names that it uses.
-fn print_with(lambda: &str, values: &[Named]) -> Result<(String, BTreeSet<String>)> {
+fn print_with(lambda: &str, values: &[Named]) -> Result<(String, Copies)> {
     let (parameter, body) = parser::parse(lambda)?;
     let (body, used) = bind(&parameter, body, &|name| value_in(values, name), Room::Text)?;
     Ok((printer::print_lambda(&parameter, &body), used))

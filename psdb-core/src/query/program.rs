@@ -30,6 +30,9 @@ use crate::codec::{EncodedDocument, ObjectRef, touch_fields};
 use crate::env::lock::{Mutex, rank};
 use crate::types::{Result, Value};
 
+/// The largest access paths that a program keeps. A cache may keep the program for long.
+const MAX_CACHED_PATHS_BYTES: usize = 16 << 10;
+
 /// A compiled lambda. Cloning is cheap, and all shards share it.
 ///
 /// # Examples
@@ -247,7 +250,7 @@ impl Program {
 
     /// The access paths through these indexes to the documents for which the lambda is true.
     /// Returns `None` if nothing is known about them. They are computed again only if the indexes
-    /// have changed.
+    /// have changed, or if they are large.
     pub(super) fn access_paths(&self, indexes: &Arc<[SourceIndex]>) -> Option<Arc<AccessPaths>> {
         let indexed = self.0.compiled.lambdas_of(indexes);
         let mut cached = self.0.paths.lock();
@@ -259,7 +262,9 @@ impl Program {
 
         let known = self.condition_with(indexed.as_deref());
         let paths = known.map(|known| Arc::new(AccessPaths::of(&known.condition, indexes)));
-        *cached = Some((indexes.clone(), paths.clone()));
+        if paths.as_ref().is_none_or(|paths| paths.size_bytes() <= MAX_CACHED_PATHS_BYTES) {
+            *cached = Some((indexes.clone(), paths.clone()));
+        }
         paths
     }
 

@@ -44,8 +44,8 @@ pub(super) struct Tree {
     parameter: String,
     body: Node,
     slots: Slots,
-    /// For each parameter, whether the lambda uses it.
-    used: Vec<bool>,
+    /// For each parameter, how often the lambda uses it.
+    uses: Vec<usize>,
     /// For each slot, whether the compiler has to see its value.
     fixed: Vec<bool>,
 }
@@ -69,17 +69,17 @@ impl Template {
         }
         let any = |name: &str| slots.of(name).map(|_| &Value::Null);
         let (_, found) = bind(&parameter, body.clone(), &any, Room::Values)?;
-        let used = slots.names().iter().map(|name| found.contains(name)).collect();
+        let uses = slots.names().iter().map(|name| found.get(name).copied().unwrap_or(0)).collect();
 
         (0..constants).for_each(|n| slots.push(literals::name(n)));
         let fixed = fixed::fixed(&mut body, &slots);
-        let tree = Arc::new(Tree { parameter, body, slots, used, fixed });
+        let tree = Arc::new(Tree { parameter, body, slots, uses, fixed });
         Ok(Some(Template { tree, variants: Mutex::default() }))
     }
 
     /// Whether the lambda uses its `slot`-th parameter.
     pub(super) fn uses(&self, slot: usize) -> bool {
-        self.tree.used[slot]
+        self.tree.uses[slot] > 0
     }
 
     /// The program for a value in each slot.
@@ -126,7 +126,7 @@ impl Tree {
 
     /// Whether the lambda uses a parameter with this name.
     pub(super) fn uses(&self, name: &str) -> bool {
-        self.slots.of(name).is_some_and(|slot| self.used.get(slot) == Some(&true))
+        self.slots.of(name).is_some_and(|slot| self.uses.get(slot).is_some_and(|uses| *uses > 0))
     }
 
     /// The parameters that the lambda uses, with their values.
@@ -134,8 +134,8 @@ impl Tree {
         &'t self,
         values: &'t [Value],
     ) -> impl Iterator<Item = (&'t str, &'t Value)> {
-        let parameters = self.slots.names().iter().zip(values).zip(&self.used);
-        parameters.filter(|(_, used)| **used).map(|((name, value), _)| (name.as_str(), value))
+        let parameters = self.slots.names().iter().zip(values).zip(&self.uses);
+        parameters.filter(|(_, uses)| **uses > 0).map(|((name, value), _)| (name.as_str(), value))
     }
 
     /// Compiles the lambda with the values of the fixed slots in its code.
@@ -151,7 +151,7 @@ impl Tree {
 
     /// The text of the lambda with its values, or with their names if it would be too long.
     pub(super) fn shown(&self, values: &[Value]) -> String {
-        let is_constant = |slot| slot >= self.used.len();
+        let is_constant = |slot| slot >= self.uses.len();
         let body = self
             .body_with(values, &|_| true, Room::Text)
             .or_else(|_too_long| self.body_with(values, &is_constant, Room::Text));
@@ -172,12 +172,13 @@ impl Tree {
         Ok(bind(&self.parameter, self.body.clone(), &value, room)?.0)
     }
 
-    /// The bytes of all values. Returns an error if they exceed the limit.
+    /// The bytes of all values. Returns an error if they exceed the limit. An open value counts for
+    /// each use too, since the planner makes a key of it each time.
     fn measure(&self, values: &[Value]) -> Result<usize> {
         let room = Room::Values;
         let mut bytes = 0;
-        for (name, value) in self.named(values) {
-            bytes += room.taken_by(value);
+        for ((name, value), uses) in self.slots.names().iter().zip(values).zip(&self.uses) {
+            bytes += uses * room.taken_by(value);
             if bytes > room.bytes() {
                 return Err(room.exceeded_by(name));
             }

@@ -15,7 +15,7 @@ async fn lookups_are_ready_when_they_are_first_polled() -> Result<(), Error> {
     items.insert_all((0..5_000).map(item)).await?;
 
     for n in (0..5_000).step_by(97) {
-        let filter = || lambda("lambda d: n <= d['n'] < 5_000").bind("n", &n);
+        let filter = || lambda("lambda d: n <= d['n'] < n + 50").bind("n", &n);
         let lookups = || async {
             let first = items.find(filter()).sort("lambda d: d['n']").limit(2).await?;
             let first: Vec<Document> = first.try_collect().await?;
@@ -24,10 +24,7 @@ async fn lookups_are_ready_when_they_are_first_polled() -> Result<(), Error> {
         };
 
         let (first, count, by_id) = lookups().await?;
-        assert_eq!(
-            (first.get("n"), count, Some(&first)),
-            (Some(n.into()), 5_000 - n, by_id.as_ref())
-        );
+        assert_eq!((first.get("n"), count, Some(&first)), (Some(n.into()), 50, by_id.as_ref()));
         // Their pages are in the cache now.
         let again = tokio::task::coop::unconstrained(lookups()).now_or_never();
         assert_eq!(again, Some(Ok((first, count, by_id))), "{n}");

@@ -8,7 +8,7 @@
 
 use psdb::proto::v1;
 use psdb::protocol::{AccessChange, IndexDefinition};
-use psdb::query::{Program, lambda};
+use psdb::query::lambda;
 use psdb::wire::status;
 use psdb::{Code, Error, FieldPath, Limits};
 use tonic::Status;
@@ -168,8 +168,11 @@ impl Fields {
 
     fn wrong_lambda(&self, error: &Error) -> Option<&'static str> {
         let values = parameters::all(&self.parameters).ok()?;
-        let mistake = |text: &str| values.fill(text).and_then(|text| Program::compile(&text)).err();
-        let found = self.lambdas.iter().find(|(_, text)| mistake(text).as_ref() == Some(error));
+        // A patch may have its values in its text, where their limit is lower.
+        let has_it = |text: &str| {
+            [values.bind_to(text).err(), values.fill(text).err()].contains(&Some(error.clone()))
+        };
+        let found = self.lambdas.iter().find(|(_, text)| has_it(text));
 
         // A node of an earlier release may refuse a lambda that this one accepts.
         found.or(self.lambdas.first()).map(|(field, _)| *field)

@@ -163,7 +163,7 @@ async fn a_parameter_that_is_named_too_often_is_refused() {
     // Sends a request with these fields and with `x`, and checks its refusal.
     macro_rules! refused {
         ($method:ident, $request:ident { $($field:ident: $value:expr),* }) => {
-            let mut request = v1::$request { parameters: value(20_000), ..Default::default() };
+            let mut request = v1::$request { parameters: value(50_000), ..Default::default() };
             request.database = "items".into();
             $(request.$field = $value;)*
             let status = api.$method(request).await.map(drop).expect_err(stringify!($method));

@@ -111,6 +111,12 @@ impl AccessPaths {
         paths
     }
 
+    /// About how much memory the ranges of all paths take.
+    pub(crate) fn size_bytes(&self) -> usize {
+        let unions = self.unions.iter().flatten().map(AccessPaths::size_bytes);
+        self.indexes.iter().map(|path| path.ranges.size_bytes()).chain(unions).sum()
+    }
+
     /// Whether there are no paths.
     pub(crate) fn is_empty(&self) -> bool {
         self.nothing.is_none() && self.unions.is_empty() && self.indexes.is_empty()

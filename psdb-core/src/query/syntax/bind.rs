@@ -11,7 +11,7 @@
 //! 1. A value is a constant in the new tree. It never becomes a name or an operator.
 //! 2. A value is measured before each copy. All copies together fit into their [`Room`].
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::ast::{
     Argument, Clause, Comprehension, Conditional, Kind, Node, Parameter, Part, Target,
@@ -22,6 +22,9 @@ use crate::types::{Error, Result, Value};
 
 /// Returns the value that a name stands for, if there is one.
 pub(crate) type Lookup<'v> = dyn Fn(&str) -> Option<&'v Value> + 'v;
+
+/// How often the value of each name is in a tree.
+pub(crate) type Copies = BTreeMap<String, usize>;
 
 /// What limits the values in a tree.
 #[derive(Clone, Copy)]
@@ -62,7 +65,7 @@ impl Room {
 }
 
 /// Puts `values` in place of their names in the body of a lambda whose parameter is `parameter`.
-/// Returns the new body, and the names that occur.
+/// Returns the new body, and the names that occur, with the number of copies of each value.
 ///
 /// # Errors
 ///
@@ -72,11 +75,12 @@ pub(crate) fn bind(
     body: Node,
     values: &Lookup<'_>,
     room: Room,
-) -> Result<(Node, BTreeSet<String>)> {
+) -> Result<(Node, Copies)> {
     let mut binder = Binder {
         values,
         hidden: vec![parameter.to_owned()],
         used: BTreeSet::new(),
+        copies: Copies::new(),
         room,
         room_bytes: room.bytes(),
         too_long: None,
@@ -84,7 +88,7 @@ pub(crate) fn bind(
     };
     let body = binder.node(body);
     match binder.too_long {
-        None => Ok((body, binder.used)),
+        None => Ok((body, binder.copies)),
         Some(name) => Err(room.exceeded_by(&name)),
     }
 }
@@ -93,7 +97,9 @@ struct Binder<'l, 'v> {
     values: &'l Lookup<'v>,
     /// The variables that the current node can see.
     hidden: Vec<String>,
+    /// The names that were found.
     used: BTreeSet<String>,
+    copies: Copies,
     room: Room,
     /// How many bytes further copies of values may have.
     room_bytes: usize,
@@ -194,6 +200,7 @@ impl<'v> Binder<'_, 'v> {
         if self.is_searching || self.too_long.is_some() {
             return false;
         }
+        *self.copies.entry(name.to_owned()).or_default() += 1;
         match self.room_bytes.checked_sub(self.room.taken_by(value)) {
             Some(left) => self.room_bytes = left,
             None => self.too_long = Some(name.to_owned()),

@@ -139,10 +139,11 @@ fn scans_on_several_cores_have_the_results_of_one() {
 fn documents_at_hand_are_those_that_a_lookup_finds() {
     let view = shard().database(DATABASE).unwrap();
     let ids = ["19998", "00001", "04999", "none", "00001", "12345"];
+    // This brings their pages into the cache.
+    let looked_up = ids.map(|id| view.document(id).unwrap());
     let found = view.documents_at_hand(&ids);
     assert_eq!(found.len(), ids.len());
-    for (id, found) in ids.into_iter().zip(found) {
-        let expected = view.document(id).unwrap().filter(|_| id != "04999");
-        assert_eq!(found, expected, "{id}");
+    for ((id, found), looked_up) in ids.into_iter().zip(found).zip(looked_up) {
+        assert_eq!(found, looked_up.filter(|_| id != "04999"), "{id}");
     }
 }
