@@ -13,7 +13,7 @@ use psdb::storage::StorageError;
 use psdb::storage::wal::WalReport;
 use psdb::{Error, GroupId};
 
-use super::{Damage, answer, collect_damage, open};
+use super::{Damage, answer, collect_damage, missing, open, read_log};
 use crate::failure::Failure;
 use crate::output::{Json, Output};
 
@@ -35,19 +35,12 @@ pub(super) fn check(output: &mut Output, directory: &Path, repair: bool) -> Resu
         report.check_file(&offline, group, repair)?;
     }
 
+    report.damages.extend(missing::identity(&offline, directory)?);
     if offline.is_log_missing()? {
         report.missing_log(&offline, directory, repair);
+        report.damages.extend(missing::page_files(&offline, directory)?);
     }
-    let log = match collect_damage(offline.log(), &mut report.damages)? {
-        Some((log, streams)) => {
-            // If the log is missing, that is reported already, and not once more for each file.
-            if log.segments > 0 {
-                report.unmatched(offline.unmatched(&streams)?);
-            }
-            Some(log)
-        }
-        None => None,
-    };
+    let log = read_log(&offline, &mut report.damages)?.map(|(log, _)| log);
 
     let Report { mut lines, files, repaired, unrepaired, damages } = report;
     let mut fields = vec![
@@ -118,15 +111,6 @@ impl Report {
                 self.unrepaired.push(Json::text(&*line));
                 self.lines.push(line);
                 self.damages.push(Damage::new(&path, 0, missing.into()));
-            }
-        }
-    }
-
-    /// Reports page files that do not belong to the log.
-    fn unmatched(&mut self, errors: Vec<Error>) {
-        for error in errors {
-            if let Error::Corrupt { path, offset, reason } = error {
-                self.damages.push(Damage::new(&path, offset, reason));
             }
         }
     }

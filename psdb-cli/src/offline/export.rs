@@ -19,7 +19,7 @@ use psdb::storage::RecoveredStream;
 use psdb::{DatabaseId, Error, GroupId};
 
 use super::contents::Contents;
-use super::{Damage, answer, collect_damage, open};
+use super::{Damage, answer, collect_damage, missing, open, read_log};
 use crate::failure::Failure;
 use crate::files::atomic_file::Target;
 use crate::files::export_format::{Shape, Sink};
@@ -101,7 +101,10 @@ impl Source {
     fn open(directory: &Path) -> Result<Source, Failure> {
         let offline = open(directory)?;
         let mut damages = Vec::new();
-        let log = collect_damage(offline.log(), &mut damages)?.map(|(_, streams)| streams);
+        let log = read_log(&offline, &mut damages)?.map(|(_, streams)| streams);
+        if log.as_ref().is_none_or(BTreeMap::is_empty) {
+            damages.extend(missing::page_files(&offline, directory)?);
+        }
         let has_log = log.is_some();
         let mut log = log.unwrap_or_default();
 

@@ -11,14 +11,16 @@
 mod check;
 mod contents;
 mod export;
+mod missing;
 
+use std::collections::BTreeMap;
 use std::path::Path;
 
-use psdb::Error;
 use psdb::env::Env;
 use psdb::raft::Offline;
-use psdb::storage::StorageError;
-use psdb::storage::store;
+use psdb::storage::wal::WalReport;
+use psdb::storage::{RecoveredStream, StorageError, store};
+use psdb::{Error, GroupId};
 
 use crate::failure::Failure;
 use crate::output::{Json, Output};
@@ -119,6 +121,14 @@ impl Damage {
         Damage { file: file.to_owned(), offset, reason }
     }
 
+    /// The damage that an error reports. Other errors become failures.
+    fn of_error(error: Error) -> Result<Damage, Failure> {
+        match error {
+            Error::Corrupt { path, offset, reason } => Ok(Damage::new(&path, offset, reason)),
+            error => Err(error.into()),
+        }
+    }
+
     /// The damaged pages of a file.
     fn of_pages(file: &str, found: Vec<store::Damage>) -> impl Iterator<Item = Damage> {
         found.into_iter().map(move |damage| Damage::new(file, damage.offset, damage.reason))
@@ -156,6 +166,22 @@ fn collect_damage<T>(
         }
         Err(error) => Err(Error::from(error).into()),
     }
+}
+
+/// A report on the log, and the part of each group.
+type Log = (WalReport, BTreeMap<GroupId, RecoveredStream>);
+
+/// Reads the log, or returns `None` if it is damaged. Adds that to `damages`, and also each page
+/// file that is missing or does not belong to the log.
+fn read_log(offline: &Offline, damages: &mut Vec<Damage>) -> Result<Option<Log>, Failure> {
+    let Some((report, streams)) = collect_damage(offline.log(), damages)? else { return Ok(None) };
+    // A missing log is one damage, and not one for each file.
+    if report.segments > 0 {
+        for error in offline.unmatched(&streams)? {
+            damages.push(Damage::of_error(error)?);
+        }
+    }
+    Ok(Some((report, streams)))
 }
 
 /// Writes the answer of a command. If there is damage, the answer is a failure.

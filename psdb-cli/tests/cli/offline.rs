@@ -381,6 +381,36 @@ fn a_missing_log_is_reported_and_repair_makes_a_new_one() {
     assert_eq!((ran.code, ran.out.trim()), (0, "300"), "{}", ran.err);
 }
 
+/// Each command names a file that is missing, also when the log cannot tell of it.
+#[test]
+fn a_missing_file_is_damage() {
+    let has_damage = |words: &[&str], file: &str| {
+        let ran = run(words, "");
+        let told = ran.out + &ran.err;
+        assert!(
+            ran.code == 65 && told.contains(&format!("{file} is damaged")),
+            "{words:?}: {told}"
+        );
+    };
+
+    let (_place, path) = directory();
+    fs::remove_file(Path::new(&path).join("groups/g1.psdb")).expect("removable");
+    for has_log in [true, false] {
+        if !has_log {
+            fs::remove_dir_all(Path::new(&path).join("wal")).expect("removable");
+        }
+        has_damage(&["-d", "notes", "export", "--offline", &path], "g1.psdb");
+        has_damage(&["check", &path], "g1.psdb");
+        has_damage(&["check", "--repair", &path], "g1.psdb");
+    }
+
+    let (_place, path) = directory();
+    fs::remove_file(Path::new(&path).join("identity")).expect("removable");
+    has_damage(&["check", &path], "identity");
+    fs::remove_file(Path::new(&path).join("groups/g0.psdb")).expect("removable");
+    has_damage(&["-d", "1", "export", "--offline", &path], "g0.psdb");
+}
+
 /// Missing and unexpected arguments are refused.
 #[test]
 fn wrong_arguments_are_refused() {

@@ -86,8 +86,7 @@ pub(super) async fn update_many(
     };
     // Both lambdas may use the same parameters, and each need not use all.
     let values = parameters::all(&request.parameters)?;
-    let filter = values.bind_to(&request.filter)?;
-    database.update_many(filter, &values.fill(patch)?).await
+    database.update_many_computed(values.bind_to(&request.filter)?, values.bind_to(patch)?).await
 }
 
 /// Updates the first document that a lambda matches. Returns it, or nothing.

@@ -190,6 +190,26 @@ async fn a_parameter_that_is_named_too_often_is_refused() {
     assert!(status.message().contains("the limit is 4194304"), "{status:?}");
 }
 
+/// The parameters of a patch for many documents may be longer than the text of a lambda.
+#[tokio::test]
+async fn a_patch_for_many_documents_takes_a_long_parameter() {
+    let (cluster, mut api) = items().await;
+    let text = "a".repeat(200_000);
+    let request = v1::UpdateDocumentsRequest {
+        database: "items".into(),
+        filter: "lambda d: d.get('n') == n".into(),
+        patch_lambda: "lambda d: {'text': text}".into(),
+        parameters: [("n".into(), "7".into()), ("text".into(), format!("\"{text}\"").into())]
+            .into(),
+        ..Default::default()
+    };
+    api.update_documents(request).await.expect("it is updated");
+
+    let items = cluster.client(&["m1"]).await.database("items");
+    let has_text = psdb::lambda("lambda d: d.get('text') == text").bind("text", &text);
+    assert_eq!(items.count(has_text).await.expect("it answers").count, 1);
+}
+
 /// A patch that is a JSON string does not run.
 #[tokio::test]
 async fn a_json_string_is_no_lambda() {

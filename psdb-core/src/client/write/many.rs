@@ -103,7 +103,7 @@ impl<T: FromDocument> Database<T> {
         let filter = filter.into();
         match Patch::of(patch)? {
             Patch::Fields(fields) => self.update_many_encoded(filter, fields).await,
-            Patch::Lambda(lambda) => self.update_matching(filter, Fields::Computed(lambda)).await,
+            Patch::Lambda(text) => self.update_many_computed(filter, text.into()).await,
         }
     }
 
@@ -124,6 +124,18 @@ impl<T: FromDocument> Database<T> {
         self.update_many_encoded(filter.into(), patch).await
     }
 
+    /// As [`Database::update_many`], with a lambda whose parameters stay values.
+    ///
+    /// # Errors
+    ///
+    /// As [`Database::update_many`].
+    #[cfg_attr(not(psdb_internals), doc(hidden))]
+    pub async fn update_many_computed(&self, filter: Lambda, patch: Lambda) -> Result<UpdatedMany> {
+        let mut arguments = Arguments::default();
+        let fields = Fields::Computed(arguments.take(Purpose::Result, patch));
+        self.update_matching(filter, fields, arguments).await
+    }
+
     async fn update_many_encoded(
         &self,
         filter: Lambda,
@@ -134,12 +146,19 @@ impl<T: FromDocument> Database<T> {
             return Err(Error::InvalidDocument { reason });
         };
 
-        self.update_matching(filter, Fields::Given(patch.bytes().clone())).await
+        let fields = Fields::Given(patch.bytes().clone());
+        self.update_matching(filter, fields, Arguments::default()).await
     }
 
-    async fn update_matching(&self, filter: Lambda, fields: Fields) -> Result<UpdatedMany> {
+    async fn update_matching(
+        &self,
+        filter: Lambda,
+        fields: Fields,
+        arguments: Arguments,
+    ) -> Result<UpdatedMany> {
         let edit = Edit::Update { fields, unset: Vec::new() };
-        let Progress { changed, skipped, .. } = change_many(&self.typed(), filter, edit).await?;
+        let Progress { changed, skipped, .. } =
+            change_many(&self.typed(), filter, edit, arguments).await?;
         Ok(UpdatedMany { matched: changed, modified: changed, skipped })
     }
 
@@ -153,17 +172,23 @@ impl<T: FromDocument> Database<T> {
     /// [`Error::InvalidQuery`] and [`Error::DatabaseNotFound`] before anything is deleted;
     /// [`Error::PartlyDone`] when something fails after some documents were.
     pub async fn delete_many(&self, filter: impl Into<Lambda>) -> Result<DeletedMany> {
-        let done = change_many(&self.typed(), filter.into(), Edit::Delete).await?;
+        let done =
+            change_many(&self.typed(), filter.into(), Edit::Delete, Arguments::default()).await?;
         Ok(DeletedMany { matched: done.changed, deleted: done.changed, skipped: done.skipped })
     }
 }
 
-/// Changes the documents of all shards. Returns the sum of their counts.
+/// Changes the documents of all shards. Returns the sum of their counts. `arguments` has the
+/// parameters of the edit.
 #[inline(never)]
-fn change_many(database: &Database, filter: Lambda, edit: Edit) -> BoxFuture<'_, Result<Progress>> {
+fn change_many(
+    database: &Database,
+    filter: Lambda,
+    edit: Edit,
+    mut arguments: Arguments,
+) -> BoxFuture<'_, Result<Progress>> {
     Box::pin(async move {
         let router = database.router();
-        let mut arguments = Arguments::default();
         let filter = arguments.take(Purpose::Filter, filter);
         let texts = [Some(filter.as_str()), None, edit.lambda().map(String::as_str)];
         let bindings = &arguments.check(router.programs(), texts)?;
