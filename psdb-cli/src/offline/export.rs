@@ -102,9 +102,10 @@ impl Source {
         let offline = open(directory)?;
         let mut damages = Vec::new();
         let log = read_log(&offline, &mut damages)?.map(|(_, streams)| streams);
-        if log.as_ref().is_none_or(BTreeMap::is_empty) {
-            damages.extend(missing::page_files(&offline, directory)?);
-        }
+        let is_log_lost = log.as_ref().is_none_or(BTreeMap::is_empty);
+        let lost = if is_log_lost { missing::page_files(&offline, directory)? } else { Vec::new() };
+        let has_lost_shards = !lost.is_empty();
+        damages.extend(lost);
         let has_log = log.is_some();
         let mut log = log.unwrap_or_default();
 
@@ -117,7 +118,7 @@ impl Source {
         let metadata = metadata.ok().and_then(|salvaged| salvaged.state.ok());
         // An embedded directory has no shard either, before its first database.
         let is_empty = metadata.as_ref().is_some_and(|state| state.databases().next().is_none());
-        let is_of_master = has_only_masters && !is_empty;
+        let is_of_master = has_only_masters && !is_empty && !has_lost_shards;
         let records = metadata.iter().flat_map(Metadata::databases);
         let names = records.map(|record| (record.info.name.clone(), record.info.id)).collect();
 

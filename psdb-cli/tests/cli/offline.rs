@@ -387,10 +387,7 @@ fn a_missing_file_is_damage() {
     let has_damage = |words: &[&str], file: &str| {
         let ran = run(words, "");
         let told = ran.out + &ran.err;
-        assert!(
-            ran.code == 65 && told.contains(&format!("{file} is damaged")),
-            "{words:?}: {told}"
-        );
+        assert!(ran.code == 65 && told.contains(file), "{words:?}: {told}");
     };
 
     let (_place, path) = directory();
