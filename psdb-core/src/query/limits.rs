@@ -45,5 +45,7 @@ pub(crate) const MATCHING: Duration = Duration::from_millis(60);
 /// A query that is expected to read at most this many documents runs on the thread that received
 /// it.
 pub(crate) const BRIEF_DOCUMENTS: u64 = 100;
+/// How many entries of an index are counted in one step. A leaf knows the number of its entries.
+pub(crate) const COUNTED_ENTRIES: u64 = 16;
 /// How many steps an evaluation takes between two checks whether its query was cancelled.
 pub(crate) const CANCEL_EVERY: u64 = 1 << 12;

@@ -19,7 +19,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use super::exception::{Eval, EvalError};
 use crate::env::Cores;
 use crate::query::limits::{
-    BRIEF_DOCUMENTS, CANCEL_EVERY, DOCUMENT_FUEL, MEMORY_BYTES, QUERY_FUEL, SWEPT_BYTES,
+    BRIEF_DOCUMENTS, CANCEL_EVERY, COUNTED_ENTRIES, DOCUMENT_FUEL, MEMORY_BYTES, QUERY_FUEL,
+    SWEPT_BYTES,
 };
 use crate::types::{CANCELLED, Error};
 
@@ -164,13 +165,14 @@ impl Meter {
 
     /// Charges a step that belongs to no document, such as reading an entry of an index.
     pub(crate) fn entry(&self) -> Result<(), Error> {
-        self.entries(1)
+        self.next_document();
+        self.charge(1).map_err(ended)
     }
 
-    /// Charges the steps for reading `count` entries of an index.
-    pub(crate) fn entries(&self, count: u64) -> Result<(), Error> {
+    /// Charges the steps for counting the `count` entries in one leaf of an index.
+    pub(crate) fn counted_entries(&self, count: u64) -> Result<(), Error> {
         self.next_document();
-        self.charge(count).map_err(ended)
+        self.charge(count.div_ceil(COUNTED_ENTRIES)).map_err(ended)
     }
 
     /// As [`Meter::keep`], but returns an error if the query then keeps more than it may.

@@ -56,7 +56,7 @@ pub(crate) fn count<S: Source>(
     let mut count = 0;
     for range in &ranges.ranges {
         if range.exact && !ranges.cut {
-            let on_progress = &mut |entries| meter.entries(entries);
+            let on_progress = &mut |entries| meter.counted_entries(entries);
             count += source.count_entries(&ranges.name, range.bounds(), on_progress)?;
             continue;
         }
@@ -196,7 +196,7 @@ fn groups_within<S: Source>(
 
     // The last value has many entries. The index counts them without visiting each.
     let high = after(value.clone());
-    let on_progress = &mut |entries| meter.entries(entries);
+    let on_progress = &mut |entries| meter.counted_entries(entries);
     let all = source.count_entries(&ranges.name, (&value, &high), on_progress)?;
     finish(&first, all)?;
     Ok(Some(high))

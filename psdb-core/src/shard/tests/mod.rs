@@ -1,5 +1,6 @@
 //! Tests of a shard as a whole: scripts, a model, and snapshots that travel.
 
+mod counting;
 mod model;
 mod parallel;
 mod runs;
