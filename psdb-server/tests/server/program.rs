@@ -4,6 +4,9 @@ use std::path::Path;
 use std::process::{Command, Output};
 use std::time::Duration;
 
+use psdb::env::Env;
+use psdb::storage::Identity;
+
 use super::support::deadline::eventually;
 use super::support::processes::{BINARY, Process, Processes};
 
@@ -103,13 +106,19 @@ async fn a_master_with_the_directory_of_another_cluster_ends_with_78() {
     let mut cluster = Processes::start(3, 1, 2).await;
     // Only a cluster that has been started can have databases.
     cluster.serving(&["m1", "m2", "m3"], |client| client.create_database("notes")).await;
+    // A follower learns the number of its cluster a little later.
+    let place = cluster.directory().join("m3");
+    eventually("m3 knows its cluster", Duration::from_secs(30), || async {
+        let identity = Identity::read(&Env::real(), &place).expect("it is readable");
+        identity.and_then(|identity| identity.cluster).ok_or("it has no number")
+    })
+    .await;
     for node in cluster.nodes.values_mut() {
         node.kill();
     }
 
     // Start a new cluster at the same addresses. Then the third master comes back with its old
     // directory.
-    let place = cluster.directory().join("m3");
     let aside = cluster.directory().join("aside");
     std::fs::rename(&place, &aside).expect("it can be moved");
     for name in ["m1", "m2"] {
