@@ -1,8 +1,8 @@
 //! Lets one piece of blocking work use several cores.
 //!
 //! A process has one spare thread for each core but the first, at most seven. Work takes those that
-//! are free and never waits for one, so many scans at once run as if there were none. A simulation
-//! has no spare threads.
+//! are free, and never waits for one. If all are busy, a scan runs on its own thread alone. A
+//! simulation has no spare threads.
 
 use std::num::NonZero;
 use std::sync::LazyLock;
