@@ -15,7 +15,7 @@
 //! On a fast disk these switches take half as long as the sync. So a *brief* batch is written
 //! without them: steps 2 to 4 run on the thread that its caller has lent (`env::lending`). A batch
 //! is brief if it is small and the last syncs were fast. So a disk that stalls blocks that thread
-//! once, and then no more.
+//! once, and not again until some syncs in a row have been fast.
 //!
 //! Invariants:
 //! 1. A caller is answered only after its batch is durable.
