@@ -66,6 +66,8 @@ pub enum Code {
     Internal,
     /// The cluster does not know who is asking.
     Unauthenticated,
+    /// A transaction met another write. It may succeed from its beginning.
+    Aborted,
 }
 
 impl Code {
@@ -83,6 +85,7 @@ impl Code {
             Code::Unauthenticated => "UNAUTHENTICATED",
             Code::DataLoss => "DATA_LOSS",
             Code::Internal => "INTERNAL",
+            Code::Aborted => "ABORTED",
         }
     }
 }
@@ -445,6 +448,97 @@ pub enum Error {
         /// Its version after the change.
         version: u64,
     },
+    /// Another write came in between, and the transaction has ended without a change. Run it again
+    /// from its beginning. [`crate::Client::transaction`] does that by itself.
+    #[error("the transaction was not applied: {reason}; run it again from its beginning")]
+    TransactionConflict {
+        /// What came in between.
+        reason: String,
+    },
+    /// The transaction is too large or takes too long, and has ended without a change. Divide it.
+    #[error("the transaction was not applied: {limit}")]
+    TransactionLimit {
+        /// Which limit, with its size.
+        limit: String,
+    },
+    /// The transaction cannot be used any more. Begin a new one.
+    #[error("the transaction has ended: {reason}")]
+    TransactionEnded {
+        /// How it has ended.
+        reason: String,
+    },
+    /// An earlier transaction with this name was committed, so this one has changed nothing.
+    #[error("a transaction with this name is committed already; it was not applied again")]
+    TransactionApplied,
+    /// Another document has this value of a unique index. Use another value, or change that one.
+    #[error("unique index '{index}': document '{owner}' has the value {value} already")]
+    UniqueViolation {
+        /// The name of the index.
+        index: String,
+        /// The value as JSON, shortened if it is long. For several fields it is a list.
+        value: String,
+        /// The document that has it.
+        owner: DocumentId,
+    },
+    /// A unique index was not created, because documents share values. Change or delete them.
+    #[error("unique index '{index}' was not created: {}", duplicates(*count, examples))]
+    Duplicates {
+        /// The name of the index.
+        index: String,
+        /// How many documents have a value that another one has claimed.
+        count: u64,
+        /// The first of these values as JSON, each with documents that have it.
+        examples: Vec<(String, Vec<DocumentId>)>,
+    },
+    /// The document would break a rule of its database. Correct the document.
+    #[error("document '{id}' breaks the rule '{rule}': {reason}")]
+    RuleViolated {
+        /// The name of the rule.
+        rule: String,
+        /// The document.
+        id: DocumentId,
+        /// What the lambda of the rule has returned or raised.
+        reason: String,
+    },
+    /// A rule was not set, because documents break it. Change or delete them.
+    #[error("rule '{rule}' was not set: {}", violators(*count, examples))]
+    Violators {
+        /// The name of the rule.
+        rule: String,
+        /// How many documents break it.
+        count: u64,
+        /// The first of them.
+        examples: Vec<DocumentId>,
+    },
+    /// There is no such rule.
+    #[error("rule '{name}' does not exist")]
+    RuleNotFound {
+        /// The requested name.
+        name: String,
+    },
+}
+
+/// The values that several documents have, for the text of an error.
+fn duplicates(count: u64, examples: &[(String, Vec<DocumentId>)]) -> String {
+    let shown = examples.iter().map(|(value, ids)| format!("{value} in {}", quoted(ids)));
+    let shown = shown.collect::<Vec<_>>().join("; ");
+    match count {
+        1 => format!("1 document repeats the value of another: {shown}"),
+        _ => format!("{count} documents repeat the value of another: {shown}"),
+    }
+}
+
+/// The documents that break a rule, for the text of an error.
+fn violators(count: u64, examples: &[DocumentId]) -> String {
+    let more = if count > examples.len() as u64 { ", ..." } else { "" };
+    match count {
+        1 => format!("1 document breaks it: {}", quoted(examples)),
+        _ => format!("{count} documents break it: {}{more}", quoted(examples)),
+    }
+}
+
+fn quoted(ids: &[DocumentId]) -> String {
+    ids.iter().map(|id| format!("'{id}'")).collect::<Vec<_>>().join(", ")
 }
 
 /// How a document differs from the required one.
@@ -527,7 +621,9 @@ impl Error {
             | Error::InvalidName { .. }
             | Error::InvalidRequest { .. }
             | Error::InvalidPageToken { .. }
+            | Error::TransactionLimit { .. }
             | Error::InvalidQuery { .. } => Code::InvalidArgument,
+            Error::TransactionConflict { .. } => Code::Aborted,
             Error::QueryLimit { limit } => code_of_limit(limit),
             Error::Overloaded { .. } | Error::DiskFull { .. } | Error::LockLimit { .. } => {
                 Code::ResourceExhausted
@@ -537,10 +633,13 @@ impl Error {
             | Error::DocumentNotFound { .. }
             | Error::IndexNotFound { .. }
             | Error::UserNotFound { .. }
+            | Error::RuleNotFound { .. }
             | Error::NodeNotFound { .. } => Code::NotFound,
             Error::DatabaseExists { .. }
             | Error::DocumentExists { .. }
             | Error::UserExists { .. }
+            | Error::TransactionApplied
+            | Error::UniqueViolation { .. }
             | Error::IndexExists { .. } => Code::AlreadyExists,
             Error::Unauthenticated { .. } => Code::Unauthenticated,
             Error::PermissionDenied { .. } => Code::PermissionDenied,
@@ -555,6 +654,10 @@ impl Error {
             | Error::CursorExpired { .. }
             | Error::DirectoryInUse { .. }
             | Error::WrongIdentity { .. }
+            | Error::TransactionEnded { .. }
+            | Error::Duplicates { .. }
+            | Error::RuleViolated { .. }
+            | Error::Violators { .. }
             | Error::NewerFormat { .. } => Code::FailedPrecondition,
             Error::Unavailable { .. }
             | Error::SessionEvicted { .. }
@@ -609,6 +712,15 @@ impl Error {
             | Error::PermissionDenied { .. }
             | Error::UserNotFound { .. }
             | Error::UserExists { .. }
+            | Error::TransactionConflict { .. }
+            | Error::TransactionLimit { .. }
+            | Error::TransactionEnded { .. }
+            | Error::TransactionApplied
+            | Error::UniqueViolation { .. }
+            | Error::Duplicates { .. }
+            | Error::RuleViolated { .. }
+            | Error::Violators { .. }
+            | Error::RuleNotFound { .. }
             | Error::NewerFormat { .. } => Outcome::NotApplied,
         }
     }
@@ -671,6 +783,15 @@ impl Error {
             | Error::PermissionDenied { .. }
             | Error::UserNotFound { .. }
             | Error::UserExists { .. }
+            | Error::TransactionConflict { .. }
+            | Error::TransactionLimit { .. }
+            | Error::TransactionEnded { .. }
+            | Error::TransactionApplied
+            | Error::UniqueViolation { .. }
+            | Error::Duplicates { .. }
+            | Error::RuleViolated { .. }
+            | Error::Violators { .. }
+            | Error::RuleNotFound { .. }
             | Error::Internal { .. } => false,
         }
     }
@@ -681,7 +802,8 @@ impl Error {
     }
 
     /// Whether a database, document or index of that name exists already, a document has another
-    /// version, or a lock belongs to another client.
+    /// version, another one has its unique value, a transaction has met another write, or a lock
+    /// belongs to another client.
     pub fn is_conflict(&self) -> bool {
         matches!(
             self,
@@ -689,6 +811,8 @@ impl Error {
                 | Error::DocumentExists { .. }
                 | Error::IndexExists { .. }
                 | Error::VersionConflict { .. }
+                | Error::UniqueViolation { .. }
+                | Error::TransactionConflict { .. }
                 | Error::LockHeld { .. }
                 | Error::LockNotHeld { .. }
         )

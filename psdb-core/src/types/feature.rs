@@ -28,6 +28,10 @@ pub(crate) enum Feature {
     Bindings,
     /// Short reads on all shards of a worker share one request.
     Lookups,
+    /// Transactions, and one moment over several shards.
+    Transactions,
+    /// Unique indexes, expiry and rules.
+    Constraints,
 }
 
 impl Feature {
@@ -42,7 +46,9 @@ impl Feature {
             | Feature::OwnDatabases
             | Feature::Commits
             | Feature::Bindings
-            | Feature::Lookups => 4,
+            | Feature::Lookups
+            | Feature::Transactions
+            | Feature::Constraints => 4,
         }
     }
 
@@ -63,6 +69,8 @@ impl Feature {
             Feature::Bindings => "a lambda whose parameters do not fit into its text",
             Feature::Commits => "a write with a condition on more than the version",
             Feature::Lookups => "reading from several shards in one request",
+            Feature::Transactions => "a transaction or a snapshot",
+            Feature::Constraints => "a unique index, expiry or a rule",
         }
     }
 }
