@@ -23,7 +23,7 @@ use std::borrow::Cow;
 use std::collections::HashMap;
 use std::time::Duration;
 
-use psdb_core::{Code, Error, Outcome};
+use psdb_core::{Code, DocumentId, Error, Outcome, Value};
 use tonic::Status;
 use tonic::codegen::http::HeaderMap;
 use tonic_types::{ErrorDetails, StatusExt as _};
@@ -68,7 +68,7 @@ pub fn from_error_in(error: &Error, field: Option<&str>) -> Status {
     cut_to_fit(|text_bytes| {
         let cut = |text: &str| cut(text, text_bytes).into_owned();
         let mut details = ErrorDetails::new();
-        let numbers = numbers(error).into_iter();
+        let numbers = numbers(error, text_bytes).into_iter();
         let mut metadata: HashMap<_, _> =
             numbers.map(|(name, value)| (name, cut(&value))).collect();
         metadata.insert("outcome".to_owned(), error.outcome().as_str().to_owned());
@@ -165,6 +165,7 @@ pub fn grpc_code(code: Code) -> tonic::Code {
         Code::PermissionDenied => tonic::Code::PermissionDenied,
         Code::Unauthenticated => tonic::Code::Unauthenticated,
         Code::DataLoss => tonic::Code::DataLoss,
+        Code::Aborted => tonic::Code::Aborted,
         // A code that was added later.
         _ => tonic::Code::Internal,
     }
@@ -215,15 +216,25 @@ pub fn reason(error: &Error) -> &'static str {
         Error::PermissionDenied { .. } => "PERMISSION_DENIED",
         Error::UserNotFound { .. } => "USER_NOT_FOUND",
         Error::UserExists { .. } => "USER_EXISTS",
+        Error::TransactionConflict { .. } => "TRANSACTION_CONFLICT",
+        Error::TransactionLimit { .. } => "TRANSACTION_LIMIT",
+        Error::TransactionEnded { .. } => "TRANSACTION_ENDED",
+        Error::TransactionApplied => "TRANSACTION_APPLIED",
+        Error::UniqueViolation { .. } => "UNIQUE_VIOLATION",
+        Error::Duplicates { .. } => "DUPLICATES",
+        Error::RuleViolated { .. } => "RULE_VIOLATED",
+        Error::Violators { .. } => "VIOLATORS",
+        Error::RuleNotFound { .. } => "RULE_NOT_FOUND",
         // A variant that was added later.
         _ => "UNKNOWN",
     }
 }
 
-/// The values of an error that programs can read without parsing its message.
-fn numbers(error: &Error) -> HashMap<String, String> {
+/// The values of an error that programs can read without parsing its message. A list has at most
+/// `list_bytes`.
+fn numbers(error: &Error, list_bytes: usize) -> HashMap<String, String> {
     let pairs: &[(&str, String)] = match error {
-        Error::Unsettled { cause } => return numbers(cause),
+        Error::Unsettled { cause } => return numbers(cause, list_bytes),
         Error::InvalidQuery { column, .. } => &[("column", column.to_string())],
         Error::VersionConflict { expected, actual, .. } => {
             &[("expected", expected.to_string()), ("actual", actual.to_string())]
@@ -237,9 +248,45 @@ fn numbers(error: &Error) -> HashMap<String, String> {
         Error::Corrupt { path, offset, .. } => {
             &[("path", path.clone()), ("offset", offset.to_string())]
         }
+        Error::UniqueViolation { index, value, owner } => {
+            &[("index", index.clone()), ("value", value.clone()), ("id", owner.as_str().to_owned())]
+        }
+        Error::Duplicates { index, count, examples } => {
+            let examples = examples.iter().map(|(value, ids)| duplicate(value, ids));
+            let examples = list_within(examples, list_bytes);
+            &[("index", index.clone()), ("count", count.to_string()), ("examples", examples)]
+        }
+        Error::RuleViolated { rule, id, .. } => {
+            &[("rule", rule.clone()), ("id", id.as_str().to_owned())]
+        }
+        Error::Violators { rule, count, examples } => {
+            let examples = list_within(examples.iter().map(id_as_value), list_bytes);
+            &[("rule", rule.clone()), ("count", count.to_string()), ("examples", examples)]
+        }
         _ => &[],
     };
     pairs.iter().map(|(name, value)| ((*name).to_owned(), value.clone())).collect()
+}
+
+/// A value that several documents have. It stays a text, since a shortened value is not JSON.
+fn duplicate(value: &str, ids: &[DocumentId]) -> Value {
+    let ids = Value::Array(ids.iter().map(id_as_value).collect());
+    Value::Object(vec![("value".into(), Value::String(value.into())), ("ids".into(), ids)])
+}
+
+fn id_as_value(id: &DocumentId) -> Value {
+    Value::String(id.as_str().to_owned())
+}
+
+/// A JSON array of the first items, in at most `bytes` bytes. A cut in the middle would leave no
+/// valid JSON.
+fn list_within(items: impl Iterator<Item = Value>, bytes: usize) -> String {
+    let mut size = "[]".len();
+    let fitting = items.map(|item| item.to_json()).take_while(|item| {
+        size += item.len() + ",".len();
+        size <= bytes
+    });
+    format!("[{}]", fitting.collect::<Vec<_>>().join(","))
 }
 
 /// As [`violation`], with the field that the server has found, if any.
@@ -378,6 +425,27 @@ mod tests {
         assert_eq!(outcome_of(&status), Outcome::Unknown);
         let info = status.get_details_error_info().expect("it has an ErrorInfo");
         assert_eq!(info.metadata.get("reserve_bytes").map(String::as_str), Some("2"));
+    }
+
+    #[test]
+    fn examples_stay_json_however_many_there_are() {
+        let examples_of = |error: &Error| {
+            let status = from_error(error);
+            assert!(bytes_of(&headers_of(&status)) <= HEADERS_BYTES);
+            let info = status.get_details_error_info().expect("it has an ErrorInfo");
+            assert_eq!(info.metadata["count"], "900");
+            serde_json::from_str::<Vec<serde_json::Value>>(&info.metadata["examples"])
+                .expect("they are JSON")
+        };
+        let ids: Vec<DocumentId> = (0..900).map(|n| format!("\u{e9}\"{n}").into()).collect();
+
+        let examples = vec![("\"a@b.c\"".to_owned(), ids[..2].to_vec()); 450];
+        let shown = examples_of(&Error::Duplicates { index: "email".into(), count: 900, examples });
+        let first = serde_json::json!({"value": "\"a@b.c\"", "ids": ["\u{e9}\"0", "\u{e9}\"1"]});
+        assert_eq!(shown[0], first);
+
+        let shown = examples_of(&Error::Violators { rule: "r".into(), count: 900, examples: ids });
+        assert_eq!(shown[9], "\u{e9}\"9");
     }
 
     #[test]
