@@ -2,7 +2,7 @@
 //!
 //! A view shares the shard's pages, so creating and cloning it costs O(1). It shows the same
 //! documents as long as it exists, whatever is written to the shard. Its pages are not overwritten
-//! during that time, so the page file grows by what is written, not by what is read.
+//! during that time, so the page file grows by those that are changed, each of them once.
 //!
 //! A view of a database caches the trees that it has looked up, with their upper pages. Its clones
 //! share this cache, and the view of the shard keeps the first few for later reads.

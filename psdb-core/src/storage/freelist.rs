@@ -1,15 +1,17 @@
 //! The freelist: which pages of a file may be written.
 //!
 //! ```text
-//!            allocate                       free
-//! available ──────────▶ used by the trees ────────▶ retired: a checkpoint still needs the page
-//!     ▲                                        └──▶ held: only a snapshot still needs it
-//!     └──────────────────────────────────────────────── reclaim
+//!            allocate                      free
+//! available ──────────▶ used by the trees ──────▶ retired: a checkpoint still needs the page
+//!     ▲                                                │
+//!     │                                                ▼
+//!     └────────────────────────────────────────── held: a snapshot still sees it
 //! ```
 //! A page that belongs to checkpoint `c` may be written again when two later checkpoints are
-//! durable, since neither superblock leads to it then. A page that a snapshot may see waits until
-//! all snapshots from before its freeing are dropped. A page that was never in a checkpoint, and
-//! that no snapshot sees, is available at once.
+//! durable, since neither superblock leads to it then. After that it waits for the snapshots that
+//! see it, and for no others: it is held for the newest of them, and when that one is dropped, for
+//! the next. A page skips each state that it does not need. So one snapshot keeps at most the pages
+//! that the trees had when it was taken, however long it exists.
 //!
 //! A checkpoint stores which pages it *uses*, one bit for each page. After opening, every page is
 //! free that the checkpoint of neither superblock uses.
@@ -19,12 +21,15 @@
 //! Invariants:
 //! 1. A page is used, available, held or retired, and only one of these.
 //! 2. No available page is used by a checkpoint that recovery could choose.
+//! 3. No available page is seen by a snapshot.
 //!
 //! **See also:** `store::compact`, which returns free space to the file system.
 
 use std::collections::VecDeque;
 
 use super::page::PageId;
+use super::store::{Era, Lifetime};
+use crate::sorted::SortedMap;
 
 /// The first page that is not a superblock. Superblocks are never free.
 pub(super) const FIRST_PAGE: u32 = 2;
@@ -118,10 +123,7 @@ impl PageSet {
 #[derive(Clone, Copy, Debug)]
 struct Waiting {
     id: PageId,
-    /// The era in which it was freed. Snapshots from before it may see the page.
-    freed: u64,
-    /// The last checkpoint that the page belongs to.
-    checkpoint: Option<u64>,
+    lifetime: Lifetime,
 }
 
 /// The pages of one file, by their use.
@@ -131,8 +133,10 @@ pub(super) struct Freelist {
     available: PageSet,
     /// No word of `available` below this one has a page.
     lowest: usize,
-    held: VecDeque<Waiting>,
-    retired: VecDeque<Waiting>,
+    /// By the era of the newest snapshot that sees them.
+    held: SortedMap<u64, Vec<Waiting>>,
+    /// Each with the last checkpoint that it belongs to. The oldest come first.
+    retired: VecDeque<(u64, Waiting)>,
     page_count: u32,
 }
 
@@ -142,15 +146,15 @@ impl Freelist {
     pub(super) fn new(page_count: u32, used: PageSet, older: &PageSet, durable: u64) -> Freelist {
         let mut available = PageSet::default();
         let mut retired = VecDeque::new();
-        let checkpoint = Some(durable.saturating_sub(1));
+        let checkpoint = durable.saturating_sub(1);
         for id in (FIRST_PAGE..page_count).map(PageId).filter(|id| !used.contains(*id)) {
             if older.contains(id) {
-                retired.push_back(Waiting { id, freed: 0, checkpoint });
+                retired.push_back((checkpoint, Waiting { id, lifetime: Lifetime::default() }));
             } else {
                 available.insert(id);
             }
         }
-        Freelist { used, available, lowest: 0, held: VecDeque::new(), retired, page_count }
+        Freelist { used, available, lowest: 0, held: SortedMap::new(), retired, page_count }
     }
 
     pub(super) fn page_count(&self) -> u32 {
@@ -169,7 +173,12 @@ impl Freelist {
 
     /// How many free pages must wait for snapshots or checkpoints.
     pub(super) fn waiting(&self) -> usize {
-        self.held.len() + self.retired.len()
+        self.held.values().map(Vec::len).sum::<usize>() + self.retired.len()
+    }
+
+    /// Whether any free page waits for a checkpoint.
+    pub(super) fn has_retired(&self) -> bool {
+        !self.retired.is_empty()
     }
 
     /// Returns the lowest available page, or a new one at the end of the file. `None` if there are
@@ -192,52 +201,60 @@ impl Freelist {
         Some(id)
     }
 
-    /// Frees a page that no checkpoint and no snapshot needs. Returns whether it was used.
-    pub(super) fn free(&mut self, id: PageId) -> bool {
+    /// Frees a page. `checkpoint` is the last one that it belongs to. Returns whether it was used.
+    ///
+    /// This method and the next two call `discard` with each page that becomes available.
+    pub(super) fn free(
+        &mut self,
+        id: PageId,
+        lifetime: Lifetime,
+        checkpoint: Option<u64>,
+        era: &Era,
+        discard: &dyn Fn(PageId),
+    ) -> bool {
         let was_used = self.used.remove(id);
-        if was_used {
-            self.make_available(id);
-        }
-        was_used
-    }
-
-    /// Frees a page that `checkpoint`, or a snapshot from before `era`, may still need. Returns
-    /// whether it was used.
-    pub(super) fn retire(&mut self, id: PageId, checkpoint: Option<u64>, era: u64) -> bool {
-        let was_used = self.used.remove(id);
-        let waiting = Waiting { id, freed: era, checkpoint };
+        let page = Waiting { id, lifetime };
         match checkpoint {
             _ if !was_used => {}
-            Some(_) => self.retired.push_back(waiting),
-            None => self.held.push_back(waiting),
+            Some(last) => self.retired.push_back((last, page)),
+            None => self.hold_if_seen(page, era, discard),
         }
         was_used
     }
 
-    fn make_available(&mut self, id: PageId) {
-        self.available.insert(id);
-        self.lowest = self.lowest.min(id.0 as usize / 64);
+    /// Ends the wait for checkpoints that recovery cannot choose any more. `durable` is the newest
+    /// durable checkpoint.
+    pub(super) fn reclaim_retired(&mut self, durable: u64, era: &Era, discard: &dyn Fn(PageId)) {
+        while let Some((_, page)) = self.retired.pop_front_if(|(last, _)| *last + 2 <= durable) {
+            self.hold_if_seen(page, era, discard);
+        }
     }
 
-    /// Makes waiting pages available. `oldest` is the oldest snapshot, `durable` the newest durable
-    /// checkpoint. Calls `discard` with each page.
-    pub(super) fn reclaim(
-        &mut self,
-        oldest: Option<u64>,
-        durable: u64,
-        mut discard: impl FnMut(PageId),
-    ) {
-        let is_free = |waiting: &mut Waiting| {
-            oldest.is_none_or(|oldest| waiting.freed <= oldest)
-                && waiting.checkpoint.is_none_or(|last| last + 2 <= durable)
-        };
+    /// Ends the wait for snapshots that were dropped.
+    pub(super) fn reclaim_held(&mut self, era: &Era, discard: &dyn Fn(PageId)) {
+        let mut released = Vec::new();
+        self.held.retain(|snapshot, pages| {
+            let exists = era.has_snapshot(*snapshot);
+            if !exists {
+                released.append(pages);
+            }
+            exists
+        });
 
-        while let Some(waiting) =
-            self.held.pop_front_if(is_free).or_else(|| self.retired.pop_front_if(is_free))
-        {
-            discard(waiting.id);
-            self.make_available(waiting.id);
+        for page in released {
+            self.hold_if_seen(page, era, discard);
         }
+    }
+
+    /// Holds a page that no checkpoint needs, or makes it available if no snapshot sees it.
+    fn hold_if_seen(&mut self, page: Waiting, era: &Era, discard: &dyn Fn(PageId)) {
+        if let Some(snapshot) = era.newest_to_see(page.lifetime) {
+            self.held.entry(snapshot).or_default().push(page);
+            return;
+        }
+        discard(page.id);
+        self.available.insert(page.id);
+        self.lowest = self.lowest.min(page.id.0 as usize / 64);
     }
 
     /// Removes available pages at the end of the file, `max_pages` at most. Returns the new number
@@ -253,8 +270,8 @@ impl Freelist {
     /// Checks that every page is in one list only.
     pub(super) fn check(&self) -> Result<(), String> {
         let mut seen = self.used.clone();
-        let waiting = self.held.iter().chain(&self.retired).map(|waiting| waiting.id);
-        for id in waiting {
+        let retired = self.retired.iter().map(|(_, page)| page);
+        for &Waiting { id, .. } in self.held.values().flatten().chain(retired) {
             if !seen.insert(id) {
                 return Err(format!("{id} is in two lists"));
             }

@@ -7,10 +7,13 @@
 //! ```
 //! A page gets its checksum when it is written. The pointer in its parent, which stays in memory,
 //! does not have that checksum yet. So the pager remembers the checksums of the pages that belong
-//! to the last checkpoint begun and to the next one ([`Pager::forget_checksums`]). They are filled
+//! to the last checkpoint begun and to the next one ([`Pager::forget_written`]). They are filled
 //! in when a parent is sealed, and checked when a page is read back. Only an older snapshot can
 //! still hold a pointer without a checksum. What it reads is checked by id, generation and the
 //! page's own checksum.
+//!
+//! With the checksum, the pager remembers the era in which the page was made, since the file does
+//! not have it. It keeps both for longer if a snapshot needs that era (`store::snapshot_tracker`).
 //!
 //! Several threads may write: one writes a checkpoint, another writes pages ahead of the next one.
 //! `write_lock` makes them take turns. A thread whose pages may still change takes their images
@@ -50,10 +53,19 @@ const WRITE_BYTES: usize = 1 << 20;
 #[derive(Debug)]
 pub(super) struct Written {
     id: PageId,
+    birth: u64,
     /// The page at the time of its image. While this `Arc` exists, a change of the page is made to
     /// a copy.
     page: Arc<Page>,
     image: Arc<Page>,
+}
+
+/// What the pager remembers of a page that it has written.
+#[derive(Clone, Copy, Debug)]
+struct Remembered {
+    generation: u64,
+    birth: u64,
+    checksum: u32,
 }
 
 /// The pages of one file.
@@ -63,8 +75,8 @@ pub(super) struct Pager {
     path: PathBuf,
     cache: PageCache,
     store: u32,
-    /// Generation and checksum of pages that were written recently; see the module's documentation.
-    checksums: Mutex<HashMap<PageId, (u64, u32)>, rank::PageChecksums>,
+    /// Pages that were written recently; see the module's documentation.
+    remembered: Mutex<HashMap<PageId, Remembered>, rank::PageChecksums>,
     failure: Mutex<Option<StorageError>, rank::PagerFailure>,
     has_failed: AtomicBool,
     /// Held while pages are written.
@@ -86,7 +98,7 @@ impl Pager {
             path: path.to_owned(),
             store: cache.add_store(),
             cache,
-            checksums: Mutex::default(),
+            remembered: Mutex::default(),
             failure: Mutex::default(),
             has_failed: AtomicBool::new(false),
             write_lock: Mutex::default(),
@@ -200,7 +212,7 @@ impl Pager {
     /// Adds a page that is not on disk yet.
     pub(super) fn create(&self, id: PageId, page: Arc<Page>, birth: u64) {
         // An earlier page of the same generation may have been written here and freed.
-        self.checksums.lock().remove(&id);
+        self.remembered.lock().remove(&id);
         self.cache.put_dirty(self.key(id), page, birth);
     }
 
@@ -231,10 +243,12 @@ impl Pager {
         birth.is_some_and(|(birth, is_dirty)| is_dirty && Some(birth) > era)
     }
 
-    /// Whether a snapshot of `era` can see the page.
-    pub(super) fn is_visible_at(&self, id: PageId, era: Option<u64>) -> bool {
-        let birth = self.cache.birth(self.key(id)).map_or(0, |(birth, _)| birth);
-        era.is_some_and(|era| birth <= era)
+    /// The era in which a page was made; 0 if that is not known.
+    pub(super) fn birth(&self, pointer: Pointer) -> u64 {
+        match self.cache.birth(self.key(pointer.id)) {
+            Some((birth, _)) if birth > 0 => birth,
+            _ => self.remembered(pointer).map_or(0, |page| page.birth),
+        }
     }
 
     /// Drops a page from memory. Its place is free now.
@@ -244,8 +258,12 @@ impl Pager {
 
     /// The checksum of a page on disk, if the pager knows it.
     pub(super) fn checksum(&self, pointer: Pointer) -> Option<u32> {
-        let known = self.checksums.lock().get(&pointer.id).copied();
-        known.filter(|(generation, _)| *generation == pointer.generation).map(|(_, sum)| sum)
+        self.remembered(pointer).map(|page| page.checksum)
+    }
+
+    fn remembered(&self, pointer: Pointer) -> Option<Remembered> {
+        let known = self.remembered.lock().get(&pointer.id).copied();
+        known.filter(|page| page.generation == pointer.generation)
     }
 
     /// Returns the pointer with its checksum, which is read from the page if necessary.
@@ -260,9 +278,9 @@ impl Pager {
         Ok(Pointer { checksum: Some(checksum), ..pointer })
     }
 
-    /// Forgets the checksums of pages older than `generation`.
-    pub(super) fn forget_checksums(&self, generation: u64) {
-        self.checksums.lock().retain(|_, (made, _)| *made >= generation);
+    /// Forgets the checksums and births of the pages that `is_old` chooses by generation and birth.
+    pub(super) fn forget_written(&self, is_old: impl Fn(u64, u64) -> bool) {
+        self.remembered.lock().retain(|_, page| !is_old(page.generation, page.birth));
     }
 
     /// Whether there is a leaf or an overflow page that was made in the era `birth` and is not
@@ -320,7 +338,7 @@ impl Pager {
             }
             let mut image = page.clone();
             Arc::make_mut(&mut image).seal(id);
-            images.push(Written { id, page, image });
+            images.push(Written { id, birth, page, image });
             if images.len() * PAGE_BYTES >= WRITE_BYTES {
                 break;
             }
@@ -331,28 +349,29 @@ impl Pager {
     /// Marks pages as clean that are on disk, except those that were changed since their images
     /// were taken.
     pub(super) fn mark_clean(&self, written: Vec<Written>) {
-        for Written { id, page, image } in written {
+        for Written { id, birth, page, image } in written {
             let key = self.key(id);
             if !self.cache.is_unchanged(key, &page) {
                 continue;
             }
             // The checksum must be known before the page can be dropped from memory, since reading
             // it back needs the checksum.
-            let checksum = (image.generation(), image.sealed_checksum());
-            self.checksums.lock().insert(id, checksum);
+            let generation = image.generation();
+            let checksum = image.sealed_checksum();
+            self.remembered.lock().insert(id, Remembered { generation, birth, checksum });
             self.cache.mark_clean(key, &page, image);
         }
     }
 
     /// Writes a dirty branch. Its children are written already, and it does not change any more.
     pub(super) fn write_branch(&self, id: PageId) -> Result<(), StorageError> {
-        let Some((page, _)) = self.cache.dirty_page(self.key(id)) else { return Ok(()) };
+        let Some((page, birth)) = self.cache.dirty_page(self.key(id)) else { return Ok(()) };
         let mut image = page.clone();
         let branch = Arc::make_mut(&mut image);
         self.settle_children(branch)?;
         branch.seal(id);
 
-        let mut written = vec![Written { id, page, image }];
+        let mut written = vec![Written { id, birth, page, image }];
         let write_guard = self.write_lock.lock();
         self.write_images(&mut written)?;
         drop(write_guard);

@@ -11,7 +11,7 @@
 
 use std::sync::Arc;
 
-use super::{Root, Store};
+use super::{Lifetime, Root, Store};
 use crate::storage::StorageError;
 use crate::storage::page::{Kind, Page, PageId, Pointer};
 
@@ -39,11 +39,13 @@ impl Store {
 
     /// Notes which snapshots there are, and reclaims the pages that are free now.
     pub(super) fn take_back(&mut self) {
-        self.era = self.shared.eras.now();
-        if self.freelist.waiting() > 0 {
+        let discard = |id| self.shared.pager.discard(id);
+        if self.shared.eras.refresh(&mut self.era) {
+            self.freelist.reclaim_held(&self.era, &discard);
+        }
+        if self.freelist.has_retired() {
             let durable = self.shared.progress.lock().newest.generation;
-            let pager = &self.shared.pager;
-            self.freelist.reclaim(self.era.oldest_snapshot, durable, |id| pager.discard(id));
+            self.freelist.reclaim_retired(durable, &self.era, &discard);
         }
     }
 
@@ -81,7 +83,7 @@ impl Store {
 
     /// Returns a page that the writer owns: this one, or else a copy in a new place.
     pub(super) fn own(&mut self, pointer: Pointer) -> Result<Pointer, StorageError> {
-        if self.shared.pager.is_dirty_since(pointer.id, self.era.newest_snapshot) {
+        if self.shared.pager.is_dirty_since(pointer.id, self.era.newest_snapshot()) {
             return Ok(Pointer::unsettled(pointer.id, pointer.generation));
         }
         let mut page = self.shared.pager.get(pointer)?;
@@ -102,16 +104,19 @@ impl Store {
 
         let last_begun = self.generation - 1;
         let checkpoint = (pointer.generation <= last_begun).then_some(last_begun);
-        let is_visible = self.shared.pager.is_visible_at(pointer.id, self.era.newest_snapshot);
-        // A page that no checkpoint and no snapshot has is available at once.
-        let was_used = if checkpoint.is_none() && !is_visible {
-            self.shared.pager.discard(pointer.id);
-            self.freelist.free(pointer.id)
-        } else {
-            self.freelist.retire(pointer.id, checkpoint, self.era.current)
+        let pager = &self.shared.pager;
+        let lifetime = match self.era.newest_snapshot() {
+            None => Lifetime::default(),
+            Some(_) => Lifetime {
+                generation: pointer.generation,
+                birth: pager.birth(pointer),
+                freed: self.era.current,
+            },
         };
+        let discard = |id| pager.discard(id);
+        let was_used = self.freelist.free(pointer.id, lifetime, checkpoint, &self.era, &discard);
 
-        let twice = || self.shared.pager.corrupt(pointer.id, "more than one page points here");
+        let twice = || pager.corrupt(pointer.id, "more than one page points here");
         if was_used { Ok(()) } else { Err(twice()) }
     }
 
@@ -142,7 +147,9 @@ impl Store {
             }
         }
 
-        self.shared.pager.forget_checksums(self.generation);
+        self.shared.pager.forget_written(|generation, birth| {
+            generation < self.generation && !self.era.needs_birth(generation, birth)
+        });
         Ok(())
     }
 

@@ -240,7 +240,7 @@ impl Store {
         };
 
         let pager = &self.shared.pager;
-        let put = pager.update_since(leaf.id, self.era.newest_snapshot, |page| {
+        let put = pager.update_since(leaf.id, self.era.newest_snapshot(), |page| {
             put_into_page(page, bounds, cell, entries)
         });
         put.unwrap_or_default()

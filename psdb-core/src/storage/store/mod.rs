@@ -14,7 +14,7 @@
 //! A write never waits for a reader. A page that a snapshot or a running checkpoint can see is
 //! copied to another place before it is changed. Any other page that is not on disk yet is changed
 //! in place. A page on disk is never changed: its copy goes to another place, and its old place is
-//! free when no superblock leads to it any more (`freelist`).
+//! free when no superblock leads to it any more and no snapshot sees it (`freelist`).
 //!
 //! When dirty pages take more than a quarter of the cache, some of the oldest are written before
 //! the checkpoint: by the next change, or by the owner between changes (`ahead`).
@@ -87,8 +87,8 @@ pub use leaves::{Chain, Leaf, LeafValue, Leaves};
 pub use open::Opened;
 pub use salvage::Repaired;
 pub use snapshot::{Snapshot, Tree};
-pub(super) use snapshot_tracker::EraGuard;
-use snapshot_tracker::{Era, SnapshotTracker};
+use snapshot_tracker::SnapshotTracker;
+pub(super) use snapshot_tracker::{Era, EraGuard, Lifetime};
 
 /// What the writer, its snapshots and its checkpoints share.
 #[derive(Debug)]
@@ -194,7 +194,7 @@ impl Store {
 
     /// Takes a snapshot of all trees, in O(1). Pages that it shows are kept while it exists.
     pub fn snapshot(&self) -> Snapshot {
-        Snapshot::new(self.shared.clone(), self.catalog.clone())
+        Snapshot::new(self.shared.clone(), self.catalog.clone(), self.generation)
     }
 
     /// The note of the older one of the two checkpoints in the file.
@@ -260,10 +260,11 @@ impl Store {
         self.settle_pointers()?;
 
         // The lists of the last checkpoint are replaced. Their places get free when no superblock
-        // leads to them.
+        // leads to them. No snapshot sees them.
         for id in std::mem::take(&mut self.lists) {
             let last = Some(self.generation - 1);
-            assert!(self.freelist.retire(id, last, self.era.current), "lists have own pages");
+            let was_used = self.freelist.free(id, Lifetime::default(), last, &self.era, &|_| ());
+            assert!(was_used, "lists have own pages");
         }
 
         let catalog_bytes = catalog::encoded_bytes(&self.catalog);
@@ -281,7 +282,7 @@ impl Store {
             catalog_pages,
             used_pages,
             note: Bytes::copy_from_slice(note),
-            era: self.shared.eras.keep(),
+            era: self.shared.eras.keep(self.generation),
             is_written: false,
             shared: self.shared.clone(),
         };

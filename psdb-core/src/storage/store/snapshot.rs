@@ -1,7 +1,7 @@
 //! Snapshots: all trees of a store as they were at one moment.
 //!
 //! A snapshot holds the roots of all trees, and the pages below them are not overwritten while it
-//! exists. Taking a snapshot costs O(1). Clones share it.
+//! exists. It keeps no page that is made later. Taking a snapshot costs O(1). Clones share it.
 //!
 //! A snapshot shows what was in memory, whether or not a checkpoint has made it durable.
 
@@ -31,8 +31,8 @@ struct Inner {
 }
 
 impl Snapshot {
-    pub(super) fn new(shared: Arc<Shared>, catalog: Catalog) -> Snapshot {
-        let era = shared.eras.keep();
+    pub(super) fn new(shared: Arc<Shared>, catalog: Catalog, generation: u64) -> Snapshot {
+        let era = shared.eras.keep(generation);
         Snapshot(Arc::new(Inner { shared, catalog, _era: era }))
     }
 

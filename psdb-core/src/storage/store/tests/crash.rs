@@ -1,6 +1,7 @@
 //! Power loss at every operation of a workload. Unsynced writes are lost, kept or torn. After it is
 //! opened again, the store has the content of the last acknowledged checkpoint, or of the one that
-//! was being written. It can then be used, and survives the next power loss.
+//! was being written. It can then be used, and survives the next power loss. Snapshots of
+//! different ages exist meanwhile, and decide which places are used again.
 
 use super::*;
 use crate::env::Fault;
@@ -49,6 +50,7 @@ fn run_until(
     workload: &[Part],
     (n, fault): (u64, Fault),
     ahead: AheadWriter,
+    has_readers: bool,
 ) -> Run {
     let mut trees = Trees::new();
     let mut allowed = vec![(Vec::new(), trees.clone())];
@@ -57,7 +59,14 @@ fn run_until(
     let (mut store, _) = opened.unwrap();
     disk.fail_at(n, fault);
 
+    let mut snapshots = Vec::new();
     for (at, (changes, ends_with_checkpoint)) in workload.iter().enumerate() {
+        // The first snapshot stays to the end, and each later one for one part.
+        snapshots.truncate(1);
+        if has_readers && at % 2 == 1 {
+            snapshots.push((store.snapshot(), trees.clone()));
+        }
+
         for changed @ (tree, change) in changes {
             match change.try_apply(&mut store, tree) {
                 Ok(_) => change.apply_to_model(&mut trees, tree),
@@ -103,7 +112,15 @@ fn run_until(
         }
         allowed = allowed.split_off(allowed.len() - 1);
     }
-    Run { allowed, was_interrupted: disk.is_off() }
+
+    let was_interrupted = disk.is_off();
+    if !was_interrupted {
+        disk.clear_faults();
+        for (snapshot, trees) in &snapshots {
+            assert_eq!(contents(snapshot), *trees);
+        }
+    }
+    Run { allowed, was_interrupted }
 }
 
 /// Tests one power loss, one recovery, more work and another power loss. Returns whether the first
@@ -111,7 +128,7 @@ fn run_until(
 fn check_one(workload: &[Part], n: u64, fault: Fault, seed: u64, ahead: AheadWriter) -> bool {
     let context = format!("{fault:?} at {n}, seed {seed}, written ahead by {ahead:?}");
     let disk = disk_with_seed(seed);
-    let run = run_until(&disk, workload, (n, fault), ahead);
+    let run = run_until(&disk, workload, (n, fault), ahead, !seed.is_multiple_of(3));
 
     disk.clear_faults();
     disk.power_on();
@@ -185,7 +202,14 @@ fn a_fixed_workload_survives_power_loss_at_every_operation() {
         (changes.collect(), true)
     };
 
-    let workload = [part(0, 60, false), part(30, 60, false), part(0, 70, true), part(0, 40, false)];
+    let workload = [
+        part(0, 60, false),
+        part(30, 60, false),
+        part(0, 70, true),
+        part(0, 40, false),
+        part(20, 20, false),
+        part(0, 20, false),
+    ];
     let mut interrupted = 0;
     for (seed, ahead) in [
         (0, AheadWriter::Store),

@@ -238,6 +238,36 @@ proptest! {
         run.write();
     }
 
+    /// Snapshots outlive many checkpoints here, so the places of later pages are used again.
+    #[test]
+    fn long_lived_snapshots_agree_with_plain_maps(
+        rounds in prop::collection::vec(prop::collection::vec(operation(), 1..12), 6..12),
+        owner_writes_ahead in any::<bool>(),
+    ) {
+        let mut run = Run::new(owner_writes_ahead);
+        run.step(Operation::Fill(b"documents".to_vec(), 0, 200));
+        run.step(Operation::Snapshot);
+
+        for round in rounds {
+            for operation in round {
+                match operation {
+                    Operation::DropSnapshot(0)
+                    | Operation::Reopen
+                    | Operation::Close
+                    | Operation::Compact => run.step(Operation::Snapshot),
+                    other => run.step(other),
+                }
+            }
+            run.write();
+            run.begin();
+            run.compare();
+        }
+
+        run.write();
+        run.store().compact(b"").unwrap();
+        run.compare();
+    }
+
     #[test]
     fn ranges_agree_with_a_plain_map(
         keys in prop::collection::btree_set(key(), 0..300),

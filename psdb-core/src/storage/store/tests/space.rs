@@ -56,27 +56,100 @@ fn overwriting_needs_a_bounded_file() {
     assert!(sizes[19] <= settled + settled / 10, "{sizes:?}");
 }
 
-#[test]
-fn a_snapshot_holds_its_pages_until_it_is_dropped() {
-    let (mut store, _) = open(&disk()).unwrap();
-    fill(&mut store, 500, 0);
-    store.checkpoint(b"").unwrap();
-
-    let snapshot = store.snapshot();
-    let before = contents(&snapshot);
-    for round in 1..6 {
-        fill(&mut store, 500, round);
+/// The pages that stay free but not available, however many checkpoints follow.
+fn held_pages(store: &mut Store) -> u64 {
+    for _ in 0..3 {
         store.checkpoint(b"").unwrap();
     }
-    assert_eq!(contents(&snapshot), before);
+    store.take_back();
+    check(store);
+    // The lists of the older checkpoint wait as well.
+    store.stats().waiting_pages - store.lists.len() as u64
+}
 
-    let held = store.stats().waiting_pages;
-    drop(snapshot);
-    store.checkpoint(b"").unwrap();
-    store.checkpoint(b"").unwrap();
-    store.insert(b"t", b"k", b"v").unwrap();
-    assert!(store.stats().waiting_pages < held / 2, "{held} pages were held");
-    check(&store);
+/// The pages of all trees.
+fn tree_pages(store: &Store) -> u64 {
+    (store.freelist.used().len() - store.lists.len()) as u64
+}
+
+/// Every page is rewritten, so each snapshot holds as many pages as the trees had when it was
+/// taken, and not one more. The cache is so small that pages are read back before they are freed.
+#[test]
+fn snapshots_hold_exactly_the_pages_that_they_see() {
+    for rounds_per_checkpoint in [1, 2, 3, 100] {
+        for order in [[0, 1, 2], [2, 1, 0], [1, 0, 2]] {
+            let (mut store, _) = open(&disk()).unwrap();
+            let mut snapshots = Vec::new();
+            for round in 1..=12 {
+                fill(&mut store, 200, round);
+                if round % 4 == 1 {
+                    let snapshot = store.snapshot();
+                    snapshots.push(Some((contents(&snapshot), tree_pages(&store), snapshot)));
+                }
+                if round % rounds_per_checkpoint == 0 {
+                    store.checkpoint(b"").unwrap();
+                }
+            }
+
+            for dropped in order {
+                let seen: u64 = snapshots.iter().flatten().map(|(_, pages, _)| pages).sum();
+                assert_eq!(held_pages(&mut store), seen, "{rounds_per_checkpoint}, {order:?}");
+                fill(&mut store, 200, 0);
+                for (expected, _, snapshot) in snapshots.iter().flatten() {
+                    assert_eq!(contents(snapshot), *expected);
+                }
+                snapshots[dropped] = None;
+            }
+            assert_eq!(held_pages(&mut store), 0);
+        }
+    }
+}
+
+#[test]
+fn a_page_that_two_snapshots_see_waits_for_both() {
+    for is_newer_dropped in [false, true] {
+        let (mut store, _) = open(&disk()).unwrap();
+        fill(&mut store, 200, 0);
+        let pages = tree_pages(&store);
+        let mut snapshots = vec![store.snapshot(), store.snapshot()];
+        let expected = contents(&snapshots[0]);
+        fill(&mut store, 200, 1);
+
+        snapshots.remove(usize::from(is_newer_dropped));
+        assert_eq!(held_pages(&mut store), pages);
+        fill(&mut store, 200, 2);
+        assert_eq!(contents(&snapshots[0]), expected);
+    }
+}
+
+/// Short readers make the writer copy its pages, also between two checkpoints.
+#[test]
+fn a_long_reader_beside_many_rewrites_needs_a_bounded_file() {
+    for rounds_per_checkpoint in [1, 3, 100] {
+        let file_pages = |has_long_reader: bool| {
+            let (mut store, _) = open(&disk()).unwrap();
+            fill(&mut store, 300, 0);
+            let seen = tree_pages(&store);
+            let reader = has_long_reader.then(|| store.snapshot());
+            let expected = reader.as_ref().map(contents);
+
+            for round in 1..=30 {
+                let short_reader = store.snapshot();
+                fill(&mut store, 300, round);
+                drop(short_reader);
+                if round % rounds_per_checkpoint == 0 {
+                    store.checkpoint(b"").unwrap();
+                }
+            }
+            assert_eq!(reader.as_ref().map(contents), expected);
+            check(&store);
+            (store.stats().pages, seen)
+        };
+
+        let (without, seen) = file_pages(false);
+        let (with, _) = file_pages(true);
+        assert!(with <= without + seen, "{with} pages, {without} without a reader of {seen}");
+    }
 }
 
 #[test]
