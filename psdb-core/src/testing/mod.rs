@@ -4,7 +4,7 @@
 //! ```text
 //! simulation          runs a test once for each seed, in a world with virtual time and faults
 //! linearizability     single objects: a register, a lock, or a model of your own
-//! serializability     transactions: which anomaly their answers prove
+//! serializability     transactions: which anomaly their answers prove, also against real time
 //! register_workload   clients of a cluster whose answers the first of them judges
 //! ```
 //!

@@ -17,6 +17,40 @@ pub(super) enum Link {
     WriteRead,
     /// The second one replaced what the first one had read.
     ReadWrite,
+    /// The first one ended before the second one began.
+    RealTime,
+    /// A filter of the first one did not find what the second one wrote.
+    NotYetFound,
+    /// A filter of the second one did not find what the first one replaced.
+    NoLongerFound,
+}
+
+/// Transactions of which each must be before the next, and the last before the first.
+pub(super) struct Cycle<'a> {
+    kind: Kind,
+    hops: Vec<Hop<'a>>,
+}
+
+impl Cycle<'_> {
+    /// Its links, in order.
+    pub(super) fn links(&self) -> Vec<Link> {
+        self.hops.iter().map(|hop| hop.link).collect()
+    }
+
+    pub(super) fn anomaly(&self) -> Anomaly {
+        let transactions = self.hops.iter().map(|hop| hop.from).collect();
+        let reasons = self.hops.iter().map(|hop| hop.reason.to_owned()).collect();
+        Anomaly { kind: self.kind, transactions, reasons }
+    }
+}
+
+/// For each transaction, one bit for each other one that must be after it.
+pub(super) struct Order(Vec<Vec<u64>>);
+
+impl Order {
+    pub(super) fn is_before(&self, first: usize, second: usize) -> bool {
+        self.0[first][second / 64] & (1 << (second % 64)) != 0
+    }
 }
 
 /// The links from each transaction to others, each with its reason.
@@ -30,7 +64,7 @@ impl Graph {
     }
 
     /// Adds a link. One from a transaction to itself says nothing.
-    pub(super) fn link(&mut self, from: usize, to: usize, link: Link, key: &str) {
+    pub(super) fn link(&mut self, from: usize, to: usize, link: Link, detail: &str) {
         if from == to {
             return;
         }
@@ -39,13 +73,16 @@ impl Graph {
                 Link::WriteWrite => "wrote before",
                 Link::WriteRead => "was read by",
                 Link::ReadWrite => "read before the write of",
+                Link::RealTime => "ended before the start of",
+                Link::NotYetFound => "searched before the write of",
+                Link::NoLongerFound => "wrote before the search of",
             };
-            format!("transaction {from} {what} transaction {to} ({key})")
+            format!("transaction {from} {what} transaction {to} ({detail})")
         });
     }
 
-    /// Returns the anomaly of the lowest kind.
-    pub(super) fn check(&self) -> Result<(), Anomaly> {
+    /// Returns a cycle of the lowest kind.
+    pub(super) fn cycle(&self) -> Option<Cycle<'_>> {
         let parts = self.parts();
         let within = |from: usize, to: usize| parts[from] == parts[to];
         let in_cycles = (0..self.links.len())
@@ -57,8 +94,8 @@ impl Graph {
             let cycles = in_cycles.iter().filter_map(|from| {
                 self.path(*from, *from, |a, b, link| link <= last && within(a, b))
             });
-            if let Some(cycle) = cycles.min_by_key(Vec::len) {
-                return Err(anomaly(kind, cycle));
+            if let Some(hops) = cycles.min_by_key(Vec::len) {
+                return Some(Cycle { kind, hops });
             }
         }
 
@@ -73,20 +110,35 @@ impl Graph {
                     |a: usize, b: usize, link: Link| link != Link::ReadWrite && within(a, b);
                 let Some(back) = self.path(*to, *from, others) else { continue };
                 if shortest.as_ref().is_none_or(|shortest| back.len() + 1 < shortest.len()) {
-                    shortest = Some([vec![(*from, reason.as_str())], back].concat());
+                    shortest =
+                        Some([vec![Hop { from: *from, link: *link, reason }], back].concat());
                 }
             }
         }
-        if let Some(cycle) = shortest {
-            return Err(anomaly(Kind::GSingle, cycle));
+        if let Some(hops) = shortest {
+            return Some(Cycle { kind: Kind::GSingle, hops });
         }
 
         let cycles =
             in_cycles.iter().filter_map(|from| self.path(*from, *from, |a, b, _| within(a, b)));
-        match cycles.min_by_key(Vec::len) {
-            Some(cycle) => Err(anomaly(Kind::G2, cycle)),
-            None => Ok(()),
+        cycles.min_by_key(Vec::len).map(|hops| Cycle { kind: Kind::G2, hops })
+    }
+
+    /// What follows from all links together. The graph must have no cycle.
+    pub(super) fn order(&self) -> Order {
+        let words = self.links.len().div_ceil(64);
+        let mut after: Vec<Vec<u64>> = vec![Vec::new(); self.links.len()];
+        for from in self.post_order() {
+            let mut all = vec![0; words];
+            for (to, _) in self.links[from].keys() {
+                all[to / 64] |= 1 << (to % 64);
+                for (word, more) in all.iter_mut().zip(&after[*to]) {
+                    *word |= more;
+                }
+            }
+            after[from] = all;
         }
+        Order(after)
     }
 
     /// A shortest path of at least one link, over the links that are allowed.
@@ -103,7 +155,7 @@ impl Graph {
                 if !is_allowed(at, *next, *link) || came_from.contains_key(next) {
                     continue;
                 }
-                came_from.insert(*next, (at, reason));
+                came_from.insert(*next, Hop { from: at, link: *link, reason });
                 if *next == to {
                     return Some(walk_back(&came_from, from, to));
                 }
@@ -124,6 +176,21 @@ impl Graph {
 
         // Kosaraju's algorithm: the order in which a search leaves the transactions, and then a
         // search against the links, from the last one that was left.
+        let mut parts = vec![usize::MAX; self.links.len()];
+        for start in self.post_order().into_iter().rev() {
+            let mut waiting = vec![start];
+            while let Some(at) = waiting.pop() {
+                if parts[at] == usize::MAX {
+                    parts[at] = start;
+                    waiting.extend(&backwards[at]);
+                }
+            }
+        }
+        parts
+    }
+
+    /// The order in which a depth-first search leaves the transactions.
+    fn post_order(&self) -> Vec<usize> {
         let mut left = Vec::new();
         let mut is_seen = vec![false; self.links.len()];
         for start in 0..self.links.len() {
@@ -145,23 +212,17 @@ impl Graph {
                 }
             }
         }
-
-        let mut parts = vec![usize::MAX; self.links.len()];
-        for start in left.into_iter().rev() {
-            let mut waiting = vec![start];
-            while let Some(at) = waiting.pop() {
-                if parts[at] == usize::MAX {
-                    parts[at] = start;
-                    waiting.extend(&backwards[at]);
-                }
-            }
-        }
-        parts
+        left
     }
 }
 
 /// A transaction of a path, and why it is before the next one.
-type Hop<'a> = (usize, &'a str);
+#[derive(Clone, Copy)]
+struct Hop<'a> {
+    from: usize,
+    link: Link,
+    reason: &'a str,
+}
 
 fn walk_back<'a>(came_from: &BTreeMap<usize, Hop<'a>>, from: usize, to: usize) -> Vec<Hop<'a>> {
     let mut path = Vec::new();
@@ -169,14 +230,8 @@ fn walk_back<'a>(came_from: &BTreeMap<usize, Hop<'a>>, from: usize, to: usize) -
     while path.is_empty() || at != from {
         let hop = came_from[&at];
         path.push(hop);
-        at = hop.0;
+        at = hop.from;
     }
     path.reverse();
     path
-}
-
-fn anomaly(kind: Kind, cycle: Vec<Hop<'_>>) -> Anomaly {
-    let transactions = cycle.iter().map(|(transaction, _)| *transaction).collect();
-    let reasons = cycle.into_iter().map(|(_, reason)| reason.to_owned()).collect();
-    Anomaly { kind, transactions, reasons }
 }

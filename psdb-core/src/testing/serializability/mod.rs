@@ -16,10 +16,12 @@
 //! the order of all writes before it. The order of a register's writes is known only where a
 //! transaction has read one value and then written the next.
 //!
-//! **Not supported:** the order of real time. Transactions may be serializable although a later one
-//! does not see an earlier one. Use `linearizability` for single objects.
+//! [`check`] ignores the order of real time: transactions may be serializable although a later one
+//! does not see an earlier one. [`strict::check`] does not accept that. It also judges filters, and
+//! the reads of transactions that did not commit.
 
 mod graph;
+pub mod strict;
 mod versions;
 
 #[cfg(test)]
@@ -28,7 +30,7 @@ mod tests;
 use std::fmt::{self, Debug};
 
 use graph::Graph;
-use versions::Versions;
+use versions::{Readers, Versions};
 
 /// A step of a transaction.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -145,10 +147,10 @@ where
     K: Ord + Clone + Debug,
     V: Ord + Clone + Debug,
 {
-    let versions = Versions::new(transactions);
+    let versions = Versions::new(transactions.iter().collect(), Readers::Committed);
     versions.check_reads()?;
     let mut graph = Graph::new(transactions.len());
     versions.link_lists(&mut graph);
     versions.link_registers(&mut graph);
-    graph.check()
+    graph.cycle().map_or(Ok(()), |cycle| Err(cycle.anomaly()))
 }

@@ -16,12 +16,29 @@ struct Origin {
     is_last: bool,
 }
 
+/// Whose reads are judged.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Readers {
+    Committed,
+    All,
+}
+
 /// A read by a transaction that counts, without what it wrote itself.
-struct OutsideRead<'a, K, V> {
-    transaction: usize,
-    key: &'a K,
+pub(super) struct OutsideRead<'a, K, V> {
+    pub(super) transaction: usize,
+    pub(super) key: &'a K,
     /// The values of a list, or the value of a register; empty before the first write.
-    values: &'a [V],
+    pub(super) values: &'a [V],
+}
+
+/// What a key had after a transaction committed.
+pub(super) struct Version<'a, K, V> {
+    pub(super) key: &'a K,
+    /// The values of a list, or the value of a register.
+    pub(super) values: &'a [V],
+    pub(super) writer: usize,
+    /// The transaction that replaced it; `None` if it is the last one.
+    pub(super) next: Option<usize>,
 }
 
 /// The committed transactions that have written to each key.
@@ -29,16 +46,21 @@ type Writers<'a, K> = BTreeMap<&'a K, BTreeSet<usize>>;
 
 /// The values of all keys, and who wrote them.
 pub(super) struct Versions<'a, K, V> {
-    transactions: &'a [Transaction<K, V>],
+    transactions: Vec<&'a Transaction<K, V>>,
     origins: BTreeMap<(&'a K, &'a V), Origin>,
     /// The transactions that are committed, as far as anybody can tell.
     committed: BTreeSet<usize>,
+    /// The transactions whose reads are judged.
+    readers: BTreeSet<usize>,
 }
 
 impl<'a, K: Ord + Debug, V: Ord + Debug> Versions<'a, K, V> {
-    pub(super) fn new(transactions: &'a [Transaction<K, V>]) -> Versions<'a, K, V> {
+    pub(super) fn new(
+        transactions: Vec<&'a Transaction<K, V>>,
+        readers: Readers,
+    ) -> Versions<'a, K, V> {
         let mut origins = BTreeMap::new();
-        for (number, transaction) in transactions.iter().enumerate() {
+        for (number, transaction) in transactions.iter().copied().enumerate() {
             let mut written = BTreeSet::new();
             for step in transaction.steps.iter().rev() {
                 let (Step::Append(key, value) | Step::Write(key, value)) = step else { continue };
@@ -48,33 +70,38 @@ impl<'a, K: Ord + Debug, V: Ord + Debug> Versions<'a, K, V> {
             }
         }
 
-        let mut versions = Versions { transactions, origins, committed: BTreeSet::new() };
-        versions.committed = versions.find_committed();
+        let all = 0..transactions.len();
+        let committed: BTreeSet<usize> =
+            all.clone().filter(|number| transactions[*number].end == End::Committed).collect();
+        let judged = if readers == Readers::All { all.collect() } else { committed.clone() };
+        let mut versions = Versions { transactions, origins, committed, readers: judged };
+
+        let seen = versions.unknown_but_seen();
+        versions.readers.extend(&seen);
+        versions.committed.extend(seen);
         versions
     }
 
-    /// The committed transactions, and those with unknown outcomes whose writes were read by them.
-    fn find_committed(&self) -> BTreeSet<usize> {
-        let with_end = |end| {
-            let all = self.transactions.iter().enumerate();
-            all.filter(move |(_, transaction)| transaction.end == end).map(|(number, _)| number)
-        };
-        let mut committed: BTreeSet<usize> = with_end(End::Committed).collect();
-
-        let values = committed.iter().flat_map(|number| &self.transactions[*number].steps);
-        let writers = values.flat_map(|step| {
-            let (key, values) = match step {
-                Step::ReadList(key, values) => (key, values.as_slice()),
-                Step::Read(key, value) => (key, value.as_slice()),
-                Step::Append(..) | Step::Write(..) => return Vec::new(),
-            };
+    /// The transactions with unknown outcomes whose writes were read by others.
+    fn unknown_but_seen(&self) -> BTreeSet<usize> {
+        let mut seen = BTreeSet::new();
+        for OutsideRead { key, values, .. } in self.reads() {
             let origins = values.iter().filter_map(|value| self.origins.get(&(key, value)));
-            origins.map(|origin| origin.transaction).collect()
-        });
-        let writers: BTreeSet<usize> = writers.collect();
+            let writers = origins.map(|origin| origin.transaction);
+            seen.extend(writers.filter(|writer| self.transactions[*writer].end == End::Unknown));
+        }
+        seen
+    }
 
-        committed.extend(with_end(End::Unknown).filter(|number| writers.contains(number)));
-        committed
+    fn steps(&self, transaction: usize) -> &'a [Step<K, V>] {
+        &self.transactions[transaction].steps
+    }
+
+    /// Whether a transaction wrote to a key, or tried to.
+    pub(super) fn writes(&self, transaction: usize, key: &K) -> bool {
+        self.steps(transaction)
+            .iter()
+            .any(|step| matches!(step, Step::Append(to, _) | Step::Write(to, _) if to == key))
     }
 
     /// Checks each read by itself.
@@ -90,8 +117,8 @@ impl<'a, K: Ord + Debug, V: Ord + Debug> Versions<'a, K, V> {
 
     /// A transaction sees what it has written.
     fn check_own_writes(&self) -> Result<(), Anomaly> {
-        for number in &self.committed {
-            let steps = &self.transactions[*number].steps;
+        for number in &self.readers {
+            let steps = self.steps(*number);
             for (index, step) in steps.iter().enumerate() {
                 let sees_all = match step {
                     Step::ReadList(key, values) => {
@@ -184,11 +211,11 @@ impl<'a, K: Ord + Debug, V: Ord + Debug> Versions<'a, K, V> {
         Ok(())
     }
 
-    /// What the committed transactions read, without what they wrote themselves before.
-    fn reads(&self) -> Vec<OutsideRead<'a, K, V>> {
+    /// What the readers read, without what they wrote themselves before.
+    pub(super) fn reads(&self) -> Vec<OutsideRead<'a, K, V>> {
         let mut reads = Vec::new();
-        for number in &self.committed {
-            let steps = &self.transactions[*number].steps;
+        for number in &self.readers {
+            let steps = self.steps(*number);
             for (index, step) in steps.iter().enumerate() {
                 let (key, values) = match step {
                     Step::ReadList(key, values) => {
@@ -209,10 +236,13 @@ impl<'a, K: Ord + Debug, V: Ord + Debug> Versions<'a, K, V> {
     /// The longest list that was read from each key, and by which transaction.
     fn longest_lists(&self) -> BTreeMap<&'a K, (&'a [V], usize)> {
         let mut longest: BTreeMap<&K, (&[V], usize)> = BTreeMap::new();
-        for number in &self.committed {
-            for step in &self.transactions[*number].steps {
+        for number in &self.readers {
+            let steps = self.steps(*number);
+            for (index, step) in steps.iter().enumerate() {
                 let Step::ReadList(key, values) = step else { continue };
-                let values = values.as_slice();
+                let is_committed = self.committed.contains(number);
+                let lost = if is_committed { 0 } else { own_appends(&steps[..index], key).len() };
+                let values = &values[..values.len().saturating_sub(lost)];
                 let known = longest.entry(key).or_insert((values, *number));
                 if values.len() > known.0.len() {
                     *known = (values, *number);
@@ -243,6 +273,56 @@ impl<'a, K: Ord + Debug, V: Ord + Debug> Versions<'a, K, V> {
         let read: BTreeSet<usize> = values.iter().map(|value| self.writer(key, value)).collect();
         let all = writers.get(key).into_iter().flatten();
         all.copied().filter(|writer| !read.contains(writer)).collect()
+    }
+
+    /// The reads of committed transactions that then wrote to the same key.
+    pub(super) fn replaced(&self) -> Vec<OutsideRead<'a, K, V>> {
+        let mut reads = self.reads();
+        reads.retain(|OutsideRead { transaction, key, .. }| {
+            self.committed.contains(transaction) && self.writes(*transaction, key)
+        });
+        reads
+    }
+
+    /// The versions of which it is known what they have, and what follows them.
+    pub(super) fn known(&self) -> Vec<Version<'a, K, V>> {
+        let mut contents: BTreeMap<(&K, usize), &[V]> = BTreeMap::new();
+        let mut next: BTreeMap<(&K, usize), usize> = BTreeMap::new();
+        for (key, (values, _)) in self.longest_lists() {
+            for (index, value) in values.iter().enumerate() {
+                let writer = self.writer(key, value);
+                if self.origins[&(key, value)].is_last {
+                    contents.insert((key, writer), &values[..=index]);
+                }
+                let later = values.get(index + 1).map(|value| self.writer(key, value));
+                next.extend(later.filter(|later| *later != writer).map(|to| ((key, writer), to)));
+            }
+        }
+        for writer in &self.committed {
+            for step in self.steps(*writer) {
+                let Step::Write(key, value) = step else { continue };
+                contents.insert((key, *writer), std::slice::from_ref(value));
+            }
+        }
+        for OutsideRead { transaction, key, values } in self.replaced() {
+            next.extend(values.last().map(|last| ((key, self.writer(key, last)), transaction)));
+        }
+
+        // A version is the last one only if all others that may exist were replaced.
+        let mut maybe_last: BTreeMap<&K, usize> = BTreeMap::new();
+        for ((key, _), Origin { transaction, is_last }) in &self.origins {
+            let may_exist = *is_last && self.transactions[*transaction].end != End::Aborted;
+            if may_exist && !next.contains_key(&(*key, *transaction)) {
+                *maybe_last.entry(*key).or_default() += 1;
+            }
+        }
+        let versions = contents.into_iter().map(|((key, writer), values)| Version {
+            key,
+            values,
+            writer,
+            next: next.get(&(key, writer)).copied(),
+        });
+        versions.filter(|one| one.next.is_some() || maybe_last.get(one.key) == Some(&1)).collect()
     }
 
     /// Links the transactions that used lists.
