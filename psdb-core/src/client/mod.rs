@@ -39,6 +39,7 @@ use crate::transport::Transport;
 use crate::types::Address;
 use route::router::Router;
 
+pub use admin::constraints::{Constraints, Expiry, ExpiryInfo, Rule, UniqueIndex};
 pub use admin::databases::{CreateDatabase, DatabaseSummary};
 pub use admin::indexes::{CreateIndex, IndexInfo};
 pub use admin::lock::{Lock, LockGuard};

@@ -37,13 +37,16 @@ impl Core {
             self.check_new_name(name, timeout).await?;
         }
         let (id, command) = self.command_for(metadata, request)?;
+        if is_about_constraints(&command) {
+            self.require(Feature::Constraints, timeout).await?;
+        }
         let id = ScopedId::new(id, owner, None);
         let database = self.propose_definition(id, &command, timeout).await?;
         match command {
             Command::CreateDatabase { .. } => {
                 self.reconciler.open(&database, timeout).await.map_err(incomplete)
             }
-            Command::CreateIndex { .. } | Command::DropIndex { .. } => {
+            Command::CreateIndex { .. } | Command::DropIndex { .. } | Command::Redefine { .. } => {
                 Ok(self.tell_indexes(database, timeout).await)
             }
             _ => Ok(database),
@@ -67,6 +70,10 @@ impl Core {
         Ok(match request {
             MasterRequest::CreateDatabase { request, name, indexes, shards, deny_full_scan } => {
                 IndexDefinition::check_count(indexes.len())?;
+                // A restore by a client of 0.1.1 would set expiry before it writes the documents.
+                if !indexes.iter().all(IndexDefinition::is_listed) {
+                    return Err(needs_newer_client());
+                }
                 let indexes =
                     indexes.into_iter().map(IndexDefinition::checked).collect::<Result<_>>()?;
                 let shards = self.choose_shards(metadata, shards)?;
@@ -74,6 +81,13 @@ impl Core {
                 let command =
                     Command::CreateDatabase { name, indexes, shards, ring, deny_full_scan };
                 (request, command)
+            }
+            MasterRequest::CreateIndex { index, .. } if index.is_constraint() => {
+                return Err(needs_newer_client());
+            }
+            MasterRequest::Redefine { request, database, known, wanted } => {
+                check_wanted(&known, &wanted)?;
+                (request, Command::Redefine { database, known, wanted })
             }
             MasterRequest::CreateIndex { request, database, index } => {
                 (request, Command::CreateIndex { database, index: index.checked()? })
@@ -156,6 +170,29 @@ impl Core {
         });
         Ok(placement::home_shards(count as usize, &loads.collect::<Vec<_>>()))
     }
+}
+
+fn is_about_constraints(command: &Command) -> bool {
+    match command {
+        Command::CreateDatabase { indexes, .. } => {
+            indexes.iter().any(IndexDefinition::is_constraint)
+        }
+        command => matches!(command, Command::Redefine { .. }),
+    }
+}
+
+/// Checks the definitions of a [`MasterRequest::Redefine`]. The known ones were checked when they
+/// were new, or else the request changes nothing.
+fn check_wanted(known: &[IndexDefinition], wanted: &[IndexDefinition]) -> Result<()> {
+    IndexDefinition::check_all(known)?;
+    IndexDefinition::check_all(wanted)?;
+    let mut new = wanted.iter().filter(|definition| !known.contains(definition));
+    new.try_for_each(|definition| definition.clone().checked().map(drop))
+}
+
+fn needs_newer_client() -> Error {
+    let reason = "setting this constraint needs a client of release 0.1.2 or later".into();
+    Error::InvalidRequest { reason }
 }
 
 /// The answer that lists these databases, except those that are being deleted.

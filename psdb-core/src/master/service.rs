@@ -57,6 +57,7 @@ impl Core {
             request @ (MasterRequest::CreateDatabase { .. }
             | MasterRequest::CreateIndex { .. }
             | MasterRequest::DropIndex { .. }
+            | MasterRequest::Redefine { .. }
             | MasterRequest::ConfigureDatabase { .. }) => {
                 Ok(MasterResponse::Database(self.define(&metadata, request, owner, timeout).await?))
             }

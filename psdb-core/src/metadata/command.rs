@@ -191,6 +191,15 @@ pub enum Command {
         /// A random number. The first change makes it the secret for logins.
         key: Hidden<[u8; 32]>,
     },
+    /// Replaces all definitions of a database, if they are the known ones. From level 4 on.
+    Redefine {
+        /// The database's name.
+        database: String,
+        /// The definitions that it must have.
+        known: Vec<IndexDefinition>,
+        /// The definitions that it gets.
+        wanted: Vec<IndexDefinition>,
+    },
 }
 
 /// What a worker reports of itself when it starts.

@@ -9,6 +9,8 @@
 //! own pace, so only they know whether an index is complete. The shards are told the definitions
 //! together with their version, so that a late message does not bring older definitions back.
 //!
+//! Constraints are definitions too (`protocol::constraint`). `Redefine` changes them.
+//!
 //! Names and fields are checked before a command is proposed.
 //!
 //! Invariants:
@@ -42,15 +44,14 @@ impl Metadata {
         IndexDefinition::check_all(std::slice::from_ref(&index))?;
         let mut record = self.named(name)?;
         check_changeable(name, record.info.state)?;
-        let known = &record.info.indexes;
-        if let Some(same) =
-            known.iter().find(|known| known.name == index.name || known.fields == index.fields)
-        {
+        let known: Vec<_> = record.info.indexes.iter().filter(|known| known.is_listed()).collect();
+        let same = known.iter().find(|it| it.name == index.name || it.key_fields() == index.fields);
+        if let Some(same) = same.map(|same| same.ordinary()) {
             // An equal index exists already, so this may be a retry.
-            return if *same == index {
+            return if same == index {
                 Ok(Response::Database(record.info))
             } else {
-                Err(Error::IndexExists { name: same.name.to_string(), fields: same.fields.clone() })
+                Err(Error::IndexExists { name: same.name.to_string(), fields: same.fields })
             };
         }
 
@@ -73,6 +74,23 @@ impl Metadata {
         if record.info.indexes.len() == before {
             return Err(Error::IndexNotFound { name: index.to_string() });
         }
+        record.index_news = record.index_news.changed();
+        Ok(Response::Database(self.put(record)))
+    }
+
+    pub(super) fn redefine(
+        &mut self,
+        name: &str,
+        known: &[IndexDefinition],
+        wanted: Vec<IndexDefinition>,
+    ) -> Result<Response> {
+        IndexDefinition::check_all(&wanted)?;
+        let mut record = self.named(name)?;
+        check_changeable(name, record.info.state)?;
+        if record.info.indexes != known {
+            return Ok(Response::Database(record.info));
+        }
+        record.info.indexes = wanted;
         record.index_news = record.index_news.changed();
         Ok(Response::Database(self.put(record)))
     }

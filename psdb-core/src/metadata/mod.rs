@@ -201,6 +201,9 @@ impl Metadata {
             }
             Command::CreateIndex { database, index } => self.create_index(&database, index),
             Command::DropIndex { database, index } => self.drop_index(&database, &index),
+            Command::Redefine { database, known, wanted } => {
+                self.redefine(&database, &known, wanted)
+            }
             Command::IndexesTold { id, version } => self.indexes_told(id, version),
             Command::ConfigureDatabase { name, deny_full_scan } => {
                 self.configure_database(&name, deny_full_scan)

@@ -365,6 +365,7 @@ impl MasterRequest {
             | MasterRequest::DeleteDatabase { name, .. }
             | MasterRequest::ConfigureDatabase { name, .. } => Need::Database(Role::Admin, name),
             MasterRequest::CreateIndex { database, .. }
+            | MasterRequest::Redefine { database, .. }
             | MasterRequest::DropIndex { database, .. } => Need::Database(Role::Admin, database),
             MasterRequest::Lock(request) => request.need(),
             MasterRequest::Owned { request, .. } => request.need(),

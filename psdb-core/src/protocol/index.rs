@@ -1,10 +1,12 @@
 //! The definition of a secondary index, as a user gives it.
 //!
-//! **See also:** `shard` for building an index, `codec` for its keys.
+//! **See also:** `shard` for building an index, `codec` for its keys, `constraint` for the
+//! definitions of unique indexes, rules and expiry.
 
 use serde::{Deserialize, Serialize};
 
 use crate::query::index_lambda;
+use crate::sorted::SortedSet;
 use crate::types::{
     Error, FieldPath, IndexName, Limits, Result, read_field_path, validate_defined_path,
     validate_index_name,
@@ -70,6 +72,9 @@ impl IndexDefinition {
     ///
     /// As for [`IndexDefinition::new`].
     pub(crate) fn checked(self) -> Result<IndexDefinition> {
+        if self.is_constraint() {
+            return self.check_constraint().map(|()| self);
+        }
         let IndexDefinition { name, fields } = &self;
         let refuse = |reason: String| Err(Error::InvalidRequest { reason });
         check_field_count(fields.len())?;
@@ -88,12 +93,12 @@ impl IndexDefinition {
     /// Returns whether it has quoted field names or lambdas. Nodes of the first release would read
     /// them as other fields.
     pub(crate) fn needs_new_nodes(&self) -> bool {
-        self.fields.iter().any(|field| FieldPath::needs_new_nodes(field))
+        self.key_fields().iter().any(|field| FieldPath::needs_new_nodes(field))
     }
 
-    /// Returns the definition with its fields as users write them.
+    /// Returns the definition with its fields as users write them, and without marks.
     pub(crate) fn shown(self) -> IndexDefinition {
-        let fields = self.fields.iter().map(|field| FieldPath::shown(field)).collect();
+        let fields = self.key_fields().iter().map(|field| FieldPath::shown(field)).collect();
         IndexDefinition { fields, ..self }
     }
 
@@ -112,9 +117,16 @@ impl IndexDefinition {
     /// used twice.
     pub(crate) fn check_all(indexes: &[IndexDefinition]) -> Result<()> {
         let refuse = |reason: String| Err(Error::InvalidRequest { reason });
-        IndexDefinition::check_count(indexes.len())?;
-        for (position, IndexDefinition { name, fields }) in indexes.iter().enumerate() {
-            if fields.is_empty() {
+        IndexDefinition::check_count(indexes.iter().filter(|index| index.is_listed()).count())?;
+        let rules = indexes.iter().filter_map(IndexDefinition::rule).map(|(name, _)| name);
+        let (rules, limit) = (rules.collect::<SortedSet<_>>().len(), Limits::RULES);
+        if rules > limit {
+            return refuse(format!("{rules} rules; a database has at most {limit}"));
+        }
+
+        for (position, index) in indexes.iter().enumerate() {
+            let (name, fields) = (&index.name, index.key_fields());
+            if fields.is_empty() && index.rule().is_none() {
                 return refuse(format!("index '{name}' has no fields"));
             }
             if fields.len() > Limits::INDEX_FIELDS {

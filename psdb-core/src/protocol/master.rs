@@ -374,6 +374,18 @@ pub enum MasterRequest {
     ListOwnDatabases,
     /// Returns the level of the masters' group. Masters before release 0.1.2 refuse this request.
     GetLevel,
+    /// Replaces all definitions of a database, if they are still the known ones. Returns the
+    /// database as it is then. Masters before release 0.1.2 cannot read it.
+    Redefine {
+        /// Makes a repeated request apply once.
+        request: RequestId,
+        /// The database's name.
+        database: String,
+        /// Its indexes and constraints, as the client has read them.
+        known: Vec<IndexDefinition>,
+        /// Those that it should have.
+        wanted: Vec<IndexDefinition>,
+    },
 }
 
 /// The answer to a [`MasterRequest`], inside a [`super::Reply`].

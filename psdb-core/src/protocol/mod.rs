@@ -9,6 +9,7 @@ mod access;
 mod backup;
 mod change;
 mod commit;
+mod constraint;
 mod framed;
 mod index;
 mod introduction;
@@ -31,6 +32,7 @@ pub use commit::{
     Commit, CommitRequest, CommitResult, Commits, Committed, Expected, Kept, ManyStep, Memo, Note,
     Progress, Work,
 };
+pub(crate) use constraint::{is_mark, without_marks};
 pub use framed::Framed;
 pub use index::IndexDefinition;
 pub use introduction::{Introduction, Stage};

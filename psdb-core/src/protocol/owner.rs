@@ -91,6 +91,7 @@ impl Ownable for MasterRequest {
                     | MasterRequest::DeleteDatabase { .. }
                     | MasterRequest::CreateIndex { .. }
                     | MasterRequest::DropIndex { .. }
+                    | MasterRequest::Redefine { .. }
                     | MasterRequest::ConfigureDatabase { .. }
                     | MasterRequest::Access(AccessRequest::Change { .. })
             ),

@@ -25,7 +25,7 @@ use crate::codec::{EncodedDocument, ObjectRef};
 use crate::types::{FieldPath, Result, Value};
 
 /// The most steps for one document, about 0.1 ms. All writes of the shard wait meanwhile.
-const STEPS: u64 = 10_000;
+pub(super) const STEPS: u64 = 10_000;
 // The meter counts in slices, so their size decides which stored values are unknown.
 const _: () = assert!(super::limits::CANCEL_EVERY == 4_096);
 
@@ -72,7 +72,7 @@ fn holding(value: Value) -> Option<EncodedDocument> {
 }
 
 /// The column at which `re` or a power is used.
-fn refused_word(tokens: &[Token]) -> Option<u32> {
+pub(super) fn refused_word(tokens: &[Token]) -> Option<u32> {
     fn in_pieces(pieces: &[Piece]) -> Option<u32> {
         pieces.iter().find_map(|piece| match piece {
             Piece::Text(_) => None,

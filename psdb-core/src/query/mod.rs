@@ -30,6 +30,7 @@ mod lambda;
 mod limits;
 mod patch;
 mod plan;
+mod predicate;
 mod program;
 mod program_cache;
 mod source;
@@ -48,6 +49,7 @@ pub use explain::plan_tree::PlanTree;
 pub(crate) use lambda::LAMBDA_MARK;
 pub use lambda::{Lambda, lambda};
 pub(crate) use patch::{check_names, computed_fields};
+pub(crate) use predicate::{Predicate, Verdict};
 
 #[cfg_attr(not(psdb_internals), doc(hidden))]
 pub use crate::types::PyError;

@@ -9,12 +9,15 @@
 //!
 //! **See also:** `shard/write.rs` for versions and timestamps.
 
+use std::sync::Arc;
+
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 use super::entry_changes::EntryChanges;
-use super::index::{Coverage, Index};
+use super::index::{Coverage, Index, StoredIndex, hash_definition};
 use super::persistence::{StoredDatabase, documents_tree};
+use super::rules::{self, Rule};
 use crate::codec::digest::{self, Hasher};
 use crate::codec::document::EncodedDocument;
 use crate::protocol::{IndexDefinition, ShardStats};
@@ -73,6 +76,8 @@ pub(super) struct Database {
     /// In the order of their definitions. They are cloned with the database, so there should be
     /// few.
     pub(super) indexes: Vec<Index>,
+    /// In the order of their definitions.
+    pub(super) rules: Arc<[Rule]>,
     /// The version of the definitions that the indexes have.
     pub(super) indexes_version: u64,
     /// The number of the next index.
@@ -85,10 +90,12 @@ impl Database {
     /// An empty database. The error says what is wrong with the definitions of its indexes.
     pub(super) fn new(id: DatabaseId, definitions: Vec<IndexDefinition>) -> Result<Database> {
         IndexDefinition::check_all(&definitions)?;
+        let (rules, definitions) = rules::split(definitions);
         let mut database = Database {
             id,
             documents_tree: documents_tree(id),
             indexes: Vec::new(),
+            rules,
             indexes_version: 0,
             next_index: 0,
             cleared: None,
@@ -117,12 +124,13 @@ impl Database {
             stored.indexes.iter().map(|index| index.definition.clone()).collect();
         IndexDefinition::check_all(&definitions).map_err(|error| error.to_string())?;
 
-        let indexes = stored.indexes.into_iter();
+        let indexes = stored.indexes.into_iter().filter(|index| index.definition.rule().is_none());
         let StoredDatabase { indexes_version, next_index, cleared, totals, .. } = stored;
         Ok(Database {
             id,
             documents_tree: documents_tree(id),
             indexes: indexes.map(|index| Index::from_stored(id, index)).collect(),
+            rules: rules::split(definitions).0,
             indexes_version,
             next_index,
             cleared,
@@ -132,10 +140,11 @@ impl Database {
 
     /// Its stored form.
     pub(super) fn to_stored(&self) -> StoredDatabase {
+        let rules = self.rules.iter().map(|rule| StoredIndex::of_rule(rule.definition.clone()));
         StoredDatabase {
             indexes_version: self.indexes_version,
             next_index: self.next_index,
-            indexes: self.indexes.iter().map(Index::to_stored).collect(),
+            indexes: self.indexes.iter().map(Index::to_stored).chain(rules).collect(),
             cleared: self.cleared,
             totals: self.totals,
         }
@@ -147,6 +156,13 @@ impl Database {
 
     pub(super) fn definitions(&self) -> impl Iterator<Item = &IndexDefinition> {
         self.indexes.iter().map(|index| index.definition.as_ref())
+    }
+
+    /// Whether it has exactly these indexes and constraints.
+    pub(super) fn is_defined_by(&self, definitions: &[IndexDefinition]) -> bool {
+        let (rules, indexes): (Vec<_>, Vec<_>) =
+            definitions.iter().partition(|definition| definition.rule().is_some());
+        self.definitions().eq(indexes) && self.rules.iter().map(|rule| &rule.definition).eq(rules)
     }
 
     /// The document under `id`.
@@ -243,6 +259,9 @@ impl Database {
         hasher.number(self.indexes.len() as u64);
         for index in &self.indexes {
             index.hash_into(hasher);
+        }
+        for rule in &*self.rules {
+            hash_definition(&rule.definition, hasher);
         }
         hasher.number(u64::from(self.cleared.is_some()));
         hasher.number(self.cleared.map_or(0, |last| last.token));

@@ -27,7 +27,8 @@ const AFTER_ALL_IDS: u8 = 0xff;
 /// Describes the index, unless the database has an index of its own on `_id` or with that name.
 pub(super) fn description(own: &[Index]) -> Option<SourceIndex> {
     let is_same = |index: &Index| {
-        index.definition.name.as_str() == ID || index.definition.fields.iter().eq([ID])
+        let definition = &index.definition;
+        definition.name.as_str() == ID || definition.is_listed() && definition.key_fields() == [ID]
     };
     let fields = Arc::new(IndexedFields::of_ids(ID));
     let name = IndexName::from(ID);

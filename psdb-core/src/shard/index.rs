@@ -86,6 +86,22 @@ pub(super) struct StoredIndex {
     pub(super) entries: u64,
 }
 
+impl StoredIndex {
+    /// A rule is stored as an index without a tree.
+    pub(super) fn of_rule(definition: IndexDefinition) -> StoredIndex {
+        let coverage = Coverage::Ready;
+        StoredIndex { number: 0, definition, coverage, documents: 0, cuts: 0, entries: 0 }
+    }
+}
+
+pub(super) fn hash_definition(definition: &IndexDefinition, hasher: &mut Hasher) {
+    hasher.bytes(definition.name.as_str().as_bytes());
+    hasher.number(definition.fields.len() as u64);
+    for field in &definition.fields {
+        hasher.bytes(field.as_bytes());
+    }
+}
+
 /// One index of one database on one shard.
 #[derive(Clone)]
 pub(super) struct Index {
@@ -111,7 +127,7 @@ impl Index {
         definition: IndexDefinition,
         coverage: Coverage,
     ) -> Index {
-        let fields = IndexedFields::new(definition.fields.iter().map(String::as_str))
+        let fields = IndexedFields::new(definition.key_fields().iter().map(String::as_str))
             .with_lambdas(index_lambda::compile);
         Index {
             number,
@@ -230,12 +246,7 @@ impl Index {
     }
 
     pub(super) fn hash_into(&self, hasher: &mut Hasher) {
-        let IndexDefinition { name, fields } = &*self.definition;
-        hasher.bytes(name.as_str().as_bytes());
-        hasher.number(fields.len() as u64);
-        for field in fields {
-            hasher.bytes(field.as_bytes());
-        }
+        hash_definition(&self.definition, hasher);
         match &self.coverage {
             Coverage::Ready => hasher.number(0),
             Coverage::Building { up_to: None } => hasher.number(1),

@@ -18,12 +18,13 @@
 //! **See also:** `worker/index_builder.rs`, which proposes the batches.
 
 use std::ops::ControlFlow;
+use std::sync::Arc;
 
 use super::database::Database;
 use super::document_scan::visit_documents;
 use super::entry_changes::EntryChanges;
 use super::index::{Coverage, Index};
-use super::runs;
+use super::{rules, runs};
 use crate::codec::ObjectRef;
 use crate::codec::document::{EncodedDocument, ValueRef};
 use crate::codec::entry::id_in;
@@ -43,7 +44,7 @@ const MAX_RUNS: u64 = 256;
 
 impl Database {
     /// Replaces the indexes by those in `definitions`, unless a later version came before. Indexes
-    /// with the same definition stay.
+    /// with the same name and paths keep their entries.
     pub(super) fn set_indexes(
         &mut self,
         trees: &mut Store,
@@ -58,11 +59,14 @@ impl Database {
         }
 
         self.indexes_version = version;
+        let (rules, definitions) = rules::split(definitions);
+        self.rules = rules;
         let mut known = std::mem::take(&mut self.indexes);
         for definition in definitions {
-            let same = known.iter().position(|index| *index.definition == definition);
+            let ordinary = definition.ordinary();
+            let same = known.iter().position(|index| index.definition.ordinary() == ordinary);
             let index = match same {
-                Some(at) => known.swap_remove(at),
+                Some(at) => Index { definition: Arc::new(definition), ..known.swap_remove(at) },
                 None if self.totals.documents == 0 => self.new_index(definition, Coverage::Ready),
                 None => self.new_index(definition, Coverage::Building { up_to: None }),
             };
@@ -172,7 +176,7 @@ impl Database {
         self.apply_index_changes(trees, &mut changes)
     }
 
-    /// The state of each index, in the order of their definitions.
+    /// The state of each index, in the order of their definitions, and then the rules.
     pub(super) fn index_statuses(&self) -> Vec<IndexStatus> {
         let documents = self.totals.documents;
         let status = |index: &Index| IndexStatus {
@@ -186,7 +190,15 @@ impl Database {
             documents_done: index.documents,
             documents,
         };
-        self.indexes.iter().map(status).collect()
+        let rules = self.rules.iter().map(|rule| IndexStatus {
+            name: rule.definition.name.clone(),
+            fields: rule.definition.fields.clone(),
+            state: IndexState::Ready,
+            entries: 0,
+            documents_done: documents,
+            documents,
+        });
+        self.indexes.iter().map(status).chain(rules).collect()
     }
 
     /// The first incomplete index, with the id up to which it is built.

@@ -47,6 +47,7 @@ mod index;
 mod indexes;
 mod just_deleted;
 mod persistence;
+mod rules;
 mod runs;
 mod size;
 mod snapshot_check;
@@ -136,7 +137,7 @@ impl Shard {
         definitions: &[IndexDefinition],
     ) -> Result<bool> {
         let database = self.databases.get(&id).ok_or(Error::DatabaseGone { database: id })?;
-        let same = version == database.indexes_version && database.definitions().eq(definitions);
+        let same = version == database.indexes_version && database.is_defined_by(definitions);
         Ok(same || version < database.indexes_version)
     }
 

@@ -149,7 +149,9 @@ impl Draft<'_> {
                 return Err(Failure::Conflict(condition.id().clone()));
             }
         }
-        commit.mutations.into_iter().try_fold(0, |_, mutation| self.mutate(mutation))
+        let version = commit.mutations.into_iter().try_fold(0, |_, it| self.mutate(it))?;
+        self.database.check_rules(self.effects)?;
+        Ok(version)
     }
 
     fn document(&mut self, id: DocumentId) -> Result<&mut Effect, StateError> {

@@ -37,6 +37,12 @@ impl Limits {
     pub const INDEX_FIELDS: usize = 16;
     /// The longest name of an index, in bytes.
     pub const INDEX_NAME_BYTES: usize = 256;
+    /// The largest number of rules of a database.
+    pub const RULES: usize = 16;
+    /// The longest name of a rule, in bytes.
+    pub const RULE_NAME_BYTES: usize = 64;
+    /// The longest lambda of a rule, or of the condition of a unique index, in bytes.
+    pub const RULE_BYTES: usize = 4_096;
     /// The longest name of a lock, in bytes.
     pub const LOCK_NAME_BYTES: usize = 256;
     /// The longest name of a lock's holder, in bytes.
@@ -255,6 +261,19 @@ pub fn validate_index_name(name: &str) -> Result<()> {
         Some(c) => refuse(format!("{c:?} is not allowed")),
         None => Ok(()),
     }
+}
+
+/// Checks that `name` has 1 to 64 bytes and no control characters.
+pub(crate) fn validate_rule_name(name: &str) -> Result<()> {
+    let limit = Limits::RULE_NAME_BYTES;
+    if (1..=limit).contains(&name.len()) && !name.contains(char::is_control) {
+        return Ok(());
+    }
+    Err(Error::InvalidName {
+        kind: "rule name".into(),
+        name: name.chars().take(limit).collect(),
+        reason: format!("1 to {limit} bytes without control characters are allowed"),
+    })
 }
 
 /// Checks the path of a field to index. It must have 1 to 256 bytes without NUL, and

@@ -31,7 +31,7 @@ pub(crate) use feature::Feature;
 pub use field_path::FieldPath;
 pub use ids::{Address, DocumentId, IndexName, ShardId};
 pub use limits::Limits;
-pub(crate) use limits::{read_field_path, validate_defined_path};
+pub(crate) use limits::{read_field_path, validate_defined_path, validate_rule_name};
 pub(crate) use nesting::nested;
 pub(crate) use own_database::OwnDatabase;
 #[cfg(feature = "planted-bugs")]

@@ -334,7 +334,9 @@ async fn check_quoted_names(
     indexes: &[IndexDefinition],
     timeout: Duration,
 ) -> Answer<()> {
-    if indexes.iter().any(IndexDefinition::needs_new_nodes) {
+    if indexes.iter().any(IndexDefinition::is_constraint) {
+        replica.require(Feature::Constraints, timeout).await
+    } else if indexes.iter().any(IndexDefinition::needs_new_nodes) {
         replica.require(Feature::QuotedNames, timeout).await
     } else {
         Ok(())

@@ -375,6 +375,15 @@ fn master_messages() -> Vec<(MasterRequest, &'static str)> {
             },
             "admin",
         ),
+        (
+            MasterRequest::Redefine {
+                request: request(),
+                database: name(),
+                known: Vec::new(),
+                wanted: Vec::new(),
+            },
+            "admin",
+        ),
         (MasterRequest::GetPageKey, "all"),
         (MasterRequest::GetMap, "all"),
         (MasterRequest::Heartbeat(heartbeat), ""),

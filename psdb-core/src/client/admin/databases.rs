@@ -31,7 +31,8 @@ pub struct DatabaseSummary {
 pub struct CreateDatabase {
     client: Client,
     name: String,
-    indexes: Vec<Vec<String>>,
+    /// The fields of each index, and whether it is unique.
+    indexes: Vec<(Vec<String>, bool)>,
     shards: Option<u32>,
     deny_full_scan: bool,
     /// Whether a database of this name is used if there is one.
@@ -46,7 +47,18 @@ impl CreateDatabase {
 
     /// Adds an index on several fields, ordered by the first, then the next.
     pub fn index_on<F: Into<String>>(mut self, fields: impl IntoIterator<Item = F>) -> Self {
-        self.indexes.push(fields.into_iter().map(Into::into).collect());
+        self.indexes.push((fields.into_iter().map(Into::into).collect(), false));
+        self
+    }
+
+    /// Adds a unique index on one field, as [`crate::client::CreateIndex::unique`] does.
+    pub fn unique(self, field: impl Into<String>) -> Self {
+        self.unique_on([field.into()])
+    }
+
+    /// Adds an index on several fields whose values are unique together.
+    pub fn unique_on<F: Into<String>>(mut self, fields: impl IntoIterator<Item = F>) -> Self {
+        self.indexes.push((fields.into_iter().map(Into::into).collect(), true));
         self
     }
 
@@ -74,9 +86,12 @@ impl CreateDatabase {
             Err(Error::DatabaseExists { .. }) => {}
             created => return created,
         }
-        for fields in indexes {
-            match database.create_index_on(fields).await {
-                Ok(_) | Err(Error::IndexExists { .. }) => {}
+        for (fields, is_unique) in indexes {
+            let index = database.create_index_on(fields);
+            match if is_unique { index.unique() } else { index }.await {
+                Ok(_) => {}
+                // Another index on these fields serves queries as well, but may not be unique.
+                Err(Error::IndexExists { .. }) if !is_unique => {}
                 Err(error) => return Err(error),
             }
         }
@@ -86,7 +101,10 @@ impl CreateDatabase {
     async fn create(self) -> Result<Database> {
         validate_database_name(&self.name)?;
         IndexDefinition::check_count(self.indexes.len())?;
-        let define = |fields: &Vec<String>| IndexDefinition::new(None, fields.iter().cloned());
+        let define = |(fields, is_unique): &(Vec<String>, bool)| {
+            let index = IndexDefinition::new(None, fields.iter().cloned())?;
+            Ok(if *is_unique { index.to_unique(None) } else { index })
+        };
         let indexes = self.indexes.iter().map(define).collect::<Result<Vec<_>>>()?;
 
         let router = &self.client.router;
@@ -356,6 +374,7 @@ impl Client {
 
 /// A database with the fields of its indexes as users write them.
 fn shown(mut info: DatabaseInfo) -> DatabaseInfo {
+    info.indexes.retain(IndexDefinition::is_listed);
     info.indexes = info.indexes.into_iter().map(IndexDefinition::shown).collect();
     info
 }

@@ -15,18 +15,16 @@ use std::time::Duration;
 use super::quoted_fields::clarify_error;
 use crate::client::database::Database;
 use crate::client::document::{Document, FromDocument};
-use crate::client::read::scatter::ShardAnswer;
 use crate::protocol::{
-    DatabaseInfo, IndexDefinition, IndexState, MasterRequest, MasterResponse, ShardRequest,
-    ShardResponse,
+    DatabaseInfo, IndexDefinition, IndexState, MasterRequest, MasterResponse, without_marks,
 };
-use crate::sorted::SortedMap;
+use crate::query::{Lambda, Predicate};
 use crate::types::{Error, IndexName, Outcome, Result};
 
 /// The first pause before the shards are asked again whether an index is ready.
-const FIRST_PAUSE: Duration = Duration::from_millis(5);
+pub(super) const FIRST_PAUSE: Duration = Duration::from_millis(5);
 /// The longest such pause.
-const LONGEST_PAUSE: Duration = Duration::from_millis(250);
+pub(super) const LONGEST_PAUSE: Duration = Duration::from_millis(250);
 
 /// An index of a database over all its shards.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -56,6 +54,8 @@ pub struct CreateIndex {
     fields: Vec<String>,
     name: Option<String>,
     background: bool,
+    is_unique: bool,
+    condition: Option<Lambda>,
 }
 
 impl CreateIndex {
@@ -77,6 +77,25 @@ impl CreateIndex {
         self
     }
 
+    /// Refuses every write that would give two documents the same value, over all shards. A
+    /// document without the value claims nothing. An ordinary index with the same name and fields
+    /// becomes unique.
+    ///
+    /// The client checks the documents that are there, also with [`CreateIndex::background`]. If
+    /// some share a value, awaiting returns [`Error::Duplicates`] and the indexes stay as they
+    /// were. If the client stops earlier, call this again.
+    pub fn unique(mut self) -> Self {
+        self.is_unique = true;
+        self
+    }
+
+    /// Makes the values of a unique index unique only among the documents for which this lambda is
+    /// true. Queries still find all documents by the index. The lambda has the limits of a rule.
+    pub fn only_if(mut self, condition: impl Into<Lambda>) -> Self {
+        self.condition = Some(condition.into());
+        self
+    }
+
     async fn run(self) -> Result<IndexInfo> {
         let index = IndexDefinition::new(self.name.as_deref(), self.fields)?;
         let name = index.name.clone();
@@ -85,14 +104,20 @@ impl CreateIndex {
         let deadline = router.deadline(self.database.timeout());
         router.check_quoted_names(std::slice::from_ref(&index), deadline).await?;
 
-        self.database
-            .change_indexes(|request| MasterRequest::CreateIndex {
+        let condition = self.condition.map(|it| Predicate::checked(&it.to_text()?)).transpose()?;
+        let created = if self.is_unique {
+            self.database.establish(&index.to_unique(condition.as_deref())).await
+        } else if condition.is_some() {
+            Err(Error::InvalidRequest { reason: "only a unique index has a condition".into() })
+        } else {
+            let request = |request| MasterRequest::CreateIndex {
                 request,
                 database: database.clone(),
                 index: index.clone(),
-            })
-            .await
-            .map_err(clarify_error)?;
+            };
+            self.database.change_indexes(request).await.map(drop)
+        };
+        created.map_err(clarify_error)?;
 
         // Ask the shards until all have built their parts.
         let mut pause = FIRST_PAUSE;
@@ -191,6 +216,8 @@ impl<T: FromDocument> Database<T> {
             fields: fields.into_iter().map(Into::into).collect(),
             name: None,
             background: false,
+            is_unique: false,
+            condition: None,
         }
     }
 
@@ -215,31 +242,16 @@ impl<T: FromDocument> Database<T> {
     ///
     /// [`Error::DatabaseNotFound`], [`Error::Unavailable`] with the shard that did not answer.
     pub async fn list_indexes(&self) -> Result<Vec<IndexInfo>> {
-        self.check_name()?;
-        let request = MasterRequest::GetDatabase { name: self.name().to_owned() };
-        let deadline = self.router().deadline(self.timeout());
-        let answer = self.router().ask_masters(&request, deadline).await?;
-        let MasterResponse::Database(info) = answer else {
-            return Err(Error::unexpected_response("the masters"));
-        };
-
-        // Ask every shard how far its parts are.
-        let mut statuses = SortedMap::new();
         let database = self.untyped();
-        let asked =
-            database.ask_all(None, None, |info| ShardRequest::Indexes { database: info.id });
-        for ShardAnswer { shard, response, .. } in asked.await? {
-            match response {
-                ShardResponse::Indexes(indexes) => statuses.insert(shard, indexes),
-                _ => return Err(Error::unexpected_response(&format!("shard {shard}"))),
-            };
-        }
+        let definitions = database.definitions().await?;
+        let statuses = database.index_statuses().await?;
 
         // Add up the parts of each index.
-        let indexes = info.indexes.iter().map(|wanted| {
-            let parts = statuses.values().map(|indexes| {
+        let indexes = definitions.iter().filter(|wanted| wanted.is_listed()).map(|wanted| {
+            let parts = statuses.iter().map(|indexes| {
                 // A shard without the current list may have another index of that name, or none.
-                indexes.iter().find(|i| i.name == wanted.name && i.fields == wanted.fields)
+                let named = indexes.iter().find(|index| index.name == wanted.name);
+                named.filter(|index| without_marks(&index.fields) == wanted.key_fields())
             });
             let mut sum = IndexInfo {
                 name: wanted.name.clone(),
@@ -283,7 +295,7 @@ impl<T: FromDocument> Database<T> {
     }
 
     /// Sends the masters a change of the database, and stores the database they return.
-    async fn change_indexes(
+    pub(super) async fn change_indexes(
         &self,
         request: impl Fn(crate::types::RequestId) -> MasterRequest + Sync,
     ) -> Result<DatabaseInfo> {

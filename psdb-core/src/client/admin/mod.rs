@@ -1,10 +1,12 @@
-//! Administration: databases, indexes, locks, users, members and the status of a cluster.
+//! Administration: databases, indexes, constraints, locks, users, members and the status of a cluster.
 
 pub(super) mod access;
+pub(super) mod constraints;
 pub(super) mod databases;
 pub(super) mod indexes;
 pub(super) mod lock;
 pub(super) mod own_databases;
 pub(super) mod quoted_fields;
+mod redefine;
 pub(super) mod releases;
 pub(super) mod status;

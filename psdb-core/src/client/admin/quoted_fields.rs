@@ -12,7 +12,7 @@
 use crate::client::legacy;
 use crate::client::route::router::RouterCore;
 use crate::env::Instant;
-use crate::protocol::{IndexDefinition, MasterRequest, MasterResponse, ShardInfo};
+use crate::protocol::{IndexDefinition, MasterRequest, MasterResponse, ShardInfo, is_mark};
 use crate::types::{Error, Feature, FieldPath, GroupId, Result};
 
 impl RouterCore {
@@ -38,7 +38,10 @@ impl RouterCore {
             if !self.supports(GroupId::of_shard(shard), Feature::QuotedNames, deadline).await?
                 && !legacy::has_quoted_names(self, shard, deadline).await?
             {
-                return Err(needs_upgrade(&format!("a worker of shard {shard}")));
+                return Err(needs_upgrade(
+                    Feature::QuotedNames,
+                    &format!("a worker of shard {shard}"),
+                ));
             }
         }
         Ok(())
@@ -49,8 +52,11 @@ impl RouterCore {
 /// result says that they need an upgrade. Fields are shown as users write them, not as stored.
 pub(crate) fn clarify_error(error: Error) -> Error {
     match error {
+        Error::InvalidName { name, .. } if is_mark(&name) => {
+            needs_upgrade(Feature::Constraints, "the leading master")
+        }
         Error::InvalidName { name, .. } if FieldPath::needs_new_nodes(&name) => {
-            needs_upgrade("the leading master")
+            needs_upgrade(Feature::QuotedNames, "the leading master")
         }
         Error::IndexExists { name, fields } => {
             let fields = fields.iter().map(|field| FieldPath::shown(field)).collect();
@@ -60,9 +66,9 @@ pub(crate) fn clarify_error(error: Error) -> Error {
     }
 }
 
-fn needs_upgrade(node: &str) -> Error {
+pub(super) fn needs_upgrade(feature: Feature, node: &str) -> Error {
     Error::NotReady {
-        what: Feature::QuotedNames.what().into(),
+        what: feature.what().into(),
         reason: format!(
             "{node} is of an older release, which does not know them; upgrade it first"
         ),

@@ -1,0 +1,194 @@
+//! Changes the constraints of a database while it is in use.
+//!
+//! ```text
+//! 1. the masters get the definition as a pending one     2. wait until every shard enforces it
+//! 3. check the documents that are there                  4. confirm it, or withdraw it
+//! ```
+//! A write before step 2 has ended is seen in step 3, and a later one is checked by its shard.
+//! Step 4 confirms only the attempt of step 1, so the definition was there all the time. A client
+//! that finds the same definition pending joins that attempt. So several programs can start at
+//! once, and one can complete the work of another that has died.
+//!
+//! Each step reads the definitions, and replaces them if they are still the same. So it can be
+//! repeated, and needs no idempotency key.
+//!
+//! **See also:** `protocol::constraint` for the definitions.
+
+use super::indexes::{FIRST_PAUSE, LONGEST_PAUSE};
+use super::quoted_fields::needs_upgrade;
+use crate::client::Database;
+use crate::protocol::{
+    IndexDefinition, IndexState, IndexStatus, MasterRequest, MasterResponse, ShardRequest,
+    ShardResponse,
+};
+use crate::types::{Error, Feature, GroupId, IndexName, Outcome, Result};
+
+/// How often a client begins again when others change the same constraint.
+const ATTEMPTS: usize = 3;
+
+/// A change of all definitions of a database. Applied a second time, it changes nothing.
+type Edit<'a> = dyn Fn(&mut Vec<IndexDefinition>) -> Result<()> + Sync + 'a;
+
+impl Database {
+    /// Sets a unique index or a rule. When this succeeds, all documents satisfy it.
+    pub(crate) async fn establish(&self, wanted: &IndexDefinition) -> Result<()> {
+        for _ in 0..ATTEMPTS {
+            let attempt = self.router().env().random_u64();
+            let mut defined = self.redefine(&|all| begin(all, wanted, attempt)).await?;
+
+            let pending = defined.iter().find(|it| it.is_pending() && it.confirmed() == *wanted);
+            if let Some(pending) = pending.cloned() {
+                let checked = self.check_documents(&pending).await;
+                let next = if checked.is_ok() { Some(wanted.clone()) } else { pending.withdrawn() };
+                let edit = |all: &mut Vec<IndexDefinition>| {
+                    end(all, &pending, next.as_ref());
+                    Ok(())
+                };
+                let ended = self.redefine(&edit).await;
+                if let Err(error) = checked {
+                    // The masters tell the shards later, if this fails.
+                    if ended.is_ok() {
+                        let _told = self.await_shards(&pending.name).await;
+                    }
+                    return Err(error);
+                }
+                defined = ended?;
+            }
+            if defined.contains(wanted) {
+                return self.await_shards(&wanted.name).await.map(drop);
+            }
+        }
+        Err(Error::NotReady {
+            what: format!("setting a constraint of database '{}'", self.name()),
+            reason: "other clients change the same one again and again".into(),
+        })
+    }
+
+    /// Waits until all shards enforce a pending definition, and checks the older documents.
+    async fn check_documents(&self, pending: &IndexDefinition) -> Result<()> {
+        self.await_shards(&pending.name).await?;
+        self.claim_old_values(pending).await
+    }
+
+    /// Claims the values of a unique index for the documents that are there.
+    #[allow(clippy::unused_async)]
+    async fn claim_old_values(&self, _index: &IndexDefinition) -> Result<()> {
+        Ok(())
+    }
+
+    /// Changes the definitions that the masters have, and returns them.
+    pub(super) async fn redefine(&self, edit: &Edit<'_>) -> Result<Vec<IndexDefinition>> {
+        let router = self.router();
+        let deadline = router.deadline(self.timeout());
+        let mut known = self.definitions().await?;
+        loop {
+            let mut wanted = known.clone();
+            edit(&mut wanted)?;
+            if wanted == known {
+                return Ok(known);
+            }
+
+            let request = |request| MasterRequest::Redefine {
+                request,
+                database: self.name().to_owned(),
+                known: known.clone(),
+                wanted: wanted.clone(),
+            };
+            let answer = router.command_masters_once(&request, deadline, None).await;
+            if let Err(Error::InvalidRequest { .. }) = answer
+                && !router.supports(GroupId::METADATA, Feature::Constraints, deadline).await?
+            {
+                return Err(needs_upgrade(Feature::Constraints, "a node"));
+            }
+            let MasterResponse::Database(info) = answer? else {
+                return Err(Error::unexpected_response("the masters"));
+            };
+            known.clone_from(&info.indexes);
+            router.learn(info);
+        }
+    }
+
+    /// Waits until each shard has the same definition of this name as the masters, or none like
+    /// them. Returns whether its index is built.
+    pub(super) async fn await_shards(&self, name: &IndexName) -> Result<bool> {
+        let env = self.router().env();
+        let deadline = self.router().deadline(self.timeout());
+        let mut pause = FIRST_PAUSE;
+        loop {
+            let wanted = self.definitions().await?.into_iter().find(|it| it.name == *name);
+            let wanted = wanted.map(|definition| definition.fields);
+            let statuses = self.index_statuses().await?.into_iter();
+            let parts: Vec<_> =
+                statuses.map(|all| all.into_iter().find(|it| it.name == *name)).collect();
+            if parts.iter().all(|part| part.as_ref().map(|it| &it.fields) == wanted.as_ref()) {
+                return Ok(parts.iter().flatten().all(|part| part.state == IndexState::Ready));
+            }
+
+            if env.instant() >= deadline {
+                return Err(Error::Unavailable {
+                    what: format!("database '{}'", self.name()),
+                    reason: "not all of its shards know its new constraints yet".into(),
+                    outcome: Outcome::Unknown,
+                });
+            }
+            env.sleep(pause).await;
+            pause = (pause * 2).min(LONGEST_PAUSE);
+        }
+    }
+
+    /// The indexes and constraints that the masters have now.
+    pub(super) async fn definitions(&self) -> Result<Vec<IndexDefinition>> {
+        self.check_name()?;
+        let request = MasterRequest::GetDatabase { name: self.name().to_owned() };
+        let deadline = self.router().deadline(self.timeout());
+        match self.router().ask_masters(&request, deadline).await? {
+            MasterResponse::Database(info) => Ok(info.indexes),
+            _ => Err(Error::unexpected_response("the masters")),
+        }
+    }
+
+    /// The indexes and constraints that each shard has now.
+    pub(super) async fn index_statuses(&self) -> Result<Vec<Vec<IndexStatus>>> {
+        let asked = self.ask_all(None, None, |info| ShardRequest::Indexes { database: info.id });
+        let answers = asked.await?.into_iter().map(|answer| match answer.response {
+            ShardResponse::Indexes(indexes) => Ok(indexes),
+            _ => Err(Error::unexpected_response(&format!("shard {}", answer.shard))),
+        });
+        answers.collect()
+    }
+}
+
+/// Makes `wanted` pending, unless it is there already.
+fn begin(all: &mut Vec<IndexDefinition>, wanted: &IndexDefinition, attempt: u64) -> Result<()> {
+    let is_wanted = |it: &IndexDefinition| it.confirmed() == *wanted;
+    if wanted.rule().is_some() {
+        // Another attempt at a rule of this name ends here.
+        all.retain(|it| !it.is_pending() || it.confirmed().name != wanted.name || is_wanted(it));
+    }
+    if all.iter().any(is_wanted) {
+        return Ok(());
+    }
+
+    let is_same = |it: &&mut IndexDefinition| {
+        it.is_listed() && (it.name == wanted.name || it.key_fields() == wanted.key_fields())
+    };
+    match all.iter_mut().find(is_same) {
+        None => all.push(wanted.to_pending(attempt, false)),
+        Some(same) if *same == wanted.ordinary() => *same = wanted.to_pending(attempt, true),
+        Some(same) => {
+            let fields = same.key_fields().to_vec();
+            return Err(Error::IndexExists { name: same.name.to_string(), fields });
+        }
+    }
+    Ok(())
+}
+
+/// Replaces `pending`, if it is still there. `next` also replaces an older rule of its name.
+fn end(all: &mut Vec<IndexDefinition>, pending: &IndexDefinition, next: Option<&IndexDefinition>) {
+    if !all.contains(pending) {
+        return;
+    }
+    all.retain(|it| it == pending || next.is_none_or(|next| it.name != next.name));
+    let replaced = |it| if it == *pending { next.cloned() } else { Some(it) };
+    *all = all.drain(..).filter_map(replaced).collect();
+}

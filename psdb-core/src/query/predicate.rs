@@ -1,0 +1,89 @@
+//! Lambdas that decide about a document while an entry is applied: rules, and the conditions of
+//! unique indexes.
+//!
+//! Every replica runs them, so the verdict must depend only on the document. They have the
+//! restrictions of the lambda of an index.
+//!
+//! **See also:** `index_lambda` for these restrictions.
+
+use std::fmt;
+use std::panic::AssertUnwindSafe;
+
+use super::index_lambda::{STEPS, refused_word};
+use super::syntax::lexer::{self, invalid};
+use super::{EvalError, Meter, Program};
+use crate::codec::EncodedDocument;
+use crate::types::{Error, Limits, PyError, Result};
+
+/// A compiled rule or condition.
+// An evaluation changes nothing in its program, so a panic cannot damage it.
+pub(crate) struct Predicate(AssertUnwindSafe<Option<Program>>);
+
+/// What a predicate says about one document.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum Verdict {
+    /// The value of the lambda is true in Python.
+    True,
+    /// It is false in Python.
+    False,
+    /// The lambda has raised an exception.
+    Raised(PyError),
+    /// It needs too many steps, or exceeds another limit. The text says which.
+    Undecided(String),
+}
+
+impl Predicate {
+    /// Checks a lambda, and returns its text in the form that definitions have.
+    ///
+    /// # Errors
+    ///
+    /// [`Error::InvalidQuery`], and [`Error::InvalidRequest`] if it is too long.
+    pub(crate) fn checked(text: &str) -> Result<String> {
+        check_length(text)?;
+        let program = Program::compile(text)?;
+        if let Some(column) = refused_word(&lexer::tokens(text)?) {
+            let hint = Some("use the methods of strings, or store the result in a field");
+            return Err(invalid("a rule or a condition cannot use 're' or powers", column, hint));
+        }
+        check_length(program.text())?;
+        Ok(program.text().to_owned())
+    }
+
+    /// Compiles a lambda that [`Predicate::checked`] has accepted. Any other decides nothing.
+    pub(crate) fn compile(text: &str) -> Predicate {
+        Predicate(AssertUnwindSafe(Program::compile(text).ok()))
+    }
+
+    /// Runs the lambda on a document in its stored form.
+    pub(crate) fn judge(&self, document: &EncodedDocument) -> Verdict {
+        let Some(program) = &*self.0 else {
+            return Verdict::Undecided("its lambda is not valid".into());
+        };
+        match program.matches_within(document, &Meter::default().with_document_fuel(STEPS)) {
+            Ok(true) => Verdict::True,
+            Ok(false) => Verdict::False,
+            Err(EvalError::Raised(raised)) => Verdict::Raised(raised),
+            Err(EvalError::Limit(limit)) => Verdict::Undecided(limit),
+        }
+    }
+}
+
+impl fmt::Display for Verdict {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Verdict::True => f.write_str("the lambda is true"),
+            Verdict::False => f.write_str("the lambda is false"),
+            Verdict::Raised(raised) => write!(f, "the lambda raised {raised}"),
+            Verdict::Undecided(limit) => f.write_str(limit),
+        }
+    }
+}
+
+fn check_length(text: &str) -> Result<()> {
+    let (bytes, limit) = (text.len(), Limits::RULE_BYTES);
+    if bytes <= limit {
+        return Ok(());
+    }
+    let reason = format!("a rule or a condition of {bytes} bytes; the limit is {limit}");
+    Err(Error::InvalidRequest { reason })
+}
