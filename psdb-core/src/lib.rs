@@ -26,6 +26,7 @@
 //! | read a [`Document`] | [`Database::get`], [`Database::find`], [`Database::count`] |
 //! | read a type of your own | [`Database::typed`] |
 //! | change and delete | [`Database::update_one`], [`Database::delete_one`] |
+//! | change several documents together | [`Client::transaction`] |
 //! | put values into a query | [`lambda()`], [`query::expr`] |
 //! | make a query fast | [`Database::create_index`], [`Database::explain`] |
 //! | let one process at a time work | [`Client::lock`] |
@@ -88,7 +89,7 @@ mod sorted;
 #[cfg(test)]
 mod golden;
 
-pub use client::{Client, Cursor, Database, Document, Lock, Stored};
+pub use client::{Client, Cursor, Database, Document, Lock, Stored, Transaction};
 pub use cluster::{Cluster, ClusterBuilder};
 pub use env::Wait;
 pub use query::lambda;

@@ -10,6 +10,7 @@ use bytes::Bytes;
 use futures_util::FutureExt as _;
 use serde::Serialize;
 
+use super::Client;
 use super::document::{Document, FromDocument};
 use super::read::count::Count;
 use super::read::find::Find;
@@ -21,6 +22,8 @@ use super::route::map_cache::Route;
 use super::route::receipt::Inserted;
 use super::route::router::Router;
 use super::route::shard_write::WriteCall;
+use super::scope::Scope;
+use super::transaction::Transaction;
 use super::write::insert::NewDocument;
 use super::write::one::{Change, WriteOne};
 use super::write::patch::Patch;
@@ -31,7 +34,7 @@ use crate::protocol::{ShardRequest, ShardResponse, ShardStats};
 use crate::query::{Aggregate, Brief, BriefAnswer, Lambda, PlanTree};
 use crate::transport::BoxFuture;
 use crate::types::{
-    DocumentId, Error, Feature, GroupId, Limits, Outcome, Result, ShardId, validate_database_name,
+    DocumentId, Error, Feature, Limits, Outcome, Result, ShardId, validate_database_name,
     validate_document_id,
 };
 
@@ -46,19 +49,13 @@ pub struct Database<T = Document> {
     name: Arc<str>,
     /// Whether PSDB keeps this database for itself. Only then its name may be a reserved one.
     is_own: bool,
+    scope: Scope,
     _type: PhantomData<fn() -> T>,
 }
 
 impl<T> Clone for Database<T> {
     fn clone(&self) -> Self {
-        Database {
-            router: self.router.clone(),
-            timeout: self.timeout,
-            named: self.named,
-            name: self.name.clone(),
-            is_own: self.is_own,
-            _type: PhantomData,
-        }
+        self.in_scope(self.scope.clone())
     }
 }
 
@@ -69,20 +66,22 @@ impl<T> std::fmt::Debug for Database<T> {
 }
 
 impl Database {
-    pub(super) fn new(
-        router: Arc<Router>,
-        timeout: Duration,
-        named: Option<NamedRequest>,
-        name: &str,
-    ) -> Database {
+    pub(super) fn new(client: &Client, name: &str) -> Database {
         Database {
-            router,
-            timeout,
-            named,
+            router: client.router.clone(),
+            timeout: client.timeout,
+            named: client.named,
             name: Arc::from(name),
             is_own: false,
+            scope: client.scope.clone(),
             _type: PhantomData,
         }
+    }
+
+    /// A client with the settings of this database, outside any scope.
+    pub(super) fn client(&self) -> Client {
+        let Database { timeout, named, .. } = *self;
+        Client { router: self.router.clone(), timeout, named, user: None, scope: Scope::Plain }
     }
 
     /// The same database, as one that PSDB keeps for itself.
@@ -99,7 +98,16 @@ impl<T> Database<T> {
 
     /// The same database, whose documents are read as `U`.
     pub fn typed<U: FromDocument>(&self) -> Database<U> {
+        self.in_scope(self.scope.clone())
+    }
+
+    pub(super) fn scope(&self) -> &Scope {
+        &self.scope
+    }
+
+    pub(super) fn in_scope<U>(&self, scope: Scope) -> Database<U> {
         Database {
+            scope,
             router: self.router.clone(),
             timeout: self.timeout,
             named: self.named,
@@ -116,8 +124,8 @@ impl<T> Database<T> {
 
     /// As [`Database::untyped`], without a copy.
     pub(super) fn into_untyped(self) -> Database {
-        let Database { router, timeout, named, name, is_own, .. } = self;
-        Database { router, timeout, named, name, is_own, _type: PhantomData }
+        let Database { router, timeout, named, name, is_own, scope, .. } = self;
+        Database { router, timeout, named, name, is_own, scope, _type: PhantomData }
     }
 
     /// Refuses a name that no database of a user can have.
@@ -188,6 +196,7 @@ impl<T: FromDocument> Database<T> {
     /// Inserts all of these documents, or returns an error.
     ///
     /// Not all or nothing: the error [`Error::PartlyDone`] says how many were inserted before it.
+    /// [`Database::insert_all_or_none`] is the atomic form.
     ///
     /// # Errors
     ///
@@ -219,6 +228,24 @@ impl<T: FromDocument> Database<T> {
             0 => error,
             changed => Error::PartlyDone { changed, cause: Box::new(error) },
         })
+    }
+
+    /// Inserts all of these documents in one transaction, or none of them.
+    ///
+    /// # Errors
+    ///
+    /// As [`Database::insert_one`], for the first document that cannot be inserted, and
+    /// [`Error::TransactionLimit`] for too many.
+    pub async fn insert_all_or_none<S: Serialize>(
+        &self,
+        documents: impl IntoIterator<Item = S>,
+    ) -> Result<Vec<Inserted>> {
+        let encode = |document| {
+            let (id, body) = EncodedDocument::from_serialize(&document)?.split_id()?;
+            Ok(NewDocument::of_body(id, &body))
+        };
+        let documents = documents.into_iter().map(encode).collect::<Result<Vec<_>>>()?;
+        self.untyped().store_all_or_none(documents).await
     }
 
     /// Stores documents with the versions and times that they had, such as documents of another
@@ -322,11 +349,23 @@ impl<T: FromDocument> Database<T> {
         validate_document_id(id.as_str())?;
         self.check_name()?;
         Env::cooperate().await;
-        let found = match self.router.get_at_once(&self.name, id) {
+        let at_once = || self.router.get_at_once(&self.name, id);
+        let found = match self.scope.stands_alone().then(at_once).flatten() {
             Some(found) => found,
             None => self.untyped().get_from_leader(id).await?,
         };
         found.map(|bytes| T::from_document(self.router.received(bytes)?)).transpose()
+    }
+
+    /// The documents with these ids, in their order, as they were at one moment. In a transaction
+    /// this takes fewer rounds than a [`Database::get`] for each.
+    ///
+    /// # Errors
+    ///
+    /// As [`Database::get`], and [`Error::NotReady`] while a node is of a release before 0.1.2.
+    pub async fn get_many(&self, ids: &[DocumentId]) -> Result<Vec<Option<T>>> {
+        let found = self.untyped().get_all(ids).await?;
+        found.into_iter().map(|found| found.map(T::from_document).transpose()).collect()
     }
 
     /// Reads from any replica instead of the leader, if its state is at most `max_age` old.
@@ -553,11 +592,43 @@ impl Database {
     fn get_from_leader<'a>(&'a self, id: &'a DocumentId) -> BoxFuture<'a, Result<Option<Bytes>>> {
         Box::pin(async move {
             let deadline = self.router.deadline(self.timeout);
+            match &self.scope {
+                Scope::Plain | Scope::OneMoment => {}
+                Scope::Snapshot(snapshot) => {
+                    return Box::pin(snapshot.get(&self.name, id, deadline)).await;
+                }
+                Scope::Transaction(transaction) => {
+                    let found = transaction.get(self, std::slice::from_ref(id)).await?.pop();
+                    return Ok(found.flatten().map(EncodedDocument::into_bytes));
+                }
+            }
             let found = self.router.with_route(&self.name, deadline, |route| async move {
                 let shard = shard_of(&route, id)?;
                 self.router.read_single((shard, route.info.id), id, deadline).await
             });
             found.await
+        })
+    }
+
+    #[inline(never)]
+    fn get_all<'a>(
+        &'a self,
+        ids: &'a [DocumentId],
+    ) -> BoxFuture<'a, Result<Vec<Option<EncodedDocument>>>> {
+        Box::pin(async move {
+            ids.iter().try_for_each(|id| validate_document_id(id.as_str()))?;
+            if !matches!(self.scope, Scope::Snapshot(_)) {
+                let get = |database: Database, transaction: Transaction| async move {
+                    transaction.get(&database, ids).await
+                };
+                return self.atomically(None, get).await;
+            }
+            let mut found = Vec::with_capacity(ids.len());
+            for id in ids {
+                let bytes = self.get_from_leader(id).await?;
+                found.push(bytes.map(|bytes| self.router.received(bytes)).transpose()?);
+            }
+            Ok(found)
         })
     }
 
@@ -567,13 +638,14 @@ impl Database {
         query: Brief<'_>,
         take: &mut dyn FnMut(ShardId, BriefAnswer),
     ) -> Option<()> {
-        self.check_name().ok()?;
+        self.check_name().ok().filter(|()| matches!(self.scope, Scope::Plain))?;
         self.router.query_at_once(&self.name, query, take)
     }
 
     #[inline(never)]
     fn sum_stats(&self) -> BoxFuture<'_, Result<ShardStats>> {
         Box::pin(async move {
+            self.check_unwritten("measuring")?;
             let mut sum = ShardStats::default();
             let asked = self.ask_all(None, None, |info| ShardRequest::Stats { database: info.id });
             for ShardAnswer { shard, response, .. } in asked.await? {
@@ -605,6 +677,7 @@ impl Database {
         work: impl Fn(Arc<Route>) -> F,
     ) -> Result<T> {
         self.check_name()?;
+        self.check_alone("writing")?;
         let done = self.router.with_route(&self.name, call.deadline, |route| {
             work(route).map(|done| match done {
                 Err(gone @ Error::DatabaseGone { .. }) => Err(gone),
@@ -616,11 +689,7 @@ impl Database {
 
     /// Refuses a write whose conditions a shard cannot check yet.
     pub(super) async fn require_commits(&self, shard: ShardId, call: WriteCall) -> Result<()> {
-        let feature = Feature::Commits;
-        let supports = self.router.supports(GroupId::of_shard(shard), feature, call.deadline).await;
-        let reason = || "it needs release 0.1.2 on all nodes; 'status' shows their releases".into();
-        let refusal = || Error::NotReady { what: feature.what().into(), reason: reason() };
-        let required = supports.and_then(|supports| supports.then_some(()).ok_or_else(refusal));
+        let required = self.router.require(shard, Feature::Commits, call.deadline).await;
         required.map_err(|error| call.unsent(error))
     }
 }

@@ -16,6 +16,7 @@
 //! |---|---|
 //! | `route` | how a request finds its node, and is repeated. It imports none of the others |
 //! | `read`, `write` | the requests for documents |
+//! | `transaction` | the same requests inside a transaction, and its commit |
 //! | `admin`, `backup` | everything else |
 //!
 //! Invariant: an error of a write says whether the write was applied ([`crate::Error::outcome`]).
@@ -25,8 +26,12 @@ mod backup;
 mod database;
 mod document;
 mod legacy;
+mod moment;
 mod read;
 mod route;
+mod scope;
+mod snapshot;
+mod transaction;
 mod typed;
 mod write;
 
@@ -38,6 +43,7 @@ use crate::protocol::UserKey;
 use crate::transport::Transport;
 use crate::types::Address;
 use route::router::Router;
+use scope::Scope;
 
 pub use admin::constraints::{Constraints, Expiry, ExpiryInfo, Rule, UniqueIndex};
 pub use admin::databases::{CreateDatabase, DatabaseSummary};
@@ -58,6 +64,8 @@ pub use read::stale::{Stale, StaleReads};
 pub use route::idempotency::NamedRequest;
 pub use route::options::ClientOptions;
 pub use route::receipt::{Inserted, Updated};
+pub use snapshot::Snapshot;
+pub use transaction::{Transaction, TransactionOutcome};
 pub use write::claim::FindOneAnd;
 pub use write::many::{DeletedMany, UpdatedMany};
 pub use write::one::{ReturningNew, ReturningOld, WriteOne};
@@ -80,6 +88,8 @@ pub struct Client {
     named: Option<NamedRequest>,
     /// The user to whom idempotency keys belong, if this is the client of a node.
     user: Option<UserKey>,
+    /// The scope of its databases.
+    scope: Scope,
 }
 
 impl Client {
@@ -94,12 +104,17 @@ impl Client {
         options: ClientOptions,
     ) -> Client {
         let router = Router::new(env, transport, masters, options);
-        Client { router: Arc::new(router), timeout: options.timeout, named: None, user: None }
+        let (router, timeout) = (Arc::new(router), options.timeout);
+        Client { router, timeout, named: None, user: None, scope: Scope::Plain }
     }
 
     /// The same client, which also keeps `owner` alive, as does everything that it makes.
     pub(crate) fn keeping(&self, owner: Arc<dyn Send + Sync>) -> Client {
-        Client { router: Arc::new(self.router.keeping(owner)), ..*self }
+        Client { router: Arc::new(self.router.keeping(owner)), ..self.clone() }
+    }
+
+    fn in_scope(&self, scope: Scope) -> Client {
+        Client { router: self.router.clone(), scope, ..*self }
     }
 
     /// The same client with another time limit for each request, retries included.
@@ -130,7 +145,7 @@ impl Client {
 
     /// The database called `name`, which need not exist yet; nothing is sent.
     pub fn database(&self, name: &str) -> Database {
-        Database::new(self.router.clone(), self.timeout, self.named, name)
+        Database::new(self, name)
     }
 }
 

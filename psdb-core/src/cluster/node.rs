@@ -148,6 +148,10 @@ impl Handler for NodeHandler {
         self.worker.as_ref()?.get_at_once(shard, database, id)
     }
 
+    fn finishes(&self) -> u64 {
+        self.worker.as_ref().map_or(0, |worker| worker.finishes())
+    }
+
     fn query_at_once(
         &self,
         shard: ShardId,

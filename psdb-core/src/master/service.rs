@@ -42,6 +42,9 @@ impl Core {
         frame::encode(&match answer {
             Ok(response) => Reply::Done(response),
             Err(ProposeError::NotLeader(leader)) => Reply::NotLeader(leader),
+            Err(ProposeError::PutOff(_)) => {
+                Reply::Failed(Error::unexpected_response("the metadata"))
+            }
             Err(ProposeError::Failed(error)) => Reply::Failed(error),
         })
     }
@@ -334,7 +337,7 @@ pub(super) fn incomplete(error: ProposeError) -> ProposeError {
         ProposeError::Failed(error) if error.outcome() == Outcome::Unknown => return error.into(),
         ProposeError::Failed(gone @ Error::DatabaseGone { .. }) => return gone.into(),
         ProposeError::Failed(Error::Unavailable { what, reason, .. }) => (what, reason),
-        ProposeError::Failed(error) => ("a shard".into(), error.to_string()),
+        error => ("a shard".into(), error.to_string()),
     };
     Error::Unavailable { what, reason, outcome: Outcome::Unknown }.into()
 }

@@ -19,7 +19,10 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 
 use super::lock::LockRequest;
-use super::{CommitRequest, MasterRequest, NodeProblem, SavedUsers, ShardRequest, Work, WriteOp};
+use super::{
+    CommitRequest, MasterRequest, NodeProblem, Reads, SavedUsers, ShardRequest, TransactionRequest,
+    Work, WriteOp, Writes,
+};
 use crate::types::{DatabaseId, Error, RequestId, Result, Timestamp, validate_database_name};
 
 /// What a user may do. A later role of a database includes the earlier ones.
@@ -430,6 +433,34 @@ pub enum ShardNeed {
 }
 
 impl ShardRequest {
+    /// The roles that a client needs besides [`ShardRequest::need`], because a transaction names
+    /// several databases. Those for writing come first.
+    pub fn further_needs(&self) -> Vec<(Role, DatabaseId)> {
+        let ShardRequest::Transaction(request) = self else { return Vec::new() };
+        let to_read = |reads: &Reads| (Role::Read, reads.database);
+        let to_write = |writes: &Writes| {
+            let mut mutations = writes.commits.iter().flat_map(|commit| &commit.mutations);
+            (
+                if mutations.any(WriteOp::is_restore) { Role::Admin } else { Role::Write },
+                writes.database,
+            )
+        };
+        match &**request {
+            TransactionRequest::Read { seen, .. } => seen.reads.iter().map(to_read).collect(),
+            TransactionRequest::Hold { documents, .. } => documents.iter().map(to_read).collect(),
+            TransactionRequest::Prepare { part, .. } => part
+                .writes
+                .iter()
+                .map(to_write)
+                .chain(part.seen.reads.iter().map(to_read))
+                .collect(),
+            TransactionRequest::Pin { databases, .. } => {
+                databases.iter().map(|database| (Role::Read, *database)).collect()
+            }
+            _ => Vec::new(),
+        }
+    }
+
     /// What a client needs to send this.
     pub fn need(&self) -> ShardNeed {
         match self {
@@ -468,6 +499,14 @@ impl ShardRequest {
             ShardRequest::NextPage { handle, .. } | ShardRequest::CloseCursor { handle } => {
                 ShardNeed::Query(*handle)
             }
+            ShardRequest::Transaction(request) => match &**request {
+                TransactionRequest::Read { request: Some(request), .. }
+                | TransactionRequest::At { request: Some(request), .. } => request.need(),
+                TransactionRequest::Inquire { .. } | TransactionRequest::Undecided => {
+                    ShardNeed::Node
+                }
+                _ => ShardNeed::User,
+            },
             ShardRequest::Snapshot { .. } | ShardRequest::NextBlocks { .. } => ShardNeed::ReadAll,
             ShardRequest::ReadIndex | ShardRequest::Level | ShardRequest::IndexBefore { .. } => {
                 ShardNeed::User

@@ -20,6 +20,7 @@ mod owner;
 mod release;
 mod saved_users;
 mod shard;
+mod transaction;
 
 pub use access::{
     AccessChange, AccessRequest, AccessResponse, AccessRules, Hidden, Need, Right, Role, ShardNeed,
@@ -51,6 +52,11 @@ pub use shard::{
     After, Among, GroupPage, GroupQuery, IndexState, IndexStatus, Order, Page, Query, Row,
     Selection, ShardRequest, ShardResponse, ShardStats, SkippedDocuments, WriteOp, WriteReceipt,
     Written,
+};
+pub(crate) use transaction::key_of;
+pub use transaction::{
+    ReadFilter, Reads, Receipt, Seen, TransactionId, TransactionLock, TransactionPart,
+    TransactionRequest, TransactionResponse, Writes,
 };
 
 use serde::{Deserialize, Serialize};

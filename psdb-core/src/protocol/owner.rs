@@ -14,7 +14,7 @@ use std::fmt;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
-use super::{AccessRequest, Hidden, LockRequest, MasterRequest, ShardRequest};
+use super::{AccessRequest, Hidden, LockRequest, MasterRequest, ShardRequest, TransactionRequest};
 use crate::codec::frame;
 
 /// A secret that stands for one user. Only nodes know it, so a client cannot compute a request id
@@ -64,7 +64,13 @@ impl Ownable for ShardRequest {
     }
 
     fn has_request_id(&self) -> bool {
-        self.written_database().is_some()
+        match self {
+            ShardRequest::Transaction(request) => matches!(
+                **request,
+                TransactionRequest::Prepare { .. } | TransactionRequest::Outcome { .. }
+            ),
+            request => request.written_database().is_some(),
+        }
     }
 }
 

@@ -25,7 +25,7 @@ use serde::{Deserialize, Serialize};
 use super::backup::{DatabaseTotals, DocumentBlock};
 use super::{
     ChangeOutcome, Commit, CommitRequest, Committed, DocumentChange, IndexDefinition, LookedUp,
-    Lookups, RequestOwner, Work,
+    Lookups, RequestOwner, TransactionRequest, TransactionResponse, Work,
 };
 use crate::query::{
     Aggregate, Asked, Bindings, Brief, ByPurpose, Groups, PlanTree, Program, Skipped,
@@ -258,6 +258,8 @@ pub enum ShardRequest {
     /// Short reads on all shards of the worker, from level 4 on. The message may name any group
     /// that has a replica there.
     Lookups(Lookups),
+    /// A request of a transaction or a snapshot, from level 4 on.
+    Transaction(Box<TransactionRequest>),
 }
 
 impl ShardRequest {
@@ -273,6 +275,11 @@ impl ShardRequest {
                 Some((*database, step.handle))
             }
             ShardRequest::Bound { request, .. } => request.query(),
+            ShardRequest::Transaction(request) => match &**request {
+                TransactionRequest::Read { request, .. }
+                | TransactionRequest::At { request, .. } => request.as_ref()?.query(),
+                _ => None,
+            },
             _ => None,
         }
     }
@@ -333,6 +340,10 @@ impl ShardRequest {
             }
             ShardRequest::Owned { request, .. } => request.size_bytes(),
             ShardRequest::Bound { bindings, .. } => bindings.size_bytes(),
+            ShardRequest::Transaction(request) => match &**request {
+                TransactionRequest::Prepare { part, .. } => part.size_bytes(),
+                _ => 0,
+            },
             _ => 0,
         }
     }
@@ -344,6 +355,11 @@ impl ShardRequest {
             | ShardRequest::Change { request, .. }
             | ShardRequest::Commit(CommitRequest { request, .. }) => *request = id,
             ShardRequest::Owned { request, .. } => request.set_request_id(id),
+            ShardRequest::Transaction(request) => {
+                if let TransactionRequest::Prepare { request, .. } = &mut **request {
+                    *request = id;
+                }
+            }
             _ => {}
         }
     }
@@ -732,6 +748,8 @@ pub enum ShardResponse {
     Committed(Box<Committed>),
     /// The answer to [`ShardRequest::Lookups`].
     LookedUp(LookedUp),
+    /// The answer to [`ShardRequest::Transaction`].
+    Transaction(TransactionResponse),
 }
 
 impl ShardResponse {
@@ -741,6 +759,7 @@ impl ShardResponse {
             ShardResponse::Committed(committed) => Some(committed.index),
             ShardResponse::Written(receipt) => Some(receipt.index),
             ShardResponse::Changed(ChangeOutcome::Changed(changed)) => Some(changed.index),
+            ShardResponse::Transaction(TransactionResponse::Voted { index, .. }) => Some(*index),
             _ => None,
         }
     }

@@ -128,6 +128,13 @@ impl Bindings {
         self.0.iter().map(|values| size_bytes(values)).sum()
     }
 
+    /// The values of one lambda.
+    pub(crate) fn only(&self, purpose: Purpose) -> Bindings {
+        let mut only = Bindings::default();
+        only.0[purpose as usize].clone_from(&self.0[purpose as usize]);
+        only
+    }
+
     /// The lambda that has this purpose, with its parameters.
     pub(crate) fn lambda(&self, purpose: Purpose, text: &str) -> Lambda {
         Lambda::with_values(text, self.0[purpose as usize].clone())
@@ -159,6 +166,11 @@ impl BoundPrograms {
     pub(crate) fn new(programs: &Programs, bindings: Bindings) -> BoundPrograms {
         let bindings = (!bindings.is_empty()).then(|| Arc::new(bindings));
         BoundPrograms { programs: programs.clone(), bindings }
+    }
+
+    /// The values of the request.
+    pub(crate) fn bindings(&self) -> Arc<Bindings> {
+        self.bindings.clone().unwrap_or_default()
     }
 
     /// Compiles the lambda that has this purpose.

@@ -29,10 +29,12 @@ pub(crate) mod index_lambda;
 mod lambda;
 mod limits;
 mod patch;
+mod pending;
 mod plan;
 mod predicate;
 mod program;
 mod program_cache;
+mod read_filter;
 mod source;
 mod syntax;
 mod template;
@@ -49,7 +51,9 @@ pub use explain::plan_tree::PlanTree;
 pub(crate) use lambda::LAMBDA_MARK;
 pub use lambda::{Lambda, lambda};
 pub(crate) use patch::{check_names, computed_fields};
+pub(crate) use pending::PendingDocuments;
 pub(crate) use predicate::{Predicate, Verdict};
+pub(crate) use read_filter::CertainFilter;
 
 #[cfg_attr(not(psdb_internals), doc(hidden))]
 pub use crate::types::PyError;

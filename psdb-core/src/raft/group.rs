@@ -407,7 +407,12 @@ impl<S: StateMachine> Group<S> {
     ///
     /// [`Error::Unavailable`] if an entry has failed here. It may be applied in part.
     pub(crate) fn whole_state(&self) -> Result<S::View> {
-        let (_, view) = self.0.applier.view_at();
+        Ok(self.whole_state_at()?.1)
+    }
+
+    /// As [`Group::whole_state`], with the log index of that state.
+    pub(crate) fn whole_state_at(&self) -> Result<(LogIndex, S::View)> {
+        let (index, view) = self.0.applier.view_at();
         if view.is_torn {
             let cause = self.failure().map(|error| format!(": {error}")).unwrap_or_default();
             return Err(Error::Unavailable {
@@ -416,7 +421,7 @@ impl<S: StateMachine> Group<S> {
                 outcome: Outcome::NotApplied,
             });
         }
-        Ok(view.of::<S>())
+        Ok((index, view.of::<S>()))
     }
 
     /// As [`Group::state`], with the log index of that state.

@@ -27,6 +27,7 @@ use tokio::sync::{RwLock, mpsc, oneshot};
 use super::config::RaftConfig;
 use super::engine::{Answer, Batch, LogId, Raft, Request};
 use crate::env::{Env, Instant, Task, lending, task};
+use crate::protocol::TransactionLock;
 use crate::transport::BoxFuture;
 use crate::types::{Address, Error, GroupId, Outcome, Timestamp};
 
@@ -40,6 +41,9 @@ pub enum ProposeError {
     /// The proposal failed; the error's outcome says what is known.
     #[error(transparent)]
     Failed(#[from] Error),
+    /// A prepared transaction is in the way, and nothing has changed. Propose it again later.
+    #[error("a transaction has locked the documents")]
+    PutOff(TransactionLock),
 }
 
 /// Requests that are made when their log entry is written, from the time of that entry.

@@ -128,6 +128,12 @@ impl StatusWatch {
         self.0.wait_for(|metrics| reached(metrics) > seen.0).await.ok().map(|_metrics| ())
     }
 
+    /// Waits until a later entry than `seen` is applied; `None` if the replica has ended.
+    pub(crate) async fn applied_after(&mut self, seen: LogIndex) -> Option<()> {
+        let reached = |metrics: &Metrics| metrics.last_applied.map_or(0, |id| id.index);
+        self.0.wait_for(|metrics| reached(metrics) > seen.0).await.ok().map(|_metrics| ())
+    }
+
     /// Waits until the status satisfies `condition`, and returns it; `None` if the replica ends
     /// first.
     pub async fn until(

@@ -7,7 +7,10 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::protocol::{Commit, Commits, Committed, IndexDefinition, WriteOp, Written};
+use super::TransactionStep;
+use crate::protocol::{
+    Commit, Commits, Committed, IndexDefinition, TransactionLock, WriteOp, Written,
+};
 use crate::types::{DatabaseId, DocumentId, Error, IndexName};
 
 /// One change of a shard.
@@ -69,6 +72,8 @@ pub enum Command {
     },
     /// Writes documents of one database. From level 4 on.
     Commit(Box<Commits>),
+    /// A step of a transaction. From level 4 on.
+    Transaction(Box<TransactionStep>),
 }
 
 impl Command {
@@ -82,7 +87,9 @@ impl Command {
             }
             Command::Commit(all) => all.commits.iter().any(Commit::grows),
             Command::FillIndex { .. } => true,
-            Command::Open { .. }
+            // The leader checks the disk before a vote, and nothing may be refused after it.
+            Command::Transaction(_)
+            | Command::Open { .. }
             | Command::Clear { .. }
             | Command::Close { .. }
             | Command::SetIndexes { .. } => false,
@@ -94,6 +101,10 @@ impl Command {
         match self {
             Command::Write { operations, .. } => operations.iter().map(WriteOp::size_bytes).sum(),
             Command::Commit(all) => all.commits.iter().map(Commit::size_bytes).sum(),
+            Command::Transaction(step) => match &**step {
+                TransactionStep::Prepare { part, .. } => part.size_bytes(),
+                _ => 0,
+            },
             _ => 0,
         }
     }
@@ -114,4 +125,6 @@ pub enum Response {
     Refused(Error),
     /// The results of commits, with their memo.
     Committed(Box<Committed>),
+    /// A prepared transaction is in the way. Nothing has changed, and no answer is remembered.
+    PutOff(TransactionLock),
 }

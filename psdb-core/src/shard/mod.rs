@@ -23,6 +23,8 @@
 //! - `closed_databases`: the ids that are never opened again, in bounded memory.
 //! - `size`: the size of a document, as the limit counts it. `id_index`: the ids as an index on
 //!   `_id`.
+//! - `transactions`: votes, locks and the test for conflicts.
+//! - `editor`, `unset`: the mutation that an edit leads to. They run before an entry is proposed.
 //! - `view`: reading. `document_scan`: reading every document.
 //! - `persistence`: the names and the content of the trees. `snapshot_check`: checks the trees that
 //!   another replica has sent.
@@ -34,13 +36,14 @@
 //! 3. A database that was closed here is never opened here again. So a delayed command cannot
 //!    restore a deleted database or write to it, however late it is.
 //! 4. A refused command or commit changes nothing.
-//! 5. `apply` runs no lambdas but those of indexes.
+//! 5. `apply` runs no lambdas but those of indexes and rules, and the filters of transactions.
 
 mod closed_databases;
 mod command;
 mod conditions;
 mod database;
 mod document_scan;
+mod editor;
 mod entry_changes;
 mod id_index;
 mod index;
@@ -53,6 +56,8 @@ mod size;
 mod snapshot_check;
 #[cfg(test)]
 mod tests;
+mod transactions;
+mod unset;
 mod view;
 mod write;
 
@@ -74,14 +79,18 @@ use crate::types::{DatabaseId, Error, Feature, Result, Timestamp};
 use closed_databases::ClosedIds;
 use database::Database;
 use just_deleted::JustDeleted;
+use transactions::Transactions;
 use write::{Bodies, WriteContext};
 
 pub use command::{Command, Response};
 pub(crate) use conditions::{as_planned, holds, unchanged};
+pub(crate) use editor::{Editor, Planned, with_times};
 pub use persistence::documents_tree;
 pub(crate) use size::check_sent;
 pub use size::{body_size, check_body_size};
 pub use snapshot_check::ShardInspector;
+pub(crate) use transactions::{Known, ReadSet};
+pub use transactions::{PreparedWrites, TransactionStep, committed_transactions, prepared_writes};
 pub use view::{DatabaseView, DocumentsOf, ShardView};
 pub(crate) use write::check_limits;
 
@@ -91,6 +100,7 @@ pub struct Shard {
     databases: BPlusTree<DatabaseId, Arc<Database>>,
     closed: ClosedIds,
     just_deleted: JustDeleted,
+    transactions: Transactions,
     /// The databases whose records in the trees are outdated, including closed ones.
     changed: SortedSet<DatabaseId>,
     /// Whether the closed ids in the trees are outdated.
@@ -182,6 +192,7 @@ impl Shard {
         }
         self.closed.hash_into(&mut hasher);
         self.just_deleted.hash_into(&mut hasher);
+        self.transactions.hash_into(&mut hasher);
         hasher.finish()
     }
 
@@ -246,24 +257,54 @@ impl Shard {
     fn commit(
         &mut self,
         trees: &mut Store,
-        Position { term, index, time: now }: Position,
+        position @ Position { term, index, .. }: Position,
         Commits { database, commits, memo }: Commits,
         bodies: Bodies,
     ) -> Result<Response, StateError> {
-        let returned = match memo.note {
-            Note::Change { returned, .. } => returned,
-            _ => Returned::Nothing,
-        };
-        let mut deleted = std::mem::take(&mut self.just_deleted);
-        let level = self.level;
-        let context =
-            WriteContext { now, level, bodies, returned, trees, just_deleted: &mut deleted };
-        let response = self.change(database, |database| {
-            let (results, document) = database.write(context, commits)?;
-            Ok(Response::Committed(Box::new(Committed { term, index, results, memo, document })))
+        if let Some(lock) = self.lock_against(trees, position, (database, &commits), bodies)? {
+            return Ok(Response::PutOff(lock));
+        }
+        let written = self.writing(trees, position, database, bodies, |database, context| {
+            if let Note::Change { returned, .. } = memo.note {
+                context.returned = returned;
+            }
+            database.write(context, commits)
         });
-        self.just_deleted = deleted;
-        response
+        Ok(match written? {
+            Ok((results, document)) => {
+                Response::Committed(Box::new(Committed { term, index, results, memo, document }))
+            }
+            Err(gone) => Response::Refused(gone),
+        })
+    }
+
+    /// Lets `act` write documents of a database, if it is open.
+    fn writing<T>(
+        &mut self,
+        trees: &mut Store,
+        position: Position,
+        id: DatabaseId,
+        bodies: Bodies,
+        act: impl FnOnce(&mut Database, &mut WriteContext<'_>) -> Result<T, StateError>,
+    ) -> Result<Result<T>, StateError> {
+        let Some(mut database) = self.databases.remove(&id) else {
+            return Ok(Err(Error::DatabaseGone { database: id }));
+        };
+        self.just_deleted.advance(position.time);
+        let mut context = WriteContext {
+            now: position.time,
+            position,
+            recent: &self.transactions.recent,
+            level: self.level,
+            bodies,
+            returned: Returned::Nothing,
+            trees,
+            just_deleted: &mut self.just_deleted,
+        };
+        let done = act(Arc::make_mut(&mut database), &mut context);
+        self.databases.insert(id, database);
+        self.changed.insert(id);
+        done.map(Ok)
     }
 
     /// Applies the write of an earlier release, and responds as that release does.
@@ -317,13 +358,18 @@ impl StateMachine for Shard {
     }
 
     fn is_final(response: &Response) -> bool {
-        !matches!(response, Response::Committed(committed) if committed.outdated().is_some())
+        match response {
+            Response::Committed(committed) => committed.outdated().is_none(),
+            Response::PutOff(_) => false,
+            _ => true,
+        }
     }
 
     fn open(trees: &Snapshot) -> Result<Shard, StateError> {
         let mut shard = Shard {
             closed: persistence::read_closed(trees)?,
             just_deleted: persistence::read_just_deleted(trees)?,
+            transactions: Transactions::open(trees)?,
             ..Shard::default()
         };
         for (id, database) in persistence::read_databases(trees)? {
@@ -345,7 +391,15 @@ impl StateMachine for Shard {
         position: Position,
         command: Command,
     ) -> Result<Response, StateError> {
+        if let Command::Clear { database, .. } | Command::Close { database } = command {
+            if let Some(lock) = self.transactions.lock_in(database) {
+                return Ok(Response::PutOff(lock));
+            }
+            self.transactions.recent.note_all(position, database);
+        }
+
         match command {
+            Command::Transaction(step) => self.step(trees, position, *step),
             Command::Open { database, indexes } => Ok(self.open_database(database, indexes)),
             Command::Clear { database, token } => self.clear(trees, database, token),
             Command::Close { database } => self.close(trees, database),
@@ -390,6 +444,7 @@ impl StateMachine for Shard {
         if std::mem::take(&mut self.closed_changed) {
             persistence::write_closed(trees, &self.closed)?;
         }
+        self.transactions.flush(trees)?;
         persistence::write_just_deleted(trees, &self.just_deleted)
     }
 
@@ -403,6 +458,6 @@ impl StateMachine for Shard {
     }
 
     fn view(&self, trees: &Store) -> ShardView {
-        ShardView::new(self.databases.clone(), self.closed.clone(), trees.snapshot())
+        ShardView::new(self, trees.snapshot())
     }
 }

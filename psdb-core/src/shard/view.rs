@@ -15,14 +15,16 @@
 use std::ops::{Bound, ControlFlow};
 use std::sync::{Arc, OnceLock};
 
+use super::Shard;
 use super::closed_databases::ClosedIds;
 use super::database::{Database, Totals};
 use super::document_scan::visit_documents;
 use super::id_index;
 use super::index::{Coverage, Index};
+use super::transactions::{Known, Recent, Record, Records, known_name};
 use crate::codec::document::{EncodedDocument, ObjectRef};
 use crate::codec::entry::id_in;
-use crate::protocol::{DatabaseTotals, IndexDefinition, ShardStats};
+use crate::protocol::{DatabaseTotals, IndexDefinition, ShardStats, key_of};
 use crate::query::{
     Direction, Documents, Entry, Estimate, Ids, LookAtDocuments, LookAtEntry, Part, Source,
     SourceIndex,
@@ -40,18 +42,44 @@ pub struct ShardView(Arc<ShardState>);
 struct ShardState {
     databases: BPlusTree<DatabaseId, Arc<Database>>,
     closed: ClosedIds,
+    records: Records,
+    recent: Recent,
     trees: Snapshot,
     /// The views of the databases that were read first.
     views: [OnceLock<DatabaseView>; KEPT_VIEWS],
 }
 
 impl ShardView {
-    pub(super) fn new(
-        databases: BPlusTree<DatabaseId, Arc<Database>>,
-        closed: ClosedIds,
-        trees: Snapshot,
-    ) -> ShardView {
-        ShardView(Arc::new(ShardState { databases, closed, trees, views: Default::default() }))
+    pub(super) fn new(shard: &Shard, trees: Snapshot) -> ShardView {
+        ShardView(Arc::new(ShardState {
+            databases: shard.databases.clone(),
+            closed: shard.closed.clone(),
+            records: shard.transactions.records.clone(),
+            recent: shard.transactions.recent.clone(),
+            trees,
+            views: Default::default(),
+        }))
+    }
+
+    /// The transactions that are prepared and not finished. The view has none of their writes.
+    pub(crate) fn records(&self) -> &[Arc<Record>] {
+        &self.0.records
+    }
+
+    /// Whether no prepared transaction writes to a database: to the document with this id, or to
+    /// any.
+    pub(crate) fn is_settled(&self, database: DatabaseId, id: Option<&DocumentId>) -> bool {
+        !self.records().iter().any(|record| record.writes_in(database, id.map(key_of)))
+    }
+
+    /// The recent changes of the replica, also those after this view.
+    pub(crate) fn recent(&self) -> &Recent {
+        &self.0.recent
+    }
+
+    /// What the shard knows of the name of a transaction.
+    pub(crate) fn known_name(&self, name: u64) -> Result<Known> {
+        known_name(&self.0.trees, name).map_err(|error| error.to_public())
     }
 
     /// One of its databases.

@@ -29,10 +29,11 @@ use super::database::{Database, Effect};
 use super::entry_changes::EntryChanges;
 use super::just_deleted::JustDeleted;
 use super::size::{check_body_size, check_document};
+use super::transactions::Recent;
 use crate::codec::digest;
 use crate::codec::document::{EncodedDocument, Metadata, RESERVED_FIELDS};
 use crate::protocol::{Commit, CommitResult, KEPT_DOCUMENT_BYTES, Kept, Returned, WriteOp};
-use crate::raft::StateError;
+use crate::raft::{Position, StateError};
 use crate::storage::Store;
 use crate::types::{DocumentId, Error, Feature, Result, Timestamp, validate_document_id};
 
@@ -48,6 +49,8 @@ pub(super) enum Bodies {
 /// What the commits of one command share.
 pub(super) struct WriteContext<'a> {
     pub(super) now: Timestamp,
+    pub(super) position: Position,
+    pub(super) recent: &'a Recent,
     pub(super) level: u32,
     pub(super) bodies: Bodies,
     /// Which document of the last commit to return.
@@ -82,41 +85,52 @@ impl Database {
     /// Applies commits in order. A refused one changes nothing, and the others are still applied.
     pub(super) fn write(
         &mut self,
-        mut context: WriteContext<'_>,
+        context: &mut WriteContext<'_>,
         commits: Vec<Commit>,
     ) -> Result<(Vec<CommitResult>, Kept), StateError> {
         let mut results = Vec::with_capacity(commits.len());
         let mut kept = Kept::Nothing;
         let mut changes = self.new_index_changes();
         let mut effects = Vec::new();
-        context.just_deleted.advance(context.now);
 
         for commit in commits {
             effects.clear();
-            let drafted =
-                Draft { database: self, context: &context, effects: &mut effects }.of(commit);
-            results.push(match drafted {
-                Ok(version) => {
-                    kept = keep(effects.last(), context.returned)?;
-                    self.store_all(&mut context, &effects, &mut changes)?;
-                    CommitResult::Applied { version }
-                }
-                Err(Failure::Refused(error)) => CommitResult::Refused(error),
-                Err(Failure::Conflict(id)) => CommitResult::Conflict(id),
-                Err(Failure::Damaged(error)) => return Err(error),
-            });
+            let result = self.draft(context, commit, &mut effects)?;
+            if let CommitResult::Applied { .. } = result {
+                kept = keep(effects.last(), context.returned)?;
+                self.store_all(context, &effects, &mut changes)?;
+            }
+            results.push(result);
         }
 
         self.apply_index_changes(context.trees, &mut changes)?;
         Ok((results, kept))
     }
 
-    fn store_all(
+    /// Works out what a commit would do to the stored documents, and adds an effect for each that
+    /// it has looked at. They must be stored only if the result is `Applied`.
+    pub(super) fn draft(
+        &self,
+        context: &WriteContext<'_>,
+        commit: Commit,
+        effects: &mut Vec<Effect>,
+    ) -> Result<CommitResult, StateError> {
+        let first = effects.len();
+        match (Draft { database: self, context, effects, first }).of(commit) {
+            Ok(version) => Ok(CommitResult::Applied { version }),
+            Err(Failure::Refused(error)) => Ok(CommitResult::Refused(error)),
+            Err(Failure::Conflict(id)) => Ok(CommitResult::Conflict(id)),
+            Err(Failure::Damaged(error)) => Err(error),
+        }
+    }
+
+    pub(super) fn store_all(
         &mut self,
         context: &mut WriteContext<'_>,
         effects: &[Effect],
         changes: &mut [EntryChanges],
     ) -> Result<(), StateError> {
+        context.recent.note(context.position, self.id, effects);
         for effect in effects.iter().filter(|effect| effect.before != effect.after) {
             self.store(context.trees, effect, changes)?;
             if let (Some(deleted), None) = (&effect.before, &effect.after)
@@ -139,6 +153,8 @@ struct Draft<'a> {
     database: &'a Database,
     context: &'a WriteContext<'a>,
     effects: &'a mut Vec<Effect>,
+    /// Where the effects of this commit begin.
+    first: usize,
 }
 
 impl Draft<'_> {
@@ -155,8 +171,8 @@ impl Draft<'_> {
     }
 
     fn document(&mut self, id: DocumentId) -> Result<&mut Effect, StateError> {
-        let at = self.effects.iter().rposition(|effect| effect.id == id);
-        let at = at.unwrap_or(self.effects.len());
+        let at = self.effects[self.first..].iter().rposition(|effect| effect.id == id);
+        let at = at.map_or(self.effects.len(), |at| self.first + at);
         if at == self.effects.len() {
             let before = self.database.get(self.context.trees, &id)?;
             self.effects.push(Effect { id, after: before.clone(), before });

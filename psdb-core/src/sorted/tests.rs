@@ -36,8 +36,6 @@ fn a_map_and_a_set_follow_the_standard_library() {
 
         let other = random.gen_range(0..40_u64);
         assert_eq!(map.get(&other), expected_map.get(&other));
-        assert_eq!(map.first_key_value(), expected_map.first_key_value());
-        assert_eq!(map.last_key_value(), expected_map.last_key_value());
         assert!(map.iter().eq(&expected_map));
         assert_eq!(set.contains(&other), expected_set.contains(&other));
         assert!(set.iter().eq(&expected_set));

@@ -291,6 +291,11 @@ impl Transport for InProcess {
         self.only_handler()?.query_at_once(shard, database, query)
     }
 
+    fn finishes(&self) -> Option<u64> {
+        let only = || self.network.0.state.lock().handlers.values().next().cloned();
+        self.network.0.has_one_node.then(|| only().map_or(0, |handler| handler.finishes()))
+    }
+
     fn has_ended(&self) -> Option<String> {
         let state = self.network.0.state.lock();
         let is_over = state.handlers.is_empty() && (state.is_closed || self.network.0.has_one_node);

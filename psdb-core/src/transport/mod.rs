@@ -130,6 +130,12 @@ pub trait Transport: Debug + Send + Sync + 'static {
         None
     }
 
+    /// Calls [`Handler::finishes`], if the cluster is one node in this process.
+    #[cfg_attr(not(psdb_internals), doc(hidden))]
+    fn finishes(&self) -> Option<u64> {
+        None
+    }
+
     /// Returns the reason if no node can answer any more, so that another attempt is useless: the
     /// only node has ended, or all nodes were closed. A real network always returns `None`.
     fn has_ended(&self) -> Option<String> {
@@ -151,6 +157,13 @@ pub trait Handler: Send + Sync + 'static {
         _id: &DocumentId,
     ) -> Option<Found> {
         None
+    }
+
+    /// How often this node has begun to apply its part of a transaction over several shards. A read
+    /// during which the number stays the same has seen no half of a transaction.
+    #[cfg_attr(not(psdb_internals), doc(hidden))]
+    fn finishes(&self) -> u64 {
+        0
     }
 
     /// As [`Handler::get_at_once`], for a query that needs little time. The message also gets its

@@ -613,6 +613,16 @@ impl Error {
         }
     }
 
+    /// The end of an attempt of a transaction.
+    pub(crate) fn conflict(reason: &str) -> Error {
+        Error::TransactionConflict { reason: reason.to_owned() }
+    }
+
+    /// The conflict of a transaction whose reads are not known to be true any more.
+    pub(crate) fn changed_meanwhile() -> Error {
+        Error::conflict("another write may have changed what it has read")
+    }
+
     /// The canonical class of this error.
     pub fn code(&self) -> Code {
         match self {
@@ -736,6 +746,19 @@ impl Error {
             }
             Error::Internal { reason, .. } => Error::Internal { reason, outcome },
             error => Error::Unsettled { cause: Box::new(error) },
+        }
+    }
+
+    /// The same error with [`Outcome::NotApplied`], for a request that writes nothing.
+    pub(crate) fn not_applied(self) -> Error {
+        let outcome = Outcome::NotApplied;
+        match self {
+            Error::Unavailable { what, reason, .. } => Error::Unavailable { what, reason, outcome },
+            Error::DeadlineExceeded { what, after, .. } => {
+                Error::DeadlineExceeded { what, after, outcome }
+            }
+            Error::Internal { reason, .. } => Error::Internal { reason, outcome },
+            error => error,
         }
     }
 

@@ -61,6 +61,20 @@ number_id!(
     ClientId(u64), ""
 );
 
+impl DatabaseId {
+    const HIDDEN: u64 = 1 << 63;
+
+    /// Whether shards keep this database for another one. The masters do not know it.
+    pub const fn is_hidden(self) -> bool {
+        self.0 & DatabaseId::HIDDEN != 0
+    }
+
+    /// The database of a user that this one belongs to, or else this one.
+    pub const fn visible(self) -> DatabaseId {
+        DatabaseId(self.0 & !DatabaseId::HIDDEN)
+    }
+}
+
 impl GroupId {
     /// The masters' metadata group.
     pub const METADATA: GroupId = GroupId(0);

@@ -65,6 +65,13 @@ impl Limits {
     pub const TOKEN_LIFETIME_MAX: Duration = Duration::from_hours(24 * 3_650);
     /// The largest number of claims that wait for all locks together.
     pub const LOCK_CLAIMS: usize = 10_000;
+    /// The most documents that one transaction writes.
+    pub const TRANSACTION_DOCUMENTS: usize = 10_000;
+    /// The most bytes of the documents that one transaction writes, unless it writes only one. Each
+    /// counts in its stored form, before or after the change, whichever is larger.
+    pub const TRANSACTION_BYTES: usize = 16 << 20;
+    /// The longest time from the beginning of a transaction to its commit.
+    pub const TRANSACTION_TIME: Duration = Duration::from_mins(1);
 
     /// As [`Limits::STORED_BYTES`], for these limits.
     pub(crate) const fn stored_bytes(&self) -> usize {

@@ -54,11 +54,41 @@ pub enum PlantedBug {
     ErrorBeforeEntry,
     /// A client uses the answer to a lookup although no majority has the term of its leader.
     LookupWithoutMajority,
+    /// A transaction does not lock what it has read on shards that it does not write to.
+    ReadShardsNotPrepared,
+    /// A read does not wait for a prepared transaction that writes its documents.
+    ReadsDoNotWait,
+    /// The same, only for lookups.
+    LookupsDoNotWait,
+    /// A plain write does not wait for a prepared transaction.
+    LockIgnored,
+    /// A transaction does not check its other shards after a read.
+    OtherShardsNotChecked,
+    /// A snapshot does not check that the states of its shards were true at one moment.
+    SnapshotNotChecked,
+    /// A leader votes no without an entry, also if the request has got a yes before.
+    VoteNotLogged,
+    /// A filter is not tested against a document as it was before its change.
+    OnlyAfterTested,
+    /// The filters of a prepared transaction lock nothing.
+    PreparedFiltersSkipped,
+    /// A transaction commits although an entry came between its test and its own.
+    TestedIndexIgnored,
+    /// Reads count as unchanged although the list of recent changes begins after them.
+    ShortListAccepted,
+    /// A shard can vote yes after it has told another leader that it has not voted.
+    FloorNotRaised,
+    /// A shard forgets a transaction as soon as it has applied it.
+    CommitForgotten,
+    /// A checkpoint lacks the prepared transactions.
+    RecordsNotStored,
+    /// A backup that loses the snapshot of a shard takes a new one of that shard only.
+    BackupRenewsOneShard,
 }
 
 impl PlantedBug {
     /// All bugs.
-    pub const ALL: [PlantedBug; 20] = [
+    pub const ALL: [PlantedBug; 35] = [
         PlantedBug::NoSync,
         PlantedBug::NoMajority,
         PlantedBug::VoteNotSynced,
@@ -79,6 +109,21 @@ impl PlantedBug {
         PlantedBug::ClaimWithoutChoice,
         PlantedBug::ErrorBeforeEntry,
         PlantedBug::LookupWithoutMajority,
+        PlantedBug::ReadShardsNotPrepared,
+        PlantedBug::ReadsDoNotWait,
+        PlantedBug::LookupsDoNotWait,
+        PlantedBug::LockIgnored,
+        PlantedBug::OtherShardsNotChecked,
+        PlantedBug::SnapshotNotChecked,
+        PlantedBug::VoteNotLogged,
+        PlantedBug::OnlyAfterTested,
+        PlantedBug::PreparedFiltersSkipped,
+        PlantedBug::TestedIndexIgnored,
+        PlantedBug::ShortListAccepted,
+        PlantedBug::FloorNotRaised,
+        PlantedBug::CommitForgotten,
+        PlantedBug::RecordsNotStored,
+        PlantedBug::BackupRenewsOneShard,
     ];
 
     /// The name with which it is chosen.
@@ -104,6 +149,21 @@ impl PlantedBug {
             PlantedBug::ClaimWithoutChoice => "claim-without-choice",
             PlantedBug::ErrorBeforeEntry => "error-before-entry",
             PlantedBug::LookupWithoutMajority => "lookup-without-majority",
+            PlantedBug::ReadShardsNotPrepared => "read-shards-not-prepared",
+            PlantedBug::ReadsDoNotWait => "reads-do-not-wait",
+            PlantedBug::LookupsDoNotWait => "lookups-do-not-wait",
+            PlantedBug::LockIgnored => "lock-ignored",
+            PlantedBug::OtherShardsNotChecked => "other-shards-not-checked",
+            PlantedBug::SnapshotNotChecked => "snapshot-not-checked",
+            PlantedBug::VoteNotLogged => "vote-not-logged",
+            PlantedBug::OnlyAfterTested => "only-after-tested",
+            PlantedBug::PreparedFiltersSkipped => "prepared-filters-skipped",
+            PlantedBug::TestedIndexIgnored => "tested-index-ignored",
+            PlantedBug::ShortListAccepted => "short-list-accepted",
+            PlantedBug::FloorNotRaised => "floor-not-raised",
+            PlantedBug::CommitForgotten => "commit-forgotten",
+            PlantedBug::RecordsNotStored => "records-not-stored",
+            PlantedBug::BackupRenewsOneShard => "backup-renews-one-shard",
         }
     }
 }

@@ -11,9 +11,7 @@
 
 use std::collections::VecDeque;
 use std::iter::Peekable;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::Duration;
 
 use bytes::Bytes;
 
@@ -24,9 +22,8 @@ use super::service::Answer;
 use crate::codec::digest;
 use crate::protocol::{DatabaseTotals, DocumentBlock, ShardResponse};
 use crate::query::id_of;
-use crate::raft::Group;
-use crate::shard::{DatabaseView, DocumentsOf, Shard};
-use crate::types::{CANCELLED, DatabaseId, Error, Result, ShardId};
+use crate::shard::{DatabaseView, DocumentsOf, ShardView};
+use crate::types::{CANCELLED, DatabaseId, Error, Result};
 
 /// The average size of a block.
 const AVERAGE_BLOCK_BYTES: u64 = 256 << 10;
@@ -47,19 +44,13 @@ pub(super) struct SnapshotScan {
 
 impl Core {
     /// Takes a snapshot of some databases, all at the same moment.
-    pub(super) async fn snapshot(
-        self: &Arc<Self>,
-        shard: ShardId,
-        replica: &Group<Shard>,
-        handle: u64,
+    pub(super) fn snapshot(
+        &self,
+        running: Running,
+        state: &ShardView,
         databases: &[DatabaseId],
         saved: &[DatabaseTotals],
-        timeout: Duration,
     ) -> Answer<ShardResponse> {
-        let running = self.cursors.begin(handle, shard)?;
-        replica.read_barrier(timeout).await?;
-
-        let state = replica.whole_state()?;
         let views = databases.iter().map(|database| state.database(*database));
         let mut views = views.collect::<Result<VecDeque<DatabaseView>>>()?;
         let totals = views.iter().map(DatabaseView::totals).collect();

@@ -106,6 +106,15 @@ impl Core {
         timeout: Duration,
     ) -> Answer<ShardResponse> {
         let answer = pin!(self.carry_out((shard, replica), owner, request, timeout));
+        self.write_locally(replica, answer).await
+    }
+
+    /// Runs a write, on this thread if it is alone on a shard with one replica.
+    pub(super) async fn write_locally<F: Future + Unpin>(
+        &self,
+        replica: &Group<Shard>,
+        answer: F,
+    ) -> F::Output {
         let local = replica.is_only_member().then(|| self.local_writes.begin());
         match &local {
             Some(local) if local.is_alone().await => lending::lend_thread(answer).await,
@@ -186,7 +195,8 @@ impl Core {
             return answered(Box::pin(replica.answered_in_scope(request, refusal, timeout)).await?);
         }
 
-        let held = self.holds.on(write.database, commits.iter().flat_map(Commit::ids));
+        let held =
+            self.holds.on((write.shard, write.database), commits.iter().flat_map(Commit::ids));
         let timeout = held.pass(&self.env, timeout).await;
         let ids = || commits.iter().flat_map(Commit::ids).cloned().collect();
         let note = if keeps_ids { Note::Ids(ids()) } else { Note::None };
@@ -220,6 +230,7 @@ pub(super) fn answered(applied: Applied<Response>) -> Answer<ShardResponse> {
             Ok(ShardResponse::Written(WriteReceipt { term, index, results }))
         }
         Response::Refused(error) => Err(error.into()),
+        Response::PutOff(lock) => Err(ProposeError::PutOff(lock)),
         Response::Changed { .. } => Err(Error::unexpected_response("a shard").into()),
     }
 }

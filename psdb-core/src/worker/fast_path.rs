@@ -11,18 +11,20 @@ use crate::query::{BoundPrograms, Brief, BriefAnswer};
 use crate::raft::Group;
 use crate::shard::{DatabaseView, Shard};
 use crate::storage::without_waiting;
-use crate::types::{DatabaseId, Result, ShardId};
+use crate::types::{DatabaseId, DocumentId, Result, ShardId};
 
 impl Core {
-    /// The newest state of a database, if its replica needs no other node to know that.
+    /// The newest state of a database, if its replica needs no other node to know that, and no
+    /// prepared transaction writes the document with this id, or without an id any.
     pub(super) fn confirmed_view(
         &self,
         shard: ShardId,
         database: DatabaseId,
+        id: Option<&DocumentId>,
     ) -> Option<(Group<Shard>, DatabaseView)> {
         let replica = self.replicas.get(shard).filter(|replica| !replica.reads_need_quorum())?;
-        let view = replica.whole_state().ok()?.database(database).ok()?;
-        Some((replica, view))
+        let state = replica.whole_state().ok().filter(|state| state.is_settled(database, id))?;
+        Some((replica, state.database(database).ok()?))
     }
 
     /// The answer to a query, if it is ready at once.

@@ -89,6 +89,7 @@ impl Heartbeats {
             }
 
             core.cursors.sweep();
+            core.transactions.pinned.sweep(Some(core.env.instant()));
             core.replicas.free_log().await;
             core.directory.grow_reserve(core.replicas.logged_bytes()).await;
 

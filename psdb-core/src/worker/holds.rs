@@ -1,12 +1,16 @@
-//! Holds: they make the writers of a busy document wait, so that a slow change of it gets through.
+//! Holds: they make the writers of busy documents wait, so that a slow caller gets through.
 //!
-//! A change that is planned before its entry has a conflict if another write comes in between. On a
-//! busy document that would happen each time. So after a conflict the leader holds the document
-//! while it plans again. Writes of other documents go on.
+//! | holder | why | plain writes | transactions of others |
+//! |---|---|---|---|
+//! | a planned change, a transaction, a snapshot | it had a conflict | wait | get a no |
+//! | a request that waits for prepared transactions | new ones keep coming | go on | get a no |
+//!
+//! The holds of a worker are one queue. Transactions and snapshots wait for the holds before theirs,
+//! so the writers of a busy document take turns.
 //!
 //! Invariants:
-//! 1. A hold only decides who waits. The conditions of a commit decide what is applied.
-//! 2. A write waits only for the holds that exist when it arrives, so it cannot starve.
+//! 1. A hold only decides who waits. Conditions and votes decide what is applied.
+//! 2. A caller waits only for holds that exist when it arrives, so it cannot starve.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -16,11 +20,12 @@ use tokio::sync::watch;
 
 use crate::env::Env;
 use crate::env::lock::{Mutex, rank};
+use crate::protocol::{Reads, key_of};
 use crate::raft::{Commands, Group, ProposeError};
 use crate::shard::Shard;
-use crate::types::{DatabaseId, DocumentId};
+use crate::types::{DatabaseId, DocumentId, ShardId};
 
-/// How long a write waits for holds at most.
+/// How long a caller waits for holds at most.
 const MAX_WAIT: Duration = Duration::from_secs(5);
 
 /// The holds of a worker. Clones share them.
@@ -34,55 +39,132 @@ struct HoldList {
     held: Mutex<Vec<Held>, rank::Holds>,
 }
 
-struct Held {
-    database: DatabaseId,
-    /// Sorted.
-    ids: Vec<DocumentId>,
-    ended: watch::Receiver<()>,
+/// Who has a hold.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Holder {
+    /// A change that the leader plans.
+    Change,
+    /// The transaction or the snapshot with this number.
+    Client(u64),
+    /// A request that waits for prepared transactions.
+    Waiter,
 }
 
-/// Holds some documents until it is dropped.
-pub(super) struct Hold {
-    holds: Holds,
+struct Held {
+    shard: ShardId,
+    holder: Holder,
+    documents: Vec<Reads>,
     end: watch::Sender<()>,
 }
 
-/// The holds for which a write has to wait.
+impl Held {
+    fn overlaps(&self, shard: ShardId, documents: &[Reads]) -> bool {
+        let overlaps = |own: &Reads| documents.iter().any(|other| own.overlaps(other));
+        self.shard == shard && self.documents.iter().any(overlaps)
+    }
+}
+
+/// Holds some documents until it is dropped or released.
+pub(super) struct Hold {
+    holds: Holds,
+    ended: watch::Receiver<()>,
+}
+
+/// The holds for which a caller has to wait.
 pub(super) struct InTheWay(Vec<watch::Receiver<()>>);
 
 impl Holds {
-    /// Holds documents.
-    pub(super) fn take(&self, database: DatabaseId, mut ids: Vec<DocumentId>) -> Hold {
-        ids.sort_unstable();
-        let (end, ended) = watch::channel(());
-        self.0.held.lock().push(Held { database, ids, ended });
-        self.0.count.fetch_add(1, Ordering::Relaxed);
-        Hold { holds: self.clone(), end }
+    /// Holds documents for a planned change.
+    pub(super) fn take(
+        &self,
+        (shard, database): (ShardId, DatabaseId),
+        ids: &[DocumentId],
+    ) -> Hold {
+        let documents = vec![Reads::of_keys(database, ids.iter().map(key_of).collect())];
+        self.queue(shard, Holder::Change, documents).0
     }
 
-    /// The holds on any of these documents.
+    /// Adds a hold to the queue. Also returns the holds of others before it.
+    pub(super) fn queue(
+        &self,
+        shard: ShardId,
+        holder: Holder,
+        documents: Vec<Reads>,
+    ) -> (Hold, InTheWay) {
+        let (end, ended) = watch::channel(());
+        let mut held = self.0.held.lock();
+        let before = held.iter().filter(|it| it.holder != holder && it.overlaps(shard, &documents));
+        let before = InTheWay(before.map(|held| held.end.subscribe()).collect());
+        held.push(Held { shard, holder, documents, end });
+        self.0.count.store(held.len(), Ordering::Relaxed);
+        (Hold { holds: self.clone(), ended }, before)
+    }
+
+    /// How many holds there are.
+    pub(super) fn count(&self) -> usize {
+        self.0.count.load(Ordering::Relaxed)
+    }
+
+    /// The holds for which a plain write of these documents waits. Without ids, those on the whole
+    /// database.
     pub(super) fn on<'i>(
         &self,
-        database: DatabaseId,
+        (shard, database): (ShardId, DatabaseId),
         ids: impl Iterator<Item = &'i DocumentId>,
     ) -> InTheWay {
-        if self.0.count.load(Ordering::Relaxed) == 0 {
+        if self.count() == 0 {
             return InTheWay(Vec::new());
         }
-        let ids: Vec<_> = ids.collect();
+        let documents = [Reads::of_keys(database, ids.map(key_of).collect())];
         let held = self.0.held.lock();
-        let is_in_the_way = |held: &&Held| {
-            held.database == database && ids.iter().any(|id| held.ids.binary_search(id).is_ok())
-        };
-        InTheWay(held.iter().filter(is_in_the_way).map(|held| held.ended.clone()).collect())
+        // The holds behind a waiter wait for it, and it may be this very write.
+        let held = held.iter().filter(|held| held.overlaps(shard, &documents));
+        let held = held.take_while(|held| held.holder != Holder::Waiter);
+        InTheWay(held.map(|held| held.end.subscribe()).collect())
+    }
+
+    /// Whether a transaction has to leave these documents to a holder that came before it.
+    pub(super) fn refuses(
+        &self,
+        shard: ShardId,
+        holder: u64,
+        documents: impl FnOnce() -> Vec<Reads>,
+    ) -> bool {
+        if self.count() == 0 {
+            return false;
+        }
+        let documents = documents();
+        let held = self.0.held.lock();
+        let is_own = |held: &Held| held.shard == shard && held.holder == Holder::Client(holder);
+        held.iter().take_while(|held| !is_own(held)).any(|held| held.overlaps(shard, &documents))
+    }
+
+    /// Ends the holds of a client on a shard.
+    pub(super) fn release(&self, shard: ShardId, holder: u64) {
+        if self.count() > 0 {
+            self.remove(&|held| held.shard == shard && held.holder == Holder::Client(holder));
+        }
+    }
+
+    fn remove(&self, is_over: &dyn Fn(&Held) -> bool) {
+        let mut held = self.0.held.lock();
+        held.retain(|held| !is_over(held));
+        self.0.count.store(held.len(), Ordering::Relaxed);
+    }
+}
+
+impl Hold {
+    /// Waits until it is released.
+    pub(super) async fn released(&mut self) {
+        let _ended = self.ended.changed().await;
     }
 }
 
 impl Drop for Hold {
     fn drop(&mut self) {
-        let own = self.end.subscribe();
-        self.holds.0.held.lock().retain(|held| !held.ended.same_channel(&own));
-        self.holds.0.count.fetch_sub(1, Ordering::Relaxed);
+        if self.ended.has_changed().is_ok() {
+            self.holds.remove(&|held| held.end.subscribe().same_channel(&self.ended));
+        }
     }
 }
 
@@ -95,7 +177,8 @@ impl InTheWay {
         }
         let begun = env.instant();
         let ended = async {
-            for mut hold in self.0 {
+            // The newest ends last, so this is woken about once.
+            for mut hold in self.0.into_iter().rev() {
                 let _ended = hold.changed().await;
             }
         };

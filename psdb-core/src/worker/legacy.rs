@@ -23,7 +23,6 @@ use bytes::Bytes;
 use super::Core;
 use super::changes::ChangeRequest;
 use super::commits::{Received, answered, check_count, check_restored};
-use super::editor::{Planned, with_times};
 use super::service::Answer;
 use crate::codec::EncodedDocument;
 use crate::protocol::{
@@ -31,7 +30,7 @@ use crate::protocol::{
     Target, WriteOp, WriteReceipt, Written,
 };
 use crate::raft::{Group, ScopedId};
-use crate::shard::{Command, Shard, check_sent};
+use crate::shard::{Command, Planned, Shard, check_sent, with_times};
 use crate::sorted::SortedMap;
 use crate::types::{
     DatabaseId, DocumentId, Error, Feature, Limits, Result, Timestamp, Value, validate_document_id,
@@ -42,7 +41,7 @@ impl Core {
     pub(super) async fn write_operations(
         &self,
         replica: &Group<Shard>,
-        Received { database, request, .. }: Received,
+        Received { shard, database, request, .. }: Received,
         operations: Vec<WriteOp>,
         timeout: Duration,
     ) -> Answer<ShardResponse> {
@@ -52,7 +51,7 @@ impl Core {
         let applied = if let Err(refusal) = check_operations(replica, &operations) {
             replica.answered_in_scope(Some(request), refusal, timeout).await?
         } else {
-            let held = self.holds.on(database, operations.iter().filter_map(WriteOp::id));
+            let held = self.holds.on((shard, database), operations.iter().filter_map(WriteOp::id));
             let timeout = held.pass(&self.env, timeout).await;
             let command = Command::Write { database, operations };
             replica.propose_checked(Some(request), &command, timeout).await?

@@ -4,8 +4,8 @@
 //! each requested replica ─► its term ─► a leader adds its voters, and takes a snapshot
 //! each lookup, each shard ─► a read by id, or the fast path of a query
 //! ```
-//! Whatever does not end at once gets no answer: a long query, an error, a shard that is not led
-//! here. The client sends that part again by itself. So no lookup waits long for another one, and
+//! Whatever does not end at once gets no answer: a long query, an error, a locked document, a shard
+//! that is not led here. The client sends that part again by itself. So no lookup waits long for another one, and
 //! nothing remains on the worker after the answer.
 //!
 //! Invariants:
@@ -22,13 +22,14 @@ use bytes::Bytes;
 use super::Core;
 use super::fast_path::answer_fast;
 use super::service::Answer;
+use super::settle::{reads_of, writer_of};
 use crate::codec::{EncodedDocument, frame};
 use crate::protocol::{LookedUp, Lookup, Lookups, Row, ShardRequest, ShardResponse, TermReport};
 use crate::query::{BoundPrograms, value_size};
-use crate::shard::DatabaseView;
+use crate::shard::{ReadSet, ShardView};
 use crate::sorted::{SortedMap, SortedSet};
 use crate::storage::without_waiting;
-use crate::types::{DatabaseId, ShardId, Value};
+use crate::types::{DatabaseId, PlantedBug, ShardId, Value, is_planted};
 
 /// After how many bytes the answer ends.
 const MAX_BYTES: usize = 1 << 20;
@@ -40,7 +41,7 @@ const MAX_INLINE_PARTS: usize = 256;
 /// The state of one database on the shards that are led here.
 struct Snapshots {
     database: DatabaseId,
-    views: SortedMap<ShardId, DatabaseView>,
+    views: SortedMap<ShardId, ShardView>,
     /// Whether a read may have to wait for the disk.
     may_wait: bool,
 }
@@ -96,7 +97,7 @@ impl Core {
             let left = deadline.elapsed_since(self.env.instant());
             let voters = replica.voters_to_confirm(term, left).await;
             if voters.is_some()
-                && let Ok(view) = replica.whole_state().and_then(|state| state.database(database))
+                && let Ok(view) = replica.whole_state()
             {
                 snapshots.views.insert(shard, view);
                 snapshots.may_wait |= replica.reads_may_wait();
@@ -115,19 +116,24 @@ impl Core {
             }
         };
 
+        let has_records = snapshots.views.values().any(|state| !state.records().is_empty())
+            && !is_planted(PlantedBug::LookupsDoNotWait);
+
         let mut answers = Vec::new();
         let mut bytes = 0;
         for lookup in lookups {
             let request = frame::decode(&lookup.request).ok().filter(is_wanted).map(|request| {
+                let reads = has_records.then(|| ReadSet::new(reads_of(&request)));
                 let (bindings, request) = request.split_bindings();
-                (request, BoundPrograms::new(&self.programs, bindings))
+                (request, BoundPrograms::new(&self.programs, bindings), reads)
             });
             for shard in &lookup.shards {
                 if bytes >= MAX_BYTES || answers.len() >= MAX_PARTS {
                     return answers;
                 }
                 let part = request.as_ref().zip(snapshots.views.get(shard));
-                let answer = part.and_then(|(request, view)| answer_part(view, request));
+                let answer = part
+                    .and_then(|(request, state)| answer_part(state, snapshots.database, request));
                 bytes += answer.as_ref().map_or(0, size_bytes);
                 answers.push(answer);
             }
@@ -137,9 +143,14 @@ impl Core {
 }
 
 fn answer_part(
-    view: &DatabaseView,
-    (request, programs): &(ShardRequest, BoundPrograms),
+    state: &ShardView,
+    database: DatabaseId,
+    (request, programs, reads): &(ShardRequest, BoundPrograms, Option<ReadSet>),
 ) -> Option<ShardResponse> {
+    if reads.as_ref().is_some_and(|reads| writer_of(state, reads).is_some()) {
+        return None;
+    }
+    let view = state.database(database).ok()?;
     let ShardRequest::Get { ids, .. } = request else {
         return answer_fast(request, programs, &|query| query.run(view.clone()))?.ok();
     };

@@ -21,17 +21,16 @@ use std::time::Duration;
 
 use super::Core;
 use super::commits::{Received, answered, check_count};
-use super::editor::Editor;
 use super::holds::drain;
 use super::service::Answer;
 use super::slow_queries::Described;
 use crate::codec::EncodedDocument;
-use crate::protocol::{Commit, ManyStep, Note, Progress, ShardResponse, SkippedDocuments};
+use crate::protocol::{Commit, ManyStep, Note, Progress, Reads, ShardResponse, SkippedDocuments};
 use crate::query::{
     Among, Asked, BoundPrograms, Meter, Program, Purpose, Skipped, candidates, id_of,
 };
 use crate::raft::Group;
-use crate::shard::{DatabaseView, Shard, unchanged};
+use crate::shard::{DatabaseView, Editor, Shard, unchanged};
 use crate::types::{Code, DocumentId, Error, Outcome, Result, ShardId, validate_document_id};
 
 /// The most documents that one step changes.
@@ -64,12 +63,15 @@ impl Core {
             return answered(first);
         }
 
-        let hold = (!again.is_empty()).then(|| self.holds.take(write.database, again.clone()));
+        let place = (write.shard, write.database);
+        self.holds.on(place, std::iter::empty()).pass(&self.env, timeout).await;
+        let hold = (!again.is_empty()).then(|| self.holds.take(place, again));
         if hold.is_some() {
             drain(replica, timeout).await?;
         }
 
-        let view = replica.whole_state()?.database(write.database)?;
+        let reads = || vec![Reads::of_filter(place.1, Some(&step.filter), &step.bindings, false)];
+        let view = self.settled(place.0, replica, &reads, timeout).await?.1.database(place.1)?;
         let programs = BoundPrograms::new(&self.programs, std::mem::take(&mut step.bindings));
         let described = Described::of_filter(step.handle, &step.filter, &programs);
         let (level, now) = (replica.level(), self.env.now());

@@ -28,7 +28,6 @@ mod backup;
 mod changes;
 mod commits;
 mod cursors;
-mod editor;
 mod fast_path;
 mod fence;
 mod heartbeat;
@@ -42,9 +41,10 @@ mod queries;
 mod query_bounds;
 mod replicas;
 mod service;
+mod settle;
 mod slow_queries;
 mod stale;
-mod unset;
+mod transactions;
 mod unused;
 
 use std::collections::BTreeMap;
@@ -65,6 +65,7 @@ use crate::storage::Directory;
 use crate::transport::{BoxFuture, Found, Handler, Message, Service, Transport};
 use crate::types::{Address, DatabaseId, DocumentId, Error, GroupId, NodeId, Result, ShardId};
 pub use query_bounds::QueryBounds;
+pub use transactions::TransactionFigures;
 
 use changes::Changes;
 use commits::LocalWrites;
@@ -74,6 +75,7 @@ use holds::Holds;
 use replicas::{Failure, Replicas};
 use slow_queries::SlowQueries;
 use stale::Freshness;
+use transactions::Transactions;
 
 /// How long a shutdown waits for the worker's own tasks.
 const DUTIES_TIMEOUT: Duration = Duration::from_secs(2);
@@ -132,6 +134,7 @@ struct Core {
     changes: Changes,
     local_writes: LocalWrites,
     holds: Holds,
+    transactions: Transactions,
     programs: Programs,
     slow_queries: SlowQueries,
     freshness: Freshness,
@@ -220,6 +223,7 @@ impl Worker {
             changes: Changes::default(),
             local_writes: LocalWrites::default(),
             holds: Holds::default(),
+            transactions: Transactions::default(),
             programs: Programs::default(),
             slow_queries: SlowQueries::default(),
             freshness: Freshness::default(),
@@ -242,7 +246,8 @@ impl Worker {
         let core = &self.core;
         let heartbeats = core.env.spawn(Heartbeats::new(core.clone()).run());
         let builder = core.env.spawn(index_builder::run(core.clone()));
-        *self.tasks.lock() = vec![heartbeats, builder];
+        let recovery = core.env.spawn(transactions::recovery::run(core.clone()));
+        *self.tasks.lock() = vec![heartbeats, builder, recovery];
     }
 
     /// Waits until the worker has followed a map, and has tried to start its replicas.
@@ -357,6 +362,7 @@ impl Worker {
     pub async fn shutdown(&self) {
         self.stop_duties().await;
         self.core.cursors.close_all();
+        self.core.transactions.pinned.sweep(None);
         self.core.replicas.shutdown().await;
     }
 }
@@ -364,6 +370,7 @@ impl Worker {
 impl Drop for Worker {
     fn drop(&mut self) {
         self.core.cursors.close_all();
+        self.core.transactions.pinned.sweep(None);
     }
 }
 
@@ -381,7 +388,7 @@ impl Handler for Worker {
     }
 
     fn get_at_once(&self, shard: ShardId, database: DatabaseId, id: &DocumentId) -> Option<Found> {
-        let (replica, view) = self.core.confirmed_view(shard, database)?;
+        let (replica, view) = self.core.confirmed_view(shard, database, Some(id))?;
         let found = fast_path::at_once(&replica, || view.get(id))?.ok()?;
         Some(found.map(EncodedDocument::into_bytes))
     }
@@ -392,8 +399,12 @@ impl Handler for Worker {
         database: DatabaseId,
         query: &Brief<'_>,
     ) -> Option<BriefAnswer> {
-        let (replica, view) = self.core.confirmed_view(shard, database)?;
+        let (replica, view) = self.core.confirmed_view(shard, database, None)?;
         self.core.run_brief(&replica, view, query)?.ok()
+    }
+
+    fn finishes(&self) -> u64 {
+        self.core.transactions.finishes.load(std::sync::atomic::Ordering::SeqCst)
     }
 }
 

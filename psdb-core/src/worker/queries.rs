@@ -17,6 +17,7 @@ use super::cursors::{Place, Resumed, Running, Work};
 use super::fast_path::answer_fast;
 use super::long_poll::PendingAnswer;
 use super::service::Answer;
+use super::settle::reads_of;
 use super::slow_queries::Described;
 use crate::protocol::{
     Among, GroupPage, GroupQuery, Page, Query, Row, Selection, ShardRequest, ShardResponse,
@@ -27,7 +28,7 @@ use crate::query::{
     PlanTree, Program, Purpose, Results, Skipped,
 };
 use crate::raft::Group;
-use crate::shard::{DatabaseView, Shard};
+use crate::shard::{DatabaseView, Shard, ShardView};
 use crate::storage::MAX_INLINE_BYTES;
 use crate::types::{DocumentId, Error, Result, ShardId, Value};
 
@@ -51,7 +52,8 @@ impl Core {
         // Before the wait, so that the client can close the query meanwhile.
         let running = self.running(shard, &request)?;
         let age = self.fresh_within(shard, replica, max_age, timeout).await?;
-        Ok((self.begin(running, replica, request, timeout).await?, age))
+        let (_, state) = self.settled(shard, replica, &|| reads_of(&request), timeout).await?;
+        Ok((self.begin(running, replica, state, request, timeout).await?, age))
     }
 
     /// Answers the first request of a query.
@@ -64,7 +66,8 @@ impl Core {
     ) -> Answer<ShardResponse> {
         let running = self.running(shard, &request)?;
         replica.read_barrier(timeout).await?;
-        self.begin(running, replica, request, timeout).await
+        let (_, state) = self.settled(shard, replica, &|| reads_of(&request), timeout).await?;
+        self.begin(running, replica, state, request, timeout).await
     }
 
     /// Returns the next page of a query or of a backup, or the pending answer of an earlier
@@ -98,21 +101,23 @@ impl Core {
         .await
     }
 
-    fn running(&self, shard: ShardId, request: &ShardRequest) -> Result<Running> {
+    pub(super) fn running(&self, shard: ShardId, request: &ShardRequest) -> Result<Running> {
         let (_, handle) = request.query().ok_or_else(|| Error::unexpected_response("a shard"))?;
         self.cursors.begin(handle, shard)
     }
 
-    /// Begins a query on the current state of this replica.
-    async fn begin(
+    /// Begins a query on a state of this replica.
+    pub(super) async fn begin(
         self: &Arc<Self>,
         running: Running,
         replica: &Group<Shard>,
+        state: ShardView,
         request: ShardRequest,
         timeout: Duration,
     ) -> Answer<ShardResponse> {
         let (database, _) = request.query().ok_or_else(|| Error::unexpected_response("a shard"))?;
-        let view = replica.whole_state()?.database(database)?;
+        let view = state.database(database)?;
+        drop(state);
 
         let (bindings, request) = request.split_bindings();
         let programs = BoundPrograms::new(&self.programs, bindings);

@@ -206,6 +206,11 @@ impl Replicas {
         (placement.members().len() == 1).then_some(error)
     }
 
+    /// The shard map that this worker follows.
+    pub(super) fn map(&self) -> Arc<ShardMap> {
+        self.map.read().clone()
+    }
+
     pub(super) fn epoch(&self) -> Epoch {
         self.map.read().epoch
     }

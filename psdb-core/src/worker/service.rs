@@ -14,13 +14,17 @@ use super::Core;
 use super::changes::ChangeRequest;
 use super::commits::Received;
 use super::fast_path::at_once;
+use super::holds::Hold;
+use super::settle::{reads_of, still_locked};
 use crate::codec::frame;
+use crate::env::Instant;
 use crate::protocol::{
-    IndexDefinition, MasterResponse, Ownable as _, Reply, ShardRequest, ShardResponse,
+    IndexDefinition, MasterResponse, Ownable as _, Reads, Reply, ShardRequest, ShardResponse,
+    TransactionLock,
 };
 use crate::query::{Bindings, BoundPrograms};
 use crate::raft::{Group, NEWEST_LEVEL, ProposeError, Reconfigured, ScopedId};
-use crate::shard::{Command, DatabaseView, Response, Shard};
+use crate::shard::{Command, DatabaseView, Response, Shard, ShardView};
 use crate::transport::{Message, Service};
 use crate::types::{DatabaseId, DocumentId, Error, Feature, NodeId, Result, ShardId};
 
@@ -57,15 +61,32 @@ impl Core {
                 Err(reply) => return frame::encode(&reply),
             },
         };
-        let reply = match frame::decode(&message.body) {
-            Ok(request) => self.answer(shard, &replica, request, message.timeout).await,
-            Err(error) => Err(Error::InvalidRequest { reason: error.to_string() }.into()),
+
+        // A write that meets a lock has changed nothing, and begins again when the lock is gone.
+        let mut timeout = message.timeout;
+        let mut waiting: Option<(Instant, Vec<Hold>)> = None;
+        let reply = loop {
+            let answer = match frame::decode(&message.body) {
+                Ok(request) => self.answer(shard, &replica, request, timeout).await,
+                Err(error) => Err(Error::InvalidRequest { reason: error.to_string() }.into()),
+            };
+            let lock = match answer {
+                Ok(response) => break Reply::Done(response),
+                Err(ProposeError::NotLeader(leader)) => break Reply::NotLeader(leader),
+                Err(ProposeError::Failed(error)) => break Reply::Failed(error),
+                Err(ProposeError::PutOff(lock)) => lock,
+            };
+            let (until, holds) =
+                waiting.get_or_insert_with(|| (self.end_of_wait(timeout), Vec::new()));
+            // A write of many documents may meet another lock each time.
+            let lock = TransactionLock { key: lock.key.filter(|_| holds.is_empty()), ..lock };
+            match Box::pin(self.after_lock(shard, &replica, lock, *until)).await {
+                Ok(hold) if self.env.instant() < *until => holds.push(hold),
+                _ => break Reply::Failed(still_locked(shard)),
+            }
+            timeout = message.timeout / 2;
         };
-        frame::encode(&match reply {
-            Ok(response) => Reply::Done(response),
-            Err(ProposeError::NotLeader(leader)) => Reply::NotLeader(leader),
-            Err(ProposeError::Failed(error)) => Reply::Failed(error),
-        })
+        frame::encode(&reply)
     }
 
     /// Large futures are boxed, because that of every request is as large as the largest one here.
@@ -135,7 +156,8 @@ impl Core {
             | ShardRequest::Indexes { .. }
             | ShardRequest::Stats { .. }) => {
                 replica.read_barrier(timeout).await?;
-                self.read(replica, request).await
+                let (request, state) = self.state_for(shard, replica, request, timeout).await?;
+                self.read(replica, state, request).await
             }
             ShardRequest::ReadIndex => {
                 // `status` asks this, and a new shard is ready only with all its features.
@@ -178,7 +200,15 @@ impl Core {
                 Ok(ShardResponse::ReadIndex(replica.index_before(age)))
             }
             ShardRequest::Snapshot { handle, databases, saved } => {
-                self.snapshot(shard, replica, handle, &databases, &saved, timeout).await
+                let running = self.cursors.begin(handle, shard)?;
+                replica.read_barrier(timeout).await?;
+                let reads = || databases.iter().copied().map(Reads::whole).collect();
+                let (_, state) = self.settled(shard, replica, &reads, timeout).await?;
+                self.snapshot(running, &state, &databases, &saved)
+            }
+            ShardRequest::Transaction(request) => {
+                let answer = self.transaction((shard, replica), owner, *request, timeout);
+                Box::pin(answer).await.map(ShardResponse::Transaction)
             }
             ShardRequest::NextBlocks { handle, cursor, known } => {
                 Box::pin(self.next_page(shard, (handle, cursor), known, timeout)).await
@@ -209,15 +239,39 @@ impl Core {
                     replica.require(Feature::QuotedNames, timeout).await?;
                 }
                 let age = self.fresh_within(shard, replica, max_age, timeout).await?;
-                (self.read(replica, request).await?, age)
+                let (request, state) = self.state_for(shard, replica, request, timeout).await?;
+                (self.read(replica, state, request).await?, age)
             }
         };
         Ok(ShardResponse::Stale { age, response: Box::new(response) })
     }
 
-    /// Reads from the current state of this replica.
-    async fn read(&self, replica: &Group<Shard>, request: ShardRequest) -> Answer<ShardResponse> {
-        let state = replica.whole_state()?;
+    /// The state for a simple read. The reads of several callers do not wait for each other: their
+    /// request ends before the first locked document.
+    async fn state_for(
+        &self,
+        shard: ShardId,
+        replica: &Group<Shard>,
+        mut request: ShardRequest,
+        timeout: Duration,
+    ) -> Answer<(ShardRequest, ShardView)> {
+        if let ShardRequest::GetFirst { database, ids } = &mut request {
+            let state = replica.whole_state()?;
+            ids.truncate(
+                ids.iter().take_while(|id| state.is_settled(*database, Some(id))).count().max(1),
+            );
+        }
+        let (_, state) = self.settled(shard, replica, &|| reads_of(&request), timeout).await?;
+        Ok((request, state))
+    }
+
+    /// Reads from a state of this replica.
+    pub(super) async fn read(
+        &self,
+        replica: &Group<Shard>,
+        state: ShardView,
+        request: ShardRequest,
+    ) -> Answer<ShardResponse> {
         match request {
             ShardRequest::Get { database, ids } => {
                 let count = ids.len();
@@ -321,6 +375,7 @@ async fn database_changed(
     match replica.propose(None, command, timeout).await?.response {
         Response::Changed { removed } => Ok(ShardResponse::DatabaseChanged { removed }),
         Response::Refused(error) => Err(error.into()),
+        Response::PutOff(lock) => Err(ProposeError::PutOff(lock)),
         Response::Written(_) | Response::Committed(_) => {
             Err(Error::unexpected_response("a shard").into())
         }

@@ -170,9 +170,13 @@ impl Access {
                     return Ok(Checked::default());
                 };
                 let request = set_owner(request, &mut message.body, &rules, user);
-                if let ShardNeed::Database(role, database) = request.need() {
+                let main = match request.need() {
+                    ShardNeed::Database(role, database) => Some((role, database)),
+                    _ => request.further_needs().first().copied(),
+                };
+                if let Some((role, database)) = main {
                     record.mode = AuditMode::of(Need::Database(role, ""), "");
-                    record.action = format!("{} database {database}", role.as_str());
+                    record.action = format!("{} database {}", role.as_str(), database.visible());
                 }
                 self.check_shard_request(&rules, user, &request).await.map(|()| false)
             }
@@ -209,6 +213,9 @@ impl Access {
         request: &ShardRequest,
     ) -> Result<(), Error> {
         let expired = || Error::CursorExpired { what: "a query that did not begin here".into() };
+        for (role, database) in request.further_needs() {
+            self.check_database(rules, user, role, database).await?;
+        }
         match request.need() {
             ShardNeed::User => check_with(rules, user, Need::User),
             ShardNeed::Node => check_with(rules, user, Need::Node),
@@ -252,7 +259,7 @@ impl Access {
         if check_with(rules, user, Need::Database(role, "")).is_ok() {
             return Ok(());
         }
-        let name = self.name_of(database).await?;
+        let name = self.name_of(database.visible()).await?;
         let allowed = name.map(|name| check_with(rules, user, Need::Database(role, &name)));
         match allowed {
             Some(Ok(())) => Ok(()),

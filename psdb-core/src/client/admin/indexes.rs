@@ -300,6 +300,7 @@ impl<T: FromDocument> Database<T> {
         request: impl Fn(crate::types::RequestId) -> MasterRequest + Sync,
     ) -> Result<DatabaseInfo> {
         self.check_name()?;
+        self.check_alone("changing the settings of a database")?;
         let deadline = self.router().deadline(self.timeout());
         match self.router().command_masters_once(&request, deadline, self.named()).await? {
             MasterResponse::Database(info) => {

@@ -393,7 +393,13 @@ impl Restore {
         let route = router.route(&saved.name, router.deadline(self.client.timeout)).await?;
         let databases = [route.info.id];
         let take = |shard: &ShardId| {
-            ShardSnapshot::take(router, self.client.timeout, *shard, &databases, Vec::new())
+            ShardSnapshot::take(
+                router,
+                self.client.timeout,
+                (*shard, None),
+                databases.to_vec(),
+                Vec::new(),
+            )
         };
         let mut found = DatabaseTotals::empty(saved.totals.database);
         for snapshot in try_join_all(route.info.shards.iter().map(take)).await? {

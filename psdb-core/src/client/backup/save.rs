@@ -3,13 +3,13 @@
 //! ```text
 //! files   ─► the blocks of the last backup that have no damage
 //! masters ─► the databases and users
-//! shards  ─► a snapshot of each, all requested at once       one moment for each shard
+//! shards  ─► one moment over all, and a snapshot of each from it
 //!         ─► blocks of documents ─► the shard's file          known blocks are not sent again
 //!         └► manifest, when all files are durable
 //! ```
-//! A snapshot can be lost, for example when its worker dies. Then the shard's present leader takes
-//! a new one, and only the blocks that have changed since are sent. So the moments of the shards
-//! may be further apart; [`BackupSummary::spread`] says how far.
+//! A snapshot can be lost, for example when its worker dies. Then the backup takes a new moment on
+//! all shards, and only the blocks that have changed since are sent. While a node is of release 0.1.1
+//! there are no moments and no transactions, and each shard has a moment of its own.
 //!
 //! Invariant: the documents in a backup have the counts and digests that the shards had at the
 //! moments of their snapshots.
@@ -24,7 +24,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use futures_util::future::try_join_all;
+use futures_util::future::{join_all, try_join_all};
 use tokio::sync::Semaphore;
 
 use super::saved_users;
@@ -34,22 +34,27 @@ use crate::backup::{
     BackupDirectory, DocumentFile, Manifest, Reusable, SavedBackup, SavedBlock, SavedDatabase,
 };
 use crate::client::Client;
+use crate::client::moment::{Moment, by_shard};
 use crate::codec::{PageKey, digest};
 use crate::env::{Disk, RealDisk};
 use crate::protocol::{
     DatabaseInfo, DatabaseState, DatabaseTotals, DocumentBlock, MasterRequest, MasterResponse,
 };
 use crate::sorted::{Sort as _, SortedMap};
-use crate::types::{DatabaseId, DocumentId, Error, Outcome, Result, ShardId};
+use crate::types::{
+    DatabaseId, DocumentId, Error, Outcome, PlantedBug, Result, ShardId, Timestamp, is_planted,
+};
 
 /// From how many shards documents are read at the same time. The others keep their snapshots.
 const SHARDS_AT_ONCE: usize = 16;
 /// How many known blocks are named in one request.
 const KNOWN_PER_REQUEST: usize = 512;
-/// How often the snapshot of one shard may be lost without any new block.
+/// How often a snapshot may be lost without any new block.
 const LOST_SNAPSHOTS: usize = 10;
 /// How often a backup begins again because a database was deleted.
 const DELETED_DATABASES: usize = 10;
+/// How often a backup takes a new moment because a database was created meanwhile.
+const CREATED_DATABASES: usize = 10;
 
 /// A backup that is about to be written; await it.
 #[must_use = "a backup is written when this is awaited"]
@@ -95,7 +100,8 @@ pub struct BackupSummary {
     /// Files of earlier backups that are missing or damaged. This backup does not use them, but the
     /// earlier backups that do cannot be restored.
     pub damaged_files: Vec<PathBuf>,
-    /// Each shard is as it was at one moment. All these moments are within this time.
+    /// Zero, because all shards are as they were at one moment. While a node is of release 0.1.1,
+    /// each shard has a moment of its own, and all these are within this time.
     pub spread: Duration,
     /// How long it took.
     pub took: Duration,
@@ -120,8 +126,8 @@ impl Report {
 impl Client {
     /// Writes a backup of all databases to a directory of this machine, while the cluster serves.
     ///
-    /// Each shard is saved as it was at one moment. The directory can have earlier backups of the
-    /// same cluster; then the files of the last one are checked, and only blocks of documents that
+    /// All databases are saved as they were at one moment. The directory can have earlier backups of
+    /// the same cluster; then the files of the last one are checked, and only blocks of documents that
     /// have changed or are damaged are written. A backup that was interrupted continues when this
     /// is called again. Locks are not saved. Users are saved with their rights and tokens if the
     /// client has the right `cluster`; otherwise the backup is partial.
@@ -200,25 +206,31 @@ impl Backup {
         let previous = Previous::new(blocks);
         let directory = Arc::new(directory);
 
-        let began_at = env.now();
-        let databases = self.databases().await?;
         let users = saved_users::read(&self.client).await?;
-        let snapshots = self.take_snapshots(&databases, &previous).await?;
-
-        let shards = self.save_shards(&directory, snapshots, previous).await?;
-        let first = shards.iter().map(|shard| shard.taken.0).min();
-        let last = shards.iter().map(|shard| shard.taken.1).max();
-        let spread = first.zip(last).map(|(first, last)| last.elapsed_since(first));
+        let mut files = SortedMap::new();
+        let mut lost = 0;
+        let written = |files: &Files| files.values().map(|file| file.written_bytes).sum::<u64>();
+        let (Taken { began_at, databases, spread }, shards) = loop {
+            let before = written(&files);
+            match self.save_once(&directory, &previous, &mut files).await {
+                Ok(saved) => break saved,
+                Err((error, true)) if is_lost(&error) && lost < LOST_SNAPSHOTS => {
+                    tracing::warn!(%error, "a backup needs new snapshots");
+                    lost = if written(&files) > before { 0 } else { lost + 1 };
+                }
+                Err((error, _)) => return Err(error),
+            }
+        };
 
         let read_bytes = shards.iter().map(|shard| shard.read_bytes).sum();
-        let written_bytes = shards.iter().map(|shard| shard.written_bytes).sum();
+        let written_bytes = written(&files);
         let saved = users.as_ref().map(|saved| saved.users.len() as u64);
         let is_partial = users.is_none();
         let manifest = Manifest {
             number: directory.number(),
             cluster,
             began_at,
-            spread: spread.unwrap_or_default(),
+            spread,
             databases: databases.into_iter().map(|info| saved_database(info, &shards)).collect(),
             users: users.unwrap_or_default(),
             blocks: shards.into_iter().flat_map(|shard| shard.blocks).collect(),
@@ -266,92 +278,108 @@ impl Backup {
         Ok(databases)
     }
 
-    /// Takes a snapshot of every shard that has documents of these databases, all at once.
-    async fn take_snapshots(
-        &self,
-        databases: &[DatabaseInfo],
-        previous: &Previous,
-    ) -> Result<Vec<ShardSnapshot>> {
-        let mut by_shard: SortedMap<ShardId, Vec<DatabaseId>> = SortedMap::new();
-        for database in databases {
-            for shard in &database.shards {
-                by_shard.entry(*shard).or_default().push(database.id);
+    /// Takes a moment of all databases; `None` while a node is of an earlier release.
+    async fn take_moment(&self) -> Result<(Vec<DatabaseInfo>, Option<Moment>)> {
+        let router = &self.client.router;
+        let mut databases = self.databases().await?;
+        let mut created = 0;
+        loop {
+            let (shards, deadline) =
+                (by_shard(&mut databases.iter()), router.deadline(self.client.timeout));
+            let moment = match Moment::take(router, &shards, deadline).await {
+                Err(Error::NotReady { .. }) => return Ok((databases, None)),
+                moment => moment?,
+            };
+
+            // A transaction in the moment may have written to a database that was not in the list.
+            let now = self.databases().await?;
+            let is_known = |new: &DatabaseInfo| databases.iter().any(|old| old.id == new.id);
+            if now.iter().all(is_known) || created == CREATED_DATABASES {
+                return Ok((databases, Some(moment)));
             }
+            (databases, created) = (now, created + 1);
         }
-        // Blocks are in this order, too.
-        for databases in by_shard.values_mut() {
-            databases.sort_small();
-        }
-
-        let take = |(shard, databases): (&ShardId, &Vec<DatabaseId>)| {
-            self.take_snapshot(*shard, databases.clone(), previous)
-        };
-        try_join_all(by_shard.iter().map(take)).await
     }
 
-    async fn take_snapshot(
-        &self,
-        shard: ShardId,
-        databases: Vec<DatabaseId>,
-        previous: &Previous,
-    ) -> Result<ShardSnapshot> {
-        let saved = databases.iter().map(|database| previous.totals(shard, *database)).collect();
-        ShardSnapshot::take(&self.client.router, self.client.timeout, shard, &databases, saved)
-            .await
-    }
-
-    /// Saves the documents of all snapshots.
-    async fn save_shards(
+    /// Takes a snapshot of every shard, and saves their documents. An error comes with whether the
+    /// snapshots had been taken.
+    async fn save_once(
         &self,
         directory: &Arc<BackupDirectory>,
-        snapshots: Vec<ShardSnapshot>,
-        previous: Previous,
-    ) -> Result<Vec<SavedShard>> {
+        previous: &Previous,
+        files: &mut Files,
+    ) -> Result<(Taken, Vec<SavedShard>), (Error, bool)> {
+        let (router, timeout) = (&self.client.router, self.client.timeout);
+        let began_at = router.env().now();
+        let (databases, moment) = self.take_moment().await.map_err(|error| (error, false))?;
+        let shards = by_shard(&mut databases.iter());
+        let take = |(shard, databases): (&ShardId, &Vec<DatabaseId>)| {
+            let saved =
+                databases.iter().map(|database| previous.totals(*shard, *database)).collect();
+            ShardSnapshot::take(
+                router,
+                timeout,
+                (*shard, moment.as_ref()),
+                databases.clone(),
+                saved,
+            )
+        };
+        let snapshots = try_join_all(shards.iter().map(take)).await;
+        let snapshots = snapshots.map_err(|error| (error, moment.is_some()))?;
+        let first = snapshots.iter().map(|snapshot| snapshot.taken.0).min();
+        let last = snapshots.iter().map(|snapshot| snapshot.taken.1).max();
+        let spread = first.zip(last).filter(|_| moment.is_none());
+        let spread = spread.map_or(Duration::ZERO, |(first, last)| last.elapsed_since(first));
+        drop(moment);
+
         let all = snapshots.iter().flat_map(|snapshot| &snapshot.totals);
         let shared = Shared {
-            directory: directory.clone(),
+            directory,
             previous,
             turns: Semaphore::new(SHARDS_AT_ONCE),
             documents: AtomicU64::new(0),
             of_documents: all.map(|totals| totals.documents).sum(),
         };
-        let save = |snapshot| self.save_shard(&shared, snapshot);
-        try_join_all(snapshots.into_iter().map(save)).await
+        for shard in shards.keys() {
+            files.entry(*shard).or_default();
+        }
+        let used = files.iter_mut().filter(|(shard, _)| shards.contains_key(*shard));
+        let saving = snapshots.into_iter().zip(used);
+        let saving: Vec<_> =
+            saving.map(|(it, (_, file))| self.save_shard(&shared, it, file)).collect();
+
+        // All shards go on after a failure, so that no write to a file outlasts this call.
+        let saved = join_all(saving).await.into_iter().collect::<Result<_>>();
+        Ok((Taken { began_at, databases, spread }, saved.map_err(|error| (error, true))?))
     }
 
-    /// Saves the documents of one shard. If its snapshot is lost, it takes a new one.
-    async fn save_shard(&self, shared: &Shared, mut snapshot: ShardSnapshot) -> Result<SavedShard> {
+    /// Saves the documents of one shard.
+    async fn save_shard(
+        &self,
+        shared: &Shared<'_>,
+        mut snapshot: ShardSnapshot,
+        ShardFile { file, known, written_bytes, saved }: &mut ShardFile,
+    ) -> Result<SavedShard> {
+        if let Some(saved) = saved.take() {
+            return Ok(saved);
+        }
         let shard = snapshot.shard();
         let env = self.client.router.env();
-        let directory = shared.directory.clone();
-        let (mut file, found) = env.blocking(move || directory.documents(shard)).await?;
-        let mut known = KnownBlocks::default();
-        for block in found {
-            known.add(block);
-        }
-
-        let previous = &shared.previous;
-        let mut written_bytes = 0;
-        let mut lost = 0;
-        let mut blocks = loop {
-            let changed = snapshot.totals.iter().filter(|totals| !previous.has(shard, totals));
-            for block in changed.flat_map(|totals| previous.blocks(shard, totals.database)) {
-                known.add(block.clone());
-            }
-
-            let before = written_bytes;
-            let place = (&mut file, &mut known, &mut written_bytes);
-            match self.copy(shared, &mut snapshot, place).await {
-                Ok(blocks) => break blocks,
-                Err(error) if !is_lost(&error) || lost >= LOST_SNAPSHOTS => return Err(error),
-                Err(error) => {
-                    tracing::warn!(%shard, %error, "a backup needs a new snapshot of a shard");
-                    lost = if written_bytes > before { 0 } else { lost + 1 };
-                }
-            }
-            let databases = snapshot.totals.iter().map(|totals| totals.database).collect();
-            snapshot = self.take_snapshot(shard, databases, previous).await?;
+        let file = if let Some(file) = file {
+            file
+        } else {
+            let directory = shared.directory.clone();
+            let (opened, found) = env.blocking(move || directory.documents(shard)).await?;
+            found.into_iter().for_each(|block| known.add(block));
+            file.insert(opened)
         };
+
+        let previous = shared.previous;
+        let changed = snapshot.totals.iter().filter(|totals| !previous.has(shard, totals));
+        for block in changed.flat_map(|totals| previous.blocks(shard, totals.database)) {
+            known.add(block.clone());
+        }
+        let mut blocks = self.copy(shared, &mut snapshot, (file, known, written_bytes)).await?;
 
         // Add the databases that the shard has left out.
         let read_bytes = blocks.iter().map(|block| block.totals.bytes).sum();
@@ -363,17 +391,14 @@ impl Backup {
         blocks.sort_small_by_key(|block| block.totals.database);
 
         check_totals(shard, &snapshot.totals, &blocks)?;
+        let file = file.clone();
         env.blocking(move || file.sync()).await?;
-        Ok(SavedShard {
-            totals: snapshot.totals.clone(),
-            taken: snapshot.taken,
-            blocks,
-            read_bytes,
-            written_bytes,
-        })
+        let done = SavedShard { totals: snapshot.totals.clone(), blocks, read_bytes };
+        *saved = is_planted(PlantedBug::BackupRenewsOneShard).then(|| done.clone());
+        Ok(done)
     }
 
-    fn count_done(&self, shared: &Shared, documents: u64) {
+    fn count_done(&self, shared: &Shared<'_>, documents: u64) {
         let before = shared.documents.fetch_add(documents, Ordering::Relaxed);
         self.report.progress(before + documents, shared.of_documents);
     }
@@ -381,24 +406,18 @@ impl Backup {
     /// Writes the documents of a snapshot to the shard's file, unless they are known.
     async fn copy(
         &self,
-        shared: &Shared,
+        shared: &Shared<'_>,
         snapshot: &mut ShardSnapshot,
         (file, known, written_bytes): (&mut DocumentFile, &mut KnownBlocks, &mut u64),
     ) -> Result<Vec<SavedBlock>> {
         let shard = snapshot.shard();
         let mut saved: Vec<SavedBlock> = Vec::new();
-        let mut counted = 0;
         loop {
             // The semaphore is never closed, so this does not fail. It is fair, so every snapshot
             // is used often enough to be kept.
             let _turn = shared.turns.acquire().await.ok();
             let position = saved.last().map(|block| (block.totals.database, block.last.clone()));
-            let Some(blocks) =
-                snapshot.next(known.digests_after(position)).await.inspect_err(|_| {
-                    // The next snapshot counts them again.
-                    shared.documents.fetch_sub(counted, Ordering::Relaxed);
-                })?
-            else {
+            let Some(blocks) = snapshot.next(known.digests_after(position)).await? else {
                 return Ok(saved);
             };
 
@@ -424,7 +443,6 @@ impl Backup {
                         .find(&totals, &last)
                         .ok_or_else(|| Error::unexpected_response(&format!("shard {shard}")))?,
                 };
-                counted += totals.documents;
                 self.count_done(shared, totals.documents);
                 saved.push(block);
             }
@@ -433,21 +451,40 @@ impl Backup {
 }
 
 /// What the shards of one backup share.
-struct Shared {
-    directory: Arc<BackupDirectory>,
-    previous: Previous,
+struct Shared<'a> {
+    directory: &'a Arc<BackupDirectory>,
+    previous: &'a Previous,
     turns: Semaphore,
     documents: AtomicU64,
     of_documents: u64,
 }
 
+/// What the snapshots of a backup show.
+struct Taken {
+    began_at: Timestamp,
+    databases: Vec<DatabaseInfo>,
+    spread: Duration,
+}
+
+/// The files of a backup. They outlast a lost snapshot.
+type Files = SortedMap<ShardId, ShardFile>;
+
+#[derive(Default)]
+struct ShardFile {
+    /// `None` before the first snapshot.
+    file: Option<DocumentFile>,
+    known: KnownBlocks,
+    written_bytes: u64,
+    /// Only for a planted bug.
+    saved: Option<SavedShard>,
+}
+
 /// One shard whose documents are in the directory.
+#[derive(Clone)]
 struct SavedShard {
     totals: Vec<DatabaseTotals>,
-    taken: (crate::env::Instant, crate::env::Instant),
     blocks: Vec<SavedBlock>,
     read_bytes: u64,
-    written_bytes: u64,
 }
 
 /// The blocks of the last complete backup that can be used again.

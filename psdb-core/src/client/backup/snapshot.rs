@@ -5,6 +5,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use crate::client::moment::Moment;
 use crate::client::route::query_handle::{QueryHandle, Responder};
 use crate::client::route::router::Router;
 use crate::env::Instant;
@@ -28,8 +29,8 @@ pub(crate) struct ShardSnapshot {
 }
 
 impl ShardSnapshot {
-    /// Takes a snapshot from the leader of the shard. It leaves out the blocks of databases that
-    /// still have their `saved` totals.
+    /// Takes a snapshot from a moment, or else from the leader of the shard. It leaves out the
+    /// blocks of databases that still have their `saved` totals.
     ///
     /// # Errors
     ///
@@ -38,18 +39,26 @@ impl ShardSnapshot {
     pub(crate) async fn take(
         router: &Arc<Router>,
         timeout: Duration,
-        shard: ShardId,
-        databases: &[DatabaseId],
+        (shard, moment): (ShardId, Option<&Moment>),
+        databases: Vec<DatabaseId>,
         saved: Vec<DatabaseTotals>,
     ) -> Result<ShardSnapshot> {
         let handle = QueryHandle::new(router.clone(), timeout);
         handle.begun(shard, Responder::Leader);
-        let databases = databases.to_vec();
         let request = ShardRequest::Snapshot { handle: handle.number(), databases, saved };
 
         let asked_at = router.env().instant();
-        let answer = router.ask_leader(shard, &request, router.deadline(timeout)).await;
-        let answer = answer.map_err(|error| match error {
+        let deadline = router.deadline(timeout);
+        let answer = match moment {
+            Some(moment) => {
+                let answer = moment.ask(shard, request, Some(&handle), deadline).await;
+                answer.map(|answer| (answer.at, answer.response))
+            }
+            None => {
+                router.ask_leader(shard, &request, deadline).await.map(|it| (it.at, it.response))
+            }
+        };
+        let (at, response) = answer.map_err(|error| match error {
             // A node of an earlier release does not know the request.
             Error::InvalidRequest { .. } => Error::NotReady {
                 what: "a backup".into(),
@@ -59,16 +68,16 @@ impl ShardSnapshot {
             },
             error => error,
         })?;
-        let ShardResponse::Snapshot { totals, cursor } = answer.response else {
+        let ShardResponse::Snapshot { totals, cursor } = response else {
             return Err(Error::unexpected_response(&format!("shard {shard}")));
         };
 
-        handle.begun(shard, Responder::Replica(answer.at.clone()));
+        handle.begun(shard, Responder::Replica(at.clone()));
         Ok(ShardSnapshot {
             router: router.clone(),
             timeout,
             shard,
-            at: answer.at,
+            at,
             handle,
             cursor: Some(cursor),
             totals,

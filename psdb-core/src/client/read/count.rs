@@ -1,5 +1,6 @@
 //! Counts documents on all shards of a database at once.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use super::scatter::ShardAnswer;
@@ -8,7 +9,7 @@ use crate::client::database::Database;
 use crate::client::route::query_handle::QueryHandle;
 use crate::env::Env;
 use crate::protocol::{ShardRequest, ShardResponse, SkippedDocuments};
-use crate::query::{Arguments, Bindings, Brief, BriefAnswer, Lambda, Purpose};
+use crate::query::{Arguments, Bindings, Brief, BriefAnswer, Lambda, Meter, Purpose, count_within};
 use crate::transport::BoxFuture;
 use crate::types::{Error, Result};
 
@@ -76,6 +77,7 @@ impl Database {
 
         let bindings = Bindings::of(&lambdas);
         Ok(Started::Asking(Box::pin(async move {
+            let own = self.own_writes();
             let handle = QueryHandle::new(self.router().clone(), self.timeout());
             let asked = self.ask_all(max_age, Some(&handle), |info| {
                 let (database, deny_full_scan) = (info.id, info.deny_full_scan);
@@ -91,6 +93,20 @@ impl Database {
                 };
                 sum.value.add(count, skipped);
                 sum.age = sum.age.max(age);
+            }
+
+            if let Some(own) = own {
+                let [filter, ..] = lambdas;
+                let count = move |meter: Meter| {
+                    let count = |documents| count_within(documents, filter.as_ref(), &meter);
+                    Ok((count(&own.before)?, count(&own.after)?))
+                };
+                let (before, after) = self.router().compute(Arc::new(count)).await?;
+                let Count { count, skipped } = &mut sum.value;
+                *count = count.saturating_sub(before.count);
+                skipped.count = skipped.count.saturating_sub(before.skipped.count);
+                skipped.first = skipped.first.take().filter(|_| skipped.count > 0);
+                sum.value.add(after.count, SkippedDocuments::of(after.skipped));
             }
             Ok(sum)
         })))

@@ -29,6 +29,7 @@ use super::scatter::ShardAnswer;
 use crate::client::document::FromDocument;
 use crate::client::route::query_handle::QueryHandle;
 use crate::client::route::router::Router;
+use crate::client::transaction::OwnWrites;
 use crate::codec::EncodedDocument;
 use crate::env::Task;
 use crate::protocol::{Page, Row, ShardResponse, SkippedDocuments};
@@ -77,6 +78,9 @@ pub(crate) struct Merge {
     left: u64,
     age: Duration,
     parts: Vec<ShardResults>,
+    /// What the transaction has written. Then the last part has the results among these documents,
+    /// and those of the shards are left out.
+    own: Option<Arc<OwnWrites>>,
 }
 
 /// Which of the results of the shards are returned, and in which order.
@@ -247,7 +251,8 @@ impl Merge {
         let Window { descending, skip, limit } = window;
         let left = limit.unwrap_or(u64::MAX);
         let parts = Vec::with_capacity(1);
-        Merge { router, timeout, handle: None, descending, skip, left, age: Duration::ZERO, parts }
+        let age = Duration::ZERO;
+        Merge { router, timeout, handle: None, descending, skip, left, age, parts, own: None }
     }
 
     /// Adds all results of a shard. With `copies`, they keep no page of its tree in memory.
@@ -261,6 +266,12 @@ impl Merge {
         let page =
             DecodedPage { results, cursor: None, skipped: SkippedDocuments::of(answer.skipped) };
         self.parts.push(ShardResults { shard, at: None, page, next: None, prefetch_at: 0 });
+    }
+
+    /// Adds the results among the documents that the transaction has written. Call this last.
+    pub(crate) fn add_own(&mut self, answer: BriefAnswer, own: Arc<OwnWrites>) {
+        self.add_all(ShardId::default(), answer, false);
+        self.own = Some(own);
     }
 
     /// Adds the first pages of all shards, which work for the query `handle`.
@@ -307,7 +318,11 @@ impl Merge {
     fn advance(&mut self, context: &mut Context<'_>) -> Poll<Result<Option<KeyedItem>>> {
         while self.left > 0 {
             ready!(self.refill(context))?;
-            let Some(next) = self.take_smallest() else { break };
+            let Some((part, next)) = self.take_smallest() else { break };
+            let is_replaced = |own: &Arc<OwnWrites>| own.after.knows(next.1.id());
+            if part + 1 < self.parts.len() && self.own.as_ref().is_some_and(is_replaced) {
+                continue;
+            }
             if self.skip > 0 {
                 self.skip -= 1;
                 continue;
@@ -343,10 +358,12 @@ impl Merge {
         Poll::Ready(Ok(()))
     }
 
-    fn take_smallest(&mut self) -> Option<KeyedItem> {
+    /// The next result, and the position of its part.
+    fn take_smallest(&mut self) -> Option<(usize, KeyedItem)> {
         let descending = self.descending;
-        let with_results = self.parts.iter_mut().filter(|part| !part.page.results.is_empty());
-        let smallest = with_results.min_by(|a, b| {
+        let with_results = self.parts.iter_mut().enumerate();
+        let with_results = with_results.filter(|(_, part)| !part.page.results.is_empty());
+        let smallest = with_results.min_by(|(_, a), (_, b)| {
             let (key_a, a) = &a.page.results[0];
             let (key_b, b) = &b.page.results[0];
             let by_key = match (key_a, key_b) {
@@ -356,7 +373,8 @@ impl Merge {
             let by_key = if descending { by_key.reverse() } else { by_key };
             by_key.then_with(|| a.id().cmp(b.id()))
         });
-        smallest?.page.results.pop_front()
+        let (at, part) = smallest?;
+        Some((at, part.page.results.pop_front()?))
     }
 }
 

@@ -4,6 +4,7 @@
 
 use std::future::{Future, IntoFuture};
 use std::pin::Pin;
+use std::sync::Arc;
 use std::time::Duration;
 
 use serde::Serialize;
@@ -17,9 +18,12 @@ use crate::client::document::{Document, FromDocument};
 use crate::client::route::query_handle::QueryHandle;
 use crate::env::Env;
 use crate::protocol::{Order, Query, ShardRequest, ShardResponse};
-use crate::query::{Arguments, Bindings, Brief, ByPurpose, Lambda, PlanTree, Program, Purpose};
+use crate::query::{
+    Arguments, Bindings, Brief, BriefAnswer, ByPurpose, Execution, Lambda, PendingDocuments,
+    PlanTree, Program, Purpose,
+};
 use crate::transport::BoxFuture;
-use crate::types::{Error, Result, Value};
+use crate::types::{Error, Limits, Result, Value};
 
 /// A query that has not started yet. Set its options, then await it for a [`Cursor`].
 #[must_use = "a query runs when this is awaited"]
@@ -264,17 +268,43 @@ impl Find<Document> {
 
         let bindings = Bindings::of(&lambdas);
         Ok(Started::Asking(Box::pin(async move {
+            // The results of a shard may have all documents that the transaction has written.
+            let own = database.own_writes();
+            let more = own.as_ref().map_or(0, |own| own.after.len() as u64);
+            let limit = query.limit.map(|limit| limit.saturating_add(more));
+
             let handle = QueryHandle::new(database.router().clone(), database.timeout());
             let asked = database.ask_all(max_age, Some(&handle), |info| {
-                let query = Query { deny_full_scan: info.deny_full_scan, ..query.clone() };
+                let query = Query { deny_full_scan: info.deny_full_scan, limit, ..query.clone() };
                 ShardRequest::Query { database: info.id, handle: handle.number(), query }
                     .bound(&bindings)
             });
             let answers = asked.await?;
             let mut merge = new_merge(&database);
             merge.begin(handle, answers)?;
+            if let Some(own) = own {
+                let documents = own.after.clone();
+                let find = move |meter| {
+                    let after = query.after.clone().map(|after| (after.key, after.id));
+                    let found = Execution::of(documents.clone(), &query.asked(&lambdas));
+                    all_results(found.after(after).metered(meter))
+                };
+                merge.add_own(database.router().compute(Arc::new(find)).await?, own);
+            }
             Ok(merge)
         })))
+    }
+}
+
+/// Runs a query on the writes of a transaction to its end.
+fn all_results(mut execution: Execution<PendingDocuments>) -> Result<BriefAnswer> {
+    let mut found = Vec::new();
+    loop {
+        let page = execution.next_page(Limits::TRANSACTION_DOCUMENTS, Limits::TRANSACTION_BYTES)?;
+        found.extend(page.found);
+        if page.finished {
+            return Ok(BriefAnswer { count: found.len() as u64, found, skipped: page.skipped });
+        }
     }
 }
 

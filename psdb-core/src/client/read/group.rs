@@ -110,6 +110,8 @@ impl GroupBy {
         let texts = [filter.as_deref(), Some(key.as_str()), aggregate.lambda()];
         let bindings = arguments.check(database.router().programs(), texts)?;
 
+        database.check_unwritten("grouping")?;
+
         let router = database.router().clone();
         let timeout = database.timeout();
         let handle = QueryHandle::new(router.clone(), timeout);

@@ -16,11 +16,15 @@ use std::time::Duration;
 use futures_util::future::join_all;
 
 use crate::client::database::Database;
+use crate::client::moment::{Moment, by_shard};
 use crate::client::route::long_poll::ReplicaAnswer;
 use crate::client::route::query_handle::QueryHandle;
-use crate::protocol::{DatabaseInfo, ShardRequest, ShardResponse};
+use crate::client::scope::Scope;
+use crate::env::Instant;
+use crate::protocol::{DatabaseInfo, Reads, ShardRequest, ShardResponse};
+use crate::query::Bindings;
 use crate::transport::BoxFuture;
-use crate::types::{Address, PlantedBug, Result, ShardId, is_planted};
+use crate::types::{Address, Error, PlantedBug, Result, ShardId, is_planted};
 
 /// One shard's answer to a request that was sent to all shards.
 pub(crate) struct ShardAnswer {
@@ -56,12 +60,48 @@ impl Database {
         Box::pin(async move {
             self.check_name()?;
             let deadline = self.router().deadline(self.timeout());
-            self.router().fresh_route(self.name(), deadline).await?;
+            let route = match self.scope() {
+                Scope::Plain | Scope::OneMoment => self.router().fresh_route(self.name(), deadline),
+                _ if max_age.is_some() => {
+                    return self.check_alone("a stale read").map(|()| Vec::new());
+                }
+                Scope::Snapshot(snapshot) => {
+                    let info = &snapshot.route(self.name())?.info;
+                    let request = request(info);
+                    if reads_documents(&request) {
+                        let asked =
+                            snapshot.moment().ask_all(&info.shards, &request, handle, deadline);
+                        return Box::pin(asked).await;
+                    }
+                    self.router().fresh_route(self.name(), deadline)
+                }
+                Scope::Transaction(transaction) => {
+                    let route = self.router().fresh_route(self.name(), deadline).await;
+                    if reads_documents(&request(&route.map_err(Error::not_applied)?.info)) {
+                        return Box::pin(transaction.ask_all(self, request, handle)).await;
+                    }
+                    self.router().fresh_route(self.name(), deadline)
+                }
+            };
+            route.await?;
+
             let asked = self.router().with_route(self.name(), deadline, |route| {
                 let request = request(&route.info);
                 async move {
                     let shards = &route.info.shards;
                     let router = self.router();
+                    let is_spread = shards.len() > 1;
+                    if is_spread
+                        && matches!(self.scope(), Scope::OneMoment)
+                        && reads_documents(&request)
+                    {
+                        return self
+                            .ask_at_one_moment(&route.info, &request, handle, deadline)
+                            .await;
+                    }
+
+                    let finishes = || is_spread.then(|| router.finishes());
+                    let before = finishes();
                     let request =
                         router.understood(request, shards, max_age.is_some(), deadline).await?;
                     let replies = match max_age {
@@ -82,10 +122,43 @@ impl Database {
                         let ReplicaAnswer { response, age, at } = reply?;
                         answers.push(ShardAnswer { shard, response, age, at });
                     }
+
+                    // In an embedded database no query shows half of a transaction.
+                    if finishes() != before && reads_documents(&request) {
+                        return self
+                            .ask_at_one_moment(&route.info, &request, handle, deadline)
+                            .await;
+                    }
                     Ok(answers)
                 }
             });
             asked.await
         })
     }
+
+    #[inline(never)]
+    fn ask_at_one_moment<'a>(
+        &'a self,
+        info: &'a DatabaseInfo,
+        request: &'a ShardRequest,
+        handle: Option<&'a QueryHandle>,
+        deadline: Instant,
+    ) -> BoxFuture<'a, Result<Vec<ShardAnswer>>> {
+        Box::pin(async move {
+            let databases = by_shard(&mut std::iter::once(info));
+            loop {
+                let moment = Moment::take(self.router(), &databases, deadline).await?;
+                match moment.ask_all(&info.shards, request, handle, deadline).await {
+                    // A replica is gone, and its state too.
+                    Err(Error::Unavailable { .. } | Error::CursorExpired { .. })
+                        if !self.router().has_passed(deadline) => {}
+                    answers => return answers,
+                }
+            }
+        })
+    }
+}
+
+fn reads_documents(request: &ShardRequest) -> bool {
+    Reads::of_request(request, &Bindings::default()).is_some()
 }

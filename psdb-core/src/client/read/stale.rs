@@ -110,6 +110,7 @@ fn get_from_replica<'a>(
     Box::pin(async move {
         validate_document_id(id.as_str())?;
         database.check_name()?;
+        database.check_alone("a stale read")?;
 
         let deadline = database.router().deadline(database.timeout());
         let found = database.router().with_route(database.name(), deadline, |route| async move {

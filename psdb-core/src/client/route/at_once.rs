@@ -16,7 +16,7 @@ impl RouterCore {
     }
 
     /// Runs a query on each shard of a database, and calls `take` with the answers. Returns `None`
-    /// at the first shard that has none.
+    /// at the first shard that has none, and if the answers may show half of a transaction.
     pub(crate) fn query_at_once(
         &self,
         name: &str,
@@ -30,9 +30,11 @@ impl RouterCore {
         }
 
         let query = Brief { deny_full_scan: route.info.deny_full_scan, ..query };
+        let finishes = || (route.info.shards.len() > 1).then(|| transport.finishes());
+        let before = finishes();
         for shard in &route.info.shards {
             take(*shard, transport.query_at_once(*shard, route.info.id, &query)?);
         }
-        Some(())
+        (finishes() == before).then_some(())
     }
 }

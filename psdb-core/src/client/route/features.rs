@@ -14,7 +14,7 @@ use crate::protocol::{MasterRequest, MasterResponse, ShardRequest, ShardResponse
 use crate::sorted::SortedMap;
 use crate::transport::BoxFuture;
 use crate::transport::leader_caller::means_older;
-use crate::types::{Error, Feature, GroupId, Outcome, Result, ShardId};
+use crate::types::{Error, Feature, GroupId, Result, ShardId};
 
 /// For how long a level that is too low is used.
 const LOW_LEVEL_AGE: Duration = Duration::from_secs(1);
@@ -32,6 +32,20 @@ impl RouterCore {
         deadline: Instant,
     ) -> Result<bool> {
         self.supported_within(Duration::ZERO, group, feature, deadline).await
+    }
+
+    /// Refuses a request that needs a feature which a shard does not have yet.
+    pub(crate) async fn require(
+        &self,
+        shard: ShardId,
+        feature: Feature,
+        deadline: Instant,
+    ) -> Result<()> {
+        if self.supports(GroupId::of_shard(shard), feature, deadline).await? {
+            return Ok(());
+        }
+        let reason = "it needs release 0.1.2 on all nodes; 'status' shows their releases".into();
+        Err(Error::NotReady { what: feature.what().into(), reason })
     }
 
     /// As [`RouterCore::supports`], for frequent calls: a "no" may be a second old.
@@ -121,10 +135,7 @@ impl RouterCore {
                 Ok(level) => level.ok_or_else(|| Error::unexpected_response("a node"))?,
                 Err(error) if means_older(&error) => 0,
                 // The question writes nothing, whether it has arrived or not.
-                Err(Error::Unavailable { what, reason, .. }) => {
-                    return Err(Error::Unavailable { what, reason, outcome: Outcome::NotApplied });
-                }
-                Err(error) => return Err(error),
+                Err(error) => return Err(error.not_applied()),
             };
 
             let mut levels = self.levels.0.lock();

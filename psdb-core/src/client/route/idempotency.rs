@@ -88,6 +88,18 @@ impl NamedRequest {
         NamedRequest { user, ..self }
     }
 
+    /// Another key of the same caller, for one of the transactions that its write needs.
+    pub(crate) fn derived(self, database: &str, number: u64) -> NamedRequest {
+        let own = [self.session.0, number].map(u64::to_le_bytes);
+        let session = HashVersion::V1.hash(&[b"part/", &own[0], &own[1], database.as_bytes()]);
+        NamedRequest { session: ClientId(session), ..self }
+    }
+
+    /// The hash of the key.
+    pub(crate) fn hash(self) -> u64 {
+        self.session.0
+    }
+
     /// Who sends the write.
     pub(crate) fn owner(self) -> RequestOwner {
         RequestOwner { user: self.user, has_key: true, is_first: !self.retry }

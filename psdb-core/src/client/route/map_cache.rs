@@ -61,6 +61,11 @@ impl MapCache {
         self.map.lock().shards.is_empty()
     }
 
+    /// How many shards the map has.
+    pub(crate) fn shard_count(&self) -> u32 {
+        self.map.lock().shards.len() as u32
+    }
+
     /// The addresses of all workers in the map.
     pub(crate) fn workers(&self) -> SortedSet<Address> {
         let map = self.map.lock().clone();

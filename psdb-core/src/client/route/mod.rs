@@ -10,6 +10,7 @@ pub(super) mod long_poll;
 pub(super) mod lookup;
 mod lookup_round;
 pub(super) mod map_cache;
+mod notice;
 pub(super) mod options;
 pub(super) mod query_handle;
 pub(super) mod receipt;

@@ -34,10 +34,10 @@ use crate::env::{Env, Instant};
 use crate::protocol::{
     DatabaseInfo, DatabaseState, MasterRequest, MasterResponse, Reply, ShardRequest, ShardResponse,
 };
-use crate::query::Programs;
+use crate::query::{Meter, Programs};
 use crate::transport::leader_caller::{ATTEMPT, Attempts, CallError, LeaderCaller, Target};
 use crate::transport::{BoxFuture, Message, Service, Transport};
-use crate::types::{Address, Error, GroupId, Outcome, RequestId, Result, ShardId};
+use crate::types::{Address, Error, GroupId, LogIndex, Outcome, RequestId, Result, ShardId};
 
 /// How old a copy of a database's settings may be when a query uses it.
 pub(super) const MAX_ROUTE_AGE: Duration = Duration::from_secs(5);
@@ -400,6 +400,37 @@ impl RouterCore {
                 _ => Err(Error::unexpected_response("the masters")),
             }
         })
+    }
+
+    /// How many shards the cluster has.
+    pub(crate) async fn shard_count(&self, deadline: Instant) -> Result<u32> {
+        if self.cache.is_without_map() {
+            self.fetch_map(deadline).await?;
+        }
+        Ok(self.cache.shard_count())
+    }
+
+    /// The highest entry of a shard that this client knows of.
+    pub(crate) fn observed(&self, shard: ShardId) -> LogIndex {
+        self.session.observed(GroupId::of_shard(shard))
+    }
+
+    /// See [`Transport::finishes`].
+    pub(crate) fn finishes(&self) -> Option<u64> {
+        self.caller.transport().finishes()
+    }
+
+    /// Runs lambdas in the client: at once if they need little time, or else on a blocking thread.
+    pub(crate) async fn compute<T: Send + 'static>(
+        &self,
+        work: Arc<dyn Fn(Meter) -> Result<T> + Send + Sync>,
+    ) -> Result<T> {
+        match work(Meter::brief()) {
+            Err(Error::QueryLimit { .. }) => {
+                self.env.blocking(move || work(Meter::default())).await
+            }
+            done => done,
+        }
     }
 
     /// The addresses of a shard's replicas; empty if they are not known.

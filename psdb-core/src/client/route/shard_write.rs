@@ -26,7 +26,7 @@ pub(crate) struct WriteCall {
     pub(crate) deadline: Instant,
     pub(crate) named: Option<NamedRequest>,
     /// The hash of what the caller has asked for, if the call has an idempotency key.
-    content: Option<u64>,
+    pub(crate) content: Option<u64>,
 }
 
 impl WriteCall {

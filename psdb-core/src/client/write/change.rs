@@ -12,10 +12,11 @@ use crate::client::database::{Database, shard_of};
 use crate::client::document::FromDocument;
 use crate::client::legacy;
 use crate::client::route::receipt::Updated;
+use crate::client::transaction::Editing;
 use crate::codec::frame;
 use crate::protocol::{CommitResult, Committed, DocumentChange, Expected, Kept, Note, Work};
 use crate::query::Bindings;
-use crate::types::{DocumentId, Error, Result, ShardId};
+use crate::types::{DocumentId, Error, Result, ShardId, validate_document_id};
 
 /// A changed document, and the position of the change.
 pub(crate) struct Changed {
@@ -53,6 +54,13 @@ impl Database {
         (change, bindings): (&DocumentChange, &Bindings),
         (conditions, needs_commits): (&[Expected], bool),
     ) -> Result<Changed> {
+        if let Some(transaction) = self.transaction() {
+            validate_document_id(id.as_str())?;
+            let changed =
+                transaction.change(self, Editing::of_change(change, bindings, conditions));
+            return changed.await?.ok_or_else(|| Error::DocumentNotFound { id: id.clone() });
+        }
+
         let router = self.router();
         let call = self
             .begin_call(&|content| content.bytes(&frame::encode(&(change, conditions, bindings))));

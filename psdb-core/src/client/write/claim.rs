@@ -26,6 +26,7 @@ use crate::client::document::{Document, FromDocument};
 use crate::client::legacy;
 use crate::client::route::map_cache::Route;
 use crate::client::route::shard_write::WriteCall;
+use crate::client::transaction::Editing;
 use crate::codec::frame;
 use crate::protocol::{DocumentChange, Edit, Note, Order, Returned, Target, Work};
 use crate::query::{Arguments, Bindings, Lambda, Purpose};
@@ -88,15 +89,27 @@ impl Claim<'_> {
 
     /// The shard that has the first match.
     pub(crate) async fn first_shard(&self) -> Result<Option<ShardId>> {
-        let filter = self.bindings.lambda(Purpose::Filter, self.filter);
-        let mut find = self.database.until(self.call.deadline).find(filter).limit(1);
-        if let Some(Order { key, descending }) = self.order {
-            find = find.sort(self.bindings.lambda(Purpose::Key, key));
+        let database = self.database.until(self.call.deadline);
+        let first = database.first_match(self.filter, self.order, self.bindings).await;
+        let first = first.map_err(|error| self.call.unsent(error))?;
+        first.map(|first| shard_of(self.route, first.id())).transpose()
+    }
+}
+
+impl Database {
+    /// The first document that a filter matches.
+    pub(crate) async fn first_match(
+        &self,
+        filter: &str,
+        order: Option<&Order>,
+        bindings: &Bindings,
+    ) -> Result<Option<Document>> {
+        let mut find = self.find(bindings.lambda(Purpose::Filter, filter)).limit(1);
+        if let Some(Order { key, descending }) = order {
+            find = find.sort(bindings.lambda(Purpose::Key, key));
             find = if *descending { find.descending() } else { find };
         }
-        let first = async { find.await?.next().await.transpose() };
-        let first = first.await.map_err(|error| self.call.unsent(error))?;
-        first.map(|first| shard_of(self.route, first.id())).transpose()
+        find.await?.next().await.transpose()
     }
 }
 
@@ -237,17 +250,23 @@ impl FindOneAnd {
             let bindings = &arguments.check(database.router().programs(), texts)?;
 
             let (database, filter, order, edit) = (&database, &filter, &order, &edit);
+            let change = |deny_full_scan| {
+                let (filter, order) = (Some(filter.clone()), order.clone());
+                let (target, edit) =
+                    (Target::First { filter, order, deny_full_scan }, edit.clone());
+                DocumentChange { target, edit, if_version: None, upsert: false, returned }
+            };
+            if let Some(transaction) = database.transaction() {
+                let editing = Editing::of_change(&change(false), bindings, &[]);
+                let document =
+                    transaction.change(database, editing).await?.and_then(|it| it.document);
+                return document.map(|document| database.read_changed(document)).transpose();
+            }
+
             let asked = (filter, order, edit, returned, bindings);
             let call = database.begin_call(&|content| content.bytes(&frame::encode(&asked)));
             let claimed = database.write_routed(call, |route| async move {
-                let target = Target::First {
-                    filter: Some(filter.clone()),
-                    order: order.clone(),
-                    deny_full_scan: route.info.deny_full_scan,
-                };
-                let edit = edit.clone();
-                let change =
-                    DocumentChange { target, edit, if_version: None, upsert: false, returned };
+                let change = change(route.info.deny_full_scan);
                 Claim {
                     database,
                     route: &route,

@@ -12,19 +12,23 @@ use crate::client::database::{Database, shard_of};
 use crate::client::route::map_cache::Route;
 use crate::client::route::receipt::{Inserted, Updated};
 use crate::client::route::shard_write::WriteCall;
+use crate::client::transaction::Transaction;
 use crate::codec::EncodedDocument;
+use crate::codec::digest::Hasher;
 use crate::protocol::{Commit, WriteOp, WriteReceipt};
 use crate::sorted::SortedMap;
 use crate::transport::BoxFuture;
-use crate::types::{DocumentId, Error, Outcome, Result, ShardId, validate_document_id};
+use crate::types::{
+    DocumentId, Error, LogIndex, Outcome, Result, ShardId, Term, validate_document_id,
+};
 
 /// A document that is about to be stored.
 pub(crate) struct NewDocument {
     /// `None` if the client has to generate it.
-    id: Option<DocumentId>,
+    pub(crate) id: Option<DocumentId>,
     /// Its body, or its stored form if it `has_metadata`.
-    bytes: Bytes,
-    has_metadata: bool,
+    pub(crate) bytes: Bytes,
+    pub(crate) has_metadata: bool,
 }
 
 impl NewDocument {
@@ -60,7 +64,7 @@ impl Database {
     ) -> BoxFuture<'_, Result<Inserted>> {
         Box::pin(async move {
             let (id, body) = document.split_id()?;
-            if self.named().is_some() {
+            if self.named().is_some() || self.transaction().is_some() {
                 let mut results = self.store(vec![NewDocument::of_body(id, &body)]).await?;
                 return results.pop().ok_or_else(|| Error::unexpected_response("a shard"))?;
             }
@@ -81,21 +85,40 @@ impl Database {
     ) -> BoxFuture<'_, Result<Vec<Result<Inserted>>>> {
         Box::pin(async move {
             self.check_name()?;
-            for id in documents.iter().filter_map(|document| document.id.as_ref()) {
-                validate_document_id(id.as_str())?;
+            check_ids(&documents)?;
+            if let Some(transaction) = self.transaction() {
+                return transaction.insert(self, &documents, false).await;
             }
 
             let documents = &documents;
-            let call = self.begin_call(&|content| {
-                for document in documents {
-                    content.bytes(document.id.as_ref().map_or("", DocumentId::as_str).as_bytes());
-                    content.bytes(&document.bytes);
-                }
-            });
+            let call = self.begin_call(&|content| hash_documents(documents, content));
             let store = |route: Arc<Route>| async move {
                 self.store_by_shard(&route, documents, call).await
             };
             self.write_routed(call, store).await
+        })
+    }
+
+    /// Stores new documents in one transaction.
+    #[inline(never)]
+    pub(crate) fn store_all_or_none(
+        &self,
+        documents: Vec<NewDocument>,
+    ) -> BoxFuture<'_, Result<Vec<Inserted>>> {
+        Box::pin(async move {
+            check_ids(&documents)?;
+            let documents = &documents;
+            let insert = |database: Database, transaction: Transaction| async move {
+                let results = transaction.insert(&database, documents, true).await?;
+                let shown = |it: Result<Inserted>| it.map(|it| (it.id, it.version, it.shard));
+                results.into_iter().map(shown).collect::<Result<Vec<_>>>()
+            };
+            let call = self.begin_call(&|content| hash_documents(documents, content));
+            let (term, index) = (Term(0), LogIndex(0));
+            let inserted = self.write_atomically(call, 0, insert).await?.into_iter();
+            Ok(inserted
+                .map(|(id, version, shard)| Inserted { id, version, shard, term, index })
+                .collect())
         })
     }
 
@@ -175,6 +198,18 @@ impl Database {
             }
         }
         batches
+    }
+}
+
+fn check_ids(documents: &[NewDocument]) -> Result<()> {
+    let mut ids = documents.iter().filter_map(|document| document.id.as_ref());
+    ids.try_for_each(|id| validate_document_id(id.as_str()))
+}
+
+fn hash_documents(documents: &[NewDocument], content: &mut Hasher) {
+    for document in documents {
+        content.bytes(document.id.as_ref().map_or("", DocumentId::as_str).as_bytes());
+        content.bytes(&document.bytes);
     }
 }
 

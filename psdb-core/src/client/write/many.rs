@@ -30,6 +30,7 @@ use crate::client::route::combiner::Place;
 use crate::client::route::map_cache::Route;
 use crate::client::route::query_handle::{QueryHandle, Responder};
 use crate::client::route::shard_write::WriteCall;
+use crate::client::transaction::Editing;
 use crate::codec::{EncodedDocument, frame};
 use crate::protocol::{
     CommitResult, Committed, Edit, Fields, ManyStep, Note, Progress, SkippedDocuments, Work,
@@ -193,6 +194,10 @@ fn change_many(
         let texts = [Some(filter.as_str()), None, edit.lambda().map(String::as_str)];
         let bindings = &arguments.check(router.programs(), texts)?;
         database.check_name()?;
+        if let Some(transaction) = database.transaction() {
+            let editing = Editing::of(DocumentId::from(""), edit, bindings.clone());
+            return Box::pin(transaction.change_many(database, &filter, editing)).await;
+        }
 
         let call = database
             .begin_call(&|content| content.bytes(&frame::encode(&(&filter, &edit, bindings))));

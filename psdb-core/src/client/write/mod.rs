@@ -14,6 +14,7 @@
 //! **See also:** `route::shard_write` has the retry loop; `legacy` writes to shards that have no
 //! commits yet.
 
+mod atomic;
 pub(super) mod change;
 pub(super) mod claim;
 pub(super) mod commits;

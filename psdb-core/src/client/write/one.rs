@@ -14,9 +14,10 @@ use super::patch::Patch;
 use crate::client::database::{Database, shard_of};
 use crate::client::document::{Document, FromDocument};
 use crate::client::route::receipt::Updated;
+use crate::client::transaction::Editing;
 use crate::codec::{EncodedDocument, RESERVED_FIELDS, ValueRef, frame};
 use crate::protocol::{Commit, DocumentChange, Edit, Expected, Fields, Returned, Target, WriteOp};
-use crate::query::Arguments;
+use crate::query::{Arguments, Bindings};
 use crate::transport::BoxFuture;
 use crate::types::{DocumentId, Error, Result, Timestamp, validate_document_id};
 
@@ -263,6 +264,13 @@ impl Database {
     ) -> BoxFuture<'a, Result<Updated>> {
         Box::pin(async move {
             validate_document_id(id.as_str())?;
+            if let Some(transaction) = self.transaction() {
+                let changed = transaction.change(self, editing_of(id, &commit)?).await?;
+                return Ok(changed
+                    .ok_or_else(|| Error::DocumentNotFound { id: id.clone() })?
+                    .updated);
+            }
+
             let call = self.begin_call(&|content| content.bytes(&frame::encode(&commit)));
             let commit = &commit;
             let written = self.write_routed(call, |route| async move {
@@ -357,6 +365,23 @@ impl<T: FromDocument + Send + 'static> IntoFuture for ReturningOld<T> {
     fn into_future(self) -> Self::IntoFuture {
         Box::pin(async move { Ok(self.with_receipt().await?.1) })
     }
+}
+
+/// The commit of an update, a replacement or a deletion, as a transaction makes it.
+fn editing_of(id: &DocumentId, commit: &Commit) -> Result<Editing> {
+    let given = |bytes: &Bytes| Fields::Given(bytes.clone());
+    let (edit, if_version) = match &commit.mutations[..] {
+        [WriteOp::Update { patch, if_version, .. }] => {
+            (Edit::Update { fields: given(patch), unset: Vec::new() }, if_version)
+        }
+        [WriteOp::Replace { body, if_version, .. }] => (Edit::Replace(given(body)), if_version),
+        [WriteOp::Delete { if_version, .. }] => (Edit::Delete, if_version),
+        _ => return Err(Error::unexpected_response("the client")),
+    };
+    let mut editing = Editing::of(id.clone(), edit, Bindings::default());
+    editing.change.if_version = *if_version;
+    editing.conditions.clone_from(&commit.conditions);
+    Ok(editing)
 }
 
 /// The encoded fields of a patch that is no lambda.

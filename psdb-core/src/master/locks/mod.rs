@@ -300,7 +300,7 @@ impl Core {
 fn claim_error(error: ProposeError) -> ProposeError {
     match error {
         ProposeError::NotLeader(_) => incomplete(error),
-        failed @ ProposeError::Failed(_) => failed,
+        failed => failed,
     }
 }
 

@@ -64,6 +64,7 @@ impl Model {
                     Response::Written(results.collect())
                 }
             },
+            Command::Transaction(_) => unreachable!("the simulation tests transactions"),
             Command::Commit(_) => unreachable!("a write is applied as commits, so it tests them"),
         }
     }

@@ -21,7 +21,6 @@
 //!
 //! **See also:** `protocol::change` for the requests.
 
-mod pending;
 mod plan;
 mod round;
 #[cfg(test)]
@@ -44,7 +43,7 @@ use super::service::Answer;
 use crate::codec::frame;
 use crate::env::lock::{Mutex, rank};
 use crate::env::{Instant, lending};
-use crate::protocol::{DocumentChange, Edit, Expected, Fields, ShardResponse, Target};
+use crate::protocol::{DocumentChange, Edit, Expected, Fields, Reads, ShardResponse, Target};
 use crate::query::BoundPrograms;
 use crate::raft::{Commands, Group, ProposeError};
 use crate::shard::Shard;
@@ -174,7 +173,15 @@ impl Core {
         check(replica, &request)?;
         let Received { shard, database, .. } = request.write;
         let id = if let Target::Id(id) = &request.change.target { Some(id) } else { None };
-        let timeout = self.holds.on(database, id.into_iter()).pass(&self.env, timeout).await;
+        let timeout =
+            self.holds.on((shard, database), id.into_iter()).pass(&self.env, timeout).await;
+        if let Target::First { filter, .. } = &request.change.target {
+            // The search has to see the transactions that were committed before this request.
+            replica.read_barrier(timeout).await?;
+            let bindings = request.programs.bindings();
+            let reads = || vec![Reads::of_filter(database, filter.as_deref(), &bindings, false)];
+            self.settled(shard, replica, &reads, timeout).await?;
+        }
 
         let (answer, answered) = oneshot::channel();
         let deadline = self.env.instant() + timeout;
@@ -309,7 +316,7 @@ impl Core {
     /// Puts changes first whose documents have changed since they were planned, and holds these.
     fn plan_again(&self, key: &QueueKey, outdated: Vec<(Waiting, DocumentId)>) {
         let hold = |(waiting, id): (Waiting, DocumentId)| {
-            let hold = Some(self.holds.take(waiting.request.write.database, vec![id]));
+            let hold = Some(self.holds.take((key.shard, waiting.request.write.database), &[id]));
             Waiting { hold, ..waiting }
         };
         if !outdated.is_empty() {

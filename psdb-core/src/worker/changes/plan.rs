@@ -15,13 +15,11 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 
-use super::pending::PendingDocuments;
 use crate::codec::EncodedDocument;
 use crate::protocol::{DocumentChange, Edit, Expected, Fields, Target};
-use crate::query::{Asked, BoundPrograms, Execution, Found, Meter, id_of};
-use crate::shard::{DatabaseView, as_planned, holds, unchanged};
+use crate::query::{Asked, BoundPrograms, Execution, Found, Meter, PendingDocuments, id_of};
+use crate::shard::{DatabaseView, Editor, Planned, as_planned, unchanged};
 use crate::types::{DocumentId, Error, Result, Timestamp};
-use crate::worker::editor::{Editor, Planned};
 
 /// The largest document, and the largest edit, that is planned while the group waits.
 const BRIEF_BYTES: usize = 64 << 10;
@@ -135,11 +133,7 @@ impl Planner {
             return Ok(Step::Later);
         }
 
-        let planned = check(change, conditions, &id, stored.as_ref()).and_then(|()| match stored {
-            Some(stored) => editor.change(stored, &pace.meter()),
-            None => editor.insert(&id, &pace.meter()),
-        });
-        let planned = match planned {
+        let planned = match editor.plan((change, conditions), &id, stored, &pace.meter()) {
             Ok(planned) => planned,
             Err(error) => return Ok(Step::Refused(error, seen)),
         };
@@ -226,28 +220,6 @@ impl Planner {
         };
         Ok(first.map(|found| found.document.clone()))
     }
-}
-
-/// Checks what the caller requires of the document.
-fn check(
-    change: &DocumentChange,
-    conditions: &[Expected],
-    id: &DocumentId,
-    stored: Option<&EncodedDocument>,
-) -> Result<()> {
-    match (change.if_version, stored) {
-        (required, None) if required.is_some() || !change.upsert => {
-            return Err(Error::DocumentNotFound { id: id.clone() });
-        }
-        (Some(expected), Some(stored)) => {
-            let actual = stored.metadata()?.version;
-            if actual != expected {
-                return Err(Error::VersionConflict { id: id.clone(), expected, actual });
-            }
-        }
-        _ => {}
-    }
-    conditions.iter().try_for_each(|condition| holds(condition, stored).map(drop))
 }
 
 /// About how many bytes an edit has in its request.

@@ -10,12 +10,11 @@ use super::{ChangeRequest, Waiting};
 use crate::codec::{EncodedDocument, digest};
 use crate::protocol::{ChangeOutcome, Commit, Committed, Kept, Note, Returned, ShardResponse};
 use crate::raft::{Applied, AppliedTogether, Group, ProposeError, ScopedId};
-use crate::shard::{Command, Response, Shard, ShardView};
+use crate::shard::{Command, Planned, Response, Shard, ShardView, with_times};
 use crate::types::{
     Code, DatabaseId, DocumentId, Error, Feature, PlantedBug, Timestamp, is_planted,
 };
 use crate::worker::commits::answered;
-use crate::worker::editor::{Planned, with_times};
 use crate::worker::legacy;
 use crate::worker::service::Answer;
 

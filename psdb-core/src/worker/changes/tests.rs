@@ -8,13 +8,13 @@ use crate::protocol::{
 };
 use crate::query::BoundPrograms;
 use crate::raft::{NEWEST_LEVEL, Position, ScopedId};
+use crate::shard::Planned;
 use crate::shard::testing::TestShard;
 use crate::shard::{Command, Response};
 use crate::types::{
     ClientId, DatabaseId, DocumentId, Error, Limits, LogIndex, RequestId, ShardId, Term, Timestamp,
 };
 use crate::worker::commits::Received;
-use crate::worker::editor::Planned;
 use crate::worker::legacy;
 
 use super::ChangeRequest;

@@ -1,6 +1,7 @@
-//! The documents that planned changes will write, as a source for searches.
+//! Documents that are not written yet, as a source for searches: those of planned changes, or of a
+//! transaction.
 //!
-//! There are at most as many as changes in one log entry, so a search reads all of them.
+//! There are few of them, so a search reads all.
 
 use std::collections::BTreeMap;
 use std::ops::Bound;
@@ -12,27 +13,32 @@ use crate::types::{DocumentId, IndexName, Result};
 
 /// Documents by id; `None` for one that will be deleted.
 #[derive(Clone, Default)]
-pub(super) struct PendingDocuments(BTreeMap<DocumentId, Option<EncodedDocument>>);
+pub(crate) struct PendingDocuments(BTreeMap<DocumentId, Option<EncodedDocument>>);
 
 impl PendingDocuments {
-    pub(super) fn put(&mut self, id: DocumentId, document: Option<EncodedDocument>) {
+    pub(crate) fn put(&mut self, id: DocumentId, document: Option<EncodedDocument>) {
         self.0.insert(id, document);
     }
 
-    pub(super) fn get(&self, id: &DocumentId) -> Option<&EncodedDocument> {
+    pub(crate) fn get(&self, id: &DocumentId) -> Option<&EncodedDocument> {
         self.0.get(id)?.as_ref()
     }
 
-    pub(super) fn is_empty(&self) -> bool {
+    /// How many documents have a pending change.
+    pub(crate) fn len(&self) -> usize {
+        self.0.len()
+    }
+
+    pub(crate) fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
 
-    pub(super) fn is_deleted(&self, id: &DocumentId) -> bool {
+    pub(crate) fn is_deleted(&self, id: &DocumentId) -> bool {
         matches!(self.0.get(id), Some(None))
     }
 
     /// Whether a change of this document is pending.
-    pub(super) fn knows(&self, id: &str) -> bool {
+    pub(crate) fn knows(&self, id: &str) -> bool {
         self.0.contains_key(&DocumentId::from(id))
     }
 }

@@ -1,40 +1,39 @@
-//! Turns the edit of a request into the mutation of one document: this is where the leader
-//! evaluates the lambda of a patch.
+//! Turns the edit of a request into the mutation of one document: this is where a leader, or the
+//! client of a transaction, evaluates the lambda of a patch.
 //!
 //! Invariant: what a lambda returns is checked like a document of a user.
 //!
-//! **See also:** `changes` and `many`, which choose the documents and add the conditions.
+//! **See also:** `worker::changes` and `worker::many`, which choose the documents.
 
-use super::unset;
+use super::{check_limits, holds, unset};
 use crate::codec::{EncodedDocument, Metadata};
-use crate::protocol::{Edit, Fields, WriteOp};
+use crate::protocol::{DocumentChange, Edit, Expected, Fields, WriteOp};
 use crate::query::{BoundPrograms, Meter, Program, Purpose, check_names, computed_fields};
-use crate::shard::check_limits;
 use crate::types::{DocumentId, Error, FieldPath, Result, Timestamp, Value};
 
 /// The mutation that an edit leads to.
 #[derive(Debug)]
-pub(super) struct Planned {
-    pub(super) id: DocumentId,
-    pub(super) operation: WriteOp,
+pub(crate) struct Planned {
+    pub(crate) id: DocumentId,
+    pub(crate) operation: WriteOp,
     /// The version that the document has afterwards. For a deletion, the deleted version.
-    pub(super) version: u64,
+    pub(crate) version: u64,
     /// The stored document before.
-    pub(super) old: Option<EncodedDocument>,
+    pub(crate) old: Option<EncodedDocument>,
     /// The stored document afterwards, with the time of planning; `None` after a deletion.
-    pub(super) new: Option<EncodedDocument>,
+    pub(crate) new: Option<EncodedDocument>,
 }
 
 impl Planned {
     /// About how many bytes a replica reads and writes for it.
-    pub(super) fn size_bytes(&self) -> usize {
+    pub(crate) fn size_bytes(&self) -> usize {
         let size = |document: &Option<EncodedDocument>| document.as_ref().map(|d| d.bytes().len());
         size(&self.old).max(size(&self.new)).unwrap_or(0)
     }
 }
 
 /// An edit whose fields, lambda and paths are ready for use.
-pub(super) struct Editor {
+pub(crate) struct Editor {
     action: Action,
     /// The level of the group, which decides the limits of a document.
     level: u32,
@@ -79,7 +78,7 @@ impl NewFields {
 }
 
 impl Editor {
-    pub(super) fn new(
+    pub(crate) fn new(
         edit: &Edit,
         programs: &BoundPrograms,
         level: u32,
@@ -96,12 +95,39 @@ impl Editor {
     }
 
     /// Stores given fields also under names such as `$inc` and `a.b`.
-    pub(super) fn allowing_any_name(self) -> Editor {
+    pub(crate) fn allowing_any_name(self) -> Editor {
         Editor { allows_any_name: true, ..self }
     }
 
+    /// Plans a change of the document under an id, if it is as the caller requires.
+    pub(crate) fn plan(
+        &self,
+        (change, conditions): (&DocumentChange, &[Expected]),
+        id: &DocumentId,
+        stored: Option<EncodedDocument>,
+        meter: &Meter,
+    ) -> Result<Planned> {
+        match (change.if_version, &stored) {
+            (required, None) if required.is_some() || !change.upsert => {
+                return Err(Error::DocumentNotFound { id: id.clone() });
+            }
+            (Some(expected), Some(stored)) => {
+                let actual = stored.metadata()?.version;
+                if actual != expected {
+                    return Err(Error::VersionConflict { id: id.clone(), expected, actual });
+                }
+            }
+            _ => {}
+        }
+        conditions.iter().try_for_each(|condition| holds(condition, stored.as_ref()).map(drop))?;
+        match stored {
+            Some(stored) => self.change(stored, meter),
+            None => self.insert(id, meter),
+        }
+    }
+
     /// Plans the edit of a document that does not exist yet.
-    pub(super) fn insert(&self, id: &DocumentId, meter: &Meter) -> Result<Planned> {
+    pub(crate) fn insert(&self, id: &DocumentId, meter: &Meter) -> Result<Planned> {
         let own_id = ("_id".to_owned(), Value::String(id.as_str().to_owned()));
         let empty = EncodedDocument::from_value(&Value::Object(vec![own_id]))?;
         let body = match &self.action {
@@ -121,7 +147,7 @@ impl Editor {
     }
 
     /// Plans the edit of a stored document.
-    pub(super) fn change(&self, stored: EncodedDocument, meter: &Meter) -> Result<Planned> {
+    pub(crate) fn change(&self, stored: EncodedDocument, meter: &Meter) -> Result<Planned> {
         let metadata = stored.metadata()?;
         let (id, if_version) = (metadata.id.clone(), Some(metadata.version));
         let replace = |body: EncodedDocument| {
@@ -168,7 +194,7 @@ impl Editor {
 }
 
 /// A stored document with other times.
-pub(super) fn with_times(
+pub(crate) fn with_times(
     stored: &EncodedDocument,
     created_at: Timestamp,
     updated_at: Timestamp,

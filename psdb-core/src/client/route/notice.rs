@@ -1,0 +1,28 @@
+//! Notices: requests of transactions whose answers no caller waits for. If one is lost, the shard
+//! does the same by itself a little later.
+
+use std::time::Duration;
+
+use super::router::Router;
+use crate::protocol::{ShardRequest, TransactionRequest};
+use crate::types::{Address, ShardId};
+
+/// For how long a notice is repeated.
+const TIMEOUT: Duration = Duration::from_secs(3);
+
+impl Router {
+    /// Sends a notice to the replica `at`, or else to the leader.
+    pub(crate) fn notify(&self, shard: ShardId, at: Option<Address>, request: TransactionRequest) {
+        let (core, request) = (self.core(), ShardRequest::from(request));
+        let send = async move {
+            let deadline = core.deadline(TIMEOUT);
+            let _unheard = match at {
+                Some(at) => core.ask_replica(shard, &at, &request, deadline).await,
+                None => core.ask_shard(shard, &request, deadline).await,
+            };
+        };
+        if let Some(task) = self.env().try_spawn(send) {
+            task.detach();
+        }
+    }
+}

@@ -1,0 +1,202 @@
+//! The commit: one `Prepare` for each shard that the transaction has read or writes, all at once.
+//!
+//! ```text
+//! all yes              committed; the shards are told in the background
+//! a certain no         not applied; the others are told
+//! a vote is missing    unknown; the leaders decide by themselves
+//! ```
+//! Invariant: the client trusts only votes. It never aborts because time has passed.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use futures_util::future::join_all;
+
+use super::state::{End, State};
+use super::{Name, Transaction};
+use crate::client::route::router::Router;
+use crate::client::route::shard_write::WriteCall;
+use crate::env::Instant;
+use crate::protocol::{
+    Ownable as _, Receipt, RequestOwner, Seen, ShardRequest, ShardResponse, TransactionId,
+    TransactionPart, TransactionRequest, TransactionResponse, Writes,
+};
+use crate::sorted::SortedMap;
+use crate::transport::BoxFuture;
+use crate::types::{DatabaseId, Error, Feature, Outcome, PlantedBug, Result, ShardId, is_planted};
+
+/// The parts of a transaction, and what their requests need.
+struct Ballot {
+    router: Arc<Router>,
+    id: TransactionId,
+    holder: u64,
+    owner: Option<RequestOwner>,
+    deadline: Instant,
+    parts: SortedMap<ShardId, TransactionPart>,
+}
+
+impl Transaction {
+    /// Commits, and keeps `note` with the name of the transaction.
+    #[inline(never)]
+    pub(crate) fn commit_noting(&self, note: Bytes) -> BoxFuture<'_, Result<()>> {
+        Box::pin(async move {
+            let _turn = match self.turn().await {
+                Ok(turn) => turn,
+                Err(error) => {
+                    let end = self.0.state.lock().end.clone();
+                    return if let Some(End::Committed(result)) = end {
+                        result
+                    } else {
+                        Err(error)
+                    };
+                }
+            };
+            let ballot = match self.ballot(note).await {
+                Ok(ballot) => ballot,
+                Err(error) => return Err(self.fail(error)),
+            };
+
+            // From here on the outcome does not depend on this future. If it is dropped, the next
+            // call says so.
+            let stopped = || Error::Unavailable {
+                what: "the commit".into(),
+                reason: "its caller has stopped waiting".into(),
+                outcome: Outcome::Unknown,
+            };
+            {
+                let mut state = self.0.state.lock();
+                if state.end.is_some() {
+                    drop(state);
+                    return self.check_open();
+                }
+                state.end = Some(End::Committed(Err(stopped())));
+            }
+            let voters: Vec<ShardId> = ballot.parts.keys().copied().collect();
+            let result = match voters.len() {
+                0 | 1 => ballot.run().await,
+                _ => {
+                    let task = self.router().env().spawn(ballot.run()).keep_running();
+                    task.await.unwrap_or_else(|_| Err(stopped()))
+                }
+            };
+
+            let result = result.map_err(|error| self.as_conflict(&error).unwrap_or(error));
+            let mut held = self.0.state.lock().finish(End::Committed(result.clone()));
+            held.retain(|shard| !voters.contains(shard));
+            self.0.release(held);
+            result
+        })
+    }
+
+    /// Makes the parts. There are none if the transaction has only read.
+    async fn ballot(&self, note: Bytes) -> Result<Ballot> {
+        let (router, name) = (self.router().clone(), self.0.name);
+        let deadline = router.deadline(self.0.client.timeout);
+        let id =
+            u128::from(router.env().random_u64()) << 64 | u128::from(router.env().random_u64());
+        let receipt = match name {
+            Some(name) => Some((name.home(&router, deadline).await?, name.receipt(note))),
+            None => None,
+        };
+
+        let mut parts = parts_of(&self.0.state.lock(), id, receipt);
+        for (shard, part) in parts.iter_mut() {
+            router.require(*shard, Feature::Transactions, deadline).await?;
+            if part.seen.reads.is_empty() {
+                part.seen.since = router.observed(*shard);
+            }
+        }
+        let all: Vec<_> = parts.iter().map(|(shard, part)| (*shard, part.seen.since)).collect();
+        for (shard, part) in parts.iter_mut() {
+            part.others = all.iter().copied().filter(|(other, _)| other != shard).collect();
+        }
+        let owner = name.map(|name| name.key.owner());
+        Ok(Ballot { router, id, holder: self.0.holder, owner, deadline, parts })
+    }
+}
+
+impl Name {
+    fn receipt(self, note: Bytes) -> Receipt {
+        Receipt { name: self.key.hash(), note }
+    }
+}
+
+fn parts_of(
+    state: &State,
+    id: TransactionId,
+    receipt: Option<(ShardId, Receipt)>,
+) -> SortedMap<ShardId, TransactionPart> {
+    let empty = || {
+        let (writes, others) = (Vec::new(), Vec::new());
+        TransactionPart { id, seen: Seen::default(), writes, receipt: None, others }
+    };
+    let mut parts = SortedMap::new();
+    for ((database, id), write) in &state.writes {
+        let Some(commit) = write.commit(id) else { continue };
+        let writes = &mut parts.entry(write.shard).or_insert_with(empty).writes;
+        match writes.last_mut().filter(|writes| writes.database == *database) {
+            Some(writes) => writes.commits.push(commit),
+            None => writes.push(Writes { database: *database, commits: vec![commit] }),
+        }
+    }
+    if let Some((home, receipt)) = receipt {
+        parts.entry(home).or_insert_with(empty).receipt = Some(receipt);
+    }
+
+    if !parts.is_empty() {
+        for (shard, seen) in state.seen.iter() {
+            if parts.contains_key(shard) || !is_planted(PlantedBug::ReadShardsNotPrepared) {
+                parts.entry(*shard).or_insert_with(empty).seen = seen.clone();
+            }
+        }
+    }
+    parts
+}
+
+impl Ballot {
+    async fn run(mut self) -> Result<()> {
+        let parts = std::mem::take(&mut self.parts);
+        let shards: Vec<ShardId> = parts.keys().copied().collect();
+        let votes = join_all(parts.into_iter().map(|(shard, part)| self.vote(shard, part))).await;
+
+        let is_no =
+            |vote: &Result<()>| matches!(vote, Err(no) if no.outcome() == Outcome::NotApplied);
+        let commits = votes.iter().all(Result::is_ok);
+        if shards.len() > 1 && (commits || votes.iter().any(is_no)) {
+            for (shard, _) in shards.iter().zip(&votes).filter(|(_, vote)| !is_no(vote)) {
+                self.router.notify(
+                    *shard,
+                    None,
+                    TransactionRequest::Finish { id: self.id, commits },
+                );
+            }
+        }
+
+        // A certain no says most, and one that another attempt would also get says more.
+        let errors = votes.into_iter().filter_map(Result::err);
+        let weight = |error: &Error| match error {
+            Error::TransactionApplied => 0,
+            Error::TransactionConflict { .. } => 2,
+            error if error.outcome() == Outcome::NotApplied => 1,
+            _ => 3,
+        };
+        errors.min_by_key(weight).map_or(Ok(()), Err)
+    }
+
+    async fn vote(&self, shard: ShardId, part: TransactionPart) -> Result<()> {
+        let call = WriteCall::unnamed(self.deadline);
+        let mut write = self.router.begin_write((shard, DatabaseId(0)), call, 1);
+        let prepare =
+            TransactionRequest::Prepare { request: write.id(), holder: self.holder, part };
+        let request = match self.owner {
+            Some(owner) => ShardRequest::from(prepare).with_owner(owner),
+            None => prepare.into(),
+        };
+        match write.send(request).await? {
+            ShardResponse::Transaction(TransactionResponse::Voted { refusal, .. }) => {
+                refusal.map_or(Ok(()), Err)
+            }
+            _ => Err(write.unexpected()),
+        }
+    }
+}

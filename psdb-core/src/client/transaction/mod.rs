@@ -1,0 +1,432 @@
+//! Transactions: reads and writes of any documents that happen at one moment, or not at all.
+//!
+//! ```text
+//! read, without locks ─► keep the writes here ─► commit: every shard votes ─► conflict? again,
+//!                                                                             with holds
+//! ```
+//! A first attempt takes no hold. A later one first queues for what the earlier ones have touched, in
+//! the order of the shards. So the writers of a busy document take turns.
+//!
+//! Invariants:
+//! 1. The caller never gets an answer from a state that did not exist (`read`).
+//! 2. Nothing is sent that changes a document before the commit, so an attempt can be dropped.
+//! 3. An attempt makes one request at a time (its *turn*), and none after its end.
+//!
+//! **See also:** `docs/decisions/0036-votes-are-the-decision.md`.
+
+mod commit;
+mod name;
+mod read;
+mod state;
+mod write;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+
+use super::route::router::Router;
+use super::scope::Scope;
+use super::{Client, Database};
+use crate::env::lock::{Mutex, rank};
+use crate::env::{Instant, Wait as _};
+use crate::protocol::{Reads, TransactionRequest};
+use crate::transport::BoxFuture;
+use crate::types::{Error, Limits, Result, ShardId};
+use state::{End, State};
+
+pub(crate) use name::Name;
+pub use name::TransactionOutcome;
+pub(crate) use read::OwnWrites;
+pub(crate) use write::Editing;
+
+/// How long the first hold lasts at most. Each further one may last twice as long.
+const FIRST_HOLD: Duration = Duration::from_millis(250);
+/// The longest pause between two attempts.
+const MAX_PAUSE: Duration = Duration::from_millis(100);
+
+/// How long the holds of an attempt last at most. The first attempt has the number 0, and no holds.
+pub(super) fn hold_time(attempt: u32) -> Duration {
+    FIRST_HOLD * (1 << (attempt.clamp(1, 4) - 1))
+}
+
+/// A transaction. Clones are the same one; dropping the last aborts it.
+///
+/// [`Client::transaction`] runs a closure with one, and [`Client::begin`] returns one.
+#[derive(Clone)]
+pub struct Transaction(Arc<Shared>);
+
+struct Shared {
+    /// Outside any scope, and without the name.
+    client: Client,
+    name: Option<Name>,
+    /// How many attempts came before this one.
+    attempt: u32,
+    /// The time limit, and when it ends.
+    limit: (Duration, Instant),
+    holder: u64,
+    turn: tokio::sync::Mutex<()>,
+    state: Mutex<State, rank::TransactionState>,
+}
+
+impl std::fmt::Debug for Transaction {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Transaction").field("is_open", &self.is_open()).finish_non_exhaustive()
+    }
+}
+
+impl Client {
+    /// Runs a closure as a transaction, and commits it if it returns `Ok`. All its reads and writes
+    /// happen at one moment, over any databases and shards, or none of its writes does.
+    ///
+    /// After a conflict the closure runs again, so it should have no other effects. It never sees a
+    /// state that did not exist. All runs together have the time limit of this client. To give the
+    /// transaction a name, call [`Client::named`] first.
+    ///
+    /// # Errors
+    ///
+    /// That of the closure; nothing is written then. [`Error::UniqueViolation`],
+    /// [`Error::RuleViolated`], [`Error::TransactionLimit`], [`Error::TransactionApplied`].
+    /// [`Error::NotReady`] while a node is of a release before 0.1.2. After [`Error::Unavailable`],
+    /// [`Error::outcome`] says whether it may be committed.
+    ///
+    /// # Examples
+    ///
+    /// ```
+    /// use psdb_core::Cluster;
+    /// use serde_json::json;
+    ///
+    /// # tokio::runtime::Runtime::new()?.block_on(async {
+    /// let client = Cluster::memory().await?.client();
+    /// let stock = client.create_database("stock").await?;
+    /// let orders = client.create_database("orders").await?;
+    /// let lamp = stock.insert_one(&json!({"_id": "lamp", "left": 3})).await?.id;
+    ///
+    /// let order = client.transaction(async |tx| {
+    ///     stock.within(&tx).update_one(&lamp, "lambda d: {'left': d['left'] - 1}").await?;
+    ///     orders.within(&tx).insert_one(&json!({"item": "lamp"})).await
+    /// });
+    /// assert!(orders.get(&order.await?.id).await?.is_some());
+    /// # Ok::<(), psdb_core::Error>(())
+    /// # })?;
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
+    pub async fn transaction<T>(
+        &self,
+        run: impl AsyncFnMut(Transaction) -> Result<T>,
+    ) -> Result<T> {
+        self.try_transaction(run).await
+    }
+
+    /// As [`Client::transaction`], for a closure with an error type of your own.
+    ///
+    /// # Errors
+    ///
+    /// As [`Client::transaction`].
+    pub async fn try_transaction<T, E: From<Error>>(
+        &self,
+        mut run: impl AsyncFnMut(Transaction) -> Result<T, E>,
+    ) -> Result<T, E> {
+        let mut attempt = self.first_attempt();
+        loop {
+            let time = attempt.0.time_left();
+            let ran = self.router.env().timeout(time, run(attempt.0.clone())).await.ok();
+            if attempt.conclude(ran.as_ref().map(Result::is_ok)).await?
+                && let Some(result) = ran
+            {
+                return result;
+            }
+        }
+    }
+
+    /// As [`Client::transaction`], without `async`: the closure uses [`crate::Wait`].
+    ///
+    /// # Errors
+    ///
+    /// As [`Client::transaction`]. The time limit cannot interrupt the closure, but ends the
+    /// transaction.
+    ///
+    /// # Panics
+    ///
+    /// Inside an async runtime, as [`crate::Wait::wait`] does.
+    pub fn transaction_blocking<T>(
+        &self,
+        mut run: impl FnMut(Transaction) -> Result<T>,
+    ) -> Result<T> {
+        let mut attempt = self.first_attempt();
+        loop {
+            let result = run(attempt.0.clone());
+            if attempt.conclude(Some(result.is_ok())).wait()? {
+                return result;
+            }
+        }
+    }
+
+    /// Begins a transaction that you commit yourself; nothing is sent yet. It has
+    /// [`Limits::TRANSACTION_TIME`].
+    ///
+    /// Prefer [`Client::transaction`], which also runs it again after a conflict.
+    pub fn begin(&self) -> Transaction {
+        self.begin_within(Limits::TRANSACTION_TIME)
+    }
+
+    pub(super) fn first_attempt(&self) -> Attempt {
+        Attempt(self.begin_within(self.timeout.min(Limits::TRANSACTION_TIME)))
+    }
+
+    fn begin_within(&self, limit: Duration) -> Transaction {
+        let client = Client { named: None, ..self.in_scope(Scope::Plain) };
+        let name = self.named.map(|key| Name { key });
+        Transaction::new(client, name, 0, (limit, self.router.deadline(limit)), State::default())
+    }
+}
+
+/// The present attempt of a closure. It is aborted when this is dropped, also by a panic.
+pub(crate) struct Attempt(pub(crate) Transaction);
+
+impl Attempt {
+    /// Commits or aborts after a run of the closure: `Some(true)` if it has succeeded, `None` if its
+    /// time was over. Returns whether its result counts. If not, this is the next attempt.
+    pub(crate) fn conclude(&mut self, is_ok: Option<bool>) -> BoxFuture<'_, Result<bool>> {
+        self.conclude_noting(is_ok, Bytes::new())
+    }
+
+    /// As [`Attempt::conclude`], and keeps `note` with the name of the transaction.
+    #[inline(never)]
+    pub(crate) fn conclude_noting(
+        &mut self,
+        is_ok: Option<bool>,
+        note: Bytes,
+    ) -> BoxFuture<'_, Result<bool>> {
+        Box::pin(async move {
+            let transaction = &self.0;
+            let end = transaction.0.state.lock().end.clone();
+            let result = match (is_ok, end) {
+                (_, Some(End::Committed(Err(error)))) if is_ok != Some(false) => Err(error),
+                (None, Some(End::Committed(_))) => Err(transaction.too_long().unsettled()),
+                (None, _) => Err(transaction.fail(transaction.too_long())),
+                (_, Some(End::Failed(error) | End::Committed(Err(error))))
+                    if matches!(error, Error::TransactionConflict { .. }) =>
+                {
+                    Err(error)
+                }
+                (Some(false), _) | (_, Some(End::Aborted)) => Ok(()),
+                (Some(true), _) => transaction.commit_noting(note).await,
+            };
+            match result {
+                Err(Error::TransactionConflict { .. }) => {}
+                result => return result.map(|()| true),
+            }
+
+            // Holds make most pauses needless.
+            let Shared { attempt, limit, client, .. } = &*transaction.0;
+            if *attempt >= 3 {
+                let env = client.router.env();
+                let most = (Duration::from_millis(1) * 2_u32.pow((*attempt).min(8))).min(MAX_PAUSE);
+                env.sleep(most.mul_f64(env.random_unit())).await;
+            }
+            if transaction.time_left().is_zero() {
+                return Err(transaction.too_long());
+            }
+            self.0 = transaction.next_attempt(*limit);
+            Ok(false)
+        })
+    }
+}
+
+impl Drop for Attempt {
+    fn drop(&mut self) {
+        self.0.abort();
+    }
+}
+
+impl Transaction {
+    fn new(
+        client: Client,
+        name: Option<Name>,
+        attempt: u32,
+        limit: (Duration, Instant),
+        state: State,
+    ) -> Transaction {
+        let (holder, state) = (client.router.env().random_u64(), Mutex::new(state));
+        let turn = tokio::sync::Mutex::default();
+        Transaction(Arc::new(Shared { client, name, attempt, limit, holder, turn, state }))
+    }
+
+    /// A database inside this transaction. It has the methods of any database, and shows the
+    /// transaction's own writes. [`Database::within`] does the same and keeps the type of documents.
+    ///
+    /// A write that is refused, for example with [`Error::DocumentExists`], does not end the
+    /// transaction. Indexes and rules cannot be changed in it.
+    pub fn database(&self, name: &str) -> Database {
+        self.0.client.database(name).within(self)
+    }
+
+    /// A client whose [`Client::database`] returns databases inside this transaction.
+    pub fn client(&self) -> Client {
+        self.0.client.in_scope(Scope::Transaction(self.clone()))
+    }
+
+    /// Commits the transaction. A second call returns the same result.
+    ///
+    /// # Errors
+    ///
+    /// [`Error::TransactionConflict`]: run it again, with [`Transaction::again`].
+    /// [`Error::TransactionEnded`] after [`Transaction::abort`]. Otherwise as
+    /// [`Client::transaction`].
+    pub async fn commit(&self) -> Result<()> {
+        self.commit_noting(Bytes::new()).await
+    }
+
+    /// Ends the transaction without a change. Does nothing after its commit has begun.
+    pub fn abort(&self) {
+        self.end(End::Aborted);
+    }
+
+    /// Begins the next attempt after [`Error::TransactionConflict`]. Other writers of the documents
+    /// that this one has touched wait for it, for up to two seconds. So it is likely to succeed.
+    #[must_use]
+    pub fn again(&self) -> Transaction {
+        self.abort();
+        let limit = Limits::TRANSACTION_TIME;
+        self.next_attempt((limit, self.router().deadline(limit)))
+    }
+
+    /// Whether it can still be used.
+    pub fn is_open(&self) -> bool {
+        self.0.state.lock().end.is_none() && !self.time_left().is_zero()
+    }
+
+    /// About how many bytes of memory it takes now.
+    #[cfg_attr(not(psdb_internals), doc(hidden))]
+    pub fn size_bytes(&self) -> usize {
+        self.0.state.lock().size_bytes()
+    }
+
+    fn next_attempt(&self, limit: (Duration, Instant)) -> Transaction {
+        let Shared { client, name, attempt, state, .. } = &*self.0;
+        let mut next = State::default();
+        next.touched = state.lock().touched.clone();
+        Transaction::new(client.clone(), *name, attempt.saturating_add(1), limit, next)
+    }
+
+    fn router(&self) -> &Arc<Router> {
+        &self.0.client.router
+    }
+
+    fn time_left(&self) -> Duration {
+        self.router().time_left(self.0.limit.1)
+    }
+
+    /// The deadline of a request that begins now.
+    fn next_deadline(&self) -> Instant {
+        self.router().deadline(self.0.client.timeout).min(self.0.limit.1)
+    }
+
+    fn too_long(&self) -> Error {
+        let limit = format!("it has not ended within its limit of {:?}", self.0.limit.0);
+        let limit = match self.0.attempt {
+            0 => limit,
+            conflicts => format!("{limit}, after {conflicts} conflicts"),
+        };
+        Error::TransactionLimit { limit }
+    }
+
+    /// Waits until no other request of the transaction is under way. The first takes the holds.
+    async fn turn(&self) -> Result<tokio::sync::MutexGuard<'_, ()>> {
+        let turn = self.0.turn.lock().await;
+        self.check_open()?;
+        let is_plain = self.0.attempt == 0 && self.0.name.is_none();
+        if !is_plain && !self.0.state.lock().has_begun {
+            Box::pin(self.prepare_attempt()).await?;
+            self.0.state.lock().has_begun = true;
+        }
+        Ok(turn)
+    }
+
+    async fn prepare_attempt(&self) -> Result<()> {
+        let Shared { name, attempt, holder, .. } = *self.0;
+        let (router, deadline) = (self.router(), self.next_deadline());
+        // A closure that has been applied may fail when it runs again, and must not hide that.
+        if let Some(name) = name.filter(|name| name.key.is_retry() || attempt > 0)
+            && name.outcome(router, false, deadline).await?.is_some()
+        {
+            return Err(self.fail(Error::TransactionApplied));
+        }
+
+        // The second attempt holds documents by their ids, and later ones also those of filters.
+        let drains = attempt > 1;
+        let wanted = |reads: &Reads| match drains {
+            true => reads.by_ids(),
+            false => Reads { filters: Vec::new(), ..reads.clone() },
+        };
+        let touched = self.0.state.lock().touched.clone();
+        for (shard, reads) in touched {
+            self.0.state.lock().held.push(shard);
+            let (documents, time) = (reads.iter().map(wanted).collect(), hold_time(attempt));
+            let hold = TransactionRequest::Hold { holder, documents, time, drains };
+            router.ask_shard(shard, &hold.into(), deadline).await.map_err(Error::not_applied)?;
+        }
+        Ok(())
+    }
+
+    fn check_open(&self) -> Result<()> {
+        let end = self.0.state.lock().end.clone();
+        let reason = match end {
+            None if self.time_left().is_zero() => return Err(self.fail(self.too_long())),
+            None => return Ok(()),
+            Some(End::Failed(error)) => return Err(error),
+            Some(End::Aborted) => "it was aborted",
+            Some(End::Committed(Ok(()))) => "it was committed",
+            Some(End::Committed(Err(_))) => "its commit was called",
+        };
+        Err(Error::TransactionEnded { reason: reason.into() })
+    }
+
+    /// The conflict that an error of a shard means, if another attempt may not get it.
+    fn as_conflict(&self, error: &Error) -> Option<Error> {
+        match error {
+            Error::TransactionConflict { .. } => Some(error.clone()),
+            Error::DatabaseGone { .. } => {
+                let names: Vec<String> = self.0.state.lock().routes.keys().cloned().collect();
+                names.iter().for_each(|name| self.router().forget(name));
+                Some(Error::conflict("one of its databases was deleted"))
+            }
+            _ => None,
+        }
+    }
+
+    /// Ends the attempt with an error, and returns that.
+    fn fail(&self, error: Error) -> Error {
+        self.end(End::Failed(error.clone()));
+        error
+    }
+
+    fn end(&self, end: End) {
+        let mut state = self.0.state.lock();
+        if state.end.is_none() {
+            let held = state.finish(end);
+            drop(state);
+            self.0.release(held);
+        }
+    }
+}
+
+impl Shared {
+    fn release(&self, held: Vec<ShardId>) {
+        for shard in held {
+            self.client.router.notify(
+                shard,
+                None,
+                TransactionRequest::Release { holder: self.holder },
+            );
+        }
+    }
+}
+
+impl Drop for Shared {
+    fn drop(&mut self) {
+        let held = std::mem::take(&mut self.state.get_mut().held);
+        self.release(held);
+    }
+}

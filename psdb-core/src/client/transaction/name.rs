@@ -1,0 +1,93 @@
+//! The name of a transaction. One shard, its *home*, keeps the outcome for an hour.
+//!
+//! **See also:** `shard::transactions::receipts`.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+
+use crate::client::Client;
+use crate::client::route::idempotency::NamedRequest;
+use crate::client::route::router::RouterCore;
+use crate::env::Instant;
+use crate::protocol::{
+    Ownable as _, ShardRequest, ShardResponse, TransactionRequest, TransactionResponse,
+};
+use crate::transport::BoxFuture;
+use crate::types::{Error, Feature, LogIndex, Result, ShardId};
+
+/// For how long an outcome is certain to be known.
+const KNOWN_FOR: Duration = Duration::from_hours(1);
+
+/// What has become of a transaction with a name.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum TransactionOutcome {
+    /// It was applied.
+    Committed,
+    /// It was not applied, and no transaction with this name ever will be.
+    Aborted,
+}
+
+/// The name of a transaction.
+#[derive(Clone, Copy)]
+pub(crate) struct Name {
+    pub(crate) key: NamedRequest,
+}
+
+impl Name {
+    /// The shard that keeps the outcome. In an embedded database it is the one that databases share,
+    /// so a name costs no second entry.
+    pub(super) async fn home(self, router: &RouterCore, deadline: Instant) -> Result<ShardId> {
+        if router.finishes().is_some() {
+            return Ok(ShardId(0));
+        }
+        let shards = router.shard_count(deadline).await.map_err(Error::not_applied)?;
+        Ok(ShardId((self.key.hash() % u64::from(shards.max(1))) as u32))
+    }
+
+    /// The note of the transaction that is committed under this name, if there is one. With
+    /// `settles`, there will be none later either.
+    #[inline(never)]
+    pub(crate) fn outcome(
+        self,
+        router: &RouterCore,
+        settles: bool,
+        deadline: Instant,
+    ) -> BoxFuture<'_, Result<Option<Bytes>>> {
+        Box::pin(async move {
+            let home = self.home(router, deadline).await?;
+            router.require(home, Feature::Transactions, deadline).await?;
+            let request = TransactionRequest::Outcome { name: self.key.hash(), settles };
+            let request = ShardRequest::from(request).with_owner(self.key.owner());
+            let what = format!("shard {home}");
+            match router.ask_shard(home, &request, deadline).await? {
+                ShardResponse::Transaction(TransactionResponse::Outcome(None))
+                    if self.key.sent_ago().is_some_and(|age| age > KNOWN_FOR) =>
+                {
+                    Err(Error::SessionEvicted { what, horizon: LogIndex(0) })
+                }
+                ShardResponse::Transaction(TransactionResponse::Outcome(note)) => Ok(note),
+                _ => Err(Error::unexpected_response(&what)),
+            }
+        })
+    }
+}
+
+impl Client {
+    /// Finds out what has become of a transaction that had this name ([`Client::named`]), after an
+    /// error with an unknown outcome. Any client of the same user can ask, for an hour.
+    ///
+    /// The answer is final: if the transaction is not committed now, it never will be.
+    ///
+    /// # Errors
+    ///
+    /// [`Error::Unavailable`]: ask again. [`Error::SessionEvicted`] if no outcome is known and
+    /// [`NamedRequest::first_sent_ago`] says that the hour is over.
+    pub async fn transaction_outcome(&self, name: NamedRequest) -> Result<TransactionOutcome> {
+        let name = Name { key: name.of_user(self.user) };
+        let note = name.outcome(&self.router, true, self.router.deadline(self.timeout)).await;
+        let note =
+            note.map_err(|error| if error.is_retryable() { error.unsettled() } else { error })?;
+        Ok(note.map_or(TransactionOutcome::Aborted, |_| TransactionOutcome::Committed))
+    }
+}

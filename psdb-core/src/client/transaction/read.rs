@@ -1,0 +1,184 @@
+//! Reads inside a transaction.
+//!
+//! Each read also checks the earlier ones on its shard. Before the caller gets the answer, the other
+//! shards are checked; after a read of several shards, all are. So the caller sees the moment of its
+//! last read, and a transaction without writes needs no log entry.
+//!
+//! The shards know nothing of the transaction's own writes. A query leaves the written documents out
+//! of their answers, and runs on the new ones in the client.
+
+use std::sync::Arc;
+
+use futures_util::future::join_all;
+
+use super::Transaction;
+use super::state::add;
+use crate::client::database::{Database, shard_of};
+use crate::client::read::scatter::ShardAnswer;
+use crate::client::route::map_cache::Route;
+use crate::client::route::query_handle::QueryHandle;
+use crate::codec::EncodedDocument;
+use crate::protocol::{DatabaseInfo, Reads, Seen, ShardRequest, ShardResponse, TransactionRequest};
+use crate::query::{Bindings, PendingDocuments};
+use crate::sorted::SortedMap;
+use crate::transport::BoxFuture;
+use crate::types::{
+    DatabaseId, DocumentId, Error, Feature, PlantedBug, Result, ShardId, is_planted,
+};
+
+/// The documents of one database that a transaction has written.
+pub(crate) struct OwnWrites {
+    /// As the shards have them.
+    pub(crate) before: PendingDocuments,
+    /// As the transaction shows them.
+    pub(crate) after: PendingDocuments,
+}
+
+impl Transaction {
+    /// Reads documents by their ids.
+    #[inline(never)]
+    pub(crate) fn get<'a>(
+        &'a self,
+        database: &'a Database,
+        ids: &'a [DocumentId],
+    ) -> BoxFuture<'a, Result<Vec<Option<EncodedDocument>>>> {
+        Box::pin(async move {
+            let _turn = self.turn().await?;
+            let route = self.route(database).await?;
+            self.documents((&route, route.info.id), ids).await
+        })
+    }
+
+    /// Sends a query to every shard of a database.
+    pub(crate) async fn ask_all(
+        &self,
+        database: &Database,
+        request: &(dyn Fn(&DatabaseInfo) -> ShardRequest + Sync),
+        handle: Option<&QueryHandle>,
+    ) -> Result<Vec<ShardAnswer>> {
+        let _turn = self.turn().await?;
+        let route = self.route(database).await?;
+        let request = request(&route.info);
+        let asked = route.info.shards.iter().map(|shard| (*shard, request.clone()));
+        self.read(asked.collect(), handle).await
+    }
+
+    /// What it has written to the database `name`, if anything.
+    pub(crate) fn own_writes(&self, name: &str) -> Option<Arc<OwnWrites>> {
+        let state = self.0.state.lock();
+        let database = state.routes.get(name)?.info.id;
+        let (mut before, mut after) = (PendingDocuments::default(), PendingDocuments::default());
+        for ((_, id), write) in state.writes.iter().filter(|((own, _), _)| *own == database) {
+            before.put(id.clone(), write.before.clone());
+            after.put(id.clone(), write.after.clone());
+        }
+        (!after.is_empty()).then(|| Arc::new(OwnWrites { before, after }))
+    }
+
+    /// The route to a database, which stays the same for this attempt.
+    pub(super) async fn route(&self, database: &Database) -> Result<Arc<Route>> {
+        let name = database.name();
+        if let Some(route) = self.0.state.lock().routes.get(name) {
+            return Ok(route.clone());
+        }
+        database.check_name()?;
+        let route = self.router().fresh_route(name, self.next_deadline()).await;
+        let route = route.map_err(Error::not_applied)?;
+        self.0.state.lock().routes.insert(name.to_owned(), route.clone());
+        Ok(route)
+    }
+
+    /// Documents as the transaction shows them. The caller has the turn.
+    pub(super) async fn documents(
+        &self,
+        (route, database): (&Route, DatabaseId),
+        ids: &[DocumentId],
+    ) -> Result<Vec<Option<EncodedDocument>>> {
+        let mut found = vec![None; ids.len()];
+        let mut missing: SortedMap<ShardId, Vec<usize>> = SortedMap::new();
+        for (at, id) in ids.iter().enumerate() {
+            let known = self.0.state.lock().get(&(database, id.clone()));
+            match known {
+                Some(known) => found[at] = known,
+                None => missing.entry(shard_of(route, id)?).or_default().push(at),
+            }
+        }
+
+        // An answer may end before the last id.
+        while !missing.is_empty() {
+            let request = |(shard, places): (&ShardId, &Vec<usize>)| {
+                let ids = places.iter().map(|at| ids[*at].clone()).collect();
+                (*shard, ShardRequest::GetFirst { database, ids })
+            };
+            let answers = self.read(missing.iter().map(request).collect(), None).await?;
+            for (places, answer) in missing.values_mut().zip(answers) {
+                let documents = match answer.response {
+                    ShardResponse::Documents(it) if (1..=places.len()).contains(&it.len()) => it,
+                    _ => return Err(Error::unexpected_response("a shard").not_applied()),
+                };
+                for (at, bytes) in places.drain(..documents.len()).zip(documents) {
+                    found[at] = bytes.map(|bytes| self.router().received(bytes)).transpose()?;
+                    self.0.state.lock().remember((database, ids[at].clone()), found[at].as_ref());
+                }
+            }
+            missing.retain(|_, places| !places.is_empty());
+        }
+        Ok(found)
+    }
+
+    /// Sends reads to their shards, and then checks that all that was read is of one moment.
+    async fn read(
+        &self,
+        asked: Vec<(ShardId, ShardRequest)>,
+        handle: Option<&QueryHandle>,
+    ) -> Result<Vec<ShardAnswer>> {
+        let only = if let [(only, _)] = &asked[..] { Some(*only) } else { None };
+        let ask = |(shard, request)| self.check_and_read(shard, Some(request), handle);
+        let answers = self.all_of(join_all(asked.into_iter().map(ask)).await)?;
+
+        let mut others: Vec<ShardId> = self.0.state.lock().seen.keys().copied().collect();
+        others
+            .retain(|shard| Some(*shard) != only && !is_planted(PlantedBug::OtherShardsNotChecked));
+        let check = |shard| self.check_and_read(shard, None, None);
+        self.all_of(join_all(others.into_iter().map(check)).await)?;
+        Ok(answers.into_iter().flatten().collect())
+    }
+
+    /// All answers. A conflict among them ends the attempt.
+    fn all_of<T>(&self, answers: Vec<Result<T>>) -> Result<Vec<T>> {
+        let errors = answers.iter().filter_map(|answer| answer.as_ref().err());
+        match errors.filter_map(|error| self.as_conflict(error)).next() {
+            Some(conflict) => Err(self.fail(conflict)),
+            None => answers.into_iter().collect::<Result<_>>().map_err(Error::not_applied),
+        }
+    }
+
+    async fn check_and_read(
+        &self,
+        shard: ShardId,
+        request: Option<ShardRequest>,
+        handle: Option<&QueryHandle>,
+    ) -> Result<Option<ShardAnswer>> {
+        let (router, deadline) = (self.router(), self.next_deadline());
+        router.require(shard, Feature::Transactions, deadline).await?;
+        let reads = request.as_ref().and_then(|it| Reads::of_request(it, &Bindings::default()));
+        let seen = self.0.state.lock().seen.get(&shard).cloned().unwrap_or_default();
+        let (checked, request) = (seen.since, request.map(Box::new));
+        let request = TransactionRequest::Read { seen, request };
+        let answer = router.read_state((shard, None), request, handle, deadline).await;
+
+        let since = match &answer {
+            Ok((since, ..)) => *since,
+            // The next attempt has to hold what this one could not read.
+            Err(Error::TransactionConflict { .. }) => checked,
+            // This tells something about a document, which the commit could not check.
+            Err(raised @ Error::LambdaRaised { .. }) => return Err(self.fail(raised.clone())),
+            Err(_) => return answer.map(|_| None),
+        };
+        let mut state = self.0.state.lock();
+        let seen: &mut Seen = state.seen.entry(shard).or_default();
+        seen.since = since;
+        reads.iter().for_each(|reads| add(&mut seen.reads, reads));
+        answer.map(|(.., answer)| answer)
+    }
+}

@@ -1,0 +1,174 @@
+//! What one attempt of a transaction has read and will write.
+//!
+//! Invariant: its memory is bounded. Writes have limits, reads become coarser when there are too
+//! many, and documents that were read are kept only while there is room.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use crate::client::route::map_cache::Route;
+use crate::codec::EncodedDocument;
+use crate::protocol::{Commit, Reads, Seen, WriteOp, key_of};
+use crate::sorted::SortedMap;
+use crate::types::{DatabaseId, DocumentId, Error, Limits, Result, ShardId};
+
+/// The most bytes of documents that are kept so that they need not be read again.
+const KNOWN_BYTES: usize = 4 << 20;
+/// As how many bytes the place of a document in a map counts.
+const ENTRY_BYTES: usize = 128;
+
+/// A document of any database.
+pub(super) type Key = (DatabaseId, DocumentId);
+/// Documents by shard and database.
+pub(super) type Touched = SortedMap<ShardId, Vec<Reads>>;
+
+/// How an attempt has ended.
+#[derive(Clone)]
+pub(super) enum End {
+    /// By its caller, without a change.
+    Aborted,
+    /// Before its commit, without a change.
+    Failed(Error),
+    /// By its commit, with this result.
+    Committed(Result<()>),
+}
+
+/// What the transaction makes of one document.
+#[derive(Clone)]
+pub(super) struct Write {
+    pub(super) shard: ShardId,
+    /// The stored document that it has read.
+    pub(super) before: Option<EncodedDocument>,
+    /// The document as the transaction shows it. The commit sets its times again.
+    pub(super) after: Option<EncodedDocument>,
+    pub(super) origin: Origin,
+}
+
+/// Where the metadata of a written document comes from.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Origin {
+    /// From the stored document, with the next version.
+    Stored,
+    /// It is a new document.
+    Inserted,
+    /// The caller has given it.
+    Restored,
+}
+
+impl Write {
+    fn size_bytes(&self) -> usize {
+        let size =
+            |document: &Option<EncodedDocument>| document.as_ref().map(|it| it.bytes().len());
+        size(&self.before).max(size(&self.after)).unwrap_or(0)
+    }
+
+    /// The commit that has this effect; `None` if there is no effect.
+    pub(super) fn commit(&self, id: &DocumentId) -> Option<Commit> {
+        let body = |document: &EncodedDocument| document.without_metadata().into_bytes();
+        let (id, if_version) = (|| id.clone(), None);
+        let new = self.after.as_ref().map(|after| match self.origin {
+            Origin::Stored => WriteOp::Replace { id: id(), body: body(after), if_version },
+            Origin::Inserted => WriteOp::Insert { id: id(), body: body(after) },
+            Origin::Restored => WriteOp::Restore { document: after.bytes().clone() },
+        });
+        let is_deleted = self.before.is_some() && (new.is_none() || self.origin != Origin::Stored);
+        let deletion = is_deleted.then(|| WriteOp::Delete { id: id(), if_version });
+        let mutations: Vec<_> = deletion.into_iter().chain(new).collect();
+        (!mutations.is_empty()).then(|| Commit { conditions: Vec::new(), mutations })
+    }
+}
+
+/// One attempt.
+#[derive(Default)]
+pub(super) struct State {
+    pub(super) end: Option<End>,
+    /// Whether it has taken its holds.
+    pub(super) has_begun: bool,
+    /// What earlier attempts have touched; after the end, also what this one has.
+    pub(super) touched: Touched,
+    /// The shards on which it may have a hold.
+    pub(super) held: Vec<ShardId>,
+    /// Its databases. A name means one database for the whole attempt.
+    pub(super) routes: SortedMap<String, Arc<Route>>,
+    pub(super) seen: SortedMap<ShardId, Seen>,
+    known: BTreeMap<Key, Option<EncodedDocument>>,
+    known_bytes: usize,
+    pub(super) writes: BTreeMap<Key, Write>,
+    written_bytes: usize,
+}
+
+impl State {
+    /// The document as the transaction shows it, if that is known without a request.
+    pub(super) fn get(&self, key: &Key) -> Option<Option<EncodedDocument>> {
+        let written = self.writes.get(key).map(|write| &write.after);
+        written.or_else(|| self.known.get(key)).cloned()
+    }
+
+    /// Keeps a document that was read, if there is room.
+    pub(super) fn remember(&mut self, key: Key, document: Option<&EncodedDocument>) {
+        let bytes = ENTRY_BYTES + key.1.as_str().len() + document.map_or(0, |it| it.bytes().len());
+        if self.known_bytes + bytes <= KNOWN_BYTES {
+            self.known_bytes += bytes;
+            self.known.insert(key, document.cloned());
+        }
+    }
+
+    /// Adds a write. If the document was written before, the first `before` stays.
+    pub(super) fn put(&mut self, key: Key, mut write: Write) {
+        if let Some(earlier) = self.writes.remove(&key) {
+            self.written_bytes -= earlier.size_bytes();
+            write.before = earlier.before;
+        }
+        self.written_bytes += write.size_bytes();
+        self.writes.insert(key, write);
+    }
+
+    /// Checks the limits, if there were this many more documents with this many more bytes.
+    pub(super) fn check_limits(&self, documents: usize, bytes: usize) -> Result<()> {
+        let (documents, bytes) = (self.writes.len() + documents, self.written_bytes + bytes);
+        let limit = if documents > Limits::TRANSACTION_DOCUMENTS {
+            format!("{} documents", Limits::TRANSACTION_DOCUMENTS)
+        } else if documents > 1 && bytes > Limits::TRANSACTION_BYTES {
+            format!("{} MiB", Limits::TRANSACTION_BYTES >> 20)
+        } else {
+            return Ok(());
+        };
+        let limit = format!("it writes more than the limit of {limit}; divide it");
+        Err(Error::TransactionLimit { limit })
+    }
+
+    /// About how many bytes it takes.
+    pub(super) fn size_bytes(&self) -> usize {
+        let reads = self.seen.values().flat_map(|seen| &seen.reads).map(Reads::size_bytes);
+        let writes = 2 * self.written_bytes + self.writes.len() * ENTRY_BYTES;
+        reads.sum::<usize>() + self.known_bytes + writes
+    }
+
+    /// Ends the attempt and frees its documents. Returns the shards on which it may have a hold.
+    pub(super) fn finish(&mut self, end: End) -> Vec<ShardId> {
+        let State { mut touched, held, seen, writes, .. } = std::mem::take(self);
+        if let End::Failed(Error::TransactionConflict { .. })
+        | End::Committed(Err(Error::TransactionConflict { .. })) = end
+        {
+            for (shard, seen) in seen {
+                seen.reads.iter().for_each(|reads| add(touched.entry(shard).or_default(), reads));
+            }
+            for ((database, id), write) in writes {
+                let written = Reads::of_keys(database, vec![key_of(&id)]);
+                add(touched.entry(write.shard).or_default(), &written);
+            }
+            self.touched = touched;
+        }
+        self.end = Some(end);
+        held
+    }
+}
+
+/// Adds reads to those of their database.
+pub(super) fn add(all: &mut Vec<Reads>, more: &Reads) {
+    let at = all.iter().position(|reads| reads.database == more.database).unwrap_or(all.len());
+    if at == all.len() {
+        all.push(Reads { database: more.database, ..Reads::default() });
+    }
+    all[at].add(more);
+}

@@ -1,0 +1,248 @@
+//! Writes inside a transaction. The client reads the documents, works out what becomes of them, and
+//! keeps that until the commit.
+//!
+//! Invariant: a call that is refused leaves the transaction as it was, unless it exceeds a limit.
+
+use std::sync::Arc;
+
+use super::Transaction;
+use super::state::{Origin, Write};
+use crate::client::database::{Database, shard_of};
+use crate::client::document::Document;
+use crate::client::route::map_cache::Route;
+use crate::client::route::receipt::{Inserted, Updated};
+use crate::client::write::change::Changed;
+use crate::client::write::insert::NewDocument;
+use crate::codec::{EncodedDocument, Metadata};
+use crate::protocol::{
+    DocumentChange, Edit, Expected, Fields, Progress, Returned, SkippedDocuments, Target,
+};
+use crate::query::{Bindings, BoundPrograms, Meter, Purpose};
+use crate::raft::NEWEST_LEVEL;
+use crate::shard::{Editor, Planned};
+use crate::transport::BoxFuture;
+use crate::types::{DocumentId, Error, LogIndex, Result, Term};
+
+/// A change with all that it needs.
+pub(crate) struct Editing {
+    pub(crate) change: DocumentChange,
+    pub(crate) bindings: Bindings,
+    pub(crate) conditions: Vec<Expected>,
+    /// Whether given fields may have any name, as in a plain update.
+    pub(crate) allows_any_name: bool,
+}
+
+/// Documents with their ids.
+type Found = Vec<(DocumentId, Option<EncodedDocument>)>;
+
+impl Editing {
+    /// An edit without conditions, for the document with this id.
+    pub(crate) fn of(id: DocumentId, edit: Edit, bindings: Bindings) -> Editing {
+        let (target, returned) = (Target::Id(id), Returned::Nothing);
+        let change = DocumentChange { target, edit, if_version: None, upsert: false, returned };
+        Editing { change, bindings, conditions: Vec::new(), allows_any_name: true }
+    }
+
+    /// A change that a leader would compute.
+    pub(crate) fn of_change(
+        change: &DocumentChange,
+        bindings: &Bindings,
+        conditions: &[Expected],
+    ) -> Editing {
+        let (change, bindings, conditions) =
+            (change.clone(), bindings.clone(), conditions.to_vec());
+        Editing { change, bindings, conditions, allows_any_name: false }
+    }
+}
+
+impl Transaction {
+    /// Stores new documents. Each succeeds or fails by itself, unless it is `all_or_none`.
+    #[inline(never)]
+    pub(crate) fn insert<'a>(
+        &'a self,
+        database: &'a Database,
+        documents: &'a [NewDocument],
+        all_or_none: bool,
+    ) -> BoxFuture<'a, Result<Vec<Result<Inserted>>>> {
+        Box::pin(async move {
+            let _turn = self.turn().await?;
+            let route = self.route(database).await?;
+            let bytes = documents.iter().map(|document| document.bytes.len()).sum();
+            self.check_limits(documents.len(), bytes)?;
+            let given: Vec<_> = documents.iter().filter_map(|it| it.id.clone()).collect();
+            let mut stored = self.documents((&route, route.info.id), &given).await?.into_iter();
+
+            let mut writes = std::collections::BTreeMap::new();
+            let mut results = Vec::with_capacity(documents.len());
+            for document in documents {
+                let present = document.id.as_ref().and_then(|_| stored.next().flatten());
+                let id = document.id.clone().unwrap_or_else(|| self.router().env().document_id());
+                let inserted = self.new_document(document, &id).and_then(|(new, origin)| {
+                    let (version, shard) = (new.metadata()?.version, shard_of(&route, &id)?);
+                    let earlier = writes.get(&id).and_then(|write: &Write| write.after.as_ref());
+                    match earlier.or(present.as_ref()) {
+                        Some(same) if document.has_metadata && *same == new => {}
+                        Some(_) => return Err(Error::DocumentExists { id }),
+                        None => {
+                            let write = Write { shard, before: None, after: Some(new), origin };
+                            writes.insert(id.clone(), write);
+                        }
+                    }
+                    Ok(Inserted { id, version, shard, term: Term(0), index: LogIndex(0) })
+                });
+                results.push(if all_or_none { Ok(inserted?) } else { inserted });
+            }
+
+            for (id, write) in writes {
+                self.0.state.lock().put((route.info.id, id), write);
+            }
+            self.check_limits(0, 0)?;
+            Ok(results)
+        })
+    }
+
+    /// The stored form of a new document.
+    fn new_document(
+        &self,
+        new: &NewDocument,
+        id: &DocumentId,
+    ) -> Result<(EncodedDocument, Origin)> {
+        if new.has_metadata {
+            return Ok((EncodedDocument::from_bytes(new.bytes.clone())?, Origin::Restored));
+        }
+        let edit = Edit::Replace(Fields::Given(new.bytes.clone()));
+        let now = self.router().env().now();
+        let editor = Editor::new(&edit, &BoundPrograms::default(), NEWEST_LEVEL, now)?;
+        let new = editor.insert(id, &Meter::brief())?.new;
+        Ok((new.ok_or_else(|| Error::DocumentNotFound { id: id.clone() })?, Origin::Inserted))
+    }
+
+    /// Changes one document; `None` if a search finds none.
+    #[inline(never)]
+    pub(crate) fn change<'a>(
+        &'a self,
+        database: &'a Database,
+        editing: Editing,
+    ) -> BoxFuture<'a, Result<Option<Changed>>> {
+        Box::pin(async move {
+            let id = match &editing.change.target {
+                Target::Id(id) => id.clone(),
+                Target::First { filter, order, .. } => {
+                    let filter = filter.as_deref().unwrap_or("lambda d: True");
+                    let first = database.first_match(filter, order.as_ref(), &editing.bindings);
+                    let Some(first) = first.await? else { return Ok(None) };
+                    first.id().clone()
+                }
+            };
+
+            let _turn = self.turn().await?;
+            let route = self.route(database).await?;
+            let stored = self.documents((&route, route.info.id), std::slice::from_ref(&id)).await?;
+            let returned = editing.change.returned;
+            let found = vec![(id, stored.into_iter().next().flatten())];
+            let planned = self.plan(editing, found).await?.pop();
+            let planned = planned.ok_or_else(|| Error::unexpected_response("the client"))??;
+
+            let old = planned.old.clone();
+            let (updated, new) = self.put(&route, planned)?;
+            let document = match returned {
+                Returned::Nothing => None,
+                Returned::Old => old,
+                Returned::New => new,
+            };
+            Ok(Some(Changed { updated, document: document.map(EncodedDocument::into_bytes) }))
+        })
+    }
+
+    /// Changes all documents that a filter matches.
+    pub(crate) async fn change_many(
+        &self,
+        database: &Database,
+        filter: &str,
+        editing: Editing,
+    ) -> Result<Progress> {
+        let mut matches = database.find(editing.bindings.lambda(Purpose::Filter, filter)).await?;
+        let (mut found, mut bytes) = (Found::new(), 0);
+        while let Some(document) = matches.next().await.transpose()? {
+            let document: Document = document;
+            bytes += document.encoded().bytes().len();
+            found.push((document.id().clone(), Some(document.encoded().clone())));
+            super::state::State::default()
+                .check_limits(found.len(), bytes)
+                .map_err(|e| self.fail(e))?;
+        }
+
+        let _turn = self.turn().await?;
+        let route = self.route(database).await?;
+        let mut progress = Progress { skipped: matches.skipped(), ..Progress::default() };
+        let mut changes = Vec::with_capacity(found.len());
+        for planned in self.plan(editing, found).await? {
+            match planned {
+                Ok(planned) => changes.push(planned),
+                Err(Error::LambdaRaised { id, raised }) => {
+                    progress.skipped.add(SkippedDocuments { count: 1, first: Some((id, raised)) });
+                }
+                Err(error) => return Err(error),
+            }
+        }
+        progress.changed = changes.len() as u64;
+        changes.into_iter().try_for_each(|planned| self.put(&route, planned).map(drop))?;
+        Ok(progress)
+    }
+
+    /// Works out an edit of each document.
+    async fn plan(&self, editing: Editing, found: Found) -> Result<Vec<Result<Planned>>> {
+        let Editing { change, bindings, conditions, allows_any_name } = editing;
+        let programs = BoundPrograms::new(self.router().programs(), bindings);
+        let editor = Editor::new(&change.edit, &programs, NEWEST_LEVEL, self.router().env().now())?;
+        let editor = if allows_any_name { editor.allowing_any_name() } else { editor };
+
+        let plan = move |meter: Meter| {
+            let (mut all, mut bytes) = (Vec::with_capacity(found.len()), 0);
+            for (id, stored) in &found {
+                match editor.plan((&change, &conditions), id, stored.clone(), &meter) {
+                    Err(limit @ Error::QueryLimit { .. }) => return Err(limit),
+                    planned => {
+                        bytes += planned.as_ref().map_or(0, Planned::size_bytes);
+                        all.push(planned);
+                    }
+                }
+                super::state::State::default().check_limits(all.len(), bytes)?;
+            }
+            Ok(all)
+        };
+        let planned = self.router().compute(Arc::new(plan)).await;
+        planned.map_err(|error| match error {
+            Error::TransactionLimit { .. } => self.fail(error),
+            error => error,
+        })
+    }
+
+    /// Keeps a planned change. A transaction raises the version of a document by one, however often
+    /// it changes it. Returns the document as the transaction shows it from now on.
+    fn put(&self, route: &Route, planned: Planned) -> Result<(Updated, Option<EncodedDocument>)> {
+        let Planned { id, mut version, old, mut new, .. } = planned;
+        let (shard, key) = (shard_of(route, &id)?, (route.info.id, id));
+        let earlier = self.0.state.lock().writes.get(&key).map(|write| write.origin);
+        let origin = match (&old, earlier) {
+            (Some(_), None | Some(Origin::Stored)) => Origin::Stored,
+            (Some(_), Some(origin)) => origin,
+            (None, _) => Origin::Inserted,
+        };
+        if let (Some(old), Some(changed), Some(_)) = (&old, &new, earlier) {
+            version = old.metadata()?.version;
+            let metadata = Metadata { version, ..changed.metadata()? };
+            new = Some(changed.without_metadata().with_metadata(&metadata));
+        }
+
+        self.0.state.lock().put(key, Write { shard, before: old, after: new.clone(), origin });
+        self.check_limits(0, 0)?;
+        Ok((Updated { version, shard, term: Term(0), index: LogIndex(0) }, new))
+    }
+
+    /// Ends the attempt if it would exceed a limit with this many more documents and bytes.
+    fn check_limits(&self, documents: usize, bytes: usize) -> Result<()> {
+        let checked = self.0.state.lock().check_limits(documents, bytes);
+        checked.map_err(|limit| self.fail(limit))
+    }
+}

@@ -1,0 +1,77 @@
+//! Calls that need a transaction, also if their caller has none.
+//!
+//! Invariant: under an idempotency key such a call is applied once, and a retry gets the first answer.
+//! The answer is the note that the transaction keeps with its name.
+
+use bytes::Bytes;
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+
+use crate::client::database::Database;
+use crate::client::route::idempotency::NamedRequest;
+use crate::client::route::shard_write::{WriteCall, used_by_another};
+use crate::client::transaction::{Name, Transaction};
+use crate::client::{Client, scope::Scope};
+use crate::codec::frame;
+use crate::types::{Error, Result};
+
+/// The name of a transaction, and what makes its note from its result.
+type Naming<'a, T> = (NamedRequest, &'a (dyn Fn(&T) -> Bytes + Sync));
+
+impl Database {
+    /// Runs `work` in the transaction of this database, or else in one of its own.
+    pub(crate) async fn atomically<T, F: Future<Output = Result<T>>>(
+        &self,
+        naming: Option<Naming<'_, T>>,
+        work: impl Fn(Database, Transaction) -> F,
+    ) -> Result<T> {
+        if let Scope::Transaction(transaction) = self.scope() {
+            return work(self.clone(), transaction.clone()).await;
+        }
+        let client = Client { named: naming.map(|(name, _)| name), ..self.client() };
+        let mut attempt = client.first_attempt();
+        loop {
+            let result = work(self.within(&attempt.0), attempt.0.clone()).await;
+            let note = naming.zip(result.as_ref().ok()).map(|((_, note), result)| note(result));
+            if attempt.conclude_noting(Some(result.is_ok()), note.unwrap_or_default()).await? {
+                return result;
+            }
+        }
+    }
+
+    /// As [`Database::atomically`], for a write. `number` tells the transactions of one call apart.
+    pub(crate) async fn write_atomically<T, F>(
+        &self,
+        call: WriteCall,
+        number: u64,
+        work: impl Fn(Database, Transaction) -> F,
+    ) -> Result<T>
+    where
+        T: Serialize + DeserializeOwned,
+        F: Future<Output = Result<T>>,
+    {
+        if self.transaction().is_none() {
+            self.check_alone("writing")?;
+        }
+        let Some(key) = call.named.filter(|_| self.transaction().is_none()) else {
+            return self.atomically(None, work).await;
+        };
+
+        let key = key.derived(self.name(), number);
+        let note = move |result: &T| frame::encode(&(call.content, result));
+        let error = match self.atomically(Some((key, &note)), work).await {
+            Ok(result) => return Ok(result),
+            Err(error) if error.is_retryable() => return Err(call.unsent(error)),
+            Err(error) => error,
+        };
+
+        // An earlier attempt may be the cause of the error.
+        let deadline = self.router().deadline(self.timeout());
+        let first = Name { key }.outcome(self.router(), false, deadline).await;
+        let Some(first) = first.map_err(Error::unsettled)? else { return Err(error) };
+        match frame::decode::<(Option<u64>, T)>(&first) {
+            Ok((content, result)) if content == call.content => Ok(result),
+            _ => Err(used_by_another()),
+        }
+    }
+}

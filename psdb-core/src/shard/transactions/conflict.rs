@@ -1,0 +1,101 @@
+//! The one test for conflicts: does a change meet what was read?
+//!
+//! It does if the reads have its id, or if a filter matches the document before or after it. That
+//! is all the protection against phantoms, and it needs no index.
+
+use std::sync::{Arc, OnceLock};
+
+use crate::codec::EncodedDocument;
+use crate::protocol::{Reads, key_of};
+use crate::query::CertainFilter;
+use crate::shard::database::Effect;
+use crate::types::{DatabaseId, PlantedBug, is_planted};
+
+/// How many bytes of documents the changes of one entry, or of one prepared part, keep for filters.
+pub(super) const KEPT_BYTES: usize = 1 << 20;
+
+/// A change, as far as the test needs it.
+#[derive(Clone)]
+pub(crate) struct Change {
+    pub(super) database: DatabaseId,
+    /// The hash of the id; `None` if all documents have changed.
+    pub(super) key: Option<u64>,
+    /// The document before and after. Without them the change meets every filter.
+    pub(super) documents: Option<Arc<[Option<EncodedDocument>; 2]>>,
+}
+
+impl Change {
+    /// The change of an effect. It keeps the documents if `room` has enough bytes left.
+    pub(in crate::shard) fn of(database: DatabaseId, effect: &Effect, room: &mut usize) -> Change {
+        let documents = [&effect.before, &effect.after];
+        let left = room.checked_sub(size_bytes(documents));
+        *room = left.unwrap_or(*room);
+        let documents = left.map(|_| Arc::new(documents.map(Option::clone)));
+        Change { database, key: Some(key_of(&effect.id)), documents }
+    }
+
+    /// A change of all documents of a database.
+    pub(in crate::shard) fn of_all(database: DatabaseId) -> Change {
+        Change { database, key: None, documents: None }
+    }
+
+    /// How many bytes its documents have.
+    pub(super) fn size_bytes(&self) -> usize {
+        self.documents.as_ref().map_or(0, |documents| size_bytes(documents.each_ref()))
+    }
+}
+
+fn size_bytes(documents: [&Option<EncodedDocument>; 2]) -> usize {
+    documents.into_iter().flatten().map(|document| document.bytes().len()).sum()
+}
+
+/// Reads, with their filters compiled when they are first needed.
+pub(crate) struct ReadSet {
+    reads: Vec<Reads>,
+    /// For each of `reads`.
+    filters: Vec<OnceLock<Vec<CertainFilter>>>,
+}
+
+impl ReadSet {
+    pub(crate) fn new(reads: Vec<Reads>) -> ReadSet {
+        ReadSet { filters: reads.iter().map(|_| OnceLock::new()).collect(), reads }
+    }
+
+    pub(crate) fn reads(&self) -> &[Reads] {
+        &self.reads
+    }
+
+    /// How many filters run on a change of this database.
+    pub(super) fn filters_on(&self, database: DatabaseId) -> usize {
+        let reads = self.reads.iter().filter(|reads| reads.database == database);
+        reads.map(|reads| reads.filters.len()).sum()
+    }
+
+    /// Whether a change meets these reads whatever its documents are.
+    pub(super) fn meets_by_id(&self, change: &Change) -> bool {
+        let meets = |reads: &Reads| change.key.is_none_or(|key| reads.has_key(key));
+        self.reads.iter().any(|reads| reads.database == change.database && meets(reads))
+    }
+
+    /// Whether a change meets these reads.
+    pub(super) fn meets(&self, change: &Change) -> bool {
+        self.meets_by_id(change) || self.meets_by_filter(change)
+    }
+
+    fn meets_by_filter(&self, change: &Change) -> bool {
+        let mut all = self.reads.iter().zip(&self.filters);
+        all.any(|(reads, compiled)| {
+            if reads.database != change.database || reads.filters.is_empty() {
+                return false;
+            }
+            let Some(documents) = &change.documents else { return true };
+            let filters = compiled.get_or_init(|| {
+                let filters = reads.filters.iter();
+                filters.map(|it| CertainFilter::new(&it.text, &it.bindings, it.strict)).collect()
+            });
+            let skipped = usize::from(is_planted(PlantedBug::OnlyAfterTested));
+            let mut documents = documents.iter().skip(skipped).flatten();
+            documents.any(|document| filters.iter().any(|filter| filter.may_match(document)))
+        })
+    }
+}

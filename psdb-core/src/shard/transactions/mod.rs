@@ -1,0 +1,365 @@
+//! What a shard does for transactions while it applies entries.
+//!
+//! ```text
+//! Prepare   test the reads, draft the writes ─┬─ the only shard: store the documents
+//!                                             └─ else: a record, which locks ─► Finish
+//! Inquire   a record, or the mark of a committed one ─► yes;  else raise the floor ─► no
+//! ```
+//! A yes is `Response::Changed`, and a no is `Response::Refused`.
+//!
+//! Invariants:
+//! 1. Nothing that a record has read or writes is changed while the record exists.
+//! 2. A record has final documents, so `Finish` cannot be refused.
+//! 3. After a no to an inquiry, that attempt never gets a yes.
+//! 4. `Prepare` never waits for a lock, so there are no deadlocks.
+
+mod conflict;
+mod receipts;
+mod recent;
+mod record;
+mod stored;
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use serde::{Deserialize, Serialize};
+
+use super::database::Effect;
+use super::write::Bodies;
+use super::{Response, Shard};
+use crate::codec::EncodedDocument;
+use crate::protocol::{
+    Commit, Reads, Receipt, TransactionId, TransactionLock, TransactionPart, Writes,
+};
+use crate::raft::{Position, StateError};
+use crate::storage::{Snapshot, Store};
+use crate::types::{DatabaseId, Error, LogIndex, PlantedBug, ShardId, is_planted};
+use conflict::{Change, KEPT_BYTES};
+use record::{Effects, StoredRecord, changes_of};
+
+pub(crate) use conflict::ReadSet;
+pub(crate) use receipts::Known;
+pub(crate) use recent::Recent;
+pub(crate) use record::{Record, Records};
+pub use stored::{PreparedWrites, committed_transactions, prepared_writes};
+
+/// The most bytes of the records of a shard, unless there is only one.
+const MAX_PREPARED_BYTES: usize = 64 << 20;
+/// A yes, or the answer to a step without a vote.
+const DONE: Response = Response::Changed { removed: 0 };
+
+/// A step of a transaction, as the log has it.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub enum TransactionStep {
+    /// Votes on a part.
+    Prepare {
+        /// The part.
+        part: TransactionPart,
+        /// The entry up to which the leader has tested the reads. It must be the one before this.
+        tested: LogIndex,
+    },
+    /// Votes no. It is logged, so that a second message of the request gets no other vote.
+    Refuse(Error),
+    /// Applies or drops a record, if there is one.
+    Finish {
+        /// The attempt.
+        id: TransactionId,
+        /// Whether to apply it.
+        commits: bool,
+    },
+    /// Returns the vote on an attempt, and makes it a no if there is none.
+    Inquire {
+        /// The attempt.
+        id: TransactionId,
+        /// The entry up to which it has checked this shard.
+        since: LogIndex,
+    },
+    /// Forgets committed attempts that all their shards have finished.
+    Forget(Vec<TransactionId>),
+    /// Makes sure that a name has an outcome.
+    Settle(u64),
+}
+
+/// The transactions of a shard.
+#[derive(Default)]
+pub(super) struct Transactions {
+    pub(super) records: Records,
+    /// The attempts that are applied here, while these other shards may still ask for them.
+    committed: BTreeMap<TransactionId, Vec<ShardId>>,
+    /// A part that has checked this shard only up to an earlier entry gets a no.
+    floor: LogIndex,
+    /// Whether the tree is outdated.
+    is_changed: bool,
+    pub(super) recent: Recent,
+}
+
+impl Transactions {
+    /// The lock that forbids a change.
+    fn lock_on(&self, change: &Change) -> Option<TransactionLock> {
+        let record = self.records.iter().find(|record| record.locks(change))?;
+        Some(TransactionLock { database: Some(change.database), key: change.key, ..record.lock() })
+    }
+
+    /// A lock on any document of a database.
+    pub(super) fn lock_in(&self, database: DatabaseId) -> Option<TransactionLock> {
+        self.lock_on(&Change::of_all(database))
+    }
+
+    fn record_named(&self, name: u64) -> Option<&Arc<Record>> {
+        self.records.iter().find(|record| record.has_name(name))
+    }
+}
+
+/// What a shard knows of a name.
+pub(super) fn known_name(trees: &Snapshot, name: u64) -> Result<Known, StateError> {
+    receipts::decode(trees.get(receipts::RECEIPTS, &name.to_be_bytes())?)
+}
+
+fn no(reason: &str) -> Response {
+    Response::Refused(Error::conflict(reason))
+}
+
+impl Shard {
+    /// The attempts that are applied here, each with the shards that may not have finished it.
+    pub(crate) fn committed_transactions(&self) -> Vec<(TransactionId, Vec<ShardId>)> {
+        self.transactions.committed.iter().map(|(id, others)| (*id, others.clone())).collect()
+    }
+
+    pub(super) fn step(
+        &mut self,
+        trees: &mut Store,
+        at: Position,
+        step: TransactionStep,
+    ) -> Result<Response, StateError> {
+        let all = &mut self.transactions;
+        match step {
+            TransactionStep::Prepare { part, tested } => self.prepare(trees, at, part, tested),
+            TransactionStep::Refuse(error) => Ok(Response::Refused(error)),
+            TransactionStep::Finish { id, commits } => self.finish(trees, at, id, commits),
+            TransactionStep::Inquire { id, since } => {
+                let is_prepared = all.records.iter().any(|record| record.stored.id == id);
+                if is_prepared || all.committed.contains_key(&id) {
+                    return Ok(DONE);
+                }
+                if !is_planted(PlantedBug::FloorNotRaised) {
+                    all.floor = all.floor.max(at.index.min(LogIndex(since.0.saturating_add(1))));
+                    all.is_changed = true;
+                }
+                Ok(no("a shard has not voted in time"))
+            }
+            TransactionStep::Forget(ids) => {
+                ids.iter().for_each(|id| drop(all.committed.remove(id)));
+                all.is_changed = true;
+                Ok(DONE)
+            }
+            TransactionStep::Settle(name) => {
+                if let Some(record) = all.record_named(name) {
+                    return Ok(Response::PutOff(record.lock()));
+                }
+                if receipts::get(trees, name)? == Known::Nothing {
+                    receipts::put(trees, name, None, at.time)?;
+                }
+                Ok(DONE)
+            }
+        }
+    }
+
+    fn prepare(
+        &mut self,
+        trees: &mut Store,
+        at: Position,
+        TransactionPart { id, seen, writes, receipt, others }: TransactionPart,
+        tested: LogIndex,
+    ) -> Result<Response, StateError> {
+        let all = &self.transactions;
+        if let Some(Receipt { name, .. }) = &receipt {
+            match receipts::get(trees, *name)? {
+                Known::Committed(_) => return Ok(Response::Refused(Error::TransactionApplied)),
+                Known::Aborted => {
+                    let reason = "its name has the outcome 'aborted'; use a new name".into();
+                    return Ok(Response::Refused(Error::TransactionEnded { reason }));
+                }
+                Known::Nothing if all.record_named(*name).is_some() => {
+                    return Ok(no("another attempt with its name is being committed"));
+                }
+                Known::Nothing => {}
+            }
+        }
+
+        // Test the reads against what the leader could not see.
+        let is_next = tested.0.saturating_add(1) == at.index.0;
+        if !seen.reads.is_empty() && !is_next && !is_planted(PlantedBug::TestedIndexIgnored) {
+            return Ok(Response::PutOff(TransactionLock {
+                record: LogIndex(0),
+                database: None,
+                key: None,
+            }));
+        }
+        if !others.is_empty() && !(all.floor..at.index).contains(&seen.since) {
+            return Ok(no("a shard has given up waiting for it"));
+        }
+        let reads = ReadSet::new(seen.reads);
+        if !all.recent.is_unchanged_in(&reads, at.index)
+            || all.records.iter().any(|record| record.writes(&reads))
+        {
+            return Ok(Response::Refused(Error::changed_meanwhile()));
+        }
+        if let Some(gone) =
+            reads.reads().iter().find(|it| !self.databases.contains_key(&it.database))
+        {
+            return Ok(Response::Refused(Error::DatabaseGone { database: gone.database }));
+        }
+
+        let effects = match self.draft_all(trees, at, writes)? {
+            Ok(effects) => effects,
+            Err(refusal) => return Ok(Response::Refused(refusal)),
+        };
+        let all = &mut self.transactions;
+        if !all.records.is_empty()
+            && changes_of(&effects).iter().any(|it| all.lock_on(it).is_some())
+        {
+            return Ok(no("another transaction is being committed on its documents"));
+        }
+        if others.is_empty() {
+            return self.store_part(trees, at, effects, receipt.as_ref());
+        }
+
+        let mut writes = Vec::new();
+        for (database, effects) in &effects {
+            let bytes = |effect: &Effect| effect.after.as_ref().map(|after| after.bytes().clone());
+            writes.extend(effects.iter().map(|it| (*database, it.id.clone(), bytes(it))));
+        }
+        let reads = reads.reads().to_vec();
+        let stored = StoredRecord { id, index: at.index, others, receipt, reads, writes };
+        let record = Record::new(stored, &effects);
+        let bytes: usize = all.records.iter().map(|record| record.size_bytes()).sum();
+        if bytes > 0 && bytes + record.size_bytes() > MAX_PREPARED_BYTES {
+            return Ok(no("too many large transactions are being committed"));
+        }
+        Arc::make_mut(&mut all.records).push(Arc::new(record));
+        all.is_changed = true;
+        Ok(DONE)
+    }
+
+    /// Turns writes into final documents, or returns why one is refused.
+    fn draft_all(
+        &mut self,
+        trees: &mut Store,
+        at: Position,
+        writes: Vec<Writes>,
+    ) -> Result<Result<Effects, Error>, StateError> {
+        let mut all = Effects::new();
+        for Writes { database, commits } in writes {
+            let drafted = self.writing(trees, at, database, Bodies::Foreign, |open, context| {
+                let mut effects = Vec::with_capacity(commits.len());
+                for commit in commits {
+                    if let Err(refusal) = open.draft(context, commit, &mut effects)?.into_written()
+                    {
+                        return Ok(Err(refusal));
+                    }
+                }
+                Ok(Ok(effects))
+            });
+            let effects = match drafted?.flatten() {
+                Ok(effects) => effects,
+                Err(refusal) => return Ok(Err(refusal)),
+            };
+            if has_repeated_id(&effects) || all.iter().any(|(known, _)| *known == database) {
+                let reason = "a transaction has two commits for one document".into();
+                return Ok(Err(Error::InvalidRequest { reason }));
+            }
+            all.extend((!effects.is_empty()).then_some((database, effects)));
+        }
+        Ok(Ok(all))
+    }
+
+    fn finish(
+        &mut self,
+        trees: &mut Store,
+        at: Position,
+        id: TransactionId,
+        commits: bool,
+    ) -> Result<Response, StateError> {
+        let all = &mut self.transactions;
+        let Some(place) = all.records.iter().position(|record| record.stored.id == id) else {
+            return Ok(DONE);
+        };
+        let record = Arc::make_mut(&mut all.records).remove(place);
+        all.is_changed = true;
+        if !commits {
+            return Ok(DONE);
+        }
+
+        let StoredRecord { others, writes, receipt, .. } = &record.stored;
+        if !is_planted(PlantedBug::CommitForgotten) {
+            all.committed.insert(id, others.iter().map(|(shard, _)| *shard).collect());
+        }
+        let mut effects = Effects::new();
+        for writes in writes.chunk_by(|a, b| a.0 == b.0) {
+            // A database is not closed while a record writes to it.
+            let Some(database) = self.databases.get(&writes[0].0) else { continue };
+            let mut of_database = Vec::with_capacity(writes.len());
+            for (_, id, after) in writes {
+                let after = after.clone().map(EncodedDocument::from_verified);
+                of_database.push(Effect {
+                    id: id.clone(),
+                    before: database.get(trees, id)?,
+                    after,
+                });
+            }
+            effects.push((database.id, of_database));
+        }
+        self.store_part(trees, at, effects, receipt.as_ref())
+    }
+
+    fn store_part(
+        &mut self,
+        trees: &mut Store,
+        at: Position,
+        effects: Effects,
+        receipt: Option<&Receipt>,
+    ) -> Result<Response, StateError> {
+        for (database, effects) in effects {
+            let _is_open =
+                self.writing(trees, at, database, Bodies::Foreign, |open, context| {
+                    let mut changes = open.new_index_changes();
+                    open.store_all(context, &effects, &mut changes)?;
+                    open.apply_index_changes(context.trees, &mut changes)
+                })?;
+        }
+        if let Some(Receipt { name, note }) = receipt {
+            receipts::put(trees, *name, Some(note), at.time)?;
+        }
+        Ok(DONE)
+    }
+
+    /// The lock for which plain commits have to wait. A locked id counts also in a commit that would
+    /// be refused, because the refusal may not be true any more.
+    pub(super) fn lock_against(
+        &mut self,
+        trees: &mut Store,
+        at: Position,
+        (database, commits): (DatabaseId, &[Commit]),
+        bodies: Bodies,
+    ) -> Result<Option<TransactionLock>, StateError> {
+        if self.transactions.lock_in(database).is_none() || is_planted(PlantedBug::LockIgnored) {
+            return Ok(None);
+        }
+        let mut effects = Vec::new();
+        let _is_open = self.writing(trees, at, database, bodies, |open, context| {
+            let mut draft = |commit: &Commit| open.draft(context, commit.clone(), &mut effects);
+            commits.iter().try_for_each(|commit| draft(commit).map(drop))
+        })?;
+
+        // Each was drafted alone, so the documents of an id that comes twice are not the true ones.
+        let all = &self.transactions;
+        let has_filters = all.records.iter().any(|record| record.has_filters(database));
+        let mut room = if has_filters && !has_repeated_id(&effects) { KEPT_BYTES } else { 0 };
+        Ok(effects.iter().find_map(|effect| all.lock_on(&Change::of(database, effect, &mut room))))
+    }
+}
+
+fn has_repeated_id(effects: &[Effect]) -> bool {
+    let keys = effects.iter().map(|effect| crate::protocol::key_of(&effect.id));
+    effects.len() > 1 && Reads::of_keys(DatabaseId(0), keys.collect()).keys.len() < effects.len()
+}

@@ -1,0 +1,313 @@
+//! Answers the requests of transactions and snapshots.
+//!
+//! A worker keeps nothing for a transaction until it commits: each read brings along what was read
+//! before. So a client that dies before its commit leaves at most a hold, which ends by itself.
+//!
+//! **See also:** `shard::transactions` for what entries do, `client::transaction` for the client.
+
+mod pinned;
+pub(super) mod recovery;
+mod vote;
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
+
+use super::holds::{Holder, drain};
+use super::service::Answer;
+use super::settle::{State, reads_of, writer_of};
+use super::{Core, Worker};
+use crate::protocol::{
+    Reads, RequestOwner, Seen, ShardRequest, ShardResponse, TransactionId, TransactionRequest,
+    TransactionResponse,
+};
+use crate::raft::{Group, ProposeError, ScopedId};
+use crate::shard::{Known, ReadSet, Response, Shard, ShardView, TransactionStep};
+use crate::types::{ClientId, DatabaseId, Error, Feature, LogIndex, RequestId, Result, ShardId};
+use pinned::PinnedStates;
+use vote::step;
+
+/// The longest hold.
+const MAX_HOLD: Duration = Duration::from_secs(2);
+/// The most holds on a worker.
+const MAX_HOLDS: usize = 4_096;
+/// The most databases that one request names.
+const MAX_DATABASES: usize = 10_000;
+
+/// What a worker has for transactions.
+#[derive(Default)]
+pub(super) struct Transactions {
+    pub(super) pinned: PinnedStates,
+    /// Locked while a large part is proposed.
+    large_parts: tokio::sync::Mutex<()>,
+    /// How often it has begun to apply a prepared part.
+    pub(super) finishes: AtomicU64,
+    committed: AtomicU64,
+    conflicts: AtomicU64,
+    recovered: AtomicU64,
+}
+
+impl Transactions {
+    fn count_conflict(&self) -> u64 {
+        self.conflicts.fetch_add(1, Ordering::Relaxed)
+    }
+}
+
+/// The transactions of the shards that a worker leads. A transaction counts on each of its shards.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct TransactionFigures {
+    /// How many were committed since the worker began.
+    pub committed: u64,
+    /// How many attempts had a conflict.
+    pub conflicts: u64,
+    /// How many were decided without their clients.
+    pub recovered: u64,
+    /// How many are prepared now, and lock documents.
+    pub prepared: u64,
+}
+
+impl Worker {
+    /// The transactions of the shards that this worker leads.
+    #[cfg_attr(not(psdb_internals), doc(hidden))]
+    pub fn transactions(&self) -> TransactionFigures {
+        let Transactions { committed, conflicts, recovered, .. } = &self.core.transactions;
+        let [committed, conflicts, recovered] =
+            [committed, conflicts, recovered].map(|count| count.load(Ordering::Relaxed));
+        let led = self.core.replicas.all().into_values().filter(Group::leads);
+        let prepared = led.map(|replica| replica.state().records().len() as u64).sum();
+        TransactionFigures { committed, conflicts, recovered, prepared }
+    }
+}
+
+impl Core {
+    /// Answers a request of a transaction or a snapshot.
+    pub(super) async fn transaction(
+        self: &Arc<Self>,
+        place @ (shard, replica): (ShardId, &Group<Shard>),
+        owner: RequestOwner,
+        request: TransactionRequest,
+        timeout: Duration,
+    ) -> Answer<TransactionResponse> {
+        replica.require(Feature::Transactions, timeout).await?;
+        let done = |()| TransactionResponse::Done;
+        match request {
+            TransactionRequest::Read { seen, request } => {
+                Box::pin(self.check_and_read(place, seen, request, timeout)).await
+            }
+            TransactionRequest::Hold { holder, documents, time, drains } => {
+                Box::pin(self.hold(place, (holder, documents), (time, drains), timeout))
+                    .await
+                    .map(done)
+            }
+            TransactionRequest::Release { holder } => {
+                self.holds.release(shard, holder);
+                Ok(TransactionResponse::Done)
+            }
+            TransactionRequest::Prepare { request, holder, part } => {
+                // The shards of a transaction share a sync only if none is written at once.
+                let may_lend = part.others.is_empty();
+                let vote = Box::pin(self.vote(place, (request, owner, holder), part, timeout));
+                if may_lend { self.write_locally(replica, vote).await } else { vote.await }
+            }
+            TransactionRequest::Finish { id, commits } => {
+                Box::pin(self.finish(replica, id, commits, timeout)).await.map(done)
+            }
+            TransactionRequest::Outcome { name, settles } => {
+                Box::pin(outcome(replica, name_of(name, owner), settles, timeout)).await
+            }
+            TransactionRequest::Inquire { id, since } => {
+                let command = step(TransactionStep::Inquire { id, since });
+                let applied = Box::pin(replica.propose(None, &command, timeout)).await?;
+                let refusal =
+                    if let Response::Refused(no) = applied.response { Some(no) } else { None };
+                Ok(TransactionResponse::Voted { index: applied.index, refusal })
+            }
+            TransactionRequest::Undecided => {
+                replica.read_barrier(timeout).await?;
+                let state = replica.whole_state()?;
+                let ids = state.records().iter().map(|record| record.stored.id);
+                Ok(TransactionResponse::Undecided(ids.collect()))
+            }
+            TransactionRequest::Pin { handle, databases } => {
+                Box::pin(self.pin(place, handle, databases, timeout)).await
+            }
+            TransactionRequest::Unpin { handle } => {
+                self.transactions.pinned.unpin((handle, shard));
+                Ok(TransactionResponse::Done)
+            }
+            TransactionRequest::At { handle, request } => {
+                let databases = match request.as_deref() {
+                    Some(ShardRequest::Snapshot { databases, .. }) => databases.clone(),
+                    Some(request) => reads_of(request).iter().map(|it| it.database).collect(),
+                    None => Vec::new(),
+                };
+                let pinned = &self.transactions.pinned;
+                let state = pinned.get((handle, shard), &databases, self.env.instant())?;
+                Box::pin(self.read_in(place, state, request, timeout)).await
+            }
+        }
+    }
+
+    async fn check_and_read(
+        self: &Arc<Self>,
+        place @ (shard, replica): (ShardId, &Group<Shard>),
+        Seen { since, reads }: Seen,
+        request: Option<Box<ShardRequest>>,
+        timeout: Duration,
+    ) -> Answer<TransactionResponse> {
+        check_reads(&reads)?;
+        replica.read_barrier(timeout).await?;
+        let wanted = || request.as_deref().map(reads_of).unwrap_or_default();
+        let (applied, state) = self.settled(shard, replica, &wanted, timeout).await?;
+        state.recent().watch(applied);
+
+        let reads = ReadSet::new(reads);
+        if writer_of(&state, &reads).is_some()
+            || !state.recent().is_unchanged(&reads, since, applied)
+        {
+            self.transactions.count_conflict();
+            return Err(Error::changed_meanwhile().into());
+        }
+        self.read_in(place, (applied, state), request, timeout).await
+    }
+
+    /// Answers a read from one state.
+    async fn read_in(
+        self: &Arc<Self>,
+        (shard, replica): (ShardId, &Group<Shard>),
+        (since, state): State,
+        request: Option<Box<ShardRequest>>,
+        timeout: Duration,
+    ) -> Answer<TransactionResponse> {
+        let Some(request) = request else {
+            return Ok(TransactionResponse::Read { since, response: None });
+        };
+        let response: ShardResponse = match *request {
+            ShardRequest::Snapshot { handle, databases, saved } => {
+                self.snapshot(self.cursors.begin(handle, shard)?, &state, &databases, &saved)?
+            }
+            request if reads_of(&request).is_empty() => {
+                let reason = "only documents can be read in a transaction or a snapshot".into();
+                return Err(Error::InvalidRequest { reason }.into());
+            }
+            request if request.query().is_some() => {
+                let running = self.running(shard, &request)?;
+                Box::pin(self.begin(running, replica, state, request, timeout)).await?
+            }
+            request => self.read(replica, state, request).await?,
+        };
+        Ok(TransactionResponse::Read { since, response: Some(Box::new(response)) })
+    }
+
+    async fn hold(
+        &self,
+        (shard, replica): (ShardId, &Group<Shard>),
+        (holder, documents): (u64, Vec<Reads>),
+        (time, drains): (Duration, bool),
+        timeout: Duration,
+    ) -> Answer<()> {
+        check_reads(&documents)?;
+        if !replica.leads() {
+            replica.read_barrier(timeout).await?;
+        }
+        // Without a hold its caller only has to try more often.
+        if self.holds.count() >= MAX_HOLDS {
+            return Ok(());
+        }
+        let (mut hold, before) = self.holds.queue(shard, Holder::Client(holder), documents.clone());
+        let timeout = before.pass(&self.env, timeout).await;
+
+        if drains {
+            drain(replica, timeout).await?;
+            let deadline = self.end_of_wait(timeout);
+            let lock = |state: ShardView| {
+                let mut records = state.records().iter().rev();
+                let found = records.find(|it| documents.iter().any(|held| it.may_lock(held)));
+                found.map(|record| record.stored.index)
+            };
+            while let Some(record) = lock(replica.whole_state()?) {
+                self.after_record(shard, replica, record, deadline).await?;
+            }
+        }
+
+        let env = self.env.clone();
+        let keep = async move { drop(env.timeout(time.min(MAX_HOLD), hold.released()).await) };
+        self.env.spawn(keep).detach();
+        Ok(())
+    }
+
+    async fn finish(
+        &self,
+        replica: &Group<Shard>,
+        id: TransactionId,
+        commits: bool,
+        timeout: Duration,
+    ) -> Answer<()> {
+        self.transactions.finishes.fetch_add(u64::from(commits), Ordering::SeqCst);
+        replica.propose(None, &step(TransactionStep::Finish { id, commits }), timeout).await?;
+        self.transactions.committed.fetch_add(u64::from(commits), Ordering::Relaxed);
+        Ok(())
+    }
+
+    async fn pin(
+        &self,
+        (shard, replica): (ShardId, &Group<Shard>),
+        handle: u64,
+        databases: Vec<DatabaseId>,
+        timeout: Duration,
+    ) -> Answer<TransactionResponse> {
+        let reads: Vec<Reads> = databases.iter().copied().map(Reads::whole).collect();
+        check_reads(&reads)?;
+        replica.read_barrier(timeout).await?;
+        drain(replica, timeout).await?;
+        let (applied, state) = self.settled(shard, replica, &|| reads.clone(), timeout).await?;
+        state.recent().watch(applied);
+        databases.iter().try_for_each(|database| state.database(*database).map(drop))?;
+
+        let (limit, now) = (self.options.queries.cursors, self.env.instant());
+        let kept = ((applied, state), databases);
+        let (since, _) = self.transactions.pinned.pin((handle, shard), kept, limit, now)?;
+        Ok(TransactionResponse::Read { since, response: None })
+    }
+}
+
+async fn outcome(
+    replica: &Group<Shard>,
+    name: u64,
+    settles: bool,
+    timeout: Duration,
+) -> Answer<TransactionResponse> {
+    if settles {
+        let applied = replica.propose(None, &step(TransactionStep::Settle(name)), timeout).await?;
+        if let Response::PutOff(lock) = applied.response {
+            return Err(ProposeError::PutOff(lock));
+        }
+    } else {
+        replica.read_barrier(timeout).await?;
+    }
+    let state = replica.whole_state()?;
+    if let Some(record) = state.records().iter().find(|record| record.has_name(name)) {
+        return Err(ProposeError::PutOff(record.lock()));
+    }
+    Ok(TransactionResponse::Outcome(match state.known_name(name)? {
+        Known::Committed(note) => Some(note),
+        Known::Nothing | Known::Aborted => None,
+    }))
+}
+
+/// The name of a transaction, as one of its user.
+fn name_of(name: u64, owner: RequestOwner) -> u64 {
+    let id =
+        RequestId { client: ClientId(name), sequence: 0, settled_below: 0, observed: LogIndex(0) };
+    ScopedId::new(id, owner, None).in_scope().client.0
+}
+
+/// Checks reads that have come over the network.
+fn check_reads(reads: &[Reads]) -> Result<()> {
+    if reads.len() <= MAX_DATABASES && reads.iter().all(Reads::is_bounded) {
+        return Ok(());
+    }
+    let reason = format!("a transaction reads too much, or more than {MAX_DATABASES} databases");
+    Err(Error::InvalidRequest { reason })
+}

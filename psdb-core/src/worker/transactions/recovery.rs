@@ -1,0 +1,149 @@
+//! Decides the transactions that their clients have left, and forgets finished ones.
+//!
+//! ```text
+//! a record is a second old, or inherited ─► Inquire on its other shards ─► all yes: commit
+//!                                                                          one no:  abort
+//! the mark of a committed attempt ─► Undecided on its other shards ─► none has it: forget
+//! ```
+//! Any number of leaders may do this at once, also deposed ones. They only propose `Finish`, which
+//! does nothing without a record.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use futures_util::future::join_all;
+
+use crate::env::Task;
+use crate::protocol::{
+    ShardRequest, ShardResponse, TransactionId, TransactionRequest, TransactionResponse,
+};
+use crate::raft::Group;
+use crate::shard::{Shard, TransactionStep};
+use crate::sharding::Placement;
+use crate::sorted::{SortedMap, SortedSet};
+use crate::transport::Service;
+use crate::transport::leader_caller::LeaderCaller;
+use crate::types::{GroupId, LogIndex, ShardId};
+use crate::worker::Core;
+
+use super::vote::step;
+
+/// How often a leader looks at its records. It leaves each to its client for two of these.
+const INTERVAL: Duration = Duration::from_millis(500);
+/// Marks are looked at after this many intervals.
+const INTERVALS_BETWEEN_FORGETTING: u32 = 4;
+/// How long a request may take.
+const TIMEOUT: Duration = Duration::from_secs(3);
+
+struct Recovery {
+    core: Arc<Core>,
+    shards: LeaderCaller,
+}
+
+/// Works until the worker stops.
+pub(in crate::worker) async fn run(core: Arc<Core>) {
+    let shards = LeaderCaller::new(core.env.clone(), core.transport.clone());
+    let recovery = Arc::new(Recovery { core: core.clone(), shards });
+    let _stopped = core.stop.unless(recovery.watch()).await;
+}
+
+impl Recovery {
+    async fn watch(self: Arc<Self>) {
+        let env = &self.core.env;
+        // For each shard that is led here: what it had applied two intervals ago, and one.
+        let mut applied: SortedMap<ShardId, [LogIndex; 2]> = SortedMap::new();
+        let mut deciding: SortedMap<(ShardId, TransactionId), Task<()>> = SortedMap::new();
+        let mut forgetting: Option<Task<()>> = None;
+
+        for round in (0..INTERVALS_BETWEEN_FORGETTING).cycle() {
+            env.sleep(INTERVAL).await;
+            let mut led = self.core.replicas.all();
+            led.retain(|_, replica| replica.leads());
+            applied.retain(|shard, _| led.contains_key(shard));
+            deciding.retain(|_, task| !task.is_finished());
+
+            for (shard, replica) in led.iter() {
+                let (now, state) = replica.state_at();
+                let known = applied.entry(*shard).or_insert([now; 2]);
+                let [old, recent] = *known;
+                *known = [recent, now];
+                for record in state.records().iter().filter(|record| record.stored.index <= old) {
+                    let (id, others) = (record.stored.id, record.stored.others.clone());
+                    let decide = || env.spawn(self.clone().decide(replica.clone(), id, others));
+                    deciding.entry((*shard, id)).or_insert_with(decide);
+                }
+            }
+            if round == 0 && forgetting.as_ref().is_none_or(Task::is_finished) {
+                forgetting = Some(env.spawn(self.clone().forget(led.into_values().collect())));
+            }
+        }
+    }
+
+    async fn decide(
+        self: Arc<Self>,
+        replica: Group<Shard>,
+        id: TransactionId,
+        others: Vec<(ShardId, LogIndex)>,
+    ) {
+        let inquire = |(shard, since)| self.ask(shard, TransactionRequest::Inquire { id, since });
+        let votes = join_all(others.into_iter().map(inquire)).await.into_iter();
+        let votes = votes.map(|vote| match vote {
+            Some(TransactionResponse::Voted { refusal, .. }) => Some(refusal.is_none()),
+            _ => None,
+        });
+        let votes: Vec<Option<bool>> = votes.collect();
+        let commits = !votes.contains(&Some(false));
+        if commits && votes.contains(&None) {
+            return;
+        }
+        if self.core.finish(&replica, id, commits, TIMEOUT).await.is_ok() {
+            self.core.transactions.recovered.fetch_add(1, Ordering::Relaxed);
+        }
+    }
+
+    async fn forget(self: Arc<Self>, replicas: Vec<Group<Shard>>) {
+        // The marks come first. All their shards had voted by then, so an attempt that one of them
+        // does not list afterwards is finished there.
+        let marks = |replica: &Group<Shard>| replica.look(Shard::committed_transactions).1;
+        let marks: Vec<_> = replicas.iter().map(marks).collect();
+        let others = marks.iter().flatten().flat_map(|(_, others)| others.iter().copied());
+        let others: SortedSet<ShardId> = others.collect();
+
+        let ask = |shard: &ShardId| self.ask(*shard, TransactionRequest::Undecided);
+        let (mut undecided, mut silent) = (BTreeSet::new(), SortedSet::new());
+        for (shard, answer) in others.iter().zip(join_all(others.iter().map(ask)).await) {
+            match answer {
+                Some(TransactionResponse::Undecided(ids)) => undecided.extend(ids),
+                _ => drop(silent.insert(*shard)),
+            }
+        }
+
+        for (replica, mut marks) in replicas.iter().zip(marks) {
+            marks.retain(|(id, others)| {
+                !undecided.contains(id) && !others.iter().any(|shard| silent.contains(shard))
+            });
+            if !marks.is_empty() {
+                let ids = marks.into_iter().map(|(id, _)| id).collect();
+                let _next_time =
+                    replica.propose(None, &step(TransactionStep::Forget(ids)), TIMEOUT).await;
+            }
+        }
+    }
+
+    /// Asks the leader of another shard; `None` if it does not answer.
+    async fn ask(
+        &self,
+        shard: ShardId,
+        request: TransactionRequest,
+    ) -> Option<TransactionResponse> {
+        let replicas = self.core.replicas.map().shards.get(&shard).map(Placement::addresses)?;
+        let (group, request) = (GroupId::of_shard(shard), ShardRequest::from(request));
+        let what = format!("shard {shard}");
+        match self.shards.call(&what, Service::Shard, group, &replicas, &request, TIMEOUT).await {
+            Ok(ShardResponse::Transaction(response)) => Some(response),
+            _ => None,
+        }
+    }
+}

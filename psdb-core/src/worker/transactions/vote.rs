@@ -1,0 +1,133 @@
+//! The leader's half of a vote.
+//!
+//! It tests the reads against its recent changes while the entry is written, when all earlier
+//! entries are applied. The replicas test the rest. A no is logged like a yes, so every message of a
+//! request gets the same vote.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use super::{check_reads, name_of};
+use crate::protocol::{Commit, Reads, RequestOwner, TransactionPart, TransactionResponse, key_of};
+use crate::raft::{Applied, Commands, Group, ProposeError, ScopedId};
+use crate::shard::{Command, ReadSet, Response, Shard, TransactionStep};
+use crate::types::{Error, Limits, LogIndex, PlantedBug, RequestId, Result, ShardId, is_planted};
+use crate::worker::Core;
+use crate::worker::commits::check_restored;
+use crate::worker::service::Answer;
+
+/// The largest note of a receipt.
+const NOTE_BYTES: usize = 8 << 20;
+/// A part with more bytes is proposed alone. The proposer cannot count what is made late.
+const SMALL_BYTES: usize = 64 << 10;
+
+impl Core {
+    /// Votes on a part.
+    pub(super) async fn vote(
+        self: &Arc<Self>,
+        (shard, replica): (ShardId, &Group<Shard>),
+        (request, owner, holder): (RequestId, RequestOwner, u64),
+        mut part: TransactionPart,
+        timeout: Duration,
+    ) -> Answer<TransactionResponse> {
+        if let Some(receipt) = &mut part.receipt {
+            receipt.name = name_of(receipt.name, owner);
+        }
+        let request = Some(ScopedId::new(request, owner, None));
+        let is_alone = part.others.is_empty();
+        let refusal = self.admit((shard, replica), holder, &part).err();
+        let _turn = match part.size_bytes() {
+            ..SMALL_BYTES => None,
+            _ => Some(self.transactions.large_parts.lock().await),
+        };
+
+        let commands = match refusal {
+            Some(refusal) if is_planted(PlantedBug::VoteNotLogged) => {
+                let index = replica.applied();
+                return Ok(TransactionResponse::Voted { index, refusal: Some(refusal) });
+            }
+            Some(refusal) => {
+                Commands::Ready(vec![(request, step(TransactionStep::Refuse(refusal)))])
+            }
+            None => {
+                let replica = replica.clone();
+                Commands::Late(Box::new(move |_| vec![(request, step(tested(&replica, part)))]))
+            }
+        };
+        let applied = replica.propose_together(commands, timeout).await?.answers.pop();
+        let Applied { index, response, .. } =
+            applied.ok_or_else(|| Error::unexpected_response("a shard"))??;
+        let refusal = match response {
+            Response::Changed { .. } => None,
+            Response::Refused(refusal) => Some(refusal),
+            Response::PutOff(lock) => return Err(ProposeError::PutOff(lock)),
+            _ => return Err(Error::unexpected_response("a shard").into()),
+        };
+
+        self.holds.release(shard, holder);
+        match &refusal {
+            None if is_alone => self.transactions.committed.fetch_add(1, Ordering::Relaxed),
+            Some(Error::TransactionConflict { .. }) => self.transactions.count_conflict(),
+            _ => 0,
+        };
+        Ok(TransactionResponse::Voted { index, refusal })
+    }
+
+    /// Checks what refuses a part whatever the documents are.
+    fn admit(
+        &self,
+        (shard, replica): (ShardId, &Group<Shard>),
+        holder: u64,
+        part: &TransactionPart,
+    ) -> Result<()> {
+        check_reads(&part.seen.reads)?;
+        part.commits().flat_map(|commit| &commit.mutations).try_for_each(check_restored)?;
+        // Only the other shards can end a record, so they must exist.
+        let map = self.replicas.map();
+        if part.others.len() >= map.shards.len().max(1)
+            || part.others.iter().any(|(other, _)| !map.shards.contains_key(other))
+            || part.receipt.as_ref().is_some_and(|receipt| receipt.note.len() > NOTE_BYTES)
+            || part.commits().any(|commit| commit.conditions.len() + commit.mutations.len() > 2)
+            || part.commits().count() > Limits::TRANSACTION_DOCUMENTS * (1 + Limits::INDEXES)
+        {
+            return Err(Error::InvalidRequest { reason: "this is no valid transaction".into() });
+        }
+        if part.commits().any(Commit::grows) {
+            replica.check_room()?;
+        }
+
+        // With other shards, it also locks what it has read.
+        let locked = || {
+            let keys =
+                |commits: &[Commit]| commits.iter().flat_map(Commit::ids).map(key_of).collect();
+            let written =
+                part.writes.iter().map(|it| Reads::of_keys(it.database, keys(&it.commits)));
+            let read = part.seen.reads.iter().filter(|_| !part.others.is_empty());
+            written.chain(read.map(Reads::by_ids)).collect()
+        };
+        if self.holds.refuses(shard, holder, locked) {
+            return Err(Error::conflict("others have waited for its documents"));
+        }
+        Ok(())
+    }
+}
+
+/// The step for a part, after the test of its reads against the entries that are applied.
+fn tested(replica: &Group<Shard>, part: TransactionPart) -> TransactionStep {
+    if part.seen.reads.is_empty() {
+        return TransactionStep::Prepare { part, tested: LogIndex(0) };
+    }
+    let (tested, state) = replica.state_at();
+    let reads = ReadSet::new(part.seen.reads.clone());
+    if state.recent().is_unchanged(&reads, part.seen.since, tested) {
+        TransactionStep::Prepare { part, tested }
+    } else {
+        TransactionStep::Refuse(Error::changed_meanwhile())
+    }
+}
+
+/// The command for a step.
+pub(super) fn step(step: TransactionStep) -> Command {
+    Command::Transaction(Box::new(step))
+}
