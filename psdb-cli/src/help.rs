@@ -426,7 +426,8 @@ pub(crate) const TOPICS: &[Topic] = &[
         "verify [--masters HOST:PORT,...] [--for 30s]",
         "check that the answers of a running cluster are right",
         "Clients read and write some documents in a database of their own for this time, also while \
-         nodes fail. The verdict is correct (exit code 0), violated (1) or inconclusive (5).\n\n  \
+         nodes fail. They also move money between accounts in transactions, and check the total. \
+         The verdict is correct (exit code 0), violated (1) or inconclusive (5).\n\n  \
          psdb --masters 127.0.0.1:50050 verify --for 5m",
     ),
     offline(

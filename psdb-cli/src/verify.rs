@@ -1,5 +1,6 @@
 //! `psdb verify`: lets clients read and write some documents of a running cluster, and checks that
-//! the answers are linearizable. So a user can judge a cluster while nodes fail.
+//! the answers are linearizable. They also move money between accounts in transactions, and check
+//! the total. So a user can judge a cluster while nodes fail.
 //!
 //! The work is done in rounds, each with new documents, so that a long run needs little memory.
 //! They are in a database of their own, which is deleted in the end.
@@ -7,13 +8,14 @@
 //! | verdict | exit code |
 //! |---|---|
 //! | `correct`: every answer can be explained | 0 |
-//! | `violated`: some answers contradict each other; the smallest history that does is shown | 1 |
+//! | `violated`: some answers contradict each other; the smallest history that does, or the accounts, are shown | 1 |
 //! | `inconclusive`: too few answers came, or none at the end | 5 |
 
 use std::fmt::Write as _;
 use std::time::Duration;
 
 use psdb::env::Instant;
+use psdb::testing::bank_workload::{self, Bank};
 use psdb::testing::linearizability::{Register, Violation, event_log};
 use psdb::testing::register_workload::{Judgement, Registers};
 use psdb::{Client, ConnectOptions, DocumentId, World};
@@ -28,6 +30,7 @@ const DEFAULT_TIME: Duration = Duration::from_secs(30);
 const ROUND: Duration = Duration::from_secs(10);
 const CLIENTS: usize = 8;
 const REGISTERS: usize = 5;
+const ACCOUNTS: u64 = 10;
 const LONGEST_PAUSE: Duration = Duration::from_millis(10);
 /// With fewer answers, a verdict would say nothing.
 const FEWEST_ANSWERS: usize = 100;
@@ -45,8 +48,33 @@ struct Findings {
     answered: usize,
     unknown: usize,
     violation: Option<(DocumentId, Violation<Register>)>,
+    /// `None` if the cluster has a node without transactions.
+    bank: Option<bank_workload::Judgement>,
     /// Why the run ended early.
     failure: Option<psdb::Error>,
+}
+
+impl Findings {
+    fn add(&mut self, registers: Judgement, bank: Option<bank_workload::Judgement>) {
+        self.answered += registers.answered;
+        self.unknown += registers.unknown;
+        self.violation = registers.violation;
+        if let Some(bank) = bank {
+            let sum = self.bank.get_or_insert_default();
+            sum.transfers += bank.transfers;
+            sum.unknown += bank.unknown;
+            sum.audits += bank.audits;
+            sum.violation = bank.violation;
+        }
+    }
+
+    fn bank_violation(&self) -> Option<&str> {
+        self.bank.as_ref()?.violation.as_deref()
+    }
+
+    fn is_final(&self) -> bool {
+        self.violation.is_some() || self.bank_violation().is_some() || self.failure.is_some()
+    }
 }
 
 impl Verify {
@@ -101,7 +129,7 @@ impl Verify {
 
         let database = format!("psdb-verify-{:016x}", World::real().random_u64());
         clients[0].create_database(&database).await?;
-        let findings = use_registers(&clients, &database, self.time).await;
+        let findings = run_rounds(&clients, &database, self.time).await;
         if let Err(error) = clients[0].delete_database(&database).await {
             output.note(&format!("the database '{database}' could not be deleted: {error}"));
         }
@@ -114,54 +142,80 @@ fn wrong(message: String) -> Failure {
 }
 
 /// Runs rounds until the time is over or something is found.
-async fn use_registers(clients: &[Client], database: &str, time: Duration) -> Findings {
+async fn run_rounds(clients: &[Client], database: &str, time: Duration) -> Findings {
     let end = Instant::now() + time;
     let mut findings = Findings::default();
     let mut number = 0;
-    while Instant::now() < end && findings.violation.is_none() && findings.failure.is_none() {
+    while Instant::now() < end && !findings.is_final() {
         number += 1;
         let round_end = end.min(Instant::now() + ROUND);
         match round(clients, database, number, round_end).await {
-            Ok(Judgement { answered, unknown, violation }) => {
-                findings.answered += answered;
-                findings.unknown += unknown;
-                findings.violation = violation;
-            }
+            Ok((registers, bank)) => findings.add(registers, bank),
             Err(error) => findings.failure = Some(error),
         }
     }
     findings
 }
 
-/// Lets all clients use new registers until `end`, and judges the answers.
+/// Lets all clients use new registers and new accounts until `end`, and judges the answers.
 async fn round(
     clients: &[Client],
     database: &str,
     number: u64,
     end: Instant,
-) -> psdb::Result<Judgement> {
+) -> psdb::Result<(Judgement, Option<bank_workload::Judgement>)> {
     let world = World::real();
     let registers = Registers::create(&clients[0], database, number, REGISTERS).await?;
+    let bank = match Bank::create(&world, &clients[0].database(database), number, ACCOUNTS).await {
+        Ok(bank) => Some(bank),
+        Err(psdb::Error::NotReady { .. }) => None,
+        Err(error) => return Err(error),
+    };
+
+    let is_over = move || Instant::now() >= end;
+    let mut customers = Vec::new();
+    for client in clients.iter().cloned() {
+        let Some(bank) = bank.clone() else { break };
+        let customer = async move { bank.use_until(client, LONGEST_PAUSE, is_over).await };
+        customers.push(world.spawn(customer));
+    }
     let users = clients.iter().enumerate().map(|(client_number, client)| {
         let world = world.clone();
         let registers = registers.clone();
         let client = client.clone();
         world.clone().spawn(async move {
             let name = client_number.to_string();
-            let is_over = || Instant::now() >= end;
             registers.use_until(&world, (&name, client), LONGEST_PAUSE, is_over).await
         })
     });
     for user in users.collect::<Vec<_>>() {
         user.await.expect("a client does not panic")?;
     }
-    registers.judge(&clients[0]).await
+    for customer in customers {
+        customer.await.expect("a client does not panic");
+    }
+
+    let registers = registers.judge(&clients[0]).await?;
+    match bank.filter(|_| registers.violation.is_none()) {
+        Some(bank) => Ok((registers, Some(bank.judge(&clients[0]).await?))),
+        None => Ok((registers, None)),
+    }
 }
 
 /// Writes the verdict, for people or for programs.
 fn answer(output: &mut Output, findings: &Findings) -> Result<(), Failure> {
-    let Findings { answered, unknown, violation, failure } = findings;
-    let numbers = format!("{answered} operations were answered, {unknown} outcomes are unknown");
+    let Findings { answered, unknown, violation, bank, failure } = findings;
+    let of_bank = match bank {
+        Some(bank) => format!(
+            "{} transfers were committed, {} are unknown, the total was read {} times",
+            bank.transfers, bank.unknown, bank.audits
+        ),
+        None => "transactions were not checked".to_owned(),
+    };
+    let numbers =
+        format!("{answered} operations were answered, {unknown} outcomes are unknown; {of_bank}");
+    let is_little = *answered < FEWEST_ANSWERS || bank.as_ref().is_some_and(|b| b.transfers == 0);
+
     let (verdict, exit, text) = match (violation, failure) {
         (Some((id, violation)), _) => {
             let mut text = format!("violated: the answers about {id} contradict each other\n");
@@ -175,16 +229,20 @@ fn answer(output: &mut Output, findings: &Findings) -> Result<(), Failure> {
         (None, Some(error)) => {
             ("inconclusive", Exit::UNAVAILABLE, format!("inconclusive: {error}; {numbers}"))
         }
-        (None, None) if *answered < FEWEST_ANSWERS => {
-            ("inconclusive", Exit::UNAVAILABLE, format!("inconclusive: only {numbers}"))
-        }
-        (None, None) => ("correct", Exit::DONE, format!("correct: {numbers}")),
+        (None, None) => match findings.bank_violation() {
+            Some(violation) => ("violated", Exit::FAILED, format!("violated: {violation}")),
+            None if is_little => {
+                ("inconclusive", Exit::UNAVAILABLE, format!("inconclusive: only {numbers}"))
+            }
+            None => ("correct", Exit::DONE, format!("correct: {numbers}")),
+        },
     };
 
     let fields = vec![
         ("verdict", Json::text(verdict)),
         ("answered", (*answered as u64).into()),
         ("unknown", (*unknown as u64).into()),
+        ("transfers", bank.as_ref().map_or(0, |bank| bank.transfers).into()),
         ("explanation", Json::text(text.trim_end())),
     ];
     output.answer("verify", text.trim_end(), fields)?;

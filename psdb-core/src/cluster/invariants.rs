@@ -26,7 +26,7 @@ use crate::sorted::{SortedMap, SortedSet};
 use crate::transport::BoxFuture;
 use crate::transport::in_process::Traffic;
 use crate::types::{Error, GroupId, LogIndex, Outcome, Result, ShardId, Term};
-use crate::worker::Worker;
+use crate::worker::{TransactionFigures, Worker};
 
 /// How long [`Cluster::settle`] waits between two checks.
 const CHECK_INTERVAL: Duration = Duration::from_millis(20);
@@ -292,6 +292,21 @@ impl Cluster {
         let handler = find(&nodes, node)?.handler();
         let worker = handler.and_then(|handler| handler.worker.as_ref());
         Ok(worker.map(Worker::queries).unwrap_or_default())
+    }
+
+    /// The sums of the figures about transactions of all running workers.
+    #[cfg_attr(not(psdb_internals), doc(hidden))]
+    pub async fn transactions(&self) -> TransactionFigures {
+        let nodes = self.0.nodes.lock().await;
+        let mut sum = TransactionFigures::default();
+        for worker in nodes.values().filter_map(|node| node.handler()?.worker.as_ref()) {
+            let figures = worker.transactions();
+            sum.committed += figures.committed;
+            sum.conflicts += figures.conflicts;
+            sum.recovered += figures.recovered;
+            sum.prepared += figures.prepared;
+        }
+        sum
     }
 
     /// Returns why a node has stopped by itself, if it has: the masters refuse it

@@ -6,6 +6,7 @@
 //! linearizability     single objects: a register, a lock, or a model of your own
 //! serializability     transactions: which anomaly their answers prove, also against real time
 //! register_workload   clients of a cluster whose answers the first of them judges
+//! bank_workload       clients of a cluster whose transactions must keep a total
 //! ```
 //!
 //! The two checkers know nothing of PSDB. A test records what its clients asked and what they were
@@ -14,6 +15,8 @@
 //! **See also:** `world` for what a test gets, and `cluster::invariants` for what must hold inside
 //! a cluster.
 
+#[cfg_attr(not(psdb_internals), doc(hidden))]
+pub mod bank_workload;
 pub mod linearizability;
 #[cfg_attr(not(psdb_internals), doc(hidden))]
 pub mod register_workload;

@@ -1,15 +1,17 @@
-//! Many seeds of the mixed workload, for `scripts/simulate`. Finished seeds are in a file, so a run
-//! goes on after a break.
+//! Many seeds of the mixed workload or of the transactions, for `scripts/simulate` and
+//! `scripts/planted-bugs`. Finished seeds are in a file, so a run goes on after a break.
 
 use std::collections::BTreeMap;
 use std::fs::{self, OpenOptions};
 use std::io::Write;
 use std::ops::RangeInclusive;
 
+use psdb_core::World;
 use psdb_core::testing::simulation::{Report, SeedRun, each_seed};
 use psdb_core::world::FaultClass;
 
 use crate::mixed_workload;
+use crate::transactions::transaction_workload;
 
 /// Reads the results of an earlier run: `SEED ok|failed CLASS=TIMES,...` on each line.
 fn finished(text: &str) -> BTreeMap<u64, SeedRun> {
@@ -51,13 +53,22 @@ fn seeds(text: &str) -> RangeInclusive<u64> {
     first..=last
 }
 
+/// One seed of the workload that `PSDB_WORKLOAD` names: `mixed`, the default, or `transactions`.
+async fn workload(world: World) {
+    match std::env::var("PSDB_WORKLOAD").as_deref() {
+        Ok("mixed") | Err(_) => Box::pin(mixed_workload(world)).await,
+        Ok("transactions") => Box::pin(transaction_workload(world)).await,
+        Ok(other) => panic!("there is no workload '{other}'"),
+    }
+}
+
 /// Runs the seeds of `PSDB_SIMULATE` until one fails, and prints how many were necessary. It proves
 /// that the workload finds a bug, and fails if it does not.
 #[test]
 #[ignore = "scripts/planted-bugs runs it"]
 fn one_seed_fails() {
     let seeds = seeds(&std::env::var("PSDB_SIMULATE").expect("run scripts/planted-bugs instead"));
-    let found = each_seed(seeds, mixed_workload).zip(1..).find(|(run, _)| run.failure.is_some());
+    let found = each_seed(seeds, workload).zip(1..).find(|(run, _)| run.failure.is_some());
     let (run, count) = found.expect("no seed fails");
     println!("\nfound by {count} seeds");
     println!("{}", run.failure.unwrap_or_default());
@@ -85,7 +96,7 @@ fn many_seeds() {
     }
 
     // The process of a single seed does not get beyond this line.
-    let runs = each_seed(remaining, mixed_workload);
+    let runs = each_seed(remaining, workload);
     let mut file = OpenOptions::new().create(true).append(true).open(&path).expect("it opens");
     // A line that was cut must not swallow the next one.
     writeln!(file).expect("it is written");

@@ -17,7 +17,9 @@
 //! | `members` | all of that while workers, masters and replicas change; an old order changes nothing |
 //! | `terms` | a master remembers its votes |
 //!
-//! `scripts/simulate` runs many seeds, and goes on after a break.
+//! `transactions` is a simulation of its own kind, for transactions and constraints.
+//!
+//! `scripts/simulate` runs many seeds of both, and goes on after a break.
 
 mod catalog;
 mod claims;
@@ -35,6 +37,7 @@ mod registers;
 mod repeater;
 mod sweeps;
 mod terms;
+mod transactions;
 
 use std::collections::BTreeMap;
 use std::time::Duration;

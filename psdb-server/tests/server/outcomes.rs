@@ -7,7 +7,7 @@
 //! in which states the document may be. At the end all documents are read and compared. Half of the
 //! clients are our own. The other half use gRPC with an idempotency key for each write, and send a
 //! write again through another node when its outcome is unknown. Further clients use registers,
-//! which must be linearizable.
+//! which must be linearizable, and the accounts of a bank, whose total must never change.
 //!
 //! Without root, `ip` or `nft` no node is cut off, and the test prints that.
 
@@ -19,6 +19,7 @@ use std::time::{Duration, Instant};
 use futures_util::future::try_join_all;
 use psdb::proto::v1;
 use psdb::proto::v1::document_service_client::DocumentServiceClient;
+use psdb::testing::bank_workload::Bank;
 use psdb::testing::register_workload::Registers;
 use psdb::wire::status::outcome_of;
 use psdb::{Client, Database, Document, Outcome, World};
@@ -42,6 +43,11 @@ const CLIENT_TIMEOUT: Duration = Duration::from_millis(40);
 const REGISTER_TIMEOUT: Duration = Duration::from_millis(200);
 /// How long one set of registers is used.
 const REGISTER_ROUND: Duration = Duration::from_secs(3);
+/// How long each client of the bank waits for a transaction.
+const BANK_TIMEOUTS: [Duration; 3] =
+    [REGISTER_TIMEOUT, Duration::from_secs(1), Duration::from_secs(5)];
+/// How many accounts the bank has.
+const ACCOUNTS: u64 = 8;
 /// How many clients of each kind there are.
 const CLIENTS: usize = 8;
 /// How often a write with an idempotency key is sent again.
@@ -235,7 +241,19 @@ async fn what_was_not_applied_never_shows_up_while_nodes_fail() {
     let client = cluster.serving(&all, |client| client.create_database("kept").shards(4)).await;
     client.create_database("registers").shards(4).await.expect("creates");
 
+    let accounts = client.create_database("bank").shards(4).await.expect("creates");
+    let bank = Bank::create(&World::real(), &accounts, 0, ACCOUNTS).await.expect("inserts");
+
     let progress = Arc::new(Progress::default());
+    let mut customers = Vec::new();
+    for timeout in BANK_TIMEOUTS {
+        let client = cluster.client(&all).await.with_timeout(timeout);
+        let bank = bank.clone();
+        let progress = progress.clone();
+        let is_over = move || progress.is_stopped();
+        let customer = async move { bank.use_until(client, CLIENT_TIMEOUT, is_over).await };
+        customers.push(tokio::spawn(customer));
+    }
     let mut workers = Vec::new();
     for number in 0..CLIENTS {
         let database = cluster.client(&all).await.with_timeout(CLIENT_TIMEOUT).database("kept");
@@ -299,5 +317,11 @@ async fn what_was_not_applied_never_shows_up_while_nodes_fail() {
     }
     println!("{} documents are right; {answered} answers are linearizable", documents.len());
     assert!(answered > 0);
+
+    try_join_all(customers).await.expect("they do not panic");
+    let judged = bank.judge(&client.with_timeout(Duration::from_mins(1))).await.expect("reads");
+    println!("the bank: {judged:?}");
+    assert_eq!(judged.violation, None);
+    assert!(judged.transfers > 0);
     assert!(is_enough(&faults), "only {} changes were made", progress.changes());
 }

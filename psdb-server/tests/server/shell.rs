@@ -125,3 +125,31 @@ async fn the_shell_answers_the_same_on_a_cluster_as_embedded() {
     let errors = String::from_utf8_lossy(&unreachable.stderr);
     assert_eq!(unreachable.status.code(), Some(5), "{errors}");
 }
+
+/// `psdb verify` finds a cluster without faults correct, and has used its transactions for that.
+#[tokio::test(flavor = "multi_thread")]
+async fn verify_judges_registers_and_transfers() {
+    let path = Path::new(BINARY).with_file_name("psdb");
+    if !path.exists() {
+        println!("SKIPPED shell::verify_judges_registers_and_transfers: the shell is not built");
+        return;
+    }
+
+    let cluster = Processes::start(1, 3, 4).await;
+    let client = cluster.serving(&["m1"], |client| client.create_database("ready").shards(4)).await;
+    client.snapshot(["ready"]).await.expect("all shards have transactions");
+
+    // A busy machine may answer too little in a short time.
+    for time in ["2s", "10s", "60s"] {
+        let mut verify = Command::new(&path);
+        verify.args(["-o", "json", "verify", "--masters", &cluster.clients["m1"], "--for", time]);
+        let output = verify.output().expect("the shell runs");
+        if output.status.code() != Some(5) {
+            let answer = &comparable(&output)[0];
+            assert_eq!(answer["verdict"], "correct", "{answer}");
+            assert!(answer["transfers"].as_u64() > Some(0), "{answer}");
+            return;
+        }
+    }
+    panic!("every verdict is inconclusive");
+}

@@ -1,0 +1,51 @@
+//! Proves that transactions and constraints keep their promises under random faults. Each seed has
+//! one workload, on a few documents that all clients want.
+//!
+//! | workload | promise |
+//! |---|---|
+//! | `lists` | transactions, snapshots and plain reads and writes are strictly serializable together |
+//! | `bank` | every attempt, snapshot and backup has the total, and in an embedded database every query |
+//! | `duty` | no write skew, by ids, by a filter or by a count |
+//! | `named` | a named transaction is applied at most once, and its outcome is true and final |
+//!
+//! After the faults of each seed, `hot` proves that all writers of the same documents get through,
+//! and `stage` that no transaction stays undecided.
+
+mod bank;
+mod duty;
+mod hot;
+mod lists;
+mod named;
+mod stage;
+
+use psdb_core::testing::simulation::each_seed;
+use psdb_core::{World, simulate};
+
+use stage::Stage;
+
+/// One seed: one workload, and faults.
+pub(crate) async fn transaction_workload(world: World) {
+    let workload = world.random_below(10);
+    let stage = Stage::start(world).await;
+    match workload {
+        0..5 => Box::pin(lists::run(&stage)).await,
+        5..7 => Box::pin(bank::run(&stage)).await,
+        7..9 => Box::pin(duty::run(&stage)).await,
+        _ => Box::pin(named::run(&stage)).await,
+    }
+    Box::pin(hot::run(&stage)).await;
+    stage.end().await;
+}
+
+/// A few seeds. `scripts/simulate` runs many.
+#[test]
+fn transactions_hold_under_random_faults() {
+    simulate(1..=16, transaction_workload);
+}
+
+/// Two runs of a seed are equal in every message.
+#[test]
+fn one_seed_has_one_run() {
+    let runs: Vec<_> = each_seed([1, 1, 2, 2], transaction_workload).collect();
+    assert!(runs.chunks(2).all(|pair| pair[0] == pair[1]), "equal seeds differ: {runs:?}");
+}
