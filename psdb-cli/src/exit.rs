@@ -1,13 +1,15 @@
 //! The exit codes of `psdb`. They are the same for single commands, scripts and the shell.
 //!
 //! ```text
-//! 0 done · 1 failed · 2 usage · 3 not found · 4 conflict · 5 unavailable · 6 not allowed · 65 damaged data · 130 interrupted
+//! 0 done · 1 failed · 2 usage · 3 not found · 4 conflict · 5 unavailable · 6 not allowed
+//! 7 run the transaction again · 65 damaged data · 130 interrupted
 //! ```
 //!
 //! The canonical code of an error decides its exit code. `INVALID_ARGUMENT` means that a command, a
 //! document, a name or a lambda is wrong, whatever the database has stored. That is exit code 2.
 //! There is one exception: an error that conflicts with the state of a document or of the cluster
-//! always has exit code 4.
+//! has exit code 4. The conflict of a transaction has a code of its own, because it is the only one
+//! after which a script should simply run again.
 
 use psdb::{Code, Error};
 
@@ -23,16 +25,22 @@ impl Exit {
     pub(crate) const CONFLICT: Exit = Exit(4);
     pub(crate) const UNAVAILABLE: Exit = Exit(5);
     pub(crate) const NOT_ALLOWED: Exit = Exit(6);
+    pub(crate) const RUN_AGAIN: Exit = Exit(7);
     pub(crate) const DAMAGED: Exit = Exit(65);
     pub(crate) const INTERRUPTED: Exit = Exit(130);
 
     /// The exit code for `error`.
     pub(crate) fn of(error: &Error) -> Exit {
-        // `NotReady` means that the cluster is in a state that does not allow the command.
-        if error.is_conflict() || matches!(error, Error::NotReady { .. }) {
-            return Exit::CONFLICT;
-        }
+        let is_refused_by_state = matches!(
+            error,
+            Error::NotReady { .. }
+                | Error::Duplicates { .. }
+                | Error::RuleViolated { .. }
+                | Error::Violators { .. }
+        );
         match error.code() {
+            Code::Aborted => Exit::RUN_AGAIN,
+            _ if error.is_conflict() || is_refused_by_state => Exit::CONFLICT,
             Code::InvalidArgument => Exit::USAGE,
             Code::NotFound => Exit::NOT_FOUND,
             Code::AlreadyExists => Exit::CONFLICT,
@@ -75,7 +83,9 @@ mod tests {
             (conflict, 4),
             (Error::NotReady { what: "removing worker 'w1'".into(), reason: "full".into() }, 4),
             (Error::NodeNotFound { name: "w9".into() }, 3),
+            (Error::Violators { rule: "r".into(), count: 1, examples: vec!["a".into()] }, 4),
             (unavailable, 5),
+            (Error::TransactionConflict { reason: "'a' was changed".into() }, 7),
             (Error::Storage { reason: "disk full".into() }, 1),
             (Error::Corrupt { path: "f".into(), offset: 9, reason: "r".into() }, 65),
             (Error::DirectoryInUse { path: "d".into() }, 1),

@@ -13,9 +13,11 @@ use std::borrow::Cow;
 use std::fmt::Write as _;
 use std::io;
 
-use psdb::{Error, Outcome};
+use psdb::{DocumentId, Error, Outcome, Value};
 
 use crate::exit::Exit;
+use crate::output::Json;
+use crate::output::simple::table;
 use crate::shell::interrupt::WriteInterrupted;
 
 /// Why a command failed.
@@ -51,6 +53,8 @@ pub(crate) enum Failure {
     },
     /// A backup could be restored, but some documents fail a check of the user.
     CheckFailed(String),
+    /// The commands ended before their transaction was committed.
+    NotCommitted,
     /// The failure is already reported. Only the exit code is still needed.
     Reported(Exit),
     /// The user did not confirm the command.
@@ -99,7 +103,7 @@ impl Failure {
                 _ => Exit::FAILED,
             },
             Failure::Reported(exit) => *exit,
-            Failure::Declined | Failure::CheckFailed(_) => Exit::FAILED,
+            Failure::Declined | Failure::CheckFailed(_) | Failure::NotCommitted => Exit::FAILED,
             Failure::Interrupted => Exit::INTERRUPTED,
             // The reader has what it needs: `psdb readall | head` succeeds.
             Failure::OutputClosed => Exit::DONE,
@@ -118,7 +122,7 @@ impl Failure {
                 }
                 _ => "INTERNAL",
             },
-            Failure::CheckFailed(_) => "FAILED_PRECONDITION",
+            Failure::CheckFailed(_) | Failure::NotCommitted => "FAILED_PRECONDITION",
             Failure::Declined | Failure::Interrupted => "CANCELLED",
             Failure::Reported(_) | Failure::OutputClosed => "INTERNAL",
         }
@@ -131,10 +135,18 @@ impl Failure {
             Failure::UnknownCommand { name } => {
                 format!("unknown command '{name}'; 'help' lists all commands")
             }
+            // `help` and `details` have the values.
+            Failure::Database { error: Error::Duplicates { index, count, .. }, .. } => {
+                let repeat = if *count == 1 { "document repeats" } else { "documents repeat" };
+                format!("unique index '{index}' was not created: {count} {repeat} a value")
+            }
             Failure::Database { error, hint: None, .. } => error.to_string(),
             Failure::Database { error, hint: Some(hint), .. } => format!("{error}; {hint}"),
             Failure::File { action, path, error } => format!("could not {action} {path}: {error}"),
             Failure::CheckFailed(text) => text.clone(),
+            Failure::NotCommitted => {
+                "the transaction was aborted, because no 'commit' came before the end".to_string()
+            }
             Failure::Reported(_) => "some lines failed".to_string(),
             Failure::Declined => "not confirmed; nothing was changed".to_string(),
             Failure::Interrupted => "interrupted".to_string(),
@@ -157,6 +169,7 @@ impl Failure {
             | Failure::UnknownCommand { .. }
             | Failure::File { .. }
             | Failure::CheckFailed(_)
+            | Failure::NotCommitted
             | Failure::Reported(_)
             | Failure::Declined
             | Failure::OutputClosed => Outcome::NotApplied,
@@ -176,8 +189,8 @@ impl Failure {
         }
     }
 
-    /// More help for a person: the usage of the command, or the lambda with a caret under the
-    /// column that the error names.
+    /// More help for a person: the usage of the command, the lambda with a caret under the column
+    /// that the error names, or what to do next.
     pub(crate) fn help(&self) -> Option<String> {
         match self {
             Failure::Usage { usage: Some(usage), .. } => Some(format!("usage: {usage}")),
@@ -186,9 +199,70 @@ impl Failure {
                 lambda: Some(text),
                 ..
             } => Some(caret(text, *column)),
+            Failure::Database { error, .. } => Some(printable(&advice(error)?).into_owned()),
             _ => None,
         }
     }
+
+    /// More fields of the error in JSON: the constraint, and the documents that break it.
+    pub(crate) fn details(&self) -> Vec<(&'static str, Json)> {
+        let Failure::Database { error, .. } = self else { return Vec::new() };
+        let id = |id: &DocumentId| Json::text(id.as_str());
+        let ids = |ids: &[DocumentId]| ("ids", Json::List(ids.iter().map(id).collect()));
+        // A long value is shortened, and is then no JSON any more.
+        let value = |text: &str| match Value::from_json(text) {
+            Ok(value) => ("value", Json::Raw(value.to_json())),
+            Err(_) => ("value", Json::text(text)),
+        };
+
+        match error {
+            Error::UniqueViolation { index, value: taken, owner } => {
+                vec![("index", Json::text(index)), value(taken), ("owner", id(owner))]
+            }
+            Error::Duplicates { index, count, examples } => {
+                let examples = examples
+                    .iter()
+                    .map(|(text, owners)| Json::Object(vec![value(text), ids(owners)]));
+                let examples = ("duplicates", Json::List(examples.collect()));
+                vec![("index", Json::text(index)), ("count", (*count).into()), examples]
+            }
+            Error::RuleViolated { rule, id: document, .. } => {
+                vec![("rule", Json::text(rule)), ("id", id(document))]
+            }
+            Error::Violators { rule, count, examples } => {
+                vec![("rule", Json::text(rule)), ("count", (*count).into()), ids(examples)]
+            }
+            _ => Vec::new(),
+        }
+    }
+}
+
+/// What a user of the shell can do after an error of a transaction or a constraint.
+fn advice(error: &Error) -> Option<String> {
+    const AGAIN: &str = "change or delete these documents, and repeat the command";
+    let text = match error {
+        Error::TransactionConflict { .. } => {
+            "repeat its commands from 'begin' on; the next transaction waits for its turn"
+        }
+        Error::TransactionLimit { .. } => {
+            "divide it; outside of a transaction, 'update_many' and 'import' have no such limit"
+        }
+        Error::TransactionEnded { .. } => "'begin' begins a new one, 'abort' goes on without one",
+        Error::RuleNotFound { .. } => "'constraints' lists the rules",
+        Error::Violators { .. } => AGAIN,
+        Error::Duplicates { examples, .. } => {
+            let row = |(value, ids): &(String, Vec<DocumentId>)| {
+                vec![
+                    value.clone(),
+                    ids.iter().map(DocumentId::as_str).collect::<Vec<_>>().join(", "),
+                ]
+            };
+            let rows: Vec<_> = examples.iter().map(row).collect();
+            return Some(format!("{}\n{AGAIN}", table(&["value", "documents"], &rows)));
+        }
+        _ => return None,
+    };
+    Some(text.to_owned())
 }
 
 impl From<Error> for Failure {

@@ -115,7 +115,7 @@ pub(crate) const VARIABLES: [(&str, &str); 3] = [
 
 /// The exit codes, in one sentence.
 pub(crate) const EXIT_CODES: &str = "0 done, 1 failed, 2 usage, 3 not found, 4 conflict, \
-    5 unavailable, 6 not allowed, 65 damaged data, 130 interrupted.";
+    5 unavailable, 6 not allowed, 7 run the transaction again, 65 damaged data, 130 interrupted.";
 
 const IMPORT: &str = "\
 Documents are JSON objects, on one line each or in any other arrangement, or the rows of a CSV file, \

@@ -109,6 +109,7 @@ enum Work<'a> {
     Command(Command, &'a str),
     /// An open script, and the name of its file.
     Script(File, String),
+    Lines(&'a [String]),
     Pipe,
     Terminal,
 }
@@ -119,7 +120,7 @@ impl Work<'_> {
     fn command_name(&self) -> &str {
         match self {
             Work::Command(_, name) => name,
-            Work::Script(..) | Work::Pipe | Work::Terminal => "",
+            Work::Script(..) | Work::Lines(_) | Work::Pipe | Work::Terminal => "",
         }
     }
 }
@@ -130,6 +131,7 @@ async fn start(settings: &Settings) -> Exit {
     let words = match &settings.input {
         Input::Command(words) => words,
         Input::File(path) => return script_file(settings, output, path).await,
+        Input::Lines(lines) => return with_database(settings, output, Work::Lines(lines)).await,
         Input::Pipe => return with_database(settings, output, Work::Pipe).await,
         Input::Terminal => return with_database(settings, output, Work::Terminal).await,
     };
@@ -235,6 +237,10 @@ async fn run_all(settings: &Settings, runner: &mut Runner, work: Work<'_>) -> Ex
         Work::Script(file, name) => {
             let source = Box::new(BufReader::new(file));
             script::run(runner, source, Some(&name), settings.keep_going).await
+        }
+        Work::Lines(lines) => {
+            let source = Box::new(std::io::Cursor::new(lines.join("\n")));
+            script::run(runner, source, None, settings.keep_going).await
         }
         Work::Pipe => {
             let source = Box::new(BufReader::new(std::io::stdin()));

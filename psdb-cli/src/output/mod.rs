@@ -468,15 +468,16 @@ impl Output {
 
 /// The JSON object for a command that failed.
 fn failure_object(command: &str, failure: &Failure, fields: Vec<(&'static str, Json)>) -> Json {
-    let error = Json::Object(vec![
+    let mut error = vec![
         ("code", Json::text(failure.code())),
         ("message", Json::text(failure.message())),
         ("retryable", Json::Bool(failure.is_retryable())),
         ("outcome", Json::text(failure.outcome().as_str())),
-    ]);
+    ];
+    error.extend(failure.details());
     let command = if command.is_empty() { Json::Null } else { Json::text(command) };
     let mut all = vec![("ok", Json::Bool(false)), ("command", command)];
     all.extend(fields);
-    all.push(("error", error));
+    all.push(("error", Json::Object(error)));
     Json::Object(all)
 }

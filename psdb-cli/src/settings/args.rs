@@ -58,6 +58,9 @@ pub(crate) struct Common {
     /// Run the commands in FILE, one on each line; '-' is standard input, '#' begins a comment
     #[arg(short, long, value_name = "FILE", global = true)]
     pub(crate) file: Option<PathBuf>,
+    /// Run this line as one of a script; repeat it for several commands, such as a transaction
+    #[arg(short, long = "command", value_name = "LINE", global = true)]
+    pub(crate) commands: Vec<String>,
     /// simple | table | json | ndjson | csv; the default is simple on a terminal, ndjson on a pipe
     /// [env: PSDB_OUTPUT]
     #[arg(short, long, value_name = "FORMAT", global = true)]

@@ -78,6 +78,8 @@ pub(crate) struct DevCluster {
 pub(crate) enum Input {
     /// One command, given as arguments.
     Command(Vec<String>),
+    /// The lines of a script, given as options.
+    Lines(Vec<String>),
     /// A file with one command on each line.
     File(PathBuf),
     /// Standard input, read as a script.
@@ -163,7 +165,7 @@ impl Settings {
             })?),
             (by_flag, _) => by_flag.or(config.cache_bytes),
         };
-        let input = input(command, common.file, terminal)?;
+        let input = input(command, common.commands, common.file, terminal)?;
         let format = match common.output.or_else(|| environment("PSDB_OUTPUT")).or(config.output) {
             Some(name) => format(&name)?,
             None if terminal.stdout => Format::Simple,
@@ -259,10 +261,13 @@ fn location(
 
 fn input(
     command: Option<Vec<String>>,
+    lines: Vec<String>,
     file: Option<PathBuf>,
     terminal: Terminal,
 ) -> Result<Input, Failure> {
     match (command, file) {
+        (None, None) if !lines.is_empty() => Ok(Input::Lines(lines)),
+        _ if !lines.is_empty() => Err(Failure::usage("with -c, give every command with -c")),
         (Some(_), Some(_)) => Err(Failure::usage("use either a command or --file, not both")),
         (Some(words), None) => Ok(Input::Command(words)),
         (None, Some(file)) if file.as_os_str() == "-" => Ok(Input::Pipe),

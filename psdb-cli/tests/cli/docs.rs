@@ -257,5 +257,14 @@ fn errors() -> Vec<Error> {
         Error::PermissionDenied { user: text(), action: text() },
         Error::UserNotFound { kind: text(), name: text() },
         Error::UserExists { name: text() },
+        Error::TransactionConflict { reason: text() },
+        Error::TransactionLimit { limit: text() },
+        Error::TransactionEnded { reason: text() },
+        Error::TransactionApplied,
+        Error::UniqueViolation { index: text(), value: text(), owner: "a".into() },
+        Error::Duplicates { index: text(), count: 1, examples: Vec::new() },
+        Error::RuleViolated { rule: text(), id: "a".into(), reason: text() },
+        Error::Violators { rule: text(), count: 1, examples: Vec::new() },
+        Error::RuleNotFound { name: text() },
     ]
 }

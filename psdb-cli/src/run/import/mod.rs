@@ -1,8 +1,8 @@
 //! `import`: inserts the documents of a file into the database, in batches.
 //!
-//! An error that concerns one document (not JSON, a duplicate id) is reported, and the import goes
-//! on, unless the user wants it to stop there. After any other error (no leader, a full disk) the
-//! import stops, because all later documents would fail in the same way.
+//! An error that concerns one document (not JSON, a duplicate id, a broken rule) is reported, and
+//! the import goes on, unless the user wants it to stop there. After any other error (no leader, a
+//! full disk) the import stops, because all later documents would fail in the same way.
 //!
 //! Batches are inserted one after the other, so the acknowledged documents are always the first
 //! ones of the file. When an import ends early, it says how many these are, and `--skip` leaves

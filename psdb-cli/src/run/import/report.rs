@@ -103,11 +103,13 @@ impl Report {
             output.error_text(Some(&format!("{}:{line}", self.import.file)), &failure);
         }
         if self.listed.len() < MAX_LISTED_FAILURES {
-            self.listed.push(Json::Object(vec![
+            let mut fields = vec![
                 ("line", line.into()),
                 ("code", Json::text(failure.code())),
                 ("message", Json::text(failure.message())),
-            ]));
+            ];
+            fields.extend(failure.details());
+            self.listed.push(Json::Object(fields));
         }
         self.unknown += u64::from(failure.may_be_applied());
         if self.decisive.is_none() || (!concerns_one && !self.stopped) {
@@ -118,7 +120,16 @@ impl Report {
 
     /// Counts a failure, and returns whether it is one of the first of its kind.
     fn is_shown(&mut self, failure: &Failure, line: u64) -> bool {
-        let (count, _) = self.kinds.entry(kind(&failure.message())).or_insert((0, line));
+        let kind = match failure {
+            Failure::Database { error: Error::UniqueViolation { index, .. }, .. } => {
+                format!("index {index}")
+            }
+            Failure::Database { error: Error::RuleViolated { rule, .. }, .. } => {
+                format!("rule {rule}")
+            }
+            _ => kind(&failure.message()),
+        };
+        let (count, _) = self.kinds.entry(kind).or_insert((0, line));
         *count += 1;
         *count <= MAX_SHOWN_FAILURES
     }
@@ -225,6 +236,7 @@ impl Report {
 /// Whether the error concerns only one document, so that others can still succeed.
 fn concerns_one_document(error: &Error) -> bool {
     matches!(error.code(), Code::InvalidArgument | Code::AlreadyExists)
+        || matches!(error, Error::RuleViolated { .. })
 }
 
 /// A message without its numbers and quoted texts, which differ from document to document.
