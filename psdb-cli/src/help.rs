@@ -34,9 +34,12 @@ pub(crate) enum Place {
 }
 
 /// The commands in the groups and in the order in which `help` lists them.
-const GROUPS: [(&str, &[&str]); 8] = [
+const GROUPS: [(&str, &[&str]); 9] = [
     ("Databases", &["create", "use", "list", "describe", "configure", "index", "clear", "delete"]),
-    ("Documents", &["insert", "read", "update", "replace", "delete_doc", "import", "export"]),
+    (
+        "Documents",
+        &["insert", "insert_all", "read", "update", "replace", "delete_doc", "import", "export"],
+    ),
     (
         "Queries",
         &[
@@ -50,6 +53,7 @@ const GROUPS: [(&str, &[&str]); 8] = [
             "delete_many",
         ],
     ),
+    ("Transactions", &["begin", "commit", "abort", "snapshot"]),
     ("Backups", &["backup", "restore"]),
     (
         "Cluster",
@@ -116,6 +120,10 @@ pub(crate) const VARIABLES: [(&str, &str); 3] = [
 /// The exit codes, in one sentence.
 pub(crate) const EXIT_CODES: &str = "0 done, 1 failed, 2 usage, 3 not found, 4 conflict, \
     5 unavailable, 6 not allowed, 7 run the transaction again, 65 damaged data, 130 interrupted.";
+
+/// The commands that can follow `snapshot`.
+pub(crate) const SNAPSHOT_COMMANDS: [&str; 7] =
+    ["count", "describe", "distinct", "export", "group", "query", "readall"];
 
 const IMPORT: &str = "\
 Documents are JSON objects, on one line each or in any other arrangement, or the rows of a CSV file, \
@@ -193,6 +201,13 @@ pub(crate) const TOPICS: &[Topic] = &[
         "PSDB adds _id (unless the document has one), _version, _created_at and _updated_at.\n\n  insert \
          {\"name\": \"Ada\", \"role\": \"Dev\"}",
     ),
+    topic(
+        "insert_all",
+        "insert_all [JSON, ...]",
+        "store all documents of a JSON array, or none of them",
+        "It is one transaction, and has its limits. For more documents, use 'import'.\n\n  \
+         insert_all [{\"name\": \"Ada\"}, {\"name\": \"Grace\"}]",
+    ),
     topic("read", "read ID", "show one document", ""),
     topic(
         "readall",
@@ -247,7 +262,8 @@ pub(crate) const TOPICS: &[Topic] = &[
         "Groups are sorted by their keys, or with 'sort' by what is computed: its NAME is that of \
          the function, unless 'as' gives another. If a lambda raises an exception on a document, \
          the document is in no group and is counted as skipped; with 'strict' it is an error.\n\n\
-         Each of several functions is a query of its own, so changes in between can show. With \
+         Each of several functions is a query of its own, so changes in between can show, \
+         unless 'snapshot' stands before the command. With \
          several functions, 'sort' or 'limit', psdb holds all groups in memory, at most \
          1,000,000.\n\n  \
          group lambda d: d[\"Major Genre\"]\n  \
@@ -312,6 +328,37 @@ pub(crate) const TOPICS: &[Topic] = &[
          An existing file is replaced.\n\n\
          --for-spreadsheets writes CSV for people: null is an empty cell, and text that begins with \
          = + - or @ is no formula. To import the documents again, export them without it.",
+    ),
+    topic(
+        "begin",
+        "begin [read only [DATABASE ...]]",
+        "begin a transaction: the next commands are applied together or not at all",
+        "Commands on documents and queries run inside it, in any database, and see its writes. \
+         Other clients see them after 'commit'. Commands that change anything else, and 'import', \
+         are refused. If another write comes in between, the transaction ends with exit code 7: \
+         repeat it from 'begin' on.\n\n\
+         Ctrl-C during a command aborts it, and so does the end of the input. In a script, so does \
+         every error.\n\n\
+         'read only' shows these databases, or all, as they are now, until 'commit' or 'abort'. It \
+         never has a conflict.\n\n  \
+         psdb -d bank -c begin -c 'update a {\"n\": 0}' -c 'update b {\"n\": 9}' -c commit\n  \
+         begin read only orders stock",
+    ),
+    topic(
+        "commit",
+        "commit",
+        "apply all writes of the transaction, and end it",
+        "Unique indexes and rules are checked now. If the commit is refused, nothing is applied.",
+    ),
+    topic("abort", "abort", "end the transaction without a change", ""),
+    topic(
+        "snapshot",
+        "snapshot COMMAND",
+        "run a query or an export that sees one moment over all shards",
+        "Without it, a query on a cluster sees each shard at a moment of its own, and so it can see \
+         a part of a transaction. COMMAND is count, describe, distinct, export, group, query or \
+         readall.\n\n  \
+         snapshot group 'lambda d: 0' sum 'lambda d: d[\"balance\"]'\n  snapshot export bank.ndjson",
     ),
     topic(
         "backup",

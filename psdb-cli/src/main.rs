@@ -168,6 +168,11 @@ async fn start(settings: &Settings) -> Exit {
             return report(&mut output, name, &failure);
         }
     };
+    if matches!(command, Command::Begin | Command::BeginReadOnly { .. }) {
+        let message = "a transaction ends with its process; write its commands into a script, or \
+                       give each with -c: psdb -c begin -c COMMAND -c commit";
+        return report(&mut output, name, &Failure::usage(message));
+    }
     if matches!(command, Command::Backup(Backup::Verify(_))) {
         // A runner does this for the commands that need a database.
         if let Err(failure) = parameters::fill(&mut command, &settings.parameters) {

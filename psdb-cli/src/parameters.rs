@@ -74,6 +74,7 @@ fn lambdas(command: &mut Command) -> Vec<&mut Lambda> {
             let Query { filter, sort, select, .. } = query;
             [Some(filter), sort.as_mut(), select.as_mut()].into_iter().flatten().collect()
         }
+        Command::Snapshot(command) => lambdas(command),
         Command::Count { filter } => filter.iter_mut().collect(),
         Command::Distinct(group) | Command::Group(group) => {
             let Group { key, columns, filter, .. } = group;

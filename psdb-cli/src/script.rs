@@ -5,7 +5,8 @@
 //! command, read the answer, and go on.
 //!
 //! The script ends at the first failure, or goes on with `--keep-going`. In both cases the exit
-//! code is that of the first failure.
+//! code is that of the first failure. A failure aborts the open transaction, and so does the end of
+//! the script, which is then a failure itself.
 //!
 //! **Not supported:** variables, conditions and loops. A program that writes to the pipe has them.
 
@@ -59,16 +60,23 @@ pub(crate) async fn run(
                 if !command.is_empty() {
                     runner.output.failure(&command, Some(&place), &failure);
                 }
+                runner.after_failure(&failure, true);
                 return failure.exit();
             }
             Err(failure) => {
                 runner.output.failure(&command, Some(&place), &failure);
+                runner.after_failure(&failure, true);
                 first_failure.get_or_insert(failure.exit());
                 if !keep_going {
                     break;
                 }
             }
         }
+    }
+
+    if let Err(failure) = runner.end_of_commands() {
+        runner.output.failure("", None, &failure);
+        first_failure.get_or_insert(failure.exit());
     }
     first_failure.unwrap_or(Exit::DONE)
 }

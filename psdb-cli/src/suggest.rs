@@ -1,7 +1,7 @@
 //! Finds the name that a user probably meant.
 
 /// Commands of other shells, and the command here that does the same.
-const SYNONYMS: [(&str, &str); 22] = [
+const SYNONYMS: [(&str, &str); 23] = [
     ("?", "help"),
     (".help", "help"),
     ("\\?", "help"),
@@ -24,6 +24,7 @@ const SYNONYMS: [(&str, &str); 22] = [
     ("get", "read"),
     ("remove", "delete_doc"),
     ("connect", "use"),
+    ("rollback", "abort"),
 ];
 
 /// The candidate that is most like `name`; `None` if none is like it.

@@ -56,7 +56,7 @@ impl ClientBackend {
         ClientBackend { cluster: Some(cluster), client, dev, on_disk }
     }
 
-    /// A backend for a cluster that runs in other processes.
+    /// A backend that has only a client: of a cluster in other processes, or of a transaction.
     pub(super) fn connected(client: Client) -> ClientBackend {
         ClientBackend { cluster: None, client, dev: false, on_disk: false }
     }

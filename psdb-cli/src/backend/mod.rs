@@ -26,7 +26,7 @@ use psdb::{Client, DocumentId, Result, ShardId};
 use crate::command::{Condition, OnConflict, Page};
 use crate::files::NewDocument;
 
-pub(crate) use open::open;
+pub(crate) use open::{open, through};
 
 /// The release of each node by its name; `None` if it is not known.
 pub(crate) type Releases = BTreeMap<String, Option<String>>;
@@ -209,7 +209,7 @@ pub(crate) trait Backend: Send + Sync {
     fn release_lock<'a>(&'a self, name: &'a str, token: u64) -> Reply<'a, ()>;
     fn list_locks(&self) -> Reply<'_, Vec<LockInfo>>;
 
-    /// The client of the database, for backups; `None` in tests of commands.
+    /// The client of the database; `None` in tests of commands.
     fn client(&self) -> Option<&Client>;
 
     /// The client of a running cluster; `None` for a database in this process.

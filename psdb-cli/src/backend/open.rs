@@ -1,7 +1,7 @@
 //! Opens the database that the settings name.
 
 use psdb::env::Env;
-use psdb::{Cluster, ConnectOptions};
+use psdb::{Client, Cluster, ConnectOptions};
 
 use super::Backend;
 use super::client::ClientBackend;
@@ -38,6 +38,11 @@ pub(crate) async fn open(settings: &Settings) -> Result<Box<dyn Backend>, Failur
         }
     };
     Ok(Box::new(ClientBackend::new(cluster, settings)))
+}
+
+/// The documents as `client` shows them, which is that of a transaction.
+pub(crate) fn through(client: Client) -> Box<dyn Backend> {
+    Box::new(ClientBackend::connected(client))
 }
 
 async fn start_cluster(dev: &DevCluster, cache_bytes: Option<u64>) -> psdb::Result<Cluster> {

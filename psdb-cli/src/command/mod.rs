@@ -54,6 +54,10 @@ pub(crate) enum Command {
     Insert {
         document: String,
     },
+    /// Inserts all documents of a JSON array, or none.
+    InsertAll {
+        documents: String,
+    },
     Read {
         id: String,
     },
@@ -87,6 +91,15 @@ pub(crate) enum Command {
         id: String,
         condition: Condition,
     },
+    Begin,
+    /// Begins a transaction that reads these databases, or all if there is no name.
+    BeginReadOnly {
+        databases: Vec<String>,
+    },
+    Commit,
+    Abort,
+    /// Runs a command that reads, and shows it one moment over all shards.
+    Snapshot(Box<Command>),
     Import(Import),
     Export(Export),
     Backup(Backup),
@@ -413,6 +426,20 @@ impl Command {
         }
     }
 
+    /// Whether the command changes documents in a way that can be a part of a transaction.
+    pub(crate) fn writes_documents(&self) -> bool {
+        matches!(
+            self,
+            Command::Insert { .. }
+                | Command::InsertAll { .. }
+                | Command::UpdateMany { .. }
+                | Command::DeleteMany { .. }
+                | Command::Update(_)
+                | Command::Replace(_)
+                | Command::DeleteDocument { .. }
+        )
+    }
+
     /// Whether the command changes data or settings of the cluster.
     pub(crate) fn is_write(&self) -> bool {
         match self {
@@ -421,6 +448,8 @@ impl Command {
             | Command::Delete { .. }
             | Command::Clear { .. }
             | Command::Insert { .. }
+            | Command::InsertAll { .. }
+            | Command::Commit
             | Command::UpdateMany { .. }
             | Command::DeleteMany { .. }
             | Command::Update(_)
@@ -444,6 +473,10 @@ impl Command {
             | Command::Count { .. }
             | Command::Distinct(_)
             | Command::Group(_)
+            | Command::Begin
+            | Command::BeginReadOnly { .. }
+            | Command::Abort
+            | Command::Snapshot(_)
             | Command::Export(_)
             | Command::Workers
             | Command::Masters

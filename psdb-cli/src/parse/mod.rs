@@ -16,6 +16,7 @@ mod files;
 mod indexes;
 mod members;
 pub(super) mod tokens;
+mod transactions;
 mod users;
 
 use std::time::Duration;
@@ -120,6 +121,10 @@ impl Parser<'_> {
             }
             "clear" => Command::Clear { yes: self.flag("--yes")? },
             "insert" => Command::Insert { document: self.document()? },
+            "insert_all" => {
+                let documents = self.tokens.document().ok_or("'insert_all' needs a JSON array")?;
+                Command::InsertAll { documents: documents.to_owned() }
+            }
             "read" => Command::Read { id: self.word("a document's id")? },
             "readall" => self.read_all()?,
             "query" => Command::Query(self.query()?),
@@ -137,6 +142,10 @@ impl Parser<'_> {
                 let id = self.word("a document's id")?;
                 Command::DeleteDocument { id, condition: self.condition()? }
             }
+            "begin" => self.begin()?,
+            "commit" => Command::Commit,
+            "abort" => Command::Abort,
+            "snapshot" => self.snapshot()?,
             "import" => Command::Import(self.import()?),
             "export" => Command::Export(self.export()?),
             "backup" => Command::Backup(self.backup()?),

@@ -35,10 +35,6 @@ impl Runner {
         }
     }
 
-    fn client(&self) -> std::result::Result<Client, Failure> {
-        self.backend.client().cloned().ok_or_else(|| Failure::usage("this database has no backups"))
-    }
-
     async fn write_backup(&mut self, directory: &str) -> Done {
         let (report, progress) = watch::channel(BackupProgress::default());
         let backup = self.client()?.backup_to(absolute(directory)?);

@@ -23,7 +23,7 @@ impl Runner {
         let limit = limit.unwrap_or(DOCUMENTS);
         // One more tells whether there are more.
         let find = Find { limit: Some(limit.saturating_add(1)), ..Find::default() };
-        let mut cursor = self.backend.find(&database, find).await?;
+        let mut cursor = self.documents().find(&database, find).await?;
         let mut fields = Fields::new(EXAMPLES);
         let mut has_more = false;
         while !has_more && let Some(document) = cursor.next().await? {

@@ -1,28 +1,45 @@
-//! Commands on one document: `insert`, `read`, `update`, `replace` and `delete_doc`.
+//! Commands on single documents: `insert`, `insert_all`, `read`, `update`, `replace` and
+//! `delete_doc`.
+
+use psdb::Value;
 
 use super::{Done, Runner};
 use crate::backend::Change;
 use crate::command::{self, Condition};
+use crate::failure::Failure;
 use crate::output::Json;
+use crate::output::simple::plural;
 
 impl Runner {
     pub(super) async fn insert(&mut self, document: &str) -> Done {
         let database = self.current()?;
-        let inserted = self.backend.insert(&database, document).await?;
+        let inserted = self.documents().insert(&database, document).await?;
         let id = inserted.id.as_str();
         let fields = vec![("id", Json::text(id)), ("version", inserted.version.into())];
         self.output.answer("insert", &format!("Created document with ID: {}", one_line(id)), fields)
     }
 
+    pub(super) async fn insert_all(&mut self, documents: &str) -> Done {
+        let database = self.current_documents()?;
+        let Value::Array(documents) = Value::from_json(documents)? else {
+            return Err(Failure::usage("'insert_all' needs a JSON array of documents"));
+        };
+        let inserted = database.insert_all_or_none(documents).await?;
+
+        let text = format!("Created {}", plural(inserted.len() as u64, "documents"));
+        let ids = inserted.iter().map(|document| Json::text(document.id.as_str())).collect();
+        self.output.answer("insert_all", &text, vec![("ids", Json::List(ids))])
+    }
+
     pub(super) async fn read(&mut self, id: &str) -> Done {
         let database = self.current()?;
-        let document = self.backend.read(&database, id).await?;
+        let document = self.documents().read(&database, id).await?;
         self.output.document("read", document)
     }
 
     pub(super) async fn update(&mut self, change: &command::Change) -> Done {
         let database = self.current()?;
-        let version = self.backend.update(&database, borrowed(change)).await?;
+        let version = self.documents().update(&database, borrowed(change)).await?;
         self.change_answer("update", "Updated", &change.id, version)?;
         self.note_operators(&change.document);
         Ok(())
@@ -42,13 +59,13 @@ impl Runner {
 
     pub(super) async fn replace(&mut self, change: &command::Change) -> Done {
         let database = self.current()?;
-        let version = self.backend.replace(&database, borrowed(change)).await?;
+        let version = self.documents().replace(&database, borrowed(change)).await?;
         self.change_answer("replace", "Replaced", &change.id, version)
     }
 
     pub(super) async fn delete_document(&mut self, id: &str, condition: Condition) -> Done {
         let database = self.current()?;
-        self.backend.delete(&database, id, condition).await?;
+        self.documents().delete(&database, id, condition).await?;
         let fields = vec![("id", Json::text(id))];
         self.output.answer("delete_doc", "Document deleted successfully", fields)
     }

@@ -37,7 +37,7 @@ impl Runner {
             None if form == Form::Json => Shape::Array,
             None => Shape::Lines,
         };
-        let mut cursor = self.backend.find(&database, Find::default()).await?;
+        let mut cursor = self.documents().find(&database, Find::default()).await?;
 
         if file == "-" {
             let sink = Sink::new(self.output.raw(), &shape, &Failure::from);
@@ -63,7 +63,7 @@ impl Runner {
 
     /// Reads all documents for the columns of a CSV file.
     async fn survey(&mut self, database: &str) -> Result<CsvSurvey, Failure> {
-        let mut cursor = self.backend.find(database, Find::default()).await?;
+        let mut cursor = self.documents().find(database, Find::default()).await?;
         let mut survey = CsvSurvey::default();
         let mut read = 0;
         while let Some(document) = cursor.next().await? {

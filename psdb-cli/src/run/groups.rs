@@ -5,7 +5,7 @@
 //! joined here by their keys. Then, and to sort or limit groups, all of them are in memory.
 //!
 //! **Not supported:** more than [`MAX_GROUPS`] groups in memory. Several functions do not see the
-//! same moment: a change between two queries can show in one of them only.
+//! same moment without `snapshot`: a change between two queries can show in one of them only.
 
 use std::cmp::Ordering;
 
@@ -45,7 +45,7 @@ impl Runner {
         let to_failure = |error| lambda_failure(error, &lambdas);
 
         let query = group_of(group, group.columns.first());
-        let mut groups = self.backend.group(&database, query).await.map_err(to_failure)?;
+        let mut groups = self.documents().group(&database, query).await.map_err(to_failure)?;
         let mut rows = Documents::default();
         let mut count = 0;
         while !self.output.is_closed()
@@ -115,7 +115,7 @@ impl Runner {
         let to_failure = |error| lambda_failure(error, &lambdas);
 
         let query = group_of(group, Some(column));
-        let mut groups = self.backend.group(&database, query).await.map_err(to_failure)?;
+        let mut groups = self.documents().group(&database, query).await.map_err(to_failure)?;
         let mut found = Vec::new();
         while let Some(group) = groups.next().await.map_err(to_failure)? {
             if found.len() == MAX_GROUPS {

@@ -29,14 +29,14 @@ impl Runner {
         let (form, note) = Form::to_write(file, None).map_err(Failure::usage)?;
         let shape = match form.delimiter() {
             Some(delimiter) => {
-                let cursor = self.backend.find(&database, find.clone()).await;
+                let cursor = self.documents().find(&database, find.clone()).await;
                 let survey = survey(&mut *cursor.map_err(to_failure)?).await;
                 survey.map_err(to_failure)?.shape(delimiter, false)
             }
             None if form == Form::Json => Shape::Array,
             None => Shape::Lines,
         };
-        let mut cursor = self.backend.find(&database, find).await.map_err(to_failure)?;
+        let mut cursor = self.documents().find(&database, find).await.map_err(to_failure)?;
 
         let write_failure = |error| Failure::file("write", file, error);
         let mut target = Target::open(file).map_err(write_failure)?;

@@ -10,7 +10,7 @@ use crate::command::Lambda;
 impl Runner {
     pub(super) async fn update_many(&mut self, filter: &Lambda, patch: &str) -> Done {
         let database = self.current()?;
-        let result = self.backend.update_many(&database, &filter.text, patch).await;
+        let result = self.documents().update_many(&database, &filter.text, patch).await;
         let result = result.map_err(|error| lambda_failure(error, &[filter]))?;
 
         let text = format!("Updated {} of {} matching documents", result.changed, result.matched);
@@ -25,7 +25,7 @@ impl Runner {
 
     pub(super) async fn delete_many(&mut self, filter: &Lambda) -> Done {
         let database = self.current()?;
-        let result = self.backend.delete_many(&database, &filter.text).await;
+        let result = self.documents().delete_many(&database, &filter.text).await;
         let result = result.map_err(|error| lambda_failure(error, &[filter]))?;
 
         let text = format!("Deleted {} of {} matching documents", result.changed, result.matched);

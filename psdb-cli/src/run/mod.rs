@@ -28,11 +28,13 @@ mod many;
 mod members;
 mod queries;
 mod suggestions;
+mod transactions;
 mod users;
 
 pub(crate) use backup::verify;
 
 use psdb::query::Parameters;
+use psdb::{Client, Database};
 
 use crate::backend::Backend;
 use crate::command::{Command, Lambda};
@@ -40,6 +42,7 @@ use crate::failure::Failure;
 use crate::output::simple::paragraphs;
 use crate::output::{Json, Output};
 use crate::{help, manual, parameters};
+use transactions::Transactions;
 
 type Done = Result<(), Failure>;
 
@@ -53,6 +56,7 @@ pub(crate) struct Runner {
     stdin_taken: bool,
     /// The values for names in lambdas.
     parameters: Parameters,
+    transactions: Transactions,
 }
 
 /// What the caller does after a command.
@@ -71,7 +75,8 @@ impl Runner {
         database: Option<String>,
         stdin_taken: bool,
     ) -> Runner {
-        Runner { backend, output, database, stdin_taken, parameters: Parameters::default() }
+        let (parameters, transactions) = (Parameters::default(), Transactions::default());
+        Runner { backend, output, database, stdin_taken, parameters, transactions }
     }
 
     /// The same runner, with values for names in lambdas.
@@ -98,7 +103,11 @@ impl Runner {
         let is_write = command.is_write();
         self.output.begin();
         parameters::fill(&mut command, &self.parameters)?;
-        match self.dispatch(command).await {
+        self.check_in_transaction(&command)?;
+        let command = self.begin_snapshot(command).await?;
+        let done = self.dispatch(command).await;
+        self.end_snapshot();
+        match done {
             Ok(flow) => Ok(flow),
             Err(failure) => {
                 self.suggest_names(&failure).await;
@@ -120,6 +129,7 @@ impl Runner {
             Command::Delete { name, .. } => self.delete(&name).await,
             Command::Clear { .. } => self.clear().await,
             Command::Insert { document } => self.insert(&document).await,
+            Command::InsertAll { documents } => self.insert_all(&documents).await,
             Command::Read { id } => self.read(&id).await,
             Command::ReadAll { limit, page } => self.read_all(limit, page).await,
             Command::Query(query) => self.query(query).await,
@@ -132,6 +142,11 @@ impl Runner {
             Command::Update(change) => self.update(&change).await,
             Command::Replace(change) => self.replace(&change).await,
             Command::DeleteDocument { id, condition } => self.delete_document(&id, condition).await,
+            Command::Begin => self.begin(),
+            Command::BeginReadOnly { databases } => self.begin_read_only(databases).await,
+            Command::Commit => self.commit().await,
+            Command::Abort => self.abort(),
+            Command::Snapshot(_) => Err(Failure::usage("'snapshot' is given twice")),
             Command::Import(import) => self.import(&import).await,
             Command::Export(export) => self.export(&export).await,
             Command::Backup(backup) => self.backup(backup).await,
@@ -164,6 +179,20 @@ impl Runner {
             Failure::usage("no database is in use: 'use NAME' first, or start with -d NAME")
         })
     }
+
+    /// The client outside of any transaction.
+    fn client(&self) -> Result<Client, Failure> {
+        client_of(&*self.backend).cloned()
+    }
+
+    /// The documents of the current database, inside the open transaction if there is one.
+    fn current_documents(&self) -> Result<Database, Failure> {
+        Ok(client_of(self.documents())?.database(&self.current()?))
+    }
+}
+
+fn client_of(backend: &dyn Backend) -> Result<&Client, Failure> {
+    backend.client().ok_or_else(|| Failure::usage("this database does not have this command"))
 }
 
 /// Answers a command that needs no database; `None` if it needs one.

@@ -46,7 +46,7 @@ impl Runner {
         let lambdas: Vec<&Lambda> = filter.iter().collect();
         let text = filter.as_ref().map(|lambda| lambda.text.as_str());
         let (count, skipped) = self
-            .backend
+            .documents()
             .count(&database, text)
             .await
             .map_err(|error| lambda_failure(error, &lambdas))?;
@@ -66,7 +66,7 @@ impl Runner {
         let database = self.current()?;
         let to_failure = |error| lambda_failure(error, &lambdas);
 
-        let groups = self.backend.group(&database, group_of(group, None)).await;
+        let groups = self.documents().group(&database, group_of(group, None)).await;
         let mut groups = groups.map_err(to_failure)?;
         let mut values = Documents::default();
         let mut count = 0;
@@ -89,7 +89,7 @@ impl Runner {
         let to_failure = |error| lambda_failure(error, lambdas);
         let database = self.current()?;
 
-        let mut cursor = self.backend.find(&database, find).await.map_err(to_failure)?;
+        let mut cursor = self.documents().find(&database, find).await.map_err(to_failure)?;
         let mut documents = Documents::default();
         let mut count = 0;
         while !self.output.is_closed()
@@ -118,7 +118,7 @@ impl Runner {
         let to_failure = |error| lambda_failure(error, lambdas);
         let database = self.current()?;
 
-        let page = self.backend.page(&database, find, page).await.map_err(to_failure)?;
+        let page = self.documents().page(&database, find, page).await.map_err(to_failure)?;
         let mut documents = Documents::default();
         for document in page.results {
             self.output.push(&mut documents, document)?;

@@ -56,7 +56,9 @@ impl Runner {
         if !self.output.is_read_by_a_person() || (results > 0 && skipped.count == 0) {
             return;
         }
-        let Some(database) = self.database.clone() else { return };
+        // Only the documents outside of a transaction are asked, and it may see others.
+        let is_outside = self.transaction_state().is_none();
+        let Some(database) = self.database.clone().filter(|_| is_outside) else { return };
 
         let mut read: Vec<Vec<String>> =
             lambdas.iter().flat_map(|lambda| fields_read(&lambda.text)).collect();

@@ -5,6 +5,7 @@
 //! | the first one, or after `help` | commands |
 //! | after `use` and `delete` | databases |
 //! | after `index`, `lock`, `worker`, `master`, `shard` and `set` | actions |
+//! | after `begin` and `snapshot` | `read only`, and the commands that read |
 //! | after `import`, `export` and `into` | files |
 //! | `d["` and `d.get("` in a lambda | fields |
 //! | `d["year"] == ` and `"` after it | values of that field |
@@ -140,14 +141,19 @@ fn values_compared_with<'a>(fields: &'a Fields, text: &str, pieces: &[Piece]) ->
 fn outside_of_lambdas(helper: &EditorHelper, before: &str) -> Option<Completions> {
     let start = before.rfind(|c: char| c.is_ascii_whitespace()).map_or(0, |at| at + 1);
     let word = &before[start..];
-    let mut earlier = before[..start].split_ascii_whitespace();
+    let mut earlier = before[..start].split_ascii_whitespace().peekable();
+    let is_snapshot = earlier.next_if_eq(&"snapshot").is_some();
     let previous = before[..start].split_ascii_whitespace().next_back();
 
     let owned = |words: &[&str]| words.iter().map(ToString::to_string).collect::<Vec<_>>();
     let candidates: Vec<String> = match (earlier.next(), earlier.next()) {
+        (None, _) if is_snapshot => owned(&help::SNAPSHOT_COMMANDS),
         (None, _) => help::commands(helper.dev).map(|topic| topic.name.to_owned()).collect(),
         (Some("help"), None) => help::TOPICS.iter().map(|topic| topic.name.to_owned()).collect(),
         (Some("use" | "delete"), None) => helper.databases.clone(),
+        (Some("begin"), None) => owned(&["read only"]),
+        (Some("begin"), Some(_)) if previous == Some("read") => owned(&["only"]),
+        (Some("begin"), Some(_)) => helper.databases.clone(),
         (Some("index"), None) => owned(&["create", "drop", "list"]),
         (Some("index"), Some("create")) => {
             helper.fields.names_in(&[]).map(ToOwned::to_owned).collect()
@@ -260,6 +266,14 @@ mod tests {
         assert_eq!(words(false, "delete "), ["films", "flights", "users"]);
         assert!(words(false, "delete films ").is_empty());
         assert!(words(false, "read fi").is_empty());
+    }
+
+    #[test]
+    fn a_snapshot_is_completed_as_its_command() {
+        assert_eq!(completed("begin r"), "begin read only ");
+        assert_eq!(words(false, "begin read only films u"), ["users"]);
+        assert_eq!(words(false, "snapshot d"), ["describe", "distinct"]);
+        assert_eq!(words(false, "snapshot query 'lambda d: 1' li"), ["limit"]);
     }
 
     #[test]

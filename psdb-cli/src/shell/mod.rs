@@ -126,6 +126,9 @@ impl<'a> Shell<'a> {
             }
         };
 
+        if let Err(failure) = self.runner.end_of_commands() {
+            self.runner.output.failure("", None, &failure);
+        }
         self.save_history();
         exit
     }
@@ -141,6 +144,7 @@ impl<'a> Shell<'a> {
                 Err(failure) => {
                     let name = parse::first_word(&command);
                     self.runner.output.failure(name, None, &failure);
+                    self.runner.after_failure(&failure, false);
                     if matches!(failure, Failure::OutputClosed) {
                         return Flow::Leave;
                     }
@@ -162,7 +166,7 @@ impl<'a> Shell<'a> {
                 return Err(failure);
             }
         };
-        if !self.yes {
+        if !self.yes && self.runner.check_in_transaction(&command).is_ok() {
             let question = or_interrupted(self.runner.question(&command)).await?;
             if let Some(question) = question {
                 let answer = tokio::task::block_in_place(|| self.editor.readline(&question));
@@ -185,7 +189,8 @@ impl<'a> Shell<'a> {
     fn prompt(&self) -> String {
         let dev = if self.dev { " dev" } else { "" };
         let database = self.runner.database().map(|name| format!(" {name}")).unwrap_or_default();
-        format!("psdb{dev}{database}> ")
+        let state = self.runner.transaction_state().map(|state| format!(" ({state})"));
+        format!("psdb{dev}{database}{}> ", state.unwrap_or_default())
     }
 
     /// Updates the names of databases for completion.

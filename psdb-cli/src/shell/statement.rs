@@ -12,7 +12,8 @@ use std::borrow::Cow;
 use super::pieces::has_open_lambda;
 
 /// The commands with a document, and the number of words before the document.
-const WITH_DOCUMENT: [(&str, usize); 3] = [("insert", 1), ("update", 2), ("replace", 2)];
+const WITH_DOCUMENT: [(&str, usize); 4] =
+    [("insert", 1), ("insert_all", 1), ("update", 2), ("replace", 2)];
 
 /// Whether `text` is a command whose document or lambda is not closed yet.
 pub(crate) fn is_open(text: &str) -> bool {
@@ -66,7 +67,7 @@ fn document(text: &str) -> Option<&str> {
         rest = rest[end..].trim_ascii_start();
     }
     let json = rest.strip_prefix('\'').unwrap_or(rest);
-    json.starts_with('{').then_some(json)
+    json.starts_with(if name == "insert_all" { '[' } else { '{' }).then_some(json)
 }
 
 /// Whether all brackets of `json` are closed. Brackets inside strings do not count.
@@ -102,6 +103,7 @@ mod tests {
         assert!(is_open("insert {\"a\": ["));
         assert!(is_open("insert {\"a\": \"}"));
         assert!(is_open("update a1 {"));
+        assert!(is_open("insert_all [{},") && !is_open("insert_all [{},\n{}]"));
         for closed in
             ["insert {}", "insert {\"a\": \"{\"}", "insert", "insert x", "update {", "count {"]
         {

@@ -24,6 +24,7 @@ mod results;
 mod support;
 #[cfg(unix)]
 mod terminal;
+mod transactions;
 mod transcripts;
 mod transfer;
 mod verbs;

@@ -3,6 +3,7 @@
 
 mod indexes;
 mod members;
+mod transactions;
 
 use std::io::{Cursor, Write};
 use std::sync::{Arc, Mutex};
