@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use psdb::client::BackupProgress;
 use psdb::cluster::{FailedCheck, VerifiedBackup};
-use psdb::{Client, Cluster, Result};
+use psdb::{Cluster, Result};
 use tokio::sync::watch;
 
 use super::{Done, Runner};

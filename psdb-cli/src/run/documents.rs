@@ -47,7 +47,7 @@ impl Runner {
 
     /// Points to lambdas if a patch looks like one for MongoDB.
     pub(super) fn note_operators(&mut self, patch: &str) {
-        let Ok(psdb::Value::Object(fields)) = psdb::Value::from_json(patch) else { return };
+        let Ok(Value::Object(fields)) = Value::from_json(patch) else { return };
         let found = fields.iter().find(|(name, _)| name.starts_with('$') || name.contains('.'));
         if let Some((name, _)) = found {
             self.output.note(&format!(

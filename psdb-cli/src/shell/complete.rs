@@ -150,10 +150,9 @@ fn outside_of_lambdas(helper: &EditorHelper, before: &str) -> Option<Completions
         (None, _) if is_snapshot => owned(&help::SNAPSHOT_COMMANDS),
         (None, _) => help::commands(helper.dev).map(|topic| topic.name.to_owned()).collect(),
         (Some("help"), None) => help::TOPICS.iter().map(|topic| topic.name.to_owned()).collect(),
-        (Some("use" | "delete"), None) => helper.databases.clone(),
-        (Some("begin"), None) => owned(&["read only"]),
         (Some("begin"), Some(_)) if previous == Some("read") => owned(&["only"]),
-        (Some("begin"), Some(_)) => helper.databases.clone(),
+        (Some("use" | "delete"), None) | (Some("begin"), Some(_)) => helper.databases.clone(),
+        (Some("begin"), None) => owned(&["read only"]),
         (Some("index"), None) => owned(&["create", "drop", "list"]),
         (Some("index"), Some("create")) => {
             helper.fields.names_in(&[]).map(ToOwned::to_owned).collect()
