@@ -8,6 +8,9 @@
 //!
 //! A cluster without users has no item `users`. An item `users` that is empty marks a partial
 //! backup. Release 0.1.1 reads it as a backup without users, so the format keeps its version.
+//!
+//! Constraints are among the indexes of their databases. An empty item `constraints` says that
+//! there are some, so that release 0.1.1 refuses the backup before it restores anything.
 
 use std::path::Path;
 use std::time::Duration;
@@ -25,6 +28,7 @@ const BLOCKS_PER_ITEM: usize = 4_096;
 const DATABASE: &str = "database";
 const BLOCKS: &str = "blocks";
 const USERS: &str = "users";
+const CONSTRAINTS: &str = "constraints";
 
 /// What a backup has.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -58,7 +62,7 @@ pub(crate) struct SavedBackup {
 pub struct SavedDatabase {
     /// Its name.
     pub name: String,
-    /// Its indexes.
+    /// Its indexes and constraints.
     pub indexes: Vec<IndexDefinition>,
     /// How many shards had its documents.
     pub shards: u32,
@@ -119,7 +123,10 @@ impl SavedBackup {
         let blocks = manifest.blocks.chunks(BLOCKS_PER_ITEM).map(|some| item(BLOCKS, &some));
         let has_users = !manifest.users.users.is_empty();
         let users = (has_users || *is_partial).then(|| item(USERS, &manifest.users));
-        let items: Vec<Bytes> = databases.chain(users).chain(blocks).collect();
+        let mut definitions = manifest.databases.iter().flat_map(|database| &database.indexes);
+        let mark = definitions.any(IndexDefinition::is_constraint).then(|| item(CONSTRAINTS, &()));
+        let items: Vec<Bytes> =
+            mark.into_iter().chain(databases).chain(users).chain(blocks).collect();
 
         let Manifest { number, cluster, began_at, spread, .. } = *manifest;
         let head = Head { number, cluster, began_at, spread, items: items.len() as u64 };
@@ -149,6 +156,7 @@ impl SavedBackup {
                 DATABASE => databases.push(record::decode(&content, path, offset)?),
                 USERS => users = Some(record::decode(&content, path, offset)?),
                 BLOCKS => blocks.extend(record::decode::<Vec<SavedBlock>>(&content, path, offset)?),
+                CONSTRAINTS => {}
                 _ => {
                     return Err(newer(path, &format!("it has items of the unknown kind {kind:?}")));
                 }

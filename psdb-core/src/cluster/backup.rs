@@ -105,7 +105,8 @@ impl Cluster {
     }
 
     /// Verifies the newest backup of a directory: reads every byte of it, restores it into a new
-    /// database of this process, and compares counts and digests of the documents.
+    /// database of this process, and compares counts and digests of the documents. None of them
+    /// expires there.
     ///
     /// # Errors
     ///
@@ -209,7 +210,7 @@ impl VerifyBackup {
 
     async fn restore(&mut self, cluster: &Cluster, manifest: &Manifest) -> Result<VerifiedBackup> {
         let mut restore = cluster.restore_from(&self.directory).number(manifest.number);
-        restore = restore.on_disk(self.disk.clone());
+        restore = restore.on_disk(self.disk.clone()).without_expiry();
         if let Some(report) = self.report.take() {
             restore = restore.on_progress(report);
         }

@@ -106,6 +106,11 @@ impl IndexedFields {
         self
     }
 
+    /// One field, whose indexed value is what `compute` makes of a document.
+    pub(crate) fn computed(field: &str, compute: Compute) -> IndexedFields {
+        IndexedFields { lambdas: [Some(compute)].into(), ..IndexedFields::new([field]) }
+    }
+
     /// The field that has the ids. Their keys are never cut.
     pub(crate) fn of_ids(field: &str) -> IndexedFields {
         IndexedFields { cut: usize::MAX / 2, ..IndexedFields::new([field]) }

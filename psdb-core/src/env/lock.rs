@@ -116,6 +116,7 @@ order_of_locks! {
     WaitingChanges: "The changes that the leaders of shards have to compute.",
     Holds: "The documents whose writers have to wait.",
     PinnedStates: "The states of shards that snapshots read.",
+    ExpiryBatches: "The databases in which a worker deletes expired documents.",
     HeldCursors: "Queries whose next page has not been fetched yet.",
     RunningQueries: "Queries that run.",
     ClosedQueries: "Queries that were closed a short time ago.",

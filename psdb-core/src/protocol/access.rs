@@ -20,8 +20,8 @@ use serde::{Deserialize, Serialize};
 
 use super::lock::LockRequest;
 use super::{
-    CommitRequest, MasterRequest, NodeProblem, Reads, SavedUsers, ShardRequest, TransactionRequest,
-    Work, WriteOp, Writes,
+    CommitRequest, ConstraintRequest, MasterRequest, NodeProblem, Reads, SavedUsers, ShardRequest,
+    TransactionRequest, Work, WriteOp, Writes,
 };
 use crate::types::{DatabaseId, Error, RequestId, Result, Timestamp, validate_database_name};
 
@@ -491,6 +491,13 @@ impl ShardRequest {
             | ShardRequest::Explain { database, .. }
             | ShardRequest::Stats { database }
             | ShardRequest::Indexes { database } => ShardNeed::Database(Role::Read, *database),
+            ShardRequest::Constraint { database, request: ConstraintRequest::Backlog } => {
+                ShardNeed::Database(Role::Read, *database)
+            }
+            // The search reads all documents, also where full scans are denied.
+            ShardRequest::Constraint { database, .. } => {
+                ShardNeed::Database(Role::Admin, *database)
+            }
             // The worker only reads, and only from this database, whatever the lookups say.
             ShardRequest::Lookups(lookups) => ShardNeed::Database(Role::Read, lookups.database),
             ShardRequest::Stale { request, .. }

@@ -19,10 +19,12 @@
 //!
 //! **See also:** `client::admin::constraints`, which takes these steps.
 
+use serde::{Deserialize, Serialize};
+
 use super::IndexDefinition;
 use crate::query::Predicate;
 use crate::types::{
-    Error, FieldPath, IndexName, Result, validate_defined_path, validate_rule_name,
+    DocumentId, Error, FieldPath, IndexName, Result, validate_defined_path, validate_rule_name,
 };
 
 const MARK: &str = "\0\0";
@@ -37,6 +39,39 @@ const WAS_ORDINARY: &str = "\0\0ordinary";
 const RULE_NAME: &str = "\0rule ";
 const PENDING_RULE_NAME: &str = "\0new rule ";
 const EXPIRY_NAME: &str = "\0expiry";
+
+/// How many violators of a rule are named.
+pub(crate) const VIOLATOR_EXAMPLES: usize = 10;
+
+/// A question to a shard about the constraints of a database.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum ConstraintRequest {
+    /// Searches the next documents for those that would break a rule.
+    Violators {
+        /// The lambda of the rule.
+        lambda: String,
+        /// Where the last answer has ended.
+        after: Option<DocumentId>,
+    },
+    /// Asks how many documents are not deleted yet, although their time has passed.
+    Backlog,
+}
+
+/// The answer to a [`ConstraintRequest`].
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum ConstraintResponse {
+    /// What one step of the search has found.
+    Violators {
+        /// How many documents break the rule.
+        count: u64,
+        /// The first of them.
+        examples: Vec<DocumentId>,
+        /// Where the next step begins; `None` after the last document.
+        next: Option<DocumentId>,
+    },
+    /// About how many documents wait.
+    Backlog(u64),
+}
 
 /// Whether an entry of `fields` is a mark.
 pub(crate) fn is_mark(field: &str) -> bool {

@@ -33,7 +33,9 @@ pub use commit::{
     Commit, CommitRequest, CommitResult, Commits, Committed, Expected, Kept, ManyStep, Memo, Note,
     Progress, Work,
 };
-pub(crate) use constraint::{is_mark, without_marks};
+#[cfg_attr(not(psdb_internals), doc(hidden))]
+pub use constraint::{ConstraintRequest, ConstraintResponse};
+pub(crate) use constraint::{VIOLATOR_EXAMPLES, is_mark, without_marks};
 pub use framed::Framed;
 pub use index::IndexDefinition;
 pub use introduction::{Introduction, Stage};

@@ -24,8 +24,9 @@ use serde::{Deserialize, Serialize};
 
 use super::backup::{DatabaseTotals, DocumentBlock};
 use super::{
-    ChangeOutcome, Commit, CommitRequest, Committed, DocumentChange, IndexDefinition, LookedUp,
-    Lookups, RequestOwner, TransactionRequest, TransactionResponse, Work,
+    ChangeOutcome, Commit, CommitRequest, Committed, ConstraintRequest, ConstraintResponse,
+    DocumentChange, IndexDefinition, LookedUp, Lookups, RequestOwner, TransactionRequest,
+    TransactionResponse, Work,
 };
 use crate::query::{
     Aggregate, Asked, Bindings, Brief, ByPurpose, Groups, PlanTree, Program, Skipped,
@@ -260,6 +261,13 @@ pub enum ShardRequest {
     Lookups(Lookups),
     /// A request of a transaction or a snapshot, from level 4 on.
     Transaction(Box<TransactionRequest>),
+    /// A question about the constraints of a database, from level 4 on.
+    Constraint {
+        /// The database.
+        database: DatabaseId,
+        /// The question.
+        request: ConstraintRequest,
+    },
 }
 
 impl ShardRequest {
@@ -750,6 +758,8 @@ pub enum ShardResponse {
     LookedUp(LookedUp),
     /// The answer to [`ShardRequest::Transaction`].
     Transaction(TransactionResponse),
+    /// The answer to [`ShardRequest::Constraint`].
+    Constraint(ConstraintResponse),
 }
 
 impl ShardResponse {

@@ -67,7 +67,7 @@ fn compute(program: &Program, document: ObjectRef<'_>) -> Option<EncodedDocument
 }
 
 /// An object with this value; `None` if no document can have the value.
-fn holding(value: Value) -> Option<EncodedDocument> {
+pub(super) fn holding(value: Value) -> Option<EncodedDocument> {
     EncodedDocument::from_fields(&Value::Object(vec![("value".to_owned(), value)])).ok()
 }
 

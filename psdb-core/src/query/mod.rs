@@ -40,6 +40,7 @@ mod syntax;
 mod template;
 #[cfg(test)]
 mod tests;
+pub(crate) mod time_field;
 #[cfg_attr(not(psdb_internals), doc(hidden))]
 pub mod words;
 

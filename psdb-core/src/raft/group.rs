@@ -384,6 +384,11 @@ impl<S: StateMachine> Group<S> {
         self.0.applier.level()
     }
 
+    /// Returns [`StateMachine::has_deadlines`] of the applied state, without a lock.
+    pub(crate) fn has_deadlines(&self) -> bool {
+        self.0.applier.has_deadlines()
+    }
+
     /// Returns whether the group has a feature.
     pub(crate) fn supports(&self, feature: Feature) -> bool {
         feature.exists_at(self.level())

@@ -24,6 +24,7 @@
 
 mod account;
 mod addresses;
+mod clocks;
 mod config;
 mod election;
 mod engine;

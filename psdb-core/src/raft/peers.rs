@@ -47,6 +47,8 @@ pub(crate) struct MemberAccount {
     /// By how many milliseconds its clock is ahead of the leader's. The time of a message makes
     /// this inexact.
     pub(crate) ahead_millis: i64,
+    /// When the leader has read it.
+    pub(crate) heard_at: Instant,
 }
 
 /// The last accounts of the members, by their numbers; empty on a replica that does not lead.
@@ -172,7 +174,8 @@ impl Peers {
                 Ok(InquiryResult::Account(account)) => {
                     let level = account.level;
                     let ahead_millis = account.time.0.wrapping_sub(self.env.now().0) as i64;
-                    accounts.insert(node, MemberAccount { account, ahead_millis });
+                    let heard_at = self.env.instant();
+                    accounts.insert(node, MemberAccount { account, ahead_millis, heard_at });
                     Some(level)
                 }
                 Ok(InquiryResult::OldRelease) => Some(0),

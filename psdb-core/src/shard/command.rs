@@ -1,17 +1,17 @@
 //! The commands that change a shard, and their responses.
 //!
 //! `Open`, `SetIndexes`, `Clear` and `Close` come from the masters, which repeat them until every
-//! shard has answered. `FillIndex` comes from the shard's leader. Applied a second time, each of
-//! these does no harm. `Commit` and `Write` come from clients. `raft` does not apply them again
+//! shard has answered. `FillIndex` and `Expire` come from its leader. Applied a second time, each
+//! of these does no harm. `Commit` and `Write` come from clients. `raft` does not apply them again
 //! when a client retries.
 
 use serde::{Deserialize, Serialize};
 
-use super::TransactionStep;
+use super::{Expiring, TransactionStep};
 use crate::protocol::{
     Commit, Commits, Committed, IndexDefinition, TransactionLock, WriteOp, Written,
 };
-use crate::types::{DatabaseId, DocumentId, Error, IndexName};
+use crate::types::{DatabaseId, DocumentId, Error, IndexName, Timestamp};
 
 /// One change of a shard.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -74,6 +74,15 @@ pub enum Command {
     Commit(Box<Commits>),
     /// A step of a transaction. From level 4 on.
     Transaction(Box<TransactionStep>),
+    /// Deletes documents whose time has passed. From level 4 on.
+    Expire {
+        /// The database.
+        database: DatabaseId,
+        /// The time, by the clock of the leader.
+        now: Timestamp,
+        /// The documents to look at.
+        documents: Expiring,
+    },
 }
 
 impl Command {
@@ -89,6 +98,7 @@ impl Command {
             Command::FillIndex { .. } => true,
             // The leader checks the disk before a vote, and nothing may be refused after it.
             Command::Transaction(_)
+            | Command::Expire { .. }
             | Command::Open { .. }
             | Command::Clear { .. }
             | Command::Close { .. }

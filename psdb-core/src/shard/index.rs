@@ -30,10 +30,10 @@ use crate::codec::digest::Hasher;
 use crate::codec::document::EncodedDocument;
 use crate::codec::entry::{IndexedFields, id_length};
 use crate::protocol::IndexDefinition;
-use crate::query::index_lambda;
+use crate::query::{index_lambda, time_field};
 use crate::sorted::Sort as _;
 use crate::storage::{Snapshot, StorageError, Store};
-use crate::types::{DatabaseId, DocumentId, PlantedBug, is_planted};
+use crate::types::{DatabaseId, DocumentId, FieldPath, PlantedBug, is_planted};
 
 /// The documents that an index covers, which means that it has their entries.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -127,8 +127,13 @@ impl Index {
         definition: IndexDefinition,
         coverage: Coverage,
     ) -> Index {
-        let fields = IndexedFields::new(definition.key_fields().iter().map(String::as_str))
-            .with_lambdas(index_lambda::compile);
+        let fields = match definition.expiry() {
+            Some((path, _)) => {
+                IndexedFields::computed(path, time_field::compile(FieldPath::new(path)))
+            }
+            None => IndexedFields::new(definition.key_fields().iter().map(String::as_str))
+                .with_lambdas(index_lambda::compile),
+        };
         Index {
             number,
             definition: Arc::new(definition),

@@ -20,6 +20,7 @@
 //!   conditions hold. `just_deleted`: the time of creation of a document that is inserted again.
 //! - `index`: one secondary index. `indexes`: all indexes of a database, and how they are built.
 //!   `entry_changes`: changes of index entries, applied in batches.
+//! - `rules`: what every written document must satisfy. `expiry`: deletes documents by a time.
 //! - `closed_databases`: the ids that are never opened again, in bounded memory.
 //! - `size`: the size of a document, as the limit counts it. `id_index`: the ids as an index on
 //!   `_id`.
@@ -45,6 +46,7 @@ mod database;
 mod document_scan;
 mod editor;
 mod entry_changes;
+mod expiry;
 mod id_index;
 mod index;
 mod indexes;
@@ -85,6 +87,7 @@ use write::{Bodies, WriteContext};
 pub use command::{Command, Response};
 pub(crate) use conditions::{as_planned, holds, unchanged};
 pub(crate) use editor::{Editor, Planned, with_times};
+pub use expiry::Expiring;
 pub use persistence::documents_tree;
 pub(crate) use size::check_sent;
 pub use size::{body_size, check_body_size};
@@ -101,6 +104,8 @@ pub struct Shard {
     closed: ClosedIds,
     just_deleted: JustDeleted,
     transactions: Transactions,
+    /// The databases that have expiry.
+    expiring: SortedSet<DatabaseId>,
     /// The databases whose records in the trees are outdated, including closed ones.
     changed: SortedSet<DatabaseId>,
     /// Whether the closed ids in the trees are outdated.
@@ -212,6 +217,7 @@ impl Shard {
             Ok(database) => {
                 self.changed.insert(id);
                 self.databases.insert(id, Arc::new(database));
+                self.note_expiry(id);
                 Response::Changed { removed: 0 }
             }
             Err(error) => Response::Refused(error),
@@ -225,6 +231,7 @@ impl Shard {
             database.drop_trees(trees)?;
             self.changed.insert(id);
         }
+        self.note_expiry(id);
         self.closed.insert(id);
         self.closed_changed = true;
         Ok(Response::Changed { removed })
@@ -377,6 +384,7 @@ impl StateMachine for Shard {
                 return Err(persistence::damaged(format!("database {id} is both open and closed")));
             }
             shard.databases.insert(id, Arc::new(database));
+            shard.note_expiry(id);
         }
         Ok(shard)
     }
@@ -404,7 +412,12 @@ impl StateMachine for Shard {
             Command::Clear { database, token } => self.clear(trees, database, token),
             Command::Close { database } => self.close(trees, database),
             Command::SetIndexes { database, version, definitions } => {
-                self.set_indexes(trees, database, version, definitions)
+                let response = self.set_indexes(trees, database, version, definitions);
+                self.note_expiry(database);
+                response
+            }
+            Command::Expire { database, now, documents } => {
+                self.expire(trees, position, (database, now), documents)
             }
             Command::FillIndex { database, index, after, max_documents } => {
                 let has_runs = Feature::SortedRuns.exists_at(self.level);
@@ -455,6 +468,10 @@ impl StateMachine for Shard {
             persistence::write_database(trees, id, Some(&database))?;
         }
         Ok(())
+    }
+
+    fn has_deadlines(&self) -> bool {
+        !self.expiring.is_empty()
     }
 
     fn view(&self, trees: &Store) -> ShardView {

@@ -168,6 +168,10 @@ impl DatabaseView {
         Some((index, self.tree(cached, &index.tree)))
     }
 
+    pub(super) fn database(&self) -> &Database {
+        &self.0.database
+    }
+
     /// The id of the database.
     pub fn id(&self) -> DatabaseId {
         self.0.id
@@ -429,7 +433,8 @@ impl Source for DatabaseView {
             cut: index.cuts > 0,
         };
         let own = &self.0.database.indexes;
-        let all = || own.iter().map(index).chain(id_index::description(own)).collect();
+        let listed = own.iter().filter(|index| index.definition.is_listed());
+        let all = || listed.map(index).chain(id_index::description(own)).collect();
         self.0.cache.descriptions.get_or_init(all).clone()
     }
 

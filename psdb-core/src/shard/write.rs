@@ -166,7 +166,7 @@ impl Draft<'_> {
             }
         }
         let version = commit.mutations.into_iter().try_fold(0, |_, it| self.mutate(it))?;
-        self.database.check_rules(self.effects)?;
+        self.database.check_rules(&self.effects[self.first..])?;
         Ok(version)
     }
 

@@ -84,11 +84,13 @@ pub enum PlantedBug {
     RecordsNotStored,
     /// A backup that loses the snapshot of a shard takes a new one of that shard only.
     BackupRenewsOneShard,
+    /// Documents expire by the clock of one replica, the leader, whatever the others show.
+    ExpiryByOwnClock,
 }
 
 impl PlantedBug {
     /// All bugs.
-    pub const ALL: [PlantedBug; 35] = [
+    pub const ALL: [PlantedBug; 36] = [
         PlantedBug::NoSync,
         PlantedBug::NoMajority,
         PlantedBug::VoteNotSynced,
@@ -124,6 +126,7 @@ impl PlantedBug {
         PlantedBug::CommitForgotten,
         PlantedBug::RecordsNotStored,
         PlantedBug::BackupRenewsOneShard,
+        PlantedBug::ExpiryByOwnClock,
     ];
 
     /// The name with which it is chosen.
@@ -164,6 +167,7 @@ impl PlantedBug {
             PlantedBug::CommitForgotten => "commit-forgotten",
             PlantedBug::RecordsNotStored => "records-not-stored",
             PlantedBug::BackupRenewsOneShard => "backup-renews-one-shard",
+            PlantedBug::ExpiryByOwnClock => "expiry-by-own-clock",
         }
     }
 }

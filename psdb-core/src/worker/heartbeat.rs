@@ -20,6 +20,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::Core;
+use super::expiry::ExpiryTasks;
 use super::replicas::Replicas;
 use crate::protocol::{
     Condition, Heartbeat, HeartbeatReply, MasterRequest, MasterResponse, ShardLoad,
@@ -62,6 +63,7 @@ impl Heartbeats {
     pub(super) async fn run(mut self) {
         let core = self.core.clone();
         let mut last_report = None;
+        let mut expiry_tasks = ExpiryTasks::new();
         let mut level_heartbeats = FIRST_LEVEL_HEARTBEATS;
         let is_settled = || core.permitted.get() == NEWEST_LEVEL;
         loop {
@@ -89,6 +91,7 @@ impl Heartbeats {
             }
 
             core.cursors.sweep();
+            core.begin_expiry(&mut expiry_tasks);
             core.transactions.pinned.sweep(Some(core.env.instant()));
             core.replicas.free_log().await;
             core.directory.grow_reserve(core.replicas.logged_bytes()).await;
@@ -126,10 +129,12 @@ impl Heartbeats {
     /// Reports to the masters the problems of this node, its clock, and the newest level of rules
     /// that it understands. The answer has the level that all nodes understand.
     async fn report_condition(&self) {
+        let mut problems = self.core.replicas.problems();
+        problems.extend(self.core.expiry.problem());
         let condition = Condition {
             name: self.core.options.name.clone(),
             time: self.core.env.now(),
-            problems: self.core.replicas.problems(),
+            problems,
             level: NEWEST_LEVEL,
         };
         let request = MasterRequest::ReportCondition(condition);

@@ -169,6 +169,10 @@ impl Drop for Hold {
 }
 
 impl InTheWay {
+    pub(super) fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
     /// Waits until the holds have ended, but at most for half of the request's time. Returns the
     /// time that is left.
     pub(super) async fn pass(self, env: &Env, timeout: Duration) -> Duration {

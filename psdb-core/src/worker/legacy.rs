@@ -56,10 +56,21 @@ impl Core {
             let command = Command::Write { database, operations };
             replica.propose_checked(Some(request), &command, timeout).await?
         };
-        match answered(applied)? {
-            ShardResponse::Committed(committed) => Ok(ShardResponse::Written(receipt(*committed)?)),
-            written => Ok(written),
-        }
+        let mut receipt = match answered(applied)? {
+            ShardResponse::Committed(committed) => receipt(*committed)?,
+            ShardResponse::Written(receipt) => receipt,
+            other => return Ok(other),
+        };
+        receipt.results = receipt.results.into_iter().map(|it| it.map_err(in_old_form)).collect();
+        Ok(ShardResponse::Written(receipt))
+    }
+}
+
+/// The same refusal, as an error that an old client can decode.
+fn in_old_form(error: Error) -> Error {
+    match error {
+        Error::RuleViolated { .. } => Error::InvalidDocument { reason: error.to_string() },
+        error => error,
     }
 }
 
@@ -153,11 +164,12 @@ pub(super) fn changed(
     answer: ShardResponse,
     planned: Option<(&Planned, Timestamp)>,
 ) -> Result<ShardResponse> {
-    Ok(ShardResponse::Changed(match answer {
-        ShardResponse::Committed(committed) => outcome_of_commit(*committed)?,
-        ShardResponse::Written(receipt) => outcome_of_write(replica, request, receipt, planned)?,
-        _ => return Err(Error::unexpected_response("a shard")),
-    }))
+    let outcome = match answer {
+        ShardResponse::Committed(committed) => outcome_of_commit(*committed),
+        ShardResponse::Written(receipt) => outcome_of_write(replica, request, receipt, planned),
+        _ => Err(Error::unexpected_response("a shard")),
+    };
+    outcome.map(ShardResponse::Changed).map_err(in_old_form)
 }
 
 fn outcome_of_commit(committed: Committed) -> Result<ChangeOutcome> {

@@ -20,16 +20,17 @@ use std::time::Duration;
 use bytes::Bytes;
 
 use super::Core;
+use super::expiry::get_unless_due;
 use super::fast_path::answer_fast;
 use super::service::Answer;
 use super::settle::{reads_of, writer_of};
-use crate::codec::{EncodedDocument, frame};
+use crate::codec::frame;
 use crate::protocol::{LookedUp, Lookup, Lookups, Row, ShardRequest, ShardResponse, TermReport};
 use crate::query::{BoundPrograms, value_size};
 use crate::shard::{ReadSet, ShardView};
 use crate::sorted::{SortedMap, SortedSet};
 use crate::storage::without_waiting;
-use crate::types::{DatabaseId, PlantedBug, ShardId, Value, is_planted};
+use crate::types::{DatabaseId, PlantedBug, ShardId, Timestamp, Value, is_planted};
 
 /// After how many bytes the answer ends.
 const MAX_BYTES: usize = 1 << 20;
@@ -44,6 +45,8 @@ struct Snapshots {
     views: SortedMap<ShardId, ShardView>,
     /// Whether a read may have to wait for the disk.
     may_wait: bool,
+    /// The time, if any of these shards has expiry.
+    now: Option<Timestamp>,
 }
 
 impl Core {
@@ -89,7 +92,8 @@ impl Core {
         let deadline = self.env.instant() + self.options.raft.heartbeat.min(timeout / 2);
         let shards: SortedSet<ShardId> = shards.into_iter().take(MAX_PARTS).collect();
         let mut terms = Vec::new();
-        let mut snapshots = Snapshots { database, views: SortedMap::new(), may_wait: false };
+        let mut snapshots =
+            Snapshots { database, views: SortedMap::new(), may_wait: false, now: None };
 
         for shard in shards {
             let Some(replica) = self.replicas.get(shard) else { continue };
@@ -101,6 +105,7 @@ impl Core {
             {
                 snapshots.views.insert(shard, view);
                 snapshots.may_wait |= replica.reads_may_wait();
+                snapshots.now = self.time_of_expiry(&replica).or(snapshots.now);
             }
             terms.push(TermReport { shard, replica: replica.node(), term, voters });
         }
@@ -132,8 +137,8 @@ impl Core {
                     return answers;
                 }
                 let part = request.as_ref().zip(snapshots.views.get(shard));
-                let answer = part
-                    .and_then(|(request, state)| answer_part(state, snapshots.database, request));
+                let answer =
+                    part.and_then(|(request, state)| answer_part(state, snapshots, request));
                 bytes += answer.as_ref().map_or(0, size_bytes);
                 answers.push(answer);
             }
@@ -144,7 +149,7 @@ impl Core {
 
 fn answer_part(
     state: &ShardView,
-    database: DatabaseId,
+    &Snapshots { database, now, .. }: &Snapshots,
     (request, programs, reads): &(ShardRequest, BoundPrograms, Option<ReadSet>),
 ) -> Option<ShardResponse> {
     if reads.as_ref().is_some_and(|reads| writer_of(state, reads).is_some()) {
@@ -152,11 +157,13 @@ fn answer_part(
     }
     let view = state.database(database).ok()?;
     let ShardRequest::Get { ids, .. } = request else {
+        if now.is_some_and(|now| view.has_due(now) != Ok(false)) {
+            return None;
+        }
         return answer_fast(request, programs, &|query| query.run(view.clone()))?.ok();
     };
     let [id] = &ids[..] else { return None };
-    let found = view.get(id).ok()?.map(EncodedDocument::into_bytes);
-    Some(ShardResponse::Documents(vec![found]))
+    Some(ShardResponse::Documents(vec![get_unless_due(&view, id, now)?]))
 }
 
 /// About how many bytes the results in an answer take.

@@ -27,7 +27,9 @@
 mod backup;
 mod changes;
 mod commits;
+mod constraints;
 mod cursors;
+mod expiry;
 mod fast_path;
 mod fence;
 mod heartbeat;
@@ -54,7 +56,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use tokio::sync::{Notify, watch};
 
-use crate::codec::{EncodedDocument, frame};
+use crate::codec::frame;
 use crate::env::lock::{Mutex, RwLock, rank};
 use crate::env::{Env, Instant, Stop, Task};
 use crate::protocol::{MasterRequest, MasterResponse, NodeRelease, Reply, WorkerTraits};
@@ -64,12 +66,14 @@ use crate::shard::Shard;
 use crate::storage::Directory;
 use crate::transport::{BoxFuture, Found, Handler, Message, Service, Transport};
 use crate::types::{Address, DatabaseId, DocumentId, Error, GroupId, NodeId, Result, ShardId};
+pub use expiry::ExpiryFigures;
 pub use query_bounds::QueryBounds;
 pub use transactions::TransactionFigures;
 
 use changes::Changes;
 use commits::LocalWrites;
 use cursors::Cursors;
+use expiry::Expiry;
 use heartbeat::Heartbeats;
 use holds::Holds;
 use replicas::{Failure, Replicas};
@@ -134,6 +138,7 @@ struct Core {
     changes: Changes,
     local_writes: LocalWrites,
     holds: Holds,
+    expiry: Expiry,
     transactions: Transactions,
     programs: Programs,
     slow_queries: SlowQueries,
@@ -223,6 +228,7 @@ impl Worker {
             changes: Changes::default(),
             local_writes: LocalWrites::default(),
             holds: Holds::default(),
+            expiry: Expiry::default(),
             transactions: Transactions::default(),
             programs: Programs::default(),
             slow_queries: SlowQueries::default(),
@@ -389,8 +395,8 @@ impl Handler for Worker {
 
     fn get_at_once(&self, shard: ShardId, database: DatabaseId, id: &DocumentId) -> Option<Found> {
         let (replica, view) = self.core.confirmed_view(shard, database, Some(id))?;
-        let found = fast_path::at_once(&replica, || view.get(id))?.ok()?;
-        Some(found.map(EncodedDocument::into_bytes))
+        let now = self.core.time_of_expiry(&replica);
+        fast_path::at_once(&replica, || expiry::get_unless_due(&view, id, now))?
     }
 
     fn query_at_once(
@@ -400,6 +406,11 @@ impl Handler for Worker {
         query: &Brief<'_>,
     ) -> Option<BriefAnswer> {
         let (replica, view) = self.core.confirmed_view(shard, database, None)?;
+        if let Some(now) = self.core.time_of_expiry(&replica)
+            && fast_path::at_once(&replica, || view.has_due(now))?.ok()?
+        {
+            return None;
+        }
         self.core.run_brief(&replica, view, query)?.ok()
     }
 

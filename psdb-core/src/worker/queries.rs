@@ -14,6 +14,7 @@ use std::time::Duration;
 
 use super::Core;
 use super::cursors::{Place, Resumed, Running, Work};
+use super::expiry::Caller;
 use super::fast_path::answer_fast;
 use super::long_poll::PendingAnswer;
 use super::service::Answer;
@@ -66,7 +67,8 @@ impl Core {
     ) -> Answer<ShardResponse> {
         let running = self.running(shard, &request)?;
         replica.read_barrier(timeout).await?;
-        let (_, state) = self.settled(shard, replica, &|| reads_of(&request), timeout).await?;
+        let (_, state) =
+            self.state_to_read((shard, replica), &request, Caller::Plain, timeout).await?;
         self.begin(running, replica, state, request, timeout).await
     }
 

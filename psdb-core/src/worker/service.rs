@@ -13,9 +13,10 @@ use bytes::Bytes;
 use super::Core;
 use super::changes::ChangeRequest;
 use super::commits::Received;
+use super::expiry::Caller;
 use super::fast_path::at_once;
 use super::holds::Hold;
-use super::settle::{reads_of, still_locked};
+use super::settle::still_locked;
 use crate::codec::frame;
 use crate::env::Instant;
 use crate::protocol::{
@@ -95,7 +96,7 @@ impl Core {
         shard: ShardId,
         replica: &Group<Shard>,
         request: ShardRequest,
-        timeout: Duration,
+        mut timeout: Duration,
     ) -> Answer<ShardResponse> {
         let (owner, request) = request.split_owner();
         let owner = owner.unwrap_or_default();
@@ -107,6 +108,10 @@ impl Core {
             && let Some(database) = request.written_database()
         {
             Box::pin(admit_key(replica, database)).await?;
+        }
+        if replica.has_deadlines() && request.written_database().is_some() {
+            timeout =
+                Box::pin(self.expire_before_write((shard, replica), &request, timeout)).await?;
         }
 
         match request {
@@ -156,7 +161,8 @@ impl Core {
             | ShardRequest::Indexes { .. }
             | ShardRequest::Stats { .. }) => {
                 replica.read_barrier(timeout).await?;
-                let (request, state) = self.state_for(shard, replica, request, timeout).await?;
+                let (request, state) =
+                    self.state_for((shard, replica), request, Caller::Plain, timeout).await?;
                 self.read(replica, state, request).await
             }
             ShardRequest::ReadIndex => {
@@ -210,6 +216,10 @@ impl Core {
                 let answer = self.transaction((shard, replica), owner, *request, timeout);
                 Box::pin(answer).await.map(ShardResponse::Transaction)
             }
+            ShardRequest::Constraint { database, request } => {
+                let answer = self.constraint((shard, replica), database, request, timeout);
+                Box::pin(answer).await.map(ShardResponse::Constraint)
+            }
             ShardRequest::NextBlocks { handle, cursor, known } => {
                 Box::pin(self.next_page(shard, (handle, cursor), known, timeout)).await
             }
@@ -239,7 +249,8 @@ impl Core {
                     replica.require(Feature::QuotedNames, timeout).await?;
                 }
                 let age = self.fresh_within(shard, replica, max_age, timeout).await?;
-                let (request, state) = self.state_for(shard, replica, request, timeout).await?;
+                let (request, state) =
+                    self.state_for((shard, replica), request, Caller::Earlier, timeout).await?;
                 (self.read(replica, state, request).await?, age)
             }
         };
@@ -250,9 +261,9 @@ impl Core {
     /// request ends before the first locked document.
     async fn state_for(
         &self,
-        shard: ShardId,
-        replica: &Group<Shard>,
+        place @ (_, replica): (ShardId, &Group<Shard>),
         mut request: ShardRequest,
+        caller: Caller,
         timeout: Duration,
     ) -> Answer<(ShardRequest, ShardView)> {
         if let ShardRequest::GetFirst { database, ids } = &mut request {
@@ -261,7 +272,7 @@ impl Core {
                 ids.iter().take_while(|id| state.is_settled(*database, Some(id))).count().max(1),
             );
         }
-        let (_, state) = self.settled(shard, replica, &|| reads_of(&request), timeout).await?;
+        let (_, state) = self.state_to_read(place, &request, caller, timeout).await?;
         Ok((request, state))
     }
 

@@ -19,9 +19,10 @@ use psdb::proto::internal::transport_service_client::TransportServiceClient;
 use psdb::proto::internal::{self, CallRequest};
 use psdb::proto::v1;
 use psdb::protocol::{
-    AccessChange, AccessRequest, Among, Condition, DocumentChange, Edit, GroupQuery, Heartbeat,
-    IndexDefinition, Introduction, LockRequest, Lookups, MasterRequest, Ownable as _, Query, Reply,
-    RequestOwner, Returned, Right, ShardRequest, Stage, Target, WorkerTraits,
+    AccessChange, AccessRequest, Among, Condition, ConstraintRequest, DocumentChange, Edit,
+    GroupQuery, Heartbeat, IndexDefinition, Introduction, LockRequest, Lookups, MasterRequest,
+    Ownable as _, Query, Reply, RequestOwner, Returned, Right, ShardRequest, Stage, Target,
+    WorkerTraits,
 };
 use psdb::query::Aggregate;
 use psdb::{
@@ -463,6 +464,14 @@ fn shard_messages(database: DatabaseId) -> Vec<(ShardRequest, &'static str)> {
         (ShardRequest::Count { database, handle: 4, filter: None, deny_full_scan }, readers),
         (ShardRequest::Explain { database, handle: 5, query: query(), analyze: false }, readers),
         (ShardRequest::Stats { database }, readers),
+        (ShardRequest::Constraint { database, request: ConstraintRequest::Backlog }, readers),
+        (
+            ShardRequest::Constraint {
+                database,
+                request: ConstraintRequest::Violators { lambda: filter(), after: None },
+            },
+            "admin",
+        ),
         (ShardRequest::EnsureIndexes { database, version: 0, definitions: Vec::new() }, ""),
         (ShardRequest::Indexes { database }, readers),
         (ShardRequest::ReadIndex, "all"),

@@ -2,12 +2,24 @@
 //!
 //! **See also:** `redefine` for the steps that change them, `indexes` for creating a unique index.
 
+use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::future::try_join_all;
+
+use super::indexes::{FIRST_PAUSE, LONGEST_PAUSE};
 use crate::client::Database;
 use crate::client::document::FromDocument;
-use crate::protocol::IndexDefinition;
-use crate::types::{FieldPath, IndexName, Result};
+use crate::client::route::map_cache::Route;
+use crate::protocol::{
+    ConstraintRequest, ConstraintResponse, IndexDefinition, MasterRequest, ShardRequest,
+    ShardResponse, VIOLATOR_EXAMPLES,
+};
+use crate::query::{Lambda, Predicate};
+use crate::transport::BoxFuture;
+use crate::types::{
+    DatabaseId, DocumentId, Error, FieldPath, IndexName, Result, ShardId, validate_rule_name,
+};
 
 /// What a database enforces.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -73,7 +85,7 @@ pub enum Expiry {
 pub struct ExpiryInfo {
     /// When its documents expire.
     pub expiry: Expiry,
-    /// How many documents are not deleted yet, although their time has passed.
+    /// About how many documents are not deleted yet, although their time has passed.
     pub backlog: u64,
 }
 
@@ -86,6 +98,16 @@ impl Expiry {
     /// A document expires when the time in this field has this age.
     pub fn after(field: impl Into<String>, age: Duration) -> Expiry {
         Expiry::After { field: field.into(), age }
+    }
+
+    fn definition(&self) -> Result<IndexDefinition> {
+        let (field, age) = match self {
+            Expiry::At { field } => (field, None),
+            Expiry::After { field, age } => (field, Some(age.as_nanos().div_ceil(1_000_000))),
+        };
+        let path = IndexDefinition::new(Some("expiry"), [field])?.fields.concat();
+        let age_millis = age.map(|age| u64::try_from(age).unwrap_or(u64::MAX));
+        IndexDefinition::of_expiry(&path, age_millis).checked()
     }
 
     fn of(definition: &IndexDefinition) -> Option<Expiry> {
@@ -103,27 +125,250 @@ impl<T: FromDocument> Database<T> {
     ///
     /// # Errors
     ///
-    /// [`crate::Error::DatabaseNotFound`], [`crate::Error::Unavailable`].
+    /// [`Error::DatabaseNotFound`], [`Error::Unavailable`].
     pub async fn constraints(&self) -> Result<Constraints> {
         self.untyped().read_constraints().await
+    }
+
+    /// Sets a rule: a lambda that must be true of every document. From then on a write fails with
+    /// [`Error::RuleViolated`] if the lambda is false for its result, raises, or takes too long.
+    ///
+    /// This reads all documents twice, unless the database has exactly this rule. When it succeeds,
+    /// no document breaks the rule. A rule of the same name holds until then, and is replaced. If
+    /// the call is interrupted, writes may be checked already: repeat it, or drop the rule.
+    ///
+    /// # Errors
+    ///
+    /// [`Error::Violators`] with the documents that break it; the rules stay as they were.
+    /// [`Error::InvalidQuery`], [`Error::InvalidName`], [`Error::InvalidRequest`] beyond a limit,
+    /// [`Error::NotReady`] while a node is of release 0.1.1, [`Error::DatabaseNotFound`],
+    /// [`Error::Unavailable`].
+    ///
+    /// # Examples
+    ///
+    /// ```
+    /// use psdb_core::{Cluster, Error};
+    /// use serde_json::json;
+    ///
+    /// # tokio::runtime::Runtime::new()?.block_on(async {
+    /// let cluster = Cluster::memory().await?;
+    /// let items = cluster.client().create_database("items").await?;
+    /// items.set_rule("stock", "lambda d: d['stock'] >= 0").await?;
+    /// let refused = items.insert_one(&json!({"stock": -1})).await;
+    /// assert!(matches!(refused, Err(Error::RuleViolated { rule, .. }) if rule == "stock"));
+    /// # Ok::<(), psdb_core::Error>(())
+    /// # })?;
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
+    pub async fn set_rule(&self, name: &str, rule: impl Into<Lambda>) -> Result<()> {
+        self.untyped().define_rule(name, rule.into()).await
+    }
+
+    /// Drops a rule. When this returns, no shard checks it any more.
+    ///
+    /// # Errors
+    ///
+    /// [`Error::RuleNotFound`], [`Error::DatabaseNotFound`], [`Error::Unavailable`].
+    pub async fn drop_rule(&self, name: &str) -> Result<()> {
+        self.untyped().remove_rule(name).await
+    }
+
+    /// Makes documents expire, also those that are there. It replaces an earlier expiry.
+    ///
+    /// Expiry deletes documents permanently. This returns when every shard has indexed the times.
+    /// From then on no read returns a document whose time has passed, except stale reads, and
+    /// queries while there is a backlog ([`ExpiryInfo::backlog`]).
+    ///
+    /// # Errors
+    ///
+    /// [`Error::InvalidName`] or [`Error::InvalidRequest`] for the field, [`Error::NotReady`] while
+    /// a node is of release 0.1.1, [`Error::DatabaseNotFound`], [`Error::Unavailable`].
+    ///
+    /// # Examples
+    ///
+    /// ```
+    /// use psdb_core::Cluster;
+    /// use psdb_core::client::Expiry;
+    /// use serde_json::json;
+    ///
+    /// # tokio::runtime::Runtime::new()?.block_on(async {
+    /// let cluster = Cluster::memory().await?;
+    /// let offers = cluster.client().create_database("offers").await?;
+    /// offers.set_expiry(Expiry::at("ends")).await?;
+    /// offers.insert_all([json!({"ends": "2020-01-01"}), json!({"ends": "2999-01-01"})]).await?;
+    /// assert_eq!(offers.count_all().await?.count, 1);
+    /// # Ok::<(), psdb_core::Error>(())
+    /// # })?;
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
+    pub async fn set_expiry(&self, expiry: Expiry) -> Result<()> {
+        self.untyped().define_expiry(Some(expiry.definition()?)).await
+    }
+
+    /// Ends expiry, if the database has it. When this returns, no document expires any more.
+    ///
+    /// # Errors
+    ///
+    /// [`Error::DatabaseNotFound`], [`Error::Unavailable`].
+    pub async fn drop_expiry(&self) -> Result<()> {
+        self.untyped().define_expiry(None).await
     }
 }
 
 impl Database {
-    async fn read_constraints(&self) -> Result<Constraints> {
-        let mut found = Constraints::default();
-        for definition in self.definitions().await? {
-            let is_ready = !definition.is_pending();
-            if let Some((name, lambda)) = definition.rule() {
-                found.rules.push(Rule { name: name.into(), lambda: lambda.into(), is_ready });
-            } else if let Some(expiry) = Expiry::of(&definition) {
-                found.expiry = Some(ExpiryInfo { expiry, backlog: 0 });
-            } else if definition.is_unique() {
-                let condition = definition.condition().map(str::to_owned);
-                let IndexDefinition { name, fields } = definition.shown();
-                found.unique.push(UniqueIndex { name, fields, condition, is_ready });
+    #[inline(never)]
+    fn read_constraints(&self) -> BoxFuture<'_, Result<Constraints>> {
+        Box::pin(async move {
+            let mut found = Constraints::default();
+            for definition in self.definitions().await? {
+                let is_ready = !definition.is_pending();
+                if let Some((name, lambda)) = definition.rule() {
+                    found.rules.push(Rule { name: name.into(), lambda: lambda.into(), is_ready });
+                } else if let Some(expiry) = Expiry::of(&definition) {
+                    found.expiry = Some(ExpiryInfo { expiry, backlog: self.backlog().await? });
+                } else if definition.is_unique() {
+                    let condition = definition.condition().map(str::to_owned);
+                    let IndexDefinition { name, fields } = definition.shown();
+                    found.unique.push(UniqueIndex { name, fields, condition, is_ready });
+                }
+            }
+            Ok(found)
+        })
+    }
+
+    #[inline(never)]
+    fn define_rule<'a>(&'a self, name: &'a str, rule: Lambda) -> BoxFuture<'a, Result<()>> {
+        Box::pin(async move {
+            self.check_alone("changing a constraint")?;
+            validate_rule_name(name)?;
+            let lambda = Predicate::checked(&rule.to_text()?)?;
+            let wanted = IndexDefinition::of_rule(name, &lambda);
+            // A rule that cannot be set should not refuse writes, not even for a moment.
+            if !self.definitions().await?.contains(&wanted) {
+                let searched = self.refuse_violators(name, &lambda).await;
+                self.unless_older(searched).await?;
+            }
+            self.establish(&wanted).await
+        })
+    }
+
+    #[inline(never)]
+    fn remove_rule<'a>(&'a self, name: &'a str) -> BoxFuture<'a, Result<()>> {
+        Box::pin(async move {
+            validate_rule_name(name)?;
+            let rule = IndexDefinition::of_rule(name, "");
+            let pending = rule.to_pending(0, false).name;
+            let was_pending = self.definitions().await?.iter().any(|it| it.name == pending);
+            if was_pending {
+                self.define(&pending, None).await?;
+            }
+
+            let dropped = self.change_indexes(|request| MasterRequest::DropIndex {
+                request,
+                database: self.name().to_owned(),
+                index: rule.name.clone(),
+            });
+            match dropped.await {
+                Ok(_) => self.await_shards(&rule.name).await.map(drop),
+                Err(Error::IndexNotFound { .. }) if was_pending => Ok(()),
+                Err(Error::IndexNotFound { .. }) => Err(Error::RuleNotFound { name: name.into() }),
+                Err(error) => Err(error),
+            }
+        })
+    }
+
+    /// Sets or drops expiry, and waits until its index is built.
+    #[inline(never)]
+    pub(crate) fn define_expiry(
+        &self,
+        expiry: Option<IndexDefinition>,
+    ) -> BoxFuture<'_, Result<()>> {
+        Box::pin(async move {
+            let name = IndexDefinition::expiry_name();
+            let mut is_built = self.define(&name, expiry.as_ref()).await?;
+            let mut pause = FIRST_PAUSE;
+            while !is_built {
+                self.router().env().sleep(pause).await;
+                pause = (pause * 2).min(LONGEST_PAUSE);
+                is_built = self.await_shards(&name).await?;
+            }
+            Ok(())
+        })
+    }
+
+    /// Replaces or removes one definition on all shards. Returns whether its index is built.
+    async fn define(&self, name: &IndexName, wanted: Option<&IndexDefinition>) -> Result<bool> {
+        let edit = |all: &mut Vec<IndexDefinition>| {
+            if wanted.is_none_or(|wanted| !all.contains(wanted)) {
+                all.retain(|known| known.name != *name);
+                all.extend(wanted.cloned());
+            }
+            Ok(())
+        };
+        self.redefine(&edit).await?;
+        self.await_shards(name).await
+    }
+
+    async fn backlog(&self) -> Result<u64> {
+        let request = ConstraintRequest::Backlog;
+        let asked = self.ask_all(None, None, |info| ShardRequest::Constraint {
+            database: info.id,
+            request: request.clone(),
+        });
+        let backlogs = asked.await?.into_iter().map(|answer| match answer.response {
+            ShardResponse::Constraint(ConstraintResponse::Backlog(documents)) => Ok(documents),
+            _ => Err(Error::unexpected_response(&format!("shard {}", answer.shard))),
+        });
+        backlogs.sum()
+    }
+
+    /// Returns [`Error::Violators`] if any document would break this rule.
+    pub(super) async fn refuse_violators(&self, rule: &str, lambda: &str) -> Result<()> {
+        let search = |route: Arc<Route>| async move {
+            let on = |shard: &ShardId| self.violators_on(*shard, route.info.id, lambda);
+            try_join_all(route.info.shards.iter().map(on)).await
+        };
+        let deadline = self.router().deadline(self.timeout());
+        let found = self.router().with_route(self.name(), deadline, search).await?;
+
+        let count = found.iter().map(|(count, _)| count).sum();
+        let mut examples: Vec<_> = found.into_iter().flat_map(|(_, first)| first).collect();
+        examples.sort_unstable();
+        examples.truncate(VIOLATOR_EXAMPLES);
+        if count == 0 {
+            Ok(())
+        } else {
+            Err(Error::Violators { rule: rule.into(), count, examples })
+        }
+    }
+
+    /// How many documents of a shard would break a rule, and the first of them. The client's time
+    /// limit applies to each step.
+    async fn violators_on(
+        &self,
+        shard: ShardId,
+        database: DatabaseId,
+        lambda: &str,
+    ) -> Result<(u64, Vec<DocumentId>)> {
+        let (mut all, mut first, mut after) = (0, Vec::new(), None);
+        loop {
+            let request = ConstraintRequest::Violators { lambda: lambda.into(), after };
+            let request = ShardRequest::Constraint { database, request };
+            let deadline = self.router().deadline(self.timeout());
+            let answer = self.router().ask_leader(shard, &request, deadline).await?.response;
+            let ShardResponse::Constraint(ConstraintResponse::Violators { count, examples, next }) =
+                answer
+            else {
+                return Err(Error::unexpected_response(&format!("shard {shard}")));
+            };
+
+            all += count;
+            first.extend(examples);
+            first.truncate(VIOLATOR_EXAMPLES);
+            after = next;
+            if after.is_none() {
+                return Ok((all, first));
             }
         }
-        Ok(found)
     }
 }

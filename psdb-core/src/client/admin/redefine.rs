@@ -67,7 +67,10 @@ impl Database {
     /// Waits until all shards enforce a pending definition, and checks the older documents.
     async fn check_documents(&self, pending: &IndexDefinition) -> Result<()> {
         self.await_shards(&pending.name).await?;
-        self.claim_old_values(pending).await
+        match pending.rule() {
+            Some((name, lambda)) => self.refuse_violators(name, lambda).await,
+            None => self.claim_old_values(pending).await,
+        }
     }
 
     /// Claims the values of a unique index for the documents that are there.
@@ -77,7 +80,8 @@ impl Database {
     }
 
     /// Changes the definitions that the masters have, and returns them.
-    pub(super) async fn redefine(&self, edit: &Edit<'_>) -> Result<Vec<IndexDefinition>> {
+    pub(crate) async fn redefine(&self, edit: &Edit<'_>) -> Result<Vec<IndexDefinition>> {
+        self.check_alone("changing a constraint")?;
         let router = self.router();
         let deadline = router.deadline(self.timeout());
         let mut known = self.definitions().await?;
@@ -95,12 +99,7 @@ impl Database {
                 wanted: wanted.clone(),
             };
             let answer = router.command_masters_once(&request, deadline, None).await;
-            if let Err(Error::InvalidRequest { .. }) = answer
-                && !router.supports(GroupId::METADATA, Feature::Constraints, deadline).await?
-            {
-                return Err(needs_upgrade(Feature::Constraints, "a node"));
-            }
-            let MasterResponse::Database(info) = answer? else {
+            let MasterResponse::Database(info) = self.unless_older(answer).await? else {
                 return Err(Error::unexpected_response("the masters"));
             };
             known.clone_from(&info.indexes);
@@ -108,9 +107,20 @@ impl Database {
         }
     }
 
+    /// Returns `answer`, or a clearer error if a node could not read the request.
+    pub(super) async fn unless_older<T>(&self, answer: Result<T>) -> Result<T> {
+        let deadline = self.router().deadline(self.timeout());
+        if let Err(Error::InvalidRequest { .. }) = answer
+            && !self.router().supports(GroupId::METADATA, Feature::Constraints, deadline).await?
+        {
+            return Err(needs_upgrade(Feature::Constraints, "a node"));
+        }
+        answer
+    }
+
     /// Waits until each shard has the same definition of this name as the masters, or none like
     /// them. Returns whether its index is built.
-    pub(super) async fn await_shards(&self, name: &IndexName) -> Result<bool> {
+    pub(crate) async fn await_shards(&self, name: &IndexName) -> Result<bool> {
         let env = self.router().env();
         let deadline = self.router().deadline(self.timeout());
         let mut pause = FIRST_PAUSE;
@@ -137,7 +147,7 @@ impl Database {
     }
 
     /// The indexes and constraints that the masters have now.
-    pub(super) async fn definitions(&self) -> Result<Vec<IndexDefinition>> {
+    pub(crate) async fn definitions(&self) -> Result<Vec<IndexDefinition>> {
         self.check_name()?;
         let request = MasterRequest::GetDatabase { name: self.name().to_owned() };
         let deadline = self.router().deadline(self.timeout());

@@ -5,13 +5,15 @@
 //! 2. create the databases with their indexes and settings
 //! 3. write the documents, exactly as they were, each to the shard where it now belongs
 //! 4. compare counts and digests with the backup
-//! 5. add the users that are missing
-//! 6. delete the note, and then refuse requests without a user if the old cluster did
+//! 5. set the unique indexes and the rules, and then expiry
+//! 6. add the users that are missing
+//! 7. delete the note, and then refuse requests without a user if the old cluster did
 //! ```
 //! The note also says how many blocks are done. So a restore that was interrupted continues there.
 //! Some documents may then be written twice, which changes nothing ([`WriteOp::Restore`]).
 //!
-//! Invariant: a restore that succeeds leaves exactly the documents of the backup.
+//! Invariant: a restore that succeeds has written exactly the documents of the backup. None expires
+//! before all are compared.
 
 use std::future::{Future, IntoFuture};
 use std::path::{Path, PathBuf};
@@ -34,7 +36,9 @@ use crate::client::route::shard_write::WriteCall;
 use crate::client::write::commits::Batch;
 use crate::codec::EncodedDocument;
 use crate::env::{Disk, RealDisk};
-use crate::protocol::{Commit, DatabaseTotals, MasterRequest, MasterResponse, SavedUsers, WriteOp};
+use crate::protocol::{
+    Commit, DatabaseTotals, IndexDefinition, MasterRequest, MasterResponse, SavedUsers, WriteOp,
+};
 use crate::query::id_of;
 use crate::sorted::{SortedMap, SortedSet};
 use crate::types::{DatabaseId, DocumentId, Error, Result, ShardId, validate_database_name};
@@ -53,6 +57,7 @@ pub struct Restore {
     number: Option<u64>,
     databases: Vec<String>,
     report: Report,
+    sets_expiry: bool,
 }
 
 /// What was restored.
@@ -81,8 +86,9 @@ pub struct RestoreSummary {
 }
 
 impl Client {
-    /// Restores the newest backup of a directory: its databases with their documents, indexes and
-    /// settings. Documents keep their versions and times.
+    /// Restores the newest backup of a directory: its databases with their documents, indexes,
+    /// constraints and settings. Documents keep their versions and times. Those whose time has
+    /// passed expire when all are restored.
     ///
     /// Users of the backup that do not exist are added, with their rights and tokens. If there were
     /// no users, requests without a user are then refused as before. This needs the right
@@ -107,6 +113,7 @@ impl Client {
             number: None,
             databases: Vec::new(),
             report: Report::default(),
+            sets_expiry: true,
         }
     }
 }
@@ -146,6 +153,12 @@ impl Restore {
     #[cfg_attr(not(psdb_internals), doc(hidden))]
     pub fn on_disk(mut self, disk: Arc<dyn Disk>) -> Restore {
         self.disk = disk;
+        self
+    }
+
+    /// Leaves out expiry, so that all documents stay.
+    pub(crate) fn without_expiry(mut self) -> Restore {
+        self.sets_expiry = false;
         self
     }
 
@@ -199,14 +212,59 @@ impl Restore {
         created: &mut Vec<DatabaseId>,
     ) -> Result<()> {
         for database in databases {
-            created.extend(self.create(database).await?);
+            match self.create(database).await? {
+                Some(id) => created.push(id),
+                None => self.lift_constraints(database, unfinished).await?,
+            }
         }
         self.write_documents(manifest, databases, unfinished).await?;
         for database in databases {
             self.check(database).await?;
         }
+        self.set_constraints(databases).await?;
         // This fails if another call has begun to abandon the restore.
         unfinished.save().await
+    }
+
+    /// Sets the constraints of the backup. One that was pending may not hold, and is left out.
+    async fn set_constraints(&self, databases: &[&SavedDatabase]) -> Result<()> {
+        let mut expiries = Vec::new();
+        for saved in databases {
+            let database = self.client.database(&saved.name);
+            for wanted in saved.indexes.iter().filter(|it| it.is_constraint() && !it.is_pending()) {
+                match wanted.expiry() {
+                    Some(_) => expiries.push((database.clone(), wanted.clone())),
+                    None => database.establish(wanted).await?,
+                }
+            }
+        }
+        for (database, expiry) in expiries.into_iter().filter(|_| self.sets_expiry) {
+            database.define_expiry(Some(expiry)).await?;
+        }
+        Ok(())
+    }
+
+    /// Removes the constraints that an interrupted call has set. Documents may have expired since,
+    /// so all are written again.
+    async fn lift_constraints(
+        &self,
+        saved: &SavedDatabase,
+        unfinished: &mut UnfinishedRestore,
+    ) -> Result<()> {
+        let database = self.client.database(&saved.name);
+        let known = database.definitions().await?;
+        let Some(constraint) = known.iter().find(|it| it.is_constraint()) else { return Ok(()) };
+        if known.iter().any(|it| it.expiry().is_some()) {
+            unfinished.note.blocks = 0;
+        }
+        unfinished.save().await?;
+
+        let lift = |all: &mut Vec<IndexDefinition>| {
+            *all = ordinary_indexes(all);
+            Ok(())
+        };
+        database.redefine(&lift).await?;
+        database.await_shards(&constraint.name).await.map(drop)
     }
 
     /// The databases to restore.
@@ -251,14 +309,15 @@ impl Restore {
     async fn create(&self, saved: &SavedDatabase) -> Result<Option<DatabaseId>> {
         let router = &self.client.router;
         let deadline = router.deadline(self.client.timeout);
-        router.check_quoted_names(&saved.indexes, deadline).await?;
+        let indexes = ordinary_indexes(&saved.indexes);
+        router.check_quoted_names(&indexes, deadline).await?;
         let existing = self.client.shards().await?.len() as u32;
         let shards = saved.shards.min(existing).max(1);
 
         let request = |request| MasterRequest::CreateDatabase {
             request,
             name: saved.name.clone(),
-            indexes: saved.indexes.clone(),
+            indexes: indexes.clone(),
             shards: Some(shards),
             deny_full_scan: saved.deny_full_scan,
         };
@@ -422,6 +481,11 @@ impl Restore {
 
 /// The place of a restored database.
 type Target = Arc<Route>;
+
+/// The indexes among some definitions, none of them unique.
+fn ordinary_indexes(definitions: &[IndexDefinition]) -> Vec<IndexDefinition> {
+    definitions.iter().filter(|it| it.is_listed()).map(IndexDefinition::ordinary).collect()
+}
 
 /// Notes which databases get the documents.
 async fn note_targets(

@@ -295,6 +295,7 @@ impl Backup {
             let now = self.databases().await?;
             let is_known = |new: &DatabaseInfo| databases.iter().any(|old| old.id == new.id);
             if now.iter().all(is_known) || created == CREATED_DATABASES {
+                forget_dropped_constraints(&mut databases, &now);
                 return Ok((databases, Some(moment)));
             }
             (databases, created) = (now, created + 1);
@@ -572,6 +573,15 @@ fn check_totals(shard: ShardId, expected: &[DatabaseTotals], blocks: &[SavedBloc
         }
     }
     Ok(())
+}
+
+/// Keeps only the constraints that are still there `now`, after the moment. The documents of the
+/// moment may break any other, and a restore would then fail.
+fn forget_dropped_constraints(databases: &mut [DatabaseInfo], now: &[DatabaseInfo]) {
+    for info in databases {
+        let Some(later) = now.iter().find(|later| later.id == info.id) else { continue };
+        info.indexes.retain(|it| !it.is_constraint() || later.indexes.contains(it));
+    }
 }
 
 fn saved_database(info: DatabaseInfo, shards: &[SavedShard]) -> SavedDatabase {

@@ -118,6 +118,7 @@ struct ReplicaNumbers {
     unwritten_pages: AtomicUsize,
     pages_read: AtomicU64,
     level: AtomicU32,
+    has_deadlines: AtomicBool,
     /// How many changes in a row have read no page.
     changes_without_reads: AtomicU32,
 }
@@ -128,6 +129,7 @@ impl ReplicaNumbers {
         self.compaction_need.store(replica.compaction_need() as u8, Ordering::Relaxed);
         self.unwritten_pages.store(replica.trees().unwritten_pages(), Ordering::Relaxed);
         self.level.store(replica.level(), Ordering::Relaxed);
+        self.has_deadlines.store(replica.machine().has_deadlines(), Ordering::Relaxed);
 
         let pages_read = replica.trees().stats().pages_read;
         if self.pages_read.swap(pages_read, Ordering::Relaxed) == pages_read {
@@ -240,6 +242,11 @@ impl Applier {
     /// Returns the level of the group: by which rules entries are applied.
     pub(crate) fn level(&self) -> u32 {
         self.0.numbers.level.load(Ordering::Relaxed)
+    }
+
+    /// Returns whether the state has deadlines, without a lock.
+    pub(crate) fn has_deadlines(&self) -> bool {
+        self.0.numbers.has_deadlines.load(Ordering::Relaxed)
     }
 
     /// Returns the state in O(1), and the log index at which it was reached. While entries are

@@ -69,6 +69,8 @@ pub(crate) trait Machine: Any + Send + Sync {
 
     fn flush(&mut self, trees: &mut Store) -> Result<(), StateError>;
 
+    fn has_deadlines(&self) -> bool;
+
     fn view(&self, trees: &Store) -> MachineView;
 }
 
@@ -135,6 +137,10 @@ impl<S: StateMachine> Machine for S {
 
     fn flush(&mut self, trees: &mut Store) -> Result<(), StateError> {
         StateMachine::flush(self, trees)
+    }
+
+    fn has_deadlines(&self) -> bool {
+        StateMachine::has_deadlines(self)
     }
 
     fn view(&self, trees: &Store) -> MachineView {

@@ -174,6 +174,12 @@ pub trait StateMachine: Sized + Send + Sync + 'static {
         Ok(())
     }
 
+    /// Returns whether a part of the state ends at a time, in O(1). Its leader can ask this for
+    /// every request, without a lock.
+    fn has_deadlines(&self) -> bool {
+        false
+    }
+
     /// Returns the present state, in O(1).
     fn view(&self, trees: &Store) -> Self::View;
 }

@@ -65,6 +65,7 @@ impl Model {
                 }
             },
             Command::Transaction(_) => unreachable!("the simulation tests transactions"),
+            Command::Expire { .. } => unreachable!("no database of the model has expiry"),
             Command::Commit(_) => unreachable!("a write is applied as commits, so it tests them"),
         }
     }

@@ -100,6 +100,12 @@ impl Transactions {
         Some(TransactionLock { database: Some(change.database), key: change.key, ..record.lock() })
     }
 
+    /// Whether a record forbids an effect.
+    pub(super) fn locks(&self, database: DatabaseId, effect: &Effect) -> bool {
+        let mut room = KEPT_BYTES;
+        !self.records.is_empty() && self.lock_on(&Change::of(database, effect, &mut room)).is_some()
+    }
+
     /// A lock on any document of a database.
     pub(super) fn lock_in(&self, database: DatabaseId) -> Option<TransactionLock> {
         self.lock_on(&Change::of_all(database))

@@ -13,6 +13,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
+use super::expiry::Caller;
 use super::holds::{Holder, drain};
 use super::service::Answer;
 use super::settle::{State, reads_of, writer_of};
@@ -151,15 +152,20 @@ impl Core {
 
     async fn check_and_read(
         self: &Arc<Self>,
-        place @ (shard, replica): (ShardId, &Group<Shard>),
+        place @ (_, replica): (ShardId, &Group<Shard>),
         Seen { since, reads }: Seen,
         request: Option<Box<ShardRequest>>,
         timeout: Duration,
     ) -> Answer<TransactionResponse> {
         check_reads(&reads)?;
         replica.read_barrier(timeout).await?;
-        let wanted = || request.as_deref().map(reads_of).unwrap_or_default();
-        let (applied, state) = self.settled(shard, replica, &wanted, timeout).await?;
+        let (applied, state) = match request.as_deref() {
+            Some(request) => {
+                let caller = self.caller_of(place, &reads, request);
+                self.state_to_read(place, request, caller, timeout).await?
+            }
+            None => replica.whole_state_at()?,
+        };
         state.recent().watch(applied);
 
         let reads = ReadSet::new(reads);
@@ -260,6 +266,9 @@ impl Core {
         let reads: Vec<Reads> = databases.iter().copied().map(Reads::whole).collect();
         check_reads(&reads)?;
         replica.read_barrier(timeout).await?;
+        for database in databases.iter().filter(|_| replica.has_deadlines()) {
+            self.expire((shard, *database), replica, None, Caller::Holder, timeout).await?;
+        }
         drain(replica, timeout).await?;
         let (applied, state) = self.settled(shard, replica, &|| reads.clone(), timeout).await?;
         state.recent().watch(applied);

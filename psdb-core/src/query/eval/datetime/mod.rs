@@ -76,6 +76,12 @@ impl DateTime {
         DAY * day + SECOND * seconds + self.microsecond - self.offset.unwrap_or(0)
     }
 
+    /// The milliseconds since 1970, rounded up; 0 for an earlier time. No offset means UTC.
+    pub(crate) fn millis_since_1970(&self) -> u64 {
+        let microseconds = self.moment() - DAY * calendar::number([1_970, 1, 1]);
+        u64::try_from(microseconds).unwrap_or(0).div_ceil(1_000)
+    }
+
     /// The order in time. `None` if only one of the two has an offset.
     pub(crate) fn compare(&self, other: &DateTime) -> Option<Ordering> {
         (self.has_offset() == other.has_offset()).then(|| self.moment().cmp(&other.moment()))

@@ -1,0 +1,78 @@
+//! Answers questions about constraints: which documents break a rule, and how many wait for expiry.
+//!
+//! The search for violators runs the lambda exactly as a write would. It takes bounded steps, each
+//! on a new snapshot, and the worker keeps nothing between them.
+//!
+//! **See also:** `client::admin::redefine` for why this search misses no document.
+
+use std::time::Duration;
+
+use super::Core;
+use super::expiry::Caller;
+use super::service::Answer;
+use crate::protocol::{ConstraintRequest, ConstraintResponse, ShardRequest, VIOLATOR_EXAMPLES};
+use crate::query::{Predicate, Verdict, id_of};
+use crate::raft::Group;
+use crate::shard::{DatabaseView, Shard};
+use crate::types::{DatabaseId, DocumentId, Result, ShardId};
+
+/// The most documents of one step. With the slowest lambda they take about half a second.
+const STEP_DOCUMENTS: usize = 5_000;
+/// A step ends when it has looked at documents of this many bytes.
+const STEP_BYTES: usize = 32 << 20;
+
+impl Core {
+    /// Answers a question about the constraints of a database.
+    pub(super) async fn constraint(
+        &self,
+        place @ (shard, replica): (ShardId, &Group<Shard>),
+        database: DatabaseId,
+        request: ConstraintRequest,
+        timeout: Duration,
+    ) -> Answer<ConstraintResponse> {
+        let running = self.cursors.begin(self.env.random_u64(), shard)?;
+        replica.read_barrier(timeout).await?;
+        let state = if let ConstraintRequest::Violators { after: Some(_), .. } = request {
+            // The first step has waited for the transactions that were prepared without the rule.
+            replica.whole_state()?
+        } else {
+            let all = ShardRequest::Stats { database };
+            self.state_to_read(place, &all, Caller::Plain, timeout).await?.1
+        };
+        let view = state.database(database)?;
+        drop(state);
+
+        Ok(match request {
+            ConstraintRequest::Backlog => {
+                ConstraintResponse::Backlog(self.count_due(replica, view, self.env.now()).await?)
+            }
+            ConstraintRequest::Violators { lambda, after } => {
+                self.run(&running, move || violators(&view, &lambda, after.as_ref())).await?
+            }
+        })
+    }
+}
+
+fn violators(
+    view: &DatabaseView,
+    lambda: &str,
+    after: Option<&DocumentId>,
+) -> Result<ConstraintResponse> {
+    Predicate::checked(lambda)?;
+    let predicate = Predicate::compile(lambda);
+    let (mut count, mut examples, mut next) = (0, Vec::new(), None);
+    let mut bytes = 0;
+    for (seen, document) in (1..).zip(view.documents(after)) {
+        let document = document?;
+        if predicate.judge(&document) != Verdict::True {
+            count += 1;
+            examples.extend((examples.len() < VIOLATOR_EXAMPLES).then(|| id_of(&document).into()));
+        }
+        bytes += document.bytes().len();
+        if seen == STEP_DOCUMENTS || bytes >= STEP_BYTES {
+            next = Some(id_of(&document).into());
+            break;
+        }
+    }
+    Ok(ConstraintResponse::Violators { count, examples, next })
+}
