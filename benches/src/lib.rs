@@ -10,6 +10,8 @@ mod machine;
 mod mongo;
 mod options;
 mod people;
+#[cfg(feature = "postgres")]
+mod postgres;
 mod process;
 mod rate;
 mod report;
@@ -26,6 +28,8 @@ pub use machine::{load, machine};
 pub use mongo::Mongo;
 pub use options::Options;
 pub use people::{People, Person, TEAM_SIZE};
+#[cfg(feature = "postgres")]
+pub use postgres::Postgres;
 pub use rate::{Rate, median_rate, rate, rate_of_many, rate_of_rounds};
 pub use report::{Report, with_commas};
 pub use scratch::scratch;

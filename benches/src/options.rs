@@ -1,4 +1,4 @@
-//! The command line of the benchmarks of everyday requests.
+//! The command line of the benchmarks of everyday requests and of transfers.
 //!
 //! | option | meaning |
 //! |---|---|

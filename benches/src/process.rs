@@ -7,7 +7,7 @@ use std::process::{Child, Command, Stdio};
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
-use crate::cpu::cpu_time_of;
+use crate::cpu::{cpu_time_of, cpu_time_with_children};
 
 /// A command, and its process while it runs.
 pub struct Process {
@@ -41,6 +41,11 @@ impl Process {
     /// The processor time that the process has used so far.
     pub fn cpu_time(&self) -> Duration {
         cpu_time_of(&self.child.as_ref().expect("it runs").id().to_string())
+    }
+
+    /// As [`Process::cpu_time`], together with the processes that it has started.
+    pub fn cpu_time_with_children(&self) -> Duration {
+        cpu_time_with_children(self.child.as_ref().expect("it runs").id())
     }
 }
 
