@@ -1,13 +1,14 @@
 //! A shop: accounts, stock, numbers of invoices, and jobs that several workers claim.
 //!
-//! Every change says what it means, and the database does it exactly once. So there is no loop
-//! around a conflict, and no query is built from a customer's input.
+//! An order changes the stock, a counter, an account and the jobs in one transaction, so all of
+//! that happens or nothing. There is no loop around a conflict, and no query is built from a
+//! customer's input.
 //!
 //! ```text
 //! cargo run -p psdb-core --example shop
 //! ```
 
-use psdb_core::{Cluster, Database, DocumentId, Error, Stored, lambda};
+use psdb_core::{Client, Cluster, Database, DocumentId, Error, Stored, Transaction, lambda};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
@@ -37,6 +38,7 @@ struct Counter {
 
 #[derive(Clone)]
 struct Shop {
+    client: Client,
     accounts: Database<Stored<Account>>,
     stock: Database<Stored<Article>>,
     counters: Database<Counter>,
@@ -51,24 +53,13 @@ impl Shop {
             stock: client.open_or_create("stock").await?.typed(),
             counters: client.open_or_create("counters").await?.typed(),
             jobs: client.open_or_create("jobs").index("state").await?.typed(),
+            client,
         })
     }
 
     /// The account of a customer. The address is a value, whatever the customer has typed.
     async fn account(&self, email: &str) -> Result<Option<Stored<Account>>, Error> {
         self.accounts.find_one(lambda("lambda d: d['email'] == email").bind("email", email)).await
-    }
-
-    /// Takes one piece from the stock, unless none is left.
-    async fn take(&self, article: &str) -> Result<bool, Error> {
-        let taken = self
-            .stock
-            .find_one_and_update(
-                "lambda d: d['_id'] == article and d['left'] > 0",
-                "lambda d: {'left': d['left'] - 1}",
-            )
-            .bind("article", article);
-        Ok(taken.await?.is_some())
     }
 
     /// The next number in a series. No two callers get the same one.
@@ -78,11 +69,30 @@ impl Shop {
         Ok(counter.upsert().returning_new().await?.n)
     }
 
+    /// Returns the number of the invoice, or `None` if the customer or the article is missing.
     async fn order(&self, email: &str, article: &str) -> Result<Option<u64>, Error> {
-        let Some(account) = self.account(email).await? else { return Ok(None) };
-        if !self.take(article).await? {
-            return Ok(None);
+        let (shop, email, article) = (self.clone(), email.to_owned(), article.to_owned());
+        // If another order comes in between, the closure runs again.
+        self.client.transaction(async move |tx| shop.within(&tx).sell(&email, &article).await).await
+    }
+
+    /// The same shop, with all reads and writes in a transaction.
+    fn within(&self, tx: &Transaction) -> Shop {
+        Shop {
+            client: tx.client(),
+            accounts: self.accounts.within(tx),
+            stock: self.stock.within(tx),
+            counters: self.counters.within(tx),
+            jobs: self.jobs.within(tx),
         }
+    }
+
+    /// The steps of an order. In a transaction, what they read is still true when they write.
+    async fn sell(&self, email: &str, article: &str) -> Result<Option<u64>, Error> {
+        let Some(account) = self.account(email).await? else { return Ok(None) };
+        let stock = self.stock.get(&DocumentId::from(article)).await?;
+        let Some(stock) = stock.filter(|stock| stock.value.left > 0) else { return Ok(None) };
+        self.stock.update_one(&stock.id, &json!({"left": stock.value.left - 1})).await?;
 
         let invoice = self.next_number("invoices").await?;
         let add = "lambda d: {'orders': [*d['orders'], invoice]}";
@@ -146,10 +156,10 @@ async fn main() -> Result<(), Error> {
     sent.sort_unstable();
     assert_eq!(sent, invoices);
 
-    let mut ada = shop.accounts.get(&ada).await?.expect("it was inserted");
-    ada.value.orders.sort_unstable();
+    let ada = shop.accounts.get(&ada).await?.expect("it was inserted");
     assert_eq!(ada.value.orders, invoices);
     let lamp = shop.stock.get(&DocumentId::from("lamp")).await?.expect("it was inserted");
+    assert_eq!(lamp.value.left, 0);
     println!("sent {sent:?}; {} pieces of {} are left", lamp.value.left, lamp.value.name);
     cluster.close().await
 }

@@ -71,28 +71,30 @@ mod repaired {
 
     use psdb_core::{Client, Error, World};
     use serde::{Deserialize, Serialize};
+    use serde_json::json;
 
     const LAMPS: i64 = 50;
 
     #[derive(Serialize, Deserialize)]
     struct Lamp {
         stock: i64,
-        orders: Vec<String>,
     }
 
     /// Sells a lamp, unless this order has one already.
     async fn sell(client: &Client, order: &str) -> Result<(), Error> {
-        let products = client.database("products");
-        let found = products.get(&"lamp".into()).await?.expect("the shop sells lamps");
-        let mut lamp: Lamp = found.deserialize()?;
-        if lamp.orders.iter().any(|known| known == order) {
-            return Ok(());
-        }
+        let order = order.to_owned();
+        let sold = client.transaction(async move |tx| {
+            let products = tx.database("products");
+            let orders = tx.database("orders");
+            if orders.get(&order.as_str().into()).await?.is_some() {
+                return Ok(());
+            }
 
-        lamp.stock -= 1;
-        lamp.orders.push(order.to_owned());
-        products.replace_one(found.id(), &lamp).if_version(found.version()).await?;
-        Ok(())
+            products.update_one(&"lamp".into(), "lambda d: {'stock': d['stock'] - 1}").await?;
+            orders.insert_one(&json!({"_id": order, "item": "lamp"})).await?;
+            Ok(())
+        });
+        sold.await
     }
 
     async fn open_shop(world: World, client: Client) {
@@ -108,8 +110,8 @@ mod repaired {
         let cluster = world.cluster().shards(4).start().await?;
         let client = cluster.client().with_timeout(Duration::from_secs(1));
         let products = client.create_database("products").await?;
-        let all = serde_json::json!({"_id": "lamp", "stock": LAMPS, "orders": []});
-        products.insert_one(&all).await?;
+        let orders = client.create_database("orders").await?;
+        products.insert_one(&json!({"_id": "lamp", "stock": LAMPS})).await?;
 
         world.faults().start();
         let shop = world.application(move |world| open_shop(world, client.clone()));
@@ -117,8 +119,8 @@ mod repaired {
         world.settle(Duration::from_mins(1)).await?;
 
         let lamp = products.get(&"lamp".into()).await?.expect("the shop sells lamps");
-        let lamp: Lamp = lamp.deserialize()?;
-        assert_eq!(lamp.stock + lamp.orders.len() as i64, LAMPS, "a lamp has disappeared");
+        let sold = orders.count_all().await?.count as i64;
+        assert_eq!(lamp.deserialize::<Lamp>()?.stock + sold, LAMPS, "a lamp has disappeared");
         Ok(())
     }
 }
