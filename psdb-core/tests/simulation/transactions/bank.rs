@@ -42,7 +42,7 @@ pub(super) async fn run(stage: &Stage) {
             };
             let (saved, ()) = join(backup.into_future(), strike).await;
             backups.extend(saved.inspect_err(assert_no_mistake).ok().map(|_| disk));
-            stage.setting.pause(2_000).await;
+            stage.setting.pause(6_000).await;
         }
     };
     stage.under_faults(work, save).await;

@@ -5,7 +5,7 @@
 //! A list is `{"_id": "3", "values": [7, 12], "colour": 0}`. The colour follows from the last value,
 //! so each append may move a list into a filter or out of it.
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 
 use psdb_core::testing::serializability::strict::{Run, Search, check};
@@ -165,24 +165,29 @@ impl Lists<'_> {
 
     /// A transaction, and at once a plain read of something that it has touched.
     async fn in_closure(&self, client: &Client) -> Result<()> {
-        let mut last: Option<Attempt<'_>> = None;
-        let result = client.transaction(async |tx: psdb_core::Transaction| {
-            if let Some(repeated) = &last {
-                self.end(repeated.place, End::Aborted);
+        let place = Cell::new(None);
+        let touched = Cell::new(None);
+        let attempt = async |tx: psdb_core::Transaction| {
+            let mut run = self.begin();
+            if let Some(repeated) = place.replace(Some(run.place)) {
+                self.end(repeated, End::Aborted);
             }
-            last.insert(self.begin()).steps(&tx.database(DATABASE)).await
-        });
-        let result = result.await;
-        let Some(last) = last else { return result };
-        self.end(last.place, end_of(&result));
+            run.steps(&tx.database(DATABASE)).await?;
+            touched.set(run.known.into_keys().nth(self.stage.below(4) as usize));
+            Ok(())
+        };
+        let result = client.transaction(attempt).await;
+        if let Some(last) = place.get() {
+            self.end(last, end_of(&result));
+        }
         result?;
 
         let database = client.database(DATABASE);
-        match last.known.keys().nth(self.stage.below(4) as usize) {
+        match touched.get() {
             Some(_) if self.stage.one_in(2) => self.query(&database).await,
             Some(number) => {
                 let mut run = self.begin();
-                let result = run.get(&database, *number).await;
+                let result = run.get(&database, number).await;
                 self.end(run.place, end_of(&result));
                 result.map(drop)
             }

@@ -40,7 +40,7 @@ pub(crate) async fn transaction_workload(world: World) {
 /// A few seeds. `scripts/simulate` runs many.
 #[test]
 fn transactions_hold_under_random_faults() {
-    simulate(1..=16, transaction_workload);
+    simulate(1..=12, transaction_workload);
 }
 
 /// Two runs of a seed are equal in every message.

@@ -23,9 +23,9 @@ use psdb_core::{Client, Cluster, Error, Outcome, Result, World};
 use crate::{RECOVERY, Setting, assert_no_mistake, eventually, short_logs};
 
 /// How long the clients work, in virtual time.
-const WORK: Duration = Duration::from_secs(10);
+const WORK: Duration = Duration::from_secs(30);
 /// A burst begins each second, and lasts this long.
-const BURST_MILLIS: u64 = 250;
+const BURST_MILLIS: u64 = 300;
 pub(super) const CLIENTS: u64 = 5;
 pub(super) const SHARDS: u32 = 3;
 pub(super) const WORKERS: [&str; 3] = ["worker-1", "worker-2", "worker-3"];
@@ -111,7 +111,9 @@ impl Stage {
     ) {
         let Setting { world, cluster, .. } = &self.setting;
         let longest = Duration::from_secs(1 << self.below(3));
-        world.faults().at_once(1 + self.below(3) as usize).longest(longest).start();
+        let faults = world.faults().at_once(1 + self.below(3) as usize).longest(longest);
+        // A cluster that is down for most of the time has few transactions to get wrong.
+        faults.rest(Duration::from_secs(3), Duration::from_millis(3_300)).start();
 
         let watch = async {
             while !self.setting.is_over() {
@@ -203,7 +205,7 @@ impl Stage {
         while self.next_turn().await {
             self.setting.pause(BURST_MILLIS).await;
             self.strike_worker().await;
-            self.setting.pause(3_000).await;
+            self.setting.pause(6_000).await;
         }
     }
 
