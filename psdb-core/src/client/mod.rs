@@ -33,6 +33,7 @@ mod scope;
 mod snapshot;
 mod transaction;
 mod typed;
+mod unique;
 mod write;
 
 use std::sync::Arc;

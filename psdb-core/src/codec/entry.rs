@@ -35,7 +35,7 @@ use bytes::Bytes;
 
 use super::document::{ArrayRef, EncodedDocument, ObjectRef, Place, ValueRef, touch_fields};
 use super::key::{self, CUT_BYTES, MISSING};
-use crate::types::{DocumentId, FieldPath};
+use crate::types::{DocumentId, FieldPath, Value};
 
 /// The first byte of every entry for an element of an array.
 pub const ELEMENT: u8 = 6;
@@ -142,6 +142,15 @@ impl IndexedFields {
             entries.push((Bytes::copy_from_slice(entry), is_cut));
         });
         entries
+    }
+
+    /// The whole value of each field; `None` if one is missing.
+    pub(crate) fn values(&self, document: ObjectRef<'_>) -> Option<Vec<Value>> {
+        let value = |((path, place), lambda): ((_, _), &Option<Compute>)| match lambda {
+            None => Some(value_near(document, path, place)?.to_value()),
+            Some(Compute(compute)) => Some(compute(document)?.root().iter().next()?.1.to_value()),
+        };
+        self.paths.iter().zip(&self.places).zip(&self.lambdas).map(value).collect()
     }
 
     /// Loads the indexed fields of some documents into the processor's cache, and their first

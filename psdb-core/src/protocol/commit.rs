@@ -235,6 +235,8 @@ pub enum CommitResult {
     Conflict(DocumentId),
     /// A mutation, or a condition of the caller, was refused.
     Refused(Error),
+    /// This document would gain a value of a unique index. That needs a transaction.
+    Unclaimed(DocumentId),
 }
 
 impl CommitResult {
@@ -243,6 +245,7 @@ impl CommitResult {
         match self {
             CommitResult::Applied { version } => Ok(Written { version }),
             CommitResult::Refused(error) => Err(error),
+            CommitResult::Unclaimed(_) => Err(Error::unclaimed()),
             // Only leaders plan, and they plan again after a conflict.
             CommitResult::Conflict(_) => Err(Error::unexpected_response("a shard")),
         }

@@ -22,6 +22,7 @@
 use serde::{Deserialize, Serialize};
 
 use super::IndexDefinition;
+use crate::codec::RESERVED_FIELDS;
 use crate::query::Predicate;
 use crate::types::{
     DocumentId, Error, FieldPath, IndexName, Result, validate_defined_path, validate_rule_name,
@@ -81,6 +82,15 @@ pub(crate) fn is_mark(field: &str) -> bool {
 /// The entries of `fields` before the first mark.
 pub(crate) fn without_marks(fields: &[String]) -> &[String] {
     &fields[..fields.iter().take_while(|field| !is_mark(field)).count()]
+}
+
+/// Whether a path begins with a field, or a lambda has its name as a word.
+fn mentions(entry: &str, field: &str) -> bool {
+    let mut words = entry.split(|c: char| !c.is_alphanumeric() && c != '_');
+    if is_mark(entry) || FieldPath::lambda_in(entry).is_some() {
+        return words.any(|word| word == field);
+    }
+    entry == field
 }
 
 impl IndexDefinition {
@@ -210,6 +220,13 @@ impl IndexDefinition {
                 refuse("by this field every document would expire at once; add an age")
             }
             Some((path, _)) => validate_defined_path(path),
+            // A client takes the claims, and does not know what the commit will set there.
+            None if RESERVED_FIELDS
+                .iter()
+                .any(|own| self.fields.iter().any(|it| mentions(it, own))) =>
+            {
+                refuse("a unique index cannot use _version, _created_at or _updated_at")
+            }
             None => {
                 self.condition().map(Predicate::checked).transpose()?;
                 self.ordinary().checked().map(drop)

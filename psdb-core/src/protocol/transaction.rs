@@ -185,6 +185,8 @@ pub struct Writes {
     pub database: DatabaseId,
     /// One commit for each document.
     pub commits: Vec<Commit>,
+    /// The unique indexes whose claims the transaction takes, by the hashes of their definitions.
+    pub claimed: Vec<u64>,
 }
 
 /// The name of a transaction, which one shard keeps with its outcome.

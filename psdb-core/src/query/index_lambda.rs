@@ -52,7 +52,7 @@ pub(crate) fn compile(text: &str) -> Compute {
 
 /// Stands for a value that the index does not know. Its key is always cut, so an index without cut
 /// keys does not have it.
-pub(super) fn unknown() -> Value {
+pub(crate) fn unknown() -> Value {
     Value::Object(vec![("?".to_owned(), "?".repeat(CUT_BYTES).into())])
 }
 

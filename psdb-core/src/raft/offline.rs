@@ -377,6 +377,7 @@ impl Offline {
             replica.apply(vec![entry], limits).map_err(|(_, error)| error)?;
         }
         let applied = LogIndex(replica.applied().map_or(0, |id| id.index));
+        replica.flush_machine()?;
         Ok(Salvaged { store, state: Ok(replica.view().of::<S>()), applied })
     }
 }

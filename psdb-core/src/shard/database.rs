@@ -18,6 +18,7 @@ use super::entry_changes::EntryChanges;
 use super::index::{Coverage, Index, StoredIndex, hash_definition};
 use super::persistence::{StoredDatabase, documents_tree};
 use super::rules::{self, Rule};
+use super::unique::UniqueKey;
 use crate::codec::digest::{self, Hasher};
 use crate::codec::document::EncodedDocument;
 use crate::protocol::{IndexDefinition, ShardStats};
@@ -78,6 +79,8 @@ pub(super) struct Database {
     pub(super) indexes: Vec<Index>,
     /// In the order of their definitions.
     pub(super) rules: Arc<[Rule]>,
+    /// The unique ones among the indexes.
+    pub(super) unique: Arc<[UniqueKey]>,
     /// The version of the definitions that the indexes have.
     pub(super) indexes_version: u64,
     /// The number of the next index.
@@ -96,6 +99,7 @@ impl Database {
             documents_tree: documents_tree(id),
             indexes: Vec::new(),
             rules,
+            unique: UniqueKey::all(&mut definitions.iter()),
             indexes_version: 0,
             next_index: 0,
             cleared: None,
@@ -130,6 +134,7 @@ impl Database {
             id,
             documents_tree: documents_tree(id),
             indexes: indexes.map(|index| Index::from_stored(id, index)).collect(),
+            unique: UniqueKey::all(&mut definitions.iter()),
             rules: rules::split(definitions).0,
             indexes_version,
             next_index,

@@ -24,7 +24,7 @@ use super::database::Database;
 use super::document_scan::visit_documents;
 use super::entry_changes::EntryChanges;
 use super::index::{Coverage, Index};
-use super::{rules, runs};
+use super::{UniqueKey, rules, runs};
 use crate::codec::ObjectRef;
 use crate::codec::document::{EncodedDocument, ValueRef};
 use crate::codec::entry::id_in;
@@ -61,6 +61,7 @@ impl Database {
         self.indexes_version = version;
         let (rules, definitions) = rules::split(definitions);
         self.rules = rules;
+        self.unique = UniqueKey::all(&mut definitions.iter());
         let mut known = std::mem::take(&mut self.indexes);
         for definition in definitions {
             let ordinary = definition.ordinary();

@@ -25,6 +25,7 @@
 //! - `size`: the size of a document, as the limit counts it. `id_index`: the ids as an index on
 //!   `_id`.
 //! - `transactions`: votes, locks and the test for conflicts.
+//! - `unique`: the values that documents claim, and the hidden databases with the claims.
 //! - `editor`, `unset`: the mutation that an edit leads to. They run before an entry is proposed.
 //! - `view`: reading. `document_scan`: reading every document.
 //! - `persistence`: the names and the content of the trees. `snapshot_check`: checks the trees that
@@ -59,6 +60,7 @@ mod snapshot_check;
 #[cfg(test)]
 mod tests;
 mod transactions;
+mod unique;
 mod unset;
 mod view;
 mod write;
@@ -94,6 +96,7 @@ pub use size::{body_size, check_body_size};
 pub use snapshot_check::ShardInspector;
 pub(crate) use transactions::{Known, ReadSet};
 pub use transactions::{PreparedWrites, TransactionStep, committed_transactions, prepared_writes};
+pub(crate) use unique::{UniqueKey, claim_body, owner_in};
 pub use view::{DatabaseView, DocumentsOf, ShardView};
 pub(crate) use write::check_limits;
 
@@ -167,15 +170,26 @@ impl Shard {
 
     /// The ids of the databases that are open here, in order.
     pub fn databases(&self) -> impl Iterator<Item = DatabaseId> {
-        self.databases.iter().map(|(id, _)| *id)
+        self.databases.iter().map(|(id, _)| *id).filter(|id| !id.is_hidden())
+    }
+
+    /// For each database with a unique index: how many claims it has here, and how many its
+    /// documents here can need at most.
+    pub(crate) fn claim_counts(&self) -> Vec<(DatabaseId, u64, u64)> {
+        let counts = self.all().filter(|(id, _)| id.is_hidden()).filter_map(|(id, claims)| {
+            let open = self.databases.get(&id.visible())?;
+            let needed = open.stats().documents * open.unique.len() as u64;
+            Some((open.id, claims.stats().documents, needed))
+        });
+        counts.collect()
     }
 
     /// The size of all databases together.
     pub fn totals(&self) -> ShardStats {
-        self.databases.iter().fold(ShardStats::default(), |sum, (_, database)| {
+        self.databases.iter().fold(ShardStats::default(), |sum, (id, database)| {
             let stats = database.stats();
             ShardStats {
-                documents: sum.documents + stats.documents,
+                documents: sum.documents + if id.is_hidden() { 0 } else { stats.documents },
                 bytes: sum.bytes + stats.bytes,
             }
         })
@@ -305,6 +319,7 @@ impl Shard {
             level: self.level,
             bodies,
             returned: Returned::Nothing,
+            claimed: Vec::new(),
             trees,
             just_deleted: &mut self.just_deleted,
         };
@@ -399,14 +414,24 @@ impl StateMachine for Shard {
         position: Position,
         command: Command,
     ) -> Result<Response, StateError> {
-        if let Command::Clear { database, .. } | Command::Close { database } = command {
-            if let Some(lock) = self.transactions.lock_in(database) {
-                return Ok(Response::PutOff(lock));
+        // These commands may remove documents or claims that a prepared transaction has locked.
+        let (documents, claims) = match command {
+            Command::Clear { database, .. } => (Some(database), None),
+            Command::Close { database } => (Some(database), Some(database)),
+            Command::Open { database, .. } | Command::SetIndexes { database, .. } => {
+                (None, Some(database))
             }
+            _ => (None, None),
+        };
+        let mut locked = documents.into_iter().chain(claims.map(DatabaseId::hidden));
+        if let Some(lock) = locked.find_map(|database| self.transactions.lock_in(database)) {
+            return Ok(Response::PutOff(lock));
+        }
+        if let Some(database) = documents {
             self.transactions.recent.note_all(position, database);
         }
 
-        match command {
+        let response = match command {
             Command::Transaction(step) => self.step(trees, position, *step),
             Command::Open { database, indexes } => Ok(self.open_database(database, indexes)),
             Command::Clear { database, token } => self.clear(trees, database, token),
@@ -430,7 +455,11 @@ impl StateMachine for Shard {
                 self.write(trees, position, database, operations, Bodies::Foreign)
             }
             Command::Commit(commits) => self.commit(trees, position, *commits, Bodies::Foreign),
+        }?;
+        if let Some(database) = claims {
+            self.keep_claims(trees, position, database)?;
         }
+        Ok(response)
     }
 
     /// The proposer has checked the encoding of the bodies (`worker::commits`).

@@ -15,13 +15,13 @@
 use std::ops::{Bound, ControlFlow};
 use std::sync::{Arc, OnceLock};
 
-use super::Shard;
 use super::closed_databases::ClosedIds;
 use super::database::{Database, Totals};
 use super::document_scan::visit_documents;
 use super::id_index;
 use super::index::{Coverage, Index};
 use super::transactions::{Known, Recent, Record, Records, known_name};
+use super::{Shard, UniqueKey};
 use crate::codec::document::{EncodedDocument, ObjectRef};
 use crate::codec::entry::id_in;
 use crate::protocol::{DatabaseTotals, IndexDefinition, ShardStats, key_of};
@@ -59,6 +59,11 @@ impl ShardView {
             trees,
             views: Default::default(),
         }))
+    }
+
+    /// Its trees. Those that copy what the shard keeps in memory are as of the last flush.
+    pub fn trees(&self) -> &Snapshot {
+        &self.0.trees
     }
 
     /// The transactions that are prepared and not finished. The view has none of their writes.
@@ -103,7 +108,7 @@ impl ShardView {
 
     /// The ids of the databases that are open here, in order.
     pub fn databases(&self) -> impl Iterator<Item = DatabaseId> {
-        self.0.databases.iter().map(|(id, _)| *id)
+        self.0.databases.iter().map(|(id, _)| *id).filter(|id| !id.is_hidden())
     }
 
     /// Reads everything and checks the invariants of the shard; for tests and repairs.
@@ -196,6 +201,11 @@ impl DatabaseView {
     pub fn totals(&self) -> DatabaseTotals {
         let Totals { documents, bytes, digest } = self.0.database.totals;
         DatabaseTotals { database: self.0.id, documents, bytes, digest }
+    }
+
+    /// Its unique indexes.
+    pub(crate) fn unique(&self) -> Arc<[UniqueKey]> {
+        self.0.database.unique.clone()
     }
 
     /// The definitions of its secondary indexes.

@@ -55,6 +55,8 @@ pub(super) struct WriteContext<'a> {
     pub(super) bodies: Bodies,
     /// Which document of the last commit to return.
     pub(super) returned: Returned,
+    /// The unique indexes whose claims the writer has taken.
+    pub(super) claimed: Vec<u64>,
     pub(super) trees: &'a mut Store,
     pub(super) just_deleted: &'a mut JustDeleted,
 }
@@ -65,6 +67,8 @@ enum Failure {
     Refused(Error),
     /// This document is not the one that the commit was planned for.
     Conflict(DocumentId),
+    /// This document gains a unique value without its claim.
+    Unclaimed(DocumentId),
     /// This replica's documents are damaged, so the replica must stop.
     Damaged(StateError),
 }
@@ -120,6 +124,7 @@ impl Database {
             Ok(version) => Ok(CommitResult::Applied { version }),
             Err(Failure::Refused(error)) => Ok(CommitResult::Refused(error)),
             Err(Failure::Conflict(id)) => Ok(CommitResult::Conflict(id)),
+            Err(Failure::Unclaimed(id)) => Ok(CommitResult::Unclaimed(id)),
             Err(Failure::Damaged(error)) => Err(error),
         }
     }
@@ -166,8 +171,12 @@ impl Draft<'_> {
             }
         }
         let version = commit.mutations.into_iter().try_fold(0, |_, it| self.mutate(it))?;
-        self.database.check_rules(&self.effects[self.first..])?;
-        Ok(version)
+        let effects = &self.effects[self.first..];
+        self.database.check_rules(effects)?;
+        match self.database.unclaimed(effects, &self.context.claimed) {
+            Some(effect) => Err(Failure::Unclaimed(effect.id.clone())),
+            None => Ok(version),
+        }
     }
 
     fn document(&mut self, id: DocumentId) -> Result<&mut Effect, StateError> {

@@ -577,6 +577,7 @@ fn left_on_disk(free_bytes: u64, reserve_bytes: u64) -> String {
     format!(": {free_bytes} bytes are free, {reserve_bytes} are kept back for deleting")
 }
 
+const UNCLAIMED: &str = "writing a new value of a unique index";
 /// The `limit` of a query that ended because its node stops, or because its client is gone.
 pub(crate) const CANCELLED: &str = "the query was cancelled";
 /// How `limit` begins when a node has no room for more results. All its queries share that room.
@@ -621,6 +622,18 @@ impl Error {
     /// The conflict of a transaction whose reads are not known to be true any more.
     pub(crate) fn changed_meanwhile() -> Error {
         Error::conflict("another write may have changed what it has read")
+    }
+
+    /// The refusal of a write that gains a value of a unique index without its claim. A client of
+    /// this release then repeats it as a transaction, so only older ones show this error.
+    pub(crate) fn unclaimed() -> Error {
+        let reason = "it needs a client of release 0.1.2 or later".into();
+        Error::NotReady { what: UNCLAIMED.into(), reason }
+    }
+
+    /// Whether this is [`Error::unclaimed`].
+    pub(crate) fn is_unclaimed(&self) -> bool {
+        matches!(self, Error::NotReady { what, .. } if what == UNCLAIMED)
     }
 
     /// The canonical class of this error.

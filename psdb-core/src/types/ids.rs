@@ -69,6 +69,11 @@ impl DatabaseId {
         self.0 & DatabaseId::HIDDEN != 0
     }
 
+    /// The hidden database with the claims of this one's unique indexes.
+    pub(crate) const fn hidden(self) -> DatabaseId {
+        DatabaseId(self.0 | DatabaseId::HIDDEN)
+    }
+
     /// The database of a user that this one belongs to, or else this one.
     pub const fn visible(self) -> DatabaseId {
         DatabaseId(self.0 & !DatabaseId::HIDDEN)

@@ -94,7 +94,7 @@ impl Holds {
         let (end, ended) = watch::channel(());
         let mut held = self.0.held.lock();
         let before = held.iter().filter(|it| it.holder != holder && it.overlaps(shard, &documents));
-        let before = InTheWay(before.map(|held| held.end.subscribe()).collect());
+        let before = InTheWay::of(before);
         held.push(Held { shard, holder, documents, end });
         self.0.count.store(held.len(), Ordering::Relaxed);
         (Hold { holds: self.clone(), ended }, before)
@@ -120,7 +120,7 @@ impl Holds {
         // The holds behind a waiter wait for it, and it may be this very write.
         let held = held.iter().filter(|held| held.overlaps(shard, &documents));
         let held = held.take_while(|held| held.holder != Holder::Waiter);
-        InTheWay(held.map(|held| held.end.subscribe()).collect())
+        InTheWay::of(held.collect::<Vec<_>>().into_iter())
     }
 
     /// Whether a transaction has to leave these documents to a holder that came before it.
@@ -173,6 +173,12 @@ impl InTheWay {
         self.0.is_empty()
     }
 
+    /// The newest of these holds. In a long queue they wait for the older ones.
+    fn of<'h>(holds: impl DoubleEndedIterator<Item = &'h Held>) -> InTheWay {
+        const WATCHED: usize = 32;
+        InTheWay(holds.rev().take(WATCHED).map(|held| held.end.subscribe()).collect())
+    }
+
     /// Waits until the holds have ended, but at most for half of the request's time. Returns the
     /// time that is left.
     pub(super) async fn pass(self, env: &Env, timeout: Duration) -> Duration {
@@ -182,7 +188,7 @@ impl InTheWay {
         let begun = env.instant();
         let ended = async {
             // The newest ends last, so this is woken about once.
-            for mut hold in self.0.into_iter().rev() {
+            for mut hold in self.0 {
                 let _ended = hold.changed().await;
             }
         };

@@ -176,6 +176,7 @@ fn outcome_of_commit(committed: Committed) -> Result<ChangeOutcome> {
     let Committed { term, index, mut results, memo, document } = committed;
     match (memo.note, results.pop()) {
         (Note::Refused(error), _) | (_, Some(CommitResult::Refused(error))) => Err(error),
+        (_, Some(CommitResult::Unclaimed(_))) => Err(Error::unclaimed()),
         (Note::Change { id, .. }, Some(CommitResult::Applied { version })) => {
             let document = match document {
                 Kept::Nothing => None,

@@ -58,6 +58,8 @@ mod starts;
 mod status;
 mod support;
 mod times;
+mod transactions;
+mod unique;
 mod unusable;
 mod update_many;
 mod workers;

@@ -73,12 +73,6 @@ impl Database {
         }
     }
 
-    /// Claims the values of a unique index for the documents that are there.
-    #[allow(clippy::unused_async)]
-    async fn claim_old_values(&self, _index: &IndexDefinition) -> Result<()> {
-        Ok(())
-    }
-
     /// Changes the definitions that the masters have, and returns them.
     pub(crate) async fn redefine(&self, edit: &Edit<'_>) -> Result<Vec<IndexDefinition>> {
         self.check_alone("changing a constraint")?;

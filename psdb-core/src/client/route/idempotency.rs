@@ -89,9 +89,9 @@ impl NamedRequest {
     }
 
     /// Another key of the same caller, for one of the transactions that its write needs.
-    pub(crate) fn derived(self, database: &str, number: u64) -> NamedRequest {
-        let own = [self.session.0, number].map(u64::to_le_bytes);
-        let session = HashVersion::V1.hash(&[b"part/", &own[0], &own[1], database.as_bytes()]);
+    pub(crate) fn derived(self, database: &str, [a, b]: [u64; 2]) -> NamedRequest {
+        let own = [self.session.0, a, b].map(u64::to_le_bytes).concat();
+        let session = HashVersion::V1.hash(&[b"part/", &own, database.as_bytes()]);
         NamedRequest { session: ClientId(session), ..self }
     }
 

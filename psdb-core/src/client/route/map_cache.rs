@@ -10,6 +10,7 @@ use std::sync::Arc;
 use crate::env::Instant;
 use crate::env::lock::{Mutex, rank};
 use crate::protocol::DatabaseInfo;
+use crate::shard::UniqueKey;
 use crate::sharding::{HashRing, Placement, ShardMap, document_ring};
 use crate::sorted::{SortedMap, SortedSet};
 use crate::types::{Address, DatabaseId, DocumentId, ShardId};
@@ -18,6 +19,8 @@ use crate::types::{Address, DatabaseId, DocumentId, ShardId};
 pub(crate) struct Route {
     pub(crate) info: DatabaseInfo,
     ring: Arc<HashRing<ShardId>>,
+    /// Its unique indexes.
+    pub(crate) unique: Arc<[UniqueKey]>,
     /// When the masters sent it.
     pub(crate) fetched_at: Instant,
 }
@@ -31,7 +34,7 @@ impl Route {
             Some(known) => known.ring.clone(),
             None => Arc::new(document_ring(info.ring, &info.shards)),
         };
-        Route { info, ring, fetched_at }
+        Route { unique: UniqueKey::all(&mut info.indexes.iter()), info, ring, fetched_at }
     }
 
     /// The shard of a document; `None` for a database without shards, which masters never create.

@@ -1,9 +1,11 @@
 //! The results of inserting and of changing one document.
 
+use serde::{Deserialize, Serialize};
+
 use crate::types::{DocumentId, LogIndex, ShardId, Term};
 
 /// A document that was inserted, and the position of this write in its shard's log.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Inserted {
     /// The document's id, given or generated.
     pub id: DocumentId,
@@ -18,7 +20,7 @@ pub struct Inserted {
 }
 
 /// A document that was changed, and the position of this write in its shard's log.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Updated {
     /// The document's version after the change; of a deleted document, its last version.
     pub version: u64,

@@ -375,6 +375,11 @@ impl RouterCore {
         })
     }
 
+    /// Whether a database is known to have a unique index.
+    pub(crate) fn has_unique_index(&self, name: &str) -> bool {
+        self.cache.route(name).is_some_and(|route| !route.unique.is_empty())
+    }
+
     /// Remembers a database that was just created.
     pub(crate) fn learn(&self, info: DatabaseInfo) {
         self.cache.put_route(info, self.env.instant());

@@ -90,6 +90,7 @@ impl Transaction {
 
     /// Makes the parts. There are none if the transaction has only read.
     async fn ballot(&self, note: Bytes) -> Result<Ballot> {
+        self.claim_all().await?;
         let (router, name) = (self.router().clone(), self.0.name);
         let deadline = router.deadline(self.0.client.timeout);
         let id =
@@ -136,7 +137,12 @@ fn parts_of(
         let writes = &mut parts.entry(write.shard).or_insert_with(empty).writes;
         match writes.last_mut().filter(|writes| writes.database == *database) {
             Some(writes) => writes.commits.push(commit),
-            None => writes.push(Writes { database: *database, commits: vec![commit] }),
+            None => {
+                let route = state.routes.values().filter(|route| route.info.id == *database);
+                let claimed =
+                    route.flat_map(|route| &*route.unique).map(|it| it.identity).collect();
+                writes.push(Writes { database: *database, commits: vec![commit], claimed });
+            }
         }
     }
     if let Some((home, receipt)) = receipt {

@@ -14,6 +14,7 @@
 //!
 //! **See also:** `docs/decisions/0036-votes-are-the-decision.md`.
 
+mod claims;
 mod commit;
 mod name;
 mod read;
@@ -44,6 +45,9 @@ pub(crate) use write::Editing;
 const FIRST_HOLD: Duration = Duration::from_millis(250);
 /// The longest pause between two attempts.
 const MAX_PAUSE: Duration = Duration::from_millis(100);
+
+/// The reason of a conflict with a change of definitions.
+const REDEFINED: &str = "the unique indexes of one of its databases have changed";
 
 /// How long the holds of an attempt last at most. The first attempt has the number 0, and no holds.
 pub(super) fn hold_time(attempt: u32) -> Duration {
@@ -113,7 +117,7 @@ impl Client {
     /// ```
     pub async fn transaction<T>(
         &self,
-        run: impl AsyncFnMut(Transaction) -> Result<T>,
+        run: impl AsyncFnOnce(Transaction) -> Result<T> + Clone,
     ) -> Result<T> {
         self.try_transaction(run).await
     }
@@ -125,12 +129,12 @@ impl Client {
     /// As [`Client::transaction`].
     pub async fn try_transaction<T, E: From<Error>>(
         &self,
-        mut run: impl AsyncFnMut(Transaction) -> Result<T, E>,
+        run: impl AsyncFnOnce(Transaction) -> Result<T, E> + Clone,
     ) -> Result<T, E> {
         let mut attempt = self.first_attempt();
         loop {
             let time = attempt.0.time_left();
-            let ran = self.router.env().timeout(time, run(attempt.0.clone())).await.ok();
+            let ran = self.router.env().timeout(time, run.clone()(attempt.0.clone())).await.ok();
             if attempt.conclude(ran.as_ref().map(Result::is_ok)).await?
                 && let Some(result) = ran
             {
@@ -210,6 +214,7 @@ impl Attempt {
                 {
                     Err(error)
                 }
+                (Some(false), None | Some(End::Failed(_))) => transaction.check_name().await,
                 (Some(false), _) | (_, Some(End::Aborted)) => Ok(()),
                 (Some(true), _) => transaction.commit_noting(note).await,
             };
@@ -347,11 +352,8 @@ impl Transaction {
     async fn prepare_attempt(&self) -> Result<()> {
         let Shared { name, attempt, holder, .. } = *self.0;
         let (router, deadline) = (self.router(), self.next_deadline());
-        // A closure that has been applied may fail when it runs again, and must not hide that.
-        if let Some(name) = name.filter(|name| name.key.is_retry() || attempt > 0)
-            && name.outcome(router, false, deadline).await?.is_some()
-        {
-            return Err(self.fail(Error::TransactionApplied));
+        if name.is_some_and(|name| name.key.is_retry()) {
+            self.check_name().await.map_err(|error| self.fail(error))?;
         }
 
         // The second attempt holds documents by their ids, and later ones also those of filters.
@@ -368,6 +370,18 @@ impl Transaction {
             router.ask_shard(shard, &hold.into(), deadline).await.map_err(Error::not_applied)?;
         }
         Ok(())
+    }
+
+    /// Fails if a transaction with its name is committed. A closure that has been applied may fail
+    /// when it runs again, and must not hide that.
+    async fn check_name(&self) -> Result<()> {
+        let Some(name) = self.0.name else { return Ok(()) };
+        let deadline = self.router().deadline(self.0.client.timeout);
+        match name.outcome(self.router(), false, deadline).await {
+            Ok(Some(_)) => Err(Error::TransactionApplied),
+            Err(error) if name.key.is_retry() => Err(error.unsettled()),
+            Ok(None) | Err(_) => Ok(()),
+        }
     }
 
     fn check_open(&self) -> Result<()> {
@@ -387,12 +401,19 @@ impl Transaction {
     fn as_conflict(&self, error: &Error) -> Option<Error> {
         match error {
             Error::TransactionConflict { .. } => Some(error.clone()),
-            Error::DatabaseGone { .. } => {
+            _ => {
+                let reason = match error {
+                    Error::DatabaseGone { database } if !database.is_hidden() => {
+                        "one of its databases was deleted"
+                    }
+                    Error::DatabaseGone { .. } => REDEFINED,
+                    error if error.is_unclaimed() => REDEFINED,
+                    _ => return None,
+                };
                 let names: Vec<String> = self.0.state.lock().routes.keys().cloned().collect();
                 names.iter().for_each(|name| self.router().forget(name));
-                Some(Error::conflict("one of its databases was deleted"))
+                Some(Error::conflict(reason))
             }
-            _ => None,
         }
     }
 

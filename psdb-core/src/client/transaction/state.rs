@@ -95,6 +95,8 @@ pub(super) struct State {
     known_bytes: usize,
     pub(super) writes: BTreeMap<Key, Write>,
     written_bytes: usize,
+    /// How many of the writes are claims. They do not count for the limits.
+    claims: usize,
 }
 
 impl State {
@@ -115,17 +117,32 @@ impl State {
 
     /// Adds a write. If the document was written before, the first `before` stays.
     pub(super) fn put(&mut self, key: Key, mut write: Write) {
-        if let Some(earlier) = self.writes.remove(&key) {
-            self.written_bytes -= earlier.size_bytes();
+        if let Some(earlier) = self.take_back(&key) {
             write.before = earlier.before;
         }
-        self.written_bytes += write.size_bytes();
+        if key.0.is_hidden() {
+            self.claims += 1;
+        } else {
+            self.written_bytes += write.size_bytes();
+        }
         self.writes.insert(key, write);
+    }
+
+    /// Removes a write.
+    pub(super) fn take_back(&mut self, key: &Key) -> Option<Write> {
+        let write = self.writes.remove(key)?;
+        if key.0.is_hidden() {
+            self.claims -= 1;
+        } else {
+            self.written_bytes -= write.size_bytes();
+        }
+        Some(write)
     }
 
     /// Checks the limits, if there were this many more documents with this many more bytes.
     pub(super) fn check_limits(&self, documents: usize, bytes: usize) -> Result<()> {
-        let (documents, bytes) = (self.writes.len() + documents, self.written_bytes + bytes);
+        let (documents, bytes) =
+            (self.writes.len() - self.claims + documents, self.written_bytes + bytes);
         let limit = if documents > Limits::TRANSACTION_DOCUMENTS {
             format!("{} documents", Limits::TRANSACTION_DOCUMENTS)
         } else if documents > 1 && bytes > Limits::TRANSACTION_BYTES {
@@ -139,7 +156,8 @@ impl State {
 
     /// About how many bytes it takes.
     pub(super) fn size_bytes(&self) -> usize {
-        let reads = self.seen.values().flat_map(|seen| &seen.reads).map(Reads::size_bytes);
+        let reads = self.seen.values().map(|seen| &seen.reads).chain(self.touched.values());
+        let reads = reads.flatten().map(Reads::size_bytes);
         let writes = 2 * self.written_bytes + self.writes.len() * ENTRY_BYTES;
         reads.sum::<usize>() + self.known_bytes + writes
     }

@@ -6,9 +6,8 @@
 use std::sync::Arc;
 
 use super::Transaction;
-use super::state::{Origin, Write};
+use super::state::{Origin, State, Write};
 use crate::client::database::{Database, shard_of};
-use crate::client::document::Document;
 use crate::client::route::map_cache::Route;
 use crate::client::route::receipt::{Inserted, Updated};
 use crate::client::write::change::Changed;
@@ -17,7 +16,7 @@ use crate::codec::{EncodedDocument, Metadata};
 use crate::protocol::{
     DocumentChange, Edit, Expected, Fields, Progress, Returned, SkippedDocuments, Target,
 };
-use crate::query::{Bindings, BoundPrograms, Meter, Purpose};
+use crate::query::{Bindings, BoundPrograms, Meter, Purpose, Skipped, id_of};
 use crate::raft::NEWEST_LEVEL;
 use crate::shard::{Editor, Planned};
 use crate::transport::BoxFuture;
@@ -41,6 +40,11 @@ impl Editing {
         let (target, returned) = (Target::Id(id), Returned::Nothing);
         let change = DocumentChange { target, edit, if_version: None, upsert: false, returned };
         Editing { change, bindings, conditions: Vec::new(), allows_any_name: true }
+    }
+
+    /// An edit of all documents that a filter matches.
+    pub(crate) fn of_many(edit: Edit, bindings: Bindings) -> Editing {
+        Editing::of(DocumentId::from(""), edit, bindings)
     }
 
     /// A change that a leader would compute.
@@ -164,17 +168,46 @@ impl Transaction {
         let mut matches = database.find(editing.bindings.lambda(Purpose::Filter, filter)).await?;
         let (mut found, mut bytes) = (Found::new(), 0);
         while let Some(document) = matches.next().await.transpose()? {
-            let document: Document = document;
             bytes += document.encoded().bytes().len();
             found.push((document.id().clone(), Some(document.encoded().clone())));
-            super::state::State::default()
-                .check_limits(found.len(), bytes)
-                .map_err(|e| self.fail(e))?;
+            State::default().check_limits(found.len(), bytes).map_err(|limit| self.fail(limit))?;
         }
+        self.change_all(database, found, editing, matches.skipped()).await
+    }
 
+    /// As [`Transaction::change_many`], among the documents with these ids.
+    pub(crate) async fn change_among(
+        &self,
+        database: &Database,
+        (ids, filter): (&[DocumentId], &str),
+        editing: Editing,
+    ) -> Result<Progress> {
+        let programs = BoundPrograms::new(self.router().programs(), editing.bindings.clone());
+        let filter = programs.compile(Purpose::Filter, filter)?;
+        let documents = self.get(database, ids).await?;
+        let select = move |meter: Meter| {
+            let (mut found, mut skipped) = (Found::new(), Skipped::default());
+            for document in documents.iter().flatten() {
+                if skipped.matches(Some(&filter), document, &meter)? {
+                    found.push((id_of(document).into(), Some(document.clone())));
+                }
+            }
+            Ok((found, SkippedDocuments::of(skipped)))
+        };
+        let (found, skipped) = self.router().compute(Arc::new(select)).await?;
+        self.change_all(database, found, editing, skipped).await
+    }
+
+    async fn change_all(
+        &self,
+        database: &Database,
+        found: Found,
+        editing: Editing,
+        skipped: SkippedDocuments,
+    ) -> Result<Progress> {
         let _turn = self.turn().await?;
         let route = self.route(database).await?;
-        let mut progress = Progress { skipped: matches.skipped(), ..Progress::default() };
+        let mut progress = Progress { skipped, ..Progress::default() };
         let mut changes = Vec::with_capacity(found.len());
         for planned in self.plan(editing, found).await? {
             match planned {
@@ -207,7 +240,7 @@ impl Transaction {
                         all.push(planned);
                     }
                 }
-                super::state::State::default().check_limits(all.len(), bytes)?;
+                State::default().check_limits(all.len(), bytes)?;
             }
             Ok(all)
         };

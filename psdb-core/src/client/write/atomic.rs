@@ -43,7 +43,7 @@ impl Database {
     pub(crate) async fn write_atomically<T, F>(
         &self,
         call: WriteCall,
-        number: u64,
+        number: [u64; 2],
         work: impl Fn(Database, Transaction) -> F,
     ) -> Result<T>
     where

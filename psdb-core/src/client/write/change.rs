@@ -6,19 +6,25 @@
 //!
 //! **See also:** `worker::changes`.
 
+use std::pin::pin;
+
 use bytes::Bytes;
+use serde::{Deserialize, Serialize};
 
 use crate::client::database::{Database, shard_of};
 use crate::client::document::FromDocument;
 use crate::client::legacy;
 use crate::client::route::receipt::Updated;
-use crate::client::transaction::Editing;
+use crate::client::route::shard_write::WriteCall;
+use crate::client::transaction::{Editing, Transaction};
 use crate::codec::frame;
 use crate::protocol::{CommitResult, Committed, DocumentChange, Expected, Kept, Note, Work};
 use crate::query::Bindings;
+use crate::transport::BoxFuture;
 use crate::types::{DocumentId, Error, Result, ShardId, validate_document_id};
 
 /// A changed document, and the position of the change.
+#[derive(Serialize, Deserialize)]
 pub(crate) struct Changed {
     pub(crate) updated: Updated,
     pub(crate) document: Option<Bytes>,
@@ -33,6 +39,7 @@ impl Changed {
             (Note::Refused(error), _) | (_, Some(CommitResult::Refused(error))) => {
                 return Err(error);
             }
+            (_, Some(CommitResult::Unclaimed(_))) => return Err(Error::unclaimed()),
             (Note::Change { id, .. }, Some(CommitResult::Applied { version })) => (id, version),
             _ => return Err(Error::unexpected_response(&format!("shard {shard}"))),
         };
@@ -54,13 +61,7 @@ impl Database {
         (change, bindings): (&DocumentChange, &Bindings),
         (conditions, needs_commits): (&[Expected], bool),
     ) -> Result<Changed> {
-        if let Some(transaction) = self.transaction() {
-            validate_document_id(id.as_str())?;
-            let changed =
-                transaction.change(self, Editing::of_change(change, bindings, conditions));
-            return changed.await?.ok_or_else(|| Error::DocumentNotFound { id: id.clone() });
-        }
-
+        validate_document_id(id.as_str())?;
         let router = self.router();
         let call = self
             .begin_call(&|content| content.bytes(&frame::encode(&(change, conditions, bindings))));
@@ -80,7 +81,39 @@ impl Database {
             let change = change.with_constants(bindings).map_err(|error| call.unsent(error))?;
             legacy::change(router, place, &change, call, 0).await
         });
-        changed.await?.ok_or_else(|| Error::DocumentNotFound { id: id.clone() })
+        let editing = || Editing::of_change(change, bindings, conditions);
+        let changed = self.plain_or_claiming(call, pin!(changed), &editing, Ok).await?;
+        changed.ok_or_else(|| Error::DocumentNotFound { id: id.clone() })
+    }
+
+    /// Makes a change by `plain`, or as `editing` in a transaction: in that of this database, or in
+    /// one of its own if the document gains a unique value.
+    pub(crate) async fn plain_or_claiming<T>(
+        &self,
+        call: WriteCall,
+        plain: impl Future<Output = Result<T>> + Unpin,
+        editing: &(dyn Fn() -> Editing + Sync),
+        result: impl FnOnce(Option<Changed>) -> Result<T>,
+    ) -> Result<T> {
+        if self.transaction().is_none() {
+            match plain.await {
+                Err(error) if error.is_unclaimed() => {}
+                done => return done,
+            }
+        }
+        result(self.change_atomically(call, editing).await?)
+    }
+
+    #[inline(never)]
+    fn change_atomically<'a>(
+        &'a self,
+        call: WriteCall,
+        editing: &'a (dyn Fn() -> Editing + Sync),
+    ) -> BoxFuture<'a, Result<Option<Changed>>> {
+        let change = move |database: Database, transaction: Transaction| async move {
+            transaction.change(&database, editing()).await
+        };
+        Box::pin(self.write_atomically(call, [0; 2], change))
     }
 
     /// The document that a change has returned.

@@ -14,7 +14,7 @@
 
 use std::future::{Future, IntoFuture};
 use std::marker::PhantomData;
-use std::pin::Pin;
+use std::pin::{Pin, pin};
 
 use bytes::Bytes;
 use serde::Serialize;
@@ -256,12 +256,6 @@ impl FindOneAnd {
                     (Target::First { filter, order, deny_full_scan }, edit.clone());
                 DocumentChange { target, edit, if_version: None, upsert: false, returned }
             };
-            if let Some(transaction) = database.transaction() {
-                let editing = Editing::of_change(&change(false), bindings, &[]);
-                let document =
-                    transaction.change(database, editing).await?.and_then(|it| it.document);
-                return document.map(|document| database.read_changed(document)).transpose();
-            }
 
             let asked = (filter, order, edit, returned, bindings);
             let call = database.begin_call(&|content| content.bytes(&frame::encode(&asked)));
@@ -279,7 +273,11 @@ impl FindOneAnd {
                 .run()
                 .await
             });
-            claimed.await?.map(|document| database.read_changed(document)).transpose()
+            let editing = || Editing::of_change(&change(false), bindings, &[]);
+            let document = |changed: Option<Changed>| Ok(changed.and_then(|it| it.document));
+            let claimed =
+                database.plain_or_claiming(call, pin!(claimed), &editing, document).await?;
+            claimed.map(|document| database.read_changed(document)).transpose()
         })
     }
 }

@@ -3,6 +3,7 @@
 //! Invariant: under an idempotency key, each attempt sends the same documents to the same shard in
 //! the same batches, also those whose ids the client generates. The answer has the first ids.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -16,11 +17,14 @@ use crate::client::transaction::Transaction;
 use crate::codec::EncodedDocument;
 use crate::codec::digest::Hasher;
 use crate::protocol::{Commit, WriteOp, WriteReceipt};
-use crate::sorted::SortedMap;
+use crate::sorted::{Gather as _, SortedMap};
 use crate::transport::BoxFuture;
-use crate::types::{
-    DocumentId, Error, LogIndex, Outcome, Result, ShardId, Term, validate_document_id,
-};
+use crate::types::{DocumentId, Error, Outcome, Result, ShardId, validate_document_id};
+
+/// The most documents that one transaction inserts for a call that has not asked for one.
+const CLAIMED_DOCUMENTS: usize = 1_000;
+/// The most bytes of them, unless a single one is larger.
+const CLAIMED_BYTES: usize = 4 << 20;
 
 /// A document that is about to be stored.
 pub(crate) struct NewDocument {
@@ -69,11 +73,21 @@ impl Database {
                 return results.pop().ok_or_else(|| Error::unexpected_response("a shard"))?;
             }
 
-            let id = id.unwrap_or_else(|| self.router().env().document_id());
-            let commit = Commit::of(WriteOp::Insert { id: id.clone(), body: body.bytes().clone() });
-            let Updated { version, shard, term, index } =
-                self.write_one(&id, commit, false).await?;
-            Ok(Inserted { id, version, shard, term, index })
+            // With a unique index most insertions need a transaction, so the plain way is not tried.
+            if !self.router().has_unique_index(self.name()) {
+                let id = id.clone().unwrap_or_else(|| self.router().env().document_id());
+                let insert = WriteOp::Insert { id: id.clone(), body: body.bytes().clone() };
+                match self.write_one(&id, Commit::of(insert), false).await {
+                    Ok(Updated { version, shard, term, index }) => {
+                        return Ok(Inserted { id, version, shard, term, index });
+                    }
+                    Err(error) if error.is_unclaimed() => {}
+                    Err(error) => return Err(error),
+                }
+            }
+            let inserted =
+                self.store_all_or_none(vec![NewDocument::of_body(id, &body)]).await?.pop();
+            inserted.ok_or_else(|| Error::unexpected_response("the client"))
         })
     }
 
@@ -109,17 +123,56 @@ impl Database {
             check_ids(&documents)?;
             let documents = &documents;
             let insert = |database: Database, transaction: Transaction| async move {
-                let results = transaction.insert(&database, documents, true).await?;
-                let shown = |it: Result<Inserted>| it.map(|it| (it.id, it.version, it.shard));
-                results.into_iter().map(shown).collect::<Result<Vec<_>>>()
+                transaction.insert(&database, documents, true).await?.into_iter().collect()
             };
             let call = self.begin_call(&|content| hash_documents(documents, content));
-            let (term, index) = (Term(0), LogIndex(0));
-            let inserted = self.write_atomically(call, 0, insert).await?.into_iter();
-            Ok(inserted
-                .map(|(id, version, shard)| Inserted { id, version, shard, term, index })
-                .collect())
+            self.write_atomically(call, [0; 2], insert).await
         })
+    }
+
+    /// Inserts the documents that shards have refused because they need claims. `unclaimed` has their
+    /// positions and ids, in order.
+    async fn store_with_claims(
+        &self,
+        documents: &[NewDocument],
+        unclaimed: &[Placed],
+        call: WriteCall,
+        results: &mut [Option<Result<Inserted>>],
+    ) {
+        // The groups depend only on the documents, so a retry has the same ones.
+        let (mut groups, mut count, mut bytes) = (vec![0], 0, 0);
+        for (position, document) in documents.iter().enumerate() {
+            (count, bytes) = (count + 1, bytes + document.bytes.len());
+            if count > 1 && (count > CLAIMED_DOCUMENTS || bytes > CLAIMED_BYTES) {
+                groups.push(position);
+                (count, bytes) = (1, document.bytes.len());
+            }
+        }
+        let group_of = |position: usize| groups.partition_point(|first| *first <= position) as u64;
+
+        for group in unclaimed.chunk_by(|a, b| group_of(a.0) == group_of(b.0)) {
+            // An earlier attempt of the call may have had only some of them.
+            let mut left = group.to_vec();
+            for round in 0.. {
+                let insert = |database, transaction| {
+                    insert_claiming(database, transaction, documents, &left)
+                };
+                let number = [group_of(group[0].0), round];
+                let done =
+                    self.write_atomically(call, number, insert).await.unwrap_or_else(|error| {
+                        left.iter().map(|(position, _)| (*position, Err(error.clone()))).collect()
+                    });
+                left.retain(|(position, _)| {
+                    done.binary_search_by_key(position, |it| it.0).is_err()
+                });
+                for (position, result) in done {
+                    results.get_mut(position).into_iter().for_each(|it| *it = Some(result.clone()));
+                }
+                if left.is_empty() {
+                    break;
+                }
+            }
+        }
     }
 
     async fn store_by_shard(
@@ -151,14 +204,19 @@ impl Database {
 
         // Put the results into the order of the documents.
         let mut results: Vec<Option<Result<Inserted>>> = vec![None; documents.len()];
+        let mut unclaimed = Vec::new();
         for (shard, task) in tasks {
             let answers = task.await.map_err(|stopped| Error::Internal {
                 reason: format!("a write to shard {shard} was stopped: {stopped}"),
                 outcome: Outcome::Unknown,
             })?;
             for (placed, answer) in answers {
-                place_results(documents, shard, placed, answer, &mut results)?;
+                unclaimed.extend(place_results(documents, shard, placed, answer, &mut results)?);
             }
+        }
+        if !unclaimed.is_empty() {
+            unclaimed.sort_unstable_by_key(|(position, _)| *position);
+            Box::pin(self.store_with_claims(documents, &unclaimed, call, &mut results)).await;
         }
         let missing = || Err(Error::unexpected_response("a shard"));
         Ok(results.into_iter().map(|result| result.unwrap_or_else(missing)).collect())
@@ -201,6 +259,31 @@ impl Database {
     }
 }
 
+/// Inserts some of the documents with their claims. Each succeeds or fails by itself.
+async fn insert_claiming(
+    database: Database,
+    transaction: Transaction,
+    documents: &[NewDocument],
+    placed: &[Placed],
+) -> Result<Vec<(usize, Result<Inserted>)>> {
+    let with_id = |(position, id): &Placed| {
+        let NewDocument { bytes, has_metadata, .. } = &documents[*position];
+        NewDocument { id: Some(id.clone()), bytes: bytes.clone(), has_metadata: *has_metadata }
+    };
+    let new: Vec<_> = placed.iter().map(with_id).collect();
+    let mut results = transaction.insert(&database, &new, false).await?;
+
+    let ids: Vec<_> = results.iter().flatten().map(|inserted| inserted.id.clone()).collect();
+    let refused: BTreeMap<_, _> =
+        transaction.claim_or_drop(&database, &ids).await?.into_iter().gather();
+    for result in &mut results {
+        if let Some(refusal) = result.as_ref().ok().and_then(|inserted| refused.get(&inserted.id)) {
+            *result = Err(refusal.clone());
+        }
+    }
+    Ok(placed.iter().map(|(position, _)| *position).zip(results).collect())
+}
+
 fn check_ids(documents: &[NewDocument]) -> Result<()> {
     let mut ids = documents.iter().filter_map(|document| document.id.as_ref());
     ids.try_for_each(|id| validate_document_id(id.as_str()))
@@ -213,14 +296,14 @@ fn hash_documents(documents: &[NewDocument], content: &mut Hasher) {
     }
 }
 
-/// Puts the results of one batch at the positions of its documents.
+/// Puts the results of one batch at the positions of its documents. Returns those that need claims.
 fn place_results(
     documents: &[NewDocument],
     shard: ShardId,
     placed: Vec<Placed>,
     answer: Result<BatchResults>,
     results: &mut [Option<Result<Inserted>>],
-) -> Result<()> {
+) -> Result<Vec<Placed>> {
     let BatchResults { receipt, ids } = match answer {
         Ok(answer) if answer.receipt.results.len() == placed.len() => answer,
         Ok(_) => return Err(Error::unexpected_response(&format!("shard {shard}"))),
@@ -230,16 +313,20 @@ fn place_results(
             for (position, _) in placed {
                 results[position] = Some(Err(error.clone()));
             }
-            return Ok(());
+            return Ok(Vec::new());
         }
     };
 
     let WriteReceipt { term, index, results: written } = receipt;
     let mut first_ids = ids.into_iter();
+    let mut unclaimed = Vec::new();
     for ((position, id), written) in placed.into_iter().zip(written) {
         let id = if documents[position].has_metadata { id } else { first_ids.next().unwrap_or(id) };
+        if written.as_ref().is_err_and(Error::is_unclaimed) {
+            unclaimed.push((position, id.clone()));
+        }
         let inserted = written.map(|it| Inserted { id, version: it.version, shard, term, index });
         results[position] = Some(inserted);
     }
-    Ok(())
+    Ok(unclaimed)
 }

@@ -30,7 +30,7 @@ use crate::client::route::combiner::Place;
 use crate::client::route::map_cache::Route;
 use crate::client::route::query_handle::{QueryHandle, Responder};
 use crate::client::route::shard_write::WriteCall;
-use crate::client::transaction::Editing;
+use crate::client::transaction::{Editing, Transaction};
 use crate::codec::{EncodedDocument, frame};
 use crate::protocol::{
     CommitResult, Committed, Edit, Fields, ManyStep, Note, Progress, SkippedDocuments, Work,
@@ -195,7 +195,7 @@ fn change_many(
         let bindings = &arguments.check(router.programs(), texts)?;
         database.check_name()?;
         if let Some(transaction) = database.transaction() {
-            let editing = Editing::of(DocumentId::from(""), edit, bindings.clone());
+            let editing = Editing::of_many(edit, bindings.clone());
             return Box::pin(transaction.change_many(database, &filter, editing)).await;
         }
 
@@ -306,7 +306,16 @@ impl ShardJob {
             last_entry = committed.index;
             // An earlier attempt may have failed at a document that was repaired since.
             let is_second_chance = self.call.named.is_some() && before.steps == 0;
-            let mut progress = progress_after(committed, is_second_chance)?;
+            let (mut progress, unclaimed) = progress_after(committed, is_second_chance)?;
+            if !unclaimed.is_empty() {
+                match Box::pin(self.change_with_claims(&unclaimed, progress.steps)).await {
+                    Ok(Progress { changed, skipped, .. }) => {
+                        progress.changed += changed;
+                        progress.skipped.add(skipped);
+                    }
+                    Err(error) => progress.failure = Some(error),
+                }
+            }
             let failure = progress.failure.take();
             let is_stuck = progress.changed == before.changed
                 && !before.again.is_empty()
@@ -322,6 +331,16 @@ impl ShardJob {
         }
     }
 
+    /// Changes the documents of a step that gain unique values, in one transaction.
+    async fn change_with_claims(&self, ids: &[DocumentId], step: u64) -> Result<Progress> {
+        let ManyStep { filter, edit, bindings, .. } = &self.step;
+        let change = |database: Database, transaction: Transaction| async move {
+            let editing = Editing::of_many(edit.clone(), bindings.clone());
+            transaction.change_among(&database, (ids, filter), editing).await
+        };
+        self.database.write_atomically(self.call, [self.place.0.0.into(), step], change).await
+    }
+
     /// Gives the call its whole time limit again, because it has made progress.
     pub(crate) fn renew_deadline(&mut self) {
         self.call = self.call.until(self.database.router().deadline(self.database.timeout()));
@@ -329,8 +348,12 @@ impl ShardJob {
 }
 
 /// The progress after a step, with the results of its commits. With `is_second_chance`, a step
-/// whose plan has failed is made again.
-fn progress_after(committed: Committed, is_second_chance: bool) -> Result<Progress> {
+/// whose plan has failed is made again. Also returns the documents that need claims.
+fn progress_after(
+    committed: Committed,
+    is_second_chance: bool,
+) -> Result<(Progress, Vec<DocumentId>)> {
+    let mut unclaimed = Vec::new();
     let Note::Many(mut progress) = committed.memo.note else {
         return Err(Error::unexpected_response("a shard"));
     };
@@ -342,9 +365,10 @@ fn progress_after(committed: Committed, is_second_chance: bool) -> Result<Progre
             CommitResult::Applied { .. } => progress.changed += 1,
             CommitResult::Conflict(id) => progress.again.push(id),
             CommitResult::Refused(error) => drop(progress.failure.get_or_insert(error)),
+            CommitResult::Unclaimed(id) => unclaimed.push(id),
         }
     }
-    Ok(*progress)
+    Ok((*progress, unclaimed))
 }
 
 /// The same error, which names a document that is left because other writes kept changing it.

@@ -4,7 +4,7 @@
 
 use std::future::{Future, IntoFuture};
 use std::marker::PhantomData;
-use std::pin::Pin;
+use std::pin::{Pin, pin};
 
 use bytes::Bytes;
 use serde::Serialize;
@@ -264,13 +264,6 @@ impl Database {
     ) -> BoxFuture<'a, Result<Updated>> {
         Box::pin(async move {
             validate_document_id(id.as_str())?;
-            if let Some(transaction) = self.transaction() {
-                let changed = transaction.change(self, editing_of(id, &commit)?).await?;
-                return Ok(changed
-                    .ok_or_else(|| Error::DocumentNotFound { id: id.clone() })?
-                    .updated);
-            }
-
             let call = self.begin_call(&|content| content.bytes(&frame::encode(&commit)));
             let commit = &commit;
             let written = self.write_routed(call, |route| async move {
@@ -280,7 +273,16 @@ impl Database {
                 }
                 self.router().write_single(place, commit.clone(), call).await
             });
-            written.await
+            let written = pin!(written);
+
+            // An insertion is repeated by its caller.
+            if matches!(commit.mutations[..], [WriteOp::Insert { .. }]) {
+                return written.await;
+            }
+            let updated = |changed: Option<Changed>| {
+                Ok(changed.ok_or_else(|| Error::DocumentNotFound { id: id.clone() })?.updated)
+            };
+            self.plain_or_claiming(call, written, &|| editing_of(id, commit), updated).await
         })
     }
 }
@@ -368,20 +370,22 @@ impl<T: FromDocument + Send + 'static> IntoFuture for ReturningOld<T> {
 }
 
 /// The commit of an update, a replacement or a deletion, as a transaction makes it.
-fn editing_of(id: &DocumentId, commit: &Commit) -> Result<Editing> {
+fn editing_of(id: &DocumentId, commit: &Commit) -> Editing {
     let given = |bytes: &Bytes| Fields::Given(bytes.clone());
-    let (edit, if_version) = match &commit.mutations[..] {
-        [WriteOp::Update { patch, if_version, .. }] => {
-            (Edit::Update { fields: given(patch), unset: Vec::new() }, if_version)
+    let (edit, if_version) = match commit.mutations.first() {
+        Some(WriteOp::Update { patch, if_version, .. }) => {
+            (Edit::Update { fields: given(patch), unset: Vec::new() }, *if_version)
         }
-        [WriteOp::Replace { body, if_version, .. }] => (Edit::Replace(given(body)), if_version),
-        [WriteOp::Delete { if_version, .. }] => (Edit::Delete, if_version),
-        _ => return Err(Error::unexpected_response("the client")),
+        Some(WriteOp::Replace { body, if_version, .. }) => {
+            (Edit::Replace(given(body)), *if_version)
+        }
+        Some(WriteOp::Delete { if_version, .. }) => (Edit::Delete, *if_version),
+        _ => unreachable!("`WriteOne` makes only these"),
     };
     let mut editing = Editing::of(id.clone(), edit, Bindings::default());
-    editing.change.if_version = *if_version;
+    editing.change.if_version = if_version;
     editing.conditions.clone_from(&commit.conditions);
-    Ok(editing)
+    editing
 }
 
 /// The encoded fields of a patch that is no lambda.

@@ -392,6 +392,12 @@ impl ReplicaState {
         self.trees.missing_bytes()
     }
 
+    /// Writes what the state machine keeps in memory into the trees.
+    pub(crate) fn flush_machine(&mut self) -> Result<(), StateError> {
+        *self.view.get_mut() = None;
+        self.machine.flush(&mut self.trees)
+    }
+
     fn freeze_now(&mut self) -> Result<FrozenState, StateError> {
         self.trees.free_dropped(FREED_PER_ROUND)?;
         self.machine.flush(&mut self.trees)?;

@@ -255,8 +255,9 @@ impl Shard {
         writes: Vec<Writes>,
     ) -> Result<Result<Effects, Error>, StateError> {
         let mut all = Effects::new();
-        for Writes { database, commits } in writes {
+        for Writes { database, commits, claimed } in writes {
             let drafted = self.writing(trees, at, database, Bodies::Foreign, |open, context| {
+                context.claimed = claimed;
                 let mut effects = Vec::with_capacity(commits.len());
                 for commit in commits {
                     if let Err(refusal) = open.draft(context, commit, &mut effects)?.into_written()

@@ -5,6 +5,7 @@
 //!
 //! **See also:** `shard::transactions` for what entries do, `client::transaction` for the client.
 
+mod dead_claims;
 mod pinned;
 pub(super) mod recovery;
 mod vote;

@@ -28,6 +28,7 @@ use crate::transport::leader_caller::LeaderCaller;
 use crate::types::{GroupId, LogIndex, ShardId};
 use crate::worker::Core;
 
+use super::dead_claims::Searched;
 use super::vote::step;
 
 /// How often a leader looks at its records. It leaves each to its client for two of these.
@@ -35,10 +36,11 @@ const INTERVAL: Duration = Duration::from_millis(500);
 /// Marks are looked at after this many intervals.
 const INTERVALS_BETWEEN_FORGETTING: u32 = 4;
 /// How long a request may take.
-const TIMEOUT: Duration = Duration::from_secs(3);
+pub(super) const TIMEOUT: Duration = Duration::from_secs(3);
 
-struct Recovery {
-    core: Arc<Core>,
+/// What the leaders on a worker do by themselves for transactions.
+pub(super) struct Recovery {
+    pub(super) core: Arc<Core>,
     shards: LeaderCaller,
 }
 
@@ -56,6 +58,7 @@ impl Recovery {
         let mut applied: SortedMap<ShardId, [LogIndex; 2]> = SortedMap::new();
         let mut deciding: SortedMap<(ShardId, TransactionId), Task<()>> = SortedMap::new();
         let mut forgetting: Option<Task<()>> = None;
+        let mut removing: Option<Task<Searched>> = None;
 
         for round in (0..INTERVALS_BETWEEN_FORGETTING).cycle() {
             env.sleep(INTERVAL).await;
@@ -75,8 +78,17 @@ impl Recovery {
                     deciding.entry((*shard, id)).or_insert_with(decide);
                 }
             }
+
+            let led = || led.values().cloned().collect();
             if round == 0 && forgetting.as_ref().is_none_or(Task::is_finished) {
-                forgetting = Some(env.spawn(self.clone().forget(led.into_values().collect())));
+                forgetting = Some(env.spawn(self.clone().forget(led())));
+            }
+            if round == 0 && removing.as_ref().is_none_or(Task::is_finished) {
+                let searched = match removing.take() {
+                    Some(done) => done.await.unwrap_or_default(),
+                    None => Searched::new(),
+                };
+                removing = Some(env.spawn(self.clone().remove_dead_claims(led(), searched)));
             }
         }
     }
@@ -132,18 +144,25 @@ impl Recovery {
         }
     }
 
-    /// Asks the leader of another shard; `None` if it does not answer.
     async fn ask(
         &self,
         shard: ShardId,
         request: TransactionRequest,
     ) -> Option<TransactionResponse> {
-        let replicas = self.core.replicas.map().shards.get(&shard).map(Placement::addresses)?;
-        let (group, request) = (GroupId::of_shard(shard), ShardRequest::from(request));
-        let what = format!("shard {shard}");
-        match self.shards.call(&what, Service::Shard, group, &replicas, &request, TIMEOUT).await {
-            Ok(ShardResponse::Transaction(response)) => Some(response),
+        match self.ask_shard(shard, request.into()).await? {
+            ShardResponse::Transaction(response) => Some(response),
             _ => None,
         }
+    }
+
+    /// Asks the leader of a shard; `None` if it does not answer.
+    pub(super) async fn ask_shard(
+        &self,
+        shard: ShardId,
+        request: ShardRequest,
+    ) -> Option<ShardResponse> {
+        let replicas = self.core.replicas.map().shards.get(&shard).map(Placement::addresses)?;
+        let (what, group) = (format!("shard {shard}"), GroupId::of_shard(shard));
+        self.shards.call(&what, Service::Shard, group, &replicas, &request, TIMEOUT).await.ok()
     }
 }

@@ -1,0 +1,273 @@
+//! Takes the claims on unique values, inside a transaction.
+//!
+//! ```text
+//! read the claim ─► read its owner ─► it has the value: refused;  else write the claim
+//! ```
+//! Invariant: a gain always writes its claim, also if that names the document already. So whoever has
+//! found a claim dead, and deletes it if it is unchanged, cannot delete one that lives again.
+//!
+//! **See also:** `shard::unique`.
+
+use std::collections::BTreeMap;
+
+use super::Transaction;
+use super::state::{Origin, Write};
+use crate::client::database::{Database, shard_of};
+use crate::client::route::map_cache::Route;
+use crate::codec::{EncodedDocument, Metadata};
+use crate::protocol::{IndexDefinition, ShardRequest, ShardResponse};
+use crate::query::index_lambda;
+use crate::shard::{UniqueKey, claim_body, owner_in};
+use crate::types::{DocumentId, Error, Result, Value};
+
+/// How many owners are in memory at once.
+const OWNERS_AT_ONCE: usize = 128;
+/// The most characters of a value in an error.
+const SHOWN_CHARACTERS: usize = 200;
+
+/// A value that a document needs.
+struct Gain<'a> {
+    index: &'a UniqueKey,
+    claim: DocumentId,
+    id: DocumentId,
+    document: EncodedDocument,
+}
+
+/// A document that cannot have its value, with [`Error::UniqueViolation`].
+pub(crate) type Refused = (DocumentId, Error);
+
+impl Transaction {
+    /// Takes the claims for all writes. The caller has the turn.
+    pub(super) async fn claim_all(&self) -> Result<()> {
+        let routes: Vec<_> = self.0.state.lock().routes.values().cloned().collect();
+        for route in routes.iter().filter(|route| !route.unique.is_empty()) {
+            let written: Vec<_> = {
+                let state = self.0.state.lock();
+                let own = state.writes.keys().filter(|(database, _)| *database == route.info.id);
+                own.map(|(_, id)| id.clone()).collect()
+            };
+            if let Some((_, refusal)) = self.take(route, self.gains(route, &written)).await?.pop() {
+                return Err(refusal);
+            }
+        }
+        Ok(())
+    }
+
+    /// Takes the claims for documents that it has inserted, in their order. Those that cannot have
+    /// their values are not inserted.
+    pub(crate) async fn claim_or_drop(
+        &self,
+        database: &Database,
+        ids: &[DocumentId],
+    ) -> Result<Vec<Refused>> {
+        let _turn = self.turn().await?;
+        let route = self.route(database).await?;
+        let refused = self.take(&route, self.gains(&route, ids)).await?;
+        for (id, _) in &refused {
+            self.0.state.lock().take_back(&(route.info.id, id.clone()));
+        }
+        Ok(refused)
+    }
+
+    /// Takes the claims of one index for stored documents.
+    pub(crate) async fn claim_stored(
+        &self,
+        database: &Database,
+        identity: u64,
+        ids: &[DocumentId],
+    ) -> Result<Vec<Refused>> {
+        let _turn = self.turn().await?;
+        let route = self.route(database).await?;
+        let Some(index) = route.unique.iter().find(|index| index.identity == identity) else {
+            let (what, reason) = ("creating the unique index".into(), "it was dropped".into());
+            return Err(Error::NotReady { what, reason });
+        };
+        let documents = self.documents((&route, route.info.id), ids).await?;
+        let gain = |(id, document): (&DocumentId, Option<EncodedDocument>)| {
+            let claim = index.claim_of(document.as_ref()?)?;
+            Some(Gain { index, claim, id: id.clone(), document: document? })
+        };
+        self.take(&route, ids.iter().zip(documents).filter_map(gain).collect()).await
+    }
+
+    /// The document that has the values which `values` returns for the index with this name.
+    pub(crate) async fn owner(
+        &self,
+        database: &Database,
+        name: &str,
+        values: &(dyn Fn(&UniqueKey) -> Result<Vec<Value>> + Sync),
+    ) -> Result<Option<EncodedDocument>> {
+        let _turn = self.turn().await?;
+        let route = self.route_with_index(database, name).await?;
+        let index = ready_index(&route, name)?;
+        let claim = index.claim_for(&values(index)?);
+        let has_it = |document: &EncodedDocument| index.claim_of(document).as_ref() == Some(&claim);
+
+        let own = self.own_writes(database.name());
+        if let Some(own) = own.and_then(|own| own.after.all().find(|it| has_it(it)).cloned()) {
+            return Ok(Some(own));
+        }
+        let claims = (&*route, route.info.id.hidden());
+        let found = self.documents(claims, std::slice::from_ref(&claim)).await?.pop().flatten();
+        let Some((owner, _)) = found.as_ref().and_then(owner_in) else { return Ok(None) };
+        Ok(self.documents((&route, route.info.id), &[owner]).await?.pop().flatten().filter(has_it))
+    }
+
+    /// The route to a database. It is fetched again if it lacks this unique index.
+    async fn route_with_index(
+        &self,
+        database: &Database,
+        name: &str,
+    ) -> Result<std::sync::Arc<Route>> {
+        let route = self.route(database).await?;
+        if ready_index(&route, name).is_ok() {
+            return Ok(route);
+        }
+        self.router().forget(database.name());
+        let fresh = self.router().route(database.name(), self.next_deadline()).await?;
+        if fresh.info.id != route.info.id {
+            return Err(self.fail(Error::conflict("one of its databases was deleted")));
+        }
+        self.0.state.lock().routes.insert(database.name().to_owned(), fresh.clone());
+        Ok(fresh)
+    }
+
+    /// The values that these written documents gain.
+    fn gains<'r>(&self, route: &'r Route, ids: &[DocumentId]) -> Vec<Gain<'r>> {
+        let mut gains = Vec::new();
+        for id in ids {
+            let write = self.0.state.lock().writes.get(&(route.info.id, id.clone())).cloned();
+            let Some(Write { before, after: Some(after), .. }) = write else { continue };
+            for index in &*route.unique {
+                let claim = index.gained(before.as_ref(), Some(&after));
+                let gain = |claim| Gain { index, claim, id: id.clone(), document: after.clone() };
+                gains.extend(claim.map(gain));
+            }
+        }
+        gains
+    }
+
+    /// Writes the claims of each document that can have all its values, and returns the others. The
+    /// gains of one document follow each other.
+    async fn take(&self, route: &Route, gains: Vec<Gain<'_>>) -> Result<Vec<Refused>> {
+        let hidden = route.info.id.hidden();
+        let unknown = index_lambda::unknown;
+        for Gain { index, document, id, .. } in &gains {
+            if index.has_lambda()
+                && index.values(document).is_some_and(|it| it.contains(&unknown()))
+            {
+                let reason = format!(
+                    "the lambda of the unique index '{}' needs too many steps for '{id}', or returns no \
+                     value that a document can have",
+                    index.name
+                );
+                return Err(Error::InvalidDocument { reason });
+            }
+        }
+        let ids: Vec<_> = gains.iter().map(|gain| gain.claim.clone()).collect();
+        let stored = self.documents((route, hidden), &ids).await?;
+        let mut owners = self.living_owners(route, &gains, &stored).await?;
+
+        let mut refused: Vec<Refused> = Vec::new();
+        let all: Vec<_> = gains.iter().zip(stored).collect();
+        for of_document in all.chunk_by(|a, b| a.0.id == b.0.id) {
+            let other =
+                |gain: &Gain<'_>| owners.get(&gain.claim).filter(|it| **it != gain.id).cloned();
+            if let Some((gain, owner)) =
+                of_document.iter().find_map(|it| Some((it.0, other(it.0)?)))
+            {
+                refused.push((gain.id.clone(), violation(gain, owner)));
+                continue;
+            }
+            for (Gain { claim, id, .. }, before) in of_document {
+                let now = self.router().env().now();
+                let metadata =
+                    Metadata { id: claim.clone(), version: 1, created_at: now, updated_at: now };
+                let after = Some(claim_body(id, shard_of(route, id)?)?.with_metadata(&metadata));
+                let mut state = self.0.state.lock();
+                let key = (hidden, claim.clone());
+                let origin = match state.writes.get(&key) {
+                    Some(earlier) => earlier.origin,
+                    None if before.is_some() => Origin::Stored,
+                    None => Origin::Inserted,
+                };
+                let (shard, before) = (shard_of(route, claim)?, before.clone());
+                state.put(key, Write { shard, before, after, origin });
+                owners.insert(claim.clone(), id.clone());
+            }
+        }
+
+        if let Some((id, _)) = refused.first() {
+            self.check_definitions(route, id).await?;
+        }
+        Ok(refused)
+    }
+
+    /// By claim, the owners that have their values as the transaction shows them.
+    async fn living_owners(
+        &self,
+        route: &Route,
+        gains: &[Gain<'_>],
+        claims: &[Option<EncodedDocument>],
+    ) -> Result<BTreeMap<DocumentId, DocumentId>> {
+        let owners = claims.iter().map(|claim| Some(owner_in(claim.as_ref()?)?.0));
+        let named = gains.iter().zip(owners).filter_map(|(gain, owner)| Some((gain, owner?)));
+        let named: Vec<_> = named.collect();
+
+        let mut living = BTreeMap::new();
+        for some in named.chunks(OWNERS_AT_ONCE) {
+            let ids: Vec<_> = some.iter().map(|(_, owner)| owner.clone()).collect();
+            let documents = self.documents((route, route.info.id), &ids).await?;
+            for ((gain, owner), document) in some.iter().zip(documents) {
+                if document.and_then(|it| gain.index.claim_of(&it)).as_ref() == Some(&gain.claim) {
+                    living.insert(gain.claim.clone(), owner.clone());
+                }
+            }
+        }
+        Ok(living)
+    }
+
+    /// Ends the attempt if the shard of a document does not have all unique indexes of the route any
+    /// more. So no write is refused because of an index that was dropped.
+    async fn check_definitions(&self, route: &Route, id: &DocumentId) -> Result<()> {
+        let request = ShardRequest::Indexes { database: route.info.id };
+        let asked = self.router().ask_shard(shard_of(route, id)?, &request, self.next_deadline());
+        let Ok(ShardResponse::Indexes(indexes)) = asked.await else { return Ok(()) };
+        let has = |known: &IndexDefinition| {
+            let defined = indexes.iter().filter(|index| index.name == known.name);
+            let mut defined = defined
+                .map(|it| IndexDefinition { name: it.name.clone(), fields: it.fields.clone() });
+            defined.any(|defined| defined.confirmed() == known.confirmed())
+        };
+        if route.info.indexes.iter().filter(|known| known.is_unique()).all(has) {
+            return Ok(());
+        }
+        self.router().forget(&route.info.name);
+        Err(self.fail(Error::conflict(super::REDEFINED)))
+    }
+}
+
+fn ready_index<'r>(route: &'r Route, name: &str) -> Result<&'r UniqueKey> {
+    let is_ordinary = || route.info.indexes.iter().any(|index| index.name.as_str() == name);
+    match route.unique.iter().find(|index| index.name.as_str() == name) {
+        Some(index) if index.is_ready => Ok(index),
+        Some(_) => Err(Error::NotReady {
+            what: format!("a lookup by the unique index '{name}'"),
+            reason: "it is still being created".into(),
+        }),
+        None if is_ordinary() => {
+            Err(Error::InvalidRequest { reason: format!("index '{name}' is not unique") })
+        }
+        None => Err(Error::IndexNotFound { name: name.to_owned() }),
+    }
+}
+
+fn violation(gain: &Gain<'_>, owner: DocumentId) -> Error {
+    let mut values = gain.index.values(&gain.document).unwrap_or_default();
+    let json = if values.len() == 1 { values.remove(0) } else { Value::Array(values) }.to_json();
+    let mut value: String = json.chars().take(SHOWN_CHARACTERS).collect();
+    if value.len() < json.len() {
+        value.push_str("...");
+    }
+    Error::UniqueViolation { index: gain.index.name.to_string(), value, owner }
+}

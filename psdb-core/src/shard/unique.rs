@@ -1,0 +1,154 @@
+//! Unique indexes: which values a document claims.
+//!
+//! A *claim* is a document of a hidden database on the same shards. Its id is the hash of an index
+//! and a value, and it names an owner. A value is taken only if that owner exists and still has it. So
+//! only *gaining* a value needs a transaction, and a shard refuses it from anything else. Deleting,
+//! expiring and clearing stay plain, and leave dead claims.
+//!
+//! Invariant: a document that has a value of a ready unique index is the owner in its claim.
+//!
+//! **See also:** `client::transaction::claims`, which takes claims;
+//! `worker::transactions::dead_claims`, which removes dead ones.
+
+use std::hash::Hasher as _;
+use std::sync::Arc;
+
+use siphasher::sip128::{Hasher128 as _, SipHasher24};
+
+use super::Shard;
+use super::database::{Database, Effect};
+use crate::codec::digest::Hasher;
+use crate::codec::entry::IndexedFields;
+use crate::codec::{EncodedDocument, ValueRef, key};
+use crate::protocol::IndexDefinition;
+use crate::query::{Predicate, Verdict, index_lambda};
+use crate::raft::{Position, StateError};
+use crate::storage::Store;
+use crate::types::{DatabaseId, DocumentId, IndexName, Result, ShardId, Value};
+
+/// One unique index, with its lambdas compiled.
+pub(crate) struct UniqueKey {
+    pub(crate) name: IndexName,
+    /// The hash of its definition. It is the same while it is pending.
+    pub(crate) identity: u64,
+    pub(crate) is_ready: bool,
+    fields: IndexedFields,
+    condition: Option<Predicate>,
+}
+
+impl UniqueKey {
+    /// The unique indexes among some definitions.
+    pub(crate) fn all(definitions: &mut dyn Iterator<Item = &IndexDefinition>) -> Arc<[UniqueKey]> {
+        let of = |definition: &IndexDefinition| {
+            let mut identity = Hasher::default();
+            identity.bytes(definition.name.as_str().as_bytes());
+            definition.confirmed().fields.iter().for_each(|field| identity.bytes(field.as_bytes()));
+            let fields = IndexedFields::new(definition.key_fields().iter().map(String::as_str));
+            UniqueKey {
+                name: definition.name.clone(),
+                identity: identity.finish(),
+                is_ready: !definition.is_pending(),
+                fields: fields.with_lambdas(index_lambda::compile),
+                condition: definition.condition().map(Predicate::compile),
+            }
+        };
+        definitions.filter(|definition| definition.is_unique()).map(of).collect()
+    }
+
+    /// How many fields it has.
+    pub(crate) fn width(&self) -> usize {
+        self.fields.paths().len()
+    }
+
+    /// Whether a field is a lambda.
+    pub(crate) fn has_lambda(&self) -> bool {
+        self.fields.paths().iter().any(|path| path.lambda().is_some())
+    }
+
+    /// The value of each field, whatever the condition says; `None` if one is missing or null.
+    pub(crate) fn values(&self, document: &EncodedDocument) -> Option<Vec<Value>> {
+        self.fields.values(document.root()).filter(|values| !values.contains(&Value::Null))
+    }
+
+    /// The id of the claim of a stored document, if it claims a value.
+    pub(crate) fn claim_of(&self, document: &EncodedDocument) -> Option<DocumentId> {
+        let verdict = self.condition.as_ref().map(|condition| condition.judge(document));
+        if matches!(verdict, Some(Verdict::False | Verdict::Raised(_))) {
+            return None;
+        }
+        Some(self.claim_for(&self.values(document)?))
+    }
+
+    /// The id of the claim on these values. Values that are equal in Python have the same.
+    pub(crate) fn claim_for(&self, values: &[Value]) -> DocumentId {
+        let mut key = Vec::new();
+        values.iter().for_each(|value| key::encode_constant(value, usize::MAX / 2, &mut key));
+        let mut hasher = SipHasher24::new_with_keys(self.identity, 0);
+        hasher.write(&key);
+        format!("{:032x}", hasher.finish128().as_u128()).into()
+    }
+
+    /// The id of the claim that a change needs, if the document gains a value.
+    pub(crate) fn gained(
+        &self,
+        before: Option<&EncodedDocument>,
+        after: Option<&EncodedDocument>,
+    ) -> Option<DocumentId> {
+        let claim = self.claim_of(after?)?;
+        (before.and_then(|before| self.claim_of(before)).as_ref() != Some(&claim)).then_some(claim)
+    }
+}
+
+/// The fields of a claim.
+pub(crate) fn claim_body(owner: &DocumentId, shard: ShardId) -> Result<EncodedDocument> {
+    let fields = [("owner", owner.as_str().into()), ("shard", Value::Int(shard.0.into()))];
+    EncodedDocument::from_value(&Value::Object(fields.map(|(name, it)| (name.into(), it)).into()))
+}
+
+/// The owner in a claim, and its shard.
+pub(crate) fn owner_in(claim: &EncodedDocument) -> Option<(DocumentId, ShardId)> {
+    match (claim.get("owner")?, claim.get("shard")?) {
+        (ValueRef::Str(id), ValueRef::Int(shard)) => {
+            Some((id.into(), ShardId(shard.try_into().ok()?)))
+        }
+        _ => None,
+    }
+}
+
+impl Database {
+    /// A document that gains a value of a unique index other than the `claimed` ones.
+    pub(super) fn unclaimed<'e>(
+        &self,
+        effects: &'e [Effect],
+        claimed: &[u64],
+    ) -> Option<&'e Effect> {
+        let mut others = self.unique.iter().filter(|index| !claimed.contains(&index.identity));
+        others.find_map(|index| {
+            effects.iter().find(|it| index.gained(it.before.as_ref(), it.after.as_ref()).is_some())
+        })
+    }
+}
+
+impl Shard {
+    /// Opens the claims of a database if it has a unique index, and drops them otherwise.
+    pub(super) fn keep_claims(
+        &mut self,
+        trees: &mut Store,
+        at: Position,
+        id: DatabaseId,
+    ) -> Result<(), StateError> {
+        let is_needed = self.databases.get(&id).is_some_and(|open| !open.unique.is_empty());
+        let id = id.hidden();
+        if is_needed == self.databases.contains_key(&id) {
+            return Ok(());
+        }
+        if let Some(claims) = self.databases.remove(&id) {
+            claims.drop_trees(trees)?;
+        } else if let Ok(claims) = Database::new(id, Vec::new()) {
+            self.databases.insert(id, Arc::new(claims));
+        }
+        self.changed.insert(id);
+        self.transactions.recent.note_all(at, id);
+        Ok(())
+    }
+}

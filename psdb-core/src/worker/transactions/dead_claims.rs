@@ -1,0 +1,115 @@
+//! Removes the claims whose owners are gone, or have other values by now.
+//!
+//! A dead claim only takes space. So a leader looks for them only when it has a quarter more claims
+//! than its documents could need, and than it had after the last search.
+//!
+//! Invariant: a claim is deleted only if it is unchanged since before its owner was read. An owner
+//! that gains the value again writes the claim too.
+//!
+//! **See also:** `shard::unique`.
+
+use std::sync::Arc;
+
+use super::recovery::{Recovery, TIMEOUT};
+use crate::codec::EncodedDocument;
+use crate::protocol::{Commit, Commits, Memo, ShardRequest, ShardResponse, WriteOp};
+use crate::query::id_of;
+use crate::raft::Group;
+use crate::shard::{Command, Shard, UniqueKey, owner_in, unchanged};
+use crate::sorted::SortedMap;
+use crate::types::{DatabaseId, DocumentId, GroupId, ShardId};
+
+/// How many claims are checked at once.
+const BATCH: usize = 500;
+/// So many claims more than the needed ones are no reason to search.
+const SPARE: u64 = 8;
+
+/// How many claims each database had on each shard after the last search.
+pub(super) type Searched = SortedMap<(GroupId, DatabaseId), u64>;
+
+impl Recovery {
+    /// Searches where it is worth it.
+    pub(super) async fn remove_dead_claims(
+        self: Arc<Self>,
+        replicas: Vec<Group<Shard>>,
+        earlier: Searched,
+    ) -> Searched {
+        let mut searched = Searched::new();
+        for replica in &replicas {
+            let counts = replica.look(Shard::claim_counts).1;
+            for (database, claims, needed) in counts {
+                let key = (replica.id(), database);
+                let mut left = earlier.get(&key).map_or(0, |left| claims.min(*left));
+                if claims > (needed.max(left) + SPARE) * 5 / 4 {
+                    let removed = self.search(replica, database).await;
+                    left = removed.map_or(left, |removed| claims.saturating_sub(removed));
+                }
+                // An empty database has no living claim.
+                searched.insert(key, left.min(needed * 2));
+            }
+        }
+        searched
+    }
+
+    /// Returns how many dead claims it has found; `None` after a failure.
+    async fn search(&self, replica: &Group<Shard>, database: DatabaseId) -> Option<u64> {
+        let (mut after, mut removed) = (None::<DocumentId>, 0);
+        loop {
+            let state = replica.whole_state().ok()?;
+            let unique = state.database(database).ok()?.unique();
+            let all = state.database(database.hidden()).ok()?;
+            let read =
+                move || all.documents(after.as_ref()).take(BATCH).collect::<Result<Vec<_>, _>>();
+            drop(state);
+            let claims = self.core.env.blocking(read).await.ok()?;
+            let Some(last) = claims.last() else { return Some(removed) };
+            after = Some(id_of(last).into());
+
+            let mut by_shard: SortedMap<ShardId, Vec<(DocumentId, EncodedDocument)>> =
+                SortedMap::new();
+            for claim in claims {
+                let (owner, shard) = owner_in(&claim)?;
+                by_shard.entry(shard).or_default().push((owner, claim));
+            }
+            let mut commits = Vec::new();
+            for (shard, claims) in by_shard {
+                commits.extend(self.dead_among((shard, database), &unique, &claims).await?);
+            }
+            removed += commits.len() as u64;
+            if !commits.is_empty() {
+                let commits =
+                    Commits { database: database.hidden(), commits, memo: Memo::default() };
+                replica.propose(None, &Command::Commit(Box::new(commits)), TIMEOUT).await.ok()?;
+            }
+        }
+    }
+
+    /// The deletions of those claims whose owners on one shard do not have their values.
+    async fn dead_among(
+        &self,
+        (shard, database): (ShardId, DatabaseId),
+        unique: &[UniqueKey],
+        mut claims: &[(DocumentId, EncodedDocument)],
+    ) -> Option<Vec<Commit>> {
+        let mut commits = Vec::new();
+        while !claims.is_empty() {
+            let ids = claims.iter().map(|(owner, _)| owner.clone()).collect();
+            let answer = self.ask_shard(shard, ShardRequest::GetFirst { database, ids }).await?;
+            let ShardResponse::Documents(owners) = answer else { return None };
+            let answered;
+            (answered, claims) = claims.split_at_checked(owners.len().max(1))?;
+            for ((_, claim), owner) in answered.iter().zip(owners) {
+                let id = DocumentId::from(id_of(claim));
+                let owner = owner.map(EncodedDocument::from_bytes).transpose().ok()?;
+                let has_it =
+                    |owner| unique.iter().any(|it| it.claim_of(owner).as_ref() == Some(&id));
+                if !owner.as_ref().is_some_and(has_it) {
+                    let conditions = vec![unchanged(id.clone(), claim)];
+                    let mutations = vec![WriteOp::Delete { id, if_version: None }];
+                    commits.push(Commit { conditions, mutations });
+                }
+            }
+        }
+        Some(commits)
+    }
+}

@@ -1,0 +1,190 @@
+//! Proves that no way of writing gives two documents one value of a unique index, and that a value is
+//! free again however its document lets go of it.
+
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use psdb_core::client::{Expiry, NamedRequest};
+use psdb_core::cluster::invariants::Invariants;
+use psdb_core::{Client, Cluster, Database, DocumentId, Error};
+use serde_json::json;
+
+use crate::{eventually, heal_and_check, restart_everything, three_and_three};
+
+async fn users(client: &Client) -> Database {
+    let users = client.create_database("users").shards(4).unique("email").await.unwrap();
+    let documents = ["ada", "bob"].map(|name| json!({"_id": name, "email": name}));
+    users.insert_all(documents).await.unwrap();
+    users
+}
+
+fn taken(value: &str, owner: &str) -> Error {
+    Error::UniqueViolation { index: "email".into(), value: value.into(), owner: owner.into() }
+}
+
+async fn owner(users: &Database, email: &str) -> Option<String> {
+    users.get_by("email", email).await.unwrap().map(|user| user.id().to_string())
+}
+
+#[tokio::test(start_paused = true)]
+async fn every_kind_of_write_is_checked() {
+    let cluster = three_and_three(1).start().await.unwrap();
+    let users = users(&cluster.client()).await;
+    let (bob, new): (DocumentId, DocumentId) = ("bob".into(), "new".into());
+    let of_bob = "lambda d: d['_id'] == 'bob'";
+
+    for (email, expected) in [("ada", Err(taken("\"ada\"", "ada"))), ("free", Ok(()))] {
+        let fields = json!({"email": email});
+        for way in 0..8 {
+            let computed = psdb_core::lambda("lambda d: {'email': e}").bind("e", email);
+            let result = match way {
+                0 => users.insert_one(&json!({"_id": "new", "email": email})).await.map(drop),
+                1 => users.insert_all([json!({"_id": "new", "email": email})]).await.map(drop),
+                2 => users.update_one(&new, &fields).upsert().await.map(drop),
+                3 => users.update_one(&bob, &fields).await.map(drop),
+                4 => users.replace_one(&bob, &fields).await.map(drop),
+                5 => users.update_one(&bob, &computed).returning_new().await.map(drop),
+                6 => users.find_one_and_update(of_bob, &fields).await.map(drop),
+                _ => {
+                    users.update_many(of_bob, &computed).await.map(|it| assert_eq!(it.modified, 1))
+                }
+            };
+            assert_eq!(result, expected, "way {way}");
+            let holder = if result.is_err() {
+                "ada"
+            } else if way < 3 {
+                "new"
+            } else {
+                "bob"
+            };
+            assert_eq!(owner(&users, email).await.as_deref(), Some(holder), "way {way}");
+            users.delete_many("lambda d: d['_id'] == 'new'").await.unwrap();
+            users.update_one(&bob, &json!({"email": "bob"})).await.unwrap();
+        }
+    }
+    heal_and_check(&cluster, &mut Invariants::default()).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn values_are_equal_as_in_python_and_missing_ones_claim_nothing() {
+    let cluster = Cluster::memory().await.unwrap();
+    let users = users(&cluster.client()).await;
+    let long = "x".repeat(5_000);
+    let values =
+        [json!(null), json!(null), json!(1), json!(1.0), json!("1"), json!([1]), json!([1.0])];
+    let values = values.into_iter().chain(["a", "b", "a"].map(|end| json!(format!("{long}{end}"))));
+    let documents = values.map(|email| json!({"email": email})).chain([json!({}), json!({})]);
+    let results = users.insert_many(documents).await.unwrap();
+    let refused: Vec<_> = (0..results.len()).filter(|at| results[*at].is_err()).collect();
+    assert_eq!(refused, [3, 6, 9]);
+
+    let seats = cluster.client().create_database("seats").await.unwrap();
+    let index = seats.create_index("row").then("lambda d: d['seat'].upper()").name("place");
+    index.unique().only_if("lambda d: d['sold']").await.unwrap();
+    let seat = |row, seat, sold| json!({"row": row, "seat": seat, "sold": sold});
+    let all = [seat(1, "a", true), seat(1, "A", false), seat(2, "a", true), seat(1, "A", true)];
+    let results = seats.insert_many(all).await.unwrap();
+    let owner = results[0].clone().unwrap().id;
+    assert!(results[..3].iter().all(Result::is_ok));
+    assert_eq!(seats.get_by("place", &(1, "A")).await.unwrap().unwrap().id(), &owner);
+    let (index, value) = ("place".into(), "[1, \"A\"]".into());
+    assert_eq!(results[3], Err(Error::UniqueViolation { index, value, owner }));
+    assert!(seats.create_index("_updated_at").unique().await.is_err());
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_transaction_can_swap_values_and_expiry_or_a_clear_frees_them() {
+    let cluster = three_and_three(2).start().await.unwrap();
+    let client = cluster.client();
+    let users = users(&client).await;
+    let swap = client.transaction(async |tx| {
+        users.within(&tx).update_one(&"ada".into(), &json!({"email": "bob"})).await?;
+        users.within(&tx).update_one(&"bob".into(), &json!({"email": "ada"})).await?;
+        Ok(owner(&users.within(&tx), "ada").await)
+    });
+    assert_eq!(swap.await.unwrap().as_deref(), Some("bob"));
+    restart_everything(&cluster).await;
+    assert_eq!(users.insert_one(&json!({"email": "bob"})).await, Err(taken("\"bob\"", "ada")));
+
+    client.clear_database("users").await.unwrap();
+    users.set_expiry(Expiry::after("_created_at", Duration::from_secs(5))).await.unwrap();
+    for _ in 0..2 {
+        assert_eq!(users.upsert_by("email", &json!({"email": "bob"})).await.unwrap().version, 1);
+        assert_eq!(users.upsert_by("email", &json!({"email": "bob"})).await.unwrap().version, 2);
+        cluster.env().sleep(Duration::from_secs(5)).await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn it_is_created_over_old_documents_or_lists_their_duplicates() {
+    let cluster = three_and_three(3).start().await.unwrap();
+    let users = cluster.client().create_database("users").shards(4).await.unwrap();
+    let documents = (0..2_500).map(|n| json!({"_id": format!("{n:04}"), "email": n % 2_498}));
+    users.insert_all(documents).await.unwrap();
+    let other = cluster.new_client().database("users");
+    other.count_all().await.unwrap();
+
+    let pair = |value: &str, ids: [&str; 2]| (value.to_owned(), ids.map(DocumentId::from).to_vec());
+    let examples = vec![pair("0", ["0000", "2498"]), pair("1", ["0001", "2499"])];
+    let refused = users.create_index("email").unique().await;
+    assert_eq!(refused, Err(Error::Duplicates { index: "email".into(), count: 2, examples }));
+    assert_eq!(users.list_indexes().await.unwrap(), []);
+
+    users.delete_many("lambda d: d['_id'] >= '2498'").await.unwrap();
+    users.create_index("email").unique().await.unwrap();
+    // The other client has not heard of the index, and then not of its end.
+    assert_eq!(other.insert_one(&json!({"email": 7})).await, Err(taken("7", "0007")));
+    users.drop_index("email").await.unwrap();
+    other.insert_one(&json!({"email": 7})).await.unwrap();
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_retry_under_an_idempotency_key_gets_the_first_answer() {
+    let cluster = three_and_three(4).start().await.unwrap();
+    users(&cluster.client()).await;
+    let mut answers = Vec::new();
+    for is_retry in [false, true] {
+        let named = |name| {
+            cluster.new_client().named(NamedRequest::new(name, is_retry).unwrap()).database("users")
+        };
+        let inserted = named("a").insert_many(["x", "y", "x"].map(|it| json!({"email": it}))).await;
+        let longer = "lambda d: {'email': d['email'] + '+'}";
+        let updated = named("b").update_one(&"ada".into(), longer).await.unwrap();
+        let many = named("c").update_many("lambda d: True", longer).await.unwrap();
+        let upserted = named("d").upsert_by("email", &json!({"email": "z"})).await.unwrap();
+        answers.push((inserted.unwrap(), updated, many, upserted));
+    }
+    assert_eq!(answers[0], answers[1]);
+    let users = cluster.client().database("users");
+    assert_eq!(owner(&users, "ada++").await.as_deref(), Some("ada"));
+    assert_eq!(users.count_all().await.unwrap().count, 5);
+}
+
+#[tokio::test(start_paused = true)]
+async fn racing_inserts_of_one_value_have_one_winner() {
+    let cluster = three_and_three(5).start().await.unwrap();
+    users(&cluster.client()).await;
+    let racers: Vec<_> = (0..10).map(|_| cluster.new_client().database("users")).collect();
+    let racer = json!({"email": "first"});
+    let results = join_all((0..10_000).map(|n| racers[n % 10].insert_one(&racer))).await;
+
+    let winners: Vec<_> = results.iter().flatten().collect();
+    assert_eq!(winners.len(), 1);
+    let lost = taken("\"first\"", winners[0].id.as_str());
+    assert_eq!(results.iter().find(|it| it.as_ref().is_err_and(|error| *error != lost)), None);
+    assert_eq!(racers[0].count("lambda d: d['email'] == 'first'").await.unwrap().count, 1);
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_claims_of_deleted_documents_are_removed() {
+    let cluster = three_and_three(6).start().await.unwrap();
+    let client = cluster.client();
+    let users = users(&client).await;
+    let bytes = || async { client.shards().await.unwrap().iter().map(|it| it.bytes).sum::<u64>() };
+    users.insert_all((0..1_000).map(|n| json!({"email": n}))).await.unwrap();
+    eventually(&cluster, "they count", || async { bytes().await > 200_000 }).await;
+
+    users.delete_many("lambda d: d['email'] >= 0").await.unwrap();
+    eventually(&cluster, "they are gone", || async { bytes().await < 10_000 }).await;
+    assert_eq!(users.insert_one(&json!({"email": "ada"})).await, Err(taken("\"ada\"", "ada")));
+}
