@@ -2,8 +2,9 @@
 //! meanwhile, and that a damaged or foreign one is refused.
 //!
 //! **See also:** `unfinished` for restores that are not complete, `overlapping` for those that meet
-//! another call.
+//! another call, `constraints` for unique indexes, rules and expiry.
 
+mod constraints;
 mod overlapping;
 mod unfinished;
 

@@ -13,7 +13,12 @@ use super::{blocks, pages_in, read};
 /// crate, so it is compiled and run.
 #[test]
 fn every_rust_block_of_the_manual_is_compiled() {
-    let sources = [include_str!("examples.rs"), include_str!("shop.rs"), &read("src/lib.rs")];
+    let sources = [
+        include_str!("examples.rs"),
+        include_str!("shop.rs"),
+        include_str!("constraints.rs"),
+        &read("src/lib.rs"),
+    ];
     let sources = sources.map(without_layout);
     let mut checked = 0;
     // The blocks of the README are tests of their own, in the package `psdb`.

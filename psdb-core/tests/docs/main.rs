@@ -3,12 +3,14 @@
 //!
 //! - `links`: links and paths in all pages of the repository.
 //! - `examples`: the Rust blocks of the manual, word for word.
+//! - `constraints`: those of the page on constraints.
 //! - `shop`: the application of the tutorial on tests.
 //! - `limits`: the tables of `docs/limits.md`.
 //!
 //! **See also:** `psdb-cli/tests/cli/docs.rs` and `psdb-server/tests/server/docs.rs`, for commands,
 //! options, errors and exit codes.
 
+mod constraints;
 mod examples;
 mod limits;
 mod links;

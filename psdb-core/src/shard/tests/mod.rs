@@ -1,5 +1,6 @@
 //! Tests of a shard as a whole: scripts, a model, and snapshots that travel.
 
+mod constraints;
 mod counting;
 mod model;
 mod parallel;

@@ -1,0 +1,77 @@
+//! Proves that expiry leaves locked documents alone, and that a shard keeps its constraints in a
+//! checkpoint, a transfer and a repair.
+
+use crate::codec::EncodedDocument;
+use crate::protocol::{
+    IndexDefinition, Reads, Seen, TransactionId, TransactionPart, WriteOp, key_of,
+};
+use crate::raft::{NEWEST_LEVEL, Position};
+use crate::shard::testing::TestShard;
+use crate::shard::{Command, Expiring, Response, TransactionStep};
+use crate::types::{DatabaseId, Error, Limits, LogIndex, ShardId, Term, Timestamp};
+
+const DATABASE: DatabaseId = DatabaseId(1);
+const NOON: u64 = 1_709_208_000_000;
+
+fn apply(shard: &mut TestShard, index: u64, command: Command) -> Response {
+    let position = Position { term: Term(1), index: LogIndex(index), time: Timestamp(1) };
+    shard.apply(position, command).unwrap()
+}
+
+fn insert(documents: &[(&str, u64)]) -> Command {
+    let insert = |(id, at): &(&str, u64)| {
+        let json = format!(r#"{{"at": {at}}}"#);
+        let body = EncodedDocument::from_json(json.as_bytes(), &Limits::DEFAULT).unwrap();
+        WriteOp::Insert { id: (*id).into(), body: body.bytes().clone() }
+    };
+    Command::Write { database: DATABASE, operations: documents.iter().map(insert).collect() }
+}
+
+fn expire(documents: Expiring) -> Command {
+    Command::Expire { database: DATABASE, now: Timestamp(NOON + 10), documents }
+}
+
+/// After two entries `a` and `b` are due for [`expire`], and `c` is a millisecond later.
+fn shard() -> TestShard {
+    let indexes = vec![
+        IndexDefinition::of_rule("at", "lambda d: d['at'] > 0"),
+        IndexDefinition::of_expiry("at", Some(10)),
+    ];
+    let mut shard = TestShard::default().at_level(NEWEST_LEVEL);
+    apply(&mut shard, 1, Command::Open { database: DATABASE, indexes });
+    apply(&mut shard, 2, insert(&[("a", NOON), ("b", NOON), ("c", NOON + 1)]));
+    shard
+}
+
+#[test]
+fn a_document_that_a_prepared_transaction_has_read_expires_after_it() {
+    let mut shard = shard();
+    let (id, tested) = (TransactionId::default(), LogIndex(2));
+    shard.view().recent().watch(tested);
+    let reads = vec![Reads::of_keys(DATABASE, vec![key_of(&"a".into())])];
+    let (seen, others) = (Seen { since: tested, reads }, vec![(ShardId(1), tested)]);
+    let part = TransactionPart { id, seen, writes: Vec::new(), receipt: None, others };
+    let step = |step| Command::Transaction(Box::new(step));
+    let vote = apply(&mut shard, 3, step(TransactionStep::Prepare { part, tested }));
+    assert_eq!(vote, Response::Changed { removed: 0 });
+
+    let all = || expire(Expiring::Among(["a", "a", "b", "c", "d"].map(Into::into).to_vec()));
+    assert_eq!(apply(&mut shard, 4, expire(Expiring::First(9))), Response::Changed { removed: 1 });
+    assert_eq!(apply(&mut shard, 5, all()), Response::Changed { removed: 0 });
+    apply(&mut shard, 6, step(TransactionStep::Finish { id, commits: true }));
+    assert_eq!(apply(&mut shard, 7, all()), Response::Changed { removed: 1 });
+    assert!(shard.database(DATABASE).unwrap().get(&"c".into()).unwrap().is_some());
+    shard.check_invariants().unwrap();
+}
+
+#[test]
+fn constraints_stay_with_their_shard() {
+    for mut copy in [shard().reopen(), shard().reloaded(), shard().repaired()] {
+        assert_eq!((copy.hash(), copy.expiring()), (shard().hash(), vec![DATABASE]));
+        let Response::Written(results) = apply(&mut copy, 3, insert(&[("d", 0)])) else { panic!() };
+        assert!(matches!(results[..], [Err(Error::RuleViolated { .. })]), "{results:?}");
+        let expired = apply(&mut copy, 4, expire(Expiring::First(9)));
+        assert_eq!(expired, Response::Changed { removed: 2 });
+        copy.check_invariants().unwrap();
+    }
+}
