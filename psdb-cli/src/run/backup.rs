@@ -57,16 +57,18 @@ impl Runner {
             Some(0) => String::new(),
             Some(users) => format!("; with {}", plural(users, "users")),
         };
+        let moment = match done.spread {
+            Duration::ZERO => "at one moment".to_owned(),
+            spread => format!("within {}", time(spread)),
+        };
         let text = format!(
-            "Backup {} in {directory}: {}, {}, {}; {} written in {}; all shards \
-             within {}{users}",
+            "Backup {} in {directory}: {}, {}, {}; {} written in {}; all shards {moment}{users}",
             done.number,
             plural(done.databases, "databases"),
             plural(done.documents, "documents"),
             size(done.bytes),
             size(done.written_bytes),
-            time(done.took),
-            time(done.spread)
+            time(done.took)
         );
         let fields = vec![
             ("directory", Json::text(directory)),

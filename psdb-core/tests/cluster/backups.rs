@@ -104,7 +104,7 @@ async fn a_backup_under_writes_is_restored_into_any_size() {
     writers.stop().await;
     let late = notes.insert_one(&json!({"text": "after the backup"})).await.expect("inserts");
     assert_eq!((written.number, written.databases), (1, 3));
-    assert!(written.spread > Duration::ZERO && written.spread < Duration::from_secs(1));
+    assert_eq!(written.spread, Duration::ZERO);
 
     let smaller = Cluster::builder().masters(1).workers(2).replicas(2).shards(3).seed(901);
     let smaller = smaller.start().await.expect("starts");

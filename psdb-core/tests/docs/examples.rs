@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use psdb_core::client::NamedRequest;
-use psdb_core::{Cluster, Document, Error};
+use psdb_core::client::{NamedRequest, TransactionOutcome};
+use psdb_core::{Cluster, Document, Error, Outcome};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
@@ -262,5 +262,40 @@ async fn a_cut_network_heals() -> Result<(), Error> {
     cluster.heal();
 
     assert_eq!(notes.count_all().await?.count, 1);
+    Ok(())
+}
+
+/// The examples of the page on transactions run.
+#[tokio::test]
+async fn an_order_and_its_stock_change_together() -> Result<(), Error> {
+    let client = Cluster::memory().await?.client();
+    let stock = client.create_database("stock").await?;
+    let orders = client.create_database("orders").await?;
+    stock.insert_one(&json!({"name": "lamp", "left": 3})).await?;
+
+    let order = client.transaction(async |tx| {
+        let stock = stock.within(&tx);
+        let Some(lamp) = stock.find_one("lambda d: d['name'] == 'lamp' and d['left'] > 0").await?
+        else {
+            return Ok(None);
+        };
+        stock.update_one(lamp.id(), "lambda d: {'left': d['left'] - 1}").await?;
+        Ok(Some(orders.within(&tx).insert_one(&json!({"item": lamp.id()})).await?.id))
+    });
+    assert!(order.await?.is_some());
+
+    let snapshot = client.snapshot(["stock", "orders"]).await?;
+    let sold = snapshot.database("orders").count_all().await?.count;
+    let left = snapshot.database("stock").count("lambda d: d['left'] > 0").await?.count;
+    assert_eq!((sold, left), (1, 1));
+
+    let name = NamedRequest::new("order-1017", false)?;
+    let named = client.named(name);
+    let done =
+        named.transaction(async |tx| tx.database("orders").insert_one(&json!({})).await).await;
+    if done.is_err_and(|error| error.outcome() == Outcome::Unknown) {
+        println!("{:?}", client.transaction_outcome(name).await?); // Committed or Aborted
+    }
+    assert_eq!(client.transaction_outcome(name).await?, TransactionOutcome::Committed);
     Ok(())
 }
