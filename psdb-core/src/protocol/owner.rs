@@ -65,6 +65,7 @@ impl Ownable for ShardRequest {
 
     fn has_request_id(&self) -> bool {
         match self {
+            ShardRequest::Owned { request, .. } => request.has_request_id(),
             ShardRequest::Transaction(request) => matches!(
                 **request,
                 TransactionRequest::Prepare { .. } | TransactionRequest::Outcome { .. }
