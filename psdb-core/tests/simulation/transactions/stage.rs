@@ -18,6 +18,7 @@ use futures_util::future::{join, join_all, join4};
 use psdb_core::cluster::invariants::{Invariants, check_trees};
 use psdb_core::env::SimDisk;
 use psdb_core::raft::RaftConfig;
+use psdb_core::world::FaultClass;
 use psdb_core::{Client, Cluster, Error, Outcome, Result, World};
 
 use crate::{RECOVERY, Setting, assert_no_mistake, eventually, short_logs};
@@ -34,6 +35,8 @@ pub(super) struct Stage {
     pub(super) setting: Setting,
     pub(super) is_embedded: bool,
     interrupts_clients: bool,
+    /// The classes of faults that the world may have.
+    classes: RefCell<Vec<FaultClass>>,
     invariants: RefCell<Invariants>,
     /// How many numbers `next_number` has returned.
     numbers: Cell<u64>,
@@ -70,6 +73,7 @@ impl Stage {
             setting: Setting { world, cluster, end },
             is_embedded,
             interrupts_clients,
+            classes: RefCell::new(FaultClass::ALL.to_vec()),
             invariants: RefCell::default(),
             numbers: Cell::default(),
             outcomes: RefCell::default(),
@@ -79,6 +83,11 @@ impl Stage {
     /// The client for the time before and after the faults.
     pub(super) fn client(&self) -> Client {
         self.setting.cluster.client()
+    }
+
+    /// Keeps a class of faults out of this seed.
+    pub(super) fn forbid(&self, class: FaultClass) {
+        self.classes.borrow_mut().retain(|other| *other != class);
     }
 
     pub(super) fn below(&self, n: u64) -> u64 {
@@ -111,7 +120,8 @@ impl Stage {
     ) {
         let Setting { world, cluster, .. } = &self.setting;
         let longest = Duration::from_secs(1 << self.below(3));
-        let faults = world.faults().at_once(1 + self.below(3) as usize).longest(longest);
+        let faults = world.faults().only(&self.classes.take());
+        let faults = faults.at_once(1 + self.below(3) as usize).longest(longest);
         // A cluster that is down for most of the time has few transactions to get wrong.
         faults.rest(Duration::from_secs(3), Duration::from_millis(3_300)).start();
 
