@@ -1,14 +1,14 @@
 //! A shop: accounts, stock, numbers of invoices, and jobs that several workers claim.
 //!
 //! An order changes the stock, a counter, an account and the jobs in one transaction, so all of
-//! that happens or nothing. There is no loop around a conflict, and no query is built from a
-//! customer's input.
+//! that happens or nothing. No two accounts have one email address. There is no loop around a
+//! conflict, and no query is built from a customer's input.
 //!
 //! ```text
 //! cargo run -p psdb-core --example shop
 //! ```
 
-use psdb_core::{Client, Cluster, Database, DocumentId, Error, Stored, Transaction, lambda};
+use psdb_core::{Client, Cluster, Database, DocumentId, Error, Stored, Transaction};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
@@ -49,7 +49,7 @@ impl Shop {
     async fn open(cluster: &Cluster) -> Result<Shop, Error> {
         let client = cluster.client();
         Ok(Shop {
-            accounts: client.open_or_create("accounts").index("email").await?.typed(),
+            accounts: client.open_or_create("accounts").unique("email").await?.typed(),
             stock: client.open_or_create("stock").await?.typed(),
             counters: client.open_or_create("counters").await?.typed(),
             jobs: client.open_or_create("jobs").index("state").await?.typed(),
@@ -57,9 +57,19 @@ impl Shop {
         })
     }
 
+    /// Opens an account, unless one has this address already.
+    async fn register(&self, email: &str) -> Result<Option<DocumentId>, Error> {
+        let account = Account { email: email.to_owned(), orders: Vec::new() };
+        match self.accounts.insert_one(&account).await {
+            Ok(inserted) => Ok(Some(inserted.id)),
+            Err(Error::UniqueViolation { .. }) => Ok(None),
+            Err(error) => Err(error),
+        }
+    }
+
     /// The account of a customer. The address is a value, whatever the customer has typed.
     async fn account(&self, email: &str) -> Result<Option<Stored<Account>>, Error> {
-        self.accounts.find_one(lambda("lambda d: d['email'] == email").bind("email", email)).await
+        self.accounts.get_by("email", email).await
     }
 
     /// The next number in a series. No two callers get the same one.
@@ -71,9 +81,8 @@ impl Shop {
 
     /// Returns the number of the invoice, or `None` if the customer or the article is missing.
     async fn order(&self, email: &str, article: &str) -> Result<Option<u64>, Error> {
-        let (shop, email, article) = (self.clone(), email.to_owned(), article.to_owned());
         // If another order comes in between, the closure runs again.
-        self.client.transaction(async move |tx| shop.within(&tx).sell(&email, &article).await).await
+        self.client.transaction(async |tx| self.within(&tx).sell(email, article).await).await
     }
 
     /// The same shop, with all reads and writes in a transaction.
@@ -124,11 +133,11 @@ impl Shop {
 }
 
 #[tokio::main]
-async fn main() -> Result<(), Error> {
+pub(crate) async fn main() -> Result<(), Error> {
     let cluster = Cluster::memory().await?; // Cluster::open("shop-data") keeps the data
     let shop = Shop::open(&cluster).await?;
-    let ada = Account { email: "ada@example.com".into(), orders: Vec::new() };
-    let ada = shop.accounts.insert_one(&ada).await?.id;
+    let ada = shop.register("ada@example.com").await?.expect("the address is free");
+    assert!(shop.register("ada@example.com").await?.is_none(), "the address is unique");
     shop.stock.insert_one(&json!({"_id": "lamp", "name": "Lamp", "left": 5})).await?;
 
     // Eight orders come in at the same time, and there are five lamps.

@@ -1,4 +1,5 @@
 //! Runs the shop of the tutorial: first with its fault, which some seeds find, then repaired.
+//! Also runs the larger shop of the examples.
 
 use std::ops::RangeInclusive;
 
@@ -6,6 +7,9 @@ use psdb_core::simulate;
 use psdb_core::testing::simulation::each_seed;
 
 const SEEDS: RangeInclusive<u64> = 1..=30;
+
+#[path = "../../examples/shop.rs"]
+mod example;
 
 mod with_its_fault {
     use std::time::Duration;
@@ -82,11 +86,10 @@ mod repaired {
 
     /// Sells a lamp, unless this order has one already.
     async fn sell(client: &Client, order: &str) -> Result<(), Error> {
-        let order = order.to_owned();
-        let sold = client.transaction(async move |tx| {
+        let sold = client.transaction(async |tx| {
             let products = tx.database("products");
             let orders = tx.database("orders");
-            if orders.get(&order.as_str().into()).await?.is_some() {
+            if orders.get(&order.into()).await?.is_some() {
                 return Ok(());
             }
 
@@ -140,4 +143,10 @@ fn a_seed_finds_the_fault() {
 #[test]
 fn the_repaired_shop_passes() {
     simulate(SEEDS, repaired::no_lamp_disappears);
+}
+
+/// Racing orders sell each lamp once, and an address has one account.
+#[test]
+fn the_example_runs() {
+    example::main().expect("no request fails");
 }
