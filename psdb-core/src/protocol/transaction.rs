@@ -211,6 +211,8 @@ pub struct TransactionPart {
     pub receipt: Option<Receipt>,
     /// The other shards of the transaction, each with its [`Seen::since`].
     pub others: Vec<(ShardId, LogIndex)>,
+    /// How long the leader leaves the decision to the client.
+    pub patience: Duration,
 }
 
 impl TransactionPart {

@@ -131,6 +131,7 @@ impl Heartbeats {
     async fn report_condition(&self) {
         let mut problems = self.core.replicas.problems();
         problems.extend(self.core.expiry.problem());
+        problems.extend(self.core.transactions.problem());
         let condition = Condition {
             name: self.core.options.name.clone(),
             time: self.core.env.now(),

@@ -18,7 +18,7 @@ const CAPACITY: u64 = 64 << 20;
 
 /// Sets the size of a node's disk, and waits until the node no longer uses the size that it read
 /// before.
-async fn limit_disk(cluster: &Cluster, node: &str, bytes: u64) -> SimDisk {
+pub(crate) async fn limit_disk(cluster: &Cluster, node: &str, bytes: u64) -> SimDisk {
     let disk = cluster.fail_disk(node).await.expect("a simulated disk");
     disk.set_capacity(Some(bytes));
     cluster.env().sleep(Duration::from_secs(1)).await;

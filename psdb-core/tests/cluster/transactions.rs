@@ -270,6 +270,37 @@ async fn leaders_decide_what_a_dead_client_has_left_and_its_name_tells_how() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_shard_that_is_down_or_full_leaves_nothing_half_done() {
+    let cluster = Cluster::builder().masters(1).workers(4).replicas(1).shards(4).seed(9);
+    let cluster = cluster.start().await.unwrap();
+    let client = cluster.client().with_timeout(Duration::from_secs(3));
+    let plain = accounts(&client, 9).await;
+    let shard = plain.update_one(&id(0), &json!({})).await.unwrap().shard;
+    let worker = cluster.shard_status(shard).await.into_keys().next().unwrap();
+
+    let tx = client.begin();
+    shift(&plain.within(&tx)).await.unwrap();
+    cluster.cut(&["client"], &[&worker]);
+    let others: Vec<_> = (1..=4).map(|n| format!("worker-{n}")).collect();
+    cluster.cut(&others.iter().map(String::as_str).collect::<Vec<_>>(), &[&worker]);
+    assert_eq!(tx.commit().await.unwrap_err().outcome(), Outcome::Unknown);
+    let is_reported =
+        || async { format!("{:?}", client.status().await).contains("cannot be decided") };
+    eventually(&cluster, "status names the locks", is_reported).await;
+    cluster.heal();
+    nothing_is_locked(&cluster).await;
+    assert_eq!(balances(&plain).await, shifted(0));
+
+    let tx = client.begin();
+    shift(&plain.within(&tx)).await.unwrap();
+    crate::disk_full::limit_disk(&cluster, &worker, 32 << 20).await;
+    let filler = client.create_database("filler").shards(4).await.unwrap();
+    while filler.insert_one(&json!({"text": "x".repeat(50_000)})).await.is_ok() {}
+    assert!(matches!(tx.commit().await, Err(Error::DiskFull { .. })));
+    assert_eq!(balances(&plain).await, shifted(0));
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_database_that_is_deleted_or_cleared_meanwhile_ends_it() {
     let cluster = three_and_three(7).start().await.unwrap();
     let (client, other) = (cluster.client(), cluster.new_client());

@@ -8,6 +8,7 @@
 //! Invariant: the client trusts only votes. It never aborts because time has passed.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::future::join_all;
@@ -24,6 +25,11 @@ use crate::protocol::{
 use crate::sorted::SortedMap;
 use crate::transport::BoxFuture;
 use crate::types::{DatabaseId, Error, Feature, Outcome, PlantedBug, Result, ShardId, is_planted};
+
+/// How long leaders wait for the client before they decide a small transaction themselves.
+const PATIENCE: Duration = Duration::from_secs(1);
+/// For each of these bytes they wait as long again.
+const BYTES_PER_PATIENCE: usize = 2 << 20;
 
 /// The parts of a transaction, and what their requests need.
 struct Ballot {
@@ -108,7 +114,11 @@ impl Transaction {
             }
         }
         let all: Vec<_> = parts.iter().map(|(shard, part)| (*shard, part.seen.since)).collect();
+        // A large part needs longer to get its vote, and so may one that was given up before.
+        let bytes: usize = parts.values().map(TransactionPart::size_bytes).sum();
+        let patience = PATIENCE * (1 + (bytes / BYTES_PER_PATIENCE) as u32 + self.0.attempt / 4);
         for (shard, part) in parts.iter_mut() {
+            part.patience = patience;
             part.others = all.iter().copied().filter(|(other, _)| other != shard).collect();
         }
         let owner = name.map(|name| name.key.owner());
@@ -129,7 +139,14 @@ fn parts_of(
 ) -> SortedMap<ShardId, TransactionPart> {
     let empty = || {
         let (writes, others) = (Vec::new(), Vec::new());
-        TransactionPart { id, seen: Seen::default(), writes, receipt: None, others }
+        TransactionPart {
+            id,
+            seen: Seen::default(),
+            writes,
+            receipt: None,
+            others,
+            patience: Duration::ZERO,
+        }
     };
     let mut parts = SortedMap::new();
     for ((database, id), write) in &state.writes {

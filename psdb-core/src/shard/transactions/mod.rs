@@ -174,7 +174,7 @@ impl Shard {
         &mut self,
         trees: &mut Store,
         at: Position,
-        TransactionPart { id, seen, writes, receipt, others }: TransactionPart,
+        TransactionPart { id, seen, writes, receipt, others, patience }: TransactionPart,
         tested: LogIndex,
     ) -> Result<Response, StateError> {
         let all = &self.transactions;
@@ -236,7 +236,7 @@ impl Shard {
             writes.extend(effects.iter().map(|it| (*database, it.id.clone(), bytes(it))));
         }
         let reads = reads.reads().to_vec();
-        let stored = StoredRecord { id, index: at.index, others, receipt, reads, writes };
+        let stored = StoredRecord { id, index: at.index, others, patience, receipt, reads, writes };
         let record = Record::new(stored, &effects);
         let bytes: usize = all.records.iter().map(|record| record.size_bytes()).sum();
         if bytes > 0 && bytes + record.size_bytes() > MAX_PREPARED_BYTES {

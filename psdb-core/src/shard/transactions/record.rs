@@ -2,6 +2,7 @@
 //! what the transaction has read.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
@@ -19,6 +20,8 @@ pub(crate) struct StoredRecord {
     pub(crate) index: LogIndex,
     /// The other shards, each with the entry up to which the transaction has checked it.
     pub(crate) others: Vec<(ShardId, LogIndex)>,
+    /// How long the leader leaves the decision to the client.
+    pub(crate) patience: Duration,
     pub(super) receipt: Option<Receipt>,
     pub(super) reads: Vec<Reads>,
     /// Each document in its stored form; `None` deletes it.

@@ -47,9 +47,22 @@ pub(super) struct Transactions {
     committed: AtomicU64,
     conflicts: AtomicU64,
     recovered: AtomicU64,
+    /// How many records its leaders have not been able to decide for some seconds.
+    stuck: AtomicU64,
 }
 
 impl Transactions {
+    /// The records that cannot be decided in words, if there are any.
+    pub(super) fn problem(&self) -> Option<String> {
+        let stuck = self.stuck.load(Ordering::Relaxed);
+        (stuck > 0).then(|| {
+            format!(
+                "transactions cannot be decided and keep documents locked ({stuck}): another of \
+                 their shards does not answer"
+            )
+        })
+    }
+
     fn count_conflict(&self) -> u64 {
         self.conflicts.fetch_add(1, Ordering::Relaxed)
     }

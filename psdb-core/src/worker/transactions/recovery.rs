@@ -1,7 +1,7 @@
 //! Decides the transactions that their clients have left, and forgets finished ones.
 //!
 //! ```text
-//! a record is a second old, or inherited ─► Inquire on its other shards ─► all yes: commit
+//! a record is too old, or inherited      ─► Inquire on its other shards ─► all yes: commit
 //!                                                                          one no:  abort
 //! the mark of a committed attempt ─► Undecided on its other shards ─► none has it: forget
 //! ```
@@ -15,7 +15,7 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 
-use crate::env::Task;
+use crate::env::{Instant, Task};
 use crate::protocol::{
     ShardRequest, ShardResponse, TransactionId, TransactionRequest, TransactionResponse,
 };
@@ -31,8 +31,12 @@ use crate::worker::Core;
 use super::dead_claims::Searched;
 use super::vote::step;
 
-/// How often a leader looks at its records. It leaves each to its client for two of these.
+/// How often a leader looks at its records.
 const INTERVAL: Duration = Duration::from_millis(500);
+/// The longest time for which it leaves a record to its client.
+const MAX_PATIENCE: Duration = Duration::from_secs(10);
+/// A record that it could not decide for this long is a problem for `status`.
+const STUCK_AFTER: Duration = Duration::from_secs(5);
 /// Marks are looked at after this many intervals.
 const INTERVALS_BETWEEN_FORGETTING: u32 = 4;
 /// How long a request may take.
@@ -54,8 +58,8 @@ pub(in crate::worker) async fn run(core: Arc<Core>) {
 impl Recovery {
     async fn watch(self: Arc<Self>) {
         let env = &self.core.env;
-        // For each shard that is led here: what it had applied two intervals ago, and one.
-        let mut applied: SortedMap<ShardId, [LogIndex; 2]> = SortedMap::new();
+        // For each record of the shards that are led here: from when on the leader decides it.
+        let mut due: SortedMap<ShardId, SortedMap<TransactionId, Instant>> = SortedMap::new();
         let mut deciding: SortedMap<(ShardId, TransactionId), Task<()>> = SortedMap::new();
         let mut forgetting: Option<Task<()>> = None;
         let mut removing: Option<Task<Searched>> = None;
@@ -64,20 +68,29 @@ impl Recovery {
             env.sleep(INTERVAL).await;
             let mut led = self.core.replicas.all();
             led.retain(|_, replica| replica.leads());
-            applied.retain(|shard, _| led.contains_key(shard));
+            due.retain(|shard, _| led.contains_key(shard));
             deciding.retain(|_, task| !task.is_finished());
 
+            let (now, mut stuck) = (env.instant(), 0);
             for (shard, replica) in led.iter() {
-                let (now, state) = replica.state_at();
-                let known = applied.entry(*shard).or_insert([now; 2]);
-                let [old, recent] = *known;
-                *known = [recent, now];
-                for record in state.records().iter().filter(|record| record.stored.index <= old) {
-                    let (id, others) = (record.stored.id, record.stored.others.clone());
-                    let decide = || env.spawn(self.clone().decide(replica.clone(), id, others));
-                    deciding.entry((*shard, id)).or_insert_with(decide);
+                let known = due.remove(shard);
+                let times = due.entry(*shard).or_default();
+                for record in replica.state().records() {
+                    let (id, patience) = (record.stored.id, record.stored.patience);
+                    let first_seen = |known: &SortedMap<_, Instant>| {
+                        known.get(&id).copied().unwrap_or(now + patience.min(MAX_PATIENCE))
+                    };
+                    let time = known.as_ref().map_or(now, first_seen);
+                    times.insert(id, time);
+                    stuck += u64::from(now >= time + STUCK_AFTER);
+                    if now >= time {
+                        let others = record.stored.others.clone();
+                        let decide = || env.spawn(self.clone().decide(replica.clone(), id, others));
+                        deciding.entry((*shard, id)).or_insert_with(decide);
+                    }
                 }
             }
+            self.core.transactions.stuck.store(stuck, Ordering::Relaxed);
 
             let led = || led.values().cloned().collect();
             if round == 0 && forgetting.as_ref().is_none_or(Task::is_finished) {
