@@ -53,6 +53,8 @@ pub(crate) enum Failure {
     },
     /// A backup could be restored, but some documents fail a check of the user.
     CheckFailed(String),
+    /// No document has this value of a unique index.
+    ValueNotFound { index: String, value: String },
     /// The commands ended before their transaction was committed.
     NotCommitted,
     /// The failure is already reported. Only the exit code is still needed.
@@ -102,6 +104,7 @@ impl Failure {
                 }
                 _ => Exit::FAILED,
             },
+            Failure::ValueNotFound { .. } => Exit::NOT_FOUND,
             Failure::Reported(exit) => *exit,
             Failure::Declined | Failure::CheckFailed(_) | Failure::NotCommitted => Exit::FAILED,
             Failure::Interrupted => Exit::INTERRUPTED,
@@ -123,6 +126,7 @@ impl Failure {
                 _ => "INTERNAL",
             },
             Failure::CheckFailed(_) | Failure::NotCommitted => "FAILED_PRECONDITION",
+            Failure::ValueNotFound { .. } => "NOT_FOUND",
             Failure::Declined | Failure::Interrupted => "CANCELLED",
             Failure::Reported(_) | Failure::OutputClosed => "INTERNAL",
         }
@@ -144,6 +148,9 @@ impl Failure {
             Failure::Database { error, hint: Some(hint), .. } => format!("{error}; {hint}"),
             Failure::File { action, path, error } => format!("could not {action} {path}: {error}"),
             Failure::CheckFailed(text) => text.clone(),
+            Failure::ValueNotFound { index, value } => {
+                format!("no document has the value {value} in the index '{index}'")
+            }
             Failure::NotCommitted => {
                 "the transaction was aborted, because no 'commit' came before the end".to_string()
             }
@@ -169,6 +176,7 @@ impl Failure {
             | Failure::UnknownCommand { .. }
             | Failure::File { .. }
             | Failure::CheckFailed(_)
+            | Failure::ValueNotFound { .. }
             | Failure::NotCommitted
             | Failure::Reported(_)
             | Failure::Declined

@@ -34,7 +34,7 @@ pub(crate) enum Place {
 }
 
 /// The commands in the groups and in the order in which `help` lists them.
-const GROUPS: [(&str, &[&str]); 9] = [
+const GROUPS: [(&str, &[&str]); 10] = [
     ("Databases", &["create", "use", "list", "describe", "configure", "index", "clear", "delete"]),
     (
         "Documents",
@@ -53,6 +53,7 @@ const GROUPS: [(&str, &[&str]); 9] = [
             "delete_many",
         ],
     ),
+    ("Constraints", &["constraints", "read_by", "upsert_by", "expiry", "rule"]),
     ("Transactions", &["begin", "commit", "abort", "snapshot"]),
     ("Backups", &["backup", "restore"]),
     (
@@ -181,14 +182,18 @@ pub(crate) const TOPICS: &[Topic] = &[
     ),
     topic(
         "index",
-        "index create FIELD[,FIELD] [name=NAME] [--no-wait] | list | drop NAME",
+        "index create FIELD[,FIELD] [name=NAME] [--no-wait] [unique [where LAMBDA]] | list | drop NAME",
         "create, list or delete indexes, which make queries on a field faster",
         "A field is a path such as addr.city; the last one may be a lambda. \
          If its value is an array, the index has each element. \
          Put a field name with a dot or a comma in double quotes, and the whole path in single \
          quotes. 'create' waits until the index is built; the database can be used meanwhile. \
          Ctrl-C stops only the waiting. Without name=NAME the index has the names of its \
-         fields.\n\n  index create Director\n  index create 'Major Genre,IMDB Rating' name=genre\n  \
+         fields.\n\n\
+         With 'unique', no two documents can have the same value. A document without the field, or \
+         one that does not match 'where', is exempt. If documents have the same value already, they \
+         are listed, and the index is not created.\n\n  \
+         index create Director\n  index create email unique where lambda d: d[\"active\"]\n  index create 'Major Genre,IMDB Rating' name=genre\n  \
          index create 'addr.\"zip.code\"'\n  \
          index create 'lambda d: d[\"Title\"].lower()' name=title\n  index drop genre",
     ),
@@ -209,6 +214,44 @@ pub(crate) const TOPICS: &[Topic] = &[
          insert_all [{\"name\": \"Ada\"}, {\"name\": \"Grace\"}]",
     ),
     topic("read", "read ID", "show one document", ""),
+    topic(
+        "read_by",
+        "read_by INDEX VALUE",
+        "show the document that has a value of a unique index",
+        "VALUE is JSON, or else a string as it stands: 7 is a number, and \"7\" a string. For an \
+         index on several fields it is an array.\n\n  \
+         read_by email ada@example.com\n  read_by row,seat [\"C\", 12]",
+    ),
+    topic(
+        "upsert_by",
+        "upsert_by INDEX JSON",
+        "update the document that has the same value of a unique index, or insert one",
+        "An update sets the given top-level fields, and keeps the others.\n\n  \
+         upsert_by email {\"email\": \"ada@example.com\", \"role\": \"Lead\"}",
+    ),
+    topic(
+        "constraints",
+        "constraints",
+        "list the unique indexes, the expiry and the rules of the database",
+        "'index create FIELD unique', 'expiry set' and 'rule set' add them.",
+    ),
+    topic(
+        "expiry",
+        "expiry set FIELD [after=AGE] [--yes] | drop",
+        "delete documents when their time has passed, or stop that",
+        "A document is deleted at the time in FIELD, or AGE after it. That includes the documents \
+         that exist now. With an AGE, such as 90s, 15m, 12h or 30d, FIELD can be _created_at or \
+         _updated_at. A database has one expiry, and 'set' replaces it.\n\n  \
+         expiry set valid_until\n  expiry set _updated_at after=30d",
+    ),
+    topic(
+        "rule",
+        "rule set NAME LAMBDA | drop NAME",
+        "refuse documents that do not match a lambda, or stop that",
+        "A document on which the lambda raises an exception is refused too. If stored documents \
+         break the rule, they are listed, and it is not set.\n\n  \
+         rule set stock lambda d: d[\"stock\"] >= 0",
+    ),
     topic(
         "readall",
         "readall [limit N] [page N [after TOKEN]]",

@@ -10,7 +10,7 @@ use psdb::Value;
 use psdb::query::Parameters;
 use psdb::query::expr::Expr;
 
-use crate::command::{Backup, Command, Group, Lambda, Query};
+use crate::command::{Backup, Command, Constraint, Group, Index, Lambda, Query};
 use crate::failure::Failure;
 
 /// Reads the values of all options `-p`.
@@ -74,6 +74,8 @@ fn lambdas(command: &mut Command) -> Vec<&mut Lambda> {
             let Query { filter, sort, select, .. } = query;
             [Some(filter), sort.as_mut(), select.as_mut()].into_iter().flatten().collect()
         }
+        Command::Index(Index::CreateUnique { condition, .. }) => condition.iter_mut().collect(),
+        Command::Constraint(Constraint::SetRule { lambda, .. }) => vec![lambda],
         Command::Snapshot(command) => lambdas(command),
         Command::Count { filter } => filter.iter_mut().collect(),
         Command::Distinct(group) | Command::Group(group) => {

@@ -12,6 +12,7 @@ mod users;
 use std::time::Duration;
 
 use psdb::Timestamp;
+use psdb::client::Expiry;
 
 pub(crate) use users::User;
 
@@ -34,6 +35,7 @@ pub(crate) enum Command {
         deny_full_scan: bool,
     },
     Index(Index),
+    Constraint(Constraint),
     Use {
         name: String,
     },
@@ -60,6 +62,16 @@ pub(crate) enum Command {
     },
     Read {
         id: String,
+    },
+    /// Shows the document that has a value of a unique index.
+    ReadBy {
+        index: String,
+        value: String,
+    },
+    /// Changes the document that has the same value of a unique index, or inserts this one.
+    UpsertBy {
+        index: String,
+        document: String,
     },
     ReadAll {
         limit: Option<u64>,
@@ -217,10 +229,37 @@ pub(crate) enum Index {
         name: Option<String>,
         wait: bool,
     },
+    /// Creates an index in which no two documents have the same value.
+    CreateUnique {
+        fields: Vec<String>,
+        name: Option<String>,
+        /// It is only for the documents that match this.
+        condition: Option<Lambda>,
+    },
     List,
     Drop {
         name: String,
     },
+}
+
+/// An action on the expiry or the rules of the current database.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum Constraint {
+    SetExpiry {
+        expiry: Expiry,
+        /// Do not ask for confirmation.
+        yes: bool,
+    },
+    DropExpiry,
+    SetRule {
+        name: String,
+        lambda: Lambda,
+    },
+    DropRule {
+        name: String,
+    },
+    /// Lists them, and the unique indexes.
+    List,
 }
 
 /// A query that groups documents, or shows the different values of a lambda.
@@ -432,6 +471,7 @@ impl Command {
             self,
             Command::Insert { .. }
                 | Command::InsertAll { .. }
+                | Command::UpsertBy { .. }
                 | Command::UpdateMany { .. }
                 | Command::DeleteMany { .. }
                 | Command::Update(_)
@@ -449,6 +489,7 @@ impl Command {
             | Command::Clear { .. }
             | Command::Insert { .. }
             | Command::InsertAll { .. }
+            | Command::UpsertBy { .. }
             | Command::Commit
             | Command::UpdateMany { .. }
             | Command::DeleteMany { .. }
@@ -458,6 +499,7 @@ impl Command {
             | Command::Import(_)
             | Command::Member(_) => true,
             Command::Index(index) => !matches!(index, Index::List),
+            Command::Constraint(constraint) => !matches!(constraint, Constraint::List),
             Command::Lock(lock) => !matches!(lock, Lock::List),
             Command::Backup(backup) => {
                 matches!(backup, Backup::Restore { .. } | Backup::Abandon { .. })
@@ -467,6 +509,7 @@ impl Command {
             | Command::List
             | Command::Describe { .. }
             | Command::Read { .. }
+            | Command::ReadBy { .. }
             | Command::ReadAll { .. }
             | Command::Query(_)
             | Command::Explain { .. }

@@ -23,7 +23,8 @@ impl Parser<'_> {
     fn create_index(&mut self) -> Parsed<Index> {
         // A lambda without quotes goes to the end of the line, so options are taken from there.
         let mut ahead = self.tokens;
-        let is_option = |word: &str| word.starts_with("name=") || word == "--no-wait";
+        let is_option =
+            |word: &str| word.starts_with("name=") || matches!(word, "--no-wait" | "unique");
         let trailing = std::iter::from_fn(|| ahead.trailing_option(is_option)).collect();
         let mut options = Vec::new();
         let text = match ahead.lambda()? {
@@ -35,22 +36,35 @@ impl Parser<'_> {
             _ => self.word("a field, or several with commas between them")?,
         };
         let fields = FieldPath::split_list(&text)?.into_iter().map(str::to_string).collect();
+        let mut condition = None;
         while let Some(word) = self.tokens.word()? {
-            options.push(word);
+            match word {
+                "where" => once(&mut condition, self.lambda()?, "'where'")?,
+                _ => options.push(word),
+            }
         }
 
         let mut name = None;
         let mut wait = true;
+        let mut is_unique = false;
         for word in options {
             match word.strip_prefix("name=") {
                 Some(given) => once(&mut name, given.to_string(), "'name'")?,
                 None if word == "--no-wait" => wait = false,
+                None if word == "unique" => is_unique = true,
                 None => {
                     return Err(format!("unexpected '{word}'; fields have commas between them"));
                 }
             }
         }
-        Ok(Index::Create { fields, name, wait })
+        match (is_unique, wait) {
+            (true, true) => Ok(Index::CreateUnique { fields, name, condition }),
+            (true, false) => {
+                Err("a unique index has no '--no-wait': its answer names duplicates".to_owned())
+            }
+            _ if condition.is_some() => Err("only a unique index has 'where'".to_owned()),
+            _ => Ok(Index::Create { fields, name, wait }),
+        }
     }
 
     pub(super) fn configure(&mut self) -> Parsed<Command> {

@@ -12,6 +12,7 @@
 //! spans several lines.
 
 mod backup;
+mod constraints;
 mod files;
 mod indexes;
 mod members;
@@ -24,8 +25,8 @@ use std::time::Duration;
 use psdb::{FieldPath, Timestamp};
 
 use crate::command::{
-    Aggregate, Change, Column, Command, Condition, Fault, Group, Lambda, Lock, Query, Setting,
-    SystemShell,
+    Aggregate, Change, Column, Command, Condition, Constraint, Fault, Group, Lambda, Lock, Query,
+    Setting, SystemShell,
 };
 use crate::failure::Failure;
 use crate::help::Place;
@@ -54,12 +55,13 @@ pub(crate) fn arguments(arguments: &[String]) -> Result<Command, Failure> {
 
 /// Returns the command `help` for a command whose last word is `--help` or `-h`.
 ///
-/// The word keeps its meaning as the id of a document, which a script may get from anywhere, and at
-/// the end of a lambda.
+/// The word keeps its meaning as the id or the unique value of a document, which a script may get
+/// from anywhere, and at the end of a lambda.
 pub(crate) fn help_request(words: &[&str]) -> Option<Command> {
     let [name, between @ .., "--help" | "-h"] = words else { return None };
     let is_id = matches!(*name, "read" | "delete_doc") && between.is_empty();
-    if is_id || between.contains(&"lambda") {
+    let is_value = *name == "read_by" && !between.is_empty();
+    if is_id || is_value || between.contains(&"lambda") {
         return None;
     }
 
@@ -114,6 +116,9 @@ impl Parser<'_> {
             "describe" => Command::Describe { limit: self.limit()? },
             "configure" => self.configure()?,
             "index" => Command::Index(self.index()?),
+            "expiry" => Command::Constraint(self.expiry()?),
+            "rule" => Command::Constraint(self.rule()?),
+            "constraints" => Command::Constraint(Constraint::List),
             "delete" => {
                 let before = self.flag("--yes")?;
                 let name = self.word("a database's name")?;
@@ -126,6 +131,15 @@ impl Parser<'_> {
                 Command::InsertAll { documents: documents.to_owned() }
             }
             "read" => Command::Read { id: self.word("a document's id")? },
+            "read_by" => {
+                let index = self.word("the name of a unique index")?;
+                let value = self.tokens.document().ok_or("'read_by' needs a value")?.to_owned();
+                Command::ReadBy { index, value }
+            }
+            "upsert_by" => {
+                let index = self.word("the name of a unique index")?;
+                Command::UpsertBy { index, document: self.document()? }
+            }
             "readall" => self.read_all()?,
             "query" => Command::Query(self.query()?),
             "explain" => self.explain()?,

@@ -1,5 +1,5 @@
 //! `describe`: the fields of the documents, with their types, how many documents have them, and
-//! examples.
+//! examples. Notes name the constraints of the database.
 //!
 //! The documents are read here, at most [`DOCUMENTS`] unless the user asks for more.
 
@@ -49,7 +49,7 @@ impl Runner {
         if fields.is_cut() {
             self.output.note(&format!("note: only the first {MAX_FIELDS} fields are shown"));
         }
-        Ok(())
+        self.note_constraints(&database).await
     }
 }
 

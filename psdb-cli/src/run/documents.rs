@@ -1,7 +1,7 @@
-//! Commands on single documents: `insert`, `insert_all`, `read`, `update`, `replace` and
-//! `delete_doc`.
+//! Commands on single documents: `insert`, `insert_all`, `read`, `read_by`, `update`, `upsert_by`,
+//! `replace` and `delete_doc`.
 
-use psdb::Value;
+use psdb::{Document, Value};
 
 use super::{Done, Runner};
 use crate::backend::Change;
@@ -35,6 +35,23 @@ impl Runner {
         let database = self.current()?;
         let document = self.documents().read(&database, id).await?;
         self.output.document("read", document)
+    }
+
+    /// `value` is JSON, or else it is a string as it stands.
+    pub(super) async fn read_by(&mut self, index: String, value: String) -> Done {
+        let value = Value::from_json(&value).unwrap_or(Value::String(value));
+        let found: Option<Document> = self.current_documents()?.get_by(&index, &value).await?;
+        match found {
+            Some(document) => self.output.document("read_by", document.to_json()),
+            None => Err(Failure::ValueNotFound { index, value: value.to_json() }),
+        }
+    }
+
+    pub(super) async fn upsert_by(&mut self, index: &str, document: &str) -> Done {
+        let database = self.current_documents()?;
+        let stored = database.upsert_by(index, &Value::from_json(document)?).await?;
+        let verb = if stored.version == 1 { "Created" } else { "Updated" };
+        self.change_answer("upsert_by", verb, stored.id.as_str(), stored.version)
     }
 
     pub(super) async fn update(&mut self, change: &command::Change) -> Done {

@@ -2,15 +2,16 @@
 //! every document.
 //!
 //! The shards build a new index by themselves. `index create` asks for their progress until all
-//! have finished. Ctrl-C stops only the waiting.
+//! have finished. Ctrl-C stops only the waiting. A unique index is different: the client claims
+//! the values that exist, so the command has to run to its end.
 
 use std::time::Duration;
 
-use psdb::client::IndexInfo;
+use psdb::client::{IndexInfo, UniqueIndex};
 use psdb::protocol::IndexState;
 use psdb::{Error, FieldPath};
 
-use super::{Done, Runner};
+use super::{Done, Runner, lambda_failure};
 use crate::command::Index;
 use crate::failure::Failure;
 use crate::output::Json;
@@ -28,18 +29,67 @@ impl Runner {
             Index::Create { fields, name, wait } => {
                 self.create_index(&database, &fields, name.as_deref(), wait).await
             }
+            Index::CreateUnique { fields: on, name, condition } => {
+                let text = condition.as_ref().map(|lambda| lambda.text.as_str());
+                let created = self.create_unique(&database, &on, name.as_deref(), text).await?;
+                let lambdas: Vec<_> = condition.iter().collect();
+                let created = created.map_err(|error| lambda_failure(error, &lambdas))?;
+                let IndexInfo { name, entries, .. } = created;
+                let text = format!("Unique index '{name}' is ready: {entries} entries");
+                let indexes = self.backend.list_indexes(&database).await?;
+                self.index_answer(&database, Some(text), &indexes).await
+            }
             Index::List => {
                 let indexes = self.backend.list_indexes(&database).await?;
-                let rows: Vec<_> = indexes.iter().map(row).collect();
-                let text = table(&["index", "fields", "state", "entries"], &rows);
-                self.output.answer("index", &text, fields(&indexes))
+                self.index_answer(&database, None, &indexes).await
             }
             Index::Drop { name } => {
                 self.backend.drop_index(&database, &name).await?;
                 let left = self.backend.list_indexes(&database).await?;
-                self.output.answer("index", &format!("Index '{name}' dropped"), fields(&left))
+                self.index_answer(&database, Some(format!("Index '{name}' dropped")), &left).await
             }
         }
+    }
+
+    /// Creates a unique index. The inner result is the answer of the database.
+    pub(super) async fn create_unique(
+        &mut self,
+        database: &str,
+        on: &[String],
+        name: Option<&str>,
+        condition: Option<&str>,
+    ) -> Result<psdb::Result<IndexInfo>, Failure> {
+        let mut request = self.client()?.database(database).create_index_on(on).unique();
+        if let Some(name) = name {
+            request = request.name(name);
+        }
+        if let Some(condition) = condition {
+            request = request.only_if(condition);
+        }
+
+        self.output.progress("building the index, and looking for duplicates");
+        let created = request.await;
+        self.output.clear_progress();
+        Ok(created)
+    }
+
+    /// Answers with all indexes. People get `text`, or without it a table.
+    async fn index_answer(
+        &mut self,
+        database: &str,
+        text: Option<String>,
+        indexes: &[IndexInfo],
+    ) -> Done {
+        let unique = self.constraints_of(database).await?.map(|all| all.unique).unwrap_or_default();
+        let unique_of = |index: &IndexInfo| unique.iter().find(|found| found.name == index.name);
+
+        let text = text.unwrap_or_else(|| {
+            let rows: Vec<_> = indexes.iter().map(|index| row(index, unique_of(index))).collect();
+            let head = ["index", "fields", "state", "entries", "unique"];
+            table(if unique.is_empty() { &head[..4] } else { &head }, &rows)
+        });
+        let objects = indexes.iter().map(|index| object(index, unique_of(index))).collect();
+        self.output.answer("index", &text, vec![("indexes", Json::List(objects))])
     }
 
     async fn create_index(
@@ -69,7 +119,7 @@ impl Runner {
                     }
                     IndexState::Building => format!("Index '{name}' is being built"),
                 };
-                return self.output.answer("index", &text, fields(&indexes));
+                return self.index_answer(database, Some(text), &indexes).await;
             }
 
             self.output.progress(&format!(
@@ -110,34 +160,48 @@ fn state(index: &IndexInfo) -> String {
     }
 }
 
-fn row(index: &IndexInfo) -> Vec<String> {
-    let progress = match index.state {
-        IndexState::Ready => String::new(),
-        IndexState::Building => format!(" ({} of {})", index.documents_done, index.documents),
-    };
-    // Fields have the form that 'index create' reads.
+/// The fields of an index in the form that `index create` reads.
+pub(super) fn field_list(fields: &[String]) -> String {
     let path = |field: &String| match FieldPath::parse(field) {
         Ok(path) if !FieldPath::is_lambda(field) => path.to_string(),
         _ => field.clone(),
     };
+    fields.iter().map(path).collect::<Vec<_>>().join(",")
+}
+
+fn row(index: &IndexInfo, unique: Option<&UniqueIndex>) -> Vec<String> {
+    let progress = match index.state {
+        IndexState::Ready => String::new(),
+        IndexState::Building => format!(" ({} of {})", index.documents_done, index.documents),
+    };
+    let unique = match unique {
+        None => "no".to_owned(),
+        Some(UniqueIndex { is_ready: false, .. }) => "not ready".to_owned(),
+        Some(UniqueIndex { condition: Some(lambda), .. }) => format!("where {lambda}"),
+        Some(_) => "yes".to_owned(),
+    };
     vec![
         index.name.to_string(),
-        index.fields.iter().map(path).collect::<Vec<_>>().join(","),
+        field_list(&index.fields),
         state(index) + &progress,
         index.entries.to_string(),
+        unique,
     ]
 }
 
-fn fields(indexes: &[IndexInfo]) -> Vec<(&'static str, Json)> {
-    let object = |index: &IndexInfo| {
-        Json::Object(vec![
-            ("name", Json::text(index.name.as_str())),
-            ("fields", Json::List(index.fields.iter().map(Json::text).collect())),
-            ("state", Json::text(state(index))),
-            ("entries", index.entries.into()),
-            ("documents_done", index.documents_done.into()),
-            ("documents", index.documents.into()),
-        ])
-    };
-    vec![("indexes", Json::List(indexes.iter().map(object).collect()))]
+fn object(index: &IndexInfo, unique: Option<&UniqueIndex>) -> Json {
+    let mut fields = vec![
+        ("name", Json::text(index.name.as_str())),
+        ("fields", Json::List(index.fields.iter().map(Json::text).collect())),
+        ("state", Json::text(state(index))),
+        ("entries", index.entries.into()),
+        ("documents_done", index.documents_done.into()),
+        ("documents", index.documents.into()),
+    ];
+    // Most indexes are not unique, and do not have these fields.
+    if let Some(unique) = unique {
+        fields.push(("unique", Json::Bool(unique.is_ready)));
+        fields.extend(unique.condition.as_ref().map(|lambda| ("condition", Json::text(lambda))));
+    }
+    Json::Object(fields)
 }

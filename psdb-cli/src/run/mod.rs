@@ -14,6 +14,7 @@
 mod appearance;
 mod backup;
 mod cluster;
+mod constraints;
 mod databases;
 mod describe;
 mod dev;
@@ -123,6 +124,7 @@ impl Runner {
             }
             Command::Configure { deny_full_scan } => self.configure(deny_full_scan).await,
             Command::Index(index) => self.index(index).await,
+            Command::Constraint(constraint) => self.constraint(constraint).await,
             Command::Use { name } => self.use_database(name).await,
             Command::List => self.list().await,
             Command::Describe { limit } => self.describe(limit).await,
@@ -131,6 +133,8 @@ impl Runner {
             Command::Insert { document } => self.insert(&document).await,
             Command::InsertAll { documents } => self.insert_all(&documents).await,
             Command::Read { id } => self.read(&id).await,
+            Command::ReadBy { index, value } => self.read_by(index, value).await,
+            Command::UpsertBy { index, document } => self.upsert_by(&index, &document).await,
             Command::ReadAll { limit, page } => self.read_all(limit, page).await,
             Command::Query(query) => self.query(query).await,
             Command::Explain { query, analyze } => self.explain(&query, analyze).await,

@@ -4,7 +4,7 @@
 //! |---|---|
 //! | the first one, or after `help` | commands |
 //! | after `use` and `delete` | databases |
-//! | after `index`, `lock`, `worker`, `master`, `shard` and `set` | actions |
+//! | after `index`, `expiry`, `rule`, `lock`, `worker`, `master`, `shard` and `set` | actions |
 //! | after `begin` and `snapshot` | `read only`, and the commands that read |
 //! | after `import`, `export` and `into` | files |
 //! | `d["` and `d.get("` in a lambda | fields |
@@ -154,7 +154,16 @@ fn outside_of_lambdas(helper: &EditorHelper, before: &str) -> Option<Completions
         (Some("use" | "delete"), None) | (Some("begin"), Some(_)) => helper.databases.clone(),
         (Some("begin"), None) => owned(&["read only"]),
         (Some("index"), None) => owned(&["create", "drop", "list"]),
-        (Some("index"), Some("create")) => {
+        (Some("expiry" | "rule"), None) => owned(&["drop", "set"]),
+        (Some("index"), Some("create")) if previous == Some("where") => owned(&["lambda d: "]),
+        (Some("index"), Some("create")) if previous != Some("create") => {
+            owned(&["name=", "unique", "where"])
+        }
+        (Some("expiry"), Some("set")) if previous != Some("set") => owned(&["after="]),
+        (Some("rule"), Some("set")) if previous != Some("set") => owned(&["lambda d: "]),
+        (Some("index"), Some("create"))
+        | (Some("expiry"), Some("set"))
+        | (Some("read_by" | "upsert_by"), None) => {
             helper.fields.names_in(&[]).map(ToOwned::to_owned).collect()
         }
         (Some("configure"), None) => owned(&["deny_full_scan=false", "deny_full_scan=true"]),
@@ -252,7 +261,7 @@ mod tests {
 
     #[test]
     fn the_first_word_is_a_command() {
-        assert_eq!(words(false, "rea"), ["read", "readall"]);
+        assert_eq!(words(false, "rea"), ["read", "read_by", "readall"]);
         assert_eq!(words(false, "  quer"), ["query"]);
         assert!(words(false, "part").is_empty());
         assert_eq!(words(true, "part"), ["partition"]);
@@ -293,6 +302,8 @@ mod tests {
         assert_eq!(words(false, "query 'lambda d: True' sort 'lambda d: d[\"y"), ["year"]);
         assert!(words(false, "count lambda d: d[\"zz").is_empty());
         assert_eq!(words(false, "index create ti"), ["title"]);
+        assert_eq!(words(false, "index create title u"), ["unique"]);
+        assert_eq!(completed("rule set old "), "rule set old lambda d: ");
     }
 
     #[test]

@@ -6,7 +6,7 @@
 use std::io::{self, BufRead, Write};
 
 use super::interrupt::or_interrupted;
-use crate::command::{Backup, Command, MemberChange, User};
+use crate::command::{Backup, Command, Constraint, MemberChange, User};
 use crate::failure::{Failure, printable};
 use crate::output::simple::plural;
 use crate::run::Runner;
@@ -40,6 +40,11 @@ pub(crate) fn question(command: &Command, database: Option<&str>) -> Option<Stri
         }
         (Command::Clear { yes: false }, Some(name)) => {
             Some(format!("Delete all documents of database '{name}' permanently? [y/N] "))
+        }
+        (Command::Constraint(Constraint::SetExpiry { yes: false, .. }), Some(name)) => {
+            Some(format!(
+                "Delete the documents of '{name}' whose time has passed, now and from now on? [y/N] "
+            ))
         }
         (Command::Member(MemberChange::RemoveWorker { worker, yes: false }), _) => {
             Some(format!("Remove worker '{worker}' from the cluster permanently? [y/N] "))
@@ -102,6 +107,7 @@ mod tests {
         assert!(!asked("clear --yes", Some("films")));
         assert!(!asked("clear", None), "there is nothing to clear");
         assert!(asked("restore --abandon", None) && !asked("restore --abandon --yes", None));
+        assert!(asked("expiry set at", Some("a")) && !asked("expiry set at --yes", Some("a")));
         assert!(!asked("delete_doc a", Some("films")));
         assert!(asked("worker remove w1", None) && asked("master remove m1", None));
         assert!(!asked("worker remove --yes w1", None) && !asked("master remove m1 --yes", None));

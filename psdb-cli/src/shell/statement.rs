@@ -12,8 +12,8 @@ use std::borrow::Cow;
 use super::pieces::has_open_lambda;
 
 /// The commands with a document, and the number of words before the document.
-const WITH_DOCUMENT: [(&str, usize); 4] =
-    [("insert", 1), ("insert_all", 1), ("update", 2), ("replace", 2)];
+const WITH_DOCUMENT: [(&str, usize); 5] =
+    [("insert", 1), ("insert_all", 1), ("update", 2), ("replace", 2), ("upsert_by", 2)];
 
 /// Whether `text` is a command whose document or lambda is not closed yet.
 pub(crate) fn is_open(text: &str) -> bool {

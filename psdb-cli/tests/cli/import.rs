@@ -319,6 +319,44 @@ fn a_dump_of_mongodb_becomes_databases() {
     assert!(one.out.contains("a_1"), "{}", one.out);
 }
 
+/// Unique indexes of a dump are enforced. Expiry is only offered, with a command that works.
+#[test]
+fn a_dump_keeps_its_unique_indexes() {
+    let place = Place::new();
+    let indexes = json!({"indexes": [
+        {"key": {"a": 1}, "name": "a", "unique": true, "sparse": true},
+        {"key": {"b": 1}, "name": "b", "unique": true, "partialFilterExpression": {"on": true}},
+        {"key": {"c": 1}, "name": "c", "unique": true, "partialFilterExpression": {"$or": []}},
+        {"key": {"seen at": 1}, "name": "ttl", "expireAfterSeconds": {"$numberInt": "7200"}},
+        {"key": {"e": 1}, "name": "e", "expireAfterSeconds": 0, "partialFilterExpression": {"x": 1}},
+    ]});
+    place.write("dump/shop/users.bson", b"\x0e\0\0\0\x10_id\0\x08\0\0\0\0");
+    place.write("dump/shop/users.metadata.json", indexes.to_string());
+    let expiry = "expiry set 'seen at' after=2h";
+
+    let ran = place.run(&format!(
+        r#"import FOLDER/dump
+           import FOLDER/dump --on-conflict skip
+           use users
+           constraints
+           insert {{"a": 1, "b": 1, "c": 1, "on": true}}
+           insert {{"b": 1, "c": 1}}
+           insert {{"a": 1}}
+           insert {{"b": 1, "on": true}}
+           {expiry}
+           constraints"#
+    ));
+    let errors: Vec<&str> = ran.err.lines().filter(|line| line.starts_with("error")).collect();
+    assert!(matches!(errors[..], [a, b] if a.contains("'a'") && b.contains("'b'")), "{}", ran.err);
+    assert_eq!(ran.err.matches("does not refuse equal").count(), 2, "only 'c': {}", ran.err);
+    assert!(ran.err.contains(&format!("psdb -d users {expiry}\n")), "{}", ran.err);
+    assert!(ran.err.contains("'e' deletes no documents here, and no expiry"), "{}", ran.err);
+
+    let listed = ran.objects().into_iter().filter(|answer| answer["command"] == "constraints");
+    let ages: Vec<Value> = listed.map(|answer| answer["expiry"]["after_millis"].clone()).collect();
+    assert_eq!(ages, [json!(null), json!(7_200_000)]);
+}
+
 /// With `--sort`, `--skip` counts in the order of the ids, and the advice has both options.
 #[test]
 fn a_sorted_import_can_be_continued() {

@@ -7,6 +7,7 @@ mod backup;
 mod bad_input;
 mod command_line;
 mod conditions;
+mod constraints;
 mod crash;
 mod dev;
 mod docs;

@@ -12,14 +12,16 @@ use std::collections::VecDeque;
 use std::fs::{self, File};
 use std::io::{self, Read};
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 use psdb::{Limits, Value};
 
-use super::BsonDocuments;
+use super::{BsonDocuments, partial_filter};
 use crate::files::document_reader::Record;
 use crate::files::extended_json::plain;
 use crate::files::source::{self, Remarks};
 use crate::files::window::Window;
+use crate::output::simple::age;
 
 /// Databases that MongoDB needs for itself.
 const OWN_DATABASES: [&str; 3] = ["admin", "config", "local"];
@@ -37,10 +39,16 @@ pub(crate) struct Collection {
 }
 
 /// An index to create.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Index {
     pub(crate) name: String,
     pub(crate) fields: Vec<String>,
+    pub(crate) is_unique: bool,
+    /// The lambda for the documents among which it is unique.
+    pub(crate) condition: Option<String>,
+    /// The command that deletes old documents as it does. Only the user runs it, because it may
+    /// delete most of an old dump at once.
+    pub(crate) expiry: Option<String>,
 }
 
 /// The collection `name` of a dump, with the text of its metadata.
@@ -79,18 +87,71 @@ fn indexes(metadata: &str) -> Collection {
                 .push(format!("the index '{name}' is left out: PSDB has no index of its kind"));
             continue;
         }
-        for (option, effect) in [
-            ("unique", "does not refuse equal values"),
-            ("expireAfterSeconds", "does not delete old documents"),
-            ("partialFilterExpression", "has all documents"),
-        ] {
-            if field(index, option).is_some_and(|value| *value != Value::Bool(false)) {
-                found.remarks.push(format!("the index '{name}' {effect} here"));
-            }
-        }
-        found.indexes.push(Index { name: name.clone(), fields });
+        let (index, differences) = ordered_index(index, name, fields);
+        let remarks = differences.iter().map(|text| format!("the index '{name}' {text}"));
+        found.remarks.extend(remarks);
+        found.indexes.push(index);
     }
     found
+}
+
+/// An index on fields, and what is different about it here.
+///
+/// A unique index here refuses no more than in MongoDB. It is always sparse.
+fn ordered_index(options: &Value, name: &str, fields: Vec<String>) -> (Index, Vec<String>) {
+    let is_set =
+        |value: &&Value| !matches!(value, Value::Bool(false) | Value::Int(0) | Value::Null);
+    let option = |name| field(options, name).filter(is_set);
+    let filter = option("partialFilterExpression");
+    let mut index = Index { name: name.to_owned(), fields, ..Index::default() };
+    let mut differences = Vec::new();
+
+    match (option("unique"), filter) {
+        (None, None) => {}
+        (None, Some(_)) => differences.push("has all documents here".to_owned()),
+        (Some(_), None) => index.is_unique = true,
+        (Some(_), Some(filter)) => {
+            index.condition = partial_filter::lambda(filter);
+            index.is_unique = index.condition.is_some();
+            if !index.is_unique {
+                differences.push(format!(
+                    "does not refuse equal values here: its filter {} was not translated; drop it, \
+                     and use 'index create FIELD unique where LAMBDA'",
+                    filter.to_json()
+                ));
+            }
+        }
+    }
+    if index.is_unique && option("collation").is_some() {
+        differences.push("compares strings exactly here, without its collation".to_owned());
+    }
+
+    if let Some(seconds) = field(options, "expireAfterSeconds") {
+        // Expiry is for all documents, so with a filter it would delete too many.
+        index.expiry = expiry_command(&index.fields, seconds).filter(|_| filter.is_none());
+        if index.expiry.is_none() {
+            differences.push("deletes no documents here, and no expiry does the same".to_owned());
+        }
+    }
+    (index, differences)
+}
+
+/// The command for a TTL index. It reads the same in `psdb` and in a system shell.
+fn expiry_command(fields: &[String], seconds: &Value) -> Option<String> {
+    let [field] = fields else { return None };
+    let after = match seconds {
+        Value::Int(seconds) => Duration::from_secs(u64::try_from(*seconds).ok()?),
+        Value::Float(seconds) => Duration::try_from_secs_f64(*seconds).ok()?,
+        _ => return None,
+    };
+    if field.contains(|c: char| c == '\'' || c.is_control()) {
+        return None;
+    }
+
+    let is_plain = field.chars().all(|c| c.is_ascii_alphanumeric() || matches!(c, '_' | '.'));
+    let quote = if is_plain { "" } else { "'" };
+    let after = if after.is_zero() { String::new() } else { format!(" after={}", age(after)) };
+    Some(format!("expiry set {quote}{field}{quote}{after}"))
 }
 
 fn field<'a>(value: &'a Value, name: &str) -> Option<&'a Value> {

@@ -14,6 +14,7 @@
 //! Invariant: lengths and types come from the file, so each is checked before it is used.
 
 pub(crate) mod dump;
+mod partial_filter;
 
 use std::io;
 

@@ -123,13 +123,15 @@ fn indexes_come_from_the_metadata() {
     let index = |name: &str, fields: &[&str]| Index {
         name: name.into(),
         fields: fields.iter().map(ToString::to_string).collect(),
+        is_unique: name == "email_1",
+        ..Index::default()
     };
     assert_eq!(
         found.indexes,
         [index("email_1", &["email"]), index("city", &["address.city", "age"])]
     );
     assert_eq!(found.database.as_deref(), Some("my_users"));
-    assert_eq!(found.remarks.len(), 2, "{:?}", found.remarks);
+    assert_eq!(found.remarks.len(), 1, "{:?}", found.remarks);
     assert!(collection("admin", "users", "").is_left_out);
     assert!(collection("shop", "system.views", "").is_left_out);
     assert_eq!(collection("shop", "a", "no JSON").indexes, Collection::default().indexes);

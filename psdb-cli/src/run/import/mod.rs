@@ -25,7 +25,7 @@ use psdb::{Code, Error};
 use super::{Done, Runner};
 use crate::command::Import;
 use crate::failure::Failure;
-use crate::files::bson::dump::Collection;
+use crate::files::bson::dump::{Collection, Index};
 use crate::files::csv::CsvOptions;
 use crate::files::form::Form;
 use crate::files::import::{Batch, Input, ReadOptions, Refused, batches};
@@ -159,17 +159,8 @@ impl Runner {
                 },
             };
 
-            for index in collection.indexes {
-                let created =
-                    self.backend.create_index(&database, &index.fields, Some(&index.name));
-                match created.await {
-                    Ok(_) | Err(Error::IndexExists { .. }) => {}
-                    Err(error) if error.code() == Code::InvalidArgument => {
-                        let name = &index.name;
-                        self.output.note(&format!("{database}: no index '{name}': {error}"));
-                    }
-                    Err(error) => return Err(error.into()),
-                }
+            for index in &collection.indexes {
+                self.create_dumped_index(&database, index).await?;
             }
             for remark in collection.remarks {
                 self.output.note(&format!("{}: {database}: {remark}", import.file));
@@ -177,6 +168,35 @@ impl Runner {
             databases.push(database);
         }
         Ok(databases)
+    }
+
+    /// Creates an index of a dump. If it cannot be as it was, says so and creates what can be.
+    async fn create_dumped_index(&mut self, database: &str, index: &Index) -> Done {
+        let Index { name, fields, is_unique, condition, expiry } = index;
+        if let Some(command) = expiry {
+            self.output.note(&format!(
+                "{database}: the index '{name}' deletes no documents here; this switches expiry \
+                 on: psdb -d {database} {command}"
+            ));
+        }
+
+        if *is_unique {
+            match self.create_unique(database, fields, Some(name), condition.as_deref()).await? {
+                Ok(_) => return Ok(()),
+                Err(error) if is_refusal_of_index(&error) => self.output.note(&format!(
+                    "{database}: the index '{name}' does not refuse equal values here: {error}"
+                )),
+                Err(error) => return Err(error.into()),
+            }
+        }
+        match self.backend.create_index(database, fields, Some(name)).await {
+            Ok(_) | Err(Error::IndexExists { .. }) => {}
+            Err(error) if error.code() == Code::InvalidArgument => {
+                self.output.note(&format!("{database}: no index '{name}': {error}"));
+            }
+            Err(error) => return Err(error.into()),
+        }
+        Ok(())
     }
 
     async fn import_batch(
@@ -263,6 +283,12 @@ impl Runner {
         self.output.clear_progress();
         report.dry_answer(&mut self.output, &summary)
     }
+}
+
+/// Whether the error concerns only a unique index, so that documents can still be imported.
+fn is_refusal_of_index(error: &Error) -> bool {
+    matches!(error, Error::Duplicates { .. } | Error::IndexExists { .. } | Error::NotReady { .. })
+        || error.code() == Code::InvalidArgument
 }
 
 fn read_options(import: &Import) -> Result<ReadOptions, Failure> {

@@ -1,0 +1,124 @@
+//! `expiry`, `rule` and `constraints`.
+//!
+//! **See also:** [`indexes`](super::indexes), which creates unique indexes.
+
+use psdb::Error;
+use psdb::client::{Constraints, Expiry, ExpiryInfo, Rule, UniqueIndex};
+
+use super::indexes::field_list;
+use super::{Done, Runner, lambda_failure};
+use crate::command::Constraint;
+use crate::failure::Failure;
+use crate::output::Json;
+use crate::output::simple::{age, plural, table};
+
+impl Runner {
+    pub(super) async fn constraint(&mut self, constraint: Constraint) -> Done {
+        let name = self.current()?;
+        let database = self.client()?.database(&name);
+        let in_database = ("database", Json::text(&name));
+        match constraint {
+            Constraint::SetExpiry { expiry, .. } => {
+                let text = format!("Documents of '{name}' expire {}", when(&expiry));
+                database.set_expiry(expiry).await?;
+                self.output.answer("expiry", &text, vec![in_database])
+            }
+            Constraint::DropExpiry => {
+                database.drop_expiry().await?;
+                let text = format!("Documents of '{name}' do not expire");
+                self.output.answer("expiry", &text, vec![in_database])
+            }
+            Constraint::SetRule { name, lambda } => {
+                let set = database.set_rule(&name, lambda.text.as_str()).await;
+                set.map_err(|error| lambda_failure(error, &[&lambda]))?;
+                let text = format!("Rule '{name}' set");
+                self.output.answer("rule", &text, vec![in_database, ("rule", Json::text(name))])
+            }
+            Constraint::DropRule { name } => {
+                database.drop_rule(&name).await?;
+                let text = format!("Rule '{name}' dropped");
+                self.output.answer("rule", &text, vec![in_database, ("rule", Json::text(name))])
+            }
+            Constraint::List => {
+                let all = database.constraints().await?;
+                let text = table(&["kind", "name", "definition"], &rows(&all));
+                self.output.answer("constraints", &text, fields(&all))
+            }
+        }
+    }
+
+    /// The constraints of a database, for commands that also work on a cluster of an earlier
+    /// release; `None` there.
+    pub(super) async fn constraints_of(&self, name: &str) -> Result<Option<Constraints>, Failure> {
+        let Some(client) = self.backend.client() else { return Ok(None) };
+        match client.database(name).constraints().await {
+            Err(Error::NotReady { .. }) => Ok(None),
+            found => Ok(Some(found?)),
+        }
+    }
+
+    /// Names the constraints of a database on standard error, if it has any.
+    pub(super) async fn note_constraints(&mut self, database: &str) -> Done {
+        for row in self.constraints_of(database).await?.iter().flat_map(rows) {
+            let [kind, name, definition] = &row[..] else { continue };
+            let name = if name.is_empty() { String::new() } else { format!(" '{name}'") };
+            self.output.note(&format!("{kind}{name}: {definition}"));
+        }
+        Ok(())
+    }
+}
+
+/// When documents expire, as the end of a sentence.
+fn when(expiry: &Expiry) -> String {
+    match expiry {
+        Expiry::At { field } => format!("at the time in '{field}'"),
+        Expiry::After { field, age: time } => format!("{} after the time in '{field}'", age(*time)),
+    }
+}
+
+/// The kind, the name and the definition of each constraint.
+fn rows(all: &Constraints) -> Vec<Vec<String>> {
+    let unique = all.unique.iter().map(|index| {
+        let condition = index.condition.as_ref().map(|lambda| format!(" where {lambda}"));
+        let state = if index.is_ready { "" } else { " (not ready)" };
+        let fields = field_list(&index.fields);
+        let definition = format!("{fields}{}{state}", condition.unwrap_or_default());
+        vec!["unique".to_owned(), index.name.to_string(), definition]
+    });
+    let expiry = all.expiry.iter().map(|ExpiryInfo { expiry, backlog, .. }| {
+        let backlog = match backlog {
+            0 => String::new(),
+            count => format!(" ({} overdue)", plural(*count, "documents")),
+        };
+        vec!["expiry".to_owned(), String::new(), when(expiry) + &backlog]
+    });
+    let rule = |rule: &Rule| vec!["rule".to_owned(), rule.name.clone(), rule.lambda.clone()];
+    unique.chain(expiry).chain(all.rules.iter().map(rule)).collect()
+}
+
+fn fields(all: &Constraints) -> Vec<(&'static str, Json)> {
+    let unique = |index: &UniqueIndex| {
+        Json::Object(vec![
+            ("name", Json::text(index.name.as_str())),
+            ("fields", Json::List(index.fields.iter().map(Json::text).collect())),
+            ("condition", index.condition.as_ref().map_or(Json::Null, Json::text)),
+            ("ready", Json::Bool(index.is_ready)),
+        ])
+    };
+    let expiry = |info: &ExpiryInfo| {
+        let (field, after) = match &info.expiry {
+            Expiry::At { field } => (field, Json::Null),
+            Expiry::After { field, age } => (field, Json::Raw(age.as_millis().to_string())),
+        };
+        let backlog = ("backlog", info.backlog.into());
+        Json::Object(vec![("field", Json::text(field)), ("after_millis", after), backlog])
+    };
+    let rule = |rule: &Rule| {
+        Json::Object(vec![("name", Json::text(&rule.name)), ("lambda", Json::text(&rule.lambda))])
+    };
+    vec![
+        ("unique", Json::List(all.unique.iter().map(unique).collect())),
+        ("expiry", all.expiry.as_ref().map_or(Json::Null, expiry)),
+        ("rules", Json::List(all.rules.iter().map(rule).collect())),
+    ]
+}
