@@ -532,7 +532,7 @@ pub(crate) const TOPICS: &[Topic] = &[
         "export --offline DIR [FILE]",
         "write the documents of -d NAME that can be read",
         "It also works when a node cannot start with DIR. Without FILE the documents go to standard \
-         output.\n\n  psdb -d films export --offline films-data films.ndjson",
+         output. It decides transactions that were being committed, or says that it cannot.\n\n  psdb -d films export --offline films-data films.ndjson",
     ),
 ];
 

@@ -2,18 +2,25 @@
 //!
 //! [`Offline`] does the work. With `--repair` a file is repaired only if it is damaged, and then it
 //! is checked again.
+//!
+//! A prepared transaction is no damage. If a page file has one, the log is applied to temporary
+//! copies of the shards, to say how it ends.
 
+use std::collections::BTreeMap;
 use std::path::Path;
 
 use psdb::codec::frame;
+use psdb::env::Env;
 use psdb::metadata::{Command, Metadata};
 use psdb::raft::{Findings, Mended, Offline};
-use psdb::shard::Shard;
-use psdb::storage::StorageError;
+use psdb::shard::{Shard, prepared_writes};
+use psdb::storage::store::TreeReport;
 use psdb::storage::wal::WalReport;
+use psdb::storage::{PageCache, RecoveredStream, StorageError, Store};
 use psdb::{Error, GroupId};
 
-use super::{Damage, answer, collect_damage, missing, open, read_log};
+use super::prepared::{Outcomes, Votes, trees_of};
+use super::{Damage, answer, collect_damage, is_only_worker, missing, open, read_log};
 use crate::failure::Failure;
 use crate::output::{Json, Output};
 
@@ -40,18 +47,22 @@ pub(super) fn check(output: &mut Output, directory: &Path, repair: bool) -> Resu
         report.missing_log(&offline, directory, repair);
         report.damages.extend(missing::page_files(&offline, directory)?);
     }
-    let log = read_log(&offline, &mut report.damages)?.map(|(log, _)| log);
+    let (log, streams) = read_log(&offline, &mut report.damages)?.unzip();
+    let streams = streams.unwrap_or_default();
+    let prepared = decide_prepared(&offline, directory, streams, report.damages.is_empty())?;
 
     let Report { mut lines, files, repaired, unrepaired, damages } = report;
     let mut fields = vec![
         ("files", Json::List(files)),
         ("repaired", Json::List(repaired)),
         ("unrepaired", Json::List(unrepaired)),
+        prepared.field(),
     ];
     if let Some(log) = log {
         lines.push(log_line(&log));
         fields.push(("log", log_json(&log)));
     }
+    lines.extend(prepared.line("the nodes decide them when they run"));
     if damages.is_empty() {
         lines.push("no damage found".into());
     }
@@ -72,7 +83,10 @@ impl Report {
         let mut findings = collect_damage(check_group(offline, group), &mut damages)?;
 
         let is_sound = |found: &Findings| found.store.is_sound() && found.content.is_empty();
-        if repair && !findings.as_ref().is_some_and(is_sound) {
+        if repair && findings.as_ref().is_some_and(has_lost_votes) {
+            let reason = "it has lost outcomes of transactions".to_owned();
+            self.add_repair(&path, &Mended::Impossible(reason));
+        } else if repair && !findings.as_ref().is_some_and(is_sound) {
             // Only the damage that is left after the repair is reported.
             damages.clear();
             if let Some(repaired) = collect_damage(repair_group(offline, group), &mut damages)? {
@@ -167,6 +181,52 @@ impl Report {
         self.damages.extend(Damage::of_pages(path, store.damages));
         self.damages.extend(content.into_iter().map(|reason| Damage::new(path, 0, reason)));
     }
+}
+
+/// Whether votes or receipts of transactions cannot be read. A file that is rebuilt without them
+/// would look sound, and apply a transaction in part or twice.
+fn has_lost_votes(findings: &Findings) -> bool {
+    let has_votes = |tree: &&TreeReport| {
+        tree.name.starts_with(b"transactions") || tree.name.starts_with(b"receipts")
+    };
+    findings.store.trees.iter().filter(has_votes).any(|tree| tree.missing > 0)
+}
+
+/// Decides the prepared transactions, if a page file has any.
+fn decide_prepared(
+    offline: &Offline,
+    directory: &Path,
+    mut log: BTreeMap<GroupId, RecoveredStream>,
+    is_sound: bool,
+) -> Result<Outcomes, Failure> {
+    let env = Env::real();
+    let cache = PageCache::for_process(&env, None);
+    let checkpoint = |group| Store::view_file(&**env.disk(), &offline.path(group), cache.clone());
+    let has_prepared = |group: &GroupId| {
+        checkpoint(*group).is_ok_and(|trees| prepared_writes(&trees).is_ok_and(|it| !it.is_empty()))
+    };
+    let groups = offline.groups().map_err(Error::from)?;
+    if !groups.iter().any(has_prepared) {
+        return Ok(Outcomes::default());
+    }
+
+    for group in groups {
+        log.entry(group).or_default();
+    }
+    let stream = log.remove(&GroupId::METADATA).unwrap_or_default();
+    let metadata = offline.salvage::<Metadata>(GroupId::METADATA, &stream).ok();
+    let metadata = metadata.and_then(|salvaged| salvaged.state.ok());
+    let mut is_whole = is_sound && metadata.is_some_and(|state| is_only_worker(&state, directory));
+
+    let mut votes = Votes::default();
+    for (group, stream) in log {
+        // Without space or the right for a copy, only the checkpoint is known.
+        let shard = offline.salvage::<Shard>(group, &stream).ok();
+        let trees = shard.as_ref().map(trees_of).cloned().or_else(|| checkpoint(group).ok());
+        let is_read = trees.is_some_and(|trees| votes.add(group, &trees).is_ok());
+        is_whole &= is_read && shard.is_some_and(|shard| shard.state.is_ok());
+    }
+    Ok(votes.outcomes(is_whole))
 }
 
 fn check_group(offline: &Offline, group: GroupId) -> Result<Findings, StorageError> {

@@ -1,7 +1,8 @@
 //! Which databases the shards of a data directory have, so that a user can choose one.
 //!
 //! The directory of a worker has no names of databases. So each database is described by the number
-//! of its documents and by the fields of one of them.
+//! of its documents and by the fields of one of them. Hidden databases, in which shards keep the
+//! values of unique indexes, are left out.
 
 use std::collections::BTreeMap;
 
@@ -31,7 +32,8 @@ struct Content {
 impl Contents {
     /// Adds the databases of a complete shard.
     pub(super) fn add_shard(&mut self, shard: &ShardView) {
-        for database in shard.databases().filter_map(|id| shard.database(id).ok()) {
+        let visible = shard.databases().filter(|id| !id.is_hidden());
+        for database in visible.filter_map(|id| shard.database(id).ok()) {
             let content = self.0.entry(database.id()).or_default();
             content.documents += database.stats().documents;
             if let Some(Ok(document)) = database.documents(None).next() {
@@ -43,7 +45,7 @@ impl Contents {
     /// Adds the databases that have a readable document in the trees of a damaged shard.
     pub(super) fn add_trees(&mut self, trees: &Snapshot) {
         for name in trees.trees() {
-            if let Some(database) = database_of(name)
+            if let Some(database) = database_of(name).filter(|id| !id.is_hidden())
                 && let Some(Ok((_, value))) = trees.iter(name).next()
             {
                 let content = self.0.entry(database).or_default();

@@ -6,6 +6,9 @@
 //! The directory of a worker has the numbers of databases, but not their names, so `-d` also takes
 //! a number. If `-d` is missing or matches nothing, the command lists the databases that it finds.
 //!
+//! Documents that a prepared transaction writes are held back until the votes of all shards are
+//! known. They come last. A shard has a bounded number of bytes of them.
+//!
 //! **Not supported:** CSV and TSV, because all documents would have to be read twice.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -14,12 +17,13 @@ use std::path::Path;
 use psdb::codec::EncodedDocument;
 use psdb::metadata::Metadata;
 use psdb::raft::{Offline, Salvaged, StateError};
-use psdb::shard::{Shard, documents_tree};
+use psdb::shard::{PreparedWrites, Shard, documents_tree};
 use psdb::storage::RecoveredStream;
 use psdb::{DatabaseId, Error, GroupId};
 
 use super::contents::Contents;
-use super::{Damage, answer, collect_damage, missing, open, read_log};
+use super::prepared::{Outcomes, Votes, trees_of};
+use super::{Damage, answer, collect_damage, is_only_worker, missing, open, read_log};
 use crate::failure::Failure;
 use crate::files::atomic_file::Target;
 use crate::files::export_format::{Shape, Sink};
@@ -27,6 +31,9 @@ use crate::files::form::Form;
 use crate::output::{Json, Output};
 use crate::settings::Format;
 use crate::shell::interrupt;
+
+/// What becomes of a transaction that cannot be decided.
+const UNDECIDED: &str = "their documents are exported as they were before";
 
 pub(super) fn export(
     output: &mut Output,
@@ -66,6 +73,7 @@ pub(super) fn export(
     source.list_unless_found(output, database);
     let written = written.inspect_err(|_| source.note_damages(output))?;
     let mut lines = vec![source.summary(written)];
+    lines.extend(source.outcomes().line(UNDECIDED));
     if written > 0 || source.damages.is_empty() {
         target.finish().map_err(write_failure)?;
         if let Some(note) = note {
@@ -75,7 +83,8 @@ pub(super) fn export(
         lines.push(format!("{file} was not changed"));
     }
 
-    let fields = vec![("exported", written.into()), ("file", Json::text(file))];
+    let fields =
+        vec![("exported", written.into()), ("file", Json::text(file)), source.outcomes().field()];
     answer(output, "export", lines, fields, &source.damages)
 }
 
@@ -94,8 +103,21 @@ struct Source {
     shards: BTreeSet<GroupId>,
     /// Whether the directory has the group of the masters and no shard.
     is_of_master: bool,
+    /// Whether it has the log of all shards, and no other directory has a replica.
+    has_all_votes: bool,
+    votes: Votes,
     damages: Vec<Damage>,
 }
+
+/// A document that a prepared transaction writes. `None` is no document.
+struct HeldBack {
+    transaction: u128,
+    before: Option<EncodedDocument>,
+    after: Option<EncodedDocument>,
+}
+
+/// Gets a shard, and the transactions that it has prepared.
+type Visit<'a> = dyn FnMut(&Salvaged<Shard>, Vec<PreparedWrites>) -> Result<(), Failure> + 'a;
 
 impl Source {
     fn open(directory: &Path) -> Result<Source, Failure> {
@@ -119,6 +141,8 @@ impl Source {
         // An embedded directory has no shard either, before its first database.
         let is_empty = metadata.as_ref().is_some_and(|state| state.databases().next().is_none());
         let is_of_master = has_only_masters && !is_empty && !has_lost_shards;
+        let has_all_votes =
+            !is_log_lost && metadata.as_ref().is_some_and(|state| is_only_worker(state, directory));
         let records = metadata.iter().flat_map(Metadata::databases);
         let names = records.map(|record| (record.info.name.clone(), record.info.id)).collect();
 
@@ -130,6 +154,8 @@ impl Source {
             has_log,
             shards,
             is_of_master,
+            has_all_votes,
+            votes: Votes::default(),
             damages,
         })
     }
@@ -137,7 +163,8 @@ impl Source {
     /// Finds a database by its name, or else by its number. Otherwise it lists the choices.
     fn choose(&mut self, output: &mut Output, name: Option<&str>) -> Result<DatabaseId, Failure> {
         let by_name = name.and_then(|name| self.names.get(name).copied());
-        if let Some(database) = by_name.or_else(|| name?.parse().ok().map(DatabaseId)) {
+        let by_number = || name?.parse().ok().map(DatabaseId).filter(|id| !id.is_hidden());
+        if let Some(database) = by_name.or_else(by_number) {
             return Ok(database);
         }
 
@@ -153,7 +180,7 @@ impl Source {
             });
         }
 
-        self.read_shards(&mut |_| Ok(()))?;
+        self.read_shards(&mut |_, _| Ok(()))?;
         self.list(output);
         self.note_damages(output);
         let advice = if self.is_of_master {
@@ -174,7 +201,18 @@ impl Source {
     /// directory of a master.
     fn write(&mut self, database: DatabaseId, sink: &mut Sink<'_>) -> Result<u64, Failure> {
         sink.begin()?;
-        self.read_shards(&mut |shard| write_shard(shard, database, sink))?;
+        let mut held_back = Vec::new();
+        self.read_shards(&mut |shard, prepared| {
+            held_back.extend(write_shard(shard, prepared, database, sink)?);
+            Ok(())
+        })?;
+        for HeldBack { transaction, before, after } in held_back {
+            if let Some(document) =
+                if self.votes.is_committed(transaction) { after } else { before }
+            {
+                sink.put(&document.to_json())?;
+            }
+        }
 
         let missing = |hint| Err(not_found(database.0.to_string(), hint));
         if self.is_of_master {
@@ -190,17 +228,19 @@ impl Source {
     }
 
     /// Reads each shard, notes its damage and its databases, and passes it to `visit`.
-    fn read_shards(
-        &mut self,
-        visit: &mut dyn FnMut(&Salvaged<Shard>) -> Result<(), Failure>,
-    ) -> Result<(), Failure> {
+    fn read_shards(&mut self, visit: &mut Visit<'_>) -> Result<(), Failure> {
         for group in std::mem::take(&mut self.shards) {
             let stream = self.log.remove(&group).unwrap_or_default();
             let path = self.offline.path(group).display().to_string();
             match self.offline.salvage::<Shard>(group, &stream) {
                 Ok(shard) => {
                     self.note_shard(&path, &shard);
-                    visit(&shard)?;
+                    let prepared =
+                        self.votes.add(group, trees_of(&shard)).unwrap_or_else(|error| {
+                            self.damages.push(Damage::new(&path, 0, error.to_string()));
+                            Vec::new()
+                        });
+                    visit(&shard, prepared)?;
                 }
                 Err(StateError::Storage(error)) => {
                     collect_damage::<()>(Err(error), &mut self.damages)?;
@@ -245,6 +285,10 @@ impl Source {
         }
     }
 
+    fn outcomes(&self) -> Outcomes {
+        self.votes.outcomes(self.has_all_votes && self.damages.is_empty())
+    }
+
     fn summary(&self, written: u64) -> String {
         let missing = match (self.damages.is_empty(), self.has_log) {
             (true, _) => "",
@@ -258,31 +302,39 @@ impl Source {
     fn report(&self, output: &mut Output, written: u64) -> Result<(), Failure> {
         self.note_damages(output);
         output.note(&self.summary(written));
+        if let Some(line) = self.outcomes().line(UNDECIDED) {
+            output.note(&line);
+        }
         self.damages.first().map_or(Ok(()), |first| Err(first.failure()))
     }
 }
 
+/// Writes the documents of a shard, and returns those that it has to hold back.
 fn write_shard(
     shard: &Salvaged<Shard>,
+    prepared: Vec<PreparedWrites>,
     database: DatabaseId,
     sink: &mut Sink<'_>,
-) -> Result<(), Failure> {
-    match &shard.state {
-        Ok(view) => {
-            let Ok(database) = view.database(database) else { return Ok(()) };
-            database.documents(None).try_for_each(|document| sink.put(&document?.to_json()))
-        }
-        // The trees are not a complete state, so the log cannot be applied to them.
-        Err((trees, _)) => {
-            for entry in trees.iter(&documents_tree(database)) {
-                let (_, value) = entry.map_err(Error::from)?;
-                if let Ok(document) = EncodedDocument::from_bytes(value) {
-                    sink.put(&document.to_json())?;
-                }
-            }
-            Ok(())
+) -> Result<Vec<HeldBack>, Failure> {
+    let mut held_back = BTreeMap::new();
+    for PreparedWrites { id: transaction, writes, .. } in prepared {
+        for (_, id, after) in writes.into_iter().filter(|(of, ..)| *of == database) {
+            let after = after.map(EncodedDocument::from_bytes).transpose()?;
+            let key = id.as_str().as_bytes().to_vec();
+            held_back.insert(key, HeldBack { transaction, before: None, after });
         }
     }
+
+    for entry in trees_of(shard).iter(&documents_tree(database)) {
+        let (id, value) = entry.map_err(Error::from)?;
+        // A shard with such a document is among the damages.
+        let Ok(document) = EncodedDocument::from_bytes(value) else { continue };
+        match held_back.get_mut(&id[..]) {
+            Some(held) => held.before = Some(document),
+            None => sink.put(&document.to_json())?,
+        }
+    }
+    Ok(held_back.into_values().collect())
 }
 
 fn not_found(name: String, hint: &'static str) -> Failure {

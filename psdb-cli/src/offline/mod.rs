@@ -5,6 +5,7 @@
 //!   used pages from other data, and names the damage that it cannot repair.
 //! - `export` reads all pages that are not damaged. If a page file is complete, it also applies the
 //!   log to it.
+//! - Both decide transactions that are prepared and not finished ([`prepared`]).
 //!
 //! **Not supported:** the directories of several nodes in one command.
 
@@ -12,14 +13,16 @@ mod check;
 mod contents;
 mod export;
 mod missing;
+mod prepared;
 
 use std::collections::BTreeMap;
 use std::path::Path;
 
 use psdb::env::Env;
+use psdb::metadata::Metadata;
 use psdb::raft::Offline;
 use psdb::storage::wal::WalReport;
-use psdb::storage::{RecoveredStream, StorageError, store};
+use psdb::storage::{Identity, RecoveredStream, StorageError, store};
 use psdb::{Error, GroupId};
 
 use crate::failure::Failure;
@@ -107,6 +110,13 @@ fn open(directory: &Path) -> Result<Offline, Failure> {
         return Err(Failure::File { action: "open", path, error });
     }
     Ok(Offline::open(&Env::real(), directory).map_err(Error::from)?)
+}
+
+/// Whether this directory is the only worker of `metadata`, as that of an embedded database is.
+fn is_only_worker(metadata: &Metadata, directory: &Path) -> bool {
+    let identity = Identity::read(&Env::real(), directory).ok().flatten();
+    let workers = metadata.workers().map(|worker| &worker.directory);
+    identity.is_some_and(|identity| workers.eq([&identity.directory]))
 }
 
 /// A damaged place in a file.

@@ -20,6 +20,7 @@ mod lambdas;
 mod locks;
 mod members;
 mod offline;
+mod prepared;
 mod released;
 mod results;
 mod support;
