@@ -78,9 +78,10 @@ fn when(expiry: &Expiry) -> String {
 
 /// The kind, the name and the definition of each constraint.
 fn rows(all: &Constraints) -> Vec<Vec<String>> {
+    let state = |is_ready| if is_ready { "" } else { " (not ready)" };
     let unique = all.unique.iter().map(|index| {
         let condition = index.condition.as_ref().map(|lambda| format!(" where {lambda}"));
-        let state = if index.is_ready { "" } else { " (not ready)" };
+        let state = state(index.is_ready);
         let fields = field_list(&index.fields);
         let definition = format!("{fields}{}{state}", condition.unwrap_or_default());
         vec!["unique".to_owned(), index.name.to_string(), definition]
@@ -92,7 +93,9 @@ fn rows(all: &Constraints) -> Vec<Vec<String>> {
         };
         vec!["expiry".to_owned(), String::new(), when(expiry) + &backlog]
     });
-    let rule = |rule: &Rule| vec!["rule".to_owned(), rule.name.clone(), rule.lambda.clone()];
+    let rule = |rule: &Rule| {
+        vec!["rule".to_owned(), rule.name.clone(), rule.lambda.clone() + state(rule.is_ready)]
+    };
     unique.chain(expiry).chain(all.rules.iter().map(rule)).collect()
 }
 
@@ -114,7 +117,11 @@ fn fields(all: &Constraints) -> Vec<(&'static str, Json)> {
         Json::Object(vec![("field", Json::text(field)), ("after_millis", after), backlog])
     };
     let rule = |rule: &Rule| {
-        Json::Object(vec![("name", Json::text(&rule.name)), ("lambda", Json::text(&rule.lambda))])
+        Json::Object(vec![
+            ("name", Json::text(&rule.name)),
+            ("lambda", Json::text(&rule.lambda)),
+            ("ready", Json::Bool(rule.is_ready)),
+        ])
     };
     vec![
         ("unique", Json::List(all.unique.iter().map(unique).collect())),

@@ -124,3 +124,24 @@ fn a_worker_cannot_decide_alone() {
     let ran = run(&["-o", "json", "check", text(&worker)], "");
     assert_eq!((ran.code, &ran.objects()[0]["prepared"]), (0, &undecided), "{}", ran.out);
 }
+
+/// The values of a unique index are no damage, no database and no documents.
+#[test]
+fn hidden_databases_are_not_shown() {
+    let place = tempfile::tempdir().expect("a temporary directory");
+    let data = place.path().join("data");
+    let options = ["dev", "--masters", "1", "--workers", "1", "--shards", "2", "--data-dir"];
+    let script =
+        "create c\nuse c\nindex create v unique\ninsert {\"v\": 1}\ninsert {\"v\": 2}\ncount";
+    let ran = run(&[&options[..], &[text(&data)]].concat(), script);
+    assert_eq!(ran.code, 0, "{}", ran.err);
+
+    let worker = data.join("worker-1");
+    assert_eq!(run(&["check", text(&worker)], "").code, 0);
+    assert_eq!(export(&worker).1.len(), 2);
+    let listed = run(&["export", "--offline", text(&worker)], "").err;
+    assert_eq!(listed.lines().filter(|line| line.starts_with("database")).count(), 1, "{listed}");
+    let hidden = (1_u64 << 63 | 1).to_string();
+    let ran = run(&["-d", &hidden, "export", "--offline", text(&worker)], "");
+    assert_eq!((ran.code, &*ran.out), (3, ""), "{}", ran.err);
+}
