@@ -69,14 +69,13 @@ fn an_export_has_all_of_a_transaction_or_nothing() {
     shell.kill();
 
     let segments = fs::read_dir(data.join("wal")).expect("a log");
-    let segments = segments.map(|entry| entry.expect("an entry").path());
+    let mut segments = segments.map(|entry| entry.expect("an entry").path());
     let (segment, log, first) = segments
-        .filter_map(|path| {
+        .find_map(|path| {
             let log = fs::read(&path).ok()?;
             let first = log.windows(MARK.len()).position(|bytes| bytes == MARK.as_bytes())?;
             Some((path, log, first))
         })
-        .next()
         .expect("the log has the transaction");
     let last = log.iter().rposition(|byte| *byte != 0).expect("it is not empty");
 

@@ -78,7 +78,10 @@ fn an_archive_has_the_documents_of_several_collections() {
     let (documents, collections) = BsonDocuments::archive(window(&archive)).expect("readable");
     let names: Vec<_> = collections.iter().filter_map(|c| c.database.as_deref()).collect();
     assert_eq!(names, ["users", "fs_files"]);
-    assert_eq!(collections[0].indexes, [Index { name: "a_1".into(), fields: vec!["a".into()] }]);
+    assert_eq!(
+        collections[0].indexes,
+        [Index { name: "a_1".into(), fields: vec!["a".into()], ..Index::default() }]
+    );
     let (stored, errors) = read(documents);
     let expected = [(0, "1 {}"), (0, "2 {}"), (1, "3 {}"), (0, "4 {}")];
     assert_eq!(stored, expected.map(|(at, text)| (at, text.to_owned())));
