@@ -139,6 +139,30 @@ async fn it_is_created_over_old_documents_or_lists_their_duplicates() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn an_ordinary_index_becomes_unique_or_stays_as_it_was() {
+    let client = Cluster::memory().await.unwrap().client();
+    let users = client.create_database("users").index("email").await.unwrap();
+    users.insert_all(["a", "b"].map(|id| json!({"_id": id, "email": 1}))).await.unwrap();
+    let before = users.list_indexes().await.unwrap();
+    let unique = || users.create_index("email").unique();
+
+    assert!(matches!(unique().await, Err(Error::Duplicates { .. })));
+    assert_eq!(users.list_indexes().await.unwrap(), before);
+    assert_eq!(users.constraints().await.unwrap().unique, []);
+
+    let condition = "lambda d: d['_id'] != 'b'";
+    assert_eq!(unique().only_if(condition).await.unwrap(), before[0]);
+    assert_eq!(users.create_index("email").await.unwrap(), before[0]);
+    let found = users.constraints().await.unwrap().unique.remove(0);
+    assert_eq!((found.condition.as_deref(), found.is_ready), (Some(condition), true));
+
+    let other = client.open_or_create("users").unique("email").await;
+    assert!(matches!(other, Err(Error::IndexExists { .. })), "{other:?}");
+    let refused = users.create_index("name").only_if(condition).await;
+    assert!(matches!(refused, Err(Error::InvalidRequest { .. })), "{refused:?}");
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_retry_under_an_idempotency_key_gets_the_first_answer() {
     let cluster = three_and_three(4).start().await.unwrap();
     users(&cluster.client()).await;

@@ -36,3 +36,20 @@ async fn a_rule_keeps_the_stock() -> Result<(), Error> {
     assert!(matches!(sold, Err(Error::RuleViolated { rule, .. }) if rule == "stock"));
     Ok(())
 }
+
+#[tokio::test]
+async fn an_address_has_one_user() -> Result<(), Error> {
+    let cluster = Cluster::memory().await?;
+    let client = cluster.client();
+
+    let users = client.open_or_create("users").unique("email").await?;
+    users.insert_one(&json!({"email": "ada@example.com"})).await?;
+
+    let second = users.insert_one(&json!({"email": "ada@example.com"})).await;
+    assert!(matches!(second, Err(Error::UniqueViolation { .. })));
+
+    users.upsert_by("email", &json!({"email": "ada@example.com", "name": "Ada"})).await?;
+    let ada = users.get_by("email", &"ada@example.com").await?;
+    assert_eq!(ada.map(|ada| ada.version()), Some(2));
+    Ok(())
+}

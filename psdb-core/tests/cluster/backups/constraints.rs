@@ -49,6 +49,9 @@ async fn assert_restored(source: &Cluster, target: &Cluster) {
     assert_eq!(users.count_all().await.expect("counts").count, 1);
     let refused = users.insert_one(&json!({"age": -1})).await;
     assert!(matches!(refused, Err(Error::RuleViolated { .. })), "{refused:?}");
+    let refused = users.insert_one(&json!({"email": "ada", "age": 1})).await;
+    assert!(matches!(refused, Err(Error::UniqueViolation { .. })), "{refused:?}");
+    users.insert_one(&json!({"email": "guest", "age": 1})).await.expect("its value is free");
 }
 
 #[tokio::test(start_paused = true)]
