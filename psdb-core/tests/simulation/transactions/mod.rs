@@ -7,6 +7,7 @@
 //! | `bank` | every attempt, snapshot and backup has the total, and in an embedded database every query |
 //! | `duty` | no write skew, by ids, by a filter or by a count |
 //! | `named` | a named transaction is applied at most once, and its outcome is true and final |
+//! | `unique` | a unique value has one owner, also while its index is created, and `get_by` finds it |
 //! | `expiry` | an expired document never comes back, and one wrong clock deletes nothing early |
 //!
 //! After the faults of each seed, `hot` proves that all writers of the same documents get through,
@@ -19,6 +20,7 @@ mod hot;
 mod lists;
 mod named;
 mod stage;
+mod unique;
 
 use psdb_core::testing::simulation::each_seed;
 use psdb_core::{World, simulate};
@@ -27,14 +29,15 @@ use stage::Stage;
 
 /// One seed: one workload, and faults.
 pub(crate) async fn transaction_workload(world: World) {
-    let workload = world.random_below(11);
+    let workload = world.random_below(13);
     let stage = Stage::start(world).await;
     match workload {
         0..5 => Box::pin(lists::run(&stage)).await,
         5..7 => Box::pin(bank::run(&stage)).await,
         7..9 => Box::pin(duty::run(&stage)).await,
         9 => Box::pin(named::run(&stage)).await,
-        _ => Box::pin(expiry::run(&stage)).await,
+        10 => Box::pin(expiry::run(&stage)).await,
+        _ => Box::pin(unique::run(&stage)).await,
     }
     Box::pin(hot::run(&stage)).await;
     stage.end().await;
