@@ -6,7 +6,8 @@ use std::path::{Path, PathBuf};
 
 use prost::Message as _;
 
-const PUBLIC: &[&str] = &["types", "database", "document", "cluster", "lock", "access"];
+const PUBLIC: &[&str] =
+    &["types", "database", "document", "transaction", "cluster", "lock", "access"];
 
 fn main() -> Result<(), Box<dyn std::error::Error>> {
     println!("cargo::rerun-if-changed=proto");

@@ -232,7 +232,7 @@ async fn with_grpc(channel: Channel, operation: Operation, number: u64, document
     let id = stored_id(number);
     match operation {
         Operation::Insert => {
-            let insert = v1::InsertDocumentRequest { database, document, request_id: None };
+            let insert = v1::InsertDocumentRequest { database, document, ..Default::default() };
             client.insert_document(insert).await.expect("an insert");
         }
         Operation::Update => {
@@ -241,7 +241,10 @@ async fn with_grpc(channel: Channel, operation: Operation, number: u64, document
             client.update_document(update).await.expect("an update");
         }
         Operation::Get => {
-            client.get_document(v1::GetDocumentRequest { database, id }).await.expect("a get");
+            client
+                .get_document(v1::GetDocumentRequest { database, id, ..Default::default() })
+                .await
+                .expect("a get");
         }
     }
 }

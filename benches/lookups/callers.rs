@@ -114,12 +114,12 @@ async fn with_grpc(channel: Channel, call: &Call) -> Option<Person> {
             found
         }
         Call::Get { id } => {
-            let get = v1::GetDocumentRequest { database, id: id.clone() };
+            let get = v1::GetDocumentRequest { database, id: id.clone(), ..Default::default() };
             Some(decode(&client.get_document(get).await.expect("a get").into_inner().document))
         }
         Call::Insert(person) => {
             let document = serde_json::to_vec(person).expect("a person is JSON").into();
-            let insert = v1::InsertDocumentRequest { database, document, request_id: None };
+            let insert = v1::InsertDocumentRequest { database, document, ..Default::default() };
             client.insert_document(insert).await.expect("an insert");
             None
         }

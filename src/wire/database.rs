@@ -1,6 +1,8 @@
-//! Converts databases and indexes into protobuf.
+//! Converts databases, indexes and constraints into protobuf.
 
-use psdb_core::client::{DatabaseSummary, IndexInfo};
+use std::time::Duration;
+
+use psdb_core::client::{Constraints, DatabaseSummary, Expiry, IndexInfo};
 use psdb_core::protocol::{DatabaseInfo, DatabaseState, IndexDefinition, IndexState, ShardStats};
 
 use crate::proto::v1;
@@ -53,5 +55,58 @@ pub fn from_index_info(index: &IndexInfo) -> v1::Index {
         entries: index.entries,
         documents_done: index.documents_done,
         documents: index.documents,
+        ..v1::Index::default()
+    }
+}
+
+/// Encodes the indexes of a database, and which of them are unique.
+pub fn from_indexes(indexes: &[IndexInfo], constraints: &Constraints) -> Vec<v1::Index> {
+    let encode = |index: &IndexInfo| {
+        let unique = constraints.unique.iter().find(|unique| unique.name == index.name);
+        let only_if = unique.and_then(|unique| unique.condition.clone());
+        v1::Index { unique: unique.is_some(), only_if, ..from_index_info(index) }
+    };
+    indexes.iter().map(encode).collect()
+}
+
+/// Encodes the constraints of a database.
+pub fn from_constraints(constraints: &Constraints) -> v1::ListConstraintsResponse {
+    let unique = constraints.unique.iter().map(|index| {
+        let state = if index.is_ready { v1::IndexState::Ready } else { v1::IndexState::Building };
+        v1::UniqueIndex {
+            name: index.name.as_str().to_owned(),
+            fields: index.fields.clone(),
+            only_if: index.condition.clone(),
+            state: state.into(),
+        }
+    });
+    let rules = constraints.rules.iter().map(|rule| v1::Rule {
+        name: rule.name.clone(),
+        filter: rule.lambda.clone(),
+        ready: rule.is_ready,
+    });
+    v1::ListConstraintsResponse {
+        unique: unique.collect(),
+        expiry: constraints.expiry.as_ref().map(|info| from_expiry(&info.expiry)),
+        expiry_backlog: constraints.expiry.as_ref().map_or(0, |info| info.backlog),
+        rules: rules.collect(),
+    }
+}
+
+fn from_expiry(expiry: &Expiry) -> v1::Expiry {
+    match expiry {
+        Expiry::At { field } => v1::Expiry { field: field.clone(), age_millis: None },
+        Expiry::After { field, age } => {
+            let age_millis = Some(u64::try_from(age.as_millis()).unwrap_or(u64::MAX));
+            v1::Expiry { field: field.clone(), age_millis }
+        }
+    }
+}
+
+/// Decodes when documents expire.
+pub fn to_expiry(expiry: v1::Expiry) -> Expiry {
+    match expiry.age_millis {
+        None => Expiry::at(expiry.field),
+        Some(millis) => Expiry::after(expiry.field, Duration::from_millis(millis)),
     }
 }

@@ -1,9 +1,10 @@
 //! Converts the results of writes into protobuf. Documents themselves are sent as JSON text.
 
+use bytes::Bytes;
 use prost::Message as _;
 use psdb_core::client::{Inserted, Updated};
 use psdb_core::protocol::SkippedDocuments;
-use psdb_core::{Error, Result};
+use psdb_core::{Document, Error, Result};
 
 use super::status;
 use crate::proto::v1;
@@ -12,6 +13,11 @@ use crate::proto::v1;
 pub const ACCEPTED_BYTES: usize = 4 << 20;
 /// The most results that [`fit`] can fit into one answer.
 pub const FITTING_RESULTS: usize = 1_000_000;
+
+/// Encodes a document; empty if there is none.
+pub fn from_found(document: Option<Document>) -> Bytes {
+    document.map_or_else(Bytes::new, |document| document.to_json().into())
+}
 
 /// Encodes an insertion.
 pub fn from_inserted(inserted: &Inserted) -> v1::InsertDocumentResponse {

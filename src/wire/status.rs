@@ -64,7 +64,32 @@ pub fn from_error(error: &Error) -> Status {
 /// the status names the field in which most requests have such a mistake.
 #[doc(hidden)]
 pub fn from_error_in(error: &Error, field: Option<&str>) -> Status {
-    let text = error.to_string();
+    with_details(error, field, None)
+}
+
+/// As [`from_error`], for the step of a batch at this position.
+pub fn from_error_of_step(error: &Error, step: usize) -> Status {
+    with_details(error, Some(&format!("steps[{step}]")), Some(step))
+}
+
+/// The status of a batch with a condition that does not hold. `found` says what is there instead.
+pub fn from_failed_condition(step: usize, name: &str, found: &str) -> Status {
+    let named = if name.is_empty() { String::new() } else { format!(" '{name}'") };
+    let text = format!("the condition{named} in step {step} does not hold: {found}");
+    cut_to_fit(|text_bytes| {
+        let metadata = [
+            ("step", step.to_string()),
+            ("condition", cut(name, text_bytes).into_owned()),
+            ("outcome", Outcome::NotApplied.as_str().to_owned()),
+        ];
+        let metadata = metadata.map(|(name, value)| (name.to_owned(), value));
+        let details = ErrorDetails::with_error_info("CONDITION_FAILED", DOMAIN, metadata);
+        Status::with_error_details(tonic::Code::FailedPrecondition, cut(&text, text_bytes), details)
+    })
+}
+
+fn with_details(error: &Error, field: Option<&str>, step: Option<usize>) -> Status {
+    let text = step.map_or_else(|| error.to_string(), |step| format!("step {step}: {error}"));
     cut_to_fit(|text_bytes| {
         let cut = |text: &str| cut(text, text_bytes).into_owned();
         let mut details = ErrorDetails::new();
@@ -72,6 +97,7 @@ pub fn from_error_in(error: &Error, field: Option<&str>) -> Status {
         let mut metadata: HashMap<_, _> =
             numbers.map(|(name, value)| (name, cut(&value))).collect();
         metadata.insert("outcome".to_owned(), error.outcome().as_str().to_owned());
+        metadata.extend(step.map(|step| ("step".to_owned(), step.to_string())));
         details.set_error_info(reason(error), DOMAIN, metadata);
         if error.is_retryable() {
             details.set_retry_info(Some(RETRY_AFTER));

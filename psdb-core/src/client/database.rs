@@ -240,12 +240,19 @@ impl<T: FromDocument> Database<T> {
         &self,
         documents: impl IntoIterator<Item = S>,
     ) -> Result<Vec<Inserted>> {
-        let encode = |document| {
-            let (id, body) = EncodedDocument::from_serialize(&document)?.split_id()?;
-            Ok(NewDocument::of_body(id, &body))
-        };
-        let documents = documents.into_iter().map(encode).collect::<Result<Vec<_>>>()?;
-        self.untyped().store_all_or_none(documents).await
+        let encode = |document| EncodedDocument::from_serialize(&document)?.split_id();
+        let encoded = documents.into_iter().map(encode).collect::<Result<Vec<_>>>()?;
+        self.insert_encoded_all_or_none(encoded).await
+    }
+
+    /// As [`Database::insert_all_or_none`], for the documents of [`Database::insert_encoded`].
+    #[cfg_attr(not(psdb_internals), doc(hidden))]
+    pub async fn insert_encoded_all_or_none(
+        &self,
+        bodies: Vec<(Option<DocumentId>, EncodedDocument)>,
+    ) -> Result<Vec<Inserted>> {
+        let documents = bodies.into_iter().map(|(id, body)| NewDocument::of_body(id, &body));
+        self.untyped().store_all_or_none(documents.collect()).await
     }
 
     /// Stores documents with the versions and times that they had, such as documents of another

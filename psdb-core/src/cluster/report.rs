@@ -13,6 +13,7 @@ use crate::protocol::{ShardStats, WorkerStatus};
 use crate::raft::{Group, GroupStatus, StateMachine};
 use crate::shard::Shard;
 use crate::types::GroupId;
+use crate::worker::Worker;
 
 /// The current state of a node.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -82,6 +83,16 @@ impl Cluster {
         let nodes = self.0.nodes.lock().await;
         let running = nodes.iter().filter_map(|(name, node)| Some((name, node.handler()?)));
         running.map(|(name, handler)| (name.clone(), handler.report())).collect()
+    }
+
+    /// Returns what `ask` reads of every running worker, by name.
+    #[cfg_attr(not(psdb_internals), doc(hidden))]
+    pub async fn ask_workers<T>(&self, ask: fn(&Worker) -> T) -> BTreeMap<String, T> {
+        let nodes = self.0.nodes.lock().await;
+        let answers = nodes
+            .iter()
+            .filter_map(|(name, node)| Some((name.clone(), ask(node.handler()?.worker.as_ref()?))));
+        answers.collect()
     }
 }
 

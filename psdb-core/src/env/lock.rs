@@ -82,6 +82,7 @@ order_of_locks! {
     // Servers and their clients.
     ServedRequests: "The requests that a server has answered, for its metrics.",
     RequestStage: "The progress of one request in a server.",
+    OpenTransactions: "The transactions that clients have begun at a server.",
     SeedFailures: "Why the seeds of a client did not answer.",
     SeedNodes: "Which node answers at which seed of a client.",
     Links: "The connections of a dialler.",

@@ -22,6 +22,8 @@ use crate::metrics::name_of;
 
 /// The longest text of an action, in characters.
 const LONGEST: usize = 300;
+/// How many characters of the id of a transaction are written down. They are too few to use it.
+const TRANSACTION_CHARACTERS: usize = 12;
 
 /// What is written down.
 #[derive(
@@ -77,12 +79,19 @@ pub(crate) struct Slot {
     pub(super) record: OnceLock<Record>,
     /// The database of a stream, which only its first message names.
     database: OnceLock<String>,
+    /// The beginning of the id of the request's transaction.
+    transaction: OnceLock<String>,
 }
 
 impl Slot {
     /// Notes the database of a stream.
     pub(crate) fn note_database(&self, name: &str) {
         self.database.get_or_init(|| name.chars().take(LONGEST).collect());
+    }
+
+    /// Notes the transaction that a request belongs to.
+    pub(crate) fn note_transaction(&self, id: &str) {
+        self.transaction.get_or_init(|| id.chars().take(TRANSACTION_CHARACTERS).collect());
     }
 }
 
@@ -118,6 +127,9 @@ impl OpenLine {
             Some(database) => format!("{name} {} into database '{database}'", record.action),
             None => format!("{name} {}", record.action),
         };
+        if let Some(id) = self.slot.transaction.get() {
+            record.action = format!("{} (transaction {id})", record.action);
+        }
         write(self.mode, &record, self.from, name_of(code));
     }
 }

@@ -116,15 +116,14 @@ impl Access {
     /// Describes a request for the audit log. Only the first description counts.
     pub(crate) async fn describe(
         &self,
-        request: &http::Extensions,
+        slot: &Slot,
+        bearer: &Bearer,
         need: Need<'_>,
         action: String,
     ) {
-        let Some(slot) = request.get::<Arc<Slot>>() else { return };
         if slot.record.get().is_some() {
             return;
         }
-        let bearer = request.get().unwrap_or(&Bearer::Unknown);
         let user = self.name_of_user(bearer).await;
         let _first = slot.record.set(Record { mode: AuditMode::of(need, ""), user, action });
     }

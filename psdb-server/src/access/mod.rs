@@ -121,9 +121,17 @@ impl Access {
     ///
     /// [`Error::Unauthenticated`], [`Error::PermissionDenied`].
     pub(crate) async fn check(&self, bearer: &Bearer, need: Need<'_>) -> Result<(), Error> {
-        let rules = self.rules().await?;
-        let user = self.user(&rules, bearer)?;
-        check_with(&rules, user, need)
+        self.check_by(&*self.rules().await?, bearer, need)
+    }
+
+    /// As [`Access::check`], for a caller that has just got the rules and cannot wait.
+    pub(crate) fn check_by(
+        &self,
+        rules: &AccessRules,
+        bearer: &Bearer,
+        need: Need<'_>,
+    ) -> Result<(), Error> {
+        check_with(rules, self.user(rules, bearer)?, need)
     }
 
     /// Checks whether a request may be answered, as [`Access::check`] does. Returns the key of its

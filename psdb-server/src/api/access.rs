@@ -22,7 +22,7 @@ impl Api {
         change: AccessChange,
         name: Option<&v1::RequestId>,
     ) -> Result<(), Status> {
-        self.access.describe(request.extensions(), change.need(), format!("{change:?}")).await;
+        self.permit(request).describe(change.need(), format!("{change:?}")).await;
         let client = self.client(request, change.need()).await?;
         self.access.check_change(&self.permit(request).bearer, &change).await.map_err(failed)?;
         let client = idempotency::with_key(client, name).map_err(failed)?;
@@ -35,7 +35,7 @@ impl AccessService for Api {
     async fn login(&self, request: Request<v1::LoginRequest>) -> Answer<v1::LoginResponse> {
         let from = request.extensions().get().and_then(|caller: &Caller| caller.address);
         let action = format!("as {:?}", request.get_ref().user);
-        self.access.describe(request.extensions(), Need::Cluster, action).await;
+        self.permit(&request).describe(Need::Cluster, action).await;
         let v1::LoginRequest { user, password } = request.into_inner();
         let logged_in = self.access.log_in(&user, password, from.map(|from| from.ip())).await;
         let (token, lifetime) = logged_in.map_err(failed)?;
@@ -49,7 +49,7 @@ impl AccessService for Api {
         let v1::CreateUserRequest { name, password, rights, request_id } = request.get_ref();
         // Only the first description counts, and that of the next check does not name the user.
         let action = format!("{name:?} with the rights {rights:?}");
-        self.access.describe(request.extensions(), Need::Cluster, action).await;
+        self.permit(&request).describe(Need::Cluster, action).await;
         // The hash costs time, so it is made only for those who may use it.
         self.client(&request, Need::Cluster).await?;
         let parse = |(position, right): (usize, &String)| {

@@ -1,11 +1,11 @@
 //! Answers requests that change documents.
 
 use bytes::Bytes;
-use psdb::client::{FindOneAnd, Updated, UpdatedMany, WriteOne};
+use psdb::client::{FindOneAnd, WriteOne};
 use psdb::codec::EncodedDocument;
 use psdb::proto::v1;
 use psdb::wire::document;
-use psdb::{Client, Document, DocumentId, Error, Limits, Result, Timestamp, Value};
+use psdb::{Client, DocumentId, Error, Limits, Result, Timestamp, Value};
 
 use super::parameters;
 
@@ -30,10 +30,13 @@ impl Patch<'_> {
 }
 
 /// A receipt, and the document that was requested.
-type Changed = (v1::WriteReceipt, Bytes);
+type Changed = (Option<v1::WriteReceipt>, Bytes);
 
 /// Updates one document.
-pub(super) async fn update(client: &Client, request: v1::UpdateDocumentRequest) -> Result<Changed> {
+pub(super) async fn update(
+    client: &Client,
+    request: v1::UpdateDocumentRequest,
+) -> Result<v1::UpdateDocumentResponse> {
     let id = DocumentId::from(request.id);
     let database = client.database(&request.database);
     // An empty patch without anything else is a mistake, as it always was.
@@ -49,51 +52,80 @@ pub(super) async fn update(client: &Client, request: v1::UpdateDocumentRequest) 
     write = request.unset.into_iter().fold(write, WriteOne::unset);
     let write = if request.upsert { write.upsert() } else { write };
     let write = only_if(write, request.if_version, request.if_created_at.as_deref())?;
-    finish(write, request.returned).await
+    let (receipt, document) = finish(write, request.returned).await?;
+    Ok(v1::UpdateDocumentResponse { receipt, document })
 }
 
 /// Replaces one document.
 pub(super) async fn replace(
     client: &Client,
     request: v1::ReplaceDocumentRequest,
-) -> Result<Changed> {
+) -> Result<v1::ReplaceDocumentResponse> {
     let id = DocumentId::from(request.id);
     let write = client.database(&request.database);
     let write = write.replace_one_json(&id, text(&request.document)?);
     let write = if request.upsert { write.upsert() } else { write };
     let write = only_if(write, request.if_version, request.if_created_at.as_deref())?;
-    finish(write, request.returned).await
+    let (receipt, document) = finish(write, request.returned).await?;
+    Ok(v1::ReplaceDocumentResponse { receipt, document })
 }
 
 /// Deletes one document.
-pub(super) async fn delete(client: &Client, request: v1::DeleteDocumentRequest) -> Result<Updated> {
+pub(super) async fn delete(
+    client: &Client,
+    request: v1::DeleteDocumentRequest,
+) -> Result<v1::DeleteDocumentResponse> {
     let write = client.database(&request.database).delete_one(&request.id.into());
-    only_if(write, request.if_version, request.if_created_at.as_deref())?.await
+    let deleted = only_if(write, request.if_version, request.if_created_at.as_deref())?.await?;
+    Ok(v1::DeleteDocumentResponse { receipt: Some(document::from_updated(&deleted)) })
+}
+
+/// Updates the document that has a value of a unique index, or inserts one.
+pub(super) async fn upsert_by(
+    client: &Client,
+    request: v1::UpsertDocumentByIndexRequest,
+) -> Result<v1::UpsertDocumentByIndexResponse> {
+    let fields = EncodedDocument::from_json(&request.document, &Limits::DEFAULT)?.to_value();
+    let written = client.database(&request.database).upsert_by(&request.index, &fields).await?;
+    let v1::InsertDocumentResponse { id, receipt } = document::from_inserted(&written);
+    Ok(v1::UpsertDocumentByIndexResponse { id, receipt })
 }
 
 /// Updates all documents that a lambda matches.
 pub(super) async fn update_many(
     client: &Client,
     request: v1::UpdateDocumentsRequest,
-) -> Result<UpdatedMany> {
+) -> Result<v1::UpdateDocumentsResponse> {
     let database = client.database(&request.database);
-    if request.patch_lambda.is_empty() {
+    let done = if let Patch::Lambda(patch) = Patch::of(&request.patch, &request.patch_lambda)? {
+        // Both lambdas may use the same parameters, and each need not use all.
+        let values = parameters::all(&request.parameters)?;
+        let (filter, patch) = (values.bind_to(&request.filter)?, values.bind_to(patch)?);
+        database.update_many_computed(filter, patch).await?
+    } else {
         let filter = parameters::bound(&request.filter, &request.parameters)?;
-        return database.update_many_json(filter, text(&request.patch)?).await;
-    }
-    let Patch::Lambda(patch) = Patch::of(&request.patch, &request.patch_lambda)? else {
-        return Err(Error::InvalidRequest { reason: "there is no patch_lambda".into() });
+        database.update_many_json(filter, text(&request.patch)?).await?
     };
-    // Both lambdas may use the same parameters, and each need not use all.
-    let values = parameters::all(&request.parameters)?;
-    database.update_many_computed(values.bind_to(&request.filter)?, values.bind_to(patch)?).await
+    let skipped = Some(document::from_skipped(&done.skipped));
+    Ok(v1::UpdateDocumentsResponse { matched: done.matched, modified: done.modified, skipped })
+}
+
+/// Deletes all documents that a lambda matches.
+pub(super) async fn delete_many(
+    client: &Client,
+    request: v1::DeleteDocumentsRequest,
+) -> Result<v1::DeleteDocumentsResponse> {
+    let filter = parameters::bound(&request.filter, &request.parameters)?;
+    let done = client.database(&request.database).delete_many(filter).await?;
+    let skipped = Some(document::from_skipped(&done.skipped));
+    Ok(v1::DeleteDocumentsResponse { matched: done.matched, deleted: done.deleted, skipped })
 }
 
 /// Updates the first document that a lambda matches. Returns it, or nothing.
 pub(super) async fn find_and_update(
     client: &Client,
     request: v1::FindAndUpdateDocumentRequest,
-) -> Result<Bytes> {
+) -> Result<v1::FindAndUpdateDocumentResponse> {
     let database = client.database(&request.database);
     let filter = request.filter.as_deref().unwrap_or(EVERY_DOCUMENT);
     let find = match Patch::of(&request.patch, &request.patch_lambda)? {
@@ -106,17 +138,20 @@ pub(super) async fn find_and_update(
     let find = request.unset.into_iter().fold(find, FindOneAnd::unset);
     let is_old = returned_document(request.returned)? == v1::ReturnedDocument::Old;
     let find = if is_old { find.returning_old() } else { find };
-    first(find, request.order, &request.parameters).await
+    let document = first(find, request.order, &request.parameters).await?;
+    Ok(v1::FindAndUpdateDocumentResponse { document })
 }
 
 /// Deletes the first document that a lambda matches. Returns it, or nothing.
 pub(super) async fn find_and_delete(
     client: &Client,
     request: v1::FindAndDeleteDocumentRequest,
-) -> Result<Bytes> {
+) -> Result<v1::FindAndDeleteDocumentResponse> {
     let database = client.database(&request.database);
     let filter = request.filter.as_deref().unwrap_or(EVERY_DOCUMENT);
-    first(database.find_one_and_delete(filter), request.order, &request.parameters).await
+    let find = database.find_one_and_delete(filter);
+    let document = first(find, request.order, &request.parameters).await?;
+    Ok(v1::FindAndDeleteDocumentResponse { document })
 }
 
 const EVERY_DOCUMENT: &str = "lambda d: True";
@@ -132,7 +167,7 @@ async fn first(
     }
     let values: Vec<(String, Value)> = parameters::read(texts)?;
     let find = values.into_iter().fold(find, |find, (name, value)| find.bind(&name, &value));
-    Ok(json(find.await?))
+    Ok(document::from_found(find.await?))
 }
 
 /// Adds the conditions of a request to its write.
@@ -160,16 +195,12 @@ async fn finish(write: WriteOne, returned: i32) -> Result<Changed> {
         v1::ReturnedDocument::Old => write.returning_old().with_receipt().await?,
         v1::ReturnedDocument::New => write.returning_new().with_receipt().await?,
     };
-    Ok((document::from_updated(&updated), json(document)))
+    Ok((Some(document::from_updated(&updated)), document::from_found(document)))
 }
 
 fn returned_document(number: i32) -> Result<v1::ReturnedDocument> {
     let reason = || format!("returned has the unknown value {number}");
     v1::ReturnedDocument::try_from(number).map_err(|_| Error::InvalidRequest { reason: reason() })
-}
-
-fn json(document: Option<Document>) -> Bytes {
-    document.map_or_else(Bytes::new, |document| document.to_json().into())
 }
 
 /// Checks that JSON is UTF-8.

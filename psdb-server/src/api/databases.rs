@@ -1,6 +1,7 @@
-//! `DatabaseService`: creates, lists, changes and deletes databases and their indexes. The shards
-//! build the indexes themselves.
+//! `DatabaseService`: creates, lists, changes and deletes databases, their indexes and their
+//! constraints. The shards build the indexes themselves.
 
+use psdb::Database;
 use psdb::proto::v1;
 use psdb::proto::v1::database_service_server::DatabaseService;
 use psdb::protocol::{Need, Role};
@@ -10,6 +11,19 @@ use tonic::{Request, Response, Status};
 use super::{Api, failed, fields, idempotency};
 
 type Answer<T> = Result<Response<T>, Status>;
+
+impl Api {
+    /// A database whose settings a request changes, under the idempotency key of the request.
+    async fn administered<T>(
+        &self,
+        request: &Request<T>,
+        name: &str,
+        key: Option<&v1::RequestId>,
+    ) -> Result<Database, Status> {
+        let client = self.client(request, Need::Database(Role::Admin, name)).await?;
+        Ok(idempotency::with_key(client, key).map_err(failed)?.database(name))
+    }
+}
 
 #[tonic::async_trait]
 impl DatabaseService for Api {
@@ -128,8 +142,15 @@ impl DatabaseService for Api {
         if request.background {
             creation = creation.background();
         }
+        if request.unique {
+            creation = creation.unique();
+        }
+        if let Some(filter) = &request.only_if {
+            creation = creation.only_if(filter);
+        }
         let created = creation.await.map_err(|error| fields::failed_index(&error, &indexed))?;
-        let index = Some(database::from_index_info(&created));
+        let (unique, only_if) = (request.unique, request.only_if);
+        let index = Some(v1::Index { unique, only_if, ..database::from_index_info(&created) });
         Ok(Response::new(v1::CreateIndexResponse { index }))
     }
 
@@ -141,7 +162,8 @@ impl DatabaseService for Api {
             self.client(&request, Need::Database(Role::Read, &request.get_ref().database)).await?;
         let database = client.database(&request.into_inner().database);
         let indexes = database.list_indexes().await.map_err(fields::failed)?;
-        let indexes = indexes.iter().map(database::from_index_info).collect();
+        let constraints = database.constraints().await.map_err(fields::failed)?;
+        let indexes = database::from_indexes(&indexes, &constraints);
         Ok(Response::new(v1::ListIndexesResponse { indexes }))
     }
 
@@ -149,15 +171,62 @@ impl DatabaseService for Api {
         &self,
         request: Request<v1::DeleteIndexRequest>,
     ) -> Answer<v1::DeleteIndexResponse> {
-        let client =
-            self.client(&request, Need::Database(Role::Admin, &request.get_ref().database)).await?;
-        let request = request.into_inner();
-        let client = idempotency::with_key(client, request.request_id.as_ref()).map_err(failed)?;
-        client
-            .database(&request.database)
-            .drop_index(&request.name)
-            .await
-            .map_err(fields::failed)?;
+        let v1::DeleteIndexRequest { database, name, request_id } = request.get_ref();
+        let database = self.administered(&request, database, request_id.as_ref()).await?;
+        database.drop_index(name).await.map_err(fields::failed)?;
         Ok(Response::new(v1::DeleteIndexResponse {}))
+    }
+
+    async fn set_expiry(
+        &self,
+        request: Request<v1::SetExpiryRequest>,
+    ) -> Answer<v1::SetExpiryResponse> {
+        let v1::SetExpiryRequest { database, expiry, request_id } = request.get_ref();
+        let database = self.administered(&request, database, request_id.as_ref()).await?;
+        let expiry = database::to_expiry(expiry.clone().unwrap_or_default());
+        database
+            .set_expiry(expiry)
+            .await
+            .map_err(|error| fields::failed_setting(&error, "expiry"))?;
+        Ok(Response::new(v1::SetExpiryResponse {}))
+    }
+
+    async fn delete_expiry(
+        &self,
+        request: Request<v1::DeleteExpiryRequest>,
+    ) -> Answer<v1::DeleteExpiryResponse> {
+        let v1::DeleteExpiryRequest { database, request_id } = request.get_ref();
+        let database = self.administered(&request, database, request_id.as_ref()).await?;
+        database.drop_expiry().await.map_err(fields::failed)?;
+        Ok(Response::new(v1::DeleteExpiryResponse {}))
+    }
+
+    async fn set_rule(&self, request: Request<v1::SetRuleRequest>) -> Answer<v1::SetRuleResponse> {
+        let v1::SetRuleRequest { database, rule, request_id } = request.get_ref();
+        let database = self.administered(&request, database, request_id.as_ref()).await?;
+        let v1::Rule { name, filter, .. } = rule.clone().unwrap_or_default();
+        let set = database.set_rule(&name, &filter).await;
+        set.map_err(|error| fields::failed_setting(&error, "rule"))?;
+        Ok(Response::new(v1::SetRuleResponse {}))
+    }
+
+    async fn delete_rule(
+        &self,
+        request: Request<v1::DeleteRuleRequest>,
+    ) -> Answer<v1::DeleteRuleResponse> {
+        let v1::DeleteRuleRequest { database, name, request_id } = request.get_ref();
+        let database = self.administered(&request, database, request_id.as_ref()).await?;
+        database.drop_rule(name).await.map_err(fields::failed)?;
+        Ok(Response::new(v1::DeleteRuleResponse {}))
+    }
+
+    async fn list_constraints(
+        &self,
+        request: Request<v1::ListConstraintsRequest>,
+    ) -> Answer<v1::ListConstraintsResponse> {
+        let name = &request.get_ref().database;
+        let client = self.client(&request, Need::Database(Role::Read, name)).await?;
+        let constraints = client.database(name).constraints().await.map_err(fields::failed)?;
+        Ok(Response::new(database::from_constraints(&constraints)))
     }
 }

@@ -11,7 +11,7 @@ use psdb::protocol::{AccessChange, IndexDefinition};
 use psdb::query::lambda;
 use psdb::wire::status;
 use psdb::{Code, Error, FieldPath, Limits};
-use tonic::Status;
+use tonic::{Response, Status};
 
 use super::groups;
 use super::parameters::{self, Texts};
@@ -93,6 +93,11 @@ impl Fields {
         Fields::with_parameters(&request.parameters)
             .lambda("filter", request.filter.as_deref())
             .order(request.order.as_ref())
+    }
+
+    /// Turns the result of the request into its answer.
+    pub(super) fn answer<T>(&self, result: psdb::Result<T>) -> Result<Response<T>, Status> {
+        result.map(Response::new).map_err(|error| self.status(&error))
     }
 
     /// Turns an error of the request into a status.
@@ -199,8 +204,15 @@ pub(super) fn failed_database(error: &Error, request: &v1::CreateDatabaseRequest
 pub(super) fn failed_index(error: &Error, fields: &[String]) -> Status {
     match wrong_in_index(error, Some("index"), fields) {
         Some(field) => failed_in(error, &format!("index.{field}")),
+        None if matches!(error, Error::InvalidQuery { .. }) => failed_in(error, "only_if"),
         None => Fields::default().status(error),
     }
+}
+
+/// Turns an error into a status, for a request that has a database and one setting in `field`.
+pub(super) fn failed_setting(error: &Error, field: &str) -> Status {
+    let fields = Fields::default();
+    failed_in(error, fields.wrong(error).unwrap_or(field))
 }
 
 /// Turns an error of a change of users into a status.

@@ -15,7 +15,7 @@ use psdb::wire::document;
 use psdb::{Client, Error};
 use tonic::Status;
 
-use super::queries::is_full;
+use super::queries::{database, is_full};
 use super::{failed, parameters};
 
 type Messages<T> = Pin<Box<dyn Stream<Item = Result<T, Status>> + Send>>;
@@ -33,7 +33,8 @@ pub(super) async fn group(
     request: v1::GroupDocumentsRequest,
 ) -> psdb::Result<Groups> {
     let aggregate = aggregate(request.aggregate.unwrap_or_default())?;
-    let groups = client.database(&request.database).group(request.key, aggregate);
+    let database = database(client, &request.database, request.at_one_moment);
+    let groups = database.group(request.key, aggregate);
     let groups = with_options(groups, request.filter, request.strict);
     let cursor = bind(groups, &request.parameters)?.await?;
     Ok(stream(cursor, |groups, skipped| {
@@ -47,7 +48,8 @@ pub(super) async fn distinct(
     client: &Client,
     request: v1::ListDistinctValuesRequest,
 ) -> psdb::Result<Values> {
-    let groups = client.database(&request.database).distinct(request.lambda);
+    let database = database(client, &request.database, request.at_one_moment);
+    let groups = database.distinct(request.lambda);
     let groups = with_options(groups, request.filter, request.strict);
     let cursor = bind(groups, &request.parameters)?.await?;
     Ok(stream(cursor, |groups, skipped| {

@@ -29,7 +29,7 @@ use tonic_health::pb::{HealthCheckRequest, HealthCheckResponse};
 
 use super::{
     AccessServiceServer, Api, ClusterServiceServer, DatabaseServiceServer, DocumentServiceServer,
-    LockServiceServer,
+    LockServiceServer, TransactionServiceServer,
 };
 use crate::guard::time_left;
 use crate::signals::stopped;
@@ -37,10 +37,11 @@ use crate::signals::stopped;
 /// The name that asks whether the node can accept writes.
 const READY: &str = "ready";
 /// The services that are available as long as the node serves requests.
-const SERVICES: [&str; 5] = [
+const SERVICES: [&str; 6] = [
     AccessServiceServer::<Api>::NAME,
     DatabaseServiceServer::<Api>::NAME,
     DocumentServiceServer::<Api>::NAME,
+    TransactionServiceServer::<Api>::NAME,
     ClusterServiceServer::<Api>::NAME,
     LockServiceServer::<Api>::NAME,
 ];

@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use psdb::client::NamedRequest;
 use psdb::proto::v1;
-use psdb::{Client, DocumentId, Result};
+use psdb::{Client, DocumentId, Error, Outcome, Result};
 
 /// A client that writes under the key of the request, if the request has one.
 pub(super) fn with_key(client: Client, request: Option<&v1::RequestId>) -> Result<Client> {
@@ -24,12 +24,21 @@ pub(super) fn with_key_for_ids(client: Client, request: Option<&v1::RequestId>) 
     Ok(client.named(key_of(request)?.with_ids_from_name()))
 }
 
-fn key_of(request: &v1::RequestId) -> Result<NamedRequest> {
+/// The key in a request.
+pub(super) fn key_of(request: &v1::RequestId) -> Result<NamedRequest> {
     let key = NamedRequest::new(&request.id, request.retry)?;
     Ok(match request.first_sent_millis_ago {
         0 => key,
         millis => key.first_sent_ago(Duration::from_millis(millis)),
     })
+}
+
+/// The same error with an unknown outcome, for a request about a write that may have been applied.
+pub(super) fn unsettled(error: Error) -> Error {
+    match error.outcome() {
+        Outcome::Unknown => error,
+        Outcome::NotApplied => Error::Unsettled { cause: Box::new(error) },
+    }
 }
 
 /// The `_id` for a document without one; `None` if the request has no key.

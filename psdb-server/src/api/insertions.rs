@@ -6,7 +6,8 @@
 //! Invariant: an answer is short enough for clients that accept at most 4 MiB. If a client refused
 //! it, the client would not know that its documents are stored.
 //!
-//! **Not supported:** transactions. Documents stay if a later part of the stream fails.
+//! **Not supported:** a stream that is atomic as a whole, outside of a transaction. Documents stay
+//! if a later message fails.
 
 use std::pin::Pin;
 
@@ -21,8 +22,9 @@ use psdb::{Client, DocumentId, Error, Limits, Outcome, Result};
 use tonic::{Code, Status, Streaming};
 
 use super::fields::Fields;
-use super::idempotency;
 use super::permit::Permit;
+use super::scope::{Target, Targeted as _};
+use super::{Api, idempotency};
 
 /// The largest number of results in one answer of an import. They take less than 4 MiB, even if all
 /// of them are errors.
@@ -32,12 +34,12 @@ const ANSWER_RESULTS: usize = 1_000;
 pub(super) type Answers =
     Pin<Box<dyn Stream<Item = std::result::Result<v1::InsertDocumentsResponse, Status>> + Send>>;
 
-/// Inserts one document.
+/// Inserts one document. `client` has the key of the request.
 pub(super) async fn one(client: &Client, request: v1::InsertDocumentRequest) -> Result<Inserted> {
     let key = request.request_id.as_ref();
     let (id, body) = encode(&request.document)?;
     let client = match id {
-        Some(_) => idempotency::with_key(client.clone(), key)?,
+        Some(_) => client.clone(),
         None => idempotency::with_key_for_ids(client.clone(), key)?,
     };
     let id = id.or_else(|| idempotency::default_id(key));
@@ -48,11 +50,8 @@ pub(super) async fn one(client: &Client, request: v1::InsertDocumentRequest) -> 
 
 /// Inserts all documents of a stream, and answers at its end.
 pub(super) async fn many(
-    client: Client,
-    permit: Permit,
-    requests: Streaming<v1::InsertDocumentsRequest>,
+    mut stream: Insertions,
 ) -> std::result::Result<v1::InsertDocumentsResponse, Status> {
-    let mut stream = Insertions::new(client, permit, requests);
     let mut answer = v1::InsertDocumentsResponse::default();
     while let Some(results) = stream.next(FITTING_RESULTS - answer.results.len()).await? {
         answer.results.extend(results);
@@ -62,12 +61,8 @@ pub(super) async fn many(
 }
 
 /// Inserts all documents of a stream, and answers after each message.
-pub(super) fn import(
-    client: Client,
-    permit: Permit,
-    requests: Streaming<v1::InsertDocumentsRequest>,
-) -> Answers {
-    let begin = Some((Insertions::new(client, permit, requests), Vec::new().into_iter()));
+pub(super) fn import(stream: Insertions) -> Answers {
+    let begin = Some((stream, Vec::new().into_iter()));
     let answers = unfold(begin, |state| async {
         let (mut stream, mut results) = state?;
         while results.len() == 0 {
@@ -85,12 +80,14 @@ pub(super) fn import(
 }
 
 /// A stream of documents to insert, message by message.
-struct Insertions {
-    client: Client,
+pub(super) struct Insertions {
+    api: Api,
     permit: Permit,
     requests: Streaming<v1::InsertDocumentsRequest>,
     /// Empty before the first message.
     database: String,
+    /// The id in the first message; `None` before it.
+    transaction: Option<String>,
     /// How many documents were inserted until now.
     inserted: u64,
     /// Whether the outcome of at least one further document is unknown.
@@ -98,13 +95,21 @@ struct Insertions {
 }
 
 impl Insertions {
-    fn new(
-        client: Client,
+    pub(super) fn new(
+        api: Api,
         permit: Permit,
         requests: Streaming<v1::InsertDocumentsRequest>,
     ) -> Insertions {
         let database = String::new();
-        Insertions { client, permit, requests, database, inserted: 0, has_unknown: false }
+        Insertions {
+            api,
+            permit,
+            requests,
+            database,
+            transaction: None,
+            inserted: 0,
+            has_unknown: false,
+        }
     }
 
     /// Writes the documents of the next message, and returns their results; `None` at the end of
@@ -130,12 +135,7 @@ impl Insertions {
             return Err(self.cut_short(error, Some(field)));
         }
 
-        // The right may be taken away while the stream lasts.
-        let written = match self.permit.check_stream_into(&self.database).await {
-            Ok(()) => message(&self.client, &self.database, &request).await,
-            Err(refusal) => Err(refusal),
-        };
-        let written = written.map_err(|error| {
+        let written = self.write(&request).await.map_err(|error| {
             let fields = Fields::default();
             let field = fields.wrong(&error);
             self.cut_short(error, field)
@@ -148,6 +148,28 @@ impl Insertions {
             }
         }
         Ok(Some(written.iter().map(document::from_result).collect()))
+    }
+
+    /// Writes the documents of a message, if the user still has the right.
+    async fn write(
+        &mut self,
+        request: &v1::InsertDocumentsRequest,
+    ) -> Result<Vec<Result<Inserted>>> {
+        let transaction = self.transaction.get_or_insert_with(|| request.transaction.clone());
+        if !request.transaction.is_empty() && request.transaction != *transaction {
+            let reason = "the first message of a stream names its one transaction".into();
+            return Err(Error::InvalidRequest { reason });
+        }
+
+        self.permit.note_database(&self.database);
+        self.permit.note_transaction(transaction);
+        let target = Target { database: &self.database, transaction, ..request.target() };
+        let client = self.api.scope_of(target, &self.permit).await?;
+        if request.atomic {
+            all_or_none(&client, &self.database, request).await
+        } else {
+            message(&client, &self.database, request).await
+        }
     }
 
     /// The error when the rest of the stream is not written. The documents before it stay.
@@ -197,8 +219,6 @@ async fn message(
 ) -> Result<Vec<Result<Inserted>>> {
     let key = request.request_id.as_ref();
     let documents = &request.documents;
-    // The key is copied into the `_id` of each document, so its length is checked first.
-    key.map(|key| psdb::client::NamedRequest::new(&key.id, key.retry)).transpose()?;
 
     let mut results: Vec<Result<Inserted>> = Vec::with_capacity(documents.len());
     // The valid documents, and their positions in the message.
@@ -218,17 +238,30 @@ async fn message(
         }
     }
 
-    let client = if have_ids {
-        idempotency::with_key(client.clone(), key)?
-    } else {
-        idempotency::with_key_for_ids(client.clone(), key)?
-    };
+    let client =
+        if have_ids { client.clone() } else { idempotency::with_key_for_ids(client.clone(), key)? };
 
     let written = client.database(database).insert_encoded(bodies).await?;
     for (position, result) in positions.into_iter().zip(written) {
         results[position] = result;
     }
     Ok(results)
+}
+
+/// Inserts the documents of one message in one transaction. Fails with the first refusal.
+async fn all_or_none(
+    client: &Client,
+    database: &str,
+    request: &v1::InsertDocumentsRequest,
+) -> Result<Vec<Result<Inserted>>> {
+    let key = request.request_id.as_ref();
+    let bodies = request.documents.iter().enumerate().map(|(position, document)| {
+        let (id, body) = encode(document)?;
+        Ok((id.or_else(|| idempotency::default_id_at(key, position)), body))
+    });
+    let bodies = bodies.collect::<Result<Vec<_>>>()?;
+    let inserted = client.database(database).insert_encoded_all_or_none(bodies).await?;
+    Ok(inserted.into_iter().map(Ok).collect())
 }
 
 fn encode(document: &[u8]) -> Result<(Option<DocumentId>, EncodedDocument)> {

@@ -3,13 +3,15 @@
 //! So a master can answer requests for documents, and a worker those for databases. The client
 //! finds the right node, retries within the caller's deadline, and reports the outcome of a write.
 //!
-//! Invariant: a service gets its client from [`Api::client`], which checks what the user may do.
+//! Invariant: a service gets a client only for a user that a [`Permit`] has admitted.
 //!
 //! **See also:** `psdb::client`, for what the requests do.
 
 mod access;
+mod batch;
 mod changes;
 mod clusters;
+mod conditions;
 mod databases;
 mod documents;
 mod fields;
@@ -18,29 +20,37 @@ mod health;
 mod idempotency;
 mod insertions;
 mod locks;
+mod lookups;
+mod open_transactions;
 mod parameters;
 mod permit;
 mod queries;
+mod scope;
+mod transactions;
 
 use std::sync::Arc;
 use std::time::Duration;
 
-use http::Extensions;
+use psdb::env::Env;
 use psdb::proto::v1::access_service_server::AccessServiceServer;
 use psdb::proto::v1::cluster_service_server::ClusterServiceServer;
 use psdb::proto::v1::database_service_server::DatabaseServiceServer;
 use psdb::proto::v1::document_service_server::DocumentServiceServer;
 use psdb::proto::v1::lock_service_server::LockServiceServer;
-use psdb::protocol::Need;
+use psdb::proto::v1::transaction_service_server::TransactionServiceServer;
+use psdb::protocol::{Need, UserKey};
 use psdb::transport::BoxFuture;
-use psdb::wire::status;
+use psdb::wire::{document, status};
 use psdb::{Client, Limits};
 use tokio::sync::watch;
+use tonic::metadata::MetadataMap;
 use tonic::{Request, Status};
 use tonic_health::pb::health_server::HealthServer;
 
 use crate::access::Access;
 use crate::guard::time_left;
+use open_transactions::OpenTransactions;
+use permit::Permit;
 
 /// How long a request without a deadline may take.
 const DEFAULT_TIMEOUT: Duration = Duration::from_secs(30);
@@ -59,16 +69,32 @@ pub(crate) struct Api {
     node: Arc<str>,
     stopping: watch::Receiver<bool>,
     readiness: health::Readiness,
+    transactions: OpenTransactions,
 }
 
 impl Api {
     pub(crate) fn new(
+        env: Env,
         client: Client,
         access: Arc<Access>,
         node: &str,
         stopping: watch::Receiver<bool>,
     ) -> Api {
-        Api { client, access, node: node.into(), stopping, readiness: health::Readiness::default() }
+        let node: Arc<str> = node.into();
+        let transactions = OpenTransactions::start(env, node.clone());
+        Api {
+            client,
+            access,
+            node,
+            stopping,
+            readiness: health::Readiness::default(),
+            transactions,
+        }
+    }
+
+    /// How many transactions of clients are open, and their memory in bytes.
+    pub(crate) fn open_transactions(&self) -> (usize, usize) {
+        self.transactions.size()
     }
 
     /// Who may do what.
@@ -82,6 +108,12 @@ impl Api {
 
     pub(crate) fn document_service(&self) -> DocumentServiceServer<Api> {
         DocumentServiceServer::new(self.clone()).max_decoding_message_size(DOCUMENT_MESSAGE_BYTES)
+    }
+
+    pub(crate) fn transaction_service(&self) -> TransactionServiceServer<Api> {
+        // A decoded step takes much more memory than its text, so a batch has a lower limit.
+        TransactionServiceServer::new(self.clone())
+            .max_decoding_message_size(document::ACCEPTED_BYTES)
     }
 
     pub(crate) fn cluster_service(&self) -> ClusterServiceServer<Api> {
@@ -102,40 +134,41 @@ impl Api {
 
     /// A client for a request, if its user may do what the request needs. Idempotency keys that
     /// are given to the client belong to this user.
-    ///
-    /// This is the only way to a client, so no request can be answered without such a check.
     fn client<'a, T>(
         &'a self,
-        request: &'a Request<T>,
+        request: &Request<T>,
         need: Need<'a>,
     ) -> BoxFuture<'a, Result<Client, Status>> {
-        self.admit(self.client_in_time(request), request.extensions(), need)
+        self.admit(self.permit(request), need)
     }
 
     /// The part of [`Api::client`] that is compiled once for all types of requests.
     #[inline(never)]
     fn admit<'a>(
         &'a self,
-        client: Client,
-        request: &'a Extensions,
+        permit: Permit,
         need: Need<'a>,
     ) -> BoxFuture<'a, Result<Client, Status>> {
         Box::pin(async move {
-            self.access.describe(request, need, need.action()).await;
-            let user =
-                self.access.admit(&self.permit_of(request).bearer, need).await.map_err(failed)?;
-            Ok(match user {
-                Some(user) => client.on_behalf_of(user),
-                None => client,
-            })
+            permit.describe(need, need.action()).await;
+            let user = permit.admit(need).await.map_err(failed)?;
+            Ok(self.client_of(user, permit.timeout))
         })
     }
 
-    /// A client whose time limit ends shortly before the deadline of the caller.
-    fn client_in_time<T>(&self, request: &Request<T>) -> Client {
-        let left = time_left(request.metadata().as_ref());
-        self.client.with_timeout(left.unwrap_or(DEFAULT_TIMEOUT).min(MAX_TIMEOUT))
+    /// A client for a user that was admitted.
+    fn client_of(&self, user: Option<UserKey>, timeout: Duration) -> Client {
+        let client = self.client.with_timeout(timeout);
+        match user {
+            Some(user) => client.on_behalf_of(user),
+            None => client,
+        }
     }
+}
+
+/// A time limit that ends shortly before the deadline of the caller.
+fn timeout_of(headers: &MetadataMap) -> Duration {
+    time_left(headers.as_ref()).unwrap_or(DEFAULT_TIMEOUT).min(MAX_TIMEOUT)
 }
 
 /// Turns the core's error into a status.
@@ -148,32 +181,22 @@ fn failed(error: psdb::Error) -> Status {
 mod tests {
     //! Proves that a request may take as long as its deadline allows, and 30 s without a deadline.
 
-    use psdb::Cluster;
-
     use super::*;
 
-    #[tokio::test]
-    async fn the_callers_deadline_is_kept_however_long_it_is() {
-        let cluster = Cluster::memory().await.expect("an embedded database");
-        let api = Api::new(
-            cluster.client(),
-            Access::open(cluster.client()),
-            "n",
-            watch::channel(false).1,
-        );
-        let client_for = |timeout: Option<&str>| {
-            let mut request = Request::new(());
+    #[test]
+    fn the_callers_deadline_is_kept_however_long_it_is() {
+        let timeout_for = |timeout: Option<&str>| {
+            let mut headers = MetadataMap::new();
             if let Some(timeout) = timeout {
-                let timeout = timeout.parse().expect("a header's value");
-                request.metadata_mut().insert("grpc-timeout", timeout);
+                headers.insert("grpc-timeout", timeout.parse().expect("a header's value"));
             }
-            format!("{:?}", api.client_in_time(&request))
+            timeout_of(&headers)
         };
 
-        assert!(client_for(Some("10M")).contains("599.98s"), "{}", client_for(Some("10M")));
-        assert!(client_for(None).contains("30s"), "{}", client_for(None));
+        assert_eq!(timeout_for(Some("10M")), Duration::from_millis(599_980));
+        assert_eq!(timeout_for(None), Duration::from_secs(30));
         // This addition would panic if the limit were too long.
-        let latest = psdb::env::Env::memory().instant() + MAX_TIMEOUT;
-        assert!(client_for(Some("99999999H")).contains("31536000s"), "{latest:?}");
+        let latest = Env::memory().instant() + MAX_TIMEOUT;
+        assert_eq!(timeout_for(Some("99999999H")), Duration::from_hours(8_760), "{latest:?}");
     }
 }

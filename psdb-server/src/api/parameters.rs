@@ -22,14 +22,21 @@ pub(super) fn read(texts: &Texts) -> psdb::Result<Vec<(String, Value)>> {
     }
 
     let value = |(name, text): (&String, &Bytes)| {
-        let refused = |reason: String| Error::InvalidRequest {
-            reason: format!("parameter '{name}': {reason}; its value is JSON, such as \"Ada\""),
-        };
-        let text = std::str::from_utf8(text).map_err(|error| refused(error.to_string()))?;
-        let value = Value::from_json(text).map_err(|error| refused(error.to_string()))?;
-        Ok((name.clone(), value))
+        Ok((name.clone(), read_value(&format!("parameter '{name}'"), text)?))
     };
     texts.iter().collect::<BTreeMap<_, _>>().into_iter().map(value).collect()
+}
+
+/// Reads one value. `what` names it in an error.
+pub(super) fn read_value(what: &str, text: &[u8]) -> psdb::Result<Value> {
+    let refused = |reason: String| Error::InvalidRequest {
+        reason: format!("{what}: {reason}; its value is JSON, such as \"Ada\""),
+    };
+    if text.len() > JSON_BYTES {
+        return Err(refused(format!("it has over {JSON_BYTES} bytes")));
+    }
+    let text = std::str::from_utf8(text).map_err(|error| refused(error.to_string()))?;
+    Value::from_json(text).map_err(|error| refused(error.to_string()))
 }
 
 /// All parameters of a request together.

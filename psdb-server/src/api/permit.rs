@@ -1,15 +1,18 @@
 //! `Permit`: what the user of a request may do, for as long as the request lasts.
 
+use std::collections::BTreeMap;
 use std::pin::Pin;
 use std::sync::Arc;
+use std::time::Duration;
 
 use futures_util::stream::unfold;
 use futures_util::{Stream, StreamExt as _};
 use http::Extensions;
-use psdb::protocol::{Need, Role};
+use psdb::protocol::{Need, Role, UserKey};
+use tonic::metadata::MetadataMap;
 use tonic::{Request, Status};
 
-use super::{Api, failed};
+use super::{Api, failed, timeout_of};
 use crate::access::{Access, Bearer, Slot};
 
 type Messages<T> = Pin<Box<dyn Stream<Item = Result<T, Status>> + Send>>;
@@ -19,33 +22,101 @@ type Messages<T> = Pin<Box<dyn Stream<Item = Result<T, Status>> + Send>>;
 pub(super) struct Permit {
     access: Arc<Access>,
     pub(super) bearer: Bearer,
+    /// The time limit of the request.
+    pub(super) timeout: Duration,
     /// For the audit log.
     slot: Arc<Slot>,
+}
+
+/// The rights that a transaction needs: a role for each of its databases.
+#[derive(Default)]
+pub(super) struct Needs {
+    roles: BTreeMap<String, Role>,
+    bytes: usize,
+}
+
+impl Needs {
+    pub(super) fn of<'n>(all: impl Iterator<Item = (Role, &'n str)>) -> Needs {
+        let mut needs = Needs::default();
+        all.for_each(|(role, database)| needs.add(role, database));
+        needs
+    }
+
+    pub(super) fn add(&mut self, role: Role, database: &str) {
+        if let Some(known) = self.roles.get_mut(database) {
+            *known = role.max(*known);
+        } else {
+            self.bytes += size_of::<(String, Role)>() + database.len();
+            self.roles.insert(database.to_owned(), role);
+        }
+    }
+
+    /// About how much memory they have.
+    pub(super) fn size_bytes(&self) -> usize {
+        self.bytes
+    }
+
+    fn iter(&self) -> impl Iterator<Item = Need<'_>> {
+        self.roles.iter().map(|(database, role)| Need::Database(*role, database))
+    }
 }
 
 impl Api {
     /// The user of this request.
     pub(super) fn permit<T>(&self, request: &Request<T>) -> Permit {
-        self.permit_of(request.extensions())
+        self.permit_of(request.metadata(), request.extensions())
     }
 
-    pub(super) fn permit_of(&self, request: &Extensions) -> Permit {
+    fn permit_of(&self, headers: &MetadataMap, request: &Extensions) -> Permit {
         let bearer = request.get().cloned().unwrap_or(Bearer::Unknown);
         let slot = request.get().cloned().unwrap_or_default();
-        Permit { access: self.access.clone(), bearer, slot }
+        Permit { access: self.access.clone(), bearer, timeout: timeout_of(headers), slot }
     }
 }
 
 impl Permit {
+    /// Describes the request for the audit log. Only the first description counts.
+    pub(super) async fn describe(&self, need: Need<'_>, action: String) {
+        self.access.describe(&self.slot, &self.bearer, need, action).await;
+    }
+
+    /// Notes the database of a stream for the audit log.
+    pub(super) fn note_database(&self, name: &str) {
+        self.slot.note_database(name);
+    }
+
+    /// Notes the transaction of the request for the audit log, unless `id` is empty.
+    pub(super) fn note_transaction(&self, id: &str) {
+        if !id.is_empty() {
+            self.slot.note_transaction(id);
+        }
+    }
+
+    /// Checks whether the user may do this now, and returns its key.
+    pub(super) async fn admit(&self, need: Need<'_>) -> psdb::Result<Option<UserKey>> {
+        self.access.admit(&self.bearer, need).await
+    }
+
+    /// Describes a request for several databases, and does the same as [`Permit::admit`].
+    pub(super) async fn admit_all(&self, needs: &Needs) -> psdb::Result<Option<UserKey>> {
+        let highest = needs.roles.values().max().copied().unwrap_or(Role::Read);
+        let actions: Vec<String> = needs.iter().map(|need| need.action()).collect();
+        self.describe(Need::Database(highest, ""), actions.join(", ")).await;
+        self.checker().await?(needs)?;
+        self.admit(Need::User).await
+    }
+
+    /// A function that checks needs by the present rules, and does not wait.
+    pub(super) async fn checker(&self) -> psdb::Result<impl FnOnce(&Needs) -> psdb::Result<()>> {
+        let rules = self.access.rules().await?;
+        Ok(move |needs: &Needs| {
+            needs.iter().try_for_each(|need| self.access.check_by(&rules, &self.bearer, need))
+        })
+    }
+
     /// Checks whether the user may do this now.
     async fn check(&self, need: Need<'_>) -> psdb::Result<()> {
         self.access.check(&self.bearer, need).await
-    }
-
-    /// Checks whether the user may write now to the database that a stream has named.
-    pub(super) async fn check_stream_into(&self, database: &str) -> psdb::Result<()> {
-        self.slot.note_database(database);
-        self.check(Need::Database(Role::Write, database)).await
     }
 
     /// Whether the user may see something, for lists.

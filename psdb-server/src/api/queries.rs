@@ -10,11 +10,12 @@ use std::pin::Pin;
 
 use futures_util::Stream;
 use futures_util::stream::unfold;
+use prost::Message as _;
 use psdb::client::{Cursor, Find, SelectedCursor};
 use psdb::proto::v1;
 use psdb::protocol::SkippedDocuments;
 use psdb::wire::document;
-use psdb::{Client, Document, Error};
+use psdb::{Client, Database, Document, Error};
 use tonic::Status;
 
 use super::{failed, parameters};
@@ -56,12 +57,18 @@ impl QueryResults {
     }
 }
 
+/// The database that a request reads.
+pub(super) fn database(client: &Client, name: &str, is_at_one_moment: bool) -> Database {
+    let database = client.database(name);
+    if is_at_one_moment { database.at_one_moment() } else { database }
+}
+
 /// Builds the query of a request, without its `select`.
 fn build_query(
     client: &Client,
     request: &v1::QueryDocumentsRequest,
 ) -> psdb::Result<Find<Document>> {
-    let database = client.database(&request.database);
+    let database = database(client, &request.database, request.at_one_moment);
     let mut find = match &request.filter {
         Some(filter) => database.find(filter),
         None => database.find_all(),
@@ -98,11 +105,7 @@ pub(super) async fn find(
         return Err(Error::InvalidRequest { reason });
     }
 
-    let query = build_query(client, &request)?;
-    let results = match request.select {
-        Some(select) => QueryResults::Values(query.select(select).await?),
-        None => QueryResults::Documents(query.await?),
-    };
+    let results = start(client, request).await?;
     let messages = unfold(Some((results, None)), |state| async {
         let (mut results, mut held) = state?;
         match batch(&mut results, &mut held).await {
@@ -112,6 +115,55 @@ pub(super) async fn find(
         }
     });
     Ok(Box::pin(messages))
+}
+
+/// Returns all results of a query in one message; `None` if they have more than `room` bytes.
+pub(super) async fn all(
+    client: &Client,
+    request: v1::QueryDocumentsRequest,
+    mut room: usize,
+) -> psdb::Result<Option<v1::QueryDocumentsResponse>> {
+    if request.page_size > 0 || !request.page_token.is_empty() {
+        let reason = "a query in a batch has no pages; use skip and limit".into();
+        return Err(Error::InvalidRequest { reason });
+    }
+
+    let mut results = start(client, request).await?;
+    let mut held = None;
+    let mut all = v1::QueryDocumentsResponse::default();
+    loop {
+        let (part, is_last) = batch(&mut results, &mut held).await?;
+        let Some(left) = room.checked_sub(part.encoded_len()) else { return Ok(None) };
+        room = left;
+        all.documents.extend(part.documents);
+        all.values.extend(part.values);
+        all.skipped = part.skipped;
+        if is_last {
+            return Ok(Some(all));
+        }
+    }
+}
+
+async fn start(client: &Client, request: v1::QueryDocumentsRequest) -> psdb::Result<QueryResults> {
+    let query = build_query(client, &request)?;
+    Ok(match request.select {
+        Some(select) => QueryResults::Values(query.select(select).await?),
+        None => QueryResults::Documents(query.await?),
+    })
+}
+
+/// Counts the documents that a lambda matches.
+pub(super) async fn count(
+    client: &Client,
+    request: v1::CountDocumentsRequest,
+) -> psdb::Result<v1::CountDocumentsResponse> {
+    let database = database(client, &request.database, request.at_one_moment);
+    let counted = match &request.filter {
+        Some(filter) => database.count(parameters::bound(filter, &request.parameters)?).await?,
+        None => database.count_all().await?,
+    };
+    let skipped = Some(document::from_skipped(&counted.skipped));
+    Ok(v1::CountDocumentsResponse { count: counted.count, skipped })
 }
 
 /// Whether a message with `count` results of `bytes` in total has no room for one of `next` bytes.

@@ -64,7 +64,13 @@ pub(crate) async fn run(settings: &Settings) -> Result<(), Failure> {
         exposure: settings.exposure(vec![(Callers::Clients, serve::bound(&clients)?)]),
         tls: tls.clone(),
     });
-    let api = api::Api::new(cluster.client(), access, &settings.node_id, stopping.clone());
+    let api = api::Api::new(
+        cluster.env().clone(),
+        cluster.client(),
+        access,
+        &settings.node_id,
+        stopping.clone(),
+    );
     if let Some(tls) = &tls {
         tokio::spawn(tls.clone().keep_current());
     }

@@ -49,6 +49,7 @@ impl Served {
         let (stop, stopping) = watch::channel(false);
         let services = Services {
             api: api::Api::new(
+                cluster.env().clone(),
                 cluster.client(),
                 Access::open(cluster.client()),
                 "dev",

@@ -2,7 +2,8 @@
 //!
 //! Lock claims and queries may take long, so each of these kinds has its own limit. Otherwise
 //! thousands of clients that wait for a lock or a large query would block writes that take a
-//! millisecond.
+//! millisecond. A batch counts as a query, and so does the begin of a transaction. So a node with
+//! too many queries begins no transactions, but still commits those that are open.
 //!
 //! Health checks have no limit. If the node refused one, its service manager would think that the
 //! node is broken, and would restart it under the highest load.
@@ -88,7 +89,9 @@ impl Admission {
             | "DocumentService/FindAndUpdateDocument"
             | "DocumentService/FindAndDeleteDocument"
             | "DocumentService/UpdateDocuments"
-            | "DocumentService/DeleteDocuments" => &self.queries,
+            | "DocumentService/DeleteDocuments"
+            | "TransactionService/ExecuteBatch"
+            | "TransactionService/BeginTransaction" => &self.queries,
             _ => &self.others,
         }
     }

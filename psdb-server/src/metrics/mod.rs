@@ -73,7 +73,7 @@ pub(crate) fn start(
 ) -> JoinHandle<()> {
     let counts = services.counts.clone();
     let stopping = services.stopping.clone();
-    let access = services.api.access().clone();
+    let api = services.api.clone();
     let tls = services.tls.clone();
     let gate = tls.as_ref().map_or(Gate::Open, |tls| tls.gate(Callers::Clients));
     let source = Arc::new(source);
@@ -82,14 +82,15 @@ pub(crate) fn start(
     let service = service_fn(move |request: Request<Body>| {
         let source = source.clone();
         let counts = counts.clone();
-        let access = access.clone();
+        let api = api.clone();
         let expiry = tls.as_ref().map(|tls| tls.expiry().at_seconds);
         let ticket = under_way.begin();
         async move {
             let _under_way = ticket;
             let refused = match refusal(&request, gate) {
                 Some(refusal) => Some(refusal),
-                None => access
+                None => api
+                    .access()
                     .check_scrape(request.headers())
                     .err()
                     .map(|error| response(StatusCode::UNAUTHORIZED, format!("{error}\n"))),
@@ -99,7 +100,8 @@ pub(crate) fn start(
                 None => {
                     let uptime = Instant::now().elapsed_since(begun);
                     let mut sample = source.sample().await;
-                    sample.unprotected_ports = access.unprotected_ports();
+                    sample.unprotected_ports = api.access().unprotected_ports();
+                    sample.open_transactions = api.open_transactions();
                     sample.certificate_expiry = expiry;
                     response(StatusCode::OK, page::write(&sample, &counts, uptime))
                 }

@@ -15,7 +15,7 @@ use psdb::transport::VERSION;
 use super::Counts;
 use super::exposition::{Exposition, Kind};
 use super::requests::{Requests, STEPS_SECONDS};
-use super::source::Sample;
+use super::source::{Figures, Sample};
 use super::traffic::Traffic;
 
 /// A gauge of a replica or a node: its name, its description, and its value if there is one.
@@ -89,6 +89,48 @@ const NODE_GAUGES: [Gauge<NodeReport>; 5] = [
     ),
 ];
 
+/// A metric of the shards that a worker leads: its name, its kind, its description, and its value.
+type Figure = (&'static str, Kind, &'static str, fn(&Figures) -> u64);
+
+const WORKER_FIGURES: [Figure; 6] = [
+    (
+        "psdb_transactions_committed_total",
+        Kind::Counter,
+        "Transactions that were committed, once for each of their shards that this worker leads.",
+        |figures| figures.transactions.committed,
+    ),
+    (
+        "psdb_transaction_conflicts_total",
+        Kind::Counter,
+        "Conflicts of transactions on the shards that this worker leads.",
+        |figures| figures.transactions.conflicts,
+    ),
+    (
+        "psdb_transactions_recovered_total",
+        Kind::Counter,
+        "Transactions that this worker has decided, because their client did not finish them.",
+        |figures| figures.transactions.recovered,
+    ),
+    (
+        "psdb_transactions_prepared",
+        Kind::Gauge,
+        "How many transactions lock documents on the shards that this worker leads.",
+        |figures| figures.transactions.prepared,
+    ),
+    (
+        "psdb_documents_expired_total",
+        Kind::Counter,
+        "Documents that expiry has deleted on the shards that this worker leads.",
+        |figures| figures.expiry.expired,
+    ),
+    (
+        "psdb_expiry_backlog_documents",
+        Kind::Gauge,
+        "About how many documents have expired that this worker has not deleted yet.",
+        |figures| figures.expiry.backlog,
+    ),
+];
+
 /// Writes the page.
 pub(super) fn write(sample: &Sample, counts: &Counts, uptime: Duration) -> String {
     let mut page = Exposition::default();
@@ -106,6 +148,7 @@ pub(super) fn write(sample: &Sample, counts: &Counts, uptime: Duration) -> Strin
     }
 
     write_nodes(&mut page, sample);
+    write_open_transactions(&mut page, sample);
     write_memory_and_disk(&mut page, sample);
     write_traffic(&mut page, &counts.traffic);
     write_requests(&mut page, &counts.requests);
@@ -144,6 +187,13 @@ fn write_nodes(page: &mut Exposition, sample: &Sample) {
         }
     }
 
+    for (name, kind, help, value) in WORKER_FIGURES {
+        page.family(name, kind, help);
+        for (node, figures) in &sample.workers {
+            page.sample(name, &[("node", node)], value(figures));
+        }
+    }
+
     let name = "psdb_replicas_unusable";
     page.family(name, Kind::Gauge, "How many replicas of this worker could not be started.");
     if let Some((node, count)) = &sample.unusable {
@@ -163,6 +213,18 @@ fn write_nodes(page: &mut Exposition, sample: &Sample) {
             page.sample(name, &[("node", node), ("status", status)], count);
         }
     }
+}
+
+fn write_open_transactions(page: &mut Exposition, sample: &Sample) {
+    let (count, bytes) = sample.open_transactions;
+    let help = "How many transactions of gRPC clients are open at this node.";
+    page.single("psdb_transactions_open", Kind::Gauge, help, count);
+    page.single(
+        "psdb_transactions_open_bytes",
+        Kind::Gauge,
+        "The memory of open transactions.",
+        bytes,
+    );
 }
 
 fn write_memory_and_disk(page: &mut Exposition, sample: &Sample) {

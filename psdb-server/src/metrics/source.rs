@@ -10,6 +10,7 @@ use psdb::Cluster;
 use psdb::cluster::{NodeHandler, NodeReport};
 use psdb::env::{DiskStats, Env, Space};
 use psdb::storage::PageCache;
+use psdb::worker::{ExpiryFigures, TransactionFigures, Worker};
 
 /// What the metrics describe.
 pub(crate) enum Source {
@@ -27,6 +28,9 @@ pub(super) struct Sample {
     pub(super) unusable: Option<(String, usize)>,
     /// By how many milliseconds the clock of each node is ahead of most others.
     pub(super) clocks_ahead: BTreeMap<String, i64>,
+    pub(super) workers: BTreeMap<String, Figures>,
+    /// How many transactions of gRPC clients are open, and their memory in bytes.
+    pub(super) open_transactions: (usize, usize),
     pub(super) disk: DiskStats,
     /// The size and free space of the disk with the data; `None` if this is not known.
     pub(super) space: Option<Space>,
@@ -36,6 +40,19 @@ pub(super) struct Sample {
     pub(super) unprotected_ports: usize,
     /// When the first certificate expires, in seconds since 1970; `None` without TLS.
     pub(super) certificate_expiry: Option<u64>,
+}
+
+/// What happens on the shards that a worker leads.
+#[derive(Debug)]
+pub(super) struct Figures {
+    pub(super) transactions: TransactionFigures,
+    pub(super) expiry: ExpiryFigures,
+}
+
+impl Figures {
+    fn of(worker: &Worker) -> Figures {
+        Figures { transactions: worker.transactions(), expiry: worker.expiry() }
+    }
 }
 
 impl Source {
@@ -69,6 +86,13 @@ impl Source {
             clocks_ahead.extend(ahead.ok().map(|ahead| (name.clone(), ahead)));
         }
 
+        let workers = match self {
+            Source::Node { name, handler, .. } => {
+                handler.worker.iter().map(|worker| (name.clone(), Figures::of(worker))).collect()
+            }
+            Source::Cluster { cluster, .. } => cluster.ask_workers(Figures::of).await,
+        };
+
         let space = match data_dir.cloned() {
             Some(path) => {
                 let disk = env.disk().clone();
@@ -83,6 +107,8 @@ impl Source {
             nodes,
             unusable,
             clocks_ahead,
+            workers,
+            open_transactions: (0, 0),
             disk,
             space,
             cache_bytes,

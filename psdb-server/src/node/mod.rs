@@ -82,7 +82,13 @@ pub(crate) async fn run(settings: &Settings) -> Result<(), Failure> {
         tokio::spawn(first_user.create(access.clone(), node.client.clone()));
     }
     let services = Services {
-        api: api::Api::new(node.client.clone(), access, &settings.node_id, stopping.clone()),
+        api: api::Api::new(
+            node.env.clone(),
+            node.client.clone(),
+            access,
+            &settings.node_id,
+            stopping.clone(),
+        ),
         target: node.local.clone(),
         counts: Arc::default(),
         stopping: stopping.clone(),

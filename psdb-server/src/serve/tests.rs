@@ -124,7 +124,13 @@ async fn serve(listen: &str, peer: Option<&str>) -> Served {
 
     let (stop, stopping) = watch::channel(false);
     let services = Services {
-        api: Api::new(cluster.client(), Access::open(cluster.client()), "echo", stopping.clone()),
+        api: Api::new(
+            cluster.env().clone(),
+            cluster.client(),
+            Access::open(cluster.client()),
+            "echo",
+            stopping.clone(),
+        ),
         target: target.clone(),
         counts: Arc::default(),
         stopping,

@@ -69,7 +69,7 @@ async fn errors_with_long_texts_reach_clients_that_take_short_headers() {
         let insert = v1::InsertDocumentRequest {
             database: long.clone(),
             document: "{}".into(),
-            request_id: None,
+            ..Default::default()
         };
         let status = documents.insert_document(insert).await.expect_err("that is no name");
         assert_short("an insertion", &status);
@@ -92,7 +92,7 @@ fn stream() -> impl Stream<Item = v1::InsertDocumentsRequest> {
     let message = move |first| v1::InsertDocumentsRequest {
         database: "items".into(),
         documents: (first..first + DOCUMENTS_PER_MESSAGE).map(document).collect(),
-        request_id: None,
+        ..Default::default()
     };
     futures_util::stream::iter((0..DOCUMENTS).step_by(DOCUMENTS_PER_MESSAGE).map(message))
 }
@@ -133,7 +133,7 @@ async fn an_import_answers_while_it_goes_on_with_ids_and_receipts() {
     let part = |count| v1::InsertDocumentsRequest {
         database: "items".into(),
         documents: vec!["{}".into(); count],
-        request_id: None,
+        ..Default::default()
     };
 
     upload.send(part(1)).await.expect("there is room");
@@ -194,7 +194,7 @@ async fn an_answer_quotes_no_whole_document() {
     for document in [long, r#"{"text":"n","n":1}"#.into()] {
         let database = "items".into();
         let insert =
-            v1::InsertDocumentRequest { database, document: document.into(), request_id: None };
+            v1::InsertDocumentRequest { database, document: document.into(), ..Default::default() };
         documents.insert_document(insert).await.expect("it is inserted");
     }
 
@@ -220,7 +220,7 @@ async fn a_long_result_comes_in_a_message_of_its_own() {
     for (n, size) in sizes.into_iter().enumerate() {
         let document = format!(r#"{{"_id":"{n}","text":"{}"}}"#, "x".repeat(size)).into();
         let insert =
-            v1::InsertDocumentRequest { database: "items".into(), document, request_id: None };
+            v1::InsertDocumentRequest { database: "items".into(), document, ..Default::default() };
         documents.insert_document(insert).await.expect("it is inserted");
     }
 

@@ -36,7 +36,12 @@ async fn documents(cluster: &Processes, node: &str) -> DocumentServiceClient<Cha
 
 fn insert(document: &str, request_id: Option<v1::RequestId>) -> v1::InsertDocumentRequest {
     let document = document.to_owned().into();
-    v1::InsertDocumentRequest { database: "notes".into(), document, request_id }
+    v1::InsertDocumentRequest {
+        database: "notes".into(),
+        document,
+        request_id,
+        ..Default::default()
+    }
 }
 
 /// The error of a request that must fail.
@@ -64,7 +69,11 @@ async fn every_node_answers_and_errors_have_the_outcome_of_the_write() {
         assert_eq!(reason_of(&status).as_deref(), Some("DOCUMENT_EXISTS"));
         assert_eq!(outcome_of(&status), Outcome::NotApplied);
 
-        let get = v1::GetDocumentRequest { database: "notes".into(), id: node.into() };
+        let get = v1::GetDocumentRequest {
+            database: "notes".into(),
+            id: node.into(),
+            ..Default::default()
+        };
         let found = api.get_document(get).await.expect("it is there").into_inner();
         let json = String::from_utf8(found.document.to_vec()).expect("it is UTF-8");
         assert!(json.contains(r#""n": 18446744073709551615"#), "{json}");
@@ -223,6 +232,7 @@ async fn a_wrong_lambda_is_refused_with_its_own_field() {
                     filter: filter(),
                     strict: false,
                     parameters: parameters(),
+                    ..Default::default()
                 };
                 named.push(wrong_field(api.group_documents(group).await));
             }
@@ -233,6 +243,7 @@ async fn a_wrong_lambda_is_refused_with_its_own_field() {
                     filter: filter(),
                     strict: false,
                     parameters: parameters(),
+                    ..Default::default()
                 };
                 named.push(wrong_field(api.list_distinct_values(distinct).await));
             }
@@ -242,7 +253,7 @@ async fn a_wrong_lambda_is_refused_with_its_own_field() {
                     filter: filter(),
                     order: order(),
                     parameters: parameters(),
-                    request_id: None,
+                    ..Default::default()
                 };
                 named.push(wrong_field(api.find_and_delete_document(delete).await));
             }
@@ -292,7 +303,11 @@ async fn wrong_patches_names_and_indexes_are_refused_with_their_own_field() {
         assert_eq!(wrong_field(api.update_document(update).await), field);
     }
     for (database, id, field) in [("a b", "a", "database"), ("notes", "", "id")] {
-        let get = v1::GetDocumentRequest { database: database.into(), id: id.into() };
+        let get = v1::GetDocumentRequest {
+            database: database.into(),
+            id: id.into(),
+            ..Default::default()
+        };
         assert_eq!(wrong_field(api.get_document(get).await), field);
     }
     let find = v1::FindAndUpdateDocumentRequest {
@@ -502,7 +517,11 @@ async fn a_write_with_a_key_is_applied_once_through_any_node() {
     let again = other.update_document(update(true)).await.expect("the answer comes again");
     assert_eq!(position(&again.into_inner().receipt), position(&updated.receipt));
 
-    let get = v1::GetDocumentRequest { database: "notes".into(), id: "write-1".into() };
+    let get = v1::GetDocumentRequest {
+        database: "notes".into(),
+        id: "write-1".into(),
+        ..Default::default()
+    };
     let found = first.get_document(get).await.expect("it is there").into_inner().document;
     let found = String::from_utf8(found.to_vec()).expect("it is UTF-8");
     assert!(found.contains(r#""_version": 2"#), "{found}");
@@ -622,7 +641,7 @@ async fn a_stream_of_insertions_has_a_result_for_each_document() {
     let message = |database: &str, documents: &[&str]| v1::InsertDocumentsRequest {
         database: database.into(),
         documents: documents.iter().map(|document| (*document).to_owned().into()).collect(),
-        request_id: None,
+        ..Default::default()
     };
     let messages = vec![
         message("notes", &[r#"{"_id":"a"}"#, "nonsense", r#"{"_id":"b"}"#]),

@@ -60,7 +60,7 @@ async fn end_of<T>(mut answers: Streaming<T>) -> Code {
 
 fn one_document() -> v1::InsertDocumentsRequest {
     let documents = vec!["{}".into()];
-    v1::InsertDocumentsRequest { database: "films".into(), documents, request_id: None }
+    v1::InsertDocumentsRequest { database: "films".into(), documents, ..Default::default() }
 }
 
 #[tokio::test]

@@ -24,10 +24,11 @@ async fn grpc_accepts_the_text_of_the_largest_document() {
 
     let text = format!("{{\"a\": [{}0]}}", "1234567, ".repeat(2_097_000));
     let document = text.clone().into();
-    let insert = v1::InsertDocumentRequest { database: "notes".into(), document, request_id: None };
+    let insert =
+        v1::InsertDocumentRequest { database: "notes".into(), document, ..Default::default() };
     let id = api.insert_document(insert).await.expect("it is within the limit").into_inner().id;
 
-    let get = v1::GetDocumentRequest { database: "notes".into(), id };
+    let get = v1::GetDocumentRequest { database: "notes".into(), id, ..Default::default() };
     let found = api.get_document(get).await.expect("it is there").into_inner();
     assert!(found.document.len() > text.len());
 }
@@ -61,7 +62,11 @@ async fn a_document_over_the_limit_is_read_saved_restored_and_shrunk() {
 
     // The result is still over the limit.
     notes.update_one(&id, &json!({})).unset("b").await.expect("it gets smaller");
-    let get = v1::GetDocumentRequest { database: "notes".into(), id: "large".into() };
+    let get = v1::GetDocumentRequest {
+        database: "notes".into(),
+        id: "large".into(),
+        ..Default::default()
+    };
     let found = documents(&cluster).await.get_document(get).await.expect("it is there");
     assert!(found.into_inner().document.starts_with(br#"{"_id": "large", "a": [0, 0, "#));
     notes.delete_one(&id).await.expect("deletes");

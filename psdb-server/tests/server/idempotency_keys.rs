@@ -43,6 +43,7 @@ fn insert(database: &str, document: &'static str, request_id: Option<v1::Request
         database: database.into(),
         document: document.into(),
         request_id,
+        ..Default::default()
     };
     ("DocumentService/InsertDocument", request.encode_to_vec())
 }
@@ -107,6 +108,7 @@ async fn users_with_the_same_key_do_not_disturb_each_other() {
             database: "films".into(),
             documents: vec![document.into()],
             request_id: key("batch", false),
+            ..Default::default()
         };
         let import = ("DocumentService/ImportDocuments", request.encode_to_vec());
         assert_eq!(send(at, token, import).await, Code::Ok);

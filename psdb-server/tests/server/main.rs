@@ -10,6 +10,8 @@
 //! - `health` proves that a node reports whether it serves, and whether it can take writes.
 //! - `querying` proves that programs without our client can make every kind of query.
 //! - `indexing` proves the same of indexes, policies and pages.
+//! - `transactions` proves the same of transactions, and that each has one user and one outcome.
+//! - `constraints` proves the same of unique indexes, expiry and rules.
 //! - `encryption` proves that connections use TLS, and that each refusal says what to do.
 //! - `cost` measures what TLS and users cost, if you ask for it.
 //! - `building` proves that an index whose builders were killed is completed.
@@ -53,6 +55,7 @@ mod authorities;
 mod backups;
 mod building;
 mod conformance;
+mod constraints;
 mod cost;
 mod descriptors;
 mod docs;
@@ -83,6 +86,7 @@ mod support;
 mod tokens;
 #[cfg(feature = "opentelemetry")]
 mod traces;
+mod transactions;
 mod unopened;
 mod upgrade;
 mod upgrade_changes;

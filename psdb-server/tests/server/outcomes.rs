@@ -158,7 +158,12 @@ async fn by_name(nodes: Vec<Channel>, change: Change, id: String) -> Option<Outc
             match change {
                 Change::Insert => {
                     let document = json!({"_id": id, "n": 0}).to_string().into();
-                    let insert = v1::InsertDocumentRequest { database, document, request_id };
+                    let insert = v1::InsertDocumentRequest {
+                        database,
+                        document,
+                        request_id,
+                        ..Default::default()
+                    };
                     node.insert_document(insert).await.map(drop)
                 }
                 Change::Update => {

@@ -98,7 +98,8 @@ async fn reads_through(
     limit: Duration,
 ) -> Result<(), String> {
     let mut api = DocumentServiceClient::new(channel(&cluster.clients[node]).await);
-    let get = v1::GetDocumentRequest { database: "notes".into(), id: id.into() };
+    let get =
+        v1::GetDocumentRequest { database: "notes".into(), id: id.into(), ..Default::default() };
     let mut request = tonic::Request::new(get);
     request.set_timeout(limit);
     let answer = tokio::time::timeout(limit, api.get_document(request)).await;

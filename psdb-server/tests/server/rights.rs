@@ -43,6 +43,8 @@ fn calls() -> BTreeMap<&'static str, Vec<u8>> {
     let nobody = || "nobody".to_owned();
     let explained = v1::QueryDocumentsRequest { database: films(), ..Default::default() };
     let index = || Some(v1::IndexFields { fields: vec!["year".into()] });
+    // The database is the first field of many requests.
+    let only_database = || v1::ListIndexesRequest { database: films() }.encode_to_vec();
     let many =
         || v1::InsertDocumentsRequest { database: films(), ..Default::default() }.encode_to_vec();
     [
@@ -134,7 +136,7 @@ fn calls() -> BTreeMap<&'static str, Vec<u8>> {
             v1::InsertDocumentRequest {
                 database: films(),
                 document: "{}".into(),
-                request_id: None,
+                ..Default::default()
             }
             .encode_to_vec(),
         ),
@@ -142,7 +144,8 @@ fn calls() -> BTreeMap<&'static str, Vec<u8>> {
         ("DocumentService/ImportDocuments", many()),
         (
             "DocumentService/GetDocument",
-            v1::GetDocumentRequest { database: films(), id: "a".into() }.encode_to_vec(),
+            v1::GetDocumentRequest { database: films(), id: "a".into(), ..Default::default() }
+                .encode_to_vec(),
         ),
         (
             "DocumentService/UpdateDocument",
@@ -226,6 +229,19 @@ fn calls() -> BTreeMap<&'static str, Vec<u8>> {
             v1::ReleaseLockRequest { name: "films/x".into(), ..Default::default() }.encode_to_vec(),
         ),
         ("LockService/ListLocks", Vec::new()),
+        ("DatabaseService/SetExpiry", only_database()),
+        ("DatabaseService/DeleteExpiry", only_database()),
+        ("DatabaseService/SetRule", only_database()),
+        ("DatabaseService/DeleteRule", only_database()),
+        ("DatabaseService/ListConstraints", only_database()),
+        ("DocumentService/GetDocumentByIndex", only_database()),
+        ("DocumentService/UpsertDocumentByIndex", only_database()),
+        // A transaction needs the rights of its steps: `transactions` proves that.
+        ("TransactionService/ExecuteBatch", Vec::new()),
+        ("TransactionService/BeginTransaction", Vec::new()),
+        ("TransactionService/CommitTransaction", Vec::new()),
+        ("TransactionService/AbortTransaction", Vec::new()),
+        ("TransactionService/GetTransactionOutcome", Vec::new()),
     ]
     .into()
 }

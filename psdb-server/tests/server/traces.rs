@@ -45,7 +45,11 @@ async fn a_request_is_a_span_in_the_trace_of_its_caller() {
     let mut node = Process::new(command.map(str::to_owned).into(), directory.path().join("errors"));
     node.start().await;
 
-    let mut request = Request::new(GetDocumentRequest { database: "none".into(), id: "a".into() });
+    let mut request = Request::new(GetDocumentRequest {
+        database: "none".into(),
+        id: "a".into(),
+        ..Default::default()
+    });
     let parent = format!("00-{}-{}-01", "ab".repeat(16), "cd".repeat(8));
     request.metadata_mut().insert("traceparent", parent.parse().expect("it is text"));
     request.metadata_mut().insert("x-request-id", "0badcafe".parse().expect("it is text"));

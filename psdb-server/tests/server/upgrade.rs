@@ -24,6 +24,7 @@ use super::support::faults::pass;
 use super::support::pace::Pace;
 use super::support::processes::{BINARY, Processes};
 use super::support::released::Released;
+use super::transactions;
 
 /// How long a step of the upgrade may take.
 const STEP_TIMEOUT: Duration = Duration::from_mins(1);
@@ -373,6 +374,7 @@ async fn upgrade_from(commit: &str) {
 
     // Some shards had only new members. An old worker can still read what these have written.
     upgrade.restart("w3").await;
+    transactions::check_not_ready(&upgrade.cluster.clients["w1"], "kept").await;
 
     // Nodes can go back as long as not all are new.
     upgrade.replace(followers[0], old).await;
@@ -384,6 +386,7 @@ async fn upgrade_from(commit: &str) {
         upgrade.replace(name, new).await;
     }
     upgrade.check_requests(["m1", "w3"]);
+    transactions::wait_until_ready(&upgrade.cluster.clients["w1"], STEP_TIMEOUT).await;
 
     let acknowledged = writers.stop().await;
     println!("{} documents were acknowledged", acknowledged.len());

@@ -26,7 +26,7 @@ use crate::protocol::{
     ShardResponse, WorkerInfo, WorkerStatus,
 };
 use crate::transport::Service;
-use crate::types::{Address, Error, GroupId, NodeId, Result};
+use crate::types::{Address, Error, Feature, GroupId, NodeId, Result};
 
 /// How long a node may take for one answer.
 const NODE_TIMEOUT: Duration = Duration::from_secs(1);
@@ -63,6 +63,17 @@ impl Client {
         let masters = masters.into_iter().map(|master| master.name).zip(of_masters);
         let workers = workers.into_iter().map(|worker| worker.name).zip(of_workers);
         Ok(masters.chain(workers).collect())
+    }
+
+    /// Checks that all nodes have a release with transactions.
+    ///
+    /// # Errors
+    ///
+    /// [`Error::NotReady`] if one has not.
+    #[cfg_attr(not(psdb_internals), doc(hidden))]
+    pub async fn require_transactions(&self) -> Result<()> {
+        let deadline = self.router.deadline(self.timeout);
+        self.router.require_of_all_nodes(Feature::Transactions, deadline).await
     }
 
     async fn master_release(&self, master: &MasterInfo) -> Option<String> {

@@ -44,8 +44,17 @@ impl RouterCore {
         if self.supports(GroupId::of_shard(shard), feature, deadline).await? {
             return Ok(());
         }
-        let reason = "it needs release 0.1.2 on all nodes; 'status' shows their releases".into();
-        Err(Error::NotReady { what: feature.what().into(), reason })
+        Err(not_ready(feature))
+    }
+
+    /// Refuses a request that needs a feature which not all nodes know yet.
+    pub(crate) async fn require_of_all_nodes(
+        &self,
+        feature: Feature,
+        deadline: Instant,
+    ) -> Result<()> {
+        let is_known = self.known_to_all_nodes(GroupId::METADATA, feature, deadline).await?;
+        if is_known { Ok(()) } else { Err(not_ready(feature)) }
     }
 
     /// As [`RouterCore::supports`], for frequent calls: a "no" may be a second old.
@@ -144,4 +153,9 @@ impl RouterCore {
             Ok(known.0)
         })
     }
+}
+
+fn not_ready(feature: Feature) -> Error {
+    let reason = "it needs release 0.1.2 on all nodes; 'status' shows their releases".into();
+    Error::NotReady { what: feature.what().into(), reason }
 }

@@ -1,0 +1,133 @@
+//! `TransactionService`: begins and ends transactions, and runs batches.
+//!
+//! **See also:** `open_transactions` keeps them, and `scope` leads requests into them.
+
+use psdb::client::TransactionOutcome;
+use psdb::proto::v1;
+use psdb::proto::v1::transaction_service_server::TransactionService;
+use psdb::protocol::{Need, Role};
+use psdb::{Error, Result};
+use tonic::{Request, Response, Status};
+
+use super::fields::failed_in;
+use super::open_transactions::Work;
+use super::permit::{Needs, Permit};
+use super::{Api, DEFAULT_TIMEOUT, batch, failed, idempotency};
+
+type Answer<T> = Result<Response<T>, Status>;
+
+impl Api {
+    /// Begins a transaction that may write, and returns its id.
+    async fn begin_writing(
+        &self,
+        permit: &Permit,
+        request: &v1::BeginTransactionRequest,
+    ) -> Result<String> {
+        permit.describe(Need::User, "begin".into()).await;
+        let user = permit.admit(Need::User).await?;
+        let name = request.request_id.as_ref().map(idempotency::key_of).transpose()?;
+        // A node of an earlier release would ignore the id in a request, and write at once.
+        self.client_of(user, permit.timeout).require_transactions().await?;
+
+        let transaction = self.transactions.again(user, name, &request.retry_of);
+        let transaction = transaction.unwrap_or_else(|| {
+            // The deadline of this call is not that of the commit.
+            let client = self.client_of(user, DEFAULT_TIMEOUT);
+            name.map_or_else(|| client.begin(), |name| client.named(name).begin())
+        });
+        self.transactions.add(user, name, Work::Writing(transaction))
+    }
+
+    /// Begins a read-only transaction, and returns its id.
+    async fn begin_reading(&self, permit: &Permit, databases: &[String]) -> Result<String> {
+        let needs = Needs::of(databases.iter().map(|name| (Role::Read, name.as_str())));
+        let user = permit.admit_all(&needs).await?;
+        let client = self.client_of(user, permit.timeout);
+        client.require_transactions().await?;
+        let snapshot = client.snapshot(databases).await?;
+        self.transactions.add(user, None, Work::Reading(snapshot))
+    }
+}
+
+#[tonic::async_trait]
+impl TransactionService for Api {
+    async fn execute_batch(
+        &self,
+        request: Request<v1::ExecuteBatchRequest>,
+    ) -> Answer<v1::ExecuteBatchResponse> {
+        let permit = self.permit(&request);
+        let request = request.into_inner();
+        let needs = batch::needs(&request.steps)?;
+        let user = permit.admit_all(&needs).await.map_err(failed)?;
+        let client = self.client_of(user, permit.timeout);
+        let results = batch::run(&client, permit, needs, request).await?;
+        Ok(Response::new(v1::ExecuteBatchResponse { results }))
+    }
+
+    async fn begin_transaction(
+        &self,
+        request: Request<v1::BeginTransactionRequest>,
+    ) -> Answer<v1::BeginTransactionResponse> {
+        let permit = self.permit(&request);
+        let request = request.into_inner();
+        let transaction = match &request.read_only {
+            None => self.begin_writing(&permit, &request).await.map_err(failed)?,
+            Some(_) if request.request_id.is_some() || !request.retry_of.is_empty() => {
+                let reason = "a read-only transaction has no request_id and no retry_of".into();
+                return Err(failed_in(&Error::InvalidRequest { reason }, "read_only"));
+            }
+            Some(v1::ReadOnly { databases }) => {
+                let begun = self.begin_reading(&permit, databases).await;
+                begun.map_err(|error| failed_in(&error, "read_only.databases"))?
+            }
+        };
+        permit.note_transaction(&transaction);
+        Ok(Response::new(v1::BeginTransactionResponse { transaction }))
+    }
+
+    async fn commit_transaction(
+        &self,
+        request: Request<v1::CommitTransactionRequest>,
+    ) -> Answer<v1::CommitTransactionResponse> {
+        let permit = self.permit(&request);
+        let id = &request.get_ref().transaction;
+        permit.note_transaction(id);
+        // The audit log has a commit if it has the writes before it.
+        permit.describe(Need::Database(Role::Write, ""), "commit".into()).await;
+
+        let user = permit.admit(Need::User).await.map_err(failed)?;
+        let check = permit.checker().await.map_err(failed)?;
+        self.transactions.commit(user, id, check).await.map_err(failed)?;
+        Ok(Response::new(v1::CommitTransactionResponse {}))
+    }
+
+    async fn abort_transaction(
+        &self,
+        request: Request<v1::AbortTransactionRequest>,
+    ) -> Answer<v1::AbortTransactionResponse> {
+        let permit = self.permit(&request);
+        let id = &request.get_ref().transaction;
+        permit.note_transaction(id);
+        permit.describe(Need::Database(Role::Write, ""), "abort".into()).await;
+
+        let user = permit.admit(Need::User).await.map_err(failed)?;
+        self.transactions.abort(user, id).await.map_err(failed)?;
+        Ok(Response::new(v1::AbortTransactionResponse {}))
+    }
+
+    async fn get_transaction_outcome(
+        &self,
+        request: Request<v1::GetTransactionOutcomeRequest>,
+    ) -> Answer<v1::GetTransactionOutcomeResponse> {
+        let client = self.client(&request, Need::User).await?;
+        let name = request.into_inner().request_id.unwrap_or_default();
+        let name = idempotency::key_of(&name).map_err(failed)?;
+        // An error here says nothing about the transaction.
+        let unknown = |error| failed(idempotency::unsettled(error));
+        let outcome = match client.transaction_outcome(name).await.map_err(unknown)? {
+            TransactionOutcome::Committed => v1::TransactionOutcome::Committed,
+            TransactionOutcome::Aborted => v1::TransactionOutcome::Aborted,
+        };
+        Ok(Response::new(v1::GetTransactionOutcomeResponse { outcome: outcome.into() }))
+    }
+}
