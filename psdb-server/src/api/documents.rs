@@ -1,6 +1,6 @@
 //! `DocumentService`: reads and writes documents.
 //!
-//! **See also:** `changes`, `insertions`, `lookups`, `queries` and `groups`, which have the answers.
+//! **See also:** `changes`, `insertions`, `lookups`, `queries` and `groups`, for the answers.
 
 use psdb::Error;
 use psdb::proto::v1;

@@ -382,7 +382,7 @@ async fn an_atomic_message_inserts_all_its_documents_or_none() {
     assert_eq!(counted.expect("it counts").get_ref().count, 4);
 }
 
-/// Checks that the node at `address` refuses transactions, since its cluster has an earlier release.
+/// Checks that the node at `address` refuses transactions, since another node is too old.
 pub(crate) async fn check_not_ready(address: &str, database: &str) {
     let mut transactions = TransactionServiceClient::new(channel(address).await);
     let insert = v1::InsertDocumentRequest { database: database.into(), ..order() };
