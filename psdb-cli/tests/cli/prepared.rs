@@ -110,6 +110,9 @@ fn a_worker_cannot_decide_alone() {
     let options: Vec<&str> =
         options.split(' ').chain(["--shards", "2", "--data-dir", text(&data)]).collect();
     let mut shell = Conversation::start(&options);
+    // Each worker gets one shard. A move is refused if the shard is there already.
+    shell.ask("shard move 0 worker-2 worker-1");
+    shell.ask("shard move 1 worker-1 worker-2");
     begin(&mut shell);
     shell.done("pause worker-2");
     assert_eq!(shell.ask("commit")["error"]["outcome"], "unknown");
