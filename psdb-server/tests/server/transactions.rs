@@ -184,6 +184,7 @@ async fn a_transaction_is_applied_once_and_as_a_whole() {
     ada.order(&id).await.expect("it is open");
     assert_eq!(ada.count_orders(&id).await, 1);
     assert_eq!(shop.state().await, (json!(5), 0));
+    shop.root.change_access(AccessChange::Require(false)).await.expect("scrapes need no user");
     let metrics = shop.served.process.address("metrics");
     assert_eq!(scrape(&metrics).await["psdb_transactions_open"], 2.0);
 
