@@ -71,11 +71,6 @@ pub(super) fn holding(value: Value) -> Option<EncodedDocument> {
     EncodedDocument::from_fields(&Value::Object(vec![("value".to_owned(), value)])).ok()
 }
 
-/// Whether a lambda has the same result, after the same steps, on every replica.
-pub(super) fn is_deterministic(text: &str) -> bool {
-    lexer::tokens(text).is_ok_and(|tokens| refused_word(&tokens).is_none())
-}
-
 /// The column at which `re` or a power is used.
 pub(super) fn refused_word(tokens: &[Token]) -> Option<u32> {
     fn in_pieces(pieces: &[Piece]) -> Option<u32> {

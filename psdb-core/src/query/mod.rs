@@ -34,7 +34,6 @@ mod plan;
 mod predicate;
 mod program;
 mod program_cache;
-mod read_filter;
 mod source;
 mod syntax;
 mod template;
@@ -54,7 +53,6 @@ pub use lambda::{Lambda, lambda};
 pub(crate) use patch::{check_names, computed_fields};
 pub(crate) use pending::PendingDocuments;
 pub(crate) use predicate::{Predicate, Verdict};
-pub(crate) use read_filter::CertainFilter;
 
 #[cfg_attr(not(psdb_internals), doc(hidden))]
 pub use crate::types::PyError;

@@ -1,5 +1,5 @@
-//! Lambdas that decide about a document while an entry is applied: rules, and the conditions of
-//! unique indexes.
+//! Lambdas that decide about a document while an entry is applied: rules, the conditions of unique
+//! indexes, and the filters that transactions have read by.
 //!
 //! Every replica runs them, so the verdict must depend only on the document. They have the
 //! restrictions of the lambda of an index.
@@ -11,11 +11,11 @@ use std::panic::AssertUnwindSafe;
 
 use super::index_lambda::{STEPS, refused_word};
 use super::syntax::lexer::{self, invalid};
-use super::{EvalError, Meter, Program};
+use super::{Bindings, BoundPrograms, EvalError, Meter, Program, Programs, Purpose};
 use crate::codec::EncodedDocument;
 use crate::types::{Error, Limits, PyError, Result};
 
-/// A compiled rule or condition.
+/// A compiled rule, condition or filter.
 // An evaluation changes nothing in its program, so a panic cannot damage it.
 pub(crate) struct Predicate(AssertUnwindSafe<Option<Program>>);
 
@@ -52,6 +52,15 @@ impl Predicate {
     /// Compiles a lambda that [`Predicate::checked`] has accepted. Any other decides nothing.
     pub(crate) fn compile(text: &str) -> Predicate {
         Predicate(AssertUnwindSafe(Program::compile(text).ok()))
+    }
+
+    /// Compiles the filter of a query. One that breaks the restrictions decides nothing.
+    pub(crate) fn of_filter(text: &str, bindings: &Bindings) -> Predicate {
+        let is_allowed = lexer::tokens(text).is_ok_and(|tokens| refused_word(&tokens).is_none());
+        // The content of a shared cache could change the number of steps.
+        let programs = BoundPrograms::new(&Programs::default(), bindings.clone());
+        let program = programs.compile(Purpose::Filter, text).ok().filter(|_| is_allowed);
+        Predicate(AssertUnwindSafe(program))
     }
 
     /// Runs the lambda on a document in its stored form.

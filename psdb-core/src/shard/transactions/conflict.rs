@@ -7,7 +7,7 @@ use std::sync::{Arc, OnceLock};
 
 use crate::codec::EncodedDocument;
 use crate::protocol::{Reads, key_of};
-use crate::query::CertainFilter;
+use crate::query::{Predicate, Verdict};
 use crate::shard::database::Effect;
 use crate::types::{DatabaseId, PlantedBug, is_planted};
 
@@ -53,7 +53,7 @@ fn size_bytes(documents: [&Option<EncodedDocument>; 2]) -> usize {
 pub(crate) struct ReadSet {
     reads: Vec<Reads>,
     /// For each of `reads`.
-    filters: Vec<OnceLock<Vec<CertainFilter>>>,
+    filters: Vec<OnceLock<Vec<Predicate>>>,
 }
 
 impl ReadSet {
@@ -91,11 +91,19 @@ impl ReadSet {
             let Some(documents) = &change.documents else { return true };
             let filters = compiled.get_or_init(|| {
                 let filters = reads.filters.iter();
-                filters.map(|it| CertainFilter::new(&it.text, &it.bindings, it.strict)).collect()
+                filters.map(|it| Predicate::of_filter(&it.text, &it.bindings)).collect()
             });
             let skipped = usize::from(is_planted(PlantedBug::OnlyAfterTested));
             let mut documents = documents.iter().skip(skipped).flatten();
-            documents.any(|document| filters.iter().any(|filter| filter.may_match(document)))
+            documents.any(|document| {
+                reads.filters.iter().zip(filters).any(|(read, filter)| {
+                    match filter.judge(document) {
+                        Verdict::False => false,
+                        Verdict::Raised(_) => read.strict,
+                        Verdict::True | Verdict::Undecided(_) => true,
+                    }
+                })
+            })
         })
     }
 }
