@@ -577,6 +577,9 @@ fn left_on_disk(free_bytes: u64, reserve_bytes: u64) -> String {
     format!(": {free_bytes} bytes are free, {reserve_bytes} are kept back for deleting")
 }
 
+/// How the `limit` of a transaction begins that has run out of time.
+pub(crate) const TOO_LONG: &str = "it took more than";
+/// What is not ready for a plain write that needs a claim.
 const UNCLAIMED: &str = "writing a new value of a unique index";
 /// The `limit` of a query that ended because its node stops, or because its client is gone.
 pub(crate) const CANCELLED: &str = "the query was cancelled";
@@ -644,8 +647,12 @@ impl Error {
             | Error::InvalidName { .. }
             | Error::InvalidRequest { .. }
             | Error::InvalidPageToken { .. }
-            | Error::TransactionLimit { .. }
             | Error::InvalidQuery { .. } => Code::InvalidArgument,
+            // The cause is often a shard that does not answer.
+            Error::TransactionLimit { limit } if limit.starts_with(TOO_LONG) => {
+                Code::DeadlineExceeded
+            }
+            Error::TransactionLimit { .. } => Code::InvalidArgument,
             Error::TransactionConflict { .. } => Code::Aborted,
             Error::QueryLimit { limit } => code_of_limit(limit),
             Error::Overloaded { .. } | Error::DiskFull { .. } | Error::LockLimit { .. } => {

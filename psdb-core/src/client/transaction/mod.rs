@@ -33,7 +33,7 @@ use crate::env::lock::{Mutex, rank};
 use crate::env::{Instant, Wait as _};
 use crate::protocol::{Reads, TransactionRequest};
 use crate::transport::BoxFuture;
-use crate::types::{Error, Limits, Result, ShardId};
+use crate::types::{Error, Limits, Result, ShardId, TOO_LONG};
 use state::{End, State};
 
 pub(crate) use name::Name;
@@ -42,7 +42,7 @@ pub(crate) use read::OwnWrites;
 pub(crate) use write::Editing;
 
 /// How long the first hold lasts at most. Each further one may last twice as long.
-const FIRST_HOLD: Duration = Duration::from_millis(250);
+const FIRST_HOLD: Duration = Duration::from_millis(500);
 /// The longest pause between two attempts.
 const MAX_PAUSE: Duration = Duration::from_millis(100);
 
@@ -51,7 +51,7 @@ const REDEFINED: &str = "the unique indexes of one of its databases have changed
 
 /// How long the holds of an attempt last at most. The first attempt has the number 0, and no holds.
 pub(super) fn hold_time(attempt: u32) -> Duration {
-    FIRST_HOLD * (1 << (attempt.clamp(1, 4) - 1))
+    FIRST_HOLD * (1 << (attempt.clamp(1, 3) - 1))
 }
 
 /// A transaction. Clones are the same one; dropping the last aborts it.
@@ -329,7 +329,7 @@ impl Transaction {
     }
 
     fn too_long(&self) -> Error {
-        let limit = format!("it has not ended within its limit of {:?}", self.0.limit.0);
+        let limit = format!("{TOO_LONG} {} seconds", self.0.limit.0.as_secs_f64());
         let limit = match self.0.attempt {
             0 => limit,
             conflicts => format!("{limit}, after {conflicts} conflicts"),

@@ -47,10 +47,11 @@ fn shard() -> TestShard {
 fn a_document_that_a_prepared_transaction_has_read_expires_after_it() {
     let mut shard = shard();
     let (id, tested) = (TransactionId::default(), LogIndex(2));
-    shard.view().recent().watch(tested);
+    shard.view().recent().watch(tested, false);
     let reads = vec![Reads::of_keys(DATABASE, vec![key_of(&"a".into())])];
     let (seen, others) = (Seen { since: tested, reads }, vec![(ShardId(1), tested)]);
-    let part = TransactionPart { id, seen, writes: Vec::new(), receipt: None, others };
+    let patience = std::time::Duration::ZERO;
+    let part = TransactionPart { id, seen, writes: Vec::new(), receipt: None, others, patience };
     let step = |step| Command::Transaction(Box::new(step));
     let vote = apply(&mut shard, 3, step(TransactionStep::Prepare { part, tested }));
     assert_eq!(vote, Response::Changed { removed: 0 });

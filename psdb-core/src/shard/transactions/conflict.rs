@@ -65,6 +65,10 @@ impl ReadSet {
         &self.reads
     }
 
+    pub(crate) fn into_reads(self) -> Vec<Reads> {
+        self.reads
+    }
+
     /// How many filters run on a change of this database.
     pub(super) fn filters_on(&self, database: DatabaseId) -> usize {
         let reads = self.reads.iter().filter(|reads| reads.database == database);

@@ -235,7 +235,7 @@ impl Shard {
             let bytes = |effect: &Effect| effect.after.as_ref().map(|after| after.bytes().clone());
             writes.extend(effects.iter().map(|it| (*database, it.id.clone(), bytes(it))));
         }
-        let reads = reads.reads().to_vec();
+        let reads = reads.into_reads();
         let stored = StoredRecord { id, index: at.index, others, patience, receipt, reads, writes };
         let record = Record::new(stored, &effects);
         let bytes: usize = all.records.iter().map(|record| record.size_bytes()).sum();

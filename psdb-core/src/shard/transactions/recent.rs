@@ -39,9 +39,26 @@ struct List {
     /// How many of the oldest changes have no documents any more.
     stripped: usize,
     bytes: usize,
-    /// Whether a transaction has read since the last entry.
-    is_wanted: bool,
-    wanted_until: Timestamp,
+    /// Whether earlier entries are needed, and whether their documents are.
+    changes_wanted: Wanted,
+    documents_wanted: Wanted,
+}
+
+/// Whether a transaction that has read here may still be open.
+#[derive(Default)]
+struct Wanted {
+    has_read: bool,
+    until: Timestamp,
+}
+
+impl Wanted {
+    fn at(&mut self, time: Timestamp) -> bool {
+        if std::mem::take(&mut self.has_read) {
+            let kept_millis = Limits::TRANSACTION_TIME.as_millis() as u64;
+            self.until = Timestamp(time.0.saturating_add(kept_millis));
+        }
+        time < self.until
+    }
 }
 
 impl Recent {
@@ -63,11 +80,13 @@ impl Recent {
         list.changes.push_back((at.index, Change::of_all(database)));
     }
 
-    /// Keeps the changes after the entry `applied`, for as long as a transaction may take.
-    pub(crate) fn watch(&self, applied: LogIndex) {
+    /// Keeps the changes after the entry `applied`, for as long as a transaction may take. Only
+    /// filters need their documents.
+    pub(crate) fn watch(&self, applied: LogIndex, has_filters: bool) {
         let mut list = self.0.lock();
         list.complete_after.get_or_insert(applied);
-        list.is_wanted = true;
+        list.changes_wanted.has_read = true;
+        list.documents_wanted.has_read |= has_filters;
     }
 
     /// Whether it is certain that no change after the entry `since` meets the reads, up to the entry
@@ -114,17 +133,14 @@ impl List {
         self.complete_after.get_or_insert(before);
         (self.newest, self.room) = (index, KEPT_BYTES);
 
-        if std::mem::take(&mut self.is_wanted) {
-            let kept_millis = Limits::TRANSACTION_TIME.as_millis() as u64;
-            self.wanted_until = Timestamp(time.0.saturating_add(kept_millis));
-        }
-        if time >= self.wanted_until {
+        if !self.changes_wanted.at(time) {
             self.changes.clear();
             self.changes.shrink_to(1_024);
             (self.complete_after, self.stripped, self.bytes) = (Some(before), 0, 0);
         }
 
-        while self.bytes > MAX_BYTES
+        let max_bytes = if self.documents_wanted.at(time) { MAX_BYTES } else { 0 };
+        while self.bytes > max_bytes
             && let Some((_, change)) = self.changes.get_mut(self.stripped)
         {
             self.bytes -= change.size_bytes();

@@ -180,7 +180,7 @@ impl Core {
             }
             None => replica.whole_state_at()?,
         };
-        state.recent().watch(applied);
+        state.recent().watch(applied, request.as_ref().is_some_and(|it| it.query().is_some()));
 
         let reads = ReadSet::new(reads);
         if writer_of(&state, &reads).is_some()
@@ -285,7 +285,7 @@ impl Core {
         }
         drain(replica, timeout).await?;
         let (applied, state) = self.settled(shard, replica, &|| reads.clone(), timeout).await?;
-        state.recent().watch(applied);
+        state.recent().watch(applied, false);
         databases.iter().try_for_each(|database| state.database(*database).map(drop))?;
 
         let (limit, now) = (self.options.queries.cursors, self.env.instant());

@@ -114,13 +114,14 @@ impl Core {
 }
 
 /// The step for a part, after the test of its reads against the entries that are applied.
-fn tested(replica: &Group<Shard>, part: TransactionPart) -> TransactionStep {
+fn tested(replica: &Group<Shard>, mut part: TransactionPart) -> TransactionStep {
     if part.seen.reads.is_empty() {
         return TransactionStep::Prepare { part, tested: LogIndex(0) };
     }
     let (tested, state) = replica.state_at();
-    let reads = ReadSet::new(part.seen.reads.clone());
+    let reads = ReadSet::new(std::mem::take(&mut part.seen.reads));
     if state.recent().is_unchanged(&reads, part.seen.since, tested) {
+        part.seen.reads = reads.into_reads();
         TransactionStep::Prepare { part, tested }
     } else {
         TransactionStep::Refuse(Error::changed_meanwhile())
