@@ -252,8 +252,11 @@ fn advice(error: &Error) -> Option<String> {
         Error::TransactionConflict { .. } => {
             "repeat its commands from 'begin' on; the next transaction waits for its turn"
         }
+        Error::TransactionLimit { .. } if error.is_unavailable() => {
+            "repeat its commands from 'begin' on, with shorter pauses"
+        }
         Error::TransactionLimit { .. } => {
-            "divide it; outside of a transaction, 'update_many' and 'import' have no such limit"
+            "outside of a transaction, 'update_many' and 'import' have no such limit"
         }
         Error::TransactionEnded { .. } => "'begin' begins a new one, 'abort' goes on without one",
         Error::RuleNotFound { .. } => "'constraints' lists the rules",

@@ -21,6 +21,8 @@ pub(super) struct Transactions {
     open: Option<Open>,
     /// The last one, if it has met another write. The next one queues for what it touched.
     pub(super) conflicted: Option<Transaction>,
+    /// Whether the last command was a `begin` that failed.
+    could_not_begin: bool,
 }
 
 struct Open {
@@ -82,18 +84,18 @@ impl Runner {
             Some(conflicted) => conflicted.again(),
             None => self.client()?.begin(),
         };
-        let documents = backend::through(transaction.client());
-        let kind = Kind::Writing { transaction, has_failed: false };
-        self.transactions.open = Some(Open { kind, documents });
+        self.open_transaction(transaction);
         self.output.answer("begin", "Transaction begun", vec![("read_only", Json::Bool(false))])
     }
 
     pub(super) async fn begin_read_only(&mut self, mut databases: Vec<String>) -> Done {
+        self.transactions.could_not_begin = true;
         if databases.is_empty() {
             let all = self.backend.list_databases().await?;
             databases = all.into_iter().map(|database| database.name).collect();
         }
         self.open_snapshot(databases, Kind::ReadOnly).await?;
+        self.transactions.could_not_begin = false;
         let fields = vec![("read_only", Json::Bool(true))];
         self.output.answer("begin", "Read-only transaction begun", fields)
     }
@@ -155,7 +157,15 @@ impl Runner {
     /// After Ctrl-C it is not known how much of its command the transaction has.
     pub(crate) fn after_failure(&mut self, failure: &Failure, is_script: bool) {
         self.end_snapshot();
-        let Transactions { open, conflicted } = &mut self.transactions;
+        // An aborted transaction takes the place of one that could not begin.
+        if std::mem::take(&mut self.transactions.could_not_begin)
+            && is_script
+            && let Ok(transaction) = self.client().map(|client| client.begin())
+        {
+            self.open_transaction(transaction);
+        }
+
+        let Transactions { open, conflicted, .. } = &mut self.transactions;
         let Some(Kind::Writing { transaction, has_failed }) = open.as_mut().map(|it| &mut it.kind)
         else {
             return;
@@ -185,6 +195,12 @@ impl Runner {
             }
             _ => Ok(()),
         }
+    }
+
+    fn open_transaction(&mut self, transaction: Transaction) {
+        let documents = backend::through(transaction.client());
+        let kind = Kind::Writing { transaction, has_failed: false };
+        self.transactions.open = Some(Open { kind, documents });
     }
 
     async fn open_snapshot(&mut self, databases: Vec<String>, kind: Kind) -> Done {

@@ -1,5 +1,5 @@
-//! Proves that unique indexes, expiry and rules can be set, listed and dropped in the shell, and that
-//! programs get what breaks them as fields.
+//! Proves that unique indexes, expiry and rules can be set, listed and dropped in the shell, and
+//! that programs get what breaks them as fields.
 
 use std::fmt::Write as _;
 

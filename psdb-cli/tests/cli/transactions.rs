@@ -1,5 +1,5 @@
-//! Proves that the commands between `begin` and `commit` are applied together or not at all, however
-//! a script or a session ends.
+//! Proves that the commands between `begin` and `commit` are applied together or not at all,
+//! however a script or a session ends.
 
 use std::fmt::Write as _;
 
@@ -72,6 +72,10 @@ fn the_rest_of_a_failed_transaction_is_refused() {
     let done: Vec<bool> = ran.objects().iter().map(|answer| answer["ok"] == true).collect();
     assert_eq!(done, [true, true, true, false, false, false, true], "{}", ran.out);
     assert_eq!((ran.code, bank.balances()), (2, json!([10, 0, 1])));
+
+    // So is the rest of one that could not begin.
+    bank.run(&["--keep-going"], "begin read only nowhere\ndelete_doc a\ncommit\ndelete_doc b");
+    assert_eq!(bank.balances(), json!([10, 1]));
 }
 
 #[test]

@@ -4,8 +4,8 @@
 //! first attempt              Pin on all shards ─► check on all that nothing has changed
 //! later ones   Hold, in the order of shards ─► the same ─► Release
 //! ```
-//! If all checks pass, the states were true between the two rounds. Writers wait for these rounds at
-//! most, and never for the reader.
+//! If all checks pass, the states were true between the two rounds. Writers wait for these rounds
+//! at most, and never for the reader.
 //!
 //! **See also:** `snapshot` and `backup::save`, which read from moments.
 
@@ -159,7 +159,7 @@ impl Moment {
         async move {
             loop {
                 router.env().sleep(INTERVAL).await;
-                for (shard, at) in kept_at.iter() {
+                for (shard, at) in &kept_at {
                     let request = TransactionRequest::At { handle, request: None };
                     router.notify(*shard, Some(at.clone()), request);
                 }

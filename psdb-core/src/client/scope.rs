@@ -1,7 +1,7 @@
 //! The scope of a [`Database`]: by itself, in a snapshot or in a transaction.
 //!
-//! There is one type of database with one set of methods. The few functions that send their requests
-//! look at the scope.
+//! There is one type of database with one set of methods. The few functions that send their
+//! requests look at the scope.
 
 use std::sync::Arc;
 

@@ -19,8 +19,8 @@ use crate::types::{DocumentId, Error, Result, validate_database_name};
 
 /// Some databases as they were at one moment, over all shards. Clones share it.
 ///
-/// It never has a conflict, and writers do not wait for it. Its shards keep the old pages until it is
-/// dropped. If a node that keeps them restarts, reads fail with [`Error::CursorExpired`].
+/// It never has a conflict, and writers do not wait for it. Its shards keep the old pages until it
+/// is dropped. If a node that keeps them restarts, reads fail with [`Error::CursorExpired`].
 #[derive(Clone)]
 pub struct Snapshot(Arc<Shared>);
 
@@ -75,6 +75,11 @@ impl Client {
     fn snapshot_of(&self, names: Vec<String>) -> BoxFuture<'_, Result<Snapshot>> {
         Box::pin(async move {
             let (router, deadline) = (&self.router, self.router.deadline(self.timeout));
+            if names.is_empty() {
+                return Err(Error::InvalidRequest {
+                    reason: "name the databases of the snapshot".into(),
+                });
+            }
             let mut gone = None;
             loop {
                 let mut routes = SortedMap::new();
@@ -90,19 +95,21 @@ impl Client {
                 let databases = by_shard(&mut routes.values().map(|route| &route.info));
                 match Moment::take(router, &databases, deadline).await {
                     Ok(moment) => {
-                        let _keeps_alive = router.env().spawn(moment.keep_alive());
+                        let task = router.env().spawn(moment.keep_alive());
                         let client = self.in_scope(Scope::Plain);
                         return Ok(Snapshot(Arc::new(Shared {
                             client,
                             routes,
                             moment,
-                            _keeps_alive,
+                            _keeps_alive: task,
                         })));
                     }
                     // Another database may have its name now.
                     Err(Error::DatabaseGone { database }) => {
                         gone = Some(database);
-                        names.iter().for_each(|name| router.forget(name));
+                        for name in &names {
+                            router.forget(name);
+                        }
                     }
                     Err(error) => return Err(error),
                 }

@@ -3,6 +3,8 @@
 //!
 //! **See also:** `transaction::claims`, which takes the claims for all writes.
 
+use std::sync::atomic::{AtomicBool, Ordering};
+
 use serde::Serialize;
 
 use super::database::Database;
@@ -56,8 +58,8 @@ impl<T: FromDocument> Database<T> {
         self.untyped().owner_of(index, value).await?.map(T::from_document).transpose()
     }
 
-    /// Sets the fields of `document` in the document that has its value of a unique index, or inserts
-    /// it if there is none. Version 1 in the answer means that it was inserted.
+    /// Sets the fields of `document` in the document that has its value of a unique index, or
+    /// inserts it if there is none. Version 1 in the answer means that it was inserted.
     ///
     /// # Errors
     ///
@@ -108,12 +110,20 @@ impl Database {
         Box::pin(async move {
             let (given, body) = &document.split_id()?;
             let invalid = |reason| Error::InvalidDocument { reason };
+            let has_claim = &AtomicBool::new(false);
             let values = &|key: &UniqueKey| {
                 let lacks = || invalid(format!("it has no value for the unique index '{index}'"));
+                has_claim.store(key.claim_of(&document).is_some(), Ordering::Relaxed);
                 key.values(&document).ok_or_else(lacks)
             };
             let upsert = |database: Database, transaction: Transaction| async move {
                 let Some(owner) = transaction.owner(&database, index, values).await? else {
+                    // The next call would not find it, and insert it again.
+                    if !has_claim.load(Ordering::Relaxed) {
+                        return Err(invalid(format!(
+                            "it does not satisfy the condition of the index '{index}'"
+                        )));
+                    }
                     let new = [NewDocument::of_body(given.clone(), body)];
                     let inserted = transaction.insert(&database, &new, true).await?.pop();
                     return inserted.ok_or_else(|| Error::unexpected_response("the client"))?;

@@ -149,7 +149,7 @@ impl Handler for NodeHandler {
     }
 
     fn finishes(&self) -> u64 {
-        self.worker.as_ref().map_or(0, |worker| worker.finishes())
+        self.worker.as_ref().map_or(0, Handler::finishes)
     }
 
     fn query_at_once(

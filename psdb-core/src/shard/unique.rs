@@ -1,9 +1,9 @@
 //! Unique indexes: which values a document claims.
 //!
 //! A *claim* is a document of a hidden database on the same shards. Its id is the hash of an index
-//! and a value, and it names an owner. A value is taken only if that owner exists and still has it. So
-//! only *gaining* a value needs a transaction, and a shard refuses it from anything else. Deleting,
-//! expiring and clearing stay plain, and leave dead claims.
+//! and a value, and it names an owner. A value is taken only if that owner exists and still has it.
+//! So only *gaining* a value needs a transaction, and a shard refuses it from anything else.
+//! Deleting, expiring and clearing stay plain, and leave dead claims.
 //!
 //! Invariant: a document that has a value of a ready unique index is the owner in its claim.
 //!
@@ -23,6 +23,7 @@ use crate::codec::{EncodedDocument, ValueRef, key};
 use crate::protocol::IndexDefinition;
 use crate::query::{Predicate, Verdict, index_lambda};
 use crate::raft::{Position, StateError};
+use crate::sorted::Sort as _;
 use crate::storage::Store;
 use crate::types::{DatabaseId, DocumentId, IndexName, Result, ShardId, Value};
 
@@ -82,7 +83,10 @@ impl UniqueKey {
     /// The id of the claim on these values. Values that are equal in Python have the same.
     pub(crate) fn claim_for(&self, values: &[Value]) -> DocumentId {
         let mut key = Vec::new();
-        values.iter().for_each(|value| key::encode_constant(value, usize::MAX / 2, &mut key));
+        for mut value in values.iter().cloned() {
+            sort_fields(&mut value);
+            key::encode_constant(&value, usize::MAX / 2, &mut key);
+        }
         let mut hasher = SipHasher24::new_with_keys(self.identity, 0);
         hasher.write(&key);
         format!("{:032x}", hasher.finish128().as_u128()).into()
@@ -96,6 +100,20 @@ impl UniqueKey {
     ) -> Option<DocumentId> {
         let claim = self.claim_of(after?)?;
         (before.and_then(|before| self.claim_of(before)).as_ref() != Some(&claim)).then_some(claim)
+    }
+}
+
+/// Puts the fields of all objects into one order, since that does not make them differ.
+fn sort_fields(value: &mut Value) {
+    match value {
+        Value::Array(elements) => elements.iter_mut().for_each(sort_fields),
+        Value::Object(fields) => {
+            fields.sort_small_by(|a, b| a.0.cmp(&b.0));
+            for (_, value) in fields.iter_mut() {
+                sort_fields(value);
+            }
+        }
+        _ => {}
     }
 }
 

@@ -1,8 +1,8 @@
 //! Clients move money between a few accounts in transactions, and add up all accounts in each way
 //! that promises one moment. The total never changes, not even in an attempt that is repeated.
 //!
-//! An account is `{"_id": "account-1-0", "round": 1, "balance": 100, "transfers": 0}`. It counts its
-//! transfers, so one that is lost or applied twice shows although it keeps the total.
+//! An account is `{"_id": "account-1-0", "round": 1, "balance": 100, "transfers": 0}`. It counts
+//! its transfers, so one that is lost or applied twice shows although it keeps the total.
 //!
 //! The same workload runs in simulations and against a running cluster (`psdb verify`).
 

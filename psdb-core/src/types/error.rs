@@ -642,17 +642,17 @@ impl Error {
     /// The canonical class of this error.
     pub fn code(&self) -> Code {
         match self {
+            // The cause is often a shard that does not answer.
+            Error::TransactionLimit { limit } if limit.starts_with(TOO_LONG) => {
+                Code::DeadlineExceeded
+            }
             Error::InvalidDocument { .. }
             | Error::ReservedField { .. }
             | Error::InvalidName { .. }
             | Error::InvalidRequest { .. }
             | Error::InvalidPageToken { .. }
+            | Error::TransactionLimit { .. }
             | Error::InvalidQuery { .. } => Code::InvalidArgument,
-            // The cause is often a shard that does not answer.
-            Error::TransactionLimit { limit } if limit.starts_with(TOO_LONG) => {
-                Code::DeadlineExceeded
-            }
-            Error::TransactionLimit { .. } => Code::InvalidArgument,
             Error::TransactionConflict { .. } => Code::Aborted,
             Error::QueryLimit { limit } => code_of_limit(limit),
             Error::Overloaded { .. } | Error::DiskFull { .. } | Error::LockLimit { .. } => {

@@ -5,8 +5,8 @@
 //! | a planned change, a transaction, a snapshot | it had a conflict | wait | get a no |
 //! | a request that waits for prepared transactions | new ones keep coming | go on | get a no |
 //!
-//! The holds of a worker are one queue. Transactions and snapshots wait for the holds before theirs,
-//! so the writers of a busy document take turns.
+//! The holds of a worker are one queue. Transactions and snapshots wait for the holds before
+//! theirs, so the writers of a busy document take turns.
 //!
 //! Invariants:
 //! 1. A hold only decides who waits. Conditions and votes decide what is applied.

@@ -5,8 +5,8 @@
 //! each lookup, each shard ─► a read by id, or the fast path of a query
 //! ```
 //! Whatever does not end at once gets no answer: a long query, an error, a locked document, a shard
-//! that is not led here. The client sends that part again by itself. So no lookup waits long for another one, and
-//! nothing remains on the worker after the answer.
+//! that is not led here. The client sends that part again by itself. So no lookup waits long for
+//! another one, and nothing remains on the worker after the answer.
 //!
 //! Invariants:
 //! 1. Only the database of the request is read, because rights are checked for that one.

@@ -1,8 +1,9 @@
 //! Makes requests wait for the prepared transactions that are in their way.
 //!
 //! A prepared transaction may be committed already, and its client may have its answer. So a read
-//! needs a state in which none writes what it reads, and a write that meets a lock is proposed again
-//! when the lock is gone. On a shard without prepared transactions this is one test for emptiness.
+//! needs a state in which none writes what it reads, and a write that meets a lock is proposed
+//! again when the lock is gone. On a shard without prepared transactions this is one test for
+//! emptiness.
 //!
 //! A request that has to wait repeatedly takes a hold, so that no new transaction gets in its way.
 

@@ -1,5 +1,5 @@
-//! Proves what a transaction shows, what it costs, and that it ends cleanly whatever goes wrong. The
-//! simulation proves that concurrent ones are strictly serializable.
+//! Proves what a transaction shows, what it costs, and that it ends cleanly whatever goes wrong.
+//! The simulation proves that concurrent ones are strictly serializable.
 
 use std::panic::AssertUnwindSafe;
 use std::sync::atomic::{AtomicU32, Ordering};
@@ -27,9 +27,9 @@ fn id(n: usize) -> DocumentId {
 
 /// A database on four shards with `count` accounts of 100.
 async fn accounts(client: &Client, count: usize) -> Database {
-    let accounts = client.create_database("accounts").shards(4).index("n").await.unwrap();
+    let accounts = client.create_database("accounts").shards(4).index("n").await.expect("new");
     let documents = (0..count).map(|n| json!({"_id": id(n), "n": 100}));
-    accounts.insert_all(documents).await.unwrap();
+    accounts.insert_all(documents).await.expect("new ids");
     accounts
 }
 
@@ -43,7 +43,7 @@ async fn shift(accounts: &Database) -> Result<(), Error> {
 
 async fn balances(accounts: &Database) -> Vec<i64> {
     let all = accounts.find_all().select("lambda d: d['n']").typed::<i64>();
-    all.await.unwrap().try_collect().await.unwrap()
+    all.await.expect("a query").try_collect().await.expect("numbers")
 }
 
 fn shifted(times: i64) -> Vec<i64> {
@@ -240,9 +240,9 @@ async fn leaders_decide_what_a_dead_client_has_left_and_its_name_tells_how() {
 
         // One vote never reaches the client, or one request never reaches its shard.
         if is_delivered {
-            replies.lose_next()
+            replies.lose_next();
         } else {
-            replies.delay_next()
+            replies.delay_next();
         }
         let commit = cluster.env().timeout(Duration::from_millis(100), tx.commit());
         assert!(commit.await.is_err());
@@ -265,6 +265,11 @@ async fn leaders_decide_what_a_dead_client_has_left_and_its_name_tells_how() {
             other => panic!("{other:?}"),
         }
         assert_eq!(balances(&plain).await, shifted(times));
+
+        // A shard that has given up waiting still accepts a new client that has read nothing there.
+        let blind = cluster.new_client().begin();
+        blind.database("accounts").insert_all(vec![json!({}); 50]).await.unwrap();
+        blind.commit().await.unwrap();
         heal_and_check(&cluster, &mut Invariants::default()).await;
     }
 }

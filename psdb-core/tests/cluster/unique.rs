@@ -1,5 +1,5 @@
-//! Proves that no way of writing gives two documents one value of a unique index, and that a value is
-//! free again however its document lets go of it.
+//! Proves that no way of writing gives two documents one value of a unique index, and that a value
+//! is free again however its document lets go of it.
 
 use std::time::Duration;
 
@@ -12,9 +12,9 @@ use serde_json::json;
 use crate::{eventually, heal_and_check, restart_everything, three_and_three};
 
 async fn users(client: &Client) -> Database {
-    let users = client.create_database("users").shards(4).unique("email").await.unwrap();
+    let users = client.create_database("users").shards(4).unique("email").await.expect("new");
     let documents = ["ada", "bob"].map(|name| json!({"_id": name, "email": name}));
-    users.insert_all(documents).await.unwrap();
+    users.insert_all(documents).await.expect("new values");
     users
 }
 
@@ -23,7 +23,7 @@ fn taken(value: &str, owner: &str) -> Error {
 }
 
 async fn owner(users: &Database, email: &str) -> Option<String> {
-    users.get_by("email", email).await.unwrap().map(|user| user.id().to_string())
+    users.get_by("email", email).await.expect("a read").map(|user| user.id().to_string())
 }
 
 #[tokio::test(start_paused = true)]
@@ -77,6 +77,9 @@ async fn values_are_equal_as_in_python_and_missing_ones_claim_nothing() {
     let results = users.insert_many(documents).await.unwrap();
     let refused: Vec<_> = (0..results.len()).filter(|at| results[*at].is_err()).collect();
     assert_eq!(refused, [3, 6, 9]);
+    users.insert_json(r#"{"email": [{"a": 1, "b": 2}]}"#).await.unwrap();
+    let turned = users.insert_json(r#"{"email": [{"b": 2, "a": 1}]}"#).await;
+    assert!(matches!(turned, Err(Error::UniqueViolation { .. })));
 
     let seats = cluster.client().create_database("seats").await.unwrap();
     let index = seats.create_index("row").then("lambda d: d['seat'].upper()").name("place");
@@ -89,6 +92,8 @@ async fn values_are_equal_as_in_python_and_missing_ones_claim_nothing() {
     assert_eq!(seats.get_by("place", &(1, "A")).await.unwrap().unwrap().id(), &owner);
     let (index, value) = ("place".into(), "[1, \"A\"]".into());
     assert_eq!(results[3], Err(Error::UniqueViolation { index, value, owner }));
+    let unsold = seats.upsert_by("place", &seat(3, "a", false)).await;
+    assert!(matches!(unsold, Err(Error::InvalidDocument { .. })));
     assert!(seats.create_index("_updated_at").unique().await.is_err());
 }
 
@@ -176,6 +181,9 @@ async fn a_retry_under_an_idempotency_key_gets_the_first_answer() {
         let updated = named("b").update_one(&"ada".into(), longer).await.unwrap();
         let many = named("c").update_many("lambda d: True", longer).await.unwrap();
         let upserted = named("d").upsert_by("email", &json!({"email": "z"})).await.unwrap();
+        named("e").set_rule("r", "lambda d: d['email']").await.unwrap();
+        let dropped = cluster.client().database("users").drop_rule("r").await;
+        assert_eq!(dropped.is_ok(), !is_retry, "the retry does not set the rule again");
         answers.push((inserted.unwrap(), updated, many, upserted));
     }
     assert_eq!(answers[0], answers[1]);

@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use psdb_core::client::{NamedRequest, TransactionOutcome};
-use psdb_core::{Cluster, Document, Error, Outcome};
+use psdb_core::client::NamedRequest;
+use psdb_core::{Cluster, Document, Error};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
@@ -268,6 +268,9 @@ async fn a_cut_network_heals() -> Result<(), Error> {
 /// The examples of the page on transactions run.
 #[tokio::test]
 async fn an_order_and_its_stock_change_together() -> Result<(), Error> {
+    use psdb_core::Outcome;
+    use psdb_core::client::TransactionOutcome;
+
     let client = Cluster::memory().await?.client();
     let stock = client.create_database("stock").await?;
     let orders = client.create_database("orders").await?;

@@ -80,6 +80,10 @@ const IMPURE: &[&str] = &[
     "rand",
 ];
 
+/// The file of a state machine that shares a list with readers, and so may take a lock. Its
+/// header says which part of the list is equal on all replicas.
+const SHARED_WITH_READERS: &str = "psdb-core/src/shard/transactions/recent.rs";
+
 pub(crate) fn imports(source: &Source) -> Vec<Breach> {
     let Some(module) = source.core_module() else { return Vec::new() };
     if TEST_MODULES.contains(&module) {
@@ -153,9 +157,14 @@ pub(crate) fn raft_library(source: &Source) -> Vec<Breach> {
 
 pub(crate) fn state_machines(source: &Source) -> Vec<Breach> {
     let pure = matches!(source.core_module(), Some("metadata" | "shard")) && !source.is_test;
-    forbidden(source, pure, "pure-state", IMPURE, |name| {
+    let mut breaches = forbidden(source, pure, "pure-state", IMPURE, |name| {
         format!("{name} in a state machine could make replicas differ")
-    })
+    });
+    if source.path == SHARED_WITH_READERS {
+        let locks = named(source, "pure-state", &["crate::env::lock"], str::to_owned);
+        breaches.retain(|breach| locks.iter().all(|lock| lock.offset != breach.offset));
+    }
+    breaches
 }
 
 pub(crate) fn environment(source: &Source) -> Vec<Breach> {

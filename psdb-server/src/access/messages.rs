@@ -15,7 +15,8 @@ use bytes::Bytes;
 use psdb::env::lock::{Mutex, rank};
 use psdb::protocol::{
     AccessRequest, AccessRules, Framed, LockRequest, LockResponse, MasterRequest, MasterResponse,
-    Need, Ownable, Reply, RequestOwner, Role, ShardNeed, ShardRequest, need_of_lock,
+    Need, Ownable, Reply, RequestOwner, Role, ShardNeed, ShardRequest, ShardResponse,
+    TransactionId, TransactionRequest, TransactionResponse, need_of_lock,
 };
 use psdb::transport::{Message, Service};
 use psdb::{DatabaseId, Error};
@@ -88,6 +89,25 @@ pub(crate) struct Checked {
 
 fn denied(user: Option<&str>) -> Error {
     Error::PermissionDenied { user: named(user), action: Need::Node.action() }
+}
+
+/// Says in the record of a message which transaction it belongs to. The log gets too little of an
+/// id to use it.
+fn note_transaction(request: &TransactionRequest, record: &mut Record) {
+    let shown = |id: &TransactionId| format!("transaction {:012x}", id >> 80);
+    match request {
+        TransactionRequest::Prepare { part, .. } => {
+            let verb = if part.others.is_empty() { "commit" } else { "prepare" };
+            record.action = format!("{verb} {} {}", shown(&part.id), record.action);
+        }
+        TransactionRequest::Finish { id, commits } => {
+            record.mode = AuditMode::Writes;
+            record.action = format!("{} {}", if *commits { "commit" } else { "abort" }, shown(id));
+        }
+        TransactionRequest::Outcome { .. } => record.action = "ask for an outcome".into(),
+        _ if record.action.is_empty() => record.action = "continue a transaction".into(),
+        _ => {}
+    }
 }
 
 /// Makes `user` the owner of a write, and returns the request without its owner. `body` is the
@@ -178,6 +198,9 @@ impl Access {
                     record.mode = AuditMode::of(Need::Database(role, ""), "");
                     record.action = format!("{} database {}", role.as_str(), database.visible());
                 }
+                if let ShardRequest::Transaction(request) = &request {
+                    note_transaction(request, &mut record);
+                }
                 self.check_shard_request(&rules, user, &request).await.map(|()| false)
             }
         };
@@ -201,7 +224,13 @@ impl Access {
             Ok(Reply::Failed(error)) => error.code().as_str(),
             Ok(Reply::NotLeader(_) | Reply::NotHere) => return,
             // Other answers are not of this type, and mean that the request was done.
-            Ok(Reply::Done(())) | Err(_) => "OK",
+            Ok(Reply::Done(())) | Err(_) => match Reply::from_frame(answer) {
+                Ok(Reply::Done(ShardResponse::Transaction(TransactionResponse::Voted {
+                    refusal: Some(refusal),
+                    ..
+                }))) => refusal.code().as_str(),
+                _ => "OK",
+            },
         };
         audit::write(self.audit, record, from, result);
     }

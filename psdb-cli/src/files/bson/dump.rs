@@ -122,6 +122,9 @@ fn ordered_index(options: &Value, name: &str, fields: Vec<String>) -> (Index, Ve
             }
         }
     }
+    if index.is_unique && index.fields.iter().any(|field| field.contains('.')) {
+        differences.push("does not check values here whose path leads through an array".to_owned());
+    }
     if index.is_unique && option("collation").is_some() {
         differences.push("compares strings exactly here, without its collation".to_owned());
     }

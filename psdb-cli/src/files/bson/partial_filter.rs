@@ -1,8 +1,8 @@
 //! Translates the `partialFilterExpression` of an index of MongoDB into a lambda.
 //!
-//! A filter is a conjunction of tests on fields: equality with a scalar, `$eq`, `$in`, `$gt`, `$gte`,
-//! `$lt`, `$lte`, `$exists: true`, and `$type` of strings, numbers and booleans. The lambda raises
-//! no exception, whatever the document has.
+//! A filter is a conjunction of tests on fields: equality with a scalar, `$eq`, `$in`, `$gt`,
+//! `$gte`, `$lt`, `$lte`, `$exists: true`, and `$type` of strings, numbers and booleans. The lambda
+//! raises no exception, whatever the document has.
 //!
 //! **Not supported:** `$or`, and tests of the elements of arrays: an array does not match.
 

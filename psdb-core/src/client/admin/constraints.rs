@@ -161,7 +161,8 @@ impl<T: FromDocument> Database<T> {
     /// # Ok::<(), Box<dyn std::error::Error>>(())
     /// ```
     pub async fn set_rule(&self, name: &str, rule: impl Into<Lambda>) -> Result<()> {
-        self.untyped().define_rule(name, rule.into()).await
+        let database = self.untyped();
+        database.once(database.define_rule(name, rule.into())).await
     }
 
     /// Drops a rule. When this returns, no shard checks it any more.
@@ -202,7 +203,8 @@ impl<T: FromDocument> Database<T> {
     /// # Ok::<(), Box<dyn std::error::Error>>(())
     /// ```
     pub async fn set_expiry(&self, expiry: Expiry) -> Result<()> {
-        self.untyped().define_expiry(Some(expiry.definition()?)).await
+        let database = self.untyped();
+        database.once(database.define_expiry(Some(expiry.definition()?))).await
     }
 
     /// Ends expiry, if the database has it. When this returns, no document expires any more.
@@ -211,7 +213,8 @@ impl<T: FromDocument> Database<T> {
     ///
     /// [`Error::DatabaseNotFound`], [`Error::Unavailable`].
     pub async fn drop_expiry(&self) -> Result<()> {
-        self.untyped().define_expiry(None).await
+        let database = self.untyped();
+        database.once(database.define_expiry(None)).await
     }
 }
 

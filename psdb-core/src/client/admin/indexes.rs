@@ -106,7 +106,8 @@ impl CreateIndex {
 
         let condition = self.condition.map(|it| Predicate::checked(&it.to_text()?)).transpose()?;
         let created = if self.is_unique {
-            self.database.establish(&index.to_unique(condition.as_deref())).await
+            let unique = index.to_unique(condition.as_deref());
+            self.database.once(Box::pin(self.database.establish(&unique))).await
         } else if condition.is_some() {
             Err(Error::InvalidRequest { reason: "only a unique index has a condition".into() })
         } else {

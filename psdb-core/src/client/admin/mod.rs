@@ -1,4 +1,5 @@
-//! Administration: databases, indexes, constraints, locks, users, members and the status of a cluster.
+//! Administration: databases, indexes, constraints, locks, users, members and the status of a
+//! cluster.
 
 pub(super) mod access;
 pub(super) mod constraints;

@@ -10,7 +10,7 @@
 //! once, and one can complete the work of another that has died.
 //!
 //! Each step reads the definitions, and replaces them if they are still the same. So it can be
-//! repeated, and needs no idempotency key.
+//! repeated. A caller's idempotency key covers the whole change (`Database::once`).
 //!
 //! **See also:** `protocol::constraint` for the definitions.
 

@@ -8,8 +8,8 @@
 //!         └► manifest, when all files are durable
 //! ```
 //! A snapshot can be lost, for example when its worker dies. Then the backup takes a new moment on
-//! all shards, and only the blocks that have changed since are sent. While a node is of release 0.1.1
-//! there are no moments and no transactions, and each shard has a moment of its own.
+//! all shards, and only the blocks that have changed since are sent. While a node is of release
+//! 0.1.1 there are no moments and no transactions, and each shard has a moment of its own.
 //!
 //! Invariant: the documents in a backup have the counts and digests that the shards had at the
 //! moments of their snapshots.
@@ -126,11 +126,11 @@ impl Report {
 impl Client {
     /// Writes a backup of all databases to a directory of this machine, while the cluster serves.
     ///
-    /// All databases are saved as they were at one moment. The directory can have earlier backups of
-    /// the same cluster; then the files of the last one are checked, and only blocks of documents that
-    /// have changed or are damaged are written. A backup that was interrupted continues when this
-    /// is called again. Locks are not saved. Users are saved with their rights and tokens if the
-    /// client has the right `cluster`; otherwise the backup is partial.
+    /// All databases are saved as they were at one moment. The directory can have earlier backups
+    /// of the same cluster; then the files of the last one are checked, and only blocks of
+    /// documents that have changed or are damaged are written. A backup that was interrupted
+    /// continues when this is called again. Locks are not saved. Users are saved with their rights
+    /// and tokens if the client has the right `cluster`; otherwise the backup is partial.
     ///
     /// # Errors
     ///
@@ -371,7 +371,9 @@ impl Backup {
         } else {
             let directory = shared.directory.clone();
             let (opened, found) = env.blocking(move || directory.documents(shard)).await?;
-            found.into_iter().for_each(|block| known.add(block));
+            for block in found {
+                known.add(block);
+            }
             file.insert(opened)
         };
 

@@ -37,7 +37,7 @@ use crate::protocol::{
 use crate::query::{Meter, Programs};
 use crate::transport::leader_caller::{ATTEMPT, Attempts, CallError, LeaderCaller, Target};
 use crate::transport::{BoxFuture, Message, Service, Transport};
-use crate::types::{Address, Error, GroupId, LogIndex, Outcome, RequestId, Result, ShardId};
+use crate::types::{Address, Error, GroupId, Outcome, RequestId, Result, ShardId};
 
 /// How old a copy of a database's settings may be when a query uses it.
 pub(super) const MAX_ROUTE_AGE: Duration = Duration::from_secs(5);
@@ -413,11 +413,6 @@ impl RouterCore {
             self.fetch_map(deadline).await?;
         }
         Ok(self.cache.shard_count())
-    }
-
-    /// The highest entry of a shard that this client knows of.
-    pub(crate) fn observed(&self, shard: ShardId) -> LogIndex {
-        self.session.observed(GroupId::of_shard(shard))
     }
 
     /// See [`Transport::finishes`].

@@ -3,8 +3,8 @@
 //! ```text
 //! read the claim ─► read its owner ─► it has the value: refused;  else write the claim
 //! ```
-//! Invariant: a gain always writes its claim, also if that names the document already. So whoever has
-//! found a claim dead, and deletes it if it is unchanged, cannot delete one that lives again.
+//! Invariant: a gain always writes its claim, also if that names the document already. So whoever
+//! has found a claim dead, and deletes it if it is unchanged, cannot delete one that lives again.
 //!
 //! **See also:** `shard::unique`.
 
@@ -227,8 +227,8 @@ impl Transaction {
         Ok(living)
     }
 
-    /// Ends the attempt if the shard of a document does not have all unique indexes of the route any
-    /// more. So no write is refused because of an index that was dropped.
+    /// Ends the attempt if the shard of a document does not have all unique indexes of the route
+    /// any more. So no write is refused because of an index that was dropped.
     async fn check_definitions(&self, route: &Route, id: &DocumentId) -> Result<()> {
         let request = ShardRequest::Indexes { database: route.info.id };
         let asked = self.router().ask_shard(shard_of(route, id)?, &request, self.next_deadline());
@@ -253,7 +253,7 @@ fn ready_index<'r>(route: &'r Route, name: &str) -> Result<&'r UniqueKey> {
         Some(index) if index.is_ready => Ok(index),
         Some(_) => Err(Error::NotReady {
             what: format!("a lookup by the unique index '{name}'"),
-            reason: "it is still being created".into(),
+            reason: "it is still being created; if that was interrupted, create it again".into(),
         }),
         None if is_ordinary() => {
             Err(Error::InvalidRequest { reason: format!("index '{name}' is not unique") })

@@ -11,7 +11,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use futures_util::future::join_all;
+use futures_util::future::{join_all, try_join_all};
 
 use super::state::{End, State};
 use super::{Name, Transaction};
@@ -86,12 +86,25 @@ impl Transaction {
                 }
             };
 
-            let result = result.map_err(|error| self.as_conflict(&error).unwrap_or(error));
+            let result = result
+                .map_err(|error| self.as_conflict(&error).unwrap_or_else(|| self.naming(error)));
             let mut held = self.0.state.lock().finish(End::Committed(result.clone()));
             held.retain(|shard| !voters.contains(shard));
             self.0.release(held);
             result
         })
+    }
+
+    /// The same error, with the names of the databases if it is about one of them.
+    fn naming(&self, error: Error) -> Error {
+        let Error::PermissionDenied { user, action } = error else { return error };
+        let state = self.0.state.lock();
+        let names: Vec<String> = state.routes.keys().map(|name| format!("'{name}'")).collect();
+        let named = match &names[..] {
+            [only] => format!("database {only}"),
+            names => format!("one of the databases {}", names.join(", ")),
+        };
+        Error::PermissionDenied { user, action: action.replace("this database", &named) }
     }
 
     /// Makes the parts. There are none if the transaction has only read.
@@ -107,10 +120,21 @@ impl Transaction {
         };
 
         let mut parts = parts_of(&self.0.state.lock(), id, receipt);
-        for (shard, part) in parts.iter_mut() {
+        for shard in parts.keys() {
             router.require(*shard, Feature::Transactions, deadline).await?;
-            if part.seen.reads.is_empty() {
-                part.seen.since = router.observed(*shard);
+        }
+        if parts.len() > 1 {
+            // A shard that has given up waiting for an earlier transaction refuses older positions.
+            let unread = parts.iter().filter(|(_, part)| part.seen.reads.is_empty());
+            let unread: Vec<ShardId> = unread.map(|(shard, _)| *shard).collect();
+            let position = |shard: &ShardId| {
+                let request = TransactionRequest::Read { seen: Seen::default(), request: None };
+                router.read_state((*shard, None), request, None, deadline)
+            };
+            let states =
+                try_join_all(unread.iter().map(position)).await.map_err(Error::not_applied)?;
+            for (shard, (since, ..)) in unread.iter().zip(states) {
+                parts.get_mut(shard).into_iter().for_each(|part| part.seen.since = since);
             }
         }
         let all: Vec<_> = parts.iter().map(|(shard, part)| (*shard, part.seen.since)).collect();
@@ -167,7 +191,7 @@ fn parts_of(
     }
 
     if !parts.is_empty() {
-        for (shard, seen) in state.seen.iter() {
+        for (shard, seen) in &state.seen {
             if parts.contains_key(shard) || !is_planted(PlantedBug::ReadShardsNotPrepared) {
                 parts.entry(*shard).or_insert_with(empty).seen = seen.clone();
             }

@@ -1,11 +1,10 @@
 //! Transactions: reads and writes of any documents that happen at one moment, or not at all.
 //!
 //! ```text
-//! read, without locks ─► keep the writes here ─► commit: every shard votes ─► conflict? again,
-//!                                                                             with holds
+//! read, without locks ─► keep the writes here ─► every shard votes ─► conflict? again, with holds
 //! ```
-//! A first attempt takes no hold. A later one first queues for what the earlier ones have touched, in
-//! the order of the shards. So the writers of a busy document take turns.
+//! A first attempt takes no hold. A later one first queues for what the earlier ones have touched,
+//! in the order of the shards. So the writers of a busy document take turns.
 //!
 //! Invariants:
 //! 1. The caller never gets an answer from a state that did not exist (`read`).
@@ -189,8 +188,8 @@ impl Client {
 pub(crate) struct Attempt(pub(crate) Transaction);
 
 impl Attempt {
-    /// Commits or aborts after a run of the closure: `Some(true)` if it has succeeded, `None` if its
-    /// time was over. Returns whether its result counts. If not, this is the next attempt.
+    /// Commits or aborts after a run of the closure: `Some(true)` if it has succeeded, `None` if
+    /// its time was over. Returns whether its result counts. If not, this is the next attempt.
     pub(crate) fn conclude(&mut self, is_ok: Option<bool>) -> BoxFuture<'_, Result<bool>> {
         self.conclude_noting(is_ok, Bytes::new())
     }
@@ -259,7 +258,8 @@ impl Transaction {
     }
 
     /// A database inside this transaction. It has the methods of any database, and shows the
-    /// transaction's own writes. [`Database::within`] does the same and keeps the type of documents.
+    /// transaction's own writes. [`Database::within`] does the same and keeps the type of
+    /// documents.
     ///
     /// A write that is refused, for example with [`Error::DocumentExists`], does not end the
     /// transaction. Indexes and rules cannot be changed in it.
@@ -358,9 +358,8 @@ impl Transaction {
 
         // The second attempt holds documents by their ids, and later ones also those of filters.
         let drains = attempt > 1;
-        let wanted = |reads: &Reads| match drains {
-            true => reads.by_ids(),
-            false => Reads { filters: Vec::new(), ..reads.clone() },
+        let wanted = |reads: &Reads| {
+            if drains { reads.by_ids() } else { Reads { filters: Vec::new(), ..reads.clone() } }
         };
         let touched = self.0.state.lock().touched.clone();
         for (shard, reads) in touched {
@@ -411,7 +410,9 @@ impl Transaction {
                     _ => return None,
                 };
                 let names: Vec<String> = self.0.state.lock().routes.keys().cloned().collect();
-                names.iter().for_each(|name| self.router().forget(name));
+                for name in &names {
+                    self.router().forget(name);
+                }
                 Some(Error::conflict(reason))
             }
         }

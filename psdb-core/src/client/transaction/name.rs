@@ -35,8 +35,8 @@ pub(crate) struct Name {
 }
 
 impl Name {
-    /// The shard that keeps the outcome. In an embedded database it is the one that databases share,
-    /// so a name costs no second entry.
+    /// The shard that keeps the outcome. In an embedded database it is the one that databases
+    /// share, so a name costs no second entry.
     pub(super) async fn home(self, router: &RouterCore, deadline: Instant) -> Result<ShardId> {
         if router.finishes().is_some() {
             return Ok(ShardId(0));

@@ -1,11 +1,11 @@
 //! Reads inside a transaction.
 //!
-//! Each read also checks the earlier ones on its shard. Before the caller gets the answer, the other
-//! shards are checked; after a read of several shards, all are. So the caller sees the moment of its
-//! last read, and a transaction without writes needs no log entry.
+//! Each read also checks the earlier ones on its shard. Before the caller gets the answer, the
+//! other shards are checked; after a read of several shards, all are. So the caller sees the moment
+//! of its last read, and a transaction without writes needs no log entry.
 //!
-//! The shards know nothing of the transaction's own writes. A query leaves the written documents out
-//! of their answers, and runs on the new ones in the client.
+//! The shards know nothing of the transaction's own writes. A query leaves the written documents
+//! out of their answers, and runs on the new ones in the client.
 
 use std::sync::Arc;
 
@@ -97,7 +97,7 @@ impl Transaction {
         let mut found = vec![None; ids.len()];
         let mut missing: SortedMap<ShardId, Vec<usize>> = SortedMap::new();
         for (at, id) in ids.iter().enumerate() {
-            let known = self.0.state.lock().get(&(database, id.clone()));
+            let known = self.0.state.lock().get(&(database, id.clone())).cloned();
             match known {
                 Some(known) => found[at] = known,
                 None => missing.entry(shard_of(route, id)?).or_default().push(at),
@@ -146,8 +146,7 @@ impl Transaction {
 
     /// All answers. A conflict among them ends the attempt.
     fn all_of<T>(&self, answers: Vec<Result<T>>) -> Result<Vec<T>> {
-        let errors = answers.iter().filter_map(|answer| answer.as_ref().err());
-        match errors.filter_map(|error| self.as_conflict(error)).next() {
+        match answers.iter().find_map(|answer| self.as_conflict(answer.as_ref().err()?)) {
             Some(conflict) => Err(self.fail(conflict)),
             None => answers.into_iter().collect::<Result<_>>().map_err(Error::not_applied),
         }
@@ -178,7 +177,9 @@ impl Transaction {
         let mut state = self.0.state.lock();
         let seen: &mut Seen = state.seen.entry(shard).or_default();
         seen.since = since;
-        reads.iter().for_each(|reads| add(&mut seen.reads, reads));
+        for reads in &reads {
+            add(&mut seen.reads, reads);
+        }
         answer.map(|(.., answer)| answer)
     }
 }

@@ -101,9 +101,9 @@ pub(super) struct State {
 
 impl State {
     /// The document as the transaction shows it, if that is known without a request.
-    pub(super) fn get(&self, key: &Key) -> Option<Option<EncodedDocument>> {
+    pub(super) fn get(&self, key: &Key) -> Option<&Option<EncodedDocument>> {
         let written = self.writes.get(key).map(|write| &write.after);
-        written.or_else(|| self.known.get(key)).cloned()
+        written.or_else(|| self.known.get(key))
     }
 
     /// Keeps a document that was read, if there is room.

@@ -1,7 +1,7 @@
 //! Calls that need a transaction, also if their caller has none.
 //!
-//! Invariant: under an idempotency key such a call is applied once, and a retry gets the first answer.
-//! The answer is the note that the transaction keeps with its name.
+//! Invariant: under an idempotency key such a call is applied once, and a retry gets the first
+//! answer. The answer is the note that the transaction keeps with its name.
 
 use bytes::Bytes;
 use serde::Serialize;
@@ -13,6 +13,7 @@ use crate::client::route::shard_write::{WriteCall, used_by_another};
 use crate::client::transaction::{Name, Transaction};
 use crate::client::{Client, scope::Scope};
 use crate::codec::frame;
+use crate::transport::BoxFuture;
 use crate::types::{Error, Result};
 
 /// The name of a transaction, and what makes its note from its result.
@@ -37,6 +38,32 @@ impl Database {
                 return result;
             }
         }
+    }
+
+    /// Makes a change of constraints, which takes several requests, unless an earlier call with the
+    /// same idempotency key has completed it.
+    #[inline(never)]
+    pub(crate) fn once<'a>(
+        &'a self,
+        change: BoxFuture<'a, Result<()>>,
+    ) -> BoxFuture<'a, Result<()>> {
+        Box::pin(async move {
+            const NUMBER: [u64; 2] = [u64::MAX; 2];
+            let Some(key) = self.named() else { return change.await };
+            let call = self.begin_call(&|_| {});
+            let name = Name { key: key.derived(self.name(), NUMBER) };
+            if name
+                .outcome(self.router(), false, call.deadline)
+                .await
+                .map_err(|it| call.unsent(it))?
+                .is_some()
+            {
+                return Ok(());
+            }
+            change.await?;
+            let noted = self.write_atomically(call, NUMBER, |_, _| std::future::ready(Ok(())));
+            noted.await.map_err(Error::unsettled)
+        })
     }
 
     /// As [`Database::atomically`], for a write. `number` tells the transactions of one call apart.

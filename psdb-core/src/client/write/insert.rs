@@ -73,7 +73,8 @@ impl Database {
                 return results.pop().ok_or_else(|| Error::unexpected_response("a shard"))?;
             }
 
-            // With a unique index most insertions need a transaction, so the plain way is not tried.
+            // With a unique index most insertions need a transaction, so the plain way is not
+            // tried.
             if !self.router().has_unique_index(self.name()) {
                 let id = id.clone().unwrap_or_else(|| self.router().env().document_id());
                 let insert = WriteOp::Insert { id: id.clone(), body: body.bytes().clone() };
@@ -130,8 +131,8 @@ impl Database {
         })
     }
 
-    /// Inserts the documents that shards have refused because they need claims. `unclaimed` has their
-    /// positions and ids, in order.
+    /// Inserts the documents that shards have refused because they need claims. `unclaimed` has
+    /// their positions and ids, in order.
     async fn store_with_claims(
         &self,
         documents: &[NewDocument],

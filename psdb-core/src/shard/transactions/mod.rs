@@ -154,7 +154,9 @@ impl Shard {
                 Ok(no("a shard has not voted in time"))
             }
             TransactionStep::Forget(ids) => {
-                ids.iter().for_each(|id| drop(all.committed.remove(id)));
+                for id in &ids {
+                    all.committed.remove(id);
+                }
                 all.is_changed = true;
                 Ok(DONE)
             }
@@ -340,8 +342,8 @@ impl Shard {
         Ok(DONE)
     }
 
-    /// The lock for which plain commits have to wait. A locked id counts also in a commit that would
-    /// be refused, because the refusal may not be true any more.
+    /// The lock for which plain commits have to wait. A locked id counts also in a commit that
+    /// would be refused, because the refusal may not be true any more.
     pub(super) fn lock_against(
         &mut self,
         trees: &mut Store,

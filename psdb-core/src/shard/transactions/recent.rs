@@ -89,8 +89,8 @@ impl Recent {
         list.documents_wanted.has_read |= has_filters;
     }
 
-    /// Whether it is certain that no change after the entry `since` meets the reads, up to the entry
-    /// `applied` at least.
+    /// Whether it is certain that no change after the entry `since` meets the reads, up to the
+    /// entry `applied` at least.
     pub(crate) fn is_unchanged(&self, reads: &ReadSet, since: LogIndex, applied: LogIndex) -> bool {
         since >= applied || reads.reads().is_empty() || self.passes(reads, since, true)
     }

@@ -72,7 +72,7 @@ impl Recovery {
             deciding.retain(|_, task| !task.is_finished());
 
             let (now, mut stuck) = (env.instant(), 0);
-            for (shard, replica) in led.iter() {
+            for (shard, replica) in &led {
                 let known = due.remove(shard);
                 let times = due.entry(*shard).or_default();
                 for record in replica.state().records() {

@@ -1,8 +1,8 @@
 //! The leader's half of a vote.
 //!
 //! It tests the reads against its recent changes while the entry is written, when all earlier
-//! entries are applied. The replicas test the rest. A no is logged like a yes, so every message of a
-//! request gets the same vote.
+//! entries are applied. The replicas test the rest. A no is logged like a yes, so every message of
+//! a request gets the same vote.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -12,7 +12,9 @@ use super::{check_reads, name_of};
 use crate::protocol::{Commit, Reads, RequestOwner, TransactionPart, TransactionResponse, key_of};
 use crate::raft::{Applied, Commands, Group, ProposeError, ScopedId};
 use crate::shard::{Command, ReadSet, Response, Shard, TransactionStep};
-use crate::types::{Error, Limits, LogIndex, PlantedBug, RequestId, Result, ShardId, is_planted};
+use crate::types::{
+    Error, Limits, LogIndex, Outcome, PlantedBug, RequestId, Result, ShardId, is_planted,
+};
 use crate::worker::Core;
 use crate::worker::commits::check_restored;
 use crate::worker::service::Answer;
@@ -33,6 +35,10 @@ impl Core {
     ) -> Answer<TransactionResponse> {
         if let Some(receipt) = &mut part.receipt {
             receipt.name = name_of(receipt.name, owner);
+        }
+        if !part.others.is_empty() && self.replicas.map().shards.is_empty() {
+            let (what, reason) = (format!("shard {shard}"), "its leader has just started".into());
+            return Err(Error::Unavailable { what, reason, outcome: Outcome::NotApplied }.into());
         }
         let request = Some(ScopedId::new(request, owner, None));
         let is_alone = part.others.is_empty();

@@ -2,8 +2,8 @@
 //! filter: in transactions, in snapshots and with plain calls. All of it is one history, which must
 //! be strictly serializable.
 //!
-//! A list is `{"_id": "3", "values": [7, 12], "colour": 0}`. The colour follows from the last value,
-//! so each append may move a list into a filter or out of it.
+//! A list is `{"_id": "3", "values": [7, 12], "colour": 0}`. The colour follows from the last
+//! value, so each append may move a list into a filter or out of it.
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
