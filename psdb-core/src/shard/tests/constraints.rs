@@ -1,5 +1,5 @@
-//! Proves that expiry leaves locked documents alone, and that a shard keeps its constraints in a
-//! checkpoint, a transfer and a repair.
+//! Proves that expiry and transactions do not pass each other, and that a shard keeps its
+//! constraints in a checkpoint, a transfer and a repair.
 
 use crate::codec::EncodedDocument;
 use crate::protocol::{
@@ -43,23 +43,41 @@ fn shard() -> TestShard {
     shard
 }
 
-#[test]
-fn a_document_that_a_prepared_transaction_has_read_expires_after_it() {
-    let mut shard = shard();
+fn step(step: TransactionStep) -> Command {
+    Command::Transaction(Box::new(step))
+}
+
+/// A part that has read `a` after the second entry, and that its leader has tested then.
+fn prepare_read_of_a() -> Command {
     let (id, tested) = (TransactionId::default(), LogIndex(2));
-    shard.view().recent().watch(tested, false);
     let reads = vec![Reads::of_keys(DATABASE, vec![key_of(&"a".into())])];
     let (seen, others) = (Seen { since: tested, reads }, vec![(ShardId(1), tested)]);
     let patience = std::time::Duration::ZERO;
     let part = TransactionPart { id, seen, writes: Vec::new(), receipt: None, others, patience };
-    let step = |step| Command::Transaction(Box::new(step));
-    let vote = apply(&mut shard, 3, step(TransactionStep::Prepare { part, tested }));
-    assert_eq!(vote, Response::Changed { removed: 0 });
+    step(TransactionStep::Prepare { part, tested })
+}
+
+/// A new leader tests a part before it has applied the last entries of the old one.
+#[test]
+fn a_part_is_put_off_if_an_entry_came_after_its_test() {
+    let mut shard = shard();
+    apply(&mut shard, 3, expire(Expiring::First(9)));
+    assert!(matches!(apply(&mut shard, 4, prepare_read_of_a()), Response::PutOff(_)));
+}
+
+#[test]
+fn a_document_that_a_prepared_transaction_has_read_expires_after_it() {
+    let mut shard = shard();
+    assert_eq!(apply(&mut shard, 3, prepare_read_of_a()), Response::Changed { removed: 0 });
 
     let all = || expire(Expiring::Among(["a", "a", "b", "c", "d"].map(Into::into).to_vec()));
     assert_eq!(apply(&mut shard, 4, expire(Expiring::First(9))), Response::Changed { removed: 1 });
     assert_eq!(apply(&mut shard, 5, all()), Response::Changed { removed: 0 });
-    apply(&mut shard, 6, step(TransactionStep::Finish { id, commits: true }));
+    apply(
+        &mut shard,
+        6,
+        step(TransactionStep::Finish { id: TransactionId::default(), commits: true }),
+    );
     assert_eq!(apply(&mut shard, 7, all()), Response::Changed { removed: 1 });
     assert!(shard.database(DATABASE).unwrap().get(&"c".into()).unwrap().is_some());
     shard.check_invariants().unwrap();
