@@ -39,6 +39,9 @@ const ENDED_TIME: Duration = Duration::from_mins(1);
 /// How often transactions are ended and forgotten by time.
 const SWEEP_INTERVAL: Duration = Duration::from_secs(1);
 
+const UNKNOWN_COMMIT: &str =
+    "its commit got no answer; if it has a request id, GetTransactionOutcome tells the outcome";
+
 /// The random part of an id.
 type Number = u128;
 
@@ -93,8 +96,8 @@ struct Ended {
 #[derive(Clone)]
 enum End {
     Committed,
-    /// This node has aborted it.
-    Aborted(Error),
+    /// This node has aborted it, or the outcome of its commit is unknown.
+    Failed(Error),
     /// It has failed, or its commit has begun. [`Transaction::commit`] returns the result.
     Known(Transaction),
 }
@@ -160,7 +163,7 @@ impl OpenTransactions {
         let Some(open) = table.open.get_mut(&number) else {
             return match &table.ended[&number].end {
                 End::Committed => Err(ended("it is committed")),
-                End::Aborted(error) => Err(error.clone()),
+                End::Failed(error) => Err(error.clone()),
                 End::Known(transaction) => Ok((transaction.client(), None)),
             };
         };
@@ -189,7 +192,7 @@ impl OpenTransactions {
     ) -> Result<()> {
         let (number, end) =
             self.decide(owner, id, |open| match (check(&open.needs), &open.work) {
-                (Err(refusal), _) => End::Aborted(refusal),
+                (Err(refusal), _) => End::Failed(refusal),
                 (Ok(()), Work::Reading(_)) => End::Committed,
                 (Ok(()), Work::Writing(transaction)) => End::Known(transaction.clone()),
             })?;
@@ -198,7 +201,7 @@ impl OpenTransactions {
 
     /// Ends a transaction without a change. Fails if it is committed, or may be.
     pub(super) async fn abort(&self, owner: Owner, id: &str) -> Result<()> {
-        let (number, end) = self.decide(owner, id, |_| End::Aborted(ended("it was aborted")))?;
+        let (number, end) = self.decide(owner, id, |_| End::Failed(ended("it was aborted")))?;
         match self.result(number, end).await {
             Ok(()) => Err(ended("it is committed, and cannot be aborted")),
             Err(error) if error.outcome() == Outcome::Unknown => Err(error),
@@ -232,7 +235,7 @@ impl OpenTransactions {
     async fn result(&self, number: Number, end: End) -> Result<()> {
         let transaction = match end {
             End::Committed => return Ok(()),
-            End::Aborted(error) => return Err(error),
+            End::Failed(error) => return Err(error),
             End::Known(transaction) => transaction,
         };
 
@@ -240,7 +243,14 @@ impl OpenTransactions {
         let OpenTransactions { table, env, .. } = self.clone();
         let commit = tokio::spawn(async move {
             let result = transaction.commit().await;
-            let end = if result.is_ok() { End::Committed } else { End::Known(transaction) };
+            let end = match &result {
+                Ok(()) => End::Committed,
+                // The next caller is not told to try again, because the answer would stay the same.
+                Err(error) if error.outcome() == Outcome::Unknown => {
+                    End::Failed(unsettled(ended(UNKNOWN_COMMIT)))
+                }
+                Err(_not_applied) => End::Known(transaction),
+            };
             table.lock().end(number, end, env.instant());
             result
         });
@@ -300,7 +310,7 @@ impl Table {
         } else if has_grown && self.open_bytes > OPEN_BYTES {
             // Other transactions have the room, so the same one can succeed later.
             let reason = format!("the open transactions of its node have over {OPEN_BYTES} bytes");
-            self.end(number, End::Aborted(Error::TransactionConflict { reason }), now);
+            self.end(number, End::Failed(Error::TransactionConflict { reason }), now);
         }
     }
 
@@ -310,11 +320,11 @@ impl Table {
         self.open_bytes -= open.bytes;
         let kept_bytes = match (&end, &open.work) {
             (End::Known(transaction), _) => transaction.size_bytes(),
-            (End::Aborted(error), Work::Writing(transaction)) => {
+            (End::Failed(error), Work::Writing(transaction)) => {
                 transaction.abort();
                 error.to_string().len()
             }
-            (End::Aborted(error), Work::Reading(_)) => error.to_string().len(),
+            (End::Failed(error), Work::Reading(_)) => error.to_string().len(),
             (End::Committed, _) => 0,
         };
 
@@ -359,7 +369,7 @@ impl Open {
             Work::Writing(_) => format!("it took more than {seconds} seconds"),
             Work::Reading(_) => format!("it had no call for {seconds} seconds"),
         };
-        self.own_end().unwrap_or(End::Aborted(Error::TransactionLimit { limit }))
+        self.own_end().unwrap_or(End::Failed(Error::TransactionLimit { limit }))
     }
 
     fn size_bytes(&self) -> usize {
@@ -428,6 +438,25 @@ mod tests {
         let refused = transactions.commit(None, &id, |_| Ok(())).await.expect_err("it is gone");
         assert_eq!(refused.outcome(), Outcome::Unknown);
         assert_eq!(client.database("films").count_all().await.expect("it counts").count, 0);
+    }
+
+    #[tokio::test]
+    async fn a_repeated_commit_without_an_outcome_is_not_worth_another_try() {
+        let cluster = Cluster::builder().masters(1).workers(1).replicas(1).shards(1).start().await;
+        let cluster = cluster.expect("it starts");
+        cluster.client().create_database("films").await.expect("it is new");
+        let client = cluster.client_named("node").with_timeout(Duration::from_secs(2));
+        let transactions = OpenTransactions::start(cluster.env().clone(), "n".into());
+        let id = insert(&client, &transactions).await;
+        // After this commit the client knows the leader and its level.
+        let other = insert(&client, &transactions).await;
+        transactions.commit(None, &other, |_| Ok(())).await.expect("it commits");
+
+        cluster.cut(&["worker-1"], &["node"]);
+        for is_first in [true, false] {
+            let failed = transactions.commit(None, &id, |_| Ok(())).await.expect_err("no answer");
+            assert_eq!((failed.outcome(), failed.is_retryable()), (Outcome::Unknown, is_first));
+        }
     }
 
     #[tokio::test]

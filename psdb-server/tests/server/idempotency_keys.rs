@@ -17,7 +17,7 @@ use serde_json::json;
 use tonic::Code;
 
 use super::support::deadline::eventually;
-use super::support::processes::{BINARY, Processes, channel};
+use super::support::processes::{BINARY, Processes, READY_TIMEOUT, channel};
 use super::support::released::Released;
 use super::support::users::{Served, call, create_user};
 
@@ -149,6 +149,8 @@ async fn a_claim_that_is_repeated_takes_one_job_and_its_key_serves_no_other_writ
     let client = cluster.serving(&["m1"], |client| client.create_database("jobs")).await;
     let jobs = client.database("jobs");
     jobs.insert_all(vec![json!({}); 8]).await.expect("inserts");
+    // Until all shards have the newest level, only a claim that is marked as a retry is recognized.
+    eventually("the level is raised", READY_TIMEOUT, || client.snapshot(["jobs"])).await;
 
     let take_out = async |node: &str, filter: &str, retry| {
         let request = v1::FindAndDeleteDocumentRequest {

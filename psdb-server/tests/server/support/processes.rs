@@ -20,7 +20,7 @@ use super::deadline::eventually;
 /// The program under test.
 pub(crate) const BINARY: &str = env!("CARGO_BIN_EXE_psdb-server");
 /// How long a process may take to print that it is ready.
-const READY_TIMEOUT: Duration = Duration::from_secs(30);
+pub(crate) const READY_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// One node: how it is started, and its process while it runs.
 pub(crate) struct Process {
