@@ -5,7 +5,7 @@
 //! |---|---|
 //! | `lists` | transactions, snapshots and plain reads and writes are strictly serializable together |
 //! | `bank` | every attempt, snapshot and backup has the total, and in an embedded database every query |
-//! | `duty` | no write skew, by ids, by a filter or by a count |
+//! | `duty` | no write skew, by ids, by a filter or by a count, nor across a `new_leader` |
 //! | `named` | a named transaction is applied at most once, and its outcome is true and final |
 //! | `unique` | a unique value has one owner, also while its index is created, and `get_by` finds it |
 //! | `expiry` | an expired document never comes back, and one wrong clock deletes nothing early |
@@ -19,6 +19,7 @@ mod expiry;
 mod hot;
 mod lists;
 mod named;
+mod new_leader;
 mod stage;
 mod unique;
 
@@ -34,7 +35,10 @@ pub(crate) async fn transaction_workload(world: World) {
     match workload {
         0..5 => Box::pin(lists::run(&stage)).await,
         5..7 => Box::pin(bank::run(&stage)).await,
-        7..9 => Box::pin(duty::run(&stage)).await,
+        7..9 => {
+            Box::pin(duty::run(&stage)).await;
+            Box::pin(new_leader::run(&stage)).await;
+        }
         9 => Box::pin(named::run(&stage)).await,
         10 => Box::pin(expiry::run(&stage)).await,
         _ => Box::pin(unique::run(&stage)).await,
