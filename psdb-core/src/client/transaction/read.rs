@@ -177,7 +177,7 @@ impl Transaction {
         let mut state = self.0.state.lock();
         let seen: &mut Seen = state.seen.entry(shard).or_default();
         seen.since = since;
-        for reads in &reads {
+        if let Some(reads) = &reads {
             add(&mut seen.reads, reads);
         }
         answer.map(|(.., answer)| answer)
