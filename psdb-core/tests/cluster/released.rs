@@ -7,7 +7,8 @@
 //! `level-2/` and `level-3/` have databases that were closed while a build with that level made an
 //! index. `level-4/` is the embedded database of 16d7c18 after it was used by a build of level 4.
 //! It also has `restoring/`, where the restore of a database `notes` has failed. Its `commits/` was
-//! killed with commits of the client and of the leader in its log.
+//! killed with commits of the client and of the leader in its log. Its `transactions/` was killed
+//! during its 21st commit on four shards, and `backup/` has the same constraints.
 //!
 //! ```text
 //! embedded.tar.xz   embedded/            an embedded database, closed properly
@@ -36,7 +37,7 @@ use psdb_core::protocol::IndexState;
 use psdb_core::raft::Offline;
 use psdb_core::shard::Shard;
 use psdb_core::{Cluster, DocumentId, Error, GroupId, Timestamp};
-use serde_json::Value;
+use serde_json::{Value, json};
 
 use self::archive::{read, unpack};
 use self::expected::{check_database, check_definitions, lines};
@@ -230,4 +231,32 @@ async fn commits_in_the_log_of_level_4_are_applied() {
     let expected = lines(&place.path().join("commits-expected"), "notes");
     check_database(&cluster.client().database("notes"), &expected).await;
     cluster.close().await.expect("closes");
+}
+
+/// The eight accounts began with 1,000 each, and each transaction counts itself in `moves`.
+#[tokio::test]
+async fn transactions_and_constraints_of_level_4_are_whole() {
+    let place = unpack("level-4/transactions.tar.xz");
+    let directory = place.path().join("transactions");
+    let killed = Cluster::open(&directory).await.expect("opens");
+    let restored = Cluster::memory().await.expect("opens");
+    restored.restore_from(place.path().join("backup")).await.expect("restores");
+
+    for (cluster, moves) in [(killed, Some(21.into())), (restored, None)] {
+        let [accounts, users] = ["accounts", "users"].map(|name| cluster.client().database(name));
+        let balances = accounts.find_all().select("lambda d: d['n']").typed::<i64>().await;
+        let balances = balances.expect("finds").try_collect().await.expect("numbers");
+        assert_eq!((balances.len(), balances.iter().sum()), (8, 8_000_i64));
+        let first = accounts.get(&"a0".into()).await.expect("reads").expect("is there");
+        assert_eq!(first.get("moves"), moves);
+
+        let overdrawn = accounts.insert_one(&json!({"n": -1})).await;
+        assert!(matches!(overdrawn, Err(Error::RuleViolated { .. })), "{overdrawn:?}");
+        let second = users.insert_one(&json!({"email": "ada@example.com"})).await;
+        assert!(matches!(second, Err(Error::UniqueViolation { .. })), "{second:?}");
+        users.insert_one(&json!({"ends": "2020-01-01T00:00:00Z"})).await.expect("inserts");
+        assert_eq!(users.count_all().await.expect("counts").count, 2);
+        cluster.close().await.expect("closes");
+    }
+    check_files(&directory);
 }
