@@ -77,6 +77,7 @@ impl OneShard {
         match response {
             Response::Written(results) => assert!(results.iter().all(Result::is_ok)),
             Response::Refused(error) => panic!("{error}"),
+            Response::PutOff(_) => unreachable!("there are no transactions"),
             Response::Changed { .. } | Response::Committed(_) => {}
         }
     }

@@ -19,6 +19,12 @@ mod files {
     pub(crate) mod window;
 }
 
+#[path = "../../psdb-cli/src/output"]
+#[allow(dead_code, reason = "the readers only format an age")]
+mod output {
+    pub(crate) mod simple;
+}
+
 use std::io::Cursor;
 
 use files::form::Form;

@@ -245,7 +245,7 @@ async fn transactions_and_constraints_of_level_4_are_whole() {
     for (cluster, moves) in [(killed, Some(21.into())), (restored, None)] {
         let [accounts, users] = ["accounts", "users"].map(|name| cluster.client().database(name));
         let balances = accounts.find_all().select("lambda d: d['n']").typed::<i64>().await;
-        let balances = balances.expect("finds").try_collect().await.expect("numbers");
+        let balances: Vec<i64> = balances.expect("finds").try_collect().await.expect("numbers");
         assert_eq!((balances.len(), balances.iter().sum()), (8, 8_000_i64));
         let first = accounts.get(&"a0".into()).await.expect("reads").expect("is there");
         assert_eq!(first.get("moves"), moves);

@@ -8,6 +8,7 @@
 //! no others.
 
 use std::collections::VecDeque;
+use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
 
 use super::conflict::{Change, KEPT_BYTES, ReadSet};
@@ -23,9 +24,10 @@ const MAX_CHANGES: usize = 250_000;
 /// The most runs of a filter on a change in one test. The writes of the shard may wait meanwhile.
 const MAX_RUNS: usize = 10_000;
 
-/// The recent changes of one replica. Clones share them.
+/// The recent changes of one replica. Clones share them. No lambda runs under the lock, and a
+/// public `Shard` has to stay `UnwindSafe`.
 #[derive(Clone, Default)]
-pub(crate) struct Recent(Arc<Mutex<List, rank::RecentChanges>>);
+pub(crate) struct Recent(Arc<AssertUnwindSafe<Mutex<List, rank::RecentChanges>>>);
 
 #[derive(Default)]
 struct List {
