@@ -59,7 +59,7 @@ impl<T: FromDocument> Database<T> {
     }
 
     /// Sets the fields of `document` in the document that has its value of a unique index, or
-    /// inserts it if there is none. Version 1 in the answer means that it was inserted.
+    /// inserts it if no document has that value. Version 1 in the answer means an insertion.
     ///
     /// # Errors
     ///
@@ -162,7 +162,9 @@ impl Database {
         let mut examples: Vec<(String, Vec<DocumentId>)> = Vec::new();
         let mut token = None;
         self.router().forget(self.name());
+
         loop {
+            // One transaction claims the values of one page.
             let page = self.find_all().page_size(CLAIMED_AT_ONCE).after(token).await?;
             let claims = |document: &&Document| key.claim_of(document.encoded()).is_some();
             let ids: &Vec<_> =
@@ -170,6 +172,8 @@ impl Database {
             let claim = |database: Database, transaction: Transaction| async move {
                 transaction.claim_stored(&database, key.identity, ids).await
             };
+
+            // Count the documents whose value is taken, and keep the first as examples.
             for (id, refusal) in self.atomically(None, claim).await? {
                 let Error::UniqueViolation { value, owner, .. } = refusal else { continue };
                 count += 1;
@@ -179,6 +183,7 @@ impl Database {
                     _ => {}
                 }
             }
+
             token = page.next_token;
             match (&token, count) {
                 (Some(_), _) => {}

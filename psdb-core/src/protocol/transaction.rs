@@ -276,7 +276,7 @@ pub enum TransactionRequest {
         /// The part for this shard.
         part: TransactionPart,
     },
-    /// Applies or drops a prepared part. Does nothing if there is none.
+    /// Applies or drops a prepared part. Does nothing if the shard does not have it.
     Finish {
         /// The attempt.
         id: TransactionId,
@@ -341,7 +341,7 @@ pub enum TransactionResponse {
         /// The reason of a no.
         refusal: Option<Error>,
     },
-    /// The note of the committed transaction with this name; `None` if there is none.
+    /// The note of the transaction with this name; `None` unless it is committed.
     Outcome(Option<Bytes>),
     /// The attempts that are prepared and not finished.
     Undecided(Vec<TransactionId>),

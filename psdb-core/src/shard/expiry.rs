@@ -15,7 +15,6 @@ use serde::{Deserialize, Serialize};
 
 use super::database::{Database, Effect};
 use super::index::Index;
-use super::write::Bodies;
 use super::{DatabaseView, Response, Shard};
 use crate::codec::EncodedDocument;
 use crate::codec::entry::id_in;
@@ -34,7 +33,7 @@ const FIRST_KEY: &[u8] = &[NUMBER];
 /// The documents that a command deletes, if they are due.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Expiring {
-    /// Those with the earliest times, at most so many.
+    /// Up to this number of documents, those with the earliest times first.
     First(u32),
     /// Those with these ids.
     Among(Vec<DocumentId>),
@@ -132,7 +131,7 @@ impl Shard {
         self.expiring.iter().copied().collect()
     }
 
-    /// Notes whether a database has expiry, after it was opened, closed or defined anew.
+    /// Notes whether a database has expiry, after it was opened or closed, or its indexes changed.
     pub(super) fn note_expiry(&mut self, id: DatabaseId) {
         let database = self.databases.get(&id);
         if database.is_some_and(|open| open.definitions().any(|it| it.expiry().is_some())) {
@@ -174,11 +173,8 @@ impl Shard {
             }
         }
 
-        let _is_open = self.writing(trees, at, database, Bodies::Foreign, |open, context| {
-            let mut changes = open.new_index_changes();
-            open.store_all(context, &effects, &mut changes)?;
-            open.apply_index_changes(context.trees, &mut changes)
-        })?;
-        Ok(Response::Changed { removed: effects.len() as u64 })
+        let removed = effects.len() as u64;
+        self.store_part(trees, at, vec![(database, effects)], None)?;
+        Ok(Response::Changed { removed })
     }
 }

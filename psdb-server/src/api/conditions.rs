@@ -9,7 +9,7 @@ use psdb::{Client, Document, DocumentId, Error, Outcome, Result};
 
 use super::parameters;
 
-/// What a search has found: the document with all that is required, or why there is none.
+/// What a search has found: a document that meets the condition, or why no document does.
 type Found = std::result::Result<DocumentId, String>;
 
 /// What is there instead of what the condition requires; `None` if it holds.

@@ -3,8 +3,9 @@
 //! ```text
 //! read the claim ─► read its owner ─► it has the value: refused;  else write the claim
 //! ```
-//! Invariant: a gain always writes its claim, also if that names the document already. So whoever
-//! has found a claim dead, and deletes it if it is unchanged, cannot delete one that lives again.
+//! Invariant: a document that gains a value always writes the claim, even if the claim already
+//! names it. The removal of dead claims deletes only unchanged ones, so it spares a claim that is
+//! in use again.
 //!
 //! **See also:** `shard::unique`.
 

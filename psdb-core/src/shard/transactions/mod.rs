@@ -67,7 +67,7 @@ pub enum TransactionStep {
         /// Whether to apply it.
         commits: bool,
     },
-    /// Returns the vote on an attempt, and makes it a no if there is none.
+    /// Returns the vote on an attempt. If the shard has not voted yet, it votes no.
     Inquire {
         /// The attempt.
         id: TransactionId,
@@ -321,7 +321,8 @@ impl Shard {
         self.store_part(trees, at, effects, receipt.as_ref())
     }
 
-    fn store_part(
+    /// Stores final documents with their index entries, and a receipt if there is one.
+    pub(super) fn store_part(
         &mut self,
         trees: &mut Store,
         at: Position,

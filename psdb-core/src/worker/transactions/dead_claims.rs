@@ -21,7 +21,7 @@ use crate::types::{DatabaseId, DocumentId, GroupId, ShardId};
 
 /// How many claims are checked at once.
 const BATCH: usize = 500;
-/// So many claims more than the needed ones are no reason to search.
+/// A surplus of up to this many claims does not start a search.
 const SPARE: u64 = 8;
 
 /// How many claims each database had on each shard after the last search.
