@@ -83,7 +83,15 @@ mod tests {
             (conflict, 4),
             (Error::NotReady { what: "removing worker 'w1'".into(), reason: "full".into() }, 4),
             (Error::NodeNotFound { name: "w9".into() }, 3),
-            (Error::Violators { rule: "r".into(), count: 1, examples: vec!["a".into()] }, 4),
+            (
+                Error::Violators {
+                    rule: "r".into(),
+                    count: 1,
+                    examples: vec![],
+                    reason: "r".into(),
+                },
+                4,
+            ),
             (unavailable, 5),
             (Error::TransactionConflict { reason: "'a' was changed".into() }, 7),
             (Error::Storage { reason: "disk full".into() }, 1),

@@ -237,7 +237,7 @@ impl Failure {
             Error::RuleViolated { rule, id: document, .. } => {
                 vec![("rule", Json::text(rule)), ("id", id(document))]
             }
-            Error::Violators { rule, count, examples } => {
+            Error::Violators { rule, count, examples, .. } => {
                 vec![("rule", Json::text(rule)), ("count", (*count).into()), ids(examples)]
             }
             _ => Vec::new(),

@@ -278,14 +278,14 @@ fn numbers(error: &Error, list_bytes: usize) -> HashMap<String, String> {
             &[("index", index.clone()), ("value", value.clone()), ("id", owner.as_str().to_owned())]
         }
         Error::Duplicates { index, count, examples } => {
-            let examples = examples.iter().map(|(value, ids)| duplicate(value, ids));
+            let examples = examples.iter().map(|(value, ids)| duplicate(value, ids, list_bytes));
             let examples = list_within(examples, list_bytes);
             &[("index", index.clone()), ("count", count.to_string()), ("examples", examples)]
         }
         Error::RuleViolated { rule, id, .. } => {
             &[("rule", rule.clone()), ("id", id.as_str().to_owned())]
         }
-        Error::Violators { rule, count, examples } => {
+        Error::Violators { rule, count, examples, .. } => {
             let examples = list_within(examples.iter().map(id_as_value), list_bytes);
             &[("rule", rule.clone()), ("count", count.to_string()), ("examples", examples)]
         }
@@ -294,10 +294,16 @@ fn numbers(error: &Error, list_bytes: usize) -> HashMap<String, String> {
     pairs.iter().map(|(name, value)| ((*name).to_owned(), value.clone())).collect()
 }
 
-/// A value that several documents have. It stays a text, since a shortened value is not JSON.
-fn duplicate(value: &str, ids: &[DocumentId]) -> Value {
-    let ids = Value::Array(ids.iter().map(id_as_value).collect());
-    Value::Object(vec![("value".into(), Value::String(value.into())), ("ids".into(), ids)])
+/// A value that several documents have, with as many of them as fit into a list of `list_bytes`.
+/// The value stays a text, since a shortened one is not JSON.
+fn duplicate(value: &str, ids: &[DocumentId], list_bytes: usize) -> Value {
+    let with = |value: &str, count| {
+        let ids = Value::Array(ids.iter().take(count).map(id_as_value).collect());
+        Value::Object(vec![("value".into(), Value::String(value.into())), ("ids".into(), ids)])
+    };
+    let mut tries = (1..=ids.len()).rev().map(|count| with(value, count));
+    let fitting = tries.find(|it| it.to_json().len() + "[,]".len() <= list_bytes);
+    fitting.unwrap_or_else(|| with(&cut(value, 4 * CUT.len()), 1))
 }
 
 fn id_as_value(id: &DocumentId) -> Value {
@@ -470,7 +476,14 @@ mod tests {
         let first = serde_json::json!({"value": "\"a@b.c\"", "ids": ["\u{e9}\"0", "\u{e9}\"1"]});
         assert_eq!(shown[0], first);
 
-        let shown = examples_of(&Error::Violators { rule: "r".into(), count: 900, examples: ids });
+        // Long ones leave room for one whole id.
+        let long = DocumentId::from("i".repeat(480));
+        let examples = vec![("v".repeat(203), vec![long.clone(); 10]); 10];
+        let shown = examples_of(&Error::Duplicates { index: "email".into(), count: 900, examples });
+        assert_eq!(shown[0]["ids"][0], long.as_str());
+
+        let (rule, reason) = ("r".into(), "the lambda is false".into());
+        let shown = examples_of(&Error::Violators { rule, count: 900, examples: ids, reason });
         assert_eq!(shown[9], "\u{e9}\"9");
     }
 

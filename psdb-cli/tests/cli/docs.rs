@@ -265,7 +265,7 @@ fn errors() -> Vec<Error> {
         Error::UniqueViolation { index: text(), value: text(), owner: "a".into() },
         Error::Duplicates { index: text(), count: 1, examples: Vec::new() },
         Error::RuleViolated { rule: text(), id: "a".into(), reason: text() },
-        Error::Violators { rule: text(), count: 1, examples: Vec::new() },
+        Error::Violators { rule: text(), count: 1, examples: Vec::new(), reason: text() },
         Error::RuleNotFound { name: text() },
     ]
 }

@@ -154,7 +154,8 @@ impl Database {
     ///
     /// # Errors
     ///
-    /// [`Error::Duplicates`] after all documents are checked.
+    /// [`Error::Duplicates`] after all documents are checked, [`Error::InvalidRequest`] for the
+    /// first one that the index cannot check.
     pub(super) async fn claim_old_values(&self, definition: &IndexDefinition) -> Result<()> {
         let keys = UniqueKey::all(&mut std::iter::once(definition));
         let Some(key) = keys.first() else { return Ok(()) };
@@ -166,6 +167,11 @@ impl Database {
         loop {
             // One transaction claims the values of one page.
             let page = self.find_all().page_size(CLAIMED_AT_ONCE).after(token).await?;
+            if let Some(reason) =
+                page.results.iter().find_map(|it| key.obstacle(it.id(), it.encoded()))
+            {
+                return Err(Error::InvalidRequest { reason });
+            }
             let claims = |document: &&Document| key.claim_of(document.encoded()).is_some();
             let ids: &Vec<_> =
                 &page.results.iter().filter(claims).map(|it| it.id().clone()).collect();

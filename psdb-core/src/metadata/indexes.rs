@@ -15,7 +15,8 @@
 //!
 //! Invariants:
 //! 1. `version` grows with every change of the definitions. `pending` is equal to it, or `None`.
-//! 2. No two indexes of a database have the same name or the same fields.
+//! 2. No two indexes of a database have the same name. Only a unique index with a condition
+//!    is added if another index has its fields.
 
 use serde::{Deserialize, Serialize};
 
@@ -87,7 +88,7 @@ impl Metadata {
         IndexDefinition::check_all(&wanted)?;
         let mut record = self.named(name)?;
         check_changeable(name, record.info.state)?;
-        if record.info.indexes != known {
+        if record.info.indexes != known || wanted == known {
             return Ok(Response::Database(record.info));
         }
         record.info.indexes = wanted;

@@ -65,8 +65,8 @@ pub enum ConstraintResponse {
     Violators {
         /// How many documents break the rule.
         count: u64,
-        /// The first of them.
-        examples: Vec<DocumentId>,
+        /// The first of them, each with what the lambda has returned or raised.
+        examples: Vec<(DocumentId, String)>,
         /// Where the next step begins; `None` after the last document.
         next: Option<DocumentId>,
     },
@@ -93,7 +93,27 @@ fn mentions(entry: &str, field: &str) -> bool {
     entry == field
 }
 
+/// Whether a path goes on after a field that is never an object.
+fn is_inside_metadata(path: &FieldPath) -> bool {
+    let is_own = |name| name == "_id" || RESERVED_FIELDS.contains(&name);
+    path.names().len() > 1 && path.names().next().is_some_and(is_own)
+}
+
 impl IndexDefinition {
+    /// As [`IndexDefinition::new`], for a constraint. It refuses a list in the place of one field,
+    /// because the constraint would hold for no document.
+    pub(crate) fn for_constraint(name: Option<&str>, fields: &[String]) -> Result<IndexDefinition> {
+        let is_list = |field: &&String| FieldPath::split_list(field).is_ok_and(|it| it.len() > 1);
+        match fields.iter().find(is_list) {
+            None => IndexDefinition::new(name, fields),
+            Some(list) => Err(Error::InvalidName {
+                kind: "index field".into(),
+                name: list.clone(),
+                reason: "it has to be one field; a name with a comma needs double quotes".into(),
+            }),
+        }
+    }
+
     /// The paths that the index orders by. A rule has none.
     pub(crate) fn key_fields(&self) -> &[String] {
         without_marks(&self.fields)
@@ -135,6 +155,13 @@ impl IndexDefinition {
     /// Whether older documents may still break it.
     pub(crate) fn is_pending(&self) -> bool {
         self.mark(PENDING).is_some()
+    }
+
+    /// How a sentence names it, if it is a pending constraint of this database.
+    pub(crate) fn pending_in(&self, database: &str) -> Option<String> {
+        let (kind, name) =
+            self.rule().map_or(("unique index", self.name.as_str()), |(name, _)| ("rule", name));
+        self.is_pending().then(|| format!("the {kind} '{name}' of database '{database}'"))
     }
 
     /// The same index without its marks.
@@ -212,7 +239,15 @@ impl IndexDefinition {
             validate_rule_name(name)?;
             return Predicate::checked(lambda).map(drop);
         }
+        let paths: Vec<_> = self.key_fields().iter().map(|field| FieldPath::new(field)).collect();
+        if paths.iter().any(|path| path.names().any(str::is_empty)) {
+            return refuse("the path of a constraint has an empty name; one dot parts two names");
+        }
+        if paths.iter().any(is_inside_metadata) {
+            return refuse("_id, _version, _created_at and _updated_at have no fields");
+        }
         match self.expiry() {
+            Some(("_version", _)) => refuse("_version is not a time; expiry needs a time"),
             Some((path, _)) if FieldPath::lambda_in(path).is_some() => {
                 refuse("expiry needs a field, not a lambda; store the time in a field")
             }
@@ -279,6 +314,10 @@ mod tests {
             ("\0new rule a", &["\0\0rule lambda d: d['a']"]),
             ("\0expiry", &["a", "\0\0expiry", "\0\0age -1"]),
             ("\0expiry", &["_created_at", "\0\0expiry"]),
+            ("\0expiry", &["_version", "\0\0expiry", "\0\0age 1"]),
+            ("\0expiry", &["_created_at.a", "\0\0expiry"]),
+            ("\0expiry", &["a..b", "\0\0expiry"]),
+            ("a", &["a", "b.", "\0\0unique"]),
         ] {
             let fields = fields.iter().map(|field| (*field).to_owned()).collect();
             let definition = IndexDefinition { name: name.into(), fields };

@@ -7,6 +7,8 @@
 //!
 //! Invariant: a document that has a value of a ready unique index is the owner in its claim.
 //!
+//! **Not supported:** several values of one document. It is refused if a path leads into an array.
+//!
 //! **See also:** `client::transaction::claims`, which takes claims;
 //! `worker::transactions::dead_claims`, which removes dead ones.
 
@@ -25,7 +27,7 @@ use crate::query::{Predicate, Verdict, index_lambda};
 use crate::raft::{Position, StateError};
 use crate::sorted::Sort as _;
 use crate::storage::Store;
-use crate::types::{DatabaseId, DocumentId, IndexName, Result, ShardId, Value};
+use crate::types::{DatabaseId, DocumentId, Error, FieldPath, IndexName, Result, ShardId, Value};
 
 /// One unique index, with its lambdas compiled.
 pub(crate) struct UniqueKey {
@@ -73,11 +75,27 @@ impl UniqueKey {
 
     /// The id of the claim of a stored document, if it claims a value.
     pub(crate) fn claim_of(&self, document: &EncodedDocument) -> Option<DocumentId> {
-        let verdict = self.condition.as_ref().map(|condition| condition.judge(document));
-        if matches!(verdict, Some(Verdict::False | Verdict::Raised(_))) {
+        if !self.holds_for(document) {
             return None;
         }
         Some(self.claim_for(&self.values(document)?))
+    }
+
+    /// Why the index cannot check a document, if so: the elements of an array would claim nothing.
+    pub(crate) fn obstacle(&self, id: &DocumentId, document: &EncodedDocument) -> Option<String> {
+        let path = self.fields.paths().iter().find(|path| leads_into_array(path, document))?;
+        self.holds_for(document).then(|| {
+            format!(
+                "the path '{path}' of the unique index '{}' leads into an array in document '{id}'; \
+                 to keep its elements unique, store each as a document of its own",
+                self.name
+            )
+        })
+    }
+
+    fn holds_for(&self, document: &EncodedDocument) -> bool {
+        let verdict = self.condition.as_ref().map(|condition| condition.judge(document));
+        !matches!(verdict, Some(Verdict::False | Verdict::Raised(_)))
     }
 
     /// The id of the claim on these values. Values that are equal in Python have the same.
@@ -101,6 +119,19 @@ impl UniqueKey {
         let claim = self.claim_of(after?)?;
         (before.and_then(|before| self.claim_of(before)).as_ref() != Some(&claim)).then_some(claim)
     }
+}
+
+/// Whether a path meets an array that has elements before its last name.
+fn leads_into_array(path: &FieldPath, document: &EncodedDocument) -> bool {
+    let mut object = document.root();
+    for name in path.names().take(path.names().len().saturating_sub(1)) {
+        match object.get(name) {
+            Some(ValueRef::Object(inner)) => object = inner,
+            Some(ValueRef::Array(elements)) => return elements.iter().next().is_some(),
+            _ => return false,
+        }
+    }
+    false
 }
 
 /// Puts the fields of all objects into one order, since that does not make them differ.
@@ -134,6 +165,19 @@ pub(crate) fn owner_in(claim: &EncodedDocument) -> Option<(DocumentId, ShardId)>
 }
 
 impl Database {
+    /// Refuses a stored document that a unique index cannot check.
+    pub(super) fn check_unique_paths(&self, effects: &[Effect]) -> Result<()> {
+        for index in &*self.unique {
+            for Effect { id, before, after } in effects {
+                let obstacle = after.as_ref().and_then(|after| index.obstacle(id, after));
+                if let Some(reason) = obstacle.filter(|_| before != after) {
+                    return Err(Error::InvalidDocument { reason });
+                }
+            }
+        }
+        Ok(())
+    }
+
     /// A document that gains a value of a unique index other than the `claimed` ones.
     pub(super) fn unclaimed<'e>(
         &self,

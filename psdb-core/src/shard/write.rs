@@ -173,6 +173,7 @@ impl Draft<'_> {
         let version = commit.mutations.into_iter().try_fold(0, |_, it| self.mutate(it))?;
         let effects = &self.effects[self.first..];
         self.database.check_rules(effects)?;
+        self.database.check_unique_paths(effects)?;
         match self.database.unclaimed(effects, &self.context.claimed) {
             Some(effect) => Err(Failure::Unclaimed(effect.id.clone())),
             None => Ok(version),

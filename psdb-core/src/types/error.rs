@@ -291,7 +291,11 @@ pub enum Error {
         outcome: Outcome,
     },
     /// Too many requests wait already. Slow down and try again.
-    #[error("{what} {} overloaded: {waiting} requests wait, the limit is {limit}", is_or_are(what))]
+    #[error(
+        "{what} {} overloaded: {waiting} {}, the limit is {limit}",
+        is_or_are(what),
+        load(what)
+    )]
     Overloaded {
         /// What is overloaded.
         what: String,
@@ -470,14 +474,15 @@ pub enum Error {
     /// An earlier transaction with this name was committed, so this one has changed nothing.
     #[error("a transaction with this name is committed already; it was not applied again")]
     TransactionApplied,
-    /// Another document has this value of a unique index. Use another value, or change that one.
-    #[error("unique index '{index}': document '{owner}' has the value {value} already")]
+    /// Another document has this value of a unique index, or would get it in the same call. Use
+    /// another value, or change that one.
+    #[error("unique index '{index}': document '{owner}' and another would both have {value}")]
     UniqueViolation {
         /// The name of the index.
         index: String,
         /// The value as JSON, shortened if it is long. For several fields it is a list.
         value: String,
-        /// The document that has it.
+        /// The document that has it, or would get it first.
         owner: DocumentId,
     },
     /// A unique index was not created, because documents share values. Change or delete them.
@@ -501,7 +506,7 @@ pub enum Error {
         reason: String,
     },
     /// A rule was not set, because documents break it. Change or delete them.
-    #[error("rule '{rule}' was not set: {}", violators(*count, examples))]
+    #[error("rule '{rule}' was not set: {}", violators(*count, examples, reason))]
     Violators {
         /// The name of the rule.
         rule: String,
@@ -509,6 +514,8 @@ pub enum Error {
         count: u64,
         /// The first of them.
         examples: Vec<DocumentId>,
+        /// What the lambda has returned or raised for the very first.
+        reason: String,
     },
     /// There is no such rule.
     #[error("rule '{name}' does not exist")]
@@ -529,11 +536,14 @@ fn duplicates(count: u64, examples: &[(String, Vec<DocumentId>)]) -> String {
 }
 
 /// The documents that break a rule, for the text of an error.
-fn violators(count: u64, examples: &[DocumentId]) -> String {
+fn violators(count: u64, examples: &[DocumentId], reason: &str) -> String {
     let more = if count > examples.len() as u64 { ", ..." } else { "" };
     match count {
-        1 => format!("1 document breaks it: {}", quoted(examples)),
-        _ => format!("{count} documents break it: {}{more}", quoted(examples)),
+        1 => format!("1 document breaks it: {}; {reason}", quoted(examples)),
+        _ => format!(
+            "{count} documents break it: {}{more}; for the first, {reason}",
+            quoted(examples)
+        ),
     }
 }
 
@@ -562,6 +572,12 @@ fn no_answer_from(what: &str) -> String {
 /// The verb that follows `what`.
 fn is_or_are(what: &str) -> &'static str {
     if is_plural(what) { "are" } else { "is" }
+}
+
+/// What the counted things of an overloaded `what` do.
+fn load(what: &str) -> &'static str {
+    let is_kept = what.ends_with("(open transactions)") || what.ends_with("(snapshots)");
+    if is_kept { "are open" } else { "requests wait" }
 }
 
 /// The masters are the only group with a name in the plural.
@@ -632,6 +648,12 @@ impl Error {
     pub(crate) fn unclaimed() -> Error {
         let reason = "it needs a client of release 0.1.2 or later".into();
         Error::NotReady { what: UNCLAIMED.into(), reason }
+    }
+
+    /// The end of a call that creates a unique index, when the index is gone.
+    pub(crate) fn dropped_meanwhile() -> Error {
+        let reason = "another client has dropped it meanwhile".into();
+        Error::NotReady { what: "creating the unique index".into(), reason }
     }
 
     /// Whether this is [`Error::unclaimed`].
@@ -904,5 +926,6 @@ mod tests {
         let rest = "overloaded: 2 requests wait, the limit is 2";
         assert_eq!(overloaded("the masters"), format!("the masters are {rest}"));
         assert_eq!(overloaded("shard 3"), format!("shard 3 is {rest}"));
+        assert!(overloaded("shard 3 (snapshots)").ends_with("2 are open, the limit is 2"));
     }
 }

@@ -64,9 +64,12 @@ fn violators(
     let mut bytes = 0;
     for (seen, document) in (1..).zip(view.documents(after)) {
         let document = document?;
-        if predicate.judge(&document) != Verdict::True {
+        let verdict = predicate.judge(&document);
+        if verdict != Verdict::True {
             count += 1;
-            examples.extend((examples.len() < VIOLATOR_EXAMPLES).then(|| id_of(&document).into()));
+            if examples.len() < VIOLATOR_EXAMPLES {
+                examples.push((id_of(&document).into(), verdict.to_string()));
+            }
         }
         bytes += document.bytes().len();
         if seen == STEP_DOCUMENTS || bytes >= STEP_BYTES {

@@ -97,7 +97,8 @@ async fn violators_are_listed_and_the_old_rule_stays() {
 
     let rule = "lambda d: sum(1 for _ in range(int(d['stock']))) > 0";
     let examples = ["a", "y", "z"].map(DocumentId::from).to_vec();
-    let refused = Error::Violators { rule: "stock".into(), count: 3, examples: examples.clone() };
+    let (first, why) = (examples.clone(), "the lambda is false".into());
+    let refused = Error::Violators { rule: "stock".into(), count: 3, examples: first, reason: why };
     assert_eq!(items.set_rule("stock", rule).await, Err(refused));
     reason(items.insert_one(&json!({"stock": 13})).await);
 

@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use futures_util::future::join_all;
+use futures_util::future::{join, join_all};
 use psdb_core::client::{Expiry, NamedRequest};
 use psdb_core::cluster::invariants::Invariants;
 use psdb_core::{Client, Cluster, Database, DocumentId, Error};
@@ -165,6 +165,68 @@ async fn an_ordinary_index_becomes_unique_or_stays_as_it_was() {
     assert!(matches!(other, Err(Error::IndexExists { .. })), "{other:?}");
     let refused = users.create_index("name").only_if(condition).await;
     assert!(matches!(refused, Err(Error::InvalidRequest { .. })), "{refused:?}");
+}
+
+/// The elements would claim nothing, so the document or the index is refused.
+#[tokio::test(start_paused = true)]
+async fn a_path_does_not_lead_into_an_array() {
+    let client = Cluster::memory().await.unwrap().client();
+    let users = client.create_database("users").shards(2).await.unwrap();
+    let many = json!({"on": true, "a": {"mails": [{"to": "x"}]}});
+    let id = users.insert_one(&many).await.unwrap().id;
+    let unique = || users.create_index("n").then("a.mails.to").unique();
+    let refused = unique().await.unwrap_err().to_string();
+    assert!(refused.contains(&format!("into an array in document '{id}'")), "{refused}");
+    assert_eq!(users.list_indexes().await.unwrap(), []);
+
+    users.update_one(&id, &json!({"on": false})).await.unwrap();
+    unique().only_if("lambda d: d['on']").await.unwrap();
+    let on = json!({"on": true});
+    for refused in [
+        users.insert_one(&many).await.map(drop),
+        users.update_one(&id, &on).await.map(drop),
+        users.update_many("lambda d: True", &on).await.map(drop),
+        users.insert_all_or_none([&on, &many, &on, &on]).await.map(drop),
+    ] {
+        assert!(refused.as_ref().is_err_and(|it| it.to_string().contains("array")), "{refused:?}");
+    }
+    assert_eq!(users.count("lambda d: d['on']").await.unwrap().count, 0);
+    for mails in [json!([]), json!({"to": ["x"]})] {
+        users.insert_one(&json!({"on": true, "n": 1, "a": {"mails": mails}})).await.unwrap();
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_list_is_not_taken_for_one_field() {
+    let client = Cluster::memory().await.unwrap().client();
+    assert!(client.create_database("users").unique("a,b").await.is_err());
+    let users = client.create_database("users").index("a,b").index("a..b").await.unwrap();
+    assert!(users.create_index("c,d").unique().await.is_err());
+    assert!(users.set_expiry(Expiry::at("c,d")).await.is_err());
+
+    let expiry = Expiry::at("\"c,d\"");
+    users.set_expiry(expiry.clone()).await.unwrap();
+    assert_eq!(users.constraints().await.unwrap().expiry.unwrap().expiry, expiry);
+}
+
+/// The index is dropped at every moment of the call that creates it.
+#[tokio::test(start_paused = true)]
+async fn a_drop_during_the_creation_has_one_error() {
+    let cluster = three_and_three(7).start().await.unwrap();
+    let users = users(&cluster.client()).await;
+    cluster.delay(Duration::from_millis(2));
+    let mut errors = Vec::new();
+    for round in 0..50 {
+        let dropping = async {
+            cluster.env().sleep(Duration::from_millis(4 * round)).await;
+            users.drop_index("k").await
+        };
+        let creating = async { users.create_index("k").unique().await };
+        errors.extend(join(creating, dropping).await.0.err());
+        let _was_there = users.drop_index("k").await;
+    }
+    let is_dropped = |error: &Error| error.to_string().contains("has dropped it");
+    assert!(!errors.is_empty() && errors.iter().all(is_dropped), "{errors:?}");
 }
 
 #[tokio::test(start_paused = true)]

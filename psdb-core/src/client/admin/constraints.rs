@@ -105,14 +105,15 @@ impl Expiry {
             Expiry::At { field } => (field, None),
             Expiry::After { field, age } => (field, Some(age.as_nanos().div_ceil(1_000_000))),
         };
-        let path = IndexDefinition::new(Some("expiry"), [field])?.fields.concat();
+        let path = IndexDefinition::for_constraint(Some("expiry"), std::slice::from_ref(field))?;
+        let path = path.fields.concat();
         let age_millis = age.map(|age| u64::try_from(age).unwrap_or(u64::MAX));
         IndexDefinition::of_expiry(&path, age_millis).checked()
     }
 
     fn of(definition: &IndexDefinition) -> Option<Expiry> {
         let (path, age_millis) = definition.expiry()?;
-        let field = FieldPath::shown(path);
+        let field = FieldPath::new(path).to_string();
         Some(match age_millis {
             None => Expiry::At { field },
             Some(age) => Expiry::After { field, age: Duration::from_millis(age) },
@@ -338,11 +339,9 @@ impl Database {
         let mut examples: Vec<_> = found.into_iter().flat_map(|(_, first)| first).collect();
         examples.sort_unstable();
         examples.truncate(VIOLATOR_EXAMPLES);
-        if count == 0 {
-            Ok(())
-        } else {
-            Err(Error::Violators { rule: rule.into(), count, examples })
-        }
+        let Some((_, reason)) = examples.first().cloned() else { return Ok(()) };
+        let examples = examples.into_iter().map(|(id, _)| id).collect();
+        Err(Error::Violators { rule: rule.into(), count, examples, reason })
     }
 
     /// How many documents of a shard would break a rule, and the first of them. The client's time
@@ -352,7 +351,7 @@ impl Database {
         shard: ShardId,
         database: DatabaseId,
         lambda: &str,
-    ) -> Result<(u64, Vec<DocumentId>)> {
+    ) -> Result<(u64, Vec<(DocumentId, String)>)> {
         let (mut all, mut first, mut after) = (0, Vec::new(), None);
         loop {
             let request = ConstraintRequest::Violators { lambda: lambda.into(), after };

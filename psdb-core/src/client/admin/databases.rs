@@ -102,8 +102,11 @@ impl CreateDatabase {
         validate_database_name(&self.name)?;
         IndexDefinition::check_count(self.indexes.len())?;
         let define = |(fields, is_unique): &(Vec<String>, bool)| {
-            let index = IndexDefinition::new(None, fields.iter().cloned())?;
-            Ok(if *is_unique { index.to_unique(None) } else { index })
+            if *is_unique {
+                Ok(IndexDefinition::for_constraint(None, fields)?.to_unique(None))
+            } else {
+                IndexDefinition::new(None, fields)
+            }
         };
         let indexes = self.indexes.iter().map(define).collect::<Result<Vec<_>>>()?;
 

@@ -83,7 +83,10 @@ impl CreateIndex {
     ///
     /// The client checks the documents that are there, also with [`CreateIndex::background`]. If
     /// some share a value, awaiting returns [`Error::Duplicates`] and the indexes stay as they
-    /// were. If the client stops earlier, call this again.
+    /// were. If the client stops earlier, call this again. If another client drops the index
+    /// meanwhile, the error is [`Error::NotReady`].
+    ///
+    /// A document is refused if a path such as `emails.address` leads into an array.
     pub fn unique(mut self) -> Self {
         self.is_unique = true;
         self
@@ -97,7 +100,11 @@ impl CreateIndex {
     }
 
     async fn run(self) -> Result<IndexInfo> {
-        let index = IndexDefinition::new(self.name.as_deref(), self.fields)?;
+        let index = if self.is_unique {
+            IndexDefinition::for_constraint(self.name.as_deref(), &self.fields)?
+        } else {
+            IndexDefinition::new(self.name.as_deref(), self.fields)?
+        };
         let name = index.name.clone();
         let database = self.database.name().to_owned();
         let router = self.database.router();
@@ -127,6 +134,9 @@ impl CreateIndex {
                 self.database.list_indexes().await.map_err(still_in_effect)?.into_iter();
             let Some(found) = found.find(|index| index.name == name) else {
                 // Another client dropped it meanwhile.
+                if self.is_unique {
+                    return Err(Error::dropped_meanwhile());
+                }
                 return Err(Error::IndexNotFound { name: name.to_string() });
             };
             if self.background || found.state == IndexState::Ready {

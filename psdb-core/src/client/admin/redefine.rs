@@ -73,16 +73,18 @@ impl Database {
         }
     }
 
-    /// Changes the definitions that the masters have, and returns them.
+    /// Changes the definitions that the masters have, and returns them. The masters also get an
+    /// edit that changes nothing, so that it needs the same right.
     pub(crate) async fn redefine(&self, edit: &Edit<'_>) -> Result<Vec<IndexDefinition>> {
         self.check_alone("changing a constraint")?;
         let router = self.router();
         let deadline = router.deadline(self.timeout());
         let mut known = self.definitions().await?;
+        let mut has_asked = false;
         loop {
             let mut wanted = known.clone();
             edit(&mut wanted)?;
-            if wanted == known {
+            if wanted == known && has_asked {
                 return Ok(known);
             }
 
@@ -98,6 +100,7 @@ impl Database {
             };
             known.clone_from(&info.indexes);
             router.learn(info);
+            has_asked = true;
         }
     }
 
@@ -173,10 +176,13 @@ fn begin(all: &mut Vec<IndexDefinition>, wanted: &IndexDefinition, attempt: u64)
         return Ok(());
     }
 
-    let is_same = |it: &&mut IndexDefinition| {
-        it.is_listed() && (it.name == wanted.name || it.key_fields() == wanted.key_fields())
+    // Unique indexes with different conditions can have the same fields.
+    let is_rival = |it: &IndexDefinition| {
+        let is_apart = wanted.condition().is_some() && wanted.condition() != it.condition();
+        it.is_listed() && it.key_fields() == wanted.key_fields() && !is_apart
     };
-    match all.iter_mut().find(is_same) {
+    let same = all.iter().position(|it| it.is_listed() && it.name == wanted.name);
+    match same.or_else(|| all.iter().position(is_rival)).map(|at| &mut all[at]) {
         None => all.push(wanted.to_pending(attempt, false)),
         Some(same) if *same == wanted.ordinary() => *same = wanted.to_pending(attempt, true),
         Some(same) => {

@@ -26,7 +26,7 @@ use crate::protocol::{
     ShardResponse, WorkerInfo, WorkerStatus,
 };
 use crate::transport::{BoxFuture, Service};
-use crate::types::{Address, GroupId, Result, ShardId};
+use crate::types::{Address, Error, GroupId, Result, ShardId};
 
 /// How long one node may take to answer.
 const NODE_TIMEOUT: Duration = Duration::from_secs(1);
@@ -47,7 +47,8 @@ pub struct ClusterStatus {
     pub shards: Vec<ShardInfo>,
     /// All problems that were found.
     pub problems: Vec<Problem>,
-    /// What nodes warn of. The cluster works, but a port is open or a certificate expires soon.
+    /// The cluster works, but a port is open, a certificate expires soon, or a constraint is not
+    /// ready.
     pub warnings: Vec<Problem>,
 }
 
@@ -103,6 +104,11 @@ pub enum Problem {
         /// The databases that it restores; empty if the client could not read their names.
         databases: Vec<String>,
     },
+    /// A unique index or a rule is being set, or that was interrupted. Documents may break it.
+    UnfinishedConstraint {
+        /// Its kind, its name and its database, as a part of a sentence.
+        constraint: String,
+    },
 }
 
 impl ClusterStatus {
@@ -151,6 +157,9 @@ impl Problem {
             Problem::Reported { .. } => "follow the text; the log of the node has details",
             Problem::UnfinishedRestore { .. } => {
                 "if it does not run any more, run it again, or abandon it with 'restore --abandon'"
+            }
+            Problem::UnfinishedConstraint { .. } => {
+                "if the command that sets it does not run any more, repeat it, or drop the constraint"
             }
         }
     }
@@ -206,6 +215,9 @@ impl fmt::Display for Problem {
             Problem::UnfinishedRestore { databases } => {
                 write!(f, "a restore is not complete: {}", databases.join(", "))
             }
+            Problem::UnfinishedConstraint { constraint } => {
+                write!(f, "{constraint} is not ready; {}", self.advice())
+            }
         }
     }
 }
@@ -252,7 +264,7 @@ impl Client {
     ///
     /// # Errors
     ///
-    /// [`crate::Error::Unavailable`] when no master leads within this client's time limit.
+    /// [`Error::Unavailable`] when no master leads within this client's time limit.
     ///
     /// # Examples
     ///
@@ -323,9 +335,21 @@ impl Client {
             problems.extend(self.restore_problem(NODE_TIMEOUT).await?);
             let reported = self.reported_problems().await?.into_iter();
             problems.extend(reported.map(Problem::from));
-            let warnings = self.warnings().await?.into_iter().map(Problem::from).collect();
+            let mut warnings = self.unfinished_constraints().await?;
+            warnings.extend(self.warnings().await?.into_iter().map(Problem::from));
             Ok(ClusterStatus { masters, workers, shards, problems, warnings })
         })
+    }
+
+    /// The pending constraints of the databases that the user may read.
+    async fn unfinished_constraints(&self) -> Result<Vec<Problem>> {
+        let MasterResponse::Databases(all) = self.ask(&MasterRequest::ListDatabases).await? else {
+            return Err(Error::unexpected_response("the masters"));
+        };
+        let pending = all.iter().flat_map(|database| {
+            database.indexes.iter().filter_map(|it| it.pending_in(&database.name))
+        });
+        Ok(pending.map(|constraint| Problem::UnfinishedConstraint { constraint }).collect())
     }
 
     /// Whether a master answers and knows who leads.

@@ -79,6 +79,9 @@ pub struct RestoreSummary {
     pub users: u64,
     /// Why the users of the backup were left out, if they were.
     pub users_left_out: Option<UsersLeftOut>,
+    /// The unique indexes and rules that were not ready when the backup was taken, each as a part
+    /// of a sentence. They are not set; such an index is an ordinary one.
+    pub constraints_left_out: Vec<String>,
     /// Whether requests without a user are refused since this restore.
     pub requires_users: bool,
     /// How long it took.
@@ -190,6 +193,9 @@ impl Restore {
             saved_users::require(&self.client).await?;
         }
 
+        let pending = databases.iter().flat_map(|database| {
+            database.indexes.iter().filter_map(|it| it.pending_in(&database.name))
+        });
         Ok(RestoreSummary {
             number: manifest.number,
             is_partial,
@@ -198,6 +204,7 @@ impl Restore {
             bytes: databases.iter().map(|database| database.totals.bytes).sum(),
             users: added,
             users_left_out: left_out,
+            constraints_left_out: pending.collect(),
             requires_users,
             took: env.instant().elapsed_since(begun),
         })

@@ -80,8 +80,7 @@ impl Transaction {
         let _turn = self.turn().await?;
         let route = self.route(database).await?;
         let Some(index) = route.unique.iter().find(|index| index.identity == identity) else {
-            let (what, reason) = ("creating the unique index".into(), "it was dropped".into());
-            return Err(Error::NotReady { what, reason });
+            return Err(Error::dropped_meanwhile());
         };
         let documents = self.documents((&route, route.info.id), ids).await?;
         let gain = |(id, document): (&DocumentId, Option<EncodedDocument>)| {

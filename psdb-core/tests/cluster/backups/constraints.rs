@@ -67,6 +67,46 @@ async fn constraints_come_back_and_documents_expire_afterwards() {
     assert_eq!(verified.failed_checks[0].documents, 1, "the guest has not expired there");
 }
 
+/// Several unique indexes on one field come back. One that was interrupted is named.
+#[tokio::test(start_paused = true)]
+async fn an_interrupted_index_is_named_by_the_status_and_by_a_restore() {
+    let source = start(3_222).await;
+    let client = source.client();
+    let users = client.create_database("users").await.expect("creates");
+    let among = |name: &str| {
+        users.create_index("k").name(name).unique().only_if(format!("lambda d: d['{name}']"))
+    };
+    among("a").await.expect("creates");
+    among("b").await.expect("its condition is another");
+    assert!(matches!(among("b").name("twice").await, Err(Error::IndexExists { .. })));
+    let ready = users.constraints().await.expect("answers");
+
+    source.delay(Duration::from_millis(30));
+    let is_pending = || async { users.constraints().await.expect("answers").unique.len() == 3 };
+    tokio::select! {
+        biased;
+        created = among("c") => panic!("it was not seen pending: {created:?}"),
+        () = crate::eventually(&source, "a pending index", is_pending) => {}
+    }
+    let named = "the unique index 'c' of database 'users'";
+    let status = client.status().await.expect("answers");
+    assert!(status.is_healthy() && status.warnings[0].to_string().contains(named), "{status:?}");
+    let refused = users.get_by("c", &1).await.expect_err("it is not ready");
+    assert!(refused.to_string().contains("create it again"), "{refused}");
+
+    let (disk, target) = (SimDisk::new(), start(3_223).await);
+    backup(&source, &disk).await.expect("writes");
+    assert_eq!(restore(&target, &disk).await.expect("restores").constraints_left_out, [named]);
+    let restored = target.client().database("users");
+    assert_eq!(restored.constraints().await, Ok(ready));
+    let all = ["a", "b", "a", "b"].map(|kind| json!({"k": 1, kind: true}));
+    let results = restored.insert_many(all).await.expect("is sent");
+    assert_eq!(results.iter().map(Result::is_ok).collect::<Vec<_>>(), [true, true, false, false]);
+
+    among("c").await.expect("completes it");
+    assert_eq!(client.status().await.expect("answers").warnings, []);
+}
+
 /// A transport that refuses the last step of a restore once: the deletion of its note.
 #[derive(Debug)]
 struct LastStepFails(Arc<dyn Transport>, AtomicBool);
