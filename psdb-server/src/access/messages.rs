@@ -297,7 +297,8 @@ impl Access {
                 user: named(user),
                 action: match role {
                     Role::Read => "read this database".into(),
-                    _ => "write to this database".into(),
+                    Role::Write => "write to this database".into(),
+                    _ => "administer this database".into(),
                 },
             }),
         }

@@ -77,6 +77,20 @@ pub(super) fn needs(steps: &[v1::BatchStep]) -> Result<Needs, Status> {
     Ok(needs)
 }
 
+/// The status of a batch that was not admitted. It names the first step that lacks its right.
+pub(super) async fn refused(permit: &Permit, steps: &[v1::BatchStep], refusal: Error) -> Status {
+    for (position, step) in steps.iter().filter_map(|step| step.step.as_ref()).enumerate() {
+        match permit.admit(target_of(step).need()).await {
+            Ok(_) => {}
+            Err(denied @ Error::PermissionDenied { .. }) => {
+                return status::from_error_of_step(&denied, position);
+            }
+            Err(_) => break,
+        }
+    }
+    failed(refusal)
+}
+
 /// Runs a batch whose steps have passed [`needs`], and returns their results.
 pub(super) async fn run(
     client: &Client,

@@ -134,6 +134,11 @@ impl DatabaseService for Api {
         let request = request.into_inner();
         let client = idempotency::with_key(client, request.request_id.as_ref()).map_err(failed)?;
 
+        if request.unique && request.background {
+            let reason = "a unique index has no 'background': its answer names duplicates".into();
+            return Err(fields::failed_in(&psdb::Error::InvalidRequest { reason }, "background"));
+        }
+
         let indexed = request.index.unwrap_or_default().fields;
         let mut creation = client.database(&request.database).create_index_on(indexed.clone());
         if !request.name.is_empty() {

@@ -33,7 +33,8 @@ pub(super) fn read_value(what: &str, text: &[u8]) -> psdb::Result<Value> {
         reason: format!("{what}: {reason}; its value is JSON, such as \"Ada\""),
     };
     if text.len() > JSON_BYTES {
-        return Err(refused(format!("it has over {JSON_BYTES} bytes")));
+        let reason = format!("{what} has {} bytes, the limit is {JSON_BYTES}", text.len());
+        return Err(Error::InvalidRequest { reason });
     }
     let text = std::str::from_utf8(text).map_err(|error| refused(error.to_string()))?;
     Value::from_json(text).map_err(|error| refused(error.to_string()))

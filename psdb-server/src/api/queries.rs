@@ -252,6 +252,10 @@ pub(super) async fn explain(
 ) -> psdb::Result<v1::ExplainQueryResponse> {
     let analyze = request.analyze;
     let request = request.query.unwrap_or_default();
+    if analyze && !request.transaction.is_empty() {
+        let reason = "'analyze' cannot read inside a transaction".into();
+        return Err(Error::InvalidRequest { reason });
+    }
     let query = build_query(client, &request)?;
     let tree = match (request.select, analyze) {
         (Some(select), false) => query.select(select).explain().await?,

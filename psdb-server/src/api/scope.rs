@@ -30,7 +30,7 @@ impl<'r> Target<'r> {
         Target { role: Role::Read, database, transaction: "", key: None }
     }
 
-    fn need(self) -> Need<'r> {
+    pub(super) fn need(self) -> Need<'r> {
         Need::Database(self.role, self.database)
     }
 }

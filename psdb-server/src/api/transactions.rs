@@ -49,6 +49,15 @@ impl Api {
     }
 }
 
+/// Refuses an empty id. That of an unknown transaction would have an unknown outcome.
+fn given(id: &str) -> Result<&str, Status> {
+    if id.is_empty() {
+        let reason = "it names no transaction; give the id from BeginTransaction".into();
+        return Err(failed_in(&Error::InvalidRequest { reason }, "transaction"));
+    }
+    Ok(id)
+}
+
 #[tonic::async_trait]
 impl TransactionService for Api {
     async fn execute_batch(
@@ -58,7 +67,10 @@ impl TransactionService for Api {
         let permit = self.permit(&request);
         let request = request.into_inner();
         let needs = batch::needs(&request.steps)?;
-        let user = permit.admit_all(&needs).await.map_err(failed)?;
+        let user = match permit.admit_all(&needs).await {
+            Ok(user) => user,
+            Err(refusal) => return Err(batch::refused(&permit, &request.steps, refusal).await),
+        };
         let client = self.client_of(user, permit.timeout);
         let results = batch::run(&client, permit, needs, request).await?;
         Ok(Response::new(v1::ExecuteBatchResponse { results }))
@@ -90,7 +102,7 @@ impl TransactionService for Api {
         request: Request<v1::CommitTransactionRequest>,
     ) -> Answer<v1::CommitTransactionResponse> {
         let permit = self.permit(&request);
-        let id = &request.get_ref().transaction;
+        let id = given(&request.get_ref().transaction)?;
         permit.note_transaction(id);
         // The audit log has a commit if it has the writes before it.
         permit.describe(Need::Database(Role::Write, ""), "commit".into()).await;
@@ -106,7 +118,7 @@ impl TransactionService for Api {
         request: Request<v1::AbortTransactionRequest>,
     ) -> Answer<v1::AbortTransactionResponse> {
         let permit = self.permit(&request);
-        let id = &request.get_ref().transaction;
+        let id = given(&request.get_ref().transaction)?;
         permit.note_transaction(id);
         permit.describe(Need::Database(Role::Write, ""), "abort".into()).await;
 

@@ -101,7 +101,7 @@ where
             };
 
             match answer {
-                Ok(answer) => answer.map(refine),
+                Ok(answer) => answer.map(|answer| refine(&path, answer)),
                 Err(_panic) => {
                     tracing::error!(path, "the handler of a request has panicked; this is a bug");
                     Ok(panicked(&path).into_http())
@@ -117,14 +117,20 @@ where
 
 /// Replaces the status of a message over the size limit, and shortens a status that is too long for
 /// clients.
-fn refine(mut response: Response<Body>) -> Response<Body> {
+fn refine(path: &str, mut response: Response<Body>) -> Response<Body> {
     status::fit(response.headers_mut());
     match Status::from_header_map(response.headers()) {
         // PSDB never uses this code. The gRPC library uses it for a message over the size limit,
         // which no handler has seen.
         Some(status) if status.code() == tonic::Code::OutOfRange => {
-            let reason = status.message().to_owned();
-            status::from_error(&Error::InvalidRequest { reason }).into_http()
+            let error = if path.ends_with("/ExecuteBatch") {
+                let bytes = psdb::wire::document::ACCEPTED_BYTES;
+                let limit = format!("a batch has over {bytes} bytes; use BeginTransaction");
+                Error::TransactionLimit { limit }
+            } else {
+                Error::InvalidRequest { reason: status.message().to_owned() }
+            };
+            status::from_error(&error).into_http()
         }
         Some(_) => response,
         None => response.map(|body| Body::new(Refined { body })),

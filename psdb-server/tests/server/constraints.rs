@@ -74,6 +74,9 @@ async fn a_unique_index_names_duplicates_and_finds_its_documents() {
     assert_eq!(example["value"], r#""a@b.c""#);
     assert!([json!(["ada", "old"]), json!(["old", "ada"])].contains(&example["ids"]), "{example}");
 
+    let background = v1::CreateIndexRequest { background: true, ..create.clone() };
+    assert_eq!(details(node.databases.create_index(background).await).0, "INVALID_REQUEST");
+
     let only_if = Some("lambda d: d['active']".to_owned());
     let create = v1::CreateIndexRequest { only_if: only_if.clone(), ..create };
     node.databases.create_index(create).await.expect("only one is active");

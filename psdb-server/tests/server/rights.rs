@@ -571,6 +571,32 @@ async fn messages_are_answered_by_the_rights_of_their_user() {
 /// A backup has the users only if its user may administer them. While users are not required, a
 /// client without a user does not get their hashes either.
 #[tokio::test]
+async fn setting_a_constraint_needs_admin_even_if_it_is_there() {
+    let served = Served::start().await;
+    for (user, is_allowed) in [(3, true), (3, true), (2, false), (1, false)] {
+        let client = psdb::Connector::new(&served.address).token(&served.tokens[user]);
+        let client = client.connect().await.expect("the token is valid");
+        let _exists = client.create_database("films").await;
+        let films = client.database("films");
+        for set in [
+            films.drop_expiry().await,
+            films.set_expiry(psdb::client::Expiry::at("ends")).await,
+            films.set_expiry(psdb::client::Expiry::at("ends")).await,
+            films.create_index("title").unique().await.map(drop),
+            films.set_rule("all", "lambda d: d").await,
+            films.set_rule(&format!("of {user}"), "lambda d: d").await,
+        ] {
+            match set {
+                Ok(()) => assert!(is_allowed, "user {user}"),
+                Err(error) => {
+                    assert!(!is_allowed && error.to_string().contains("administer"), "{error}");
+                }
+            }
+        }
+    }
+}
+
+#[tokio::test]
 async fn only_administrators_save_users() {
     let served = Served::start().await;
     let connector = |token: &str| psdb::Connector::new(&served.address).token(token);

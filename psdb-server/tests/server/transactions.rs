@@ -238,6 +238,14 @@ async fn a_transaction_needs_its_user_its_node_and_its_rights_until_the_commit()
     let elsewhere = ada.commit("7@w9").await;
     assert!(format!("{elsewhere:?}").contains("to node 'w9'"), "{elsewhere:?}");
     check_failure(elsewhere, "TRANSACTION_ENDED", "unknown");
+    check_failure(ada.commit("").await, "INVALID_REQUEST", "not_applied");
+    let query = v1::QueryDocumentsRequest {
+        database: "films".into(),
+        transaction: id.clone(),
+        ..Default::default()
+    };
+    let analyze = ada.request(v1::ExplainQueryRequest { query: Some(query), analyze: true });
+    check_failure(ada.documents().explain_query(analyze).await, "INVALID_REQUEST", "not_applied");
     ada.commit(&id).await.expect("the other user has changed nothing");
 
     // A reader can begin, but not write.
@@ -245,6 +253,9 @@ async fn a_transaction_needs_its_user_its_node_and_its_rights_until_the_commit()
     check_failure(reader.order(&reader.begin().await).await, "PERMISSION_DENIED", "not_applied");
     let writes = reader.batch("a", vec![Step::Update(take())]).await;
     check_failure(writes, "PERMISSION_DENIED", "not_applied");
+    let count = v1::CountDocumentsRequest { database: "films".into(), ..Default::default() };
+    let writes = reader.batch("a", vec![Step::Count(count), Step::Update(take())]).await;
+    assert_eq!(details(writes).1["step"], "1");
     let read_only = Some(v1::ReadOnly { databases: vec!["films".into(), "orders".into()] });
     let both = reader.begin_with(v1::BeginTransactionRequest { read_only, ..Default::default() });
     check_failure(both.await, "PERMISSION_DENIED", "not_applied");
@@ -359,6 +370,9 @@ async fn racing_batches_sell_what_there_is_and_name_their_failure() {
     };
     let steps = [vec![Step::Insert(order())], vec![Step::Get(get); 4]].concat();
     check_failure(ada.batch("long", steps).await, "TRANSACTION_LIMIT", "not_applied");
+    let large = v1::InsertDocumentRequest { document: large.to_string().into(), ..order() };
+    let steps = vec![Step::Insert(large); 4];
+    check_failure(ada.batch("large", steps).await, "TRANSACTION_LIMIT", "not_applied");
     assert_eq!(shop.state().await, (json!(0), 6));
 }
 
