@@ -626,7 +626,7 @@ mod tests {
         for topic in TOPICS {
             let result = crate::parse::line(topic.name);
             let unknown = matches!(&result, Err(e) if e.message().contains("unknown command"));
-            assert!(!unknown || topic.place == Place::Offline, "{}", topic.name);
+            assert!(!unknown, "{}", topic.name);
             assert!(topic.usage.starts_with(topic.name), "{}", topic.usage);
             assert!(page(topic).contains(topic.summary));
         }

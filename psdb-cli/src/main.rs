@@ -218,7 +218,8 @@ async fn with_database(settings: &Settings, mut output: Output, work: Work<'_>) 
 
     let stdin_taken = matches!(work, Work::Pipe | Work::Terminal);
     let mut runner = Runner::new(backend, output, settings.database.clone(), stdin_taken)
-        .with_parameters(settings.parameters.clone());
+        .with_parameters(settings.parameters.clone())
+        .with_location(&settings.location);
     let exit = run_all(settings, &mut runner, work).await;
 
     let closed = tokio::time::timeout(CLOSE_TIMEOUT, runner.backend().close()).await;

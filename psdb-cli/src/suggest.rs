@@ -1,7 +1,7 @@
 //! Finds the name that a user probably meant.
 
 /// Commands of other shells, and the command here that does the same.
-const SYNONYMS: [(&str, &str); 23] = [
+const SYNONYMS: [(&str, &str); 22] = [
     ("?", "help"),
     (".help", "help"),
     ("\\?", "help"),
@@ -24,7 +24,6 @@ const SYNONYMS: [(&str, &str); 23] = [
     ("get", "read"),
     ("remove", "delete_doc"),
     ("connect", "use"),
-    ("rollback", "abort"),
 ];
 
 /// The candidate that is most like `name`; `None` if none is like it.

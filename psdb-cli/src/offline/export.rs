@@ -9,17 +9,21 @@
 //! Documents that a prepared transaction writes are held back until the votes of all shards are
 //! known. They come last. A shard has a bounded number of bytes of them.
 //!
+//! Documents that have expired by the clock of this machine are left out, as a node would delete
+//! them. A shard whose definitions cannot be read has no expiry.
+//!
 //! **Not supported:** CSV and TSV, because all documents would have to be read twice.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
 use psdb::codec::EncodedDocument;
+use psdb::env::Env;
 use psdb::metadata::Metadata;
 use psdb::raft::{Offline, Salvaged, StateError};
 use psdb::shard::{PreparedWrites, Shard, documents_tree};
 use psdb::storage::RecoveredStream;
-use psdb::{DatabaseId, Error, GroupId};
+use psdb::{DatabaseId, Error, GroupId, Timestamp};
 
 use super::contents::Contents;
 use super::prepared::{Outcomes, Votes, trees_of};
@@ -28,6 +32,7 @@ use crate::failure::Failure;
 use crate::files::atomic_file::Target;
 use crate::files::export_format::{Shape, Sink};
 use crate::files::form::Form;
+use crate::output::simple::plural;
 use crate::output::{Json, Output};
 use crate::settings::Format;
 use crate::shell::interrupt;
@@ -83,8 +88,12 @@ pub(super) fn export(
         lines.push(format!("{file} was not changed"));
     }
 
-    let fields =
-        vec![("exported", written.into()), ("file", Json::text(file)), source.outcomes().field()];
+    let fields = vec![
+        ("exported", written.into()),
+        ("expired", source.expired.into()),
+        ("file", Json::text(file)),
+        source.outcomes().field(),
+    ];
     answer(output, "export", lines, fields, &source.damages)
 }
 
@@ -107,13 +116,21 @@ struct Source {
     has_all_votes: bool,
     votes: Votes,
     damages: Vec<Damage>,
+    /// How many documents were left out, because their time has passed.
+    expired: u64,
 }
 
 /// A document that a prepared transaction writes. `None` is no document.
 struct HeldBack {
     transaction: u128,
-    before: Option<EncodedDocument>,
-    after: Option<EncodedDocument>,
+    before: Option<Found>,
+    after: Option<Found>,
+}
+
+/// A document of a shard.
+enum Found {
+    Living(EncodedDocument),
+    Expired,
 }
 
 /// Gets a shard, and the transactions that it has prepared.
@@ -157,6 +174,7 @@ impl Source {
             has_all_votes,
             votes: Votes::default(),
             damages,
+            expired: 0,
         })
     }
 
@@ -201,18 +219,25 @@ impl Source {
     /// directory of a master.
     fn write(&mut self, database: DatabaseId, sink: &mut Sink<'_>) -> Result<u64, Failure> {
         sink.begin()?;
+        let (now, mut expired) = (Env::real().now(), 0);
+        let mut put = |found| match found {
+            Found::Living(document) => sink.put(&document.to_json()),
+            Found::Expired => {
+                expired += 1;
+                Ok(())
+            }
+        };
         let mut held_back = Vec::new();
         self.read_shards(&mut |shard, prepared| {
-            held_back.extend(write_shard(shard, prepared, database, sink)?);
+            held_back.extend(write_shard(shard, prepared, (database, now), &mut put)?);
             Ok(())
         })?;
         for HeldBack { transaction, before, after } in held_back {
-            if let Some(document) =
-                if self.votes.is_committed(transaction) { after } else { before }
-            {
-                sink.put(&document.to_json())?;
+            if let Some(found) = if self.votes.is_committed(transaction) { after } else { before } {
+                put(found)?;
             }
         }
+        self.expired = expired;
 
         let missing = |hint| Err(not_found(database.0.to_string(), hint));
         if self.is_of_master {
@@ -295,7 +320,11 @@ impl Source {
             (false, true) => "; documents in damaged places are missing",
             (false, false) => "; writes that only the log had are missing",
         };
-        format!("Exported {written} documents{missing}")
+        let expired = match self.expired {
+            0 => String::new(),
+            count => format!(", and left out {}", plural(count, "expired documents")),
+        };
+        format!("Exported {written} documents{expired}{missing}")
     }
 
     /// Reports the result on standard error, because standard output has the documents.
@@ -313,13 +342,19 @@ impl Source {
 fn write_shard(
     shard: &Salvaged<Shard>,
     prepared: Vec<PreparedWrites>,
-    database: DatabaseId,
-    sink: &mut Sink<'_>,
+    (database, now): (DatabaseId, Timestamp),
+    put: &mut dyn FnMut(Found) -> Result<(), Failure>,
 ) -> Result<Vec<HeldBack>, Failure> {
+    let view = shard.state.as_ref().ok().and_then(|view| view.database(database).ok());
+    let found = |document| match &view {
+        Some(view) if view.is_due(&document, now) => Found::Expired,
+        _ => Found::Living(document),
+    };
+
     let mut held_back = BTreeMap::new();
     for PreparedWrites { id: transaction, writes, .. } in prepared {
         for (_, id, after) in writes.into_iter().filter(|(of, ..)| *of == database) {
-            let after = after.map(EncodedDocument::from_bytes).transpose()?;
+            let after = after.map(EncodedDocument::from_bytes).transpose()?.map(found);
             let key = id.as_str().as_bytes().to_vec();
             held_back.insert(key, HeldBack { transaction, before: None, after });
         }
@@ -330,8 +365,8 @@ fn write_shard(
         // A shard with such a document is among the damages.
         let Ok(document) = EncodedDocument::from_bytes(value) else { continue };
         match held_back.get_mut(&id[..]) {
-            Some(held) => held.before = Some(document),
-            None => sink.put(&document.to_json())?,
+            Some(held) => held.before = Some(found(document)),
+            None => put(found(document))?,
         }
     }
     Ok(held_back.into_values().collect())

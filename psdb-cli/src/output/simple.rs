@@ -96,8 +96,8 @@ pub(crate) fn elapsed(time: Duration) -> String {
 /// Formats an age in the largest unit that keeps it exact, such as `30d` or `90m`.
 pub(crate) fn age(age: Duration) -> String {
     let millis = age.as_millis();
-    let fits = |(_, unit): &(&str, u64)| millis.is_multiple_of(u128::from(*unit));
-    let (name, unit) = AGE_UNITS.into_iter().find(fits).unwrap_or(("ms", 1));
+    let fits = |(_, unit): &(&str, u64)| millis > 0 && millis.is_multiple_of(u128::from(*unit));
+    let (name, unit) = AGE_UNITS.into_iter().find(fits).unwrap_or(("s", 1_000));
     format!("{}{name}", millis / u128::from(unit))
 }
 

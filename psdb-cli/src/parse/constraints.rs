@@ -43,6 +43,9 @@ impl Parser<'_> {
         match self.word("set or drop")?.as_str() {
             "set" => {
                 let name = self.word("a name for the rule")?;
+                if name.split(' ').next() == Some("lambda") {
+                    return Err("a name for the rule comes before its lambda".to_owned());
+                }
                 Ok(Constraint::SetRule { name, lambda: self.lambda()? })
             }
             "drop" => Ok(Constraint::DropRule { name: self.word("the rule's name")? }),

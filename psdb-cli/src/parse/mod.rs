@@ -193,7 +193,14 @@ impl Parser<'_> {
             Some(topic) if topic.place != Place::Offline => {
                 Failure::Usage { message, usage: Some(topic.usage) }
             }
-            _ => Failure::UnknownCommand { name: self.name.to_owned() },
+            Some(topic) => Failure::usage(format!(
+                "'{}' runs only as one command: psdb {}",
+                self.name, topic.usage
+            )),
+            None if self.name == "rollback" => {
+                Failure::usage("unknown command 'rollback'; 'abort' discards a transaction")
+            }
+            None => Failure::UnknownCommand { name: self.name.to_owned() },
         }
     }
 

@@ -412,6 +412,10 @@ fn are_refused(mistakes: &[(&str, &str)]) {
 fn mistakes_are_named_and_the_usage_is_shown() {
     are_refused(&[
         ("frobnicate", "unknown command 'frobnicate'; 'help' lists all commands"),
+        ("rollback", "'abort' discards a transaction"),
+        ("verify --for 2s", "'verify' runs only as one command: psdb verify"),
+        ("rule set lambda d: d['n']", "a name for the rule comes before"),
+        ("rule set 'lambda d: d.n'", "a name for the rule comes before"),
         ("create", "'create' needs a name"),
         ("create a [1]", "not 1"),
         ("create a [[]]", "at least one field"),

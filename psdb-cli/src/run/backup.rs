@@ -102,6 +102,13 @@ impl Runner {
         }
         let done = show(&mut self.output, "restored", progress, restore.into_future()).await?;
 
+        for constraint in &done.constraints_left_out {
+            self.output.note(&format!(
+                "{constraint} was not ready in the backup, and is not enforced; set it again"
+            ));
+        }
+        let left_out = done.constraints_left_out.iter().map(Json::text).collect();
+
         let mut users = match done.users {
             0 => String::new(),
             users => format!("; added {}", plural(users, "users")),
@@ -132,6 +139,7 @@ impl Runner {
                 "users_left_out",
                 done.users_left_out.map_or(Json::Null, |reason| Json::text(reason.to_string())),
             ),
+            ("constraints_left_out", Json::List(left_out)),
             ("requires_users", Json::Bool(done.requires_users)),
             ("documents", done.documents.into()),
             ("bytes", done.bytes.into()),

@@ -2,6 +2,8 @@
 //!
 //! **See also:** [`indexes`](super::indexes), which creates unique indexes.
 
+use std::time::Duration;
+
 use psdb::Error;
 use psdb::client::{Constraints, Expiry, ExpiryInfo, Rule, UniqueIndex};
 
@@ -12,22 +14,17 @@ use crate::failure::Failure;
 use crate::output::Json;
 use crate::output::simple::{age, plural, table};
 
+/// How long a change of the expiry waits for the size of the backlog, which shrinks meanwhile.
+const BACKLOG_TIMEOUT: Duration = Duration::from_secs(1);
+
 impl Runner {
     pub(super) async fn constraint(&mut self, constraint: Constraint) -> Done {
         let name = self.current()?;
         let database = self.client()?.database(&name);
         let in_database = ("database", Json::text(&name));
         match constraint {
-            Constraint::SetExpiry { expiry, .. } => {
-                let text = format!("Documents of '{name}' expire {}", when(&expiry));
-                database.set_expiry(expiry).await?;
-                self.output.answer("expiry", &text, vec![in_database])
-            }
-            Constraint::DropExpiry => {
-                database.drop_expiry().await?;
-                let text = format!("Documents of '{name}' do not expire");
-                self.output.answer("expiry", &text, vec![in_database])
-            }
+            Constraint::SetExpiry { expiry, .. } => self.change_expiry(&name, Some(expiry)).await,
+            Constraint::DropExpiry => self.change_expiry(&name, None).await,
             Constraint::SetRule { name, lambda } => {
                 let set = database.set_rule(&name, lambda.text.as_str()).await;
                 set.map_err(|error| lambda_failure(error, &[&lambda]))?;
@@ -45,6 +42,35 @@ impl Runner {
                 self.output.answer("constraints", &text, fields(&all))
             }
         }
+    }
+
+    /// Sets or drops the expiry, and says how many documents the old one had still to delete.
+    async fn change_expiry(&mut self, name: &str, new: Option<Expiry>) -> Done {
+        let client = self.client()?;
+        let old = client.with_timeout(BACKLOG_TIMEOUT).database(name).constraints().await;
+        let old = old.ok().and_then(|all| all.expiry);
+        let overdue = old.filter(|old| Some(&old.expiry) != new.as_ref()).map(|old| old.backlog);
+
+        let database = client.database(name);
+        let (mut text, stay) = match new {
+            Some(expiry) => {
+                let text = format!("Documents of '{name}' expire {}", when(&expiry));
+                database.set_expiry(expiry).await?;
+                (text, "stay until their new time")
+            }
+            None => {
+                database.drop_expiry().await?;
+                (format!("Documents of '{name}' do not expire"), "stay")
+            }
+        };
+
+        let mut fields = vec![("database", Json::text(name))];
+        if let Some(overdue @ 1..) = overdue {
+            let documents = plural(overdue, "documents");
+            text = format!("{text}; of about {documents} overdue, those not yet deleted {stay}");
+            fields.push(("overdue", overdue.into()));
+        }
+        self.output.answer("expiry", &text, fields)
     }
 
     /// The constraints of a database, for commands that also work on a cluster of an earlier

@@ -42,6 +42,7 @@ use crate::command::{Command, Lambda};
 use crate::failure::Failure;
 use crate::output::simple::paragraphs;
 use crate::output::{Json, Output};
+use crate::settings::Location;
 use crate::{help, manual, parameters};
 use transactions::Transactions;
 
@@ -58,6 +59,8 @@ pub(crate) struct Runner {
     /// The values for names in lambdas.
     parameters: Parameters,
     transactions: Transactions,
+    /// The option with which another `psdb` opens the same databases, if one can.
+    location: Option<String>,
 }
 
 /// What the caller does after a command.
@@ -77,12 +80,17 @@ impl Runner {
         stdin_taken: bool,
     ) -> Runner {
         let (parameters, transactions) = (Parameters::default(), Transactions::default());
-        Runner { backend, output, database, stdin_taken, parameters, transactions }
+        Runner { backend, output, database, stdin_taken, parameters, transactions, location: None }
     }
 
     /// The same runner, with values for names in lambdas.
     pub(crate) fn with_parameters(self, parameters: Parameters) -> Runner {
         Runner { parameters, ..self }
+    }
+
+    /// The same runner, with the location for the commands that it suggests.
+    pub(crate) fn with_location(self, location: &Location) -> Runner {
+        Runner { location: location.option(), ..self }
     }
 
     /// The current database.

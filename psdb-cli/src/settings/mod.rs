@@ -61,6 +61,22 @@ pub(crate) enum Location {
     Remote(String),
 }
 
+impl Location {
+    /// The option that names it, for a system shell; `None` if it is only of this process.
+    pub(crate) fn option(&self) -> Option<String> {
+        let (option, value) = match self {
+            Location::Directory(path) => ("--data-dir", path.display().to_string()),
+            Location::Remote(addresses) => ("--masters", addresses.clone()),
+            Location::Memory | Location::Dev(_) => return None,
+        };
+        Some(if value.chars().all(|c| c.is_alphanumeric() || "._-/:,".contains(c)) {
+            format!("{option} {value}")
+        } else {
+            format!("{option} '{}'", value.replace('\'', "'\\''"))
+        })
+    }
+}
+
 /// The cluster of `psdb dev`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct DevCluster {

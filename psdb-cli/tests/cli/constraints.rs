@@ -87,7 +87,9 @@ fn expiry_deletes_what_is_past_its_time() {
     assert_eq!(shell.done("constraints")["expiry"]["field"], "until");
     shell.done("expiry drop");
     assert_eq!(shell.done("constraints")["expiry"], json!(null));
-    shell.end();
+    shell.done("expiry set until after=0s");
+    shell.done("describe");
+    assert!(shell.end().err.contains("0s after the time"));
 }
 
 #[test]
@@ -98,6 +100,10 @@ fn mistakes_have_exit_code_2() {
         "expiry set until after=d",
         "expiry set until after=999999999999999999d",
         "expiry set after=30d",
+        "expiry set _version after=1d",
+        "expiry set a,b",
+        "expiry set a..b",
+        "index create .. unique",
         "index create n where lambda d: True",
         "index create n unique --no-wait",
         "index create n unique where lambda d: (",

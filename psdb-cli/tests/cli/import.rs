@@ -349,12 +349,54 @@ fn a_dump_keeps_its_unique_indexes() {
     let errors: Vec<&str> = ran.err.lines().filter(|line| line.starts_with("error")).collect();
     assert!(matches!(errors[..], [a, b] if a.contains("'a'") && b.contains("'b'")), "{}", ran.err);
     assert_eq!(ran.err.matches("does not refuse equal").count(), 2, "only 'c': {}", ran.err);
-    assert!(ran.err.contains(&format!("psdb -d users {expiry}\n")), "{}", ran.err);
+    assert!(ran.err.contains(&format!("after 'use users': {expiry}\n")), "{}", ran.err);
     assert!(ran.err.contains("'e' deletes no documents here, and no expiry"), "{}", ran.err);
 
     let listed = ran.objects().into_iter().filter(|answer| answer["command"] == "constraints");
     let ages: Vec<Value> = listed.map(|answer| answer["expiry"]["after_millis"].clone()).collect();
     assert_eq!(ages, [json!(null), json!(7_200_000)]);
+}
+
+/// No document is lost for an index, and what is not enforced is named with its database.
+#[test]
+fn a_dump_says_which_constraints_it_cannot_keep() {
+    let place = Place::new();
+    let partial = |name: &str| {
+        let filter = json!({"status": name});
+        json!({"key": {"p": 1}, "name": name, "unique": true, "partialFilterExpression": filter})
+    };
+    let metadata = json!({"options": {"validator": {"k": {"$gt": 0}}}, "indexes": [
+        {"key": {"k": 1}, "name": "up"},
+        {"key": {"k": -1}, "name": "down", "unique": true},
+        partial("open"),
+        partial("done"),
+        {"key": {"mails.to": 1}, "name": "many", "unique": true},
+        {"key": {"home.key": 1}, "name": "one", "unique": true},
+        {"key": {"at": 1}, "name": "ttl", "expireAfterSeconds": 3600},
+    ]});
+    let ada = bson::doc! { "_id": 1, "mails": [{ "to": "x" }], "home": { "key": 1 } };
+    let ada = ada.to_vec().expect("memory");
+    place.write("dump/shop/users.bson", &ada);
+    place.write("dump/shop/users.metadata.json", metadata.to_string());
+    place.write("dump/shop/twice.bson", ada.repeat(2));
+
+    let (data, dump) = (place.path("my data"), place.path("dump"));
+    let (data, dump) = (data.to_str().expect("UTF-8"), dump.to_str().expect("UTF-8"));
+    let ran = run(&["--data-dir", data, "-o", "simple", "import", dump], "");
+    let summary = "Imported 2 documents into 2 databases (twice, users), 1 failed";
+    assert!(ran.out.contains(summary), "{ran:?}");
+    for part in [
+        format!("{dump}: twice:2: "),
+        format!("{dump}: users: its validator is left out"),
+        format!("{dump}: users: the index 'many' does not refuse equal values"),
+        format!("psdb --data-dir '{data}' -d users expiry set at after=1h\n"),
+    ] {
+        assert!(ran.err.contains(&part), "{part}: {}", ran.err);
+    }
+
+    let listed = run(&["--data-dir", data, "-d", "users", "constraints"], "").objects().remove(0);
+    let names = listed["unique"].as_array().expect("a list").iter().map(|index| &index["name"]);
+    assert_eq!(names.collect::<Vec<_>>(), ["down", "one", "open", "done"]);
 }
 
 /// With `--sort`, `--skip` counts in the order of the ids, and the advice has both options.

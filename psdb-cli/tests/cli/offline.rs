@@ -440,3 +440,25 @@ fn another_directory_is_refused_and_left_alone() {
         assert_eq!(fs::read_to_string(&own).expect("readable"), "mine");
     }
 }
+
+/// The nodes do not delete the document, because their clocks differ.
+#[tokio::test]
+async fn an_export_leaves_out_expired_documents() {
+    let place = tempfile::tempdir().expect("a temporary directory");
+    let builder = psdb::Cluster::builder().masters(1).workers(2).replicas(2).shards(1);
+    let cluster = builder.data_dir(place.path()).start().await.expect("it starts");
+    for (worker, hours) in [("worker-1", 1), ("worker-2", 2)] {
+        let ahead = std::time::Duration::from_hours(hours);
+        cluster.set_clock_ahead(worker, ahead).await.expect("it exists");
+    }
+    let offers = cluster.client().create_database("offers").await.expect("it is new");
+    let all = ["2001-01-01", "2999-01-01"].map(|ends| serde_json::json!({"ends": ends}));
+    offers.insert_all(all).await.expect("they are new");
+    offers.set_expiry(psdb::client::Expiry::at("ends")).await.expect("it is valid");
+    cluster.close().await.expect("it stops");
+
+    let worker = place.path().join("worker-1");
+    let ran = run(&["-d", "1", "export", "--offline", worker.to_str().expect("UTF-8")], "");
+    assert!(ran.out.lines().count() == 1 && ran.out.contains("2999"), "{ran:?}");
+    assert!(ran.err.contains("left out 1 expired document"), "{ran:?}");
+}

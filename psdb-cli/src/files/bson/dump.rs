@@ -26,6 +26,13 @@ use crate::output::simple::age;
 /// Databases that MongoDB needs for itself.
 const OWN_DATABASES: [&str; 3] = ["admin", "config", "local"];
 
+/// Options of a collection that are not imported, and what the user is told.
+const OPTIONS: [(&str, &str); 3] = [
+    ("validator", "its validator is left out; write it as a lambda with 'rule set NAME LAMBDA'"),
+    ("capped", "it is not capped here, and grows without a limit"),
+    ("expireAfterSeconds", "its documents do not expire here; see 'help expiry'"),
+];
+
 /// A collection, and what it becomes.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Collection {
@@ -66,6 +73,11 @@ fn indexes(metadata: &str) -> Collection {
     let mut found = Collection::default();
     let Ok(metadata) = Value::from_json(metadata) else { return found };
     let metadata = plain(metadata);
+    for (option, remark) in OPTIONS {
+        let value = field(&metadata, "options").and_then(|options| field(options, option));
+        found.remarks.extend(value.filter(|value| is_set(value)).map(|_| remark.to_owned()));
+    }
+
     let Some(Value::Array(indexes)) = field(&metadata, "indexes") else { return found };
     for index in indexes {
         let (Some(Value::Object(key)), Some(Value::String(name))) =
@@ -92,6 +104,8 @@ fn indexes(metadata: &str) -> Collection {
         found.remarks.extend(remarks);
         found.indexes.push(index);
     }
+    // Of several on the same fields only the first is created, unless they have conditions.
+    found.indexes.sort_by_key(|index| (!index.is_unique, index.condition.is_some()));
     found
 }
 
@@ -99,9 +113,7 @@ fn indexes(metadata: &str) -> Collection {
 ///
 /// A unique index here refuses no more than in MongoDB. It is always sparse.
 fn ordered_index(options: &Value, name: &str, fields: Vec<String>) -> (Index, Vec<String>) {
-    let is_set =
-        |value: &&Value| !matches!(value, Value::Bool(false) | Value::Int(0) | Value::Null);
-    let option = |name| field(options, name).filter(is_set);
+    let option = |name| field(options, name).filter(|value| is_set(value));
     let filter = option("partialFilterExpression");
     let mut index = Index { name: name.to_owned(), fields, ..Index::default() };
     let mut differences = Vec::new();
@@ -121,9 +133,6 @@ fn ordered_index(options: &Value, name: &str, fields: Vec<String>) -> (Index, Ve
                 ));
             }
         }
-    }
-    if index.is_unique && index.fields.iter().any(|field| field.contains('.')) {
-        differences.push("does not check values here whose path leads through an array".to_owned());
     }
     if index.is_unique && option("collation").is_some() {
         differences.push("compares strings exactly here, without its collation".to_owned());
@@ -155,6 +164,10 @@ fn expiry_command(fields: &[String], seconds: &Value) -> Option<String> {
     let quote = if is_plain { "" } else { "'" };
     let after = if after.is_zero() { String::new() } else { format!(" after={}", age(after)) };
     Some(format!("expiry set {quote}{field}{quote}{after}"))
+}
+
+fn is_set(value: &Value) -> bool {
+    !matches!(value, Value::Bool(false) | Value::Int(0) | Value::Null)
 }
 
 fn field<'a>(value: &'a Value, name: &str) -> Option<&'a Value> {

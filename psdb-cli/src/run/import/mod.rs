@@ -9,7 +9,8 @@
 //! them out the next time. With `-v` it prints `imported N` when the first N documents that did not
 //! fail are durable. With `--sort`, all of this counts in the order of the ids.
 //!
-//! A dump of MongoDB can have several collections. Each becomes a database.
+//! A dump of MongoDB can have several collections. Each becomes a database. An index on a path with
+//! dots becomes unique only at the end, because it would refuse documents that have an array there.
 
 mod report;
 mod summary;
@@ -63,7 +64,7 @@ impl Runner {
         let remarks = Remarks::default();
         let mut batches = batches(input, options, remarks.clone());
         let mut report = Report::new(import);
-        let mut databases = Vec::new();
+        let (mut databases, mut later) = (Vec::new(), Vec::new());
         if import.sort {
             self.output.progress("reading and sorting all documents");
         }
@@ -85,10 +86,11 @@ impl Runner {
                 Some(Ok(mut batch)) => {
                     if databases.is_empty() {
                         let collections = std::mem::take(&mut batch.collections);
-                        databases = self.databases_for(import, collections).await?;
+                        databases = self.databases_for(import, collections, &mut later).await?;
                     }
                     let count = batch.len() as u64;
                     let database = &databases[batch.collection];
+                    report.begin_batch((databases.len() > 1).then_some(database));
                     let late = async {
                         end.asked().await;
                         tokio::time::sleep(LAST_BATCH_TIMEOUT).await;
@@ -106,6 +108,15 @@ impl Runner {
         }
 
         self.output.clear_progress();
+        drop(end);
+        for (database, index) in &later {
+            if report.is_stopped() {
+                let remark = "does not refuse equal values until the import is complete";
+                self.note_index(import, database, index, remark);
+            } else {
+                self.make_unique(import, database, index).await?;
+            }
+        }
         report.answer(&mut self.output, &databases)
     }
 
@@ -135,11 +146,12 @@ impl Runner {
     }
 
     /// The database for each collection of a source. Creates the databases and indexes that a dump
-    /// names.
+    /// names. `later` gets those that have to become unique after the documents.
     async fn databases_for(
         &mut self,
         import: &Import,
         collections: Vec<Collection>,
+        later: &mut Vec<(String, Index)>,
     ) -> Result<Vec<String>, Failure> {
         if collections.is_empty() {
             return Ok(vec![self.current()?]);
@@ -159,8 +171,13 @@ impl Runner {
                 },
             };
 
-            for index in &collection.indexes {
-                self.create_dumped_index(&database, index).await?;
+            for index in collection.indexes {
+                if index.is_unique && index.fields.iter().any(|field| field.contains('.')) {
+                    later.push((database.clone(), index.clone()));
+                } else if index.is_unique {
+                    self.make_unique(import, &database, &index).await?;
+                }
+                self.create_dumped_index(import, &database, &index).await?;
             }
             for remark in collection.remarks {
                 self.output.note(&format!("{}: {database}: {remark}", import.file));
@@ -170,33 +187,50 @@ impl Runner {
         Ok(databases)
     }
 
-    /// Creates an index of a dump. If it cannot be as it was, says so and creates what can be.
-    async fn create_dumped_index(&mut self, database: &str, index: &Index) -> Done {
-        let Index { name, fields, is_unique, condition, expiry } = index;
-        if let Some(command) = expiry {
-            self.output.note(&format!(
-                "{database}: the index '{name}' deletes no documents here; this switches expiry \
-                 on: psdb -d {database} {command}"
-            ));
+    /// Creates an index of a dump as an ordinary one, unless its fields have an index.
+    async fn create_dumped_index(
+        &mut self,
+        import: &Import,
+        database: &str,
+        index: &Index,
+    ) -> Done {
+        if let Some(command) = &index.expiry {
+            let how = match &self.location {
+                Some(option) => format!(": psdb {option} -d {database}"),
+                None => format!(", after 'use {database}':"),
+            };
+            let remark =
+                format!("deletes no documents here; this switches expiry on{how} {command}");
+            self.note_index(import, database, index, &remark);
         }
 
-        if *is_unique {
-            match self.create_unique(database, fields, Some(name), condition.as_deref()).await? {
-                Ok(_) => return Ok(()),
-                Err(error) if is_refusal_of_index(&error) => self.output.note(&format!(
-                    "{database}: the index '{name}' does not refuse equal values here: {error}"
-                )),
-                Err(error) => return Err(error.into()),
-            }
-        }
-        match self.backend.create_index(database, fields, Some(name)).await {
+        match self.backend.create_index(database, &index.fields, Some(&index.name)).await {
             Ok(_) | Err(Error::IndexExists { .. }) => {}
             Err(error) if error.code() == Code::InvalidArgument => {
-                self.output.note(&format!("{database}: no index '{name}': {error}"));
+                self.note_index(import, database, index, &format!("is left out: {error}"));
             }
             Err(error) => return Err(error.into()),
         }
         Ok(())
+    }
+
+    /// Creates a unique index of a dump, or says why that is not possible.
+    async fn make_unique(&mut self, import: &Import, database: &str, index: &Index) -> Done {
+        let Index { name, fields, condition, .. } = index;
+        match self.create_unique(database, fields, Some(name), condition.as_deref()).await? {
+            Ok(_) => {}
+            Err(error) if is_refusal_of_index(&error) => {
+                let remark = format!("does not refuse equal values here: {error}");
+                self.note_index(import, database, index, &remark);
+            }
+            Err(error) => return Err(error.into()),
+        }
+        Ok(())
+    }
+
+    fn note_index(&mut self, import: &Import, database: &str, index: &Index, remark: &str) {
+        let (file, name) = (&import.file, &index.name);
+        self.output.note(&format!("{file}: {database}: the index '{name}' {remark}"));
     }
 
     async fn import_batch(

@@ -8,6 +8,7 @@ use psdb::{Code, Error};
 use crate::backend::Stored;
 use crate::command::{Import, OnConflict};
 use crate::failure::Failure;
+use crate::output::simple::plural;
 use crate::output::{Json, Output};
 use crate::run::Done;
 
@@ -21,6 +22,8 @@ const MAX_SHOWN_FAILURES: u64 = 10;
 /// The results of an import so far.
 pub(super) struct Report {
     import: Import,
+    /// The database of the present batch, if there are several. Each counts its own lines.
+    database: Option<String>,
     /// The documents of all batches that are acknowledged.
     done: u64,
     inserted: u64,
@@ -42,6 +45,7 @@ impl Report {
     pub(super) fn new(import: &Import) -> Report {
         Report {
             import: import.clone(),
+            database: None,
             done: 0,
             inserted: 0,
             changed: 0,
@@ -73,6 +77,10 @@ impl Report {
         }
     }
 
+    pub(super) fn begin_batch(&mut self, database: Option<&String>) {
+        self.database = database.cloned();
+    }
+
     /// Counts the documents of a batch as done, unless the batch stopped the import.
     pub(super) fn end_batch(&mut self) {
         if !self.stopped {
@@ -100,7 +108,8 @@ impl Report {
 
         // An error that stops the import is the same for all its documents, so it is reported once.
         if !self.stopped && self.is_shown(&failure, line) {
-            output.error_text(Some(&format!("{}:{line}", self.import.file)), &failure);
+            let within = self.database.as_ref().map(|name| format!(": {name}")).unwrap_or_default();
+            output.error_text(Some(&format!("{}{within}:{line}", self.import.file)), &failure);
         }
         if self.listed.len() < MAX_LISTED_FAILURES {
             let mut fields = vec![
@@ -108,6 +117,7 @@ impl Report {
                 ("code", Json::text(failure.code())),
                 ("message", Json::text(failure.message())),
             ];
+            fields.extend(self.database.as_ref().map(|name| ("database", Json::text(name))));
             fields.extend(failure.details());
             self.listed.push(Json::Object(fields));
         }
@@ -177,6 +187,16 @@ impl Report {
     pub(super) fn answer(mut self, output: &mut Output, databases: &[String]) -> Done {
         self.count_others(output);
         let mut text = format!("Imported {} documents", self.imported());
+        let names: Vec<&str> =
+            databases.iter().map(String::as_str).filter(|name| !name.is_empty()).collect();
+        if databases.len() > 1 {
+            let _ = write!(
+                text,
+                " into {} ({})",
+                plural(names.len() as u64, "databases"),
+                names.join(", ")
+            );
+        }
         let mut fields = vec![("imported", self.imported().into()), ("failed", self.failed.into())];
         match self.import.on_conflict {
             OnConflict::Error => {}
@@ -190,11 +210,7 @@ impl Report {
             }
         }
         if databases.len() > 1 {
-            let names: Vec<&str> =
-                databases.iter().map(String::as_str).filter(|name| !name.is_empty()).collect();
-            let _ = write!(text, " into {}", names.join(", "));
-            let names = names.into_iter().map(Json::text).collect();
-            fields.push(("databases", Json::List(names)));
+            fields.push(("databases", Json::List(names.into_iter().map(Json::text).collect())));
         }
         let Some(failure) = self.decisive.take() else {
             return output.answer("import", &text, fields);

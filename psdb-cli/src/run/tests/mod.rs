@@ -1,6 +1,7 @@
 //! Proves what each command answers in each format, that failures have their documented exit codes,
 //! and that an import reports exactly the lines that failed.
 
+mod expiry;
 mod indexes;
 mod members;
 mod transactions;

@@ -10,17 +10,17 @@ use crate::run::Runner;
 use crate::{backend, parse};
 
 /// A person at a shell.
-struct Session(Runner, Captured);
+pub(super) struct Session(Runner, Captured);
 
 impl Session {
-    fn new(client: Client) -> Session {
+    pub(super) fn new(client: Client) -> Session {
         let out = Captured::default();
         let output = Output::new(&settings(&[]), Box::new(out.clone()), Box::new(std::io::sink()));
         Session(Runner::new(backend::through(client), output, Some("bank".into()), true), out)
     }
 
     /// Runs commands, and returns the last line of their answers, or the first exit code.
-    async fn run(&mut self, lines: &[&str]) -> Result<Value, u8> {
+    pub(super) async fn run(&mut self, lines: &[&str]) -> Result<Value, u8> {
         for line in lines {
             let command = parse::line(line).expect("valid").expect("a command");
             if let Err(failure) = Box::pin(self.0.run(command)).await {
