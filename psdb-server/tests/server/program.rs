@@ -35,6 +35,19 @@ fn errors_of(output: &Output) -> String {
     String::from_utf8_lossy(&output.stderr).into_owned()
 }
 
+/// Waits until `nodes` have stored the number of their cluster, which can be later than the
+/// cluster's first answer. Until then they refuse a stranger for another reason.
+async fn know_their_cluster(cluster: &Processes, nodes: &[&str]) {
+    for node in nodes {
+        let place = cluster.directory().join(node);
+        eventually(&format!("{node} knows its cluster"), Duration::from_secs(30), || async {
+            let identity = Identity::read(&Env::real(), &place).expect("it is readable");
+            identity.and_then(|identity| identity.cluster).ok_or("it has no number")
+        })
+        .await;
+    }
+}
+
 /// The ready line has the addresses at which a node listens, and a node ends with exit code 0 on
 /// both signals.
 #[tokio::test]
@@ -106,20 +119,14 @@ async fn a_master_with_the_directory_of_another_cluster_ends_with_78() {
     let mut cluster = Processes::start(3, 1, 2).await;
     // Only a cluster that has been started can have databases.
     cluster.serving(&["m1", "m2", "m3"], |client| client.create_database("notes")).await;
-    // A follower learns the number of its cluster a little later.
-    let place = cluster.directory().join("m3");
-    eventually("m3 knows its cluster", Duration::from_secs(30), || async {
-        let identity = Identity::read(&Env::real(), &place).expect("it is readable");
-        identity.and_then(|identity| identity.cluster).ok_or("it has no number")
-    })
-    .await;
+    know_their_cluster(&cluster, &["m3"]).await;
     for node in cluster.nodes.values_mut() {
         node.kill();
     }
 
     // Start a new cluster at the same addresses. Then the third master comes back with its old
     // directory.
-    let aside = cluster.directory().join("aside");
+    let (place, aside) = (cluster.directory().join("m3"), cluster.directory().join("aside"));
     std::fs::rename(&place, &aside).expect("it can be moved");
     for name in ["m1", "m2"] {
         std::fs::remove_dir_all(cluster.directory().join(name)).expect("it can be removed");
@@ -129,6 +136,7 @@ async fn a_master_with_the_directory_of_another_cluster_ends_with_78() {
     }
     cluster.add("w2").await;
     cluster.serving(&["m1", "m2", "m3"], |client| client.create_database("again")).await;
+    know_their_cluster(&cluster, &["m1", "m2"]).await;
 
     cluster.node("m3").kill();
     std::fs::remove_dir_all(&place).expect("it can be removed");
@@ -146,6 +154,7 @@ async fn a_master_with_the_directory_of_another_cluster_ends_with_78() {
 async fn a_worker_with_the_directory_of_another_cluster_ends_with_78() {
     let mut cluster = Processes::start(1, 1, 2).await;
     cluster.serving(&["m1"], |client| client.create_database("notes")).await;
+    know_their_cluster(&cluster, &["w1"]).await;
     for node in cluster.nodes.values_mut() {
         node.kill();
     }
@@ -155,6 +164,7 @@ async fn a_worker_with_the_directory_of_another_cluster_ends_with_78() {
     cluster.node("m1").start().await;
     cluster.add("w2").await;
     let client = cluster.serving(&["m1"], |client| client.create_database("again")).await;
+    know_their_cluster(&cluster, &["m1"]).await;
 
     let stranger = cluster.node("w1");
     stranger.start().await;
