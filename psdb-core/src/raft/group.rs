@@ -80,8 +80,9 @@ pub(crate) enum Commands<C> {
     Ready(Vec<NamedCommand<C>>),
     /// The commands that this function returns when the entry is written. It gets the time of the
     /// entry. This replica has then applied everything that it has proposed before. The function
-    /// must be short, because the group writes nothing meanwhile.
-    Late(LateCommands<C>),
+    /// must be short, because the group writes nothing meanwhile. They count as `bytes` for the
+    /// size of the entry.
+    Late { bytes: usize, make: LateCommands<C> },
 }
 
 /// The answers to commands that were proposed together.
@@ -268,9 +269,9 @@ impl<S: StateMachine> Group<S> {
                 let requests = commands.into_iter().map(encode).collect();
                 self.0.proposer.propose_together(requests, timeout).await?
             }
-            Commands::Late(make) => {
+            Commands::Late { bytes, make } => {
                 let make = move |time| make(time).into_iter().map(encode).collect();
-                self.0.proposer.propose_late(Box::new(make), timeout).await?
+                self.0.proposer.propose_late(bytes, Box::new(make), timeout).await?
             }
         };
 

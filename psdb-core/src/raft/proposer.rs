@@ -56,7 +56,7 @@ pub(crate) type MakeRequests = Box<dyn FnOnce(Timestamp) -> Vec<Request> + Send>
 /// What a caller proposes: requests that stay together, in order, in one log entry.
 enum Work {
     Ready(Vec<Request>),
-    Late(MakeRequests),
+    Late { bytes: usize, make: MakeRequests },
 }
 
 /// The position and the time of a log entry, and the answers to one caller's requests in it. The
@@ -86,7 +86,7 @@ impl WaitingProposal {
     fn bytes(&self) -> usize {
         match &self.work {
             Work::Ready(requests) => requests.iter().map(|request| request.command.len()).sum(),
-            Work::Late(_) => 0,
+            Work::Late { bytes, .. } => *bytes,
         }
     }
 }
@@ -207,13 +207,15 @@ impl Proposer {
         self.write(Work::Ready(requests), timeout).await
     }
 
-    /// Proposes the requests that `make` returns when their log entry is written.
+    /// Proposes the requests that `make` returns when their log entry is written. They count as
+    /// `bytes` for the size of the entry.
     pub(crate) async fn propose_late(
         &self,
+        bytes: usize,
         make: MakeRequests,
         timeout: Duration,
     ) -> Result<Written, Error> {
-        self.write(Work::Late(make), timeout).await
+        self.write(Work::Late { bytes, make }, timeout).await
     }
 
     #[inline(never)]
@@ -318,7 +320,7 @@ impl Batcher {
         for WaitingProposal { work, answer, .. } in batch {
             let made = match work {
                 Work::Ready(requests) => requests,
-                Work::Late(make) => make(time),
+                Work::Late { make, .. } => make(time),
             };
             if made.is_empty() {
                 let _gave_up = answer.send(Ok(Written { log_id: None, time, answers: Vec::new() }));

@@ -27,6 +27,9 @@ use crate::types::{DatabaseId, DocumentId, ShardId};
 
 /// How long a caller waits for holds at most.
 const MAX_WAIT: Duration = Duration::from_secs(5);
+/// With this many holds, or this many bytes in them, a worker has no room for those of clients.
+const MAX_HOLDS: usize = 4_096;
+const MAX_BYTES: usize = 32 << 20;
 
 /// The holds of a worker. Clones share them.
 #[derive(Clone, Default)]
@@ -54,6 +57,7 @@ struct Held {
     shard: ShardId,
     holder: Holder,
     documents: Vec<Reads>,
+    bytes: usize,
     end: watch::Sender<()>,
 }
 
@@ -95,9 +99,16 @@ impl Holds {
         let mut held = self.0.held.lock();
         let before = held.iter().filter(|it| it.holder != holder && it.overlaps(shard, &documents));
         let before = InTheWay::of(before);
-        held.push(Held { shard, holder, documents, end });
+        held.push(Held { shard, holder, bytes: size_of_all(&documents), documents, end });
         self.0.count.store(held.len(), Ordering::Relaxed);
         (Hold { holds: self.clone(), ended }, before)
+    }
+
+    /// Whether there is room for a client's hold of these documents.
+    pub(super) fn has_room(&self, documents: &[Reads]) -> bool {
+        let held = self.0.held.lock();
+        let bytes: usize = held.iter().map(|held| held.bytes).sum();
+        held.len() < MAX_HOLDS && bytes + size_of_all(documents) <= MAX_BYTES
     }
 
     /// How many holds there are.
@@ -197,11 +208,37 @@ impl InTheWay {
     }
 }
 
+fn size_of_all(documents: &[Reads]) -> usize {
+    documents.iter().map(Reads::size_bytes).sum()
+}
+
 /// Waits until the writes are applied that were proposed before a hold began. Writes nothing.
 pub(super) async fn drain(replica: &Group<Shard>, timeout: Duration) -> Result<(), ProposeError> {
     // The first turn may be in the same entry as those writes, and comes before them there.
     for _ in 0..2 {
-        replica.propose_together(Commands::Late(Box::new(|_| Vec::new())), timeout).await?;
+        let nothing = Commands::Late { bytes: 0, make: Box::new(|_| Vec::new()) };
+        replica.propose_together(nothing, timeout).await?;
     }
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    //! Proves that the holds of clients are bounded in bytes.
+
+    use super::*;
+
+    #[test]
+    fn large_holds_fill_the_room_until_one_ends() {
+        let holds = Holds::default();
+        let documents = vec![Reads::of_keys(DatabaseId(1), (0..20_000).collect())];
+        let mut kept = Vec::new();
+        while holds.has_room(&documents) {
+            let holder = Holder::Client(kept.len() as u64);
+            kept.push(holds.queue(ShardId(0), holder, documents.clone()).0);
+        }
+        assert_eq!(kept.len(), MAX_BYTES / size_of_all(&documents));
+        kept.pop();
+        assert!(holds.has_room(&documents));
+    }
 }

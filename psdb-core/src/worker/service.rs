@@ -116,7 +116,7 @@ impl Core {
 
         match request {
             ShardRequest::OpenDatabase { database, indexes } => {
-                check_quoted_names(replica, &indexes, timeout).await?;
+                require_features_of(replica, &indexes, timeout).await?;
                 let command = Command::Open { database, indexes };
                 database_changed(replica, &command, timeout).await
             }
@@ -393,9 +393,9 @@ async fn database_changed(
     }
 }
 
-/// Returns an error for indexes that some replicas could read differently
-/// (`client::admin::quoted_fields`).
-async fn check_quoted_names(
+/// Returns an error for indexes that some replicas could read differently: constraints, and those
+/// with quoted names (`client::admin::quoted_fields`).
+async fn require_features_of(
     replica: &Group<Shard>,
     indexes: &[IndexDefinition],
     timeout: Duration,
@@ -420,7 +420,7 @@ async fn ensure_indexes(
     replica.read_barrier(timeout).await?;
     let has_them = |shard: &Shard| shard.has_indexes(database, version, &definitions);
     if !replica.look(has_them).1? {
-        check_quoted_names(replica, &definitions, timeout).await?;
+        require_features_of(replica, &definitions, timeout).await?;
         let command = Command::SetIndexes { database, version, definitions };
         database_changed(replica, &command, timeout).await?;
     }

@@ -261,7 +261,8 @@ impl Core {
             }
         };
 
-        let applied = replica.propose_together(Commands::Late(Box::new(make)), timeout).await;
+        let commands = Commands::Late { bytes: 0, make: Box::new(make) };
+        let applied = replica.propose_together(commands, timeout).await;
         let Ok(mut round) = plan.try_recv() else {
             // Nothing was planned, so nothing was proposed.
             let refusal = applied.err().unwrap_or_else(|| stopped(key.shard).into());

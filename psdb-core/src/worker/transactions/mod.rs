@@ -31,8 +31,6 @@ use vote::step;
 
 /// The longest hold.
 const MAX_HOLD: Duration = Duration::from_secs(2);
-/// The most holds on a worker.
-const MAX_HOLDS: usize = 4_096;
 /// The most databases that one request names.
 const MAX_DATABASES: usize = 10_000;
 
@@ -40,8 +38,6 @@ const MAX_DATABASES: usize = 10_000;
 #[derive(Default)]
 pub(super) struct Transactions {
     pub(super) pinned: PinnedStates,
-    /// Locked while a large part is proposed.
-    large_parts: tokio::sync::Mutex<()>,
     /// How often it has begun to apply a prepared part.
     pub(super) finishes: AtomicU64,
     committed: AtomicU64,
@@ -232,7 +228,7 @@ impl Core {
             replica.read_barrier(timeout).await?;
         }
         // Without a hold its caller only has to try more often.
-        if self.holds.count() >= MAX_HOLDS {
+        if !self.holds.has_room(&documents) {
             return Ok(());
         }
         let (mut hold, before) = self.holds.queue(shard, Holder::Client(holder), documents.clone());

@@ -21,8 +21,6 @@ use crate::worker::service::Answer;
 
 /// The largest note of a receipt.
 const NOTE_BYTES: usize = 8 << 20;
-/// A part with more bytes is proposed alone. The proposer cannot count what is made late.
-const SMALL_BYTES: usize = 64 << 10;
 
 impl Core {
     /// Votes on a part.
@@ -43,10 +41,6 @@ impl Core {
         let request = Some(ScopedId::new(request, owner, None));
         let is_alone = part.others.is_empty();
         let refusal = self.admit((shard, replica), holder, &part).err();
-        let _turn = match part.size_bytes() {
-            ..SMALL_BYTES => None,
-            _ => Some(self.transactions.large_parts.lock().await),
-        };
 
         let commands = match refusal {
             Some(refusal) if is_planted(PlantedBug::VoteNotLogged) => {
@@ -57,8 +51,9 @@ impl Core {
                 Commands::Ready(vec![(request, step(TransactionStep::Refuse(refusal)))])
             }
             None => {
-                let replica = replica.clone();
-                Commands::Late(Box::new(move |_| vec![(request, step(tested(&replica, part)))]))
+                let (replica, bytes) = (replica.clone(), part.size_bytes());
+                let make = move |_| vec![(request, step(tested(&replica, part)))];
+                Commands::Late { bytes, make: Box::new(make) }
             }
         };
         let applied = replica.propose_together(commands, timeout).await?.answers.pop();
