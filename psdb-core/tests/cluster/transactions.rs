@@ -329,6 +329,27 @@ async fn a_database_that_is_deleted_or_cleared_meanwhile_ends_it() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_database_that_was_created_again_costs_at_most_one_attempt() {
+    let cluster = three_and_three(7).start().await.unwrap();
+    let (client, other) = (cluster.client(), cluster.new_client());
+    let log = client.create_database("log").await.unwrap();
+
+    for (pause, conflicts) in [(0, 1), (5, 0)] {
+        other.delete_database("log").await.unwrap();
+        other.create_database("log").await.unwrap();
+        cluster.env().sleep(Duration::from_secs(pause)).await;
+        let runs = &AtomicU32::new(0);
+        let written = client.transaction(async |tx| {
+            runs.fetch_add(1, Ordering::Relaxed);
+            log.within(&tx).insert_one(&json!({})).await
+        });
+        written.await.unwrap();
+        assert_eq!(runs.load(Ordering::Relaxed), 1 + conflicts, "after {pause} s");
+        assert_eq!(log.count_all().await.unwrap().count, 1);
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_snapshot_stays_as_it_was_for_longer_than_a_cursor() {
     let cluster = three_and_three(8).start().await.unwrap();
     let client = cluster.client();

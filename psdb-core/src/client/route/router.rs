@@ -365,7 +365,7 @@ impl RouterCore {
             let request = MasterRequest::GetDatabase { name: name.to_owned() };
             let asking = self.ask_masters(&request, deadline.min(self.deadline(REFRESH_TIMEOUT)));
             Ok(match asking.await {
-                Ok(MasterResponse::Database(info)) if info.id == route.info.id => {
+                Ok(MasterResponse::Database(info)) => {
                     self.cache.put_route(info, self.env.instant())
                 }
                 // The shards answer without masters too, and they refuse requests to a deleted

@@ -21,8 +21,6 @@ use crate::query::index_lambda;
 use crate::shard::{UniqueKey, claim_body, owner_in};
 use crate::types::{DocumentId, Error, Result, Value};
 
-/// How many owners are in memory at once.
-const OWNERS_AT_ONCE: usize = 128;
 /// The most characters of a value in an error.
 const SHOWN_CHARACTERS: usize = 200;
 
@@ -214,16 +212,16 @@ impl Transaction {
         let named = gains.iter().zip(owners).filter_map(|(gain, owner)| Some((gain, owner?)));
         let named: Vec<_> = named.collect();
 
+        let ids: Vec<_> = named.iter().map(|(_, owner)| owner.clone()).collect();
         let mut living = BTreeMap::new();
-        for some in named.chunks(OWNERS_AT_ONCE) {
-            let ids: Vec<_> = some.iter().map(|(_, owner)| owner.clone()).collect();
-            let documents = self.documents((route, route.info.id), &ids).await?;
-            for ((gain, owner), document) in some.iter().zip(documents) {
-                if document.and_then(|it| gain.index.claim_of(&it)).as_ref() == Some(&gain.claim) {
-                    living.insert(gain.claim.clone(), owner.clone());
-                }
+        let mut check = |at: usize, document: EncodedDocument| {
+            let (gain, owner) = &named[at];
+            if gain.index.claim_of(&document).as_ref() == Some(&gain.claim) {
+                living.insert(gain.claim.clone(), owner.clone());
             }
-        }
+            Ok(())
+        };
+        self.visit((route, route.info.id), &ids, &mut check).await?;
         Ok(living)
     }
 

@@ -88,18 +88,35 @@ impl Transaction {
         Ok(route)
     }
 
-    /// Documents as the transaction shows them. The caller has the turn.
+    /// Documents as the transaction shows them, all at once. The caller has the turn.
     pub(super) async fn documents(
         &self,
-        (route, database): (&Route, DatabaseId),
+        place: (&Route, DatabaseId),
         ids: &[DocumentId],
     ) -> Result<Vec<Option<EncodedDocument>>> {
         let mut found = vec![None; ids.len()];
+        let mut keep = |at: usize, document| {
+            found[at] = Some(document);
+            Ok(())
+        };
+        self.visit(place, ids, &mut keep).await?;
+        Ok(found)
+    }
+
+    /// Gives `visit` each of these documents that exists, with the position of its id, in any order.
+    /// Only one answer of each shard is in memory at a time. The caller has the turn.
+    pub(super) async fn visit(
+        &self,
+        (route, database): (&Route, DatabaseId),
+        ids: &[DocumentId],
+        visit: &mut (dyn FnMut(usize, EncodedDocument) -> Result<()> + Send),
+    ) -> Result<()> {
         let mut missing: SortedMap<ShardId, Vec<usize>> = SortedMap::new();
         for (at, id) in ids.iter().enumerate() {
             let known = self.0.state.lock().get(&(database, id.clone())).cloned();
             match known {
-                Some(known) => found[at] = known,
+                Some(Some(known)) => visit(at, known)?,
+                Some(None) => {}
                 None => missing.entry(shard_of(route, id)?).or_default().push(at),
             }
         }
@@ -117,13 +134,14 @@ impl Transaction {
                     _ => return Err(Error::unexpected_response("a shard").not_applied()),
                 };
                 for (at, bytes) in places.drain(..documents.len()).zip(documents) {
-                    found[at] = bytes.map(|bytes| self.router().received(bytes)).transpose()?;
-                    self.0.state.lock().remember((database, ids[at].clone()), found[at].as_ref());
+                    let found = bytes.map(|bytes| self.router().received(bytes)).transpose()?;
+                    self.0.state.lock().remember((database, ids[at].clone()), found.as_ref());
+                    found.map_or(Ok(()), |found| visit(at, found))?;
                 }
             }
             missing.retain(|_, places| !places.is_empty());
         }
-        Ok(found)
+        Ok(())
     }
 
     /// Sends reads to their shards, and then checks that all that was read is of one moment.

@@ -59,6 +59,13 @@ impl Editing {
     }
 }
 
+impl NewDocument {
+    /// Whether it is restored, and equal to this document. Storing it again is no error.
+    fn is_copy_of(&self, stored: &EncodedDocument) -> bool {
+        self.has_metadata && self.bytes == stored.bytes()
+    }
+}
+
 impl Transaction {
     /// Stores new documents. Each succeeds or fails by itself, unless it is `all_or_none`.
     #[inline(never)]
@@ -73,20 +80,19 @@ impl Transaction {
             let route = self.route(database).await?;
             let bytes = documents.iter().map(|document| document.bytes.len()).sum();
             self.check_limits(documents.len(), bytes)?;
-            let given: Vec<_> = documents.iter().filter_map(|it| it.id.clone()).collect();
-            let mut stored = self.documents((&route, route.info.id), &given).await?.into_iter();
+            let mut present = self.present(&route, documents).await?.into_iter();
 
             let mut writes = std::collections::BTreeMap::new();
             let mut results = Vec::with_capacity(documents.len());
             for document in documents {
-                let present = document.id.as_ref().and_then(|_| stored.next().flatten());
+                let present = document.id.as_ref().and_then(|_| present.next().flatten());
                 let id = document.id.clone().unwrap_or_else(|| self.router().env().document_id());
                 let inserted = self.new_document(document, &id).and_then(|(new, origin)| {
                     let (version, shard) = (new.metadata()?.version, shard_of(&route, &id)?);
                     let earlier = writes.get(&id).and_then(|write: &Write| write.after.as_ref());
-                    match earlier.or(present.as_ref()) {
-                        Some(same) if document.has_metadata && *same == new => {}
-                        Some(_) => return Err(Error::DocumentExists { id }),
+                    match earlier.map(|earlier| document.is_copy_of(earlier)).or(present) {
+                        Some(true) => {}
+                        Some(false) => return Err(Error::DocumentExists { id }),
                         None => {
                             let write = Write { shard, before: None, after: Some(new), origin };
                             writes.insert(id.clone(), write);
@@ -103,6 +109,20 @@ impl Transaction {
             self.check_limits(0, 0)?;
             Ok(results)
         })
+    }
+
+    /// For each new document that has an id: `None` if the id is free, or else whether it is a copy
+    /// of the present document.
+    async fn present(&self, route: &Route, new: &[NewDocument]) -> Result<Vec<Option<bool>>> {
+        let (new, ids): (Vec<_>, Vec<_>) =
+            new.iter().filter_map(|new| Some((new, new.id.clone()?))).unzip();
+        let mut present = vec![None; ids.len()];
+        let mut compare = |at: usize, stored: EncodedDocument| {
+            present[at] = Some(new[at].is_copy_of(&stored));
+            Ok(())
+        };
+        self.visit((route, route.info.id), &ids, &mut compare).await?;
+        Ok(present)
     }
 
     /// The stored form of a new document.
@@ -184,10 +204,21 @@ impl Transaction {
     ) -> Result<Progress> {
         let programs = BoundPrograms::new(self.router().programs(), editing.bindings.clone());
         let filter = programs.compile(Purpose::Filter, filter)?;
-        let documents = self.get(database, ids).await?;
+        let (mut documents, mut bytes) = (Vec::with_capacity(ids.len()), 0);
+        let mut keep = |_, document: EncodedDocument| {
+            bytes += document.bytes().len();
+            documents.push(document);
+            State::default().check_limits(documents.len(), bytes).map_err(|limit| self.fail(limit))
+        };
+        {
+            let _turn = self.turn().await?;
+            let route = self.route(database).await?;
+            self.visit((&route, route.info.id), ids, &mut keep).await?;
+        }
+
         let select = move |meter: Meter| {
             let (mut found, mut skipped) = (Found::new(), Skipped::default());
-            for document in documents.iter().flatten() {
+            for document in &documents {
                 if skipped.matches(Some(&filter), document, &meter)? {
                     found.push((id_of(document).into(), Some(document.clone())));
                 }
