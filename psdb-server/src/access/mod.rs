@@ -54,6 +54,10 @@ pub(crate) use rules::Origin;
 use logins::Logins;
 use messages::Queries;
 
+/// Whose transaction it is: a user, and since when it has its password. So a new user with the same
+/// name is another owner. `None` for requests without a user.
+pub(crate) type Owner = Option<(UserKey, u64)>;
+
 /// What a node needs to check its clients.
 pub(crate) struct Access {
     /// `None` until the masters have answered.
@@ -145,6 +149,19 @@ impl Access {
         let user = self.user(&rules, bearer)?;
         check_with(&rules, user, need)?;
         Ok(user.map(|user| bearer::key_of_user(&rules, user)))
+    }
+
+    /// The user of a request as the owner of transactions.
+    ///
+    /// # Errors
+    ///
+    /// [`Error::Unauthenticated`].
+    pub(crate) async fn owner(&self, bearer: &Bearer) -> Result<Owner, Error> {
+        let rules = self.rules().await?;
+        let user = self.user(&rules, bearer)?;
+        check_with(&rules, user, Need::User)?;
+        let since = |user| rules.users.get(user).map_or(0, |record| record.since);
+        Ok(user.map(|user| (bearer::key_of_user(&rules, user), since(user))))
     }
 
     /// Checks whether a request may make a new password or token.

@@ -37,7 +37,7 @@ impl DocumentService for Api {
         request: Request<v1::InsertDocumentRequest>,
     ) -> Answer<v1::InsertDocumentResponse> {
         let client = self.scope(&request).await?;
-        let inserted = insertions::one(&client, request.into_inner()).await;
+        let inserted = client.kept(insertions::one(&client, request.into_inner()).await);
         Fields::of_insert().answer(inserted.map(|inserted| document::from_inserted(&inserted)))
     }
 
@@ -84,7 +84,7 @@ impl DocumentService for Api {
     ) -> Answer<v1::UpsertDocumentByIndexResponse> {
         let client = self.scope(&request).await?;
         let fields = Fields::of_insert();
-        fields.answer(changes::upsert_by(&client, request.into_inner()).await)
+        fields.answer(client.kept(changes::upsert_by(&client, request.into_inner()).await))
     }
 
     async fn update_document(
@@ -93,7 +93,7 @@ impl DocumentService for Api {
     ) -> Answer<v1::UpdateDocumentResponse> {
         let client = self.scope(&request).await?;
         let fields = Fields::of_update(request.get_ref());
-        fields.answer(changes::update(&client, request.into_inner()).await)
+        fields.answer(client.kept(changes::update(&client, request.into_inner()).await))
     }
 
     async fn replace_document(
@@ -102,7 +102,7 @@ impl DocumentService for Api {
     ) -> Answer<v1::ReplaceDocumentResponse> {
         let client = self.scope(&request).await?;
         let fields = Fields::default().returned(request.get_ref().returned);
-        fields.answer(changes::replace(&client, request.into_inner()).await)
+        fields.answer(client.kept(changes::replace(&client, request.into_inner()).await))
     }
 
     async fn find_and_update_document(
@@ -111,7 +111,7 @@ impl DocumentService for Api {
     ) -> Answer<v1::FindAndUpdateDocumentResponse> {
         let client = self.scope(&request).await?;
         let fields = Fields::of_find_and_update(request.get_ref());
-        fields.answer(changes::find_and_update(&client, request.into_inner()).await)
+        fields.answer(client.kept(changes::find_and_update(&client, request.into_inner()).await))
     }
 
     async fn find_and_delete_document(
@@ -120,7 +120,7 @@ impl DocumentService for Api {
     ) -> Answer<v1::FindAndDeleteDocumentResponse> {
         let client = self.scope(&request).await?;
         let fields = Fields::of_find_and_delete(request.get_ref());
-        fields.answer(changes::find_and_delete(&client, request.into_inner()).await)
+        fields.answer(client.kept(changes::find_and_delete(&client, request.into_inner()).await))
     }
 
     async fn delete_document(
@@ -129,7 +129,7 @@ impl DocumentService for Api {
     ) -> Answer<v1::DeleteDocumentResponse> {
         let client = self.scope(&request).await?;
         let fields = Fields::default();
-        fields.answer(changes::delete(&client, request.into_inner()).await)
+        fields.answer(client.kept(changes::delete(&client, request.into_inner()).await))
     }
 
     type QueryDocumentsStream = queries::Results;
@@ -161,7 +161,7 @@ impl DocumentService for Api {
     ) -> Answer<v1::UpdateDocumentsResponse> {
         let client = self.scope(&request).await?;
         let fields = Fields::of_update_many(request.get_ref());
-        fields.answer(changes::update_many(&client, request.into_inner()).await)
+        fields.answer(client.kept(changes::update_many(&client, request.into_inner()).await))
     }
 
     async fn delete_documents(
@@ -170,7 +170,7 @@ impl DocumentService for Api {
     ) -> Answer<v1::DeleteDocumentsResponse> {
         let client = self.scope(&request).await?;
         let fields = Fields::with_parameters(&request.get_ref().parameters);
-        fields.answer(changes::delete_many(&client, request.into_inner()).await)
+        fields.answer(client.kept(changes::delete_many(&client, request.into_inner()).await))
     }
 
     type GroupDocumentsStream = groups::Groups;

@@ -165,11 +165,11 @@ impl Insertions {
         self.permit.note_transaction(transaction);
         let target = Target { database: &self.database, transaction, ..request.target() };
         let client = self.api.scope_of(target, &self.permit).await?;
-        if request.atomic {
+        client.kept(if request.atomic {
             all_or_none(&client, &self.database, request).await
         } else {
             message(&client, &self.database, request).await
-        }
+        })
     }
 
     /// The error when the rest of the stream is not written. The documents before it stay.

@@ -19,12 +19,12 @@ use std::time::Duration;
 use psdb::client::{NamedRequest, Snapshot, Transaction};
 use psdb::env::lock::{Mutex, rank};
 use psdb::env::{Env, Instant};
-use psdb::protocol::UserKey;
 use psdb::{Client, Error, Limits, Outcome, Result};
 
 use super::idempotency::unsettled;
 use super::permit::Needs;
 use super::scope::Target;
+use crate::access::Owner;
 
 /// How many transactions may be open.
 const OPEN_COUNT: usize = 4_096;
@@ -58,9 +58,6 @@ pub(super) enum Work {
     Writing(Transaction),
     Reading(Snapshot),
 }
-
-/// Whose transaction it is. `None` for requests without a user.
-pub(super) type Owner = Option<UserKey>;
 
 #[derive(Default)]
 struct Table {
@@ -281,24 +278,31 @@ impl OpenTransactions {
     }
 }
 
-/// A call inside a transaction. When it is dropped, the transaction's memory is counted again.
+/// A call inside a transaction. When it ends, the transaction's memory is counted again.
 pub(super) struct Call {
     transactions: OpenTransactions,
     number: Number,
 }
 
+impl Call {
+    /// Fails, and ends the transaction, if the node has no room for what it has now.
+    pub(super) fn count(&self) -> Result<()> {
+        let OpenTransactions { table, env, .. } = &self.transactions;
+        table.lock().count(self.number, env.instant())
+    }
+}
+
 impl Drop for Call {
     fn drop(&mut self) {
-        let OpenTransactions { table, env, .. } = &self.transactions;
-        table.lock().count(self.number, env.instant());
+        let _told_to_the_next_call = self.count();
     }
 }
 
 impl Table {
     /// Counts the memory of an open transaction. Ends it if it has failed, or if there is no room.
-    fn count(&mut self, number: Number, now: Instant) {
+    fn count(&mut self, number: Number, now: Instant) -> Result<()> {
         let Some(open) = self.open.get_mut(&number).filter(|open| !open.is_committing) else {
-            return;
+            return Ok(());
         };
         let bytes = open.size_bytes();
         let has_grown = bytes > open.bytes;
@@ -309,9 +313,13 @@ impl Table {
             self.end(number, end, now);
         } else if has_grown && self.open_bytes > OPEN_BYTES {
             // Other transactions have the room, so the same one can succeed later.
-            let reason = format!("the open transactions of its node have over {OPEN_BYTES} bytes");
-            self.end(number, End::Failed(Error::TransactionConflict { reason }), now);
+            let reason =
+                format!("the open transactions of its node have over {} MiB", OPEN_BYTES >> 20);
+            let refusal = Error::TransactionConflict { reason };
+            self.end(number, End::Failed(refusal.clone()), now);
+            return Err(refusal);
         }
+        Ok(())
     }
 
     /// Moves a transaction to the ended ones, if it is open.
@@ -414,11 +422,19 @@ mod tests {
 
     /// Begins a transaction with one insertion. Returns its id.
     async fn insert(client: &Client, transactions: &OpenTransactions) -> String {
+        insert_and_count(client, transactions).await.0
+    }
+
+    /// The same. Also returns whether the node has room for it.
+    async fn insert_and_count(
+        client: &Client,
+        transactions: &OpenTransactions,
+    ) -> (String, Result<()>) {
         let id = transactions.add(None, None, Work::Writing(client.begin())).expect("it has room");
         let target = Target { role: Role::Write, database: "films", transaction: &id, key: None };
-        let (client, _call) = transactions.enter(None, target).expect("it is open");
+        let (client, call) = transactions.enter(None, target).expect("it is open");
         client.database("films").insert_json("{}").await.expect("it is valid");
-        id
+        (id, call.expect("it is open").count())
     }
 
     #[tokio::test]
@@ -469,7 +485,8 @@ mod tests {
 
         // Only the transaction that grows beyond the room is ended.
         transactions.table.lock().open_bytes += OPEN_BYTES;
-        let id = insert(&client, &transactions).await;
+        let (id, counted) = insert_and_count(&client, &transactions).await;
+        assert!(matches!(counted, Err(Error::TransactionConflict { .. })), "{counted:?}");
         let refused = transactions.commit(None, &id, |_| Ok(())).await;
         assert!(matches!(refused, Err(Error::TransactionConflict { .. })), "{refused:?}");
         assert_eq!(transactions.size().0, OPEN_COUNT - 1);

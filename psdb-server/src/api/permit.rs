@@ -13,7 +13,7 @@ use tonic::metadata::MetadataMap;
 use tonic::{Request, Status};
 
 use super::{Api, failed, timeout_of};
-use crate::access::{Access, Bearer, Slot};
+use crate::access::{Access, Bearer, Owner, Slot};
 
 type Messages<T> = Pin<Box<dyn Stream<Item = Result<T, Status>> + Send>>;
 
@@ -95,6 +95,11 @@ impl Permit {
     /// Checks whether the user may do this now, and returns its key.
     pub(super) async fn admit(&self, need: Need<'_>) -> psdb::Result<Option<UserKey>> {
         self.access.admit(&self.bearer, need).await
+    }
+
+    /// The user as the owner of transactions, if it may send requests now.
+    pub(super) async fn owner(&self) -> psdb::Result<Owner> {
+        self.access.owner(&self.bearer).await
     }
 
     /// Describes a request for several databases, and does the same as [`Permit::admit`].

@@ -79,7 +79,14 @@ impl Targeted for v1::ExplainQueryRequest {
 /// A client for one request. Keep it until the request is answered.
 pub(super) struct Scope {
     client: Client,
-    _call: Option<Call>,
+    call: Option<Call>,
+}
+
+impl Scope {
+    /// The result of a write, unless the node has no room for it in its transaction.
+    pub(super) fn kept<T>(&self, written: Result<T>) -> Result<T> {
+        self.call.as_ref().map_or(Ok(()), Call::count).and(written)
+    }
 }
 
 impl Deref for Scope {
@@ -118,14 +125,14 @@ impl Api {
         let user = permit.admit(target.need()).await?;
         if target.transaction.is_empty() {
             let client = self.client_of(user, permit.timeout);
-            return Ok(Scope { client: idempotency::with_key(client, target.key)?, _call: None });
+            return Ok(Scope { client: idempotency::with_key(client, target.key)?, call: None });
         }
 
         if target.key.is_some() {
             let reason = "a request in a transaction has no request_id; name the transaction";
             return Err(Error::InvalidRequest { reason: reason.into() });
         }
-        let (client, call) = self.transactions.enter(user, target)?;
-        Ok(Scope { client: client.with_timeout(permit.timeout), _call: call })
+        let (client, call) = self.transactions.enter(permit.owner().await?, target)?;
+        Ok(Scope { client: client.with_timeout(permit.timeout), call })
     }
 }

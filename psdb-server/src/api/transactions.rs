@@ -29,13 +29,14 @@ impl Api {
         // A node of an earlier release would ignore the id in a request, and write at once.
         self.client_of(user, permit.timeout).require_transactions().await?;
 
-        let transaction = self.transactions.again(user, name, &request.retry_of);
+        let owner = permit.owner().await?;
+        let transaction = self.transactions.again(owner, name, &request.retry_of);
         let transaction = transaction.unwrap_or_else(|| {
             // The deadline of this call is not that of the commit.
             let client = self.client_of(user, DEFAULT_TIMEOUT);
             name.map_or_else(|| client.begin(), |name| client.named(name).begin())
         });
-        self.transactions.add(user, name, Work::Writing(transaction))
+        self.transactions.add(owner, name, Work::Writing(transaction))
     }
 
     /// Begins a read-only transaction, and returns its id.
@@ -45,7 +46,7 @@ impl Api {
         let client = self.client_of(user, permit.timeout);
         client.require_transactions().await?;
         let snapshot = client.snapshot(databases).await?;
-        self.transactions.add(user, None, Work::Reading(snapshot))
+        self.transactions.add(permit.owner().await?, None, Work::Reading(snapshot))
     }
 }
 
@@ -107,9 +108,9 @@ impl TransactionService for Api {
         // The audit log has a commit if it has the writes before it.
         permit.describe(Need::Database(Role::Write, ""), "commit".into()).await;
 
-        let user = permit.admit(Need::User).await.map_err(failed)?;
+        let owner = permit.owner().await.map_err(failed)?;
         let check = permit.checker().await.map_err(failed)?;
-        self.transactions.commit(user, id, check).await.map_err(failed)?;
+        self.transactions.commit(owner, id, check).await.map_err(failed)?;
         Ok(Response::new(v1::CommitTransactionResponse {}))
     }
 
@@ -122,8 +123,8 @@ impl TransactionService for Api {
         permit.note_transaction(id);
         permit.describe(Need::Database(Role::Write, ""), "abort".into()).await;
 
-        let user = permit.admit(Need::User).await.map_err(failed)?;
-        self.transactions.abort(user, id).await.map_err(failed)?;
+        let owner = permit.owner().await.map_err(failed)?;
+        self.transactions.abort(owner, id).await.map_err(failed)?;
         Ok(Response::new(v1::AbortTransactionResponse {}))
     }
 

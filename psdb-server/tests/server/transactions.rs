@@ -270,6 +270,13 @@ async fn a_transaction_needs_its_user_its_node_and_its_rights_until_the_commit()
         check_failure(ada.commit(&late).await, "PERMISSION_DENIED", "not_applied");
     }
     ada.commit(&id).await.expect("an earlier commit keeps its answer");
+
+    // A new user with the same name is another one.
+    let left = bob.begin().await;
+    bob.order(&left).await.expect("it is open");
+    shop.root.change_access(AccessChange::DeleteUser { name: "bob".into() }).await.expect("exists");
+    let new_bob = User { token: create_user(&shop.root, "bob", "write").await, ..bob.clone() };
+    check_failure(new_bob.commit(&left).await, "TRANSACTION_ENDED", "unknown");
     assert_eq!(shop.state().await, (json!(4), 1));
 }
 
