@@ -128,10 +128,19 @@ impl Holds {
         }
         let documents = [Reads::of_keys(database, ids.map(key_of).collect())];
         let held = self.0.held.lock();
-        // The holds behind a waiter wait for it, and it may be this very write.
-        let held = held.iter().filter(|held| held.overlaps(shard, &documents));
-        let held = held.take_while(|held| held.holder != Holder::Waiter);
-        InTheWay::of(held.collect::<Vec<_>>().into_iter())
+        let (mut waiters, mut before): (Vec<&Held>, _) = (Vec::new(), Vec::new());
+        for held in held.iter() {
+            let overlaps = held.overlaps(shard, &documents);
+            let waits = || waiters.iter().any(|waiter| waiter.overlaps(shard, &held.documents));
+            match held.holder {
+                Holder::Waiter if !overlaps => waiters.push(held),
+                _ if !overlaps => {}
+                // The holds behind a waiter wait for it, and it may be this very write.
+                holder if holder == Holder::Waiter || waits() => break,
+                _ => before.push(held),
+            }
+        }
+        InTheWay::of(before.into_iter())
     }
 
     /// Whether a transaction has to leave these documents to a holder that came before it.
@@ -224,9 +233,24 @@ pub(super) async fn drain(replica: &Group<Shard>, timeout: Duration) -> Result<(
 
 #[cfg(test)]
 mod tests {
-    //! Proves that the holds of clients are bounded in bytes.
+    //! Proves that the holds of clients are bounded in bytes, and that no write waits for itself.
 
     use super::*;
+
+    #[test]
+    fn a_search_that_was_put_off_does_not_wait_for_the_holds_behind_it() {
+        let (holds, shard, database) = (Holds::default(), ShardId(0), DatabaseId(1));
+        let in_the_way = || holds.on((shard, database), std::iter::empty()).0.len();
+        let whole =
+            |holder| holds.queue(shard, Holder::Client(holder), vec![Reads::whole(database)]);
+
+        let _earlier = whole(1);
+        let own = holds.queue(shard, Holder::Waiter, vec![Reads::of_keys(database, vec![7])]);
+        let _later = whole(2);
+        assert_eq!(in_the_way(), 1);
+        drop(own);
+        assert_eq!(in_the_way(), 2);
+    }
 
     #[test]
     fn large_holds_fill_the_room_until_one_ends() {
