@@ -32,10 +32,21 @@ impl Scope {
     pub(crate) fn stands_alone(&self) -> bool {
         matches!(self, Scope::Plain | Scope::OneMoment)
     }
+
+    /// Refuses `what` inside a transaction or a snapshot.
+    pub(crate) fn check_alone(&self, what: &str) -> Result<()> {
+        let scope = match self {
+            Scope::Plain | Scope::OneMoment => return Ok(()),
+            Scope::Snapshot(_) => "a snapshot, which only reads",
+            Scope::Transaction(_) => "a transaction",
+        };
+        Err(Error::InvalidRequest { reason: format!("{what} is not possible in {scope}") })
+    }
 }
 
 impl<T> Database<T> {
-    /// The same database inside a transaction.
+    /// The same database inside a transaction. Its calls fail if the transaction is of a client
+    /// with another connection, or of another embedded database.
     pub fn within(&self, transaction: &Transaction) -> Database<T> {
         self.in_scope(Scope::Transaction(transaction.clone()))
     }
@@ -58,13 +69,16 @@ impl<T> Database<T> {
     }
 
     /// What its transaction has written to it, if anything.
-    pub(crate) fn own_writes(&self) -> Option<Arc<OwnWrites>> {
-        self.transaction()?.own_writes(self.name())
+    pub(crate) async fn own_writes(&self) -> Result<Option<Arc<OwnWrites>>> {
+        match self.transaction() {
+            Some(transaction) => transaction.own_writes(self.name()).await,
+            None => Ok(None),
+        }
     }
 
     /// Refuses `what` if it would have to include the writes of its transaction.
     pub(crate) fn check_unwritten(&self, what: &str) -> Result<()> {
-        if self.own_writes().is_none() {
+        if !self.transaction().is_some_and(|transaction| transaction.has_written(self.name())) {
             return Ok(());
         }
         self.check_alone(&format!("{what} a database after a write to it"))
@@ -72,12 +86,7 @@ impl<T> Database<T> {
 
     /// Refuses `what` inside a transaction or a snapshot.
     pub(crate) fn check_alone(&self, what: &str) -> Result<()> {
-        let scope = match self.scope() {
-            Scope::Plain | Scope::OneMoment => return Ok(()),
-            Scope::Snapshot(_) => "a snapshot, which only reads",
-            Scope::Transaction(_) => "a transaction",
-        };
-        Err(Error::InvalidRequest { reason: format!("{what} is not possible in {scope}") })
+        self.scope().check_alone(what)
     }
 }
 

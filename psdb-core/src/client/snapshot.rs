@@ -75,6 +75,7 @@ impl Client {
     fn snapshot_of(&self, names: Vec<String>) -> BoxFuture<'_, Result<Snapshot>> {
         Box::pin(async move {
             let (router, deadline) = (&self.router, self.router.deadline(self.timeout));
+            self.scope.check_alone("taking a snapshot")?;
             if names.is_empty() {
                 return Err(Error::InvalidRequest {
                     reason: "name the databases of the snapshot".into(),

@@ -146,7 +146,7 @@ impl Database {
                 content.bytes(index.as_bytes());
                 content.bytes(document.bytes());
             });
-            self.write_atomically(call, [0; 2], upsert).await
+            self.write_atomically(call, Some([0; 2]), upsert).await
         })
     }
 

@@ -29,11 +29,6 @@ impl PendingDocuments {
         self.0.len()
     }
 
-    /// The documents that will exist.
-    pub(crate) fn all(&self) -> impl Iterator<Item = &EncodedDocument> {
-        self.0.values().flatten()
-    }
-
     pub(crate) fn is_empty(&self) -> bool {
         self.0.is_empty()
     }

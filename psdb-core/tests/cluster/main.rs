@@ -60,6 +60,7 @@ mod starts;
 mod status;
 mod support;
 mod times;
+mod transaction_calls;
 mod transactions;
 mod unique;
 mod unusable;

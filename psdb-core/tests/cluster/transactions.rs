@@ -246,7 +246,8 @@ async fn leaders_decide_what_a_dead_client_has_left_and_its_name_tells_how() {
         }
         let commit = cluster.env().timeout(Duration::from_millis(100), tx.commit());
         assert!(commit.await.is_err());
-        assert_eq!(tx.commit().await.unwrap_err().outcome(), Outcome::Unknown);
+        let unknown = tx.commit().await.unwrap_err();
+        assert_eq!((unknown.outcome(), unknown.is_retryable()), (Outcome::Unknown, false));
         assert!(cluster.transactions().await.prepared >= 3);
         restart_everything(&cluster).await;
 

@@ -37,6 +37,7 @@ impl Client {
         let request = |request| {
             MasterRequest::Access(AccessRequest::Change { request, change: change.clone() })
         };
+        self.scope.check_alone("changing users")?;
         let deadline = self.router.deadline(self.timeout);
         match self.router.command_masters_once(&request, deadline, self.named).await? {
             MasterResponse::Access(AccessResponse::Changed) => Ok(()),

@@ -99,6 +99,7 @@ impl CreateDatabase {
     }
 
     async fn create(self) -> Result<Database> {
+        self.client.scope.check_alone("creating a database")?;
         validate_database_name(&self.name)?;
         IndexDefinition::check_count(self.indexes.len())?;
         let define = |(fields, is_unique): &(Vec<String>, bool)| {
@@ -233,6 +234,7 @@ impl Client {
 
     /// Deletes a database of a user, or one of PSDB's own.
     pub(crate) async fn delete_any_database(&self, name: &str) -> Result<()> {
+        self.scope.check_alone("deleting a database")?;
         let request = |request| MasterRequest::DeleteDatabase { request, name: name.to_owned() };
         let deadline = self.router.deadline(self.timeout);
         match self.router.command_masters_once(&request, deadline, self.named).await? {
@@ -251,6 +253,7 @@ impl Client {
     /// [`crate::Error::DatabaseNotFound`], [`crate::Error::Unavailable`].
     pub async fn clear_database(&self, name: &str) -> Result<u64> {
         hide_own(name)?;
+        self.scope.check_alone("clearing a database")?;
         let request = |request| MasterRequest::ClearDatabase { request, name: name.to_owned() };
         let deadline = self.router.deadline(self.timeout);
         match self.router.command_masters_once(&request, deadline, self.named).await? {
@@ -362,6 +365,7 @@ impl Client {
     }
 
     async fn order(&self, request: MasterRequest) -> Result<()> {
+        self.scope.check_alone("changing the cluster")?;
         let deadline = self.router.deadline(self.timeout);
         let mut attempts = Attempts::default();
         match self.router.command_masters(&request, deadline, &mut attempts).await? {

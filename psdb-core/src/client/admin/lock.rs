@@ -157,6 +157,7 @@ impl Lock {
     /// and durations beyond their limits, [`Error::Unavailable`] when no master answers in time. If
     /// the outcome of an error is unknown, the lock may be held until the lease ends.
     pub async fn acquire(&self) -> Result<LockGuard> {
+        self.client.scope.check_alone("acquiring a lock")?;
         validate_lock_name(&self.name)?;
         self.holder.as_deref().map_or(Ok(()), validate_lock_holder)?;
         validate_lock_ttl(self.ttl)?;

@@ -166,6 +166,7 @@ impl Restore {
     }
 
     async fn run(self) -> Result<RestoreSummary> {
+        self.client.scope.check_alone("a restore")?;
         let env = self.client.router.env();
         let begun = env.instant();
         let (disk, path, number) = (self.disk.clone(), self.directory.clone(), self.number);

@@ -177,6 +177,7 @@ impl Backup {
     }
 
     async fn run(self) -> Result<BackupSummary> {
+        self.client.scope.check_alone("a backup")?;
         let router = &self.client.router;
         let begun = router.env().instant();
         let key = router.page_key(router.deadline(self.client.timeout)).await?;

@@ -283,6 +283,7 @@ impl Client {
     /// # Ok::<(), Box<dyn std::error::Error>>(())
     /// ```
     pub async fn abandon_restore(&self) -> Result<Option<Vec<String>>> {
+        self.scope.check_alone("abandoning a restore")?;
         let client = self.for_many_writes();
         let action = "abandon a restore: that needs the right 'admin' for all databases";
         client.abandon().await.map_err(|error| denied_as(action, error))

@@ -77,7 +77,7 @@ impl Database {
 
         let bindings = Bindings::of(&lambdas);
         Ok(Started::Asking(Box::pin(async move {
-            let own = self.own_writes();
+            let own = self.own_writes().await?;
             let handle = QueryHandle::new(self.router().clone(), self.timeout());
             let asked = self.ask_all(max_age, Some(&handle), |info| {
                 let (database, deny_full_scan) = (info.id, info.deny_full_scan);

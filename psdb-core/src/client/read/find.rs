@@ -269,7 +269,7 @@ impl Find<Document> {
         let bindings = Bindings::of(&lambdas);
         Ok(Started::Asking(Box::pin(async move {
             // The results of a shard may have all documents that the transaction has written.
-            let own = database.own_writes();
+            let own = database.own_writes().await?;
             let more = own.as_ref().map_or(0, |own| own.after.len() as u64);
             let limit = query.limit.map(|limit| limit.saturating_add(more));
 

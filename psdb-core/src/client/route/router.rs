@@ -103,6 +103,11 @@ impl Router {
         Router { core: self.core.clone(), keeps_open: Some(owner) }
     }
 
+    /// Whether both are of clients that were cloned from each other.
+    pub(crate) fn is_same(&self, other: &Router) -> bool {
+        Arc::ptr_eq(&self.core, &other.core)
+    }
+
     /// The router for a task that must not keep an embedded database open.
     pub(crate) fn core(&self) -> Arc<RouterCore> {
         self.core.clone()

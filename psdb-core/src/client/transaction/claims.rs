@@ -101,8 +101,7 @@ impl Transaction {
         let claim = index.claim_for(&values(index)?);
         let has_it = |document: &EncodedDocument| index.claim_of(document).as_ref() == Some(&claim);
 
-        let own = self.own_writes(database.name());
-        if let Some(own) = own.and_then(|own| own.after.all().find(|it| has_it(it)).cloned()) {
+        if let Some(own) = self.own_owner(&route, index, &claim) {
             return Ok(Some(own));
         }
         let claims = (&*route, route.info.id.hidden());

@@ -19,7 +19,7 @@ use crate::client::route::router::Router;
 use crate::client::route::shard_write::WriteCall;
 use crate::env::Instant;
 use crate::protocol::{
-    Ownable as _, Receipt, RequestOwner, Seen, ShardRequest, ShardResponse, TransactionId,
+    Ownable as _, Receipt, RequestOwner, Role, Seen, ShardRequest, ShardResponse, TransactionId,
     TransactionPart, TransactionRequest, TransactionResponse, Writes,
 };
 use crate::sorted::SortedMap;
@@ -59,15 +59,16 @@ impl Transaction {
             };
             let ballot = match self.ballot(note).await {
                 Ok(ballot) => ballot,
-                Err(error) => return Err(self.fail(error)),
+                // Its unique values may be taken by an earlier transaction with the same name.
+                Err(error) => return Err(self.fail(self.check_name().await.err().unwrap_or(error))),
             };
 
             // From here on the outcome does not depend on this future. If it is dropped, the next
             // call says so.
-            let stopped = || Error::Unavailable {
-                what: "the commit".into(),
-                reason: "its caller has stopped waiting".into(),
-                outcome: Outcome::Unknown,
+            let stopped = || {
+                let reason = "its commit was dropped before the answer; only a name can tell the \
+                              outcome";
+                Error::TransactionEnded { reason: reason.into() }.unsettled()
             };
             {
                 let mut state = self.0.state.lock();
@@ -99,7 +100,11 @@ impl Transaction {
     fn naming(&self, error: Error) -> Error {
         let Error::PermissionDenied { user, action } = error else { return error };
         let state = self.0.state.lock();
-        let names: Vec<String> = state.routes.keys().map(|name| format!("'{name}'")).collect();
+        let is_meant = |name: &&String| {
+            action.starts_with(Role::Read.as_str()) || state.writes_to(name).next().is_some()
+        };
+        let names = state.routes.keys().filter(is_meant);
+        let names: Vec<String> = names.map(|name| format!("'{name}'")).collect();
         let named = match &names[..] {
             [only] => format!("database {only}"),
             names => format!("one of the databases {}", names.join(", ")),

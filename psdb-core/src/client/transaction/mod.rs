@@ -9,13 +9,16 @@
 //! Invariants:
 //! 1. The caller never gets an answer from a state that did not exist (`read`).
 //! 2. Nothing is sent that changes a document before the commit, so an attempt can be dropped.
-//! 3. An attempt makes one request at a time (its *turn*), and none after its end.
+//! 3. The calls of an attempt take turns, and none begins after its end. A write that needs several
+//!    requests keeps its turn for all of them.
 //!
 //! **See also:** `docs/decisions/0036-votes-are-the-decision.md`.
 
+mod attempt;
 mod claims;
 mod commit;
 mod name;
+mod own_values;
 mod read;
 mod state;
 mod write;
@@ -31,8 +34,8 @@ use super::{Client, Database};
 use crate::env::lock::{Mutex, rank};
 use crate::env::{Instant, Wait as _};
 use crate::protocol::{Reads, TransactionRequest};
-use crate::transport::BoxFuture;
 use crate::types::{Error, Limits, Result, ShardId, TOO_LONG};
+use attempt::Attempt;
 use state::{End, State};
 
 pub(crate) use name::Name;
@@ -42,8 +45,6 @@ pub(crate) use write::Editing;
 
 /// How long the first hold lasts at most. Each further one may last twice as long.
 const FIRST_HOLD: Duration = Duration::from_millis(500);
-/// The longest pause between two attempts.
-const MAX_PAUSE: Duration = Duration::from_millis(100);
 
 /// The reason of a conflict with a change of definitions.
 const REDEFINED: &str = "the unique indexes of one of its databases have changed";
@@ -57,7 +58,21 @@ pub(super) fn hold_time(attempt: u32) -> Duration {
 ///
 /// [`Client::transaction`] runs a closure with one, and [`Client::begin`] returns one.
 #[derive(Clone)]
-pub struct Transaction(Arc<Shared>);
+pub struct Transaction(Arc<Shared>, Handle);
+
+/// Who has a clone of a transaction.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Handle {
+    /// The one who commits it.
+    Owner,
+    /// A closure. It ends the transaction by its result.
+    Closure,
+    /// A call that has the turn.
+    Call,
+}
+
+/// The turn of a call; `None` inside a call that has it already.
+type Turn<'a> = Option<tokio::sync::MutexGuard<'a, ()>>;
 
 struct Shared {
     /// Outside any scope, and without the name.
@@ -85,6 +100,9 @@ impl Client {
     /// After a conflict the closure runs again, so it should have no other effects. It never sees a
     /// state that did not exist. All runs together have the time limit of this client. To give the
     /// transaction a name, call [`Client::named`] first.
+    ///
+    /// On [`Transaction::client`] the closure runs once, as a part of that transaction. If it
+    /// fails, the whole transaction does.
     ///
     /// # Errors
     ///
@@ -130,10 +148,11 @@ impl Client {
         &self,
         run: impl AsyncFnOnce(Transaction) -> Result<T, E> + Clone,
     ) -> Result<T, E> {
-        let mut attempt = self.first_attempt();
+        let mut attempt = self.first_attempt()?;
         loop {
-            let time = attempt.0.time_left();
-            let ran = self.router.env().timeout(time, run.clone()(attempt.0.clone())).await.ok();
+            let transaction = attempt.transaction();
+            let time = transaction.time_left();
+            let ran = self.router.env().timeout(time, run.clone()(transaction)).await.ok();
             if attempt.conclude(ran.as_ref().map(Result::is_ok)).await?
                 && let Some(result) = ran
             {
@@ -156,9 +175,9 @@ impl Client {
         &self,
         mut run: impl FnMut(Transaction) -> Result<T>,
     ) -> Result<T> {
-        let mut attempt = self.first_attempt();
+        let mut attempt = self.first_attempt()?;
         loop {
-            let result = run(attempt.0.clone());
+            let result = run(attempt.transaction());
             if attempt.conclude(Some(result.is_ok())).wait()? {
                 return result;
             }
@@ -168,79 +187,33 @@ impl Client {
     /// Begins a transaction that you commit yourself; nothing is sent yet. It has
     /// [`Limits::TRANSACTION_TIME`].
     ///
-    /// Prefer [`Client::transaction`], which also runs it again after a conflict.
+    /// Prefer [`Client::transaction`], which also runs it again after a conflict. Inside another
+    /// transaction or a snapshot, all calls of the new one fail.
     pub fn begin(&self) -> Transaction {
-        self.begin_within(Limits::TRANSACTION_TIME)
+        let transaction = self.begin_within(Limits::TRANSACTION_TIME);
+        if let Err(refusal) = self.scope.check_alone("`begin`") {
+            transaction.fail(refusal);
+        }
+        transaction
     }
 
-    pub(super) fn first_attempt(&self) -> Attempt {
-        Attempt(self.begin_within(self.timeout.min(Limits::TRANSACTION_TIME)))
+    pub(super) fn first_attempt(&self) -> Result<Attempt> {
+        match &self.scope {
+            Scope::Transaction(outer) if self.named.is_none() => Ok(Attempt::inside(outer)),
+            Scope::Transaction(_) => Err(Error::InvalidRequest {
+                reason: "a transaction inside another one cannot have a name".into(),
+            }),
+            scope => {
+                scope.check_alone("a transaction")?;
+                Ok(Attempt::of(self.begin_within(self.timeout.min(Limits::TRANSACTION_TIME))))
+            }
+        }
     }
 
     fn begin_within(&self, limit: Duration) -> Transaction {
         let client = Client { named: None, ..self.in_scope(Scope::Plain) };
         let name = self.named.map(|key| Name { key });
         Transaction::new(client, name, 0, (limit, self.router.deadline(limit)), State::default())
-    }
-}
-
-/// The present attempt of a closure. It is aborted when this is dropped, also by a panic.
-pub(crate) struct Attempt(pub(crate) Transaction);
-
-impl Attempt {
-    /// Commits or aborts after a run of the closure: `Some(true)` if it has succeeded, `None` if
-    /// its time was over. Returns whether its result counts. If not, this is the next attempt.
-    pub(crate) fn conclude(&mut self, is_ok: Option<bool>) -> BoxFuture<'_, Result<bool>> {
-        self.conclude_noting(is_ok, Bytes::new())
-    }
-
-    /// As [`Attempt::conclude`], and keeps `note` with the name of the transaction.
-    #[inline(never)]
-    pub(crate) fn conclude_noting(
-        &mut self,
-        is_ok: Option<bool>,
-        note: Bytes,
-    ) -> BoxFuture<'_, Result<bool>> {
-        Box::pin(async move {
-            let transaction = &self.0;
-            let end = transaction.0.state.lock().end.clone();
-            let result = match (is_ok, end) {
-                (_, Some(End::Committed(Err(error)))) if is_ok != Some(false) => Err(error),
-                (None, Some(End::Committed(_))) => Err(transaction.too_long().unsettled()),
-                (None, _) => Err(transaction.fail(transaction.too_long())),
-                (_, Some(End::Failed(error) | End::Committed(Err(error))))
-                    if matches!(error, Error::TransactionConflict { .. }) =>
-                {
-                    Err(error)
-                }
-                (Some(false), None | Some(End::Failed(_))) => transaction.check_name().await,
-                (Some(false), _) | (_, Some(End::Aborted)) => Ok(()),
-                (Some(true), _) => transaction.commit_noting(note).await,
-            };
-            match result {
-                Err(Error::TransactionConflict { .. }) => {}
-                result => return result.map(|()| true),
-            }
-
-            // Holds make most pauses needless.
-            let Shared { attempt, limit, client, .. } = &*transaction.0;
-            if *attempt >= 3 {
-                let env = client.router.env();
-                let most = (Duration::from_millis(1) * 2_u32.pow((*attempt).min(8))).min(MAX_PAUSE);
-                env.sleep(most.mul_f64(env.random_unit())).await;
-            }
-            if transaction.time_left().is_zero() {
-                return Err(transaction.too_long());
-            }
-            self.0 = transaction.next_attempt(*limit);
-            Ok(false)
-        })
-    }
-}
-
-impl Drop for Attempt {
-    fn drop(&mut self) {
-        self.0.abort();
     }
 }
 
@@ -254,7 +227,8 @@ impl Transaction {
     ) -> Transaction {
         let (holder, state) = (client.router.env().random_u64(), Mutex::new(state));
         let turn = tokio::sync::Mutex::default();
-        Transaction(Arc::new(Shared { client, name, attempt, limit, holder, turn, state }))
+        let shared = Shared { client, name, attempt, limit, holder, turn, state };
+        Transaction(Arc::new(shared), Handle::Owner)
     }
 
     /// A database inside this transaction. It has the methods of any database, and shows the
@@ -267,7 +241,9 @@ impl Transaction {
         self.0.client.database(name).within(self)
     }
 
-    /// A client whose [`Client::database`] returns databases inside this transaction.
+    /// A client whose [`Client::database`] returns databases inside this transaction, and whose
+    /// transactions are parts of it. It refuses changes that a transaction cannot take back, such
+    /// as deleting a database.
     pub fn client(&self) -> Client {
         self.0.client.in_scope(Scope::Transaction(self.clone()))
     }
@@ -277,9 +253,14 @@ impl Transaction {
     /// # Errors
     ///
     /// [`Error::TransactionConflict`]: run it again, with [`Transaction::again`].
-    /// [`Error::TransactionEnded`] after [`Transaction::abort`]. Otherwise as
-    /// [`Client::transaction`].
+    /// [`Error::TransactionEnded`] after [`Transaction::abort`]. [`Error::InvalidRequest`] in a
+    /// closure, which commits by returning `Ok`. Otherwise as [`Client::transaction`].
     pub async fn commit(&self) -> Result<()> {
+        if self.1 != Handle::Owner {
+            self.check_open()?;
+            let reason = "a closure commits its transaction by returning Ok".into();
+            return Err(Error::InvalidRequest { reason });
+        }
         self.commit_noting(Bytes::new()).await
     }
 
@@ -337,9 +318,9 @@ impl Transaction {
         Error::TransactionLimit { limit }
     }
 
-    /// Waits until no other request of the transaction is under way. The first takes the holds.
-    async fn turn(&self) -> Result<tokio::sync::MutexGuard<'_, ()>> {
-        let turn = self.0.turn.lock().await;
+    /// Waits until no other call of the transaction is under way. The first takes the holds.
+    async fn turn(&self) -> Result<Turn<'_>> {
+        let turn = if self.1 == Handle::Call { None } else { Some(self.0.turn.lock().await) };
         self.check_open()?;
         let is_plain = self.0.attempt == 0 && self.0.name.is_none();
         if !is_plain && !self.0.state.lock().has_begun {
@@ -347,6 +328,12 @@ impl Transaction {
             self.0.state.lock().has_begun = true;
         }
         Ok(turn)
+    }
+
+    /// As [`Transaction::turn`], for a call that is made of other calls. It makes them with the
+    /// returned clone, so nothing comes between them.
+    pub(crate) async fn long_turn(&self) -> Result<(Transaction, Turn<'_>)> {
+        Ok((Transaction(self.0.clone(), Handle::Call), self.turn().await?))
     }
 
     async fn prepare_attempt(&self) -> Result<()> {

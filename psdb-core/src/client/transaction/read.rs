@@ -64,20 +64,35 @@ impl Transaction {
     }
 
     /// What it has written to the database `name`, if anything.
-    pub(crate) fn own_writes(&self, name: &str) -> Option<Arc<OwnWrites>> {
-        let state = self.0.state.lock();
-        let database = state.routes.get(name)?.info.id;
-        let (mut before, mut after) = (PendingDocuments::default(), PendingDocuments::default());
-        for ((_, id), write) in state.writes.iter().filter(|((own, _), _)| *own == database) {
-            before.put(id.clone(), write.before.clone());
-            after.put(id.clone(), write.after.clone());
-        }
-        (!after.is_empty()).then(|| Arc::new(OwnWrites { before, after }))
+    #[inline(never)]
+    pub(crate) fn own_writes<'a>(
+        &'a self,
+        name: &'a str,
+    ) -> BoxFuture<'a, Result<Option<Arc<OwnWrites>>>> {
+        Box::pin(async move {
+            let _turn = self.turn().await?;
+            let (mut before, mut after) =
+                (PendingDocuments::default(), PendingDocuments::default());
+            for (id, write) in self.0.state.lock().writes_to(name) {
+                before.put(id.clone(), write.before.clone());
+                after.put(id.clone(), write.after.clone());
+            }
+            Ok((!after.is_empty()).then(|| Arc::new(OwnWrites { before, after })))
+        })
+    }
+
+    /// Whether it has written to the database `name`.
+    pub(crate) fn has_written(&self, name: &str) -> bool {
+        self.0.state.lock().writes_to(name).next().is_some()
     }
 
     /// The route to a database, which stays the same for this attempt.
     pub(super) async fn route(&self, database: &Database) -> Result<Arc<Route>> {
         let name = database.name();
+        if !database.router().is_same(self.router()) {
+            let reason = format!("database '{name}' is of another client than the transaction");
+            return Err(Error::InvalidRequest { reason });
+        }
         if let Some(route) = self.0.state.lock().routes.get(name) {
             return Ok(route.clone());
         }
@@ -103,8 +118,8 @@ impl Transaction {
         Ok(found)
     }
 
-    /// Gives `visit` each of these documents that exists, with the position of its id, in any order.
-    /// Only one answer of each shard is in memory at a time. The caller has the turn.
+    /// Gives `visit` each of these documents that exists, with the position of its id, in any
+    /// order. Only one answer of each shard is in memory at a time. The caller has the turn.
     pub(super) async fn visit(
         &self,
         (route, database): (&Route, DatabaseId),
@@ -166,6 +181,7 @@ impl Transaction {
     fn all_of<T>(&self, answers: Vec<Result<T>>) -> Result<Vec<T>> {
         match answers.iter().find_map(|answer| self.as_conflict(answer.as_ref().err()?)) {
             Some(conflict) => Err(self.fail(conflict)),
+            None if self.time_left().is_zero() => Err(self.fail(self.too_long())),
             None => answers.into_iter().collect::<Result<_>>().map_err(Error::not_applied),
         }
     }

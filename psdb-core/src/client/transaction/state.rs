@@ -6,6 +6,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use super::own_values::OwnValues;
 use crate::client::route::map_cache::Route;
 use crate::codec::EncodedDocument;
 use crate::protocol::{Commit, Reads, Seen, WriteOp, key_of};
@@ -97,6 +98,8 @@ pub(super) struct State {
     written_bytes: usize,
     /// How many of the writes are claims. They do not count for the limits.
     claims: usize,
+    /// For the unique indexes in which it has looked up values, by database and identity.
+    pub(super) own_values: SortedMap<(DatabaseId, u64), OwnValues>,
 }
 
 impl State {
@@ -104,6 +107,14 @@ impl State {
     pub(super) fn get(&self, key: &Key) -> Option<&Option<EncodedDocument>> {
         let written = self.writes.get(key).map(|write| &write.after);
         written.or_else(|| self.known.get(key))
+    }
+
+    /// What it has written to the database `name`.
+    pub(super) fn writes_to(&self, name: &str) -> impl Iterator<Item = (&DocumentId, &Write)> {
+        self.routes.get(name).map(|route| route.info.id).into_iter().flat_map(|database| {
+            let writes = self.writes.range((database, DocumentId::from(""))..);
+            writes.take_while(move |(key, _)| key.0 == database).map(|(key, write)| (&key.1, write))
+        })
     }
 
     /// Keeps a document that was read, if there is room.
@@ -128,8 +139,11 @@ impl State {
         self.writes.insert(key, write);
     }
 
-    /// Removes a write.
+    /// Removes a write. Each new write of a document begins with this.
     pub(super) fn take_back(&mut self, key: &Key) -> Option<Write> {
+        for (_, values) in self.own_values.iter_mut().filter(|(index, _)| index.0 == key.0) {
+            values.note_change(&key.1);
+        }
         let write = self.writes.remove(key)?;
         if key.0.is_hidden() {
             self.claims -= 1;
@@ -158,7 +172,8 @@ impl State {
     pub(super) fn size_bytes(&self) -> usize {
         let reads = self.seen.values().map(|seen| &seen.reads).chain(self.touched.values());
         let reads = reads.flatten().map(Reads::size_bytes);
-        let writes = 2 * self.written_bytes + self.writes.len() * ENTRY_BYTES;
+        let writes =
+            2 * self.written_bytes + self.writes.len() * ENTRY_BYTES * (1 + self.own_values.len());
         reads.sum::<usize>() + self.known_bytes + writes
     }
 

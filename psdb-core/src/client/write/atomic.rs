@@ -14,7 +14,7 @@ use crate::client::transaction::{Name, Transaction};
 use crate::client::{Client, scope::Scope};
 use crate::codec::frame;
 use crate::transport::BoxFuture;
-use crate::types::{Error, Result};
+use crate::types::{Error, Limits, Outcome, Result, TOO_LONG};
 
 /// The name of a transaction, and what makes its note from its result.
 type Naming<'a, T> = (NamedRequest, &'a (dyn Fn(&T) -> Bytes + Sync));
@@ -27,16 +27,30 @@ impl Database {
         work: impl Fn(Database, Transaction) -> F,
     ) -> Result<T> {
         if let Scope::Transaction(transaction) = self.scope() {
-            return work(self.clone(), transaction.clone()).await;
+            let (transaction, _turn) = transaction.long_turn().await?;
+            return work(self.within(&transaction), transaction).await;
         }
         let client = Client { named: naming.map(|(name, _)| name), ..self.client() };
-        let mut attempt = client.first_attempt();
+        let mut attempt = client.first_attempt()?;
         loop {
-            let result = work(self.within(&attempt.0), attempt.0.clone()).await;
+            let result = work(self.within(&attempt.transaction()), attempt.transaction()).await;
             let note = naming.zip(result.as_ref().ok()).map(|((_, note), result)| note(result));
-            if attempt.conclude_noting(Some(result.is_ok()), note.unwrap_or_default()).await? {
-                return result;
+            let counts = attempt.conclude_noting(Some(result.is_ok()), note.unwrap_or_default());
+            if counts.await.map_err(|error| self.without_transaction(error))? {
+                return result.map_err(|error| self.without_transaction(error));
             }
+        }
+    }
+
+    /// The error of a transaction, for a caller that has begun none. Its time limit is the call's.
+    fn without_transaction(&self, error: Error) -> Error {
+        match error {
+            Error::TransactionLimit { limit } if limit.starts_with(TOO_LONG) => {
+                let what = format!("database '{}'", self.name());
+                let after = self.timeout().min(Limits::TRANSACTION_TIME);
+                Error::DeadlineExceeded { what, after, outcome: Outcome::NotApplied }
+            }
+            error => error,
         }
     }
 
@@ -61,16 +75,18 @@ impl Database {
                 return Ok(());
             }
             change.await?;
-            let noted = self.write_atomically(call, NUMBER, |_, _| std::future::ready(Ok(())));
+            let noted =
+                self.write_atomically(call, Some(NUMBER), |_, _| std::future::ready(Ok(())));
             noted.await.map_err(Error::unsettled)
         })
     }
 
     /// As [`Database::atomically`], for a write. `number` tells the transactions of one call apart.
+    /// Without one, the key of the call is the name of the transaction.
     pub(crate) async fn write_atomically<T, F>(
         &self,
         call: WriteCall,
-        number: [u64; 2],
+        number: Option<[u64; 2]>,
         work: impl Fn(Database, Transaction) -> F,
     ) -> Result<T>
     where
@@ -84,7 +100,7 @@ impl Database {
             return self.atomically(None, work).await;
         };
 
-        let key = key.derived(self.name(), number);
+        let key = number.map_or(key, |number| key.derived(self.name(), number));
         let note = move |result: &T| frame::encode(&(call.content, result));
         let error = match self.atomically(Some((key, &note)), work).await {
             Ok(result) => return Ok(result),

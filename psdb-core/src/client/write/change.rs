@@ -113,7 +113,7 @@ impl Database {
         let change = move |database: Database, transaction: Transaction| async move {
             transaction.change(&database, editing()).await
         };
-        Box::pin(self.write_atomically(call, [0; 2], change))
+        Box::pin(self.write_atomically(call, Some([0; 2]), change))
     }
 
     /// The document that a change has returned.

@@ -126,8 +126,11 @@ impl Database {
             let insert = |database: Database, transaction: Transaction| async move {
                 transaction.insert(&database, documents, true).await?.into_iter().collect()
             };
-            let call = self.begin_call(&|content| hash_documents(documents, content));
-            self.write_atomically(call, [0; 2], insert).await
+            let call = self.begin_call(&|content| {
+                content.bytes(self.name().as_bytes());
+                hash_documents(documents, content);
+            });
+            self.write_atomically(call, None, insert).await
         })
     }
 
@@ -159,10 +162,11 @@ impl Database {
                     insert_claiming(database, transaction, documents, &left)
                 };
                 let number = [group_of(group[0].0), round];
-                let done =
-                    self.write_atomically(call, number, insert).await.unwrap_or_else(|error| {
+                let done = self.write_atomically(call, Some(number), insert).await.unwrap_or_else(
+                    |error| {
                         left.iter().map(|(position, _)| (*position, Err(error.clone()))).collect()
-                    });
+                    },
+                );
                 left.retain(|(position, _)| {
                     done.binary_search_by_key(position, |it| it.0).is_err()
                 });

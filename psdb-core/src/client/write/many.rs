@@ -196,7 +196,9 @@ fn change_many(
         database.check_name()?;
         if let Some(transaction) = database.transaction() {
             let editing = Editing::of_many(edit, bindings.clone());
-            return Box::pin(transaction.change_many(database, &filter, editing)).await;
+            let (transaction, _turn) = transaction.long_turn().await?;
+            let database = database.within(&transaction);
+            return Box::pin(transaction.change_many(&database, &filter, editing)).await;
         }
 
         let call = database
@@ -338,7 +340,8 @@ impl ShardJob {
             let editing = Editing::of_many(edit.clone(), bindings.clone());
             transaction.change_among(&database, (ids, filter), editing).await
         };
-        self.database.write_atomically(self.call, [self.place.0.0.into(), step], change).await
+        let number = Some([self.place.0.0.into(), step]);
+        self.database.write_atomically(self.call, number, change).await
     }
 
     /// Gives the call its whole time limit again, because it has made progress.
