@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use psdb_core::{Cluster, Error, lambda};
+use psdb_core::{Cluster, Error};
 use serde_json::json;
 
 #[tokio::test]
@@ -32,7 +32,7 @@ async fn a_rule_keeps_the_stock() -> Result<(), Error> {
     items.set_rule("stock", "lambda d: d['stock'] >= 0").await?;
 
     let lamp = items.insert_one(&json!({"stock": 1})).await?.id;
-    let sold = items.update_one(&lamp, &lambda("lambda d: {'stock': d['stock'] - 2}")).await;
+    let sold = items.update_one(&lamp, "lambda d: {'stock': d['stock'] - 2}").await;
     assert!(matches!(sold, Err(Error::RuleViolated { rule, .. }) if rule == "stock"));
     Ok(())
 }
