@@ -298,7 +298,8 @@ async fn a_node_that_died_and_came_back_is_reached_again() {
     while first.target.handled.load(Ordering::Relaxed) < 2 {
         tokio::task::yield_now().await;
     }
-    process.shutdown_background();
+    // Its port is free only when the runtime has ended.
+    tokio::task::spawn_blocking(move || drop(process)).await.expect("it ends");
 
     let second = serve(to.as_str(), None).await;
     let begin = Instant::now();
