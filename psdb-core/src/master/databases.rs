@@ -102,13 +102,28 @@ impl Core {
         })
     }
 
+    /// Proposes a command about a database, unless it has to wait for its creation or deletion. A
+    /// refusal in the log would be remembered, and every retry would get it too.
+    pub(super) async fn propose_in_time(
+        &self,
+        request: ScopedId,
+        command: &Command,
+        timeout: Duration,
+    ) -> Answer<Response> {
+        let applied = match self.group.state().check_in_time(command) {
+            Ok(()) => self.group.propose_in_scope(Some(request), command, timeout).await,
+            Err(early) => self.group.answered_in_scope(Some(request), early, timeout).await,
+        };
+        Ok(applied?.response)
+    }
+
     async fn propose_definition(
         &self,
         request: ScopedId,
         command: &Command,
         timeout: Duration,
     ) -> Answer<DatabaseInfo> {
-        match self.group.propose_in_scope(Some(request), command, timeout).await?.response {
+        match self.propose_in_time(request, command, timeout).await? {
             Response::Database(database) => Ok(database),
             Response::Refused(error) => Err(error.into()),
             _ => Err(Error::unexpected_response("the metadata").into()),

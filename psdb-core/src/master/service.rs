@@ -137,7 +137,7 @@ impl Core {
 
     async fn clear(&self, request: ScopedId, name: String, timeout: Duration) -> Answer<u64> {
         let command = Command::BeginClear { name };
-        match self.group.propose_in_scope(Some(request), &command, timeout).await?.response {
+        match self.propose_in_time(request, &command, timeout).await? {
             Response::Clearing { database, token } => {
                 self.reconciler.clear(&database, token, timeout).await.map_err(incomplete)
             }

@@ -21,7 +21,7 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 
 use super::indexes::IndexNews;
-use super::{Metadata, Response, Settings, invalid, not_yet};
+use super::{Command, Metadata, Response, Settings, invalid, not_yet};
 use crate::protocol::{DatabaseInfo, DatabaseState, IndexDefinition};
 use crate::sorted::SortedSet;
 use crate::types::{DatabaseId, Error, OwnDatabase, Result, ShardId, Timestamp};
@@ -105,6 +105,27 @@ impl Metadata {
         self.databases.iter().flat_map(|(_, record)| record.unfinished()).collect()
     }
 
+    /// Refuses a command that has to wait until its database is created or deleted.
+    pub(crate) fn check_in_time(&self, command: &Command) -> Result<()> {
+        let state_of = |name: &str| self.database(name).map(|record| record.info.state);
+        match command {
+            Command::CreateDatabase { name, .. }
+                if state_of(name) == Some(DatabaseState::Deleting) =>
+            {
+                Err(being_deleted(name))
+            }
+            Command::BeginClear { name }
+            | Command::CreateIndex { database: name, .. }
+            | Command::DropIndex { database: name, .. }
+            | Command::Redefine { database: name, .. }
+                if state_of(name) == Some(DatabaseState::Creating) =>
+            {
+                Err(being_created(name))
+            }
+            _ => Ok(()),
+        }
+    }
+
     /// Adds a new database. The id and the state in `info` are ignored: it gets new ones.
     pub(super) fn create_database(
         &mut self,
@@ -115,9 +136,7 @@ impl Metadata {
         let name = info.name.clone();
         match self.database(&name).map(|record| record.info.state) {
             None => {}
-            Some(DatabaseState::Deleting) => {
-                return Err(not_yet(format!("database name '{name}'"), "it is being deleted"));
-            }
+            Some(DatabaseState::Deleting) => return Err(being_deleted(&name)),
             Some(DatabaseState::Creating | DatabaseState::Ready | DatabaseState::Clearing) => {
                 return Err(Error::DatabaseExists { name });
             }
@@ -149,9 +168,7 @@ impl Metadata {
     pub(super) fn begin_clear(&mut self, name: &str) -> Result<Response> {
         let mut record = self.named(name)?;
         match record.info.state {
-            DatabaseState::Creating => {
-                return Err(not_yet(format!("database '{name}'"), "it is still being created"));
-            }
+            DatabaseState::Creating => return Err(being_created(name)),
             DatabaseState::Deleting => {
                 return Err(Error::DatabaseNotFound { name: name.into() });
             }
@@ -246,6 +263,14 @@ impl DatabaseRecord {
         let indexes = indexes.map(|version| Unfinished::Index(self.info.clone(), version));
         life.into_iter().chain(indexes)
     }
+}
+
+pub(super) fn being_created(name: &str) -> Error {
+    not_yet(format!("database '{name}'"), "it is still being created")
+}
+
+fn being_deleted(name: &str) -> Error {
+    not_yet(format!("database name '{name}'"), "it is being deleted")
 }
 
 /// Checks that `shards` has at least one shard, only shards of the cluster, and none of them twice.

@@ -20,7 +20,8 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::{Metadata, Response, invalid, not_yet};
+use super::databases::being_created;
+use super::{Metadata, Response, invalid};
 use crate::protocol::{DatabaseState, IndexDefinition};
 use crate::types::{DatabaseId, Error, IndexName, Limits, Result};
 
@@ -124,9 +125,7 @@ impl Metadata {
 /// Checks that the indexes of a database in this state may be changed.
 fn check_changeable(name: &str, state: DatabaseState) -> Result<()> {
     match state {
-        DatabaseState::Creating => {
-            Err(not_yet(format!("database '{name}'"), "it is still being created"))
-        }
+        DatabaseState::Creating => Err(being_created(name)),
         DatabaseState::Deleting => Err(Error::DatabaseNotFound { name: name.into() }),
         DatabaseState::Ready | DatabaseState::Clearing => Ok(()),
     }

@@ -282,3 +282,29 @@ async fn the_claims_of_deleted_documents_are_removed() {
     eventually(&cluster, "they are gone", || async { bytes().await < 10_000 }).await;
     assert_eq!(users.insert_one(&json!({"email": "ada"})).await, Err(taken("\"ada\"", "ada")));
 }
+
+/// Several instances of a program start at once, also while its old database is being deleted.
+#[tokio::test(start_paused = true)]
+async fn definitions_wait_until_their_database_is_created_or_deleted() {
+    let cluster = three_and_three(12).start().await.unwrap();
+    let client = cluster.client();
+    cluster.delay(Duration::from_millis(5));
+    let start = |instance: u64| {
+        let (client, env) = (cluster.new_client(), cluster.env());
+        async move {
+            env.sleep(Duration::from_millis(instance)).await;
+            client.open_or_create("users").index("age").unique("email").await.unwrap();
+            client.clear_database("users").await.unwrap();
+        }
+    };
+    join_all((0..6).map(start)).await;
+
+    let create = async {
+        while client.get_database("users").await.is_ok() {
+            cluster.env().sleep(Duration::from_millis(1)).await;
+        }
+        client.create_database("users").await
+    };
+    let (deleted, created) = join(client.delete_database("users"), create).await;
+    assert_eq!((deleted, created.map(drop)), (Ok(()), Ok(())));
+}
