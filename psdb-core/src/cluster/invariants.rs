@@ -191,11 +191,14 @@ impl Cluster {
         for replica in self.observe().await.0 {
             groups.entry(replica.group).or_default().push(replica);
         }
-        let unused: usize = {
-            let nodes = self.0.nodes.lock().await;
-            let workers = nodes.values().filter_map(|node| node.handler()?.worker.as_ref());
-            workers.map(Worker::unused_shards).sum()
-        };
+        let mut unused = 0;
+        for (name, node) in self.0.nodes.lock().await.iter() {
+            let Some(worker) = node.handler().and_then(|it| it.worker.as_ref()) else { continue };
+            if let Some((shard, error)) = worker.unusable().pop_first() {
+                return Some(format!("{name} cannot run its replica of shard {shard}: {error}"));
+            }
+            unused += worker.unused_shards();
+        }
         if groups.len() + unused <= self.0.settings.shards as usize {
             return Some(format!("{} groups run", groups.len()));
         }
