@@ -19,6 +19,7 @@
 //! 1. Opening a damaged file fails, or returns an older checkpoint and reports the damage. It never
 //!    returns anything else.
 //! 2. What opening returns survives a power loss right afterwards.
+//! 3. One wrong read loses no checkpoint.
 //!
 //! Opening does not verify all pages; each page is verified when it is read. **See also:** `check`.
 
@@ -232,9 +233,17 @@ impl Store {
 pub(super) type FoundCheckpoints = Vec<(Superblock, Option<Loaded>)>;
 
 /// Reads both superblocks and the checkpoints that they lead to. Returns the damage as well.
+/// Damage counts only if the file shows it twice, because opening gives its checkpoint up for good.
 pub(super) fn load_all(
     pager: &Pager,
 ) -> Result<(FoundCheckpoints, Vec<StorageError>), StorageError> {
+    match load_once(pager)? {
+        (_, damage) if !damage.is_empty() => load_once(pager),
+        whole => Ok(whole),
+    }
+}
+
+fn load_once(pager: &Pager) -> Result<(FoundCheckpoints, Vec<StorageError>), StorageError> {
     let mut found = Vec::new();
     let mut damage = Vec::new();
     for slot in 0..2 {

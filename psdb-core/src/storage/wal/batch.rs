@@ -191,6 +191,14 @@ impl<'f> BatchReader<'f> {
         Ok(Found::Batch(Batch { bytes, chain, crc: stored }))
     }
 
+    /// As [`BatchReader::read`], but damage counts only if the file shows it twice.
+    pub(super) fn read_or_reread(&mut self, offset: u64) -> io::Result<Found<'_>> {
+        if let Found::Damage(_) = self.read(offset)? {
+            self.window.clear();
+        }
+        self.read(offset)
+    }
+
     /// The size of the torn batch at `offset`: the size in its header, but at most the rest of the
     /// file. 0 if no batch of this segment begins there.
     pub(super) fn begun_bytes(&mut self, offset: u64) -> io::Result<u64> {

@@ -26,6 +26,7 @@
 //! 1. Every acknowledged record is returned, and no record that was not submitted.
 //! 2. If opening fails because of damage, nothing on the disk has changed.
 //! 3. Everything that is returned survives a power loss right afterwards.
+//! 4. One wrong read cuts nothing off, and is not written to the disk.
 //!
 //! **Not supported:** repair. The node gets its data from its peers again.
 
@@ -345,7 +346,7 @@ impl Replay {
             if last_offset.is_some() && end.is_some() && self.chain == end {
                 break None;
             }
-            match reader.read(offset).map_err(read_failed)? {
+            match reader.read_or_reread(offset).map_err(read_failed)? {
                 Found::Batch(batch) => {
                     if last_offset.is_some() {
                         self.streams.begin_batch(offset..offset + batch.bytes.len() as u64);
@@ -377,8 +378,10 @@ impl Replay {
         }
 
         let torn_bytes = reader.begun_bytes(offset).map_err(read_failed)?;
-        let mut last_batch = vec![0; (offset - last_offset) as usize];
-        file.read_exact_at(&mut last_batch, last_offset).map_err(read_failed)?;
+        let last_batch = match reader.read_or_reread(last_offset).map_err(read_failed)? {
+            Found::Batch(batch) => batch.bytes.to_vec(),
+            _ => return corrupt(last_offset, "this batch was valid a moment ago".into()),
+        };
         Ok(LastSegment { segment, last_batch: (last_offset, last_batch), torn_bytes })
     }
 

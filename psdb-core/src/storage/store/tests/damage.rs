@@ -59,6 +59,22 @@ fn bytes_of(disk: &SimDisk) -> Vec<u8> {
 }
 
 #[test]
+fn one_wrong_read_loses_no_checkpoint() {
+    for seed in 0..8 {
+        for read in 1.. {
+            let disk = disk_with_seed(seed);
+            let trees = example(&disk, false);
+            disk.damage_read(read);
+            drop(open(&disk));
+            if disk.has_planned_faults() {
+                break;
+            }
+            assert_eq!(examine(&disk).unwrap(), trees, "seed {seed}, read {read}");
+        }
+    }
+}
+
+#[test]
 fn flipped_bytes_of_a_closed_file_are_found_or_harmless() {
     let disk = disk();
     let trees = example(&disk, true);

@@ -108,6 +108,26 @@ fn every_flipped_bit_of_a_closed_log_is_detected_or_harmless() {
 }
 
 #[test]
+fn one_wrong_read_loses_no_batch() {
+    run(async {
+        let disk = SimDisk::new();
+        drop(write_sample(&disk).await);
+        let intact = files(&disk);
+        let expected = contents(&disk_with(&intact)).await;
+
+        for read in 1.. {
+            let disk = disk_with(&intact);
+            disk.damage_read(read);
+            drop(open(&disk, SMALL).await);
+            if disk.has_planned_faults() {
+                break;
+            }
+            assert_eq!(contents(&disk).await, expected, "read {read}");
+        }
+    });
+}
+
+#[test]
 fn after_an_unclean_stop_only_the_last_batch_is_cut() {
     run(async {
         let disk = SimDisk::new();
