@@ -110,19 +110,19 @@ fn every_flipped_bit_of_a_closed_log_is_detected_or_harmless() {
 #[test]
 fn one_wrong_read_loses_no_batch() {
     run(async {
-        let disk = SimDisk::new();
-        drop(write_sample(&disk).await);
-        let intact = files(&disk);
-        let expected = contents(&disk_with(&intact)).await;
+        for (seed, read) in (0..8).flat_map(|seed| (1..=12).map(move |read| (seed, read))) {
+            // The last batch is most of the file, so the wrong byte is likely to be in it.
+            let disk = SimDisk::with_seed(seed);
+            let (wal, _) = open(&disk, SMALL).await.unwrap();
+            wal.write(vec![append(1, 1, &"x".repeat(20_000))]).await.unwrap();
+            drop(wal);
+            let expected = contents(&disk_with(&files(&disk))).await;
 
-        for read in 1.. {
-            let disk = disk_with(&intact);
             disk.damage_read(read);
             drop(open(&disk, SMALL).await);
-            if disk.has_planned_faults() {
-                break;
+            if !disk.has_planned_faults() {
+                assert_eq!(contents(&disk).await, expected, "seed {seed}, read {read}");
             }
-            assert_eq!(contents(&disk).await, expected, "read {read}");
         }
     });
 }
