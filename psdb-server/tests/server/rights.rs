@@ -568,8 +568,6 @@ async fn messages_are_answered_by_the_rights_of_their_user() {
     }
 }
 
-/// A backup has the users only if its user may administer them. While users are not required, a
-/// client without a user does not get their hashes either.
 #[tokio::test]
 async fn setting_a_constraint_needs_admin_even_if_it_is_there() {
     let served = Served::start().await;
@@ -596,6 +594,8 @@ async fn setting_a_constraint_needs_admin_even_if_it_is_there() {
     }
 }
 
+/// A backup has the users only if its user may administer them. While users are not required, a
+/// client without a user does not get their hashes either.
 #[tokio::test]
 async fn only_administrators_save_users() {
     let served = Served::start().await;

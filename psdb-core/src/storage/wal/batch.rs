@@ -193,10 +193,13 @@ impl<'f> BatchReader<'f> {
 
     /// As [`BatchReader::read`], but damage counts only if the file shows it twice.
     pub(super) fn read_or_reread(&mut self, offset: u64) -> io::Result<Found<'_>> {
-        if let Found::Damage(_) = self.read(offset)? {
+        let Found::Batch(Batch { bytes, chain, crc }) = self.read(offset)? else {
             self.window.clear();
-        }
-        self.read(offset)
+            return self.read(offset);
+        };
+        // The batch is still in the window, so this reads nothing.
+        let length = bytes.len();
+        Ok(Found::Batch(Batch { bytes: self.bytes(offset, length)?, chain, crc }))
     }
 
     /// The size of the torn batch at `offset`: the size in its header, but at most the rest of the
