@@ -652,7 +652,7 @@ impl Database {
     #[inline(never)]
     fn sum_stats(&self) -> BoxFuture<'_, Result<ShardStats>> {
         Box::pin(async move {
-            self.check_unwritten("measuring")?;
+            self.check_unwritten("`stats`")?;
             let mut sum = ShardStats::default();
             let asked = self.ask_all(None, None, |info| ShardRequest::Stats { database: info.id });
             for ShardAnswer { shard, response, .. } in asked.await? {

@@ -72,7 +72,7 @@ pub use write::many::{DeletedMany, UpdatedMany};
 pub use write::one::{ReturningNew, ReturningOld, WriteOne};
 
 #[cfg_attr(not(psdb_internals), doc(hidden))]
-pub use typed::DocumentType;
+pub use {read::find::Search, typed::DocumentType};
 
 // What the client's methods return, so that programs need no other module.
 pub use crate::protocol::{
@@ -142,6 +142,12 @@ impl Client {
     #[cfg_attr(not(psdb_internals), doc(hidden))]
     pub fn on_behalf_of(&self, user: UserKey) -> Client {
         Client { user: Some(user), ..self.clone() }
+    }
+
+    /// Whether this client is outside of any transaction and snapshot.
+    #[cfg_attr(not(psdb_internals), doc(hidden))]
+    pub fn stands_alone(&self) -> bool {
+        self.scope.stands_alone()
     }
 
     /// The database called `name`, which need not exist yet; nothing is sent.

@@ -81,7 +81,7 @@ impl<T> Database<T> {
         if !self.transaction().is_some_and(|transaction| transaction.has_written(self.name())) {
             return Ok(());
         }
-        self.check_alone(&format!("{what} a database after a write to it"))
+        self.check_alone(&format!("{what} after a write to the database"))
     }
 
     /// Refuses `what` inside a transaction or a snapshot.

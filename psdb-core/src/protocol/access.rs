@@ -7,8 +7,9 @@
 //! The masters keep the [`AccessRules`]. Every node has a copy, and checks with it what clients ask
 //! for. So a node never asks others for something that its client may not have.
 //!
-//! Invariant: every request is named in a `match` without a default ([`MasterRequest::need`],
-//! [`ShardRequest::need`]). A new request does not compile before it is said who may send it.
+//! Invariant: every request is named in a `match` without a default ([`MasterRequest::operation`],
+//! [`ShardRequest::operation`]). A new request does not compile before it is said which
+//! [`Operation`] it is a part of, and so who may send it.
 //!
 //! **See also:** `metadata/access.rs` for changes of the rules, `psdb-server` for the checks.
 
@@ -20,8 +21,8 @@ use serde::{Deserialize, Serialize};
 
 use super::lock::LockRequest;
 use super::{
-    CommitRequest, ConstraintRequest, MasterRequest, NodeProblem, Reads, SavedUsers, ShardRequest,
-    TransactionRequest, Work, WriteOp, Writes,
+    Commit, CommitRequest, ConstraintRequest, MasterRequest, NodeProblem, Operation, Reads,
+    SavedUsers, ShardRequest, TransactionRequest, Work, WriteOp, Writes,
 };
 use crate::types::{DatabaseId, Error, RequestId, Result, Timestamp, validate_database_name};
 
@@ -294,17 +295,22 @@ pub enum AccessChange {
 impl AccessChange {
     /// What a client needs to make this change.
     pub fn need(&self) -> Need<'_> {
+        let (operation, subject) = self.operation();
+        operation.need(subject)
+    }
+
+    /// The operation that makes this change, and its subject.
+    pub fn operation(&self) -> (Operation, &str) {
         match self {
-            AccessChange::SetPassword { name, .. } => Need::Own(name),
-            AccessChange::CreateToken { user, .. } | AccessChange::RevokeToken { user, .. } => {
-                Need::Own(user)
-            }
-            AccessChange::CreateUser { .. }
-            | AccessChange::Grant { .. }
-            | AccessChange::Revoke { .. }
-            | AccessChange::DeleteUser { .. }
-            | AccessChange::Require(_)
-            | AccessChange::Restore(_) => Need::Cluster,
+            AccessChange::CreateUser { name, .. } => (Operation::CreateUser, name),
+            AccessChange::SetPassword { name, .. } => (Operation::SetPassword, name),
+            AccessChange::Grant { name, .. } => (Operation::Grant, name),
+            AccessChange::Revoke { name, .. } => (Operation::Revoke, name),
+            AccessChange::DeleteUser { name } => (Operation::DeleteUser, name),
+            AccessChange::Require(_) => (Operation::RequireUsers, ""),
+            AccessChange::CreateToken { user, .. } => (Operation::CreateToken, user),
+            AccessChange::RevokeToken { user, .. } => (Operation::RevokeToken, user),
+            AccessChange::Restore(_) => (Operation::RestoreUsers, ""),
         }
     }
 }
@@ -361,54 +367,56 @@ fn database_of_lock(name: &str) -> &str {
 impl MasterRequest {
     /// What a client needs to send this.
     pub fn need(&self) -> Need<'_> {
-        match self {
-            MasterRequest::GetDatabase { name } => Need::Database(Role::Read, name),
-            MasterRequest::CreateDatabase { name, .. }
-            | MasterRequest::ClearDatabase { name, .. }
-            | MasterRequest::DeleteDatabase { name, .. }
-            | MasterRequest::ConfigureDatabase { name, .. } => Need::Database(Role::Admin, name),
+        self.operation().map_or(Need::Node, |(operation, subject)| operation.need(subject))
+    }
+
+    /// The operation that this is a part of, and its subject; `None` if only nodes send it.
+    pub fn operation(&self) -> Option<(Operation, &str)> {
+        Some(match self {
+            MasterRequest::GetDatabase { name } => (Operation::GetDatabase, name),
+            MasterRequest::CreateDatabase { name, .. } => (Operation::CreateDatabase, name),
+            MasterRequest::ClearDatabase { name, .. } => (Operation::ClearDatabase, name),
+            MasterRequest::DeleteDatabase { name, .. } => (Operation::DeleteDatabase, name),
+            MasterRequest::ConfigureDatabase { name, .. } => (Operation::ConfigureDatabase, name),
+            MasterRequest::ListDatabases => (Operation::ListDatabases, ""),
+            // The masters keep expiry and rules among the indexes.
             MasterRequest::CreateIndex { database, .. }
-            | MasterRequest::Redefine { database, .. }
-            | MasterRequest::DropIndex { database, .. } => Need::Database(Role::Admin, database),
-            MasterRequest::Lock(request) => request.need(),
-            MasterRequest::Owned { request, .. } => request.need(),
-            // The first two are filtered. The others have no names of users or databases.
-            MasterRequest::ListDatabases
-            | MasterRequest::ListShards
+            | MasterRequest::Redefine { database, .. } => (Operation::CreateIndex, database),
+            MasterRequest::DropIndex { database, .. } => (Operation::DropIndex, database),
+            MasterRequest::Lock(LockRequest::Acquire { name, .. }) => {
+                (Operation::AcquireLock, name)
+            }
+            MasterRequest::Lock(LockRequest::Renew { name, .. }) => (Operation::RenewLock, name),
+            MasterRequest::Lock(LockRequest::Release { name, .. }) => {
+                (Operation::ReleaseLock, name)
+            }
+            MasterRequest::Lock(LockRequest::List) => (Operation::ListLocks, ""),
+            // The sizes of shards are filtered. The others have no names of users or databases.
+            MasterRequest::ListShards
             | MasterRequest::GetPageKey
             | MasterRequest::GetMap
             | MasterRequest::GetLevel
-            | MasterRequest::IndexBefore { .. } => Need::User,
-            MasterRequest::DrainWorker { .. }
-            | MasterRequest::RemoveWorker { .. }
-            | MasterRequest::MoveShard { .. }
-            | MasterRequest::AddMaster { .. }
-            | MasterRequest::RemoveMaster { .. }
-            | MasterRequest::ListWorkers
-            | MasterRequest::ListMasters
-            | MasterRequest::ListProblems
+            | MasterRequest::IndexBefore { .. } => (Operation::Route, ""),
+            MasterRequest::DrainWorker { .. } => (Operation::DrainWorker, ""),
+            MasterRequest::RemoveWorker { .. } => (Operation::RemoveWorker, ""),
+            MasterRequest::MoveShard { .. } => (Operation::MoveShard, ""),
+            MasterRequest::AddMaster { .. } => (Operation::AddMaster, ""),
+            MasterRequest::RemoveMaster { .. } => (Operation::RemoveMaster, ""),
+            MasterRequest::ListWorkers => (Operation::ListWorkers, ""),
+            MasterRequest::ListMasters => (Operation::ListMasters, ""),
+            MasterRequest::ListProblems
             | MasterRequest::GetRelease
             | MasterRequest::ListOwnDatabases
-            | MasterRequest::Access(
-                AccessRequest::List | AccessRequest::ListWarnings | AccessRequest::Save,
-            ) => Need::Cluster,
+            | MasterRequest::Access(AccessRequest::ListWarnings) => (Operation::Status, ""),
+            MasterRequest::Access(AccessRequest::List) => (Operation::ListUsers, ""),
+            MasterRequest::Access(AccessRequest::Save) => (Operation::BackupUsers, ""),
+            MasterRequest::Access(AccessRequest::Change { change, .. }) => change.operation(),
+            MasterRequest::Owned { request, .. } => return request.operation(),
             MasterRequest::Heartbeat(_)
             | MasterRequest::Introduce(_)
             | MasterRequest::ReportCondition(_)
-            | MasterRequest::Access(AccessRequest::Follow { .. }) => Need::Node,
-            MasterRequest::Access(AccessRequest::Change { change, .. }) => change.need(),
-        }
-    }
-}
-
-impl LockRequest {
-    fn need(&self) -> Need<'_> {
-        match self {
-            LockRequest::Acquire { name, .. }
-            | LockRequest::Renew { name, .. }
-            | LockRequest::Release { name, .. } => need_of_lock(name),
-            LockRequest::List => Need::User,
-        }
+            | MasterRequest::Access(AccessRequest::Follow { .. }) => return None,
+        })
     }
 }
 
@@ -432,19 +440,29 @@ pub enum ShardNeed {
     Node,
 }
 
+/// What a request to a shard works on.
+enum Subject {
+    Database(DatabaseId),
+    /// The database of the query with this handle.
+    Query(u64),
+    AllDatabases,
+    Nothing,
+}
+
 impl ShardRequest {
     /// The roles that a client needs besides [`ShardRequest::need`], because a transaction names
     /// several databases. Those for writing come first.
     pub fn further_needs(&self) -> Vec<(Role, DatabaseId)> {
+        let with_role = |(operation, database)| (role_for(operation), database);
+        self.steps().into_iter().map(with_role).collect()
+    }
+
+    /// The operations that a request of a transaction checks or applies, each with its database.
+    /// Those that write come first.
+    pub fn steps(&self) -> Vec<(Operation, DatabaseId)> {
         let ShardRequest::Transaction(request) = self else { return Vec::new() };
-        let to_read = |reads: &Reads| (Role::Read, reads.database);
-        let to_write = |writes: &Writes| {
-            let mut mutations = writes.commits.iter().flat_map(|commit| &commit.mutations);
-            (
-                if mutations.any(WriteOp::is_restore) { Role::Admin } else { Role::Write },
-                writes.database,
-            )
-        };
+        let to_read = |reads: &Reads| (Operation::Get, reads.database);
+        let to_write = |writes: &Writes| (operation_of_commits(&writes.commits), writes.database);
         match &**request {
             TransactionRequest::Read { seen, .. } => seen.reads.iter().map(to_read).collect(),
             TransactionRequest::Hold { documents, .. } => documents.iter().map(to_read).collect(),
@@ -455,7 +473,7 @@ impl ShardRequest {
                 .chain(part.seen.reads.iter().map(to_read))
                 .collect(),
             TransactionRequest::Pin { databases, .. } => {
-                databases.iter().map(|database| (Role::Read, *database)).collect()
+                databases.iter().map(|database| (Operation::BeginReadOnly, *database)).collect()
             }
             _ => Vec::new(),
         }
@@ -463,60 +481,80 @@ impl ShardRequest {
 
     /// What a client needs to send this.
     pub fn need(&self) -> ShardNeed {
-        match self {
-            // Versions and times are not for writers. A restore also creates the database.
-            ShardRequest::Write { database, operations, .. }
-                if operations.iter().any(WriteOp::is_restore) =>
-            {
-                ShardNeed::Database(Role::Admin, *database)
+        match self.part_of() {
+            None => ShardNeed::Node,
+            Some((operation, Subject::Database(id))) => {
+                ShardNeed::Database(role_for(operation), id)
+            }
+            Some((_, Subject::Query(handle))) => ShardNeed::Query(handle),
+            Some((_, Subject::AllDatabases)) => ShardNeed::ReadAll,
+            Some((_, Subject::Nothing)) => ShardNeed::User,
+        }
+    }
+
+    /// The operation that this is a part of; `None` if only nodes send it. One message can have
+    /// writes of several kinds, so all of them count as [`Operation::Update`].
+    pub fn operation(&self) -> Option<Operation> {
+        self.part_of().map(|(operation, _)| operation)
+    }
+
+    fn part_of(&self) -> Option<(Operation, Subject)> {
+        let (operation, database) = match self {
+            ShardRequest::Write { database, operations, .. } => {
+                (operation_of_writes(operations), database)
             }
             ShardRequest::Commit(CommitRequest {
                 database,
                 work: Work::Commits { commits, .. },
                 ..
-            }) if commits.iter().flat_map(|commit| &commit.mutations).any(WriteOp::is_restore) => {
-                ShardNeed::Database(Role::Admin, *database)
+            }) => (operation_of_commits(commits), database),
+            ShardRequest::Change { database, .. }
+            | ShardRequest::Commit(CommitRequest { database, .. }) => (Operation::Update, database),
+            ShardRequest::Get { database, .. } | ShardRequest::GetFirst { database, .. } => {
+                (Operation::Get, database)
             }
-            ShardRequest::Write { database, .. }
-            | ShardRequest::Change { database, .. }
-            | ShardRequest::Commit(CommitRequest { database, .. }) => {
-                ShardNeed::Database(Role::Write, *database)
-            }
-            ShardRequest::Get { database, .. }
-            | ShardRequest::GetFirst { database, .. }
-            | ShardRequest::Query { database, .. }
-            | ShardRequest::Group { database, .. }
-            | ShardRequest::Select { database, .. }
-            | ShardRequest::Count { database, .. }
-            | ShardRequest::Explain { database, .. }
-            | ShardRequest::Stats { database }
-            | ShardRequest::Indexes { database } => ShardNeed::Database(Role::Read, *database),
-            ShardRequest::Constraint { database, request: ConstraintRequest::Backlog } => {
-                ShardNeed::Database(Role::Read, *database)
-            }
-            // The search reads all documents, also where full scans are denied.
-            ShardRequest::Constraint { database, .. } => {
-                ShardNeed::Database(Role::Admin, *database)
+            ShardRequest::Query { database, .. } | ShardRequest::Select { database, .. } => {
+                (Operation::Query, database)
             }
             // The worker only reads, and only from this database, whatever the lookups say.
-            ShardRequest::Lookups(lookups) => ShardNeed::Database(Role::Read, lookups.database),
+            ShardRequest::Lookups(lookups) => (Operation::Query, &lookups.database),
+            ShardRequest::Group { database, .. } => (Operation::Group, database),
+            ShardRequest::Count { database, .. } => (Operation::Count, database),
+            ShardRequest::Explain { database, .. } => (Operation::Explain, database),
+            ShardRequest::Stats { database } => (Operation::GetDatabase, database),
+            ShardRequest::Indexes { database } => (Operation::ListIndexes, database),
+            ShardRequest::Constraint { database, request: ConstraintRequest::Backlog } => {
+                (Operation::ListConstraints, database)
+            }
+            // The search reads all documents, also where full scans are denied.
+            ShardRequest::Constraint { database, .. } => (Operation::SetRule, database),
             ShardRequest::Stale { request, .. }
             | ShardRequest::Owned { request, .. }
-            | ShardRequest::Bound { request, .. } => request.need(),
+            | ShardRequest::Bound { request, .. } => return request.part_of(),
             ShardRequest::NextPage { handle, .. } | ShardRequest::CloseCursor { handle } => {
-                ShardNeed::Query(*handle)
+                return Some((Operation::Query, Subject::Query(*handle)));
             }
-            ShardRequest::Transaction(request) => match &**request {
-                TransactionRequest::Read { request: Some(request), .. }
-                | TransactionRequest::At { request: Some(request), .. } => request.need(),
-                TransactionRequest::Inquire { .. } | TransactionRequest::Undecided => {
-                    ShardNeed::Node
-                }
-                _ => ShardNeed::User,
-            },
-            ShardRequest::Snapshot { .. } | ShardRequest::NextBlocks { .. } => ShardNeed::ReadAll,
+            ShardRequest::Transaction(request) => {
+                let operation = match &**request {
+                    TransactionRequest::Read { request: Some(request), .. }
+                    | TransactionRequest::At { request: Some(request), .. } => {
+                        return request.part_of();
+                    }
+                    TransactionRequest::Inquire { .. } | TransactionRequest::Undecided => {
+                        return None;
+                    }
+                    TransactionRequest::Finish { commits: true, .. } => Operation::Commit,
+                    TransactionRequest::Finish { .. } => Operation::Abort,
+                    TransactionRequest::Outcome { .. } => Operation::GetOutcome,
+                    _ => Operation::Begin,
+                };
+                return Some((operation, Subject::Nothing));
+            }
+            ShardRequest::Snapshot { .. } | ShardRequest::NextBlocks { .. } => {
+                return Some((Operation::Backup, Subject::AllDatabases));
+            }
             ShardRequest::ReadIndex | ShardRequest::Level | ShardRequest::IndexBefore { .. } => {
-                ShardNeed::User
+                return Some((Operation::Route, Subject::Nothing));
             }
             ShardRequest::OpenDatabase { .. }
             | ShardRequest::ClearDatabase { .. }
@@ -524,9 +562,27 @@ impl ShardRequest {
             | ShardRequest::EnsureIndexes { .. }
             | ShardRequest::Reconfigure { .. }
             | ShardRequest::HandOver { .. }
-            | ShardRequest::TakeOver => ShardNeed::Node,
-        }
+            | ShardRequest::TakeOver => return None,
+        };
+        Some((operation, Subject::Database(*database)))
     }
+}
+
+/// The role that an operation on a database needs.
+fn role_for(operation: Operation) -> Role {
+    match operation.need("") {
+        Need::Database(role, _) => role,
+        _ => Role::Admin,
+    }
+}
+
+fn operation_of_commits(commits: &[Commit]) -> Operation {
+    operation_of_writes(commits.iter().flat_map(|commit| &commit.mutations))
+}
+
+/// Versions and times are not for writers, so a write with them is a restore.
+fn operation_of_writes<'w>(writes: impl IntoIterator<Item = &'w WriteOp>) -> Operation {
+    if writes.into_iter().any(WriteOp::is_restore) { Operation::Restore } else { Operation::Update }
 }
 
 #[cfg(test)]

@@ -16,6 +16,7 @@ mod introduction;
 mod lock;
 mod lookup;
 mod master;
+mod operation;
 mod owner;
 mod release;
 mod saved_users;
@@ -46,6 +47,7 @@ pub use master::{
     Condition, DatabaseInfo, DatabaseState, Heartbeat, HeartbeatReply, MasterInfo, MasterRequest,
     MasterResponse, NodeProblem, ShardInfo, ShardLoad, WorkerInfo, WorkerStatus, WorkerTraits,
 };
+pub use operation::{Effect, LimitClass, Operation};
 pub(crate) use owner::without_owner;
 pub use owner::{Ownable, RequestOwner, UserKey};
 pub use release::NodeRelease;

@@ -29,7 +29,8 @@ use super::{
     TransactionResponse, Work,
 };
 use crate::query::{
-    Aggregate, Asked, Bindings, Brief, ByPurpose, Groups, PlanTree, Program, Skipped,
+    Aggregate, Asked, Bindings, Brief, ByPurpose, Groups, Lambda, PlanTree, Program, QuerySpec,
+    Skipped,
 };
 use crate::types::{
     Address, DatabaseId, DocumentId, Epoch, Error, IndexName, LogIndex, NodeId, RequestId, Term,
@@ -517,6 +518,20 @@ pub struct Query {
 }
 
 impl Query {
+    /// What each shard has to do for a query.
+    pub(crate) fn of(spec: QuerySpec) -> Query {
+        let QuerySpec { filter, sort, descending, skip, limit, select, strict, .. } = spec;
+        Query {
+            filter: filter.map(Lambda::into_text),
+            order: sort.map(|key| Order { key: key.into_text(), descending }),
+            limit: limit.map(|limit| limit.saturating_add(skip)),
+            select: select.map(Lambda::into_text),
+            strict,
+            deny_full_scan: false,
+            after: None,
+        }
+    }
+
     /// The texts of its lambdas.
     pub(crate) fn lambdas(&self) -> ByPurpose<Option<&str>> {
         let key = self.order.as_ref().map(|order| order.key.as_str());

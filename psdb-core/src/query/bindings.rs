@@ -16,7 +16,7 @@ use super::lambda::{Named, in_order};
 use super::syntax::bind::Room;
 use super::template::are_identical;
 use super::{Lambda, Parameters, Program, Programs};
-use crate::types::{Error, Result, Value};
+use crate::types::{Result, Value};
 
 /// What a lambda is for. A request has at most one lambda for each purpose.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -49,7 +49,7 @@ impl Arguments {
     /// About how many bytes the values have.
     pub(crate) fn size_bytes(&self) -> usize {
         let all = self.own.iter().chain([&self.shared]);
-        all.map(|parameters| parameters.values().map_or(0, size_bytes)).sum()
+        all.map(Parameters::size_bytes).sum()
     }
 
     /// Compiles the lambdas of the request, for their errors, and returns their values.
@@ -69,37 +69,45 @@ impl Arguments {
     ///
     /// # Errors
     ///
-    /// [`Error::InvalidQuery`], and [`Error::InvalidRequest`] for a parameter that is
+    /// [`crate::Error::InvalidQuery`], and [`crate::Error::InvalidRequest`] for a parameter that is
     /// not JSON or that no lambda uses.
     pub(crate) fn compile(
         &self,
         programs: &Programs,
         texts: ByPurpose<Option<&str>>,
     ) -> Result<ByPurpose<Option<Program>>> {
-        let shared = self.shared.values()?;
-        let mut compiled = [None, None, None];
-        for ((program, text), own) in compiled.iter_mut().zip(texts).zip(&self.own) {
-            let Some(text) = text else { continue };
-            let bound = programs.bind(text, own.values()?, shared);
-            // A misspelt parameter explains an unknown name, so it is reported first.
-            *program = Some(bound.map_err(|error| self.misspelt(texts).unwrap_or(error))?);
-        }
+        let lambdas = std::array::from_fn(|at| texts[at].map(|text| (text, &self.own[at])));
+        compile(programs, lambdas, &self.shared)
+    }
+}
 
-        self.shared.check_used(|name| {
-            let mut lambdas = compiled.iter().zip(&self.own);
-            lambdas.any(|(program, own)| {
-                program.as_ref().is_some_and(|program| program.uses(name)) && !own.has(name)
-            })
-        })?;
-        Ok(compiled)
+/// Compiles the lambdas of a request. Each is a text with its own parameters.
+pub(super) fn compile(
+    programs: &Programs,
+    lambdas: ByPurpose<Option<(&str, &Parameters)>>,
+    shared: &Parameters,
+) -> Result<ByPurpose<Option<Program>>> {
+    let misspelt = || {
+        let texts: Vec<_> = lambdas.into_iter().flatten().map(|(text, _)| text).collect();
+        shared.check_used_by(&texts).err()
+    };
+
+    let values = shared.values()?;
+    let mut compiled = [None, None, None];
+    for (program, lambda) in compiled.iter_mut().zip(lambdas) {
+        let Some((text, own)) = lambda else { continue };
+        let bound = programs.bind(text, own.values()?, values);
+        // A misspelt parameter explains an unknown name, so it is reported first.
+        *program = Some(bound.map_err(|error| misspelt().unwrap_or(error))?);
     }
 
-    /// The error for a shared parameter that no lambda uses, if all of them parse.
-    fn misspelt(&self, texts: ByPurpose<Option<&str>>) -> Option<Error> {
-        let used = texts.into_iter().flatten().map(|text| self.shared.names_in(text));
-        let used = used.collect::<Option<Vec<_>>>()?;
-        self.shared.check_used(|name| used.iter().any(|names| names.contains_key(name))).err()
-    }
+    shared.check_used(|name| {
+        compiled.iter().zip(lambdas).any(|pair| match pair {
+            (Some(program), Some((_, own))) => program.uses(name) && !own.has(name),
+            _ => false,
+        })
+    })?;
+    Ok(compiled)
 }
 
 /// The values of the parameters in the lambdas of a request, as a worker gets them.
@@ -144,7 +152,7 @@ impl Bindings {
     ///
     /// # Errors
     ///
-    /// [`Error::InvalidQuery`] if they are too large for a text.
+    /// [`crate::Error::InvalidQuery`] if they are too large for a text.
     pub(crate) fn put_into(&self, texts: ByPurpose<Option<&mut String>>) -> Result<()> {
         for (text, values) in texts.into_iter().zip(&self.0) {
             if let Some(text) = text {
@@ -210,7 +218,7 @@ impl BoundPrograms {
     }
 }
 
-fn size_bytes(values: &[Named]) -> usize {
+pub(super) fn size_bytes(values: &[Named]) -> usize {
     values.iter().map(|(name, value)| name.len() + Room::Values.taken_by(value)).sum()
 }
 

@@ -18,7 +18,7 @@ use std::fmt;
 use serde::{Serialize, Serializer};
 
 use super::Programs;
-use super::bindings::used_by;
+use super::bindings::{size_bytes, used_by};
 use super::syntax::bind::{Copies, Room, bind};
 use super::syntax::{parser, printer};
 use crate::types::{Error, Result, Value};
@@ -49,7 +49,7 @@ pub(crate) const LAMBDA_MARK: &str = "$psdb::Lambda";
 /// # })?;
 /// # Ok::<(), Box<dyn std::error::Error>>(())
 /// ```
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, PartialEq)]
 #[must_use = "a lambda does nothing until it is part of a request"]
 pub struct Lambda {
     pub(super) text: String,
@@ -75,6 +75,16 @@ impl Lambda {
     pub fn bind<S: Serialize + ?Sized>(mut self, name: &str, value: &S) -> Lambda {
         self.parameters.set(name, value);
         self
+    }
+
+    /// The text as it was given, without the values of the parameters.
+    #[cfg_attr(not(psdb_internals), doc(hidden))]
+    pub fn text(&self) -> &str {
+        &self.text
+    }
+
+    pub(crate) fn into_text(self) -> String {
+        self.text
     }
 
     /// A lambda with parameters that are in the order of their names.
@@ -111,7 +121,7 @@ impl Serialize for Lambda {
 pub(crate) type Named = (String, Value);
 
 /// Values for names in lambdas.
-#[derive(Clone, Default)]
+#[derive(Clone, Default, PartialEq)]
 pub struct Parameters {
     /// In the order of their names.
     values: Vec<Named>,
@@ -172,8 +182,37 @@ impl Parameters {
         Ok(Lambda::with_values(text, used_by(Some(&program))))
     }
 
-    pub(super) fn values(&self) -> Result<&[Named]> {
+    /// The names with their values, in the order of the names; an error if one is not JSON.
+    #[cfg_attr(not(psdb_internals), doc(hidden))]
+    pub fn values(&self) -> Result<&[(String, Value)]> {
         self.mistake.as_ref().map_or(Ok(&self.values), |mistake| Err((**mistake).clone()))
+    }
+
+    /// Those of the parameters that one of these lambdas uses.
+    #[cfg_attr(not(psdb_internals), doc(hidden))]
+    pub fn only_for(&self, lambdas: &[&str]) -> Parameters {
+        let mut only = self.clone();
+        if !self.values.is_empty() {
+            let used: Vec<_> = lambdas.iter().filter_map(|text| self.names_in(text)).collect();
+            only.values.retain(|(name, _)| used.iter().any(|names| names.contains_key(name)));
+        }
+        only
+    }
+
+    /// Checks that each parameter is used by one of these lambdas, if all of them parse.
+    #[cfg_attr(not(psdb_internals), doc(hidden))]
+    pub fn check_used_by(&self, lambdas: &[&str]) -> Result<()> {
+        if self.values.is_empty() {
+            return Ok(());
+        }
+        let used: Option<Vec<_>> = lambdas.iter().map(|text| self.names_in(text)).collect();
+        let Some(used) = used else { return Ok(()) };
+        self.check_used(|name| used.iter().any(|names| names.contains_key(name)))
+    }
+
+    /// About how many bytes the values have.
+    pub(super) fn size_bytes(&self) -> usize {
+        size_bytes(&self.values)
     }
 
     /// Returns an error for the first parameter that is not used: its name is probably misspelt.
@@ -187,7 +226,7 @@ impl Parameters {
     }
 
     /// The names of these parameters that a lambda uses; `None` if it does not parse.
-    pub(super) fn names_in(&self, lambda: &str) -> Option<Copies> {
+    fn names_in(&self, lambda: &str) -> Option<Copies> {
         let (parameter, body) = parser::parse(lambda).ok()?;
         let any = |name: &str| self.has(name).then_some(&Value::Null);
         bind(&parameter, body, &any, Room::Values).ok().map(|(_, used)| used)

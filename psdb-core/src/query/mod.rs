@@ -35,6 +35,7 @@ mod predicate;
 mod program;
 mod program_cache;
 mod source;
+mod spec;
 mod syntax;
 mod template;
 #[cfg(test)]
@@ -73,7 +74,6 @@ pub(crate) use execute::selection::candidates;
 pub use execute::selection::{Among, Selection, select};
 #[cfg_attr(not(psdb_internals), doc(hidden))]
 pub use explain::{Asked, analyze, explain};
-#[cfg_attr(not(psdb_internals), doc(hidden))]
 pub use lambda::Parameters;
 #[cfg_attr(not(psdb_internals), doc(hidden))]
 pub use program::Program;
@@ -84,3 +84,4 @@ pub use source::{
     Direction, Documents, Entry, Estimate, Ids, LookAtDocuments, LookAtEntry, Part, Source,
     SourceIndex,
 };
+pub use spec::QuerySpec;

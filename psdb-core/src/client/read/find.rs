@@ -17,10 +17,10 @@ use crate::client::database::Database;
 use crate::client::document::{Document, FromDocument};
 use crate::client::route::query_handle::QueryHandle;
 use crate::env::Env;
-use crate::protocol::{Order, Query, ShardRequest, ShardResponse};
+use crate::protocol::{After, Query, ShardRequest, ShardResponse};
 use crate::query::{
-    Arguments, Bindings, Brief, BriefAnswer, ByPurpose, Execution, Lambda, PendingDocuments,
-    PlanTree, Program, Purpose,
+    Bindings, Brief, BriefAnswer, ByPurpose, Execution, Lambda, PendingDocuments, PlanTree,
+    Program, QuerySpec,
 };
 use crate::transport::BoxFuture;
 use crate::types::{Error, Limits, Result, Value};
@@ -29,21 +29,24 @@ use crate::types::{Error, Limits, Result, Value};
 #[must_use = "a query runs when this is awaited"]
 pub struct Find<T> {
     pub(crate) database: Database<T>,
-    pub(crate) query: Query,
-    pub(crate) skip: u64,
-    pub(crate) limit: Option<u64>,
+    pub(crate) spec: QuerySpec,
     /// How old the results may be; `None` for a read from the leaders.
     pub(crate) max_age: Option<Duration>,
-    /// The values of the lambdas' parameters.
-    pub(crate) arguments: Arguments,
+}
+
+/// A query as its [`QuerySpec`] describes it.
+#[cfg_attr(not(psdb_internals), doc(hidden))]
+#[must_use = "a query runs when it is awaited"]
+pub enum Search {
+    /// It returns documents.
+    Documents(Find<Document>),
+    /// It returns the values of a lambda.
+    Values(Select),
 }
 
 impl<T: FromDocument> Find<T> {
     pub(crate) fn new(database: Database<T>, filter: Option<Lambda>) -> Find<T> {
-        let mut arguments = Arguments::default();
-        let filter = filter.map(|filter| arguments.take(Purpose::Filter, filter));
-        let query = Query { filter, ..Query::default() };
-        Find { database, query, skip: 0, limit: None, max_age: None, arguments }
+        Find { database, spec: QuerySpec { filter, ..QuerySpec::default() }, max_age: None }
     }
 
     /// The same query on any replica whose state is at most `max_age` old.
@@ -75,7 +78,7 @@ impl<T: FromDocument> Find<T> {
     /// # Ok::<(), Box<dyn std::error::Error>>(())
     /// ```
     pub fn bind<S: Serialize + ?Sized>(mut self, name: &str, value: &S) -> Self {
-        self.arguments.shared.set(name, value);
+        self.spec.parameters.set(name, value);
         self
     }
 
@@ -83,29 +86,25 @@ impl<T: FromDocument> Find<T> {
     /// arrays, objects; equal ones by `_id`. A document on which the lambda raises an error is
     /// skipped.
     pub fn sort(mut self, key: impl Into<Lambda>) -> Self {
-        let descending = self.query.order.as_ref().is_some_and(|order| order.descending);
-        let key = self.arguments.take(Purpose::Key, key.into());
-        self.query.order = Some(Order { key, descending });
+        self.spec.sort = Some(key.into());
         self
     }
 
     /// Sorts in descending order. Call it after [`Find::sort`]; without a sort it has no effect.
     pub fn descending(mut self) -> Self {
-        if let Some(order) = &mut self.query.order {
-            order.descending = true;
-        }
+        self.spec.descending = self.spec.sort.is_some();
         self
     }
 
     /// Skips this number of results.
     pub fn skip(mut self, results: u64) -> Self {
-        self.skip = results;
+        self.spec.skip = results;
         self
     }
 
     /// Returns at most this number of results.
     pub fn limit(mut self, results: u64) -> Self {
-        self.limit = Some(results);
+        self.spec.limit = Some(results);
         self
     }
 
@@ -115,7 +114,7 @@ impl<T: FromDocument> Find<T> {
     /// The error is [`crate::Error::LambdaRaised`]. It comes as soon as a shard reads such a
     /// document, even if a limit would have excluded it.
     pub fn strict(mut self) -> Self {
-        self.query.strict = true;
+        self.spec.strict = true;
         self
     }
 
@@ -124,13 +123,13 @@ impl<T: FromDocument> Find<T> {
     /// The shards evaluate the lambda. The order is still that of the documents. A document on
     /// which the lambda raises an error is skipped.
     pub fn select(mut self, lambda: impl Into<Lambda>) -> Select {
-        self.query.select = Some(self.arguments.take(Purpose::Result, lambda.into()));
+        self.spec.select = Some(lambda.into());
         Select { find: self.untyped(), read: Ok }
     }
 
     pub(crate) fn untyped(self) -> Find<Document> {
-        let Find { database, query, skip, limit, max_age, arguments } = self;
-        Find { database: database.into_untyped(), query, skip, limit, max_age, arguments }
+        let Find { database, spec, max_age } = self;
+        Find { database: database.into_untyped(), spec, max_age }
     }
 
     /// Returns the plan of the query without running it: the steps of the client, and below them
@@ -203,18 +202,30 @@ impl<T: FromDocument> Find<T> {
     }
 
     pub(crate) async fn run(self) -> Result<Cursor<T>> {
-        Ok(Cursor::new(self.untyped().merge(T::KEEPS_BYTES).await?))
+        Ok(Cursor::new(self.untyped().merge(None, T::KEEPS_BYTES).await?))
     }
 }
 
 impl Find<Document> {
+    /// The query that `spec` describes, with the database and the staleness of this one.
+    #[cfg_attr(not(psdb_internals), doc(hidden))]
+    pub fn described_by(self, spec: QuerySpec) -> Search {
+        let find = Find { spec, ..self };
+        match find.spec.select {
+            Some(_) => Search::Values(Select { find, read: Ok }),
+            None => Search::Documents(find),
+        }
+    }
+
     #[inline(never)]
-    fn explain_with(mut self, analyze: bool) -> BoxFuture<'static, Result<PlanTree>> {
+    fn explain_with(self, analyze: bool) -> BoxFuture<'static, Result<PlanTree>> {
         Box::pin(async move {
-            let bindings = Bindings::of(&self.prepare()?);
+            let bindings = Bindings::of(&self.compile()?);
+            let QuerySpec { skip, limit, .. } = self.spec;
+            let mut query = Query::of(self.spec);
             let handle = QueryHandle::new(self.database.router().clone(), self.database.timeout());
             let asked = self.database.ask_all(None, Some(&handle), |info| {
-                let query = Query { deny_full_scan: info.deny_full_scan, ..self.query.clone() };
+                let query = Query { deny_full_scan: info.deny_full_scan, ..query.clone() };
                 let (database, handle) = (info.id, handle.number());
                 ShardRequest::Explain { database, handle, query, analyze }.bound(&bindings)
             });
@@ -227,38 +238,38 @@ impl Find<Document> {
                 }
             }
             // Values that are too large for a text are shown by their names.
-            let _too_large = bindings.put_into(self.query.lambdas_mut());
-            Ok(explain::merged(&self.query, self.skip, self.limit, parts))
+            let _too_large = bindings.put_into(query.lambdas_mut());
+            Ok(explain::merged(&query, skip, limit, parts))
         })
     }
 
-    /// Compiles the lambdas, and sets how many results each shard must return.
-    pub(crate) fn prepare(&mut self) -> Result<ByPurpose<Option<Program>>> {
-        self.query.limit = self.limit.map(|limit| limit.saturating_add(self.skip));
-        self.arguments.compile(self.database.router().programs(), self.query.lambdas())
+    pub(crate) fn compile(&self) -> Result<ByPurpose<Option<Program>>> {
+        self.spec.compile(self.database.router().programs())
     }
 
-    /// Starts the query and returns its rows. With `keeps_bytes` the caller may keep documents for
-    /// long.
-    pub(crate) async fn merge(self, keeps_bytes: bool) -> Result<Merge> {
+    /// Starts the query and returns its rows, from the one behind `after`. With `keeps_bytes` the
+    /// caller may keep documents for long.
+    pub(crate) async fn merge(self, after: Option<After>, keeps_bytes: bool) -> Result<Merge> {
         Env::cooperate().await;
-        match self.start(keeps_bytes)? {
+        match self.start(after, keeps_bytes)? {
             Started::Answered(merge) => Ok(merge),
             Started::Asking(asking) => asking.await,
         }
     }
 
     #[inline(never)]
-    fn start(mut self, keeps_bytes: bool) -> Result<Started> {
-        let lambdas = self.prepare()?;
-        let descending = self.query.order.as_ref().is_some_and(|order| order.descending);
-        let window = Window { descending, skip: self.skip, limit: self.limit };
-        let Find { database, query, max_age, arguments, .. } = self;
+    fn start(self, after: Option<After>, keeps_bytes: bool) -> Result<Started> {
+        let lambdas = self.compile()?;
+        let Find { database, spec, max_age } = self;
+        let descending = spec.descending && spec.sort.is_some();
+        let window = Window { descending, skip: spec.skip, limit: spec.limit };
+        let parameter_bytes = spec.parameter_bytes();
+        let query = Query { after, ..Query::of(spec) };
         let new_merge = move |database: &Database| {
             Merge::new(database.router().clone(), database.timeout(), window)
         };
 
-        if Brief::allows(query.lambdas(), arguments.size_bytes()) {
+        if Brief::allows(query.lambdas(), parameter_bytes) {
             let mut merge = new_merge(&database);
             let take = &mut |shard, answer| merge.add_all(shard, answer, keeps_bytes);
             if database.query_at_once(query.brief(&lambdas), take).is_some() {
@@ -371,7 +382,7 @@ impl<V> Select<V> {
     }
 
     async fn run(self) -> Result<SelectedCursor<V>> {
-        Ok(SelectedCursor::new(self.find.merge(false).await?, self.read))
+        Ok(SelectedCursor::new(self.find.merge(None, false).await?, self.read))
     }
 }
 

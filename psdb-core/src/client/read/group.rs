@@ -110,7 +110,7 @@ impl GroupBy {
         let texts = [filter.as_deref(), Some(key.as_str()), aggregate.lambda()];
         let bindings = arguments.check(database.router().programs(), texts)?;
 
-        database.check_unwritten("grouping, or listing the distinct values of,")?;
+        database.check_unwritten("`group` or `distinct`")?;
 
         let router = database.router().clone();
         let timeout = database.timeout();

@@ -19,8 +19,8 @@ use super::cursor::{Item, Merge};
 use super::find::{Find, Select};
 use super::page_token::{LIFETIME, PageToken, fingerprint};
 use crate::client::document::{Document, FromDocument};
-use crate::protocol::{After, SkippedDocuments};
-use crate::query::Bindings;
+use crate::protocol::{After, Query, SkippedDocuments};
+use crate::query::{Bindings, QuerySpec};
 use crate::transport::BoxFuture;
 use crate::types::{Error, Result, Timestamp, Value};
 
@@ -154,7 +154,7 @@ fn read_items(
             });
         }
 
-        let bindings = Bindings::of(&find.prepare()?);
+        let bindings = Bindings::of(&find.compile()?);
         let router = find.database.router().clone();
         let deadline = router.deadline(find.database.timeout());
         let key = router.page_key(deadline).await?;
@@ -162,17 +162,18 @@ fn read_items(
         let database = router.route(&name, deadline).await?.info.id;
 
         // Begin after the last result of the page before.
-        let query = fingerprint(&find.query, &bindings, find.skip, find.limit);
-        let mut left = find.limit;
+        let QuerySpec { skip, limit, .. } = find.spec;
+        let query = fingerprint(&Query::of(find.spec.clone()), &bindings, skip, limit);
+        let (mut after, mut left) = (None, limit);
         if let Some(text) = &token {
             let token = PageToken::open(text, &key, router.env().now(), database, query)?;
-            (find.query.after, find.skip, left) = (Some(token.after), 0, token.left);
+            (after, find.spec.skip, left) = (Some(token.after), 0, token.left);
         }
 
         // Request one more result, to know whether there is a next page.
         let wanted = left.map_or(size, |left| left.min(size));
-        find.limit = Some(wanted.saturating_add(1));
-        let mut merge = find.merge(true).await?;
+        find.spec.limit = Some(wanted.saturating_add(1));
+        let mut merge = find.merge(after, true).await?;
         let (items, more) = take_page(&mut merge, wanted).await?;
         if router.route(&name, deadline).await?.info.id != database {
             // The database was deleted and created again since the token was checked.

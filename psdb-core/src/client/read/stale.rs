@@ -97,7 +97,16 @@ impl<T: FromDocument> StaleReads<T> {
     ///
     /// As [`StaleReads::get`], and [`crate::Error::InvalidQuery`].
     pub async fn count(&self, filter: Option<&str>) -> Result<Stale<Count>> {
-        self.database.untyped().count_matching(filter.map(Lambda::from), Some(self.max_age)).await
+        self.count_matching(filter.map(Lambda::from)).await
+    }
+
+    /// As [`StaleReads::count`], for a lambda that may have parameters.
+    ///
+    /// # Errors
+    ///
+    /// As [`StaleReads::count`].
+    pub async fn count_matching(&self, filter: Option<Lambda>) -> Result<Stale<Count>> {
+        self.database.untyped().count_matching(filter, Some(self.max_age)).await
     }
 }
 

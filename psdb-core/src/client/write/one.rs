@@ -401,7 +401,7 @@ fn fields_of(fields: Fields) -> Result<Bytes> {
 fn body_of(document: &EncodedDocument, id: Option<&DocumentId>) -> Result<EncodedDocument> {
     match (document.split_id()?, id) {
         ((Some(given), _), Some(id)) if given != *id => Err(Error::InvalidDocument {
-            reason: format!("_id {given:?} cannot be changed; it is {id:?}"),
+            reason: format!("_id '{given}' cannot be changed; it is '{id}'"),
         }),
         ((Some(_), _), None) => {
             let reason = "_id cannot be changed; leave it out".into();

@@ -101,7 +101,8 @@ impl Aggregate {
         Aggregate::Collect(lambda.into())
     }
 
-    pub(crate) fn lambda(&self) -> Option<&str> {
+    #[cfg_attr(not(psdb_internals), doc(hidden))]
+    pub fn lambda(&self) -> Option<&str> {
         match self {
             Aggregate::Count => None,
             Aggregate::Sum(lambda)
