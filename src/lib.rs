@@ -18,6 +18,7 @@
 //! | connect to a cluster | [`connect`] |
 //! | connect with TLS, a user, or other time limits | [`Connector`] |
 //! | read and write | [`Client`], [`Database`], and the front page of [`psdb_core`] |
+//! | run requests that arrive as data; describe a database | [`operations`] |
 //! | embed a database, or start a cluster in a test | [`Cluster`] |
 //! | call the gRPC API directly | [`proto::v1`] |
 //!
@@ -31,6 +32,7 @@ pub mod access;
 pub mod client;
 #[cfg_attr(not(psdb_internals), doc(hidden))]
 pub mod duration;
+pub mod operations;
 pub mod proto;
 #[cfg_attr(not(psdb_internals), doc(hidden))]
 pub mod tls;

@@ -2,11 +2,13 @@
 //!
 //! - `status`: errors as gRPC statuses with details, and back.
 //! - `database`, `document`, `cluster`, `lock`: answers of the public services.
+//! - `methods`: the operation of each method.
 //! - `node_entry`: nodes in handshakes.
 
 pub mod cluster;
 pub mod database;
 pub mod document;
 pub mod lock;
+pub mod methods;
 pub mod node_entry;
 pub mod status;

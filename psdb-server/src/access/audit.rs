@@ -13,7 +13,7 @@ use std::sync::{Arc, OnceLock};
 
 use clap::ValueEnum;
 use http::HeaderMap;
-use psdb::protocol::{Need, Role};
+use psdb::protocol::Effect;
 use serde::{Deserialize, Serialize};
 use tonic::Code;
 
@@ -42,20 +42,14 @@ pub(crate) enum AuditMode {
 }
 
 impl AuditMode {
-    /// The least mode in which a request is written down. `name` is that of the request.
-    pub(super) fn of(need: Need<'_>, name: &str) -> AuditMode {
-        match need {
-            Need::User | Need::Database(Role::Read, _) => AuditMode::All,
-            Need::Database(Role::Write, _) => AuditMode::Writes,
-            _ if is_reading(name) => AuditMode::All,
-            Need::Database(..) | Need::Cluster | Need::Own(_) | Need::Node => AuditMode::Admin,
+    /// The least mode in which a request with this effect is written down.
+    pub(super) fn of(effect: Effect) -> AuditMode {
+        match effect {
+            Effect::Reads => AuditMode::All,
+            Effect::Writes => AuditMode::Writes,
+            Effect::Administers => AuditMode::Admin,
         }
     }
-}
-
-/// Whether a request of this name changes nothing.
-fn is_reading(name: &str) -> bool {
-    ["Get", "List", "Access(List"].iter().any(|begin| name.starts_with(begin))
 }
 
 /// What a request does, for the log.
@@ -120,9 +114,6 @@ impl OpenLine {
 
         let name = method_of(&path);
         let mut record = recorded.cloned().unwrap_or_default();
-        if is_reading(name) {
-            record.mode = AuditMode::All;
-        }
         record.action = match self.slot.database.get() {
             Some(database) => format!("{name} {} into database '{database}'", record.action),
             None => format!("{name} {}", record.action),

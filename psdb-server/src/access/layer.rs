@@ -10,7 +10,8 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 
 use http::{HeaderMap, Request, Response};
-use psdb::protocol::Need;
+use psdb::protocol::{Effect, Need, Operation};
+use psdb::wire::methods::operation_of;
 use psdb::wire::status;
 use psdb::{Error, Outcome};
 use tonic::body::Body;
@@ -26,8 +27,6 @@ use crate::tls::Caller;
 const HEALTH: &str = "/grpc.health.v1.Health/";
 /// How long a request without a deadline waits until this node knows the rules.
 const RULES_TIMEOUT: Duration = Duration::from_secs(30);
-/// The path of a login.
-const LOGIN: &str = "/psdb.v1.AccessService/Login";
 
 /// Puts an [`Identified`] before a service; without rules, the service alone.
 #[derive(Clone)]
@@ -71,11 +70,11 @@ where
         let mut inner = std::mem::replace(&mut self.inner, clone);
         Box::pin(async move {
             let from = request.extensions().get().and_then(|caller: &Caller| caller.address);
-            let is_login = path == LOGIN;
+            let is_open = operation_of(&path).is_some_and(Operation::is_open);
             let line = OpenLine::new(access.audit, path, from);
             request.extensions_mut().insert(line.slot.clone());
 
-            let bearer = if is_login {
+            let bearer = if is_open {
                 Ok(Bearer::Unknown)
             } else {
                 // A node that has just started does not know the rules yet.
@@ -118,14 +117,14 @@ impl Access {
         &self,
         slot: &Slot,
         bearer: &Bearer,
-        need: Need<'_>,
+        effect: Effect,
         action: String,
     ) {
         if slot.record.get().is_some() {
             return;
         }
         let user = self.name_of_user(bearer).await;
-        let _first = slot.record.set(Record { mode: AuditMode::of(need, ""), user, action });
+        let _first = slot.record.set(Record { mode: AuditMode::of(effect), user, action });
     }
 
     /// Checks whether the metrics may be read. With users, this needs the right `cluster`.

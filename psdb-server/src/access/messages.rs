@@ -15,8 +15,8 @@ use bytes::Bytes;
 use psdb::env::lock::{Mutex, rank};
 use psdb::protocol::{
     AccessRequest, AccessRules, Framed, LockRequest, LockResponse, MasterRequest, MasterResponse,
-    Need, Ownable, Reply, RequestOwner, Role, ShardNeed, ShardRequest, ShardResponse,
-    TransactionId, TransactionRequest, TransactionResponse, need_of_lock,
+    Need, Operation, Ownable, Reply, RequestOwner, Role, ShardNeed, ShardRequest, ShardResponse,
+    TransactionId, TransactionRequest, TransactionResponse,
 };
 use psdb::transport::{Message, Service};
 use psdb::{DatabaseId, Error};
@@ -91,6 +91,21 @@ fn denied(user: Option<&str>) -> Error {
     Error::PermissionDenied { user: named(user), action: Need::Node.action() }
 }
 
+/// Says in a record what a request to a shard does. A transaction is described by its first step.
+fn describe(request: &ShardRequest, record: &mut Record) {
+    let Some(operation) = request.operation() else { return };
+    let main = match request.need() {
+        ShardNeed::Database(_, database) => Some((operation, database)),
+        _ => request.steps().first().copied(),
+    };
+    record.mode = AuditMode::of(main.map_or(operation, |(operation, _)| operation).effect());
+    if let Some((operation, database)) = main
+        && let Need::Database(role, _) = operation.need("")
+    {
+        record.action = format!("{} database {}", role.as_str(), database.visible());
+    }
+}
+
 /// Says in the record of a message which transaction it belongs to. The log gets too little of an
 /// id to use it.
 fn note_transaction(request: &TransactionRequest, record: &mut Record) {
@@ -101,7 +116,6 @@ fn note_transaction(request: &TransactionRequest, record: &mut Record) {
             record.action = format!("{verb} {} {}", shown(&part.id), record.action);
         }
         TransactionRequest::Finish { id, commits } => {
-            record.mode = AuditMode::Writes;
             record.action = format!("{} {}", if *commits { "commit" } else { "abort" }, shown(id));
         }
         TransactionRequest::Outcome { .. } => record.action = "ask for an outcome".into(),
@@ -156,7 +170,9 @@ impl Access {
                 };
                 let request = set_owner(request, &mut message.body, &rules, user);
                 record.action = format!("{request:?}");
-                record.mode = AuditMode::of(request.need(), &record.action);
+                if let Some((operation, _)) = request.operation() {
+                    record.mode = AuditMode::of(operation.effect());
+                }
                 let allowed = match &request {
                     // The answer has the secret of all logins, and may come when there are users.
                     MasterRequest::Access(AccessRequest::Follow { .. }) => Err(denied(user)),
@@ -190,14 +206,7 @@ impl Access {
                     return Ok(Checked::default());
                 };
                 let request = set_owner(request, &mut message.body, &rules, user);
-                let main = match request.need() {
-                    ShardNeed::Database(role, database) => Some((role, database)),
-                    _ => request.further_needs().first().copied(),
-                };
-                if let Some((role, database)) = main {
-                    record.mode = AuditMode::of(Need::Database(role, ""), "");
-                    record.action = format!("{} database {}", role.as_str(), database.visible());
-                }
+                describe(&request, &mut record);
                 if let ShardRequest::Transaction(request) = &request {
                     note_transaction(request, &mut record);
                 }
@@ -314,11 +323,13 @@ impl Access {
         };
         match &mut response {
             MasterResponse::Databases(databases) => databases
-                .retain(|found| rules.allows(user, Need::Database(Role::Read, &found.name))),
+                .retain(|found| rules.allows(user, Operation::GetDatabase.need(&found.name))),
             MasterResponse::Lock(LockResponse::Locks(locks)) => {
-                locks.retain(|lock| rules.allows(user, need_of_lock(&lock.name)));
+                locks.retain(|lock| rules.allows(user, Operation::AcquireLock.need(&lock.name)));
             }
-            MasterResponse::Shards(shards) if !rules.allows(user, Need::Cluster) => {
+            MasterResponse::Shards(shards)
+                if !rules.allows(user, Operation::ListShards.need("")) =>
+            {
                 for shard in shards {
                     shard.hash = 0;
                     (shard.databases, shard.documents, shard.bytes) = (0, 0, 0);

@@ -5,27 +5,25 @@ use std::time::Duration;
 use psdb::access::NewToken;
 use psdb::proto::v1;
 use psdb::proto::v1::access_service_server::AccessService;
-use psdb::protocol::{AccessChange, Need, Right};
+use psdb::protocol::{AccessChange, Operation, Right};
+use psdb::wire::methods::Targeted;
 use tonic::{Request, Response, Status};
 
 use super::fields::{failed_access, failed_in};
-use super::{Api, failed, idempotency};
+use super::{Answer, Api, failed};
 use crate::tls::Caller;
-
-type Answer<T> = Result<Response<T>, Status>;
 
 impl Api {
     /// Changes the rules, if the user may do that.
-    async fn change<T>(
+    async fn change(
         &self,
-        request: &Request<T>,
+        request: &Request<impl Targeted>,
         change: AccessChange,
-        name: Option<&v1::RequestId>,
     ) -> Result<(), Status> {
-        self.permit(request).describe(change.need(), format!("{change:?}")).await;
-        let client = self.client(request, change.need()).await?;
-        self.access.check_change(&self.permit(request).bearer, &change).await.map_err(failed)?;
-        let client = idempotency::with_key(client, name).map_err(failed)?;
+        let permit = self.permit(request);
+        permit.describe_as(change.operation().0.effect(), format!("{change:?}")).await;
+        let client = self.admit(request).await?;
+        self.access.check_change(&permit.bearer, &change).await.map_err(failed)?;
         client.change_access(change.clone()).await.map_err(|error| failed_access(&error, &change))
     }
 }
@@ -34,8 +32,7 @@ impl Api {
 impl AccessService for Api {
     async fn login(&self, request: Request<v1::LoginRequest>) -> Answer<v1::LoginResponse> {
         let from = request.extensions().get().and_then(|caller: &Caller| caller.address);
-        let action = format!("as {:?}", request.get_ref().user);
-        self.permit(&request).describe(Need::Cluster, action).await;
+        self.permit(&request).describe(Operation::Login, &request.get_ref().user).await;
         let v1::LoginRequest { user, password } = request.into_inner();
         let logged_in = self.access.log_in(&user, password, from.map(|from| from.ip())).await;
         let (token, lifetime) = logged_in.map_err(failed)?;
@@ -46,12 +43,12 @@ impl AccessService for Api {
         &self,
         request: Request<v1::CreateUserRequest>,
     ) -> Answer<v1::CreateUserResponse> {
-        let v1::CreateUserRequest { name, password, rights, request_id } = request.get_ref();
+        let v1::CreateUserRequest { name, password, rights, .. } = request.get_ref();
         // Only the first description counts, and that of the next check does not name the user.
         let action = format!("{name:?} with the rights {rights:?}");
-        self.permit(&request).describe(Need::Cluster, action).await;
+        self.permit(&request).describe_as(Operation::CreateUser.effect(), action).await;
         // The hash costs time, so it is made only for those who may use it.
-        self.client(&request, Need::Cluster).await?;
+        self.admit(&request).await?;
         let parse = |(position, right): (usize, &String)| {
             Right::parse(right).map_err(|error| failed_in(&error, &format!("rights[{position}]")))
         };
@@ -59,7 +56,7 @@ impl AccessService for Api {
         let password = self.access.hash(password).await;
         let password = password.map_err(|error| failed_in(&error, "password"))?;
         let change = AccessChange::CreateUser { name: name.clone(), password, rights };
-        self.change(&request, change, request_id.as_ref()).await?;
+        self.change(&request, change).await?;
         Ok(Response::new(v1::CreateUserResponse {}))
     }
 
@@ -67,7 +64,7 @@ impl AccessService for Api {
         &self,
         request: Request<v1::ListUsersRequest>,
     ) -> Answer<v1::ListUsersResponse> {
-        let client = self.client(&request, Need::Cluster).await?;
+        let client = self.admit(&request).await?;
         let rules = client.access().await.map_err(failed)?;
         let users = rules.users.iter().map(|(name, user)| v1::User {
             name: name.clone(),
@@ -90,14 +87,14 @@ impl AccessService for Api {
         &self,
         request: Request<v1::SetPasswordRequest>,
     ) -> Answer<v1::SetPasswordResponse> {
-        let v1::SetPasswordRequest { name, password, request_id } = request.get_ref();
+        let v1::SetPasswordRequest { name, password, .. } = request.get_ref();
         // The hash costs time, so it is made only for those who may use it.
-        self.client(&request, Need::Own(name)).await?;
+        self.admit(&request).await?;
         self.access.check_new_secret(&self.permit(&request).bearer).await.map_err(failed)?;
         let password = self.access.hash(password).await;
         let password = password.map_err(|error| failed_in(&error, "password"))?;
         let change = AccessChange::SetPassword { name: name.clone(), password };
-        self.change(&request, change, request_id.as_ref()).await?;
+        self.change(&request, change).await?;
         Ok(Response::new(v1::SetPasswordResponse {}))
     }
 
@@ -105,10 +102,10 @@ impl AccessService for Api {
         &self,
         request: Request<v1::GrantRightRequest>,
     ) -> Answer<v1::GrantRightResponse> {
-        let v1::GrantRightRequest { name, right, request_id } = request.get_ref();
+        let v1::GrantRightRequest { name, right, .. } = request.get_ref();
         let right = Right::parse(right).map_err(|error| failed_in(&error, "right"))?;
         let change = AccessChange::Grant { name: name.clone(), right };
-        self.change(&request, change, request_id.as_ref()).await?;
+        self.change(&request, change).await?;
         Ok(Response::new(v1::GrantRightResponse {}))
     }
 
@@ -116,10 +113,10 @@ impl AccessService for Api {
         &self,
         request: Request<v1::RevokeRightRequest>,
     ) -> Answer<v1::RevokeRightResponse> {
-        let v1::RevokeRightRequest { name, right, request_id } = request.get_ref();
+        let v1::RevokeRightRequest { name, right, .. } = request.get_ref();
         let right = Right::parse(right).map_err(|error| failed_in(&error, "right"))?;
         let change = AccessChange::Revoke { name: name.clone(), right };
-        self.change(&request, change, request_id.as_ref()).await?;
+        self.change(&request, change).await?;
         Ok(Response::new(v1::RevokeRightResponse {}))
     }
 
@@ -127,9 +124,9 @@ impl AccessService for Api {
         &self,
         request: Request<v1::DeleteUserRequest>,
     ) -> Answer<v1::DeleteUserResponse> {
-        let v1::DeleteUserRequest { name, request_id } = request.get_ref();
+        let v1::DeleteUserRequest { name, .. } = request.get_ref();
         let change = AccessChange::DeleteUser { name: name.clone() };
-        self.change(&request, change, request_id.as_ref()).await?;
+        self.change(&request, change).await?;
         Ok(Response::new(v1::DeleteUserResponse {}))
     }
 
@@ -142,7 +139,7 @@ impl AccessService for Api {
         let lifetime = Duration::from_secs(lifetime_seconds);
         let hash = token.hash;
         let change = AccessChange::CreateToken { user, name, hash, lifetime };
-        self.change(&request, change, None).await?;
+        self.change(&request, change).await?;
         Ok(Response::new(v1::CreateTokenResponse { token: token.text.0 }))
     }
 
@@ -150,9 +147,9 @@ impl AccessService for Api {
         &self,
         request: Request<v1::RevokeTokenRequest>,
     ) -> Answer<v1::RevokeTokenResponse> {
-        let v1::RevokeTokenRequest { user, name, request_id } = request.get_ref();
+        let v1::RevokeTokenRequest { user, name, .. } = request.get_ref();
         let change = AccessChange::RevokeToken { user: user.clone(), name: name.clone() };
-        self.change(&request, change, request_id.as_ref()).await?;
+        self.change(&request, change).await?;
         Ok(Response::new(v1::RevokeTokenResponse {}))
     }
 
@@ -160,9 +157,9 @@ impl AccessService for Api {
         &self,
         request: Request<v1::RequireUsersRequest>,
     ) -> Answer<v1::RequireUsersResponse> {
-        let v1::RequireUsersRequest { required, request_id } = request.get_ref();
+        let v1::RequireUsersRequest { required, .. } = request.get_ref();
         let change = AccessChange::Require(*required);
-        self.change(&request, change, request_id.as_ref()).await?;
+        self.change(&request, change).await?;
         Ok(Response::new(v1::RequireUsersResponse {}))
     }
 }

@@ -9,17 +9,19 @@ use std::sync::Arc;
 
 use prost::Message as _;
 use psdb::client::Transaction;
+use psdb::operations::{Documents, Operation};
 use psdb::proto::v1;
 use psdb::proto::v1::batch_result::Result as Done;
 use psdb::proto::v1::batch_step::Step;
-use psdb::wire::document::{self, ACCEPTED_BYTES};
+use psdb::wire::document::ACCEPTED_BYTES;
+use psdb::wire::methods::{Target, Targeted as _};
 use psdb::wire::status;
 use psdb::{Client, Error, Result};
 use tonic::Status;
 
 use super::permit::{Needs, Permit};
-use super::scope::{Target, Targeted as _};
-use super::{changes, conditions, failed, idempotency, insertions, lookups, queries};
+use super::scope::{key_of, named};
+use super::{changes, conditions, failed, reads};
 
 /// The most bytes that a result needs in an answer besides its own: a tag and a length.
 const RESULT_HEAD_BYTES: usize = 5;
@@ -72,7 +74,7 @@ pub(super) fn needs(steps: &[v1::BatchStep]) -> Result<Needs, Status> {
         if target.key.is_some() || !target.transaction.is_empty() {
             return Err(refused("a step has no request_id and no transaction of its own"));
         }
-        needs.add(target.role, target.database);
+        needs.add(target);
     }
     Ok(needs)
 }
@@ -98,11 +100,11 @@ pub(super) async fn run(
     needs: Needs,
     request: v1::ExecuteBatchRequest,
 ) -> Result<Vec<v1::BatchResult>, Status> {
-    let client = idempotency::with_key(client.clone(), request.request_id.as_ref());
+    let key = request.request_id.as_ref().map(key_of).transpose().map_err(failed)?;
     let steps = request.steps.into_iter().filter_map(|step| step.step).collect();
     let batch = Arc::new(Batch { steps, permit, needs });
     let attempt = move |transaction| attempt(batch, transaction);
-    Ok(client.map_err(failed)?.try_transaction(attempt).await?)
+    Ok(named(client.clone(), key.as_ref()).try_transaction(attempt).await?)
 }
 
 async fn attempt(
@@ -131,6 +133,7 @@ async fn run_step(
     position: usize,
     room: usize,
 ) -> Result<Option<Done>, Failure> {
+    let documents = Documents::new(client, target_of(step).subject);
     let done = match step.clone() {
         Step::Require(condition) => match conditions::breach(client, &condition).await {
             Ok(None) => return Ok(None),
@@ -139,34 +142,31 @@ async fn run_step(
             }
             Err(error) => Err(error),
         },
-        Step::Get(request) => lookups::get(client, &request).await.map(Done::Get),
-        Step::GetByIndex(request) => lookups::get_by(client, request).await.map(Done::GetByIndex),
+        Step::Get(request) => reads::get(documents, request).await.map(Done::Get),
+        Step::GetByIndex(request) => reads::get_by(documents, request).await.map(Done::GetByIndex),
         Step::Query(request) => {
-            let all = queries::all(client, request, room).await;
+            let all = reads::find_all(documents, request, room).await;
             all.and_then(|all| all.ok_or_else(too_long)).map(Done::Query)
         }
-        Step::Count(request) => queries::count(client, request).await.map(Done::Count),
-        Step::Insert(request) => {
-            let inserted = insertions::one(client, request).await;
-            inserted.map(|inserted| Done::Insert(document::from_inserted(&inserted)))
-        }
-        Step::Update(request) => changes::update(client, request).await.map(Done::Update),
-        Step::Replace(request) => changes::replace(client, request).await.map(Done::Replace),
-        Step::Delete(request) => changes::delete(client, request).await.map(Done::Delete),
+        Step::Count(request) => reads::count(documents, request).await.map(Done::Count),
+        Step::Insert(request) => changes::insert(documents, request).await.map(Done::Insert),
+        Step::Update(request) => changes::update(documents, request).await.map(Done::Update),
+        Step::Replace(request) => changes::replace(documents, request).await.map(Done::Replace),
+        Step::Delete(request) => changes::delete(documents, request).await.map(Done::Delete),
         Step::UpsertByIndex(request) => {
-            changes::upsert_by(client, request).await.map(Done::UpsertByIndex)
+            changes::upsert_by(documents, request).await.map(Done::UpsertByIndex)
         }
         Step::FindAndUpdate(request) => {
-            changes::find_and_update(client, request).await.map(Done::FindAndUpdate)
+            changes::find_and_update(documents, request).await.map(Done::FindAndUpdate)
         }
         Step::FindAndDelete(request) => {
-            changes::find_and_delete(client, request).await.map(Done::FindAndDelete)
+            changes::find_and_delete(documents, request).await.map(Done::FindAndDelete)
         }
         Step::UpdateMany(request) => {
-            changes::update_many(client, request).await.map(Done::UpdateMany)
+            changes::update_many(documents, request).await.map(Done::UpdateMany)
         }
         Step::DeleteMany(request) => {
-            changes::delete_many(client, request).await.map(Done::DeleteMany)
+            changes::delete_many(documents, request).await.map(Done::DeleteMany)
         }
     };
     done.map(Some).map_err(|error| Failure::Step(position, error))
@@ -174,7 +174,7 @@ async fn run_step(
 
 fn target_of(step: &Step) -> Target<'_> {
     match step {
-        Step::Require(condition) => Target::reading(&condition.database),
+        Step::Require(condition) => Target::new(Operation::Query, &condition.database),
         Step::Get(request) => request.target(),
         Step::GetByIndex(request) => request.target(),
         Step::Query(request) => request.target(),

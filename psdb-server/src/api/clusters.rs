@@ -7,16 +7,15 @@ use std::num::NonZeroU16;
 
 use psdb::proto::v1;
 use psdb::proto::v1::cluster_service_server::ClusterService;
-use psdb::protocol::{MasterInfo, Need, WorkerInfo};
+use psdb::protocol::{MasterInfo, WorkerInfo};
 use psdb::transport::VERSION;
 use psdb::wire::{cluster, status};
 use psdb::{Address, Client, Error, ShardId};
-use tonic::{Request, Response, Status};
+use tonic::{Request, Response};
 
 use super::fields::failed_in;
-use super::{Api, failed};
+use super::{Answer, Api, failed};
 
-type Answer<T> = Result<Response<T>, Status>;
 /// The release of each node, by its name.
 type Releases = BTreeMap<String, Option<String>>;
 
@@ -26,7 +25,7 @@ impl ClusterService for Api {
         &self,
         request: Request<v1::GetStatusRequest>,
     ) -> Answer<v1::GetStatusResponse> {
-        let client = self.client(&request, Need::Cluster).await?;
+        let client = self.admit(&request).await?;
         let (status, releases) =
             tokio::try_join!(client.status(), client.releases()).map_err(failed)?;
         Ok(Response::new(v1::GetStatusResponse {
@@ -35,6 +34,8 @@ impl ClusterService for Api {
             shards: status.shards.iter().map(cluster::from_shard).collect(),
             node: self.node.to_string(),
             version: VERSION.to_owned(),
+            problems: status.problems.iter().map(ToString::to_string).collect(),
+            warnings: status.warnings.iter().map(ToString::to_string).collect(),
         }))
     }
 
@@ -42,7 +43,7 @@ impl ClusterService for Api {
         &self,
         request: Request<v1::ListMastersRequest>,
     ) -> Answer<v1::ListMastersResponse> {
-        let client = self.client(&request, Need::Cluster).await?;
+        let client = self.admit(&request).await?;
         let (masters, releases) =
             tokio::try_join!(client.masters(), client.releases()).map_err(failed)?;
         let masters = encode_masters(&masters, &releases);
@@ -53,7 +54,7 @@ impl ClusterService for Api {
         &self,
         request: Request<v1::ListWorkersRequest>,
     ) -> Answer<v1::ListWorkersResponse> {
-        let client = self.client(&request, Need::Cluster).await?;
+        let client = self.admit(&request).await?;
         let (workers, releases) =
             tokio::try_join!(client.workers(), client.releases()).map_err(failed)?;
         let workers = encode_workers(&workers, &releases);
@@ -64,7 +65,7 @@ impl ClusterService for Api {
         &self,
         request: Request<v1::ListShardsRequest>,
     ) -> Answer<v1::ListShardsResponse> {
-        let shards = self.client(&request, Need::Cluster).await?.shards().await.map_err(failed)?;
+        let shards = self.admit(&request).await?.shards().await.map_err(failed)?;
         let shards = shards.iter().map(cluster::from_shard).collect();
         Ok(Response::new(v1::ListShardsResponse { shards }))
     }
@@ -73,7 +74,7 @@ impl ClusterService for Api {
         &self,
         request: Request<v1::AddMasterRequest>,
     ) -> Answer<v1::AddMasterResponse> {
-        let client = self.client(&request, Need::Cluster).await?;
+        let client = self.admit(&request).await?;
         let request = request.into_inner();
         let address =
             node_address(request.address).map_err(|error| failed_in(&error, "address"))?;
@@ -86,7 +87,7 @@ impl ClusterService for Api {
         &self,
         request: Request<v1::RemoveMasterRequest>,
     ) -> Answer<v1::RemoveMasterResponse> {
-        let client = self.client(&request, Need::Cluster).await?;
+        let client = self.admit(&request).await?;
         let removed = client.remove_master(&request.into_inner().name).await;
         removed.map_err(|error| failed_in(&error, "name"))?;
         Ok(Response::new(v1::RemoveMasterResponse {}))
@@ -96,7 +97,7 @@ impl ClusterService for Api {
         &self,
         request: Request<v1::DrainWorkerRequest>,
     ) -> Answer<v1::DrainWorkerResponse> {
-        let client = self.client(&request, Need::Cluster).await?;
+        let client = self.admit(&request).await?;
         let request = request.into_inner();
         client.drain_worker(&request.name, !request.cancel).await.map_err(failed)?;
         Ok(Response::new(v1::DrainWorkerResponse {}))
@@ -106,7 +107,7 @@ impl ClusterService for Api {
         &self,
         request: Request<v1::RemoveWorkerRequest>,
     ) -> Answer<v1::RemoveWorkerResponse> {
-        let client = self.client(&request, Need::Cluster).await?;
+        let client = self.admit(&request).await?;
         client.remove_worker(&request.into_inner().name).await.map_err(failed)?;
         Ok(Response::new(v1::RemoveWorkerResponse {}))
     }
@@ -115,7 +116,7 @@ impl ClusterService for Api {
         &self,
         request: Request<v1::MoveShardRequest>,
     ) -> Answer<v1::MoveShardResponse> {
-        let client = self.client(&request, Need::Cluster).await?;
+        let client = self.admit(&request).await?;
         let request = request.into_inner();
         let shard = ShardId(request.shard);
         match client.move_shard(shard, &request.from, &request.to).await {

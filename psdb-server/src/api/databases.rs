@@ -1,29 +1,13 @@
 //! `DatabaseService`: creates, lists, changes and deletes databases, their indexes and their
 //! constraints. The shards build the indexes themselves.
 
-use psdb::Database;
 use psdb::proto::v1;
 use psdb::proto::v1::database_service_server::DatabaseService;
-use psdb::protocol::{Need, Role};
+use psdb::protocol::Operation;
 use psdb::wire::database;
-use tonic::{Request, Response, Status};
+use tonic::{Request, Response};
 
-use super::{Api, failed, fields, idempotency};
-
-type Answer<T> = Result<Response<T>, Status>;
-
-impl Api {
-    /// A database whose settings a request changes, under the idempotency key of the request.
-    async fn administered<T>(
-        &self,
-        request: &Request<T>,
-        name: &str,
-        key: Option<&v1::RequestId>,
-    ) -> Result<Database, Status> {
-        let client = self.client(request, Need::Database(Role::Admin, name)).await?;
-        Ok(idempotency::with_key(client, key).map_err(failed)?.database(name))
-    }
-}
+use super::{Answer, Api, failed, fields};
 
 #[tonic::async_trait]
 impl DatabaseService for Api {
@@ -31,10 +15,8 @@ impl DatabaseService for Api {
         &self,
         request: Request<v1::CreateDatabaseRequest>,
     ) -> Answer<v1::CreateDatabaseResponse> {
-        let client =
-            self.client(&request, Need::Database(Role::Admin, &request.get_ref().name)).await?;
+        let client = self.admit(&request).await?;
         let request = request.into_inner();
-        let client = idempotency::with_key(client, request.request_id.as_ref()).map_err(failed)?;
 
         let mut creation = client.create_database(&request.name);
         for index in &request.indexes {
@@ -57,8 +39,7 @@ impl DatabaseService for Api {
         &self,
         request: Request<v1::GetDatabaseRequest>,
     ) -> Answer<v1::GetDatabaseResponse> {
-        let client =
-            self.client(&request, Need::Database(Role::Read, &request.get_ref().name)).await?;
+        let client = self.admit(&request).await?;
         let name = request.into_inner().name;
         let info = client.get_database(&name).await.map_err(failed)?;
         let size = client.database(&name).stats().await.map_err(failed)?;
@@ -71,10 +52,10 @@ impl DatabaseService for Api {
         request: Request<v1::ListDatabasesRequest>,
     ) -> Answer<v1::ListDatabasesResponse> {
         let permit = self.permit(&request);
-        let client = self.client(&request, Need::User).await?;
+        let client = self.admit(&request).await?;
         let mut databases = Vec::new();
         for found in client.list_databases().await.map_err(failed)? {
-            if permit.may_see(Need::Database(Role::Read, &found.info.name)).await {
+            if permit.may_see(Operation::GetDatabase.need(&found.info.name)).await {
                 databases.push(database::from_summary(&found));
             }
         }
@@ -85,10 +66,8 @@ impl DatabaseService for Api {
         &self,
         request: Request<v1::ClearDatabaseRequest>,
     ) -> Answer<v1::ClearDatabaseResponse> {
-        let client =
-            self.client(&request, Need::Database(Role::Admin, &request.get_ref().name)).await?;
+        let client = self.admit(&request).await?;
         let request = request.into_inner();
-        let client = idempotency::with_key(client, request.request_id.as_ref()).map_err(failed)?;
         let deleted = client.clear_database(&request.name).await.map_err(failed)?;
         Ok(Response::new(v1::ClearDatabaseResponse { deleted }))
     }
@@ -97,10 +76,8 @@ impl DatabaseService for Api {
         &self,
         request: Request<v1::DeleteDatabaseRequest>,
     ) -> Answer<v1::DeleteDatabaseResponse> {
-        let client =
-            self.client(&request, Need::Database(Role::Admin, &request.get_ref().name)).await?;
+        let client = self.admit(&request).await?;
         let request = request.into_inner();
-        let client = idempotency::with_key(client, request.request_id.as_ref()).map_err(failed)?;
         client.delete_database(&request.name).await.map_err(failed)?;
         Ok(Response::new(v1::DeleteDatabaseResponse {}))
     }
@@ -109,10 +86,8 @@ impl DatabaseService for Api {
         &self,
         request: Request<v1::UpdateDatabaseRequest>,
     ) -> Answer<v1::UpdateDatabaseResponse> {
-        let client =
-            self.client(&request, Need::Database(Role::Admin, &request.get_ref().name)).await?;
+        let client = self.admit(&request).await?;
         let request = request.into_inner();
-        let client = idempotency::with_key(client, request.request_id.as_ref()).map_err(failed)?;
 
         let handle = client.database(&request.name);
         if let Some(deny) = request.deny_full_scan {
@@ -129,10 +104,8 @@ impl DatabaseService for Api {
         &self,
         request: Request<v1::CreateIndexRequest>,
     ) -> Answer<v1::CreateIndexResponse> {
-        let client =
-            self.client(&request, Need::Database(Role::Admin, &request.get_ref().database)).await?;
+        let client = self.admit(&request).await?;
         let request = request.into_inner();
-        let client = idempotency::with_key(client, request.request_id.as_ref()).map_err(failed)?;
 
         if request.unique && request.background {
             let reason = "a unique index has no 'background': its answer names duplicates".into();
@@ -163,8 +136,7 @@ impl DatabaseService for Api {
         &self,
         request: Request<v1::ListIndexesRequest>,
     ) -> Answer<v1::ListIndexesResponse> {
-        let client =
-            self.client(&request, Need::Database(Role::Read, &request.get_ref().database)).await?;
+        let client = self.admit(&request).await?;
         let database = client.database(&request.into_inner().database);
         let indexes = database.list_indexes().await.map_err(fields::failed)?;
         let constraints = database.constraints().await.map_err(fields::failed)?;
@@ -176,8 +148,8 @@ impl DatabaseService for Api {
         &self,
         request: Request<v1::DeleteIndexRequest>,
     ) -> Answer<v1::DeleteIndexResponse> {
-        let v1::DeleteIndexRequest { database, name, request_id } = request.get_ref();
-        let database = self.administered(&request, database, request_id.as_ref()).await?;
+        let v1::DeleteIndexRequest { database, name, .. } = request.get_ref();
+        let database = self.admit(&request).await?.database(database);
         database.drop_index(name).await.map_err(fields::failed)?;
         Ok(Response::new(v1::DeleteIndexResponse {}))
     }
@@ -186,8 +158,8 @@ impl DatabaseService for Api {
         &self,
         request: Request<v1::SetExpiryRequest>,
     ) -> Answer<v1::SetExpiryResponse> {
-        let v1::SetExpiryRequest { database, expiry, request_id } = request.get_ref();
-        let database = self.administered(&request, database, request_id.as_ref()).await?;
+        let v1::SetExpiryRequest { database, expiry, .. } = request.get_ref();
+        let database = self.admit(&request).await?.database(database);
         let expiry = database::to_expiry(expiry.clone().unwrap_or_default());
         database
             .set_expiry(expiry)
@@ -200,15 +172,15 @@ impl DatabaseService for Api {
         &self,
         request: Request<v1::DeleteExpiryRequest>,
     ) -> Answer<v1::DeleteExpiryResponse> {
-        let v1::DeleteExpiryRequest { database, request_id } = request.get_ref();
-        let database = self.administered(&request, database, request_id.as_ref()).await?;
+        let v1::DeleteExpiryRequest { database, .. } = request.get_ref();
+        let database = self.admit(&request).await?.database(database);
         database.drop_expiry().await.map_err(fields::failed)?;
         Ok(Response::new(v1::DeleteExpiryResponse {}))
     }
 
     async fn set_rule(&self, request: Request<v1::SetRuleRequest>) -> Answer<v1::SetRuleResponse> {
-        let v1::SetRuleRequest { database, rule, request_id } = request.get_ref();
-        let database = self.administered(&request, database, request_id.as_ref()).await?;
+        let v1::SetRuleRequest { database, rule, .. } = request.get_ref();
+        let database = self.admit(&request).await?.database(database);
         let v1::Rule { name, filter, .. } = rule.clone().unwrap_or_default();
         let set = database.set_rule(&name, &filter).await;
         set.map_err(|error| fields::failed_setting(&error, "rule"))?;
@@ -219,8 +191,8 @@ impl DatabaseService for Api {
         &self,
         request: Request<v1::DeleteRuleRequest>,
     ) -> Answer<v1::DeleteRuleResponse> {
-        let v1::DeleteRuleRequest { database, name, request_id } = request.get_ref();
-        let database = self.administered(&request, database, request_id.as_ref()).await?;
+        let v1::DeleteRuleRequest { database, name, .. } = request.get_ref();
+        let database = self.admit(&request).await?.database(database);
         database.drop_rule(name).await.map_err(fields::failed)?;
         Ok(Response::new(v1::DeleteRuleResponse {}))
     }
@@ -230,7 +202,7 @@ impl DatabaseService for Api {
         request: Request<v1::ListConstraintsRequest>,
     ) -> Answer<v1::ListConstraintsResponse> {
         let name = &request.get_ref().database;
-        let client = self.client(&request, Need::Database(Role::Read, name)).await?;
+        let client = self.admit(&request).await?;
         let constraints = client.database(name).constraints().await.map_err(fields::failed)?;
         Ok(Response::new(database::from_constraints(&constraints)))
     }

@@ -6,6 +6,9 @@
 //!
 //! Where a service checks one field by itself, it names the field with [`failed_in`].
 
+use std::borrow::Cow;
+
+use psdb::operations::GroupSpec;
 use psdb::proto::v1;
 use psdb::protocol::{AccessChange, IndexDefinition};
 use psdb::query::lambda;
@@ -13,8 +16,8 @@ use psdb::wire::status;
 use psdb::{Code, Error, FieldPath, Limits};
 use tonic::{Response, Status};
 
-use super::groups;
 use super::parameters::{self, Texts};
+use super::reads;
 
 /// The fields that may be wrong in a request for documents.
 #[derive(Default)]
@@ -22,7 +25,7 @@ pub(super) struct Fields {
     /// The path of the message that has the fields, with a dot at its end.
     prefix: &'static str,
     /// The name and the text of each lambda that is set.
-    lambdas: Vec<(&'static str, String)>,
+    lambdas: Vec<(Cow<'static, str>, String)>,
     parameters: Texts,
     /// The field with the new content of a document, if that is not `document`.
     patch: Option<&'static str>,
@@ -40,6 +43,7 @@ impl Fields {
     pub(super) fn of_query(request: &v1::QueryDocumentsRequest) -> Fields {
         Fields::with_parameters(&request.parameters)
             .option("page_size", request.page_size == 0 && !request.page_token.is_empty())
+            .reading(request.at_one_moment, request.max_age_millis)
             .lambda("filter", request.filter.as_deref())
             .order(request.order.as_ref())
             .lambda("select", request.select.as_deref())
@@ -50,21 +54,55 @@ impl Fields {
         Fields { prefix: "query.", ..query }
     }
 
-    pub(super) fn of_group(request: &v1::GroupDocumentsRequest) -> Fields {
-        let aggregate = request.aggregate.clone().unwrap_or_default();
-        let function = v1::AggregateFunction::try_from(aggregate.function);
+    pub(super) fn of_count(request: &v1::CountDocumentsRequest) -> Fields {
         Fields::with_parameters(&request.parameters)
-            .option("aggregate.function", function.is_err())
-            .option("aggregate.lambda", groups::aggregate(aggregate.clone()).is_err())
+            .reading(request.at_one_moment, request.max_age_millis)
+    }
+
+    pub(super) fn of_describe(request: &v1::DescribeDocumentsRequest) -> Fields {
+        Fields::default().reading(request.at_one_moment, request.max_age_millis)
+    }
+
+    pub(super) fn of_group(request: &v1::GroupDocumentsRequest) -> Fields {
+        let mut fields = Fields::with_parameters(&request.parameters)
+            .option("aggregate", request.aggregate.is_some() && !request.aggregates.is_empty())
             .lambda("filter", request.filter.as_deref())
-            .lambda("key", Some(&request.key))
-            .lambda("aggregate.lambda", aggregate.lambda.as_deref())
+            .lambda("key", Some(&request.key));
+
+        let single = request.aggregate.iter().map(|it| ("aggregate".to_owned(), it));
+        let listed = request.aggregates.iter().take(GroupSpec::MAX_AGGREGATES).enumerate();
+        let listed = listed.map(|(position, it)| (format!("aggregates[{position}]"), it));
+        for (name, aggregate) in single.chain(listed) {
+            let function = v1::AggregateFunction::try_from(aggregate.function);
+            fields = fields
+                .option(&format!("{name}.function"), function.is_err())
+                .option(&format!("{name}.lambda"), reads::aggregate(aggregate).is_err())
+                .lambda(format!("{name}.lambda"), aggregate.lambda.as_deref());
+        }
+        fields
+            .reading(request.at_one_moment, request.max_age_millis)
+            .option("aggregates", request.aggregates.len() > GroupSpec::MAX_AGGREGATES)
     }
 
     pub(super) fn of_distinct(request: &v1::ListDistinctValuesRequest) -> Fields {
         Fields::with_parameters(&request.parameters)
             .lambda("filter", request.filter.as_deref())
             .lambda("lambda", Some(&request.lambda))
+            .reading(request.at_one_moment, request.max_age_millis)
+    }
+
+    pub(super) fn of_replace(request: &v1::ReplaceDocumentRequest) -> Fields {
+        let lambda = Some(request.document_lambda.as_str()).filter(|text| !text.is_empty());
+        let patch = lambda.map(|_| "document_lambda");
+        Fields { patch, ..Fields::with_parameters(&request.parameters) }
+            .option("document", lambda.is_some() && !request.document.is_empty())
+            .lambda("document_lambda", lambda)
+            .returned(request.returned)
+    }
+
+    pub(super) fn of_delete(request: &v1::DeleteDocumentRequest) -> Fields {
+        let is_new = request.returned() == v1::ReturnedDocument::New;
+        Fields::default().returned(request.returned).option("returned", is_new)
     }
 
     pub(super) fn of_update(request: &v1::UpdateDocumentRequest) -> Fields {
@@ -110,7 +148,11 @@ impl Fields {
         Fields { parameters: parameters.clone(), ..Fields::default() }
     }
 
-    pub(super) fn returned(self, returned: i32) -> Fields {
+    fn reading(self, at_one_moment: bool, max_age_millis: u64) -> Fields {
+        self.option("max_age_millis", reads::reading(at_one_moment, max_age_millis).is_err())
+    }
+
+    fn returned(self, returned: i32) -> Fields {
         self.option("returned", v1::ReturnedDocument::try_from(returned).is_err())
     }
 
@@ -128,8 +170,8 @@ impl Fields {
         }
     }
 
-    fn lambda(mut self, field: &'static str, text: Option<&str>) -> Fields {
-        self.lambdas.extend(text.map(|text| (field, text.to_owned())));
+    fn lambda(mut self, field: impl Into<Cow<'static, str>>, text: Option<&str>) -> Fields {
+        self.lambdas.extend(text.map(|text| (field.into(), text.to_owned())));
         self
     }
 
@@ -171,8 +213,8 @@ impl Fields {
             || self.parameters.keys().any(|name| unused(name).as_ref() == Some(error))
     }
 
-    fn wrong_lambda(&self, error: &Error) -> Option<&'static str> {
-        let values = parameters::all(&self.parameters).ok()?;
+    fn wrong_lambda(&self, error: &Error) -> Option<&str> {
+        let values = parameters::read(&self.parameters).ok()?;
         // A patch may have its values in its text, where their limit is lower.
         let has_it = |text: &str| {
             [values.bind_to(text).err(), values.fill(text).err()].contains(&Some(error.clone()))
@@ -180,7 +222,7 @@ impl Fields {
         let found = self.lambdas.iter().find(|(_, text)| has_it(text));
 
         // A node of an earlier release may refuse a lambda that this one accepts.
-        found.or(self.lambdas.first()).map(|(field, _)| *field)
+        found.or(self.lambdas.first()).map(|(field, _)| &**field)
     }
 }
 

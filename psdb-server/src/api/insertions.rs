@@ -1,4 +1,4 @@
-//! Inserts one document, or a stream of documents.
+//! Inserts a stream of documents.
 //!
 //! The documents of one message are written together. The next message is read only when they are
 //! written, so HTTP/2 slows down a sender that is faster than the disks.
@@ -9,75 +9,24 @@
 //! **Not supported:** a stream that is atomic as a whole, outside of a transaction. Documents stay
 //! if a later message fails.
 
-use std::pin::Pin;
-
-use futures_util::Stream;
 use futures_util::stream::unfold;
 use psdb::client::Inserted;
-use psdb::codec::EncodedDocument;
+use psdb::operations::Operation;
 use psdb::proto::v1;
 use psdb::wire::document::{self, FITTING_RESULTS};
+use psdb::wire::methods::{Target, Targeted as _};
 use psdb::wire::status::from_error_in;
-use psdb::{Client, DocumentId, Error, Limits, Outcome, Result};
-use tonic::{Code, Status, Streaming};
+use psdb::{Error, Outcome, Result};
+use tonic::{Code, Request, Status, Streaming};
 
+use super::Api;
 use super::fields::Fields;
 use super::permit::Permit;
-use super::scope::{Target, Targeted as _};
-use super::{Api, idempotency};
+use super::streams::Messages;
 
 /// The largest number of results in one answer of an import. They take less than 4 MiB, even if all
 /// of them are errors.
 const ANSWER_RESULTS: usize = 1_000;
-
-/// The answers to an import.
-pub(super) type Answers =
-    Pin<Box<dyn Stream<Item = std::result::Result<v1::InsertDocumentsResponse, Status>> + Send>>;
-
-/// Inserts one document. `client` has the key of the request.
-pub(super) async fn one(client: &Client, request: v1::InsertDocumentRequest) -> Result<Inserted> {
-    let key = request.request_id.as_ref();
-    let (id, body) = encode(&request.document)?;
-    let client = match id {
-        Some(_) => client.clone(),
-        None => idempotency::with_key_for_ids(client.clone(), key)?,
-    };
-    let id = id.or_else(|| idempotency::default_id(key));
-    let database = client.database(&request.database);
-    let mut results = database.insert_encoded(vec![(id, body)]).await?;
-    results.pop().unwrap_or_else(|| Err(missing()))
-}
-
-/// Inserts all documents of a stream, and answers at its end.
-pub(super) async fn many(
-    mut stream: Insertions,
-) -> std::result::Result<v1::InsertDocumentsResponse, Status> {
-    let mut answer = v1::InsertDocumentsResponse::default();
-    while let Some(results) = stream.next(FITTING_RESULTS - answer.results.len()).await? {
-        answer.results.extend(results);
-    }
-    document::fit(&mut answer);
-    Ok(answer)
-}
-
-/// Inserts all documents of a stream, and answers after each message.
-pub(super) fn import(stream: Insertions) -> Answers {
-    let begin = Some((stream, Vec::new().into_iter()));
-    let answers = unfold(begin, |state| async {
-        let (mut stream, mut results) = state?;
-        while results.len() == 0 {
-            match stream.next(usize::MAX).await {
-                Ok(Some(next)) => results = next.into_iter(),
-                Ok(None) => return None,
-                Err(status) => return Some((Err(status), None)),
-            }
-        }
-        let results_of_one = results.by_ref().take(ANSWER_RESULTS).collect();
-        let answer = v1::InsertDocumentsResponse { results: results_of_one };
-        Some((Ok(answer), Some((stream, results))))
-    });
-    Box::pin(answers)
-}
 
 /// A stream of documents to insert, message by message.
 pub(super) struct Insertions {
@@ -95,21 +44,50 @@ pub(super) struct Insertions {
 }
 
 impl Insertions {
-    pub(super) fn new(
-        api: Api,
-        permit: Permit,
-        requests: Streaming<v1::InsertDocumentsRequest>,
+    /// Begins a stream. Its first message names the database, whose rights are checked then.
+    pub(super) async fn begin(
+        api: &Api,
+        request: Request<Streaming<v1::InsertDocumentsRequest>>,
     ) -> Insertions {
-        let database = String::new();
+        let permit = api.permit(&request);
+        permit.describe(Operation::InsertMany, "").await;
         Insertions {
-            api,
+            api: api.clone(),
             permit,
-            requests,
-            database,
+            requests: request.into_inner(),
+            database: String::new(),
             transaction: None,
             inserted: 0,
             has_unknown: false,
         }
+    }
+
+    /// Inserts all documents, and answers at the end.
+    pub(super) async fn answer_once(mut self) -> Result<v1::InsertDocumentsResponse, Status> {
+        let mut answer = v1::InsertDocumentsResponse::default();
+        while let Some(results) = self.next(FITTING_RESULTS - answer.results.len()).await? {
+            answer.results.extend(results);
+        }
+        document::fit(&mut answer);
+        Ok(answer)
+    }
+
+    /// Inserts all documents, and answers after each message.
+    pub(super) fn answer_each(self) -> Messages<v1::InsertDocumentsResponse> {
+        let begin = Some((self, Vec::new().into_iter()));
+        Box::pin(unfold(begin, |state| async {
+            let (mut stream, mut results) = state?;
+            while results.len() == 0 {
+                match stream.next(usize::MAX).await {
+                    Ok(Some(next)) => results = next.into_iter(),
+                    Ok(None) => return None,
+                    Err(status) => return Some((Err(status), None)),
+                }
+            }
+            let results_of_one = results.by_ref().take(ANSWER_RESULTS).collect();
+            let answer = v1::InsertDocumentsResponse { results: results_of_one };
+            Some((Ok(answer), Some((stream, results))))
+        }))
     }
 
     /// Writes the documents of the next message, and returns their results; `None` at the end of
@@ -117,7 +95,7 @@ impl Insertions {
     async fn next(
         &mut self,
         room: usize,
-    ) -> std::result::Result<Option<Vec<v1::InsertDocumentsResult>>, Status> {
+    ) -> Result<Option<Vec<v1::InsertDocumentsResult>>, Status> {
         let request = match self.requests.message().await {
             Ok(Some(request)) => request,
             Ok(None) => return Ok(None),
@@ -163,12 +141,14 @@ impl Insertions {
 
         self.permit.note_database(&self.database);
         self.permit.note_transaction(transaction);
-        let target = Target { database: &self.database, transaction, ..request.target() };
-        let client = self.api.scope_of(target, &self.permit).await?;
-        client.kept(if request.atomic {
-            all_or_none(&client, &self.database, request).await
+        let target = Target { subject: &self.database, transaction, ..request.target() };
+        let scope = self.api.scope_of(target, &self.permit).await?;
+        let documents = scope.documents(&self.database);
+        scope.end(if request.atomic {
+            let inserted = documents.insert_all_or_none(&request.documents).await;
+            inserted.map(|inserted| inserted.into_iter().map(Ok).collect())
         } else {
-            message(&client, &self.database, request).await
+            documents.insert_each(&request.documents).await
         })
     }
 
@@ -209,70 +189,6 @@ fn check(database: &mut String, request: &v1::InsertDocumentsRequest, room: usiz
         return Err(Error::InvalidRequest { reason });
     }
     Ok(())
-}
-
-/// Inserts the documents of one message. An invalid document fails without effect on the others.
-async fn message(
-    client: &Client,
-    database: &str,
-    request: &v1::InsertDocumentsRequest,
-) -> Result<Vec<Result<Inserted>>> {
-    let key = request.request_id.as_ref();
-    let documents = &request.documents;
-
-    let mut results: Vec<Result<Inserted>> = Vec::with_capacity(documents.len());
-    // The valid documents, and their positions in the message.
-    let mut bodies = Vec::new();
-    let mut positions = Vec::new();
-    let mut have_ids = false;
-    for (position, document) in documents.iter().enumerate() {
-        match encode(document) {
-            Ok((id, body)) => {
-                have_ids |= id.is_some();
-                bodies.push((id.or_else(|| idempotency::default_id_at(key, position)), body));
-                positions.push(position);
-                // Replaced below by the result of the write.
-                results.push(Err(missing()));
-            }
-            Err(error) => results.push(Err(error)),
-        }
-    }
-
-    let client =
-        if have_ids { client.clone() } else { idempotency::with_key_for_ids(client.clone(), key)? };
-
-    let written = client.database(database).insert_encoded(bodies).await?;
-    for (position, result) in positions.into_iter().zip(written) {
-        results[position] = result;
-    }
-    Ok(results)
-}
-
-/// Inserts the documents of one message in one transaction. Fails with the first refusal.
-async fn all_or_none(
-    client: &Client,
-    database: &str,
-    request: &v1::InsertDocumentsRequest,
-) -> Result<Vec<Result<Inserted>>> {
-    let key = request.request_id.as_ref();
-    let bodies = request.documents.iter().enumerate().map(|(position, document)| {
-        let (id, body) = encode(document)?;
-        Ok((id.or_else(|| idempotency::default_id_at(key, position)), body))
-    });
-    let bodies = bodies.collect::<Result<Vec<_>>>()?;
-    let inserted = client.database(database).insert_encoded_all_or_none(bodies).await?;
-    Ok(inserted.into_iter().map(Ok).collect())
-}
-
-fn encode(document: &[u8]) -> Result<(Option<DocumentId>, EncodedDocument)> {
-    EncodedDocument::from_json(document, &Limits::DEFAULT)?.split_id()
-}
-
-fn missing() -> Error {
-    Error::Internal {
-        reason: "a document of a write has no result".into(),
-        outcome: Outcome::Unknown,
-    }
 }
 
 #[cfg(test)]

@@ -8,17 +8,15 @@ use std::time::Duration;
 use psdb::client::Lock;
 use psdb::proto::v1;
 use psdb::proto::v1::lock_service_server::LockService;
-use psdb::protocol::{Need, need_of_lock};
+use psdb::protocol::Operation;
 use psdb::wire::lock;
 use psdb::{Address, Error, validate_lock_ttl, validate_lock_wait};
 use tonic::{Request, Response, Status};
 
 use super::fields::failed_in;
-use super::{Api, failed, idempotency};
+use super::{Answer, Api, failed};
 use crate::guard::time_left;
 use crate::signals::stopped;
-
-type Answer<T> = Result<Response<T>, Status>;
 
 #[tonic::async_trait]
 impl LockService for Api {
@@ -26,10 +24,9 @@ impl LockService for Api {
         &self,
         request: Request<v1::AcquireLockRequest>,
     ) -> Answer<v1::AcquireLockResponse> {
-        let client = self.client(&request, need_of_lock(&request.get_ref().name)).await?;
+        let client = self.admit(&request).await?;
         let left = time_left(request.metadata().as_ref()).unwrap_or(Duration::MAX);
         let request = request.into_inner();
-        let client = idempotency::with_key(client, request.request_id.as_ref()).map_err(failed)?;
 
         let mut claim = with_ttl(client.lock(&request.name), request.ttl_millis)?;
         if !request.holder.is_empty() {
@@ -58,9 +55,8 @@ impl LockService for Api {
         &self,
         request: Request<v1::RenewLockRequest>,
     ) -> Answer<v1::RenewLockResponse> {
-        let client = self.client(&request, need_of_lock(&request.get_ref().name)).await?;
+        let client = self.admit(&request).await?;
         let request = request.into_inner();
-        let client = idempotency::with_key(client, request.request_id.as_ref()).map_err(failed)?;
         let held = with_ttl(client.lock(&request.name), request.ttl_millis)?;
         let lease = held.renew(request.token).await.map_err(failed)?;
         let lock = lock::granted(&request.name, lease.token, lease.expires_at);
@@ -71,9 +67,8 @@ impl LockService for Api {
         &self,
         request: Request<v1::ReleaseLockRequest>,
     ) -> Answer<v1::ReleaseLockResponse> {
-        let client = self.client(&request, need_of_lock(&request.get_ref().name)).await?;
+        let client = self.admit(&request).await?;
         let request = request.into_inner();
-        let client = idempotency::with_key(client, request.request_id.as_ref()).map_err(failed)?;
         client.lock(&request.name).release(request.token).await.map_err(failed)?;
         Ok(Response::new(v1::ReleaseLockResponse {}))
     }
@@ -83,10 +78,10 @@ impl LockService for Api {
         request: Request<v1::ListLocksRequest>,
     ) -> Answer<v1::ListLocksResponse> {
         let permit = self.permit(&request);
-        let client = self.client(&request, Need::User).await?;
+        let client = self.admit(&request).await?;
         let mut locks = Vec::new();
         for found in client.locks().await.map_err(failed)? {
-            if permit.may_see(need_of_lock(&found.name)).await {
+            if permit.may_see(Operation::AcquireLock.need(&found.name)).await {
                 locks.push(lock::from_info(&found));
             }
         }

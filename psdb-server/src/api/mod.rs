@@ -1,11 +1,15 @@
 //! The public gRPC services. Each node answers them through its own client of the cluster.
 //!
+//! ```text
+//! request ─► Target ─► scope: right, audit line, key, transaction ─► decode ─► call ─► encode
+//! ```
 //! So a master can answer requests for documents, and a worker those for databases. The client
 //! finds the right node, retries within the caller's deadline, and reports the outcome of a write.
 //!
-//! Invariant: a service gets a client only for a user that a [`Permit`] has admitted.
+//! Invariant: a service gets a client only for a user that a [`Permit`](permit::Permit) has admitted.
 //!
-//! **See also:** `psdb::client`, for what the requests do.
+//! **See also:** `psdb::wire::methods` for the operation of each method, and `psdb::operations` and
+//! `psdb::client` for what the requests do.
 
 mod access;
 mod batch;
@@ -15,17 +19,15 @@ mod conditions;
 mod databases;
 mod documents;
 mod fields;
-mod groups;
 mod health;
-mod idempotency;
 mod insertions;
 mod locks;
-mod lookups;
 mod open_transactions;
 mod parameters;
 mod permit;
-mod queries;
+mod reads;
 mod scope;
+mod streams;
 mod transactions;
 
 use std::sync::Arc;
@@ -38,19 +40,17 @@ use psdb::proto::v1::database_service_server::DatabaseServiceServer;
 use psdb::proto::v1::document_service_server::DocumentServiceServer;
 use psdb::proto::v1::lock_service_server::LockServiceServer;
 use psdb::proto::v1::transaction_service_server::TransactionServiceServer;
-use psdb::protocol::{Need, UserKey};
-use psdb::transport::BoxFuture;
+use psdb::protocol::UserKey;
 use psdb::wire::{document, status};
 use psdb::{Client, Limits};
 use tokio::sync::watch;
 use tonic::metadata::MetadataMap;
-use tonic::{Request, Status};
+use tonic::{Response, Status};
 use tonic_health::pb::health_server::HealthServer;
 
 use crate::access::Access;
 use crate::guard::time_left;
 use open_transactions::OpenTransactions;
-use permit::Permit;
 
 /// How long a request without a deadline may take.
 const DEFAULT_TIMEOUT: Duration = Duration::from_secs(30);
@@ -60,6 +60,9 @@ const MAX_TIMEOUT: Duration = Duration::from_hours(365 * 24);
 const MESSAGE_LIMIT_BYTES: usize = 17 << 20;
 /// The largest message about documents: the longest text of one, and 1 MiB for the rest.
 const DOCUMENT_MESSAGE_BYTES: usize = Limits::TEXT_BYTES + (1 << 20);
+
+/// The answer to a request.
+type Answer<T> = Result<Response<T>, Status>;
 
 /// What the services share. Cheap to clone.
 #[derive(Clone)]
@@ -130,30 +133,6 @@ impl Api {
 
     pub(crate) fn health_service(&self) -> HealthServer<Api> {
         HealthServer::new(self.clone())
-    }
-
-    /// A client for a request, if its user may do what the request needs. Idempotency keys that
-    /// are given to the client belong to this user.
-    fn client<'a, T>(
-        &'a self,
-        request: &Request<T>,
-        need: Need<'a>,
-    ) -> BoxFuture<'a, Result<Client, Status>> {
-        self.admit(self.permit(request), need)
-    }
-
-    /// The part of [`Api::client`] that is compiled once for all types of requests.
-    #[inline(never)]
-    fn admit<'a>(
-        &'a self,
-        permit: Permit,
-        need: Need<'a>,
-    ) -> BoxFuture<'a, Result<Client, Status>> {
-        Box::pin(async move {
-            permit.describe(need, need.action()).await;
-            let user = permit.admit(need).await.map_err(failed)?;
-            Ok(self.client_of(user, permit.timeout))
-        })
     }
 
     /// A client for a user that was admitted.

@@ -19,11 +19,10 @@ use std::time::Duration;
 use psdb::client::{NamedRequest, Snapshot, Transaction};
 use psdb::env::lock::{Mutex, rank};
 use psdb::env::{Env, Instant};
+use psdb::wire::methods::Target;
 use psdb::{Client, Error, Limits, Outcome, Result};
 
-use super::idempotency::unsettled;
 use super::permit::Needs;
-use super::scope::Target;
 use crate::access::Owner;
 
 /// How many transactions may be open.
@@ -168,7 +167,7 @@ impl OpenTransactions {
             return Err(ended("its commit has begun"));
         }
 
-        open.needs.add(target.role, target.database);
+        open.needs.add(target);
         let client = match &open.work {
             Work::Writing(transaction) => transaction.client(),
             Work::Reading(snapshot) => {
@@ -405,12 +404,20 @@ fn ended(reason: &str) -> Error {
     Error::TransactionEnded { reason: reason.into() }
 }
 
+/// The same error with an unknown outcome, for a request about a write that may have been applied.
+pub(super) fn unsettled(error: Error) -> Error {
+    match error.outcome() {
+        Outcome::Unknown => error,
+        Outcome::NotApplied => Error::Unsettled { cause: Box::new(error) },
+    }
+}
+
 #[cfg(test)]
 mod tests {
     //! Proves that the transactions of a node are bounded in number, bytes and time.
 
     use psdb::Cluster;
-    use psdb::protocol::Role;
+    use psdb::protocol::Operation;
 
     use super::*;
 
@@ -431,7 +438,7 @@ mod tests {
         transactions: &OpenTransactions,
     ) -> (String, Result<()>) {
         let id = transactions.add(None, None, Work::Writing(client.begin())).expect("it has room");
-        let target = Target { role: Role::Write, database: "films", transaction: &id, key: None };
+        let target = Target { transaction: &id, ..Target::new(Operation::Insert, "films") };
         let (client, call) = transactions.enter(None, target).expect("it is open");
         client.database("films").insert_json("{}").await.expect("it is valid");
         (id, call.expect("it is open").count())

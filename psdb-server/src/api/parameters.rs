@@ -14,17 +14,18 @@ const JSON_BYTES: usize = 4 << 20;
 pub(super) type Texts = HashMap<String, Bytes>;
 
 /// Reads the values of the parameters, in the order of their names.
-pub(super) fn read(texts: &Texts) -> psdb::Result<Vec<(String, Value)>> {
+pub(super) fn read(texts: &Texts) -> psdb::Result<Parameters> {
     let bytes: usize = texts.iter().map(|(name, text)| name.len() + text.len()).sum();
     if bytes > JSON_BYTES {
         let reason = format!("the parameters have {bytes} bytes, the limit is {JSON_BYTES}");
         return Err(Error::InvalidRequest { reason });
     }
 
-    let value = |(name, text): (&String, &Bytes)| {
-        Ok((name.clone(), read_value(&format!("parameter '{name}'"), text)?))
-    };
-    texts.iter().collect::<BTreeMap<_, _>>().into_iter().map(value).collect()
+    let mut parameters = Parameters::default();
+    for (name, text) in texts.iter().collect::<BTreeMap<_, _>>() {
+        parameters.set(name, &read_value(&format!("parameter '{name}'"), text)?);
+    }
+    Ok(parameters)
 }
 
 /// Reads one value. `what` names it in an error.
@@ -40,17 +41,8 @@ pub(super) fn read_value(what: &str, text: &[u8]) -> psdb::Result<Value> {
     Value::from_json(text).map_err(|error| refused(error.to_string()))
 }
 
-/// All parameters of a request together.
-pub(super) fn all(texts: &Texts) -> psdb::Result<Parameters> {
-    let mut parameters = Parameters::default();
-    for (name, value) in read(texts)? {
-        parameters.set(&name, &value);
-    }
-    Ok(parameters)
-}
-
 /// Returns a lambda with the parameters of its request.
 pub(super) fn bound(text: &str, texts: &Texts) -> psdb::Result<Lambda> {
-    let values = read(texts)?;
-    Ok(values.into_iter().fold(lambda(text), |lambda, (name, value)| lambda.bind(&name, &value)))
+    let all = read(texts)?;
+    Ok(all.values()?.iter().fold(lambda(text), |lambda, (name, value)| lambda.bind(name, value)))
 }

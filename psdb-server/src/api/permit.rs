@@ -1,21 +1,20 @@
 //! `Permit`: what the user of a request may do, for as long as the request lasts.
 
 use std::collections::BTreeMap;
-use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::StreamExt as _;
 use futures_util::stream::unfold;
-use futures_util::{Stream, StreamExt as _};
 use http::Extensions;
-use psdb::protocol::{Need, Role, UserKey};
+use psdb::protocol::{Effect, Need, Operation, Role, UserKey};
+use psdb::wire::methods::Target;
+use tonic::Request;
 use tonic::metadata::MetadataMap;
-use tonic::{Request, Status};
 
+use super::streams::Messages;
 use super::{Api, failed, timeout_of};
 use crate::access::{Access, Bearer, Owner, Slot};
-
-type Messages<T> = Pin<Box<dyn Stream<Item = Result<T, Status>> + Send>>;
 
 /// The user of a request.
 #[derive(Clone)]
@@ -32,17 +31,14 @@ pub(super) struct Permit {
 #[derive(Default)]
 pub(super) struct Needs {
     roles: BTreeMap<String, Role>,
+    writes: bool,
     bytes: usize,
 }
 
 impl Needs {
-    pub(super) fn of<'n>(all: impl Iterator<Item = (Role, &'n str)>) -> Needs {
-        let mut needs = Needs::default();
-        all.for_each(|(role, database)| needs.add(role, database));
-        needs
-    }
-
-    pub(super) fn add(&mut self, role: Role, database: &str) {
+    pub(super) fn add(&mut self, target: Target<'_>) {
+        let Need::Database(role, database) = target.need() else { return };
+        self.writes |= target.operation.effect() != Effect::Reads;
         if let Some(known) = self.roles.get_mut(database) {
             *known = role.max(*known);
         } else {
@@ -76,8 +72,13 @@ impl Api {
 
 impl Permit {
     /// Describes the request for the audit log. Only the first description counts.
-    pub(super) async fn describe(&self, need: Need<'_>, action: String) {
-        self.access.describe(&self.slot, &self.bearer, need, action).await;
+    pub(super) async fn describe(&self, operation: Operation, subject: &str) {
+        self.describe_as(operation.effect(), operation.audit_text(subject)).await;
+    }
+
+    /// As [`Permit::describe`], with more details than an operation and its subject have.
+    pub(super) async fn describe_as(&self, effect: Effect, action: String) {
+        self.access.describe(&self.slot, &self.bearer, effect, action).await;
     }
 
     /// Notes the database of a stream for the audit log.
@@ -104,9 +105,9 @@ impl Permit {
 
     /// Describes a request for several databases, and does the same as [`Permit::admit`].
     pub(super) async fn admit_all(&self, needs: &Needs) -> psdb::Result<Option<UserKey>> {
-        let highest = needs.roles.values().max().copied().unwrap_or(Role::Read);
+        let effect = if needs.writes { Effect::Writes } else { Effect::Reads };
         let actions: Vec<String> = needs.iter().map(|need| need.action()).collect();
-        self.describe(Need::Database(highest, ""), actions.join(", ")).await;
+        self.describe_as(effect, actions.join(", ")).await;
         self.checker().await?(needs)?;
         self.admit(Need::User).await
     }
@@ -119,27 +120,23 @@ impl Permit {
         })
     }
 
-    /// Checks whether the user may do this now.
-    async fn check(&self, need: Need<'_>) -> psdb::Result<()> {
-        self.access.check(&self.bearer, need).await
-    }
-
     /// Whether the user may see something, for lists.
     pub(super) async fn may_see(&self, need: Need<'_>) -> bool {
         self.access.may_see(&self.bearer, need).await
     }
 
-    /// Ends a stream from a database when its user may not read the database any more.
+    /// Ends the stream of an operation when its user has lost the right for it.
     pub(super) fn guard<T: Send + 'static>(
         self,
+        operation: Operation,
         database: String,
         messages: Messages<T>,
     ) -> Messages<T> {
         let begin = Some((self, database, messages));
-        Box::pin(unfold(begin, |state| async {
+        Box::pin(unfold(begin, move |state| async move {
             let (permit, database, mut messages) = state?;
             let message = messages.next().await?;
-            match permit.check(Need::Database(Role::Read, &database)).await {
+            match permit.access.check(&permit.bearer, operation.need(&database)).await {
                 Ok(()) => Some((message, Some((permit, database, messages)))),
                 Err(refusal) => Some((Err(failed(refusal)), None)),
             }

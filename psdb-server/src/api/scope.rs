@@ -1,91 +1,44 @@
-//! `Scope`: the client for one request about documents, inside a transaction or outside.
+//! `Scope`: the client for one request, once its user is admitted.
 //!
-//! The code that answers such a request does not know the difference.
+//! It has the idempotency key or the transaction of the request. The code that answers the request
+//! does not know the difference.
 
 use std::ops::Deref;
+use std::time::Duration;
 
+use psdb::operations::{Documents, Effect, IdempotencyKey};
 use psdb::proto::v1;
-use psdb::protocol::{Need, Role};
 use psdb::transport::BoxFuture;
+use psdb::wire::methods::{Target, Targeted};
 use psdb::{Client, Error, Result};
 use tonic::{Request, Status};
 
+use super::fields::Fields;
 use super::open_transactions::Call;
 use super::permit::Permit;
-use super::{Api, failed, idempotency};
-
-/// What a request works on, and how.
-#[derive(Clone, Copy)]
-pub(super) struct Target<'r> {
-    pub(super) role: Role,
-    pub(super) database: &'r str,
-    /// Empty outside of a transaction.
-    pub(super) transaction: &'r str,
-    pub(super) key: Option<&'r v1::RequestId>,
-}
-
-impl<'r> Target<'r> {
-    /// A read outside of a transaction.
-    pub(super) fn reading(database: &'r str) -> Target<'r> {
-        Target { role: Role::Read, database, transaction: "", key: None }
-    }
-
-    pub(super) fn need(self) -> Need<'r> {
-        Need::Database(self.role, self.database)
-    }
-}
-
-/// A request about the documents of one database.
-pub(super) trait Targeted {
-    fn target(&self) -> Target<'_>;
-}
-
-/// Implements [`Targeted`] for requests with the usual fields.
-macro_rules! targeted {
-    (reads: $($read:ident),*; writes: $($write:ident),*;) => {
-        $(impl Targeted for v1::$read {
-            fn target(&self) -> Target<'_> {
-                Target { transaction: &self.transaction, ..Target::reading(&self.database) }
-            }
-        })*
-        $(impl Targeted for v1::$write {
-            fn target(&self) -> Target<'_> {
-                Target {
-                    role: Role::Write,
-                    database: &self.database,
-                    transaction: &self.transaction,
-                    key: self.request_id.as_ref(),
-                }
-            }
-        })*
-    };
-}
-
-targeted! {
-    reads: GetDocumentRequest, GetDocumentByIndexRequest, QueryDocumentsRequest,
-        CountDocumentsRequest, GroupDocumentsRequest, ListDistinctValuesRequest;
-    writes: InsertDocumentRequest, InsertDocumentsRequest, UpdateDocumentRequest,
-        ReplaceDocumentRequest, DeleteDocumentRequest, UpsertDocumentByIndexRequest,
-        FindAndUpdateDocumentRequest, FindAndDeleteDocumentRequest, UpdateDocumentsRequest,
-        DeleteDocumentsRequest;
-}
-
-impl Targeted for v1::ExplainQueryRequest {
-    fn target(&self) -> Target<'_> {
-        self.query.as_ref().map_or(Target::reading(""), Targeted::target)
-    }
-}
+use super::streams::Messages;
+use super::{Answer, Api, failed};
 
 /// A client for one request. Keep it until the request is answered.
 pub(super) struct Scope {
     client: Client,
+    key: Option<IdempotencyKey>,
+    /// Its place in a transaction.
     call: Option<Call>,
+    effect: Effect,
 }
 
 impl Scope {
-    /// The result of a write, unless the node has no room for it in its transaction.
-    pub(super) fn kept<T>(&self, written: Result<T>) -> Result<T> {
-        self.call.as_ref().map_or(Ok(()), Call::count).and(written)
+    /// The documents of a database, for this request.
+    pub(super) fn documents(&self, database: &str) -> Documents {
+        let documents = Documents::new(&self.client, database);
+        self.key.clone().into_iter().fold(documents, Documents::with_key)
+    }
+
+    /// The result of the request, unless the node has no room for its writes in their transaction.
+    pub(super) fn end<T>(self, done: Result<T>) -> Result<T> {
+        let writing = self.call.as_ref().filter(|_| self.effect != Effect::Reads);
+        writing.map_or(Ok(()), Call::count).and(done)
     }
 }
 
@@ -98,15 +51,46 @@ impl Deref for Scope {
 }
 
 impl Api {
-    /// As [`Api::client`], with the transaction or the idempotency key of the request.
-    pub(super) fn scope<'a>(
+    /// Answers a request for documents with `call`. `fields` finds the field that an error is about.
+    pub(super) async fn answer<R: Targeted, T, F: Future<Output = Result<T>>>(
+        &self,
+        request: Request<R>,
+        fields: fn(&R) -> Fields,
+        call: fn(Documents, R) -> F,
+    ) -> Answer<T> {
+        let scope = self.admit(&request).await?;
+        let request = request.into_inner();
+        let (fields, documents) = (fields(&request), scope.documents(request.target().subject));
+        let done = call(documents, request).await;
+        fields.answer(scope.end(done))
+    }
+
+    /// As [`Api::answer`], with a stream that ends when its user loses the right for it.
+    pub(super) async fn stream<R: Targeted, T: Send + 'static, F>(
+        &self,
+        request: Request<R>,
+        fields: fn(&R) -> Fields,
+        call: fn(Documents, R) -> F,
+    ) -> Answer<Messages<T>>
+    where
+        F: Future<Output = Result<Messages<T>>>,
+    {
+        let permit = self.permit(&request);
+        let Target { operation, subject, .. } = request.get_ref().target();
+        let database = subject.to_owned();
+        let answer = self.answer(request, fields, call).await?;
+        Ok(answer.map(|messages| permit.guard(operation, database, messages)))
+    }
+
+    /// The scope of a request, if its user may send it. Describes it for the audit log.
+    pub(super) fn admit<'a>(
         &'a self,
         request: &'a Request<impl Targeted>,
     ) -> BoxFuture<'a, Result<Scope, Status>> {
         self.admit_to(request.get_ref().target(), self.permit(request))
     }
 
-    /// The part of [`Api::scope`] that is compiled once for all types of requests.
+    /// The part of [`Api::admit`] that is compiled once for all types of requests.
     #[inline(never)]
     fn admit_to<'a>(
         &'a self,
@@ -115,17 +99,19 @@ impl Api {
     ) -> BoxFuture<'a, Result<Scope, Status>> {
         Box::pin(async move {
             permit.note_transaction(target.transaction);
-            permit.describe(target.need(), target.need().action()).await;
+            permit.describe(target.operation, target.subject).await;
             self.scope_of(target, &permit).await.map_err(failed)
         })
     }
 
-    /// The client for a request, or for one message of a stream, if its user may send it now.
+    /// The scope of a request, or of one message of a stream, if its user may send it now.
     pub(super) async fn scope_of(&self, target: Target<'_>, permit: &Permit) -> Result<Scope> {
         let user = permit.admit(target.need()).await?;
+        let effect = target.operation.effect();
         if target.transaction.is_empty() {
-            let client = self.client_of(user, permit.timeout);
-            return Ok(Scope { client: idempotency::with_key(client, target.key)?, call: None });
+            let key = target.key.map(key_of).transpose()?;
+            let client = named(self.client_of(user, permit.timeout), key.as_ref());
+            return Ok(Scope { client, key, call: None, effect });
         }
 
         if target.key.is_some() {
@@ -133,6 +119,20 @@ impl Api {
             return Err(Error::InvalidRequest { reason: reason.into() });
         }
         let (client, call) = self.transactions.enter(permit.owner().await?, target)?;
-        Ok(Scope { client: client.with_timeout(permit.timeout), call })
+        Ok(Scope { client: client.with_timeout(permit.timeout), key: None, call, effect })
+    }
+}
+
+/// Decodes the `request_id` of a write.
+pub(super) fn key_of(request: &v1::RequestId) -> Result<IdempotencyKey> {
+    let age = Some(Duration::from_millis(request.first_sent_millis_ago));
+    IdempotencyKey::new(&request.id, request.retry, age.filter(|age| !age.is_zero()))
+}
+
+/// A client that writes under `key`, if there is one.
+pub(super) fn named(client: Client, key: Option<&IdempotencyKey>) -> Client {
+    match key {
+        Some(key) => client.named(key.name()),
+        None => client,
     }
 }

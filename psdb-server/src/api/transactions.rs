@@ -5,16 +5,16 @@
 use psdb::client::TransactionOutcome;
 use psdb::proto::v1;
 use psdb::proto::v1::transaction_service_server::TransactionService;
-use psdb::protocol::{Need, Role};
+use psdb::protocol::Operation;
+use psdb::wire::methods::Target;
 use psdb::{Error, Result};
 use tonic::{Request, Response, Status};
 
 use super::fields::failed_in;
-use super::open_transactions::Work;
+use super::open_transactions::{Work, unsettled};
 use super::permit::{Needs, Permit};
-use super::{Api, DEFAULT_TIMEOUT, batch, failed, idempotency};
-
-type Answer<T> = Result<Response<T>, Status>;
+use super::scope::key_of;
+use super::{Answer, Api, DEFAULT_TIMEOUT, batch, failed};
 
 impl Api {
     /// Begins a transaction that may write, and returns its id.
@@ -23,9 +23,9 @@ impl Api {
         permit: &Permit,
         request: &v1::BeginTransactionRequest,
     ) -> Result<String> {
-        permit.describe(Need::User, "begin".into()).await;
-        let user = permit.admit(Need::User).await?;
-        let name = request.request_id.as_ref().map(idempotency::key_of).transpose()?;
+        permit.describe(Operation::Begin, "").await;
+        let user = permit.admit(Operation::Begin.need("")).await?;
+        let name = request.request_id.as_ref().map(key_of).transpose()?.map(|key| key.name());
         // A node of an earlier release would ignore the id in a request, and write at once.
         self.client_of(user, permit.timeout).require_transactions().await?;
 
@@ -41,7 +41,10 @@ impl Api {
 
     /// Begins a read-only transaction, and returns its id.
     async fn begin_reading(&self, permit: &Permit, databases: &[String]) -> Result<String> {
-        let needs = Needs::of(databases.iter().map(|name| (Role::Read, name.as_str())));
+        let mut needs = Needs::default();
+        for database in databases {
+            needs.add(Target::new(Operation::BeginReadOnly, database));
+        }
         let user = permit.admit_all(&needs).await?;
         let client = self.client_of(user, permit.timeout);
         client.require_transactions().await?;
@@ -105,8 +108,7 @@ impl TransactionService for Api {
         let permit = self.permit(&request);
         let id = given(&request.get_ref().transaction)?;
         permit.note_transaction(id);
-        // The audit log has a commit if it has the writes before it.
-        permit.describe(Need::Database(Role::Write, ""), "commit".into()).await;
+        permit.describe(Operation::Commit, "").await;
 
         let owner = permit.owner().await.map_err(failed)?;
         let check = permit.checker().await.map_err(failed)?;
@@ -121,7 +123,7 @@ impl TransactionService for Api {
         let permit = self.permit(&request);
         let id = given(&request.get_ref().transaction)?;
         permit.note_transaction(id);
-        permit.describe(Need::Database(Role::Write, ""), "abort".into()).await;
+        permit.describe(Operation::Abort, "").await;
 
         let owner = permit.owner().await.map_err(failed)?;
         self.transactions.abort(owner, id).await.map_err(failed)?;
@@ -132,11 +134,11 @@ impl TransactionService for Api {
         &self,
         request: Request<v1::GetTransactionOutcomeRequest>,
     ) -> Answer<v1::GetTransactionOutcomeResponse> {
-        let client = self.client(&request, Need::User).await?;
+        let client = self.admit(&request).await?;
         let name = request.into_inner().request_id.unwrap_or_default();
-        let name = idempotency::key_of(&name).map_err(failed)?;
+        let name = key_of(&name).map_err(failed)?.name();
         // An error here says nothing about the transaction.
-        let unknown = |error| failed(idempotency::unsettled(error));
+        let unknown = |error| failed(unsettled(error));
         let outcome = match client.transaction_outcome(name).await.map_err(unknown)? {
             TransactionOutcome::Committed => v1::TransactionOutcome::Committed,
             TransactionOutcome::Aborted => v1::TransactionOutcome::Aborted,

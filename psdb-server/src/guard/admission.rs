@@ -2,14 +2,16 @@
 //!
 //! Lock claims and queries may take long, so each of these kinds has its own limit. Otherwise
 //! thousands of clients that wait for a lock or a large query would block writes that take a
-//! millisecond. A batch counts as a query, and so does the begin of a transaction. So a node with
-//! too many queries begins no transactions, but still commits those that are open.
+//! millisecond. Each operation names its [`LimitClass`]. The begin of a transaction counts as a
+//! query, so a node with too many queries begins no transactions, but still commits open ones.
 //!
 //! Health checks have no limit. If the node refused one, its service manager would think that the
 //! node is broken, and would restart it under the highest load.
 
 use std::sync::Arc;
 
+use psdb::protocol::{LimitClass, Operation};
+use psdb::wire::methods::operation_of;
 use psdb::{Error, Limits};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
@@ -79,19 +81,9 @@ impl Admission {
 
     /// The limit that counts for a method.
     fn limit(&self, path: &str) -> &Limit {
-        match path.strip_prefix("/psdb.v1.").unwrap_or_default() {
-            "LockService/AcquireLock" => &self.claims,
-            "DocumentService/QueryDocuments"
-            | "DocumentService/CountDocuments"
-            | "DocumentService/GroupDocuments"
-            | "DocumentService/ListDistinctValues"
-            | "DocumentService/ExplainQuery"
-            | "DocumentService/FindAndUpdateDocument"
-            | "DocumentService/FindAndDeleteDocument"
-            | "DocumentService/UpdateDocuments"
-            | "DocumentService/DeleteDocuments"
-            | "TransactionService/ExecuteBatch"
-            | "TransactionService/BeginTransaction" => &self.queries,
+        match operation_of(path).map(Operation::limit_class) {
+            Some(LimitClass::Claim) => &self.claims,
+            Some(LimitClass::Query) => &self.queries,
             _ => &self.others,
         }
     }

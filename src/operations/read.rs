@@ -1,0 +1,165 @@
+//! Reads of documents: by id, by a unique value, and by a query.
+
+use std::time::Duration;
+
+use psdb_core::client::{Count, Cursor, ResultPage, Search, SelectedCursor, Stale};
+use psdb_core::protocol::SkippedDocuments;
+use psdb_core::query::{Lambda, Parameters, PlanTree, QuerySpec};
+use psdb_core::{Document, DocumentId, Result, Value};
+
+use super::{Documents, Reading, refused};
+
+/// One result of a query.
+#[derive(Clone, Debug, PartialEq)]
+pub enum Row {
+    /// A document.
+    Document(Document),
+    /// The value of `select` for a document.
+    Value(Value),
+}
+
+/// The results of a query, in order. Dropping them stops the query.
+pub struct Rows(Source);
+
+enum Source {
+    Documents(Cursor<Document>),
+    Values(SelectedCursor),
+}
+
+impl Documents {
+    /// The document with this id, if there is one. The age is zero unless the read is stale.
+    pub async fn get(&self, id: &DocumentId) -> Result<Stale<Option<Document>>> {
+        match self.stale() {
+            Some(stale) => stale.get(id).await,
+            None => self.database.get(id).await.map(fresh),
+        }
+    }
+
+    /// The document that has this value of a unique index, if there is one.
+    pub async fn get_by(&self, index: &str, value: &Value) -> Result<Option<Document>> {
+        if self.stale().is_some() {
+            return Err(refused("a lookup by a unique index cannot be stale; use a query"));
+        }
+        self.database.get_by(index, value).await
+    }
+
+    /// Starts a query.
+    pub async fn find(&self, spec: QuerySpec) -> Result<Rows> {
+        Ok(Rows(match self.search(spec) {
+            Search::Documents(find) => Source::Documents(find.await?),
+            Search::Values(select) => Source::Values(select.await?),
+        }))
+    }
+
+    /// Reads at most `size` results of a query, after those of the page that had `token`.
+    pub async fn page(
+        &self,
+        spec: QuerySpec,
+        size: u64,
+        token: Option<String>,
+    ) -> Result<Stale<ResultPage<Row>>> {
+        let value = match self.search(spec) {
+            Search::Documents(find) => find.page_size(size).after(token).await?.map(Row::Document),
+            Search::Values(select) => select.page_size(size).after(token).await?.map(Row::Value),
+        };
+        let age = if let Reading::Stale(max_age) = self.reading { max_age } else { Duration::ZERO };
+        Ok(Stale { value, age })
+    }
+
+    /// The plan of a query. With `analyze` the query runs, and the plan has its measurements.
+    pub async fn explain(&self, spec: QuerySpec, analyze: bool) -> Result<PlanTree> {
+        if analyze && !self.client.stands_alone() {
+            return Err(refused("'analyze' cannot read inside a transaction"));
+        }
+        match (self.search(spec), analyze) {
+            (Search::Documents(find), false) => find.explain().await,
+            (Search::Documents(find), true) => find.analyze().await,
+            (Search::Values(select), false) => select.explain().await,
+            (Search::Values(select), true) => select.analyze().await,
+        }
+    }
+
+    /// Counts the documents that the filter of `spec` matches. It may have no other options.
+    pub async fn count(&self, spec: QuerySpec) -> Result<Stale<Count>> {
+        let (filter, parameters) = only_filter("a count", spec)?;
+        if filter.is_none() {
+            parameters.check_used_by(&[])?;
+        }
+        let filter = filter.map(|filter| with_all(filter, &parameters)).transpose()?;
+        match (self.stale(), filter) {
+            (Some(stale), filter) => stale.count_matching(filter).await,
+            (None, Some(filter)) => self.database.count(filter).await.map(fresh),
+            (None, None) => self.database.count_all().await.map(fresh),
+        }
+    }
+
+    fn search(&self, spec: QuerySpec) -> Search {
+        let all = self.stale().map_or_else(|| self.database.find_all(), |stale| stale.find_all());
+        all.described_by(spec)
+    }
+}
+
+impl Row {
+    /// The result as JSON text.
+    pub fn to_json(&self) -> String {
+        match self {
+            Row::Document(document) => document.to_json(),
+            Row::Value(value) => value.to_json(),
+        }
+    }
+}
+
+impl Rows {
+    /// The next result; `None` after the last.
+    pub async fn next(&mut self) -> Result<Option<Row>> {
+        Ok(match &mut self.0 {
+            Source::Documents(cursor) => cursor.next().await.transpose()?.map(Row::Document),
+            Source::Values(cursor) => cursor.next().await.transpose()?.map(Row::Value),
+        })
+    }
+
+    /// The documents on which a lambda raised an exception; complete after the last result.
+    pub fn skipped(&self) -> SkippedDocuments {
+        match &self.0 {
+            Source::Documents(cursor) => cursor.skipped(),
+            Source::Values(cursor) => cursor.skipped(),
+        }
+    }
+
+    /// How old the results may be. Zero unless the read is stale.
+    pub fn age(&self) -> Duration {
+        match &self.0 {
+            Source::Documents(cursor) => cursor.age(),
+            Source::Values(cursor) => cursor.age(),
+        }
+    }
+}
+
+fn fresh<T>(value: T) -> Stale<T> {
+    Stale { value, age: Duration::ZERO }
+}
+
+/// The filter and the parameters of a query for `what`, which has no further options.
+pub(super) fn only_filter(what: &str, spec: QuerySpec) -> Result<(Option<Lambda>, Parameters)> {
+    let QuerySpec { filter, sort, skip, limit, select, strict, parameters, descending: _ } = spec;
+    let options = [
+        ("sort", sort.is_some()),
+        ("skip", skip > 0),
+        ("limit", limit.is_some()),
+        ("select", select.is_some()),
+        ("strict", strict),
+    ];
+    check_unset(what, &options)?;
+    Ok((filter, parameters))
+}
+
+/// Refuses the first of these options that is set, because `what` does not have it.
+pub(super) fn check_unset(what: &str, options: &[(&str, bool)]) -> Result<()> {
+    let set = options.iter().find(|(_, is_set)| *is_set);
+    set.map_or(Ok(()), |(option, _)| Err(refused(format!("{what} has no '{option}'"))))
+}
+
+/// The only lambda of a request, with all of its parameters.
+pub(super) fn with_all(lambda: Lambda, parameters: &Parameters) -> Result<Lambda> {
+    Ok(parameters.values()?.iter().fold(lambda, |lambda, (name, value)| lambda.bind(name, value)))
+}
