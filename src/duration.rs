@@ -7,6 +7,10 @@ use std::time::Duration;
 /// The longest duration that is accepted: a year. A longer one is probably a typing error.
 const MAX_DURATION: Duration = Duration::from_hours(365 * 24);
 
+/// The units of an age with their milliseconds, the largest first.
+pub const AGE_UNITS: [(&str, u64); 5] =
+    [("d", 86_400_000), ("h", 3_600_000), ("m", 60_000), ("s", 1_000), ("ms", 1)];
+
 /// Reads a duration, which must be more than 0.
 ///
 /// # Errors
@@ -39,6 +43,14 @@ pub fn parse(text: &str) -> Result<Duration, String> {
         return Err(wrong());
     }
     Ok(duration)
+}
+
+/// Formats an age in the largest unit that keeps it exact, such as `30d` or `90m`.
+pub fn age(age: Duration) -> String {
+    let millis = age.as_millis();
+    let fits = |(_, unit): &(&str, u64)| millis > 0 && millis.is_multiple_of(u128::from(*unit));
+    let (name, unit) = AGE_UNITS.into_iter().find(fits).unwrap_or(("s", 1_000));
+    format!("{}{name}", millis / u128::from(unit))
 }
 
 #[cfg(test)]

@@ -32,6 +32,8 @@ pub mod access;
 pub mod client;
 #[cfg_attr(not(psdb_internals), doc(hidden))]
 pub mod duration;
+#[cfg(feature = "files")]
+pub mod files;
 pub mod operations;
 pub mod proto;
 #[cfg_attr(not(psdb_internals), doc(hidden))]

@@ -16,7 +16,7 @@ use tokio::sync::mpsc;
 
 use crate::exit::Exit;
 use crate::failure::Failure;
-use crate::files::lines::{Line, Lines, MAX_LINE_BYTES};
+use crate::lines::{Line, Lines, MAX_LINE_BYTES};
 use crate::parse;
 use crate::run::{Flow, Runner};
 use crate::shell::interrupt::or_interrupted;

@@ -18,9 +18,9 @@ use psdb::{Address, Client, Cluster, Document, DocumentId, Error, Lock, Outcome,
 use tokio::task::JoinHandle;
 
 use crate::command::{Condition, OnConflict, Page};
-use crate::files::NewDocument;
 use crate::parameters::is_lambda;
 use crate::settings::{Location, Settings};
+use psdb::files::NewDocument;
 
 use super::{
     Backend, Change, ChangedMany, Cursor, DatabaseSummary, Faults, Find, Group, Groups, Inserted,

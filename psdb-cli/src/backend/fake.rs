@@ -18,7 +18,7 @@ use super::{
     Node, Releases, Reply, Stored,
 };
 use crate::command::{Condition, OnConflict, Page};
-use crate::files::NewDocument;
+use psdb::files::NewDocument;
 
 /// The state of the fake database, which the test reads and changes.
 #[derive(Debug, Default)]

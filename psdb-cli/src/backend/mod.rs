@@ -24,7 +24,7 @@ use psdb::transport::BoxFuture;
 use psdb::{Client, DocumentId, Result, ShardId};
 
 use crate::command::{Condition, OnConflict, Page};
-use crate::files::NewDocument;
+use psdb::files::NewDocument;
 
 pub(crate) use open::{open, through};
 

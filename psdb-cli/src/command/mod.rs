@@ -16,9 +16,9 @@ use psdb::client::Expiry;
 
 pub(crate) use users::User;
 
-use crate::files::csv::ColumnType;
-use crate::files::form::Form;
 use crate::settings::Format;
+use psdb::files::csv::ColumnType;
+use psdb::files::form::Form;
 
 /// A command of the shell.
 #[derive(Clone, Debug, PartialEq, Eq)]

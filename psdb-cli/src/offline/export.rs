@@ -29,13 +29,13 @@ use super::contents::Contents;
 use super::prepared::{Outcomes, Votes, trees_of};
 use super::{Damage, answer, collect_damage, is_only_worker, missing, open, read_log};
 use crate::failure::Failure;
-use crate::files::atomic_file::Target;
-use crate::files::export_format::{Shape, Sink};
-use crate::files::form::Form;
 use crate::output::simple::plural;
 use crate::output::{Json, Output};
 use crate::settings::Format;
 use crate::shell::interrupt;
+use psdb::files::atomic_file::Target;
+use psdb::files::export_format::{Shape, Sink};
+use psdb::files::form::Form;
 
 /// What becomes of a transaction that cannot be decided.
 const UNDECIDED: &str = "their documents are exported as they were before";
@@ -217,7 +217,11 @@ impl Source {
     ///
     /// [`Error::DatabaseNotFound`] if the user gave a number that no shard here knows, and for the
     /// directory of a master.
-    fn write(&mut self, database: DatabaseId, sink: &mut Sink<'_>) -> Result<u64, Failure> {
+    fn write(
+        &mut self,
+        database: DatabaseId,
+        sink: &mut Sink<'_, Failure>,
+    ) -> Result<u64, Failure> {
         sink.begin()?;
         let (now, mut expired) = (Env::real().now(), 0);
         let mut put = |found| match found {

@@ -11,7 +11,7 @@ use serde_json::Value;
 use unicode_width::{UnicodeWidthChar as _, UnicodeWidthStr as _};
 
 use super::layout::Colors;
-use crate::files::columns::Fields;
+use psdb::files::columns::Fields;
 
 /// A column whose values are cut has at least this width.
 const NARROWEST_COLUMN: usize = 12;
@@ -151,8 +151,8 @@ mod tests {
     use unicode_width::UnicodeWidthStr as _;
 
     use super::grid;
-    use crate::files::columns::{Columns, Fields, fields};
     use crate::output::layout::Colors;
+    use psdb::files::columns::{Columns, Fields, fields};
 
     fn films() -> (Vec<String>, Vec<Fields>) {
         let rows: Vec<Fields> = [

@@ -10,8 +10,8 @@ use serde_json::Value;
 
 use super::Json;
 use super::simple::table;
-use crate::files::columns::{Columns, Fields, fields};
-use crate::files::csv;
+use psdb::files::columns::{Columns, Fields, fields};
+use psdb::files::csv;
 
 /// The largest number of documents in one table.
 pub(super) const TABLE_ROWS: usize = 1_000;

@@ -3,11 +3,8 @@
 use std::fmt::Write as _;
 use std::time::Duration;
 
+pub(crate) use psdb::duration::{AGE_UNITS, age};
 use unicode_width::UnicodeWidthStr as _;
-
-/// The units of an age with their milliseconds, the largest first.
-pub(crate) const AGE_UNITS: [(&str, u64); 5] =
-    [("d", 86_400_000), ("h", 3_600_000), ("m", 60_000), ("s", 1_000), ("ms", 1)];
 
 /// Formats rows under a header line. Columns have two spaces between them, and numbers are aligned
 /// to the right.
@@ -91,14 +88,6 @@ pub(crate) fn elapsed(time: Duration) -> String {
         millis @ 1..1_000 => format!("{millis} ms"),
         _ => format!("{:.1} s", time.as_secs_f64()),
     }
-}
-
-/// Formats an age in the largest unit that keeps it exact, such as `30d` or `90m`.
-pub(crate) fn age(age: Duration) -> String {
-    let millis = age.as_millis();
-    let fits = |(_, unit): &(&str, u64)| millis > 0 && millis.is_multiple_of(u128::from(*unit));
-    let (name, unit) = AGE_UNITS.into_iter().find(fits).unwrap_or(("s", 1_000));
-    format!("{}{name}", millis / u128::from(unit))
 }
 
 /// Breaks a text between words into lines of at most `width` columns. A longer word has a line of

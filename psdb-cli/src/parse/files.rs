@@ -11,8 +11,8 @@
 use super::tokens::Tokens;
 use super::{Parsed, Parser, number, once};
 use crate::command::{Export, Import, OnConflict};
-use crate::files::csv::ColumnType;
-use crate::files::form::Form;
+use psdb::files::csv::ColumnType;
+use psdb::files::form::Form;
 
 /// An option, and the text after its `=` if it has one.
 type Opt<'a> = (&'a str, Option<&'a str>);
@@ -150,8 +150,8 @@ mod tests {
     //! Proves that options may be before and after a file, whose name may have spaces.
 
     use crate::command::{Command, Export, Import, OnConflict};
-    use crate::files::csv::ColumnType;
-    use crate::files::form::Form;
+    use psdb::files::csv::ColumnType;
+    use psdb::files::form::Form;
 
     fn import(line: &str) -> Import {
         match crate::parse::line(line) {

@@ -6,9 +6,9 @@
 use super::{Done, Runner};
 use crate::backend::Find;
 use crate::fields::{Field, Fields, MAX_FIELDS};
-use crate::files::columns;
 use crate::output::Json;
 use crate::output::simple::{grouped, table};
+use psdb::files::columns;
 
 /// The number of documents that are read.
 const DOCUMENTS: u64 = 10_000;

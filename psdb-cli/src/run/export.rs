@@ -9,11 +9,11 @@ use super::{Done, Runner};
 use crate::backend::{Cursor, Find};
 use crate::command::Export;
 use crate::failure::Failure;
-use crate::files::atomic_file::Target;
-use crate::files::export_format::{CsvSurvey, Shape, Sink};
-use crate::files::form::Form;
 use crate::output::{Json, Output};
 use crate::settings::Format;
+use psdb::files::atomic_file::Target;
+use psdb::files::export_format::{CsvSurvey, Shape, Sink};
+use psdb::files::form::Form;
 
 /// After how many documents the progress is shown again.
 const PROGRESS_DOCUMENTS: u64 = 1_000;
@@ -80,7 +80,7 @@ impl Runner {
 /// Writes all documents of `cursor` and returns their number. `output` shows the progress.
 async fn write_all(
     cursor: &mut dyn Cursor,
-    mut sink: Sink<'_>,
+    mut sink: Sink<'_, Failure>,
     mut output: Option<&mut Output>,
 ) -> Result<u64, Failure> {
     sink.begin()?;

@@ -10,10 +10,10 @@ use super::{Done, Runner, lambda_failure};
 use crate::backend::{Cursor, Find};
 use crate::command::Lambda;
 use crate::failure::Failure;
-use crate::files::atomic_file::Target;
-use crate::files::export_format::{CsvSurvey, Shape, Sink};
-use crate::files::form::Form;
 use crate::output::Json;
+use psdb::files::atomic_file::Target;
+use psdb::files::export_format::{CsvSurvey, Shape, Sink};
+use psdb::files::form::Form;
 
 impl Runner {
     pub(super) async fn find_into(&mut self, find: Find, file: &str, lambdas: &[&Lambda]) -> Done {

@@ -25,7 +25,7 @@ use tokio::sync::Notify;
 
 use crate::exit::Exit;
 use crate::failure::Failure;
-use crate::files::atomic_file::remove_partial_and;
+use psdb::files::atomic_file::remove_partial_and;
 
 /// Keeps one interrupt until a command takes it.
 static PENDING: Notify = Notify::const_new();

@@ -26,12 +26,12 @@ use psdb::{Code, Error};
 use super::{Done, Runner};
 use crate::command::Import;
 use crate::failure::Failure;
-use crate::files::bson::dump::{Collection, Index};
-use crate::files::csv::CsvOptions;
-use crate::files::form::Form;
-use crate::files::import::{Batch, Input, ReadOptions, Refused, batches};
-use crate::files::source::Remarks;
 use crate::shell::interrupt::OwnEnd;
+use psdb::files::bson::dump::{Collection, Index};
+use psdb::files::csv::CsvOptions;
+use psdb::files::form::Form;
+use psdb::files::import::{Batch, Input, ReadOptions, Refused, batches};
+use psdb::files::source::Remarks;
 use report::Report;
 use summary::Summary;
 

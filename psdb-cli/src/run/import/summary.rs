@@ -5,9 +5,9 @@ use std::fmt::Write as _;
 
 use psdb::codec::ValueRef;
 
-use crate::files::NewDocument;
 use crate::output::Json;
 use crate::output::simple::table;
+use psdb::files::NewDocument;
 
 /// The names of the types, in the order in which they are shown.
 const TYPES: [&str; 7] = ["text", "integer", "number", "boolean", "null", "array", "object"];

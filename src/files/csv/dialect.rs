@@ -11,7 +11,7 @@
 //! and `_updated_at` are the last, with commas or tabs between them.
 
 use super::rows::{Cell, Row, first_rows};
-use psdb::codec::RESERVED_FIELDS;
+use crate::codec::RESERVED_FIELDS;
 
 const SEPARATORS: [u8; 4] = [b',', b';', b'\t', b'|'];
 /// How many rows are looked at.

@@ -11,7 +11,7 @@
 
 use std::io;
 
-use psdb::{Error, Limits};
+use crate::{Error, Limits};
 
 use super::bson::BsonDocuments;
 use super::bson::dump::DumpFolder;
@@ -19,6 +19,9 @@ use super::csv::CsvDocuments;
 use super::document::NewDocument;
 use super::json::JsonDocuments;
 use super::sorted::SortedDocuments;
+
+/// The longest text of one document that is read into memory.
+pub(crate) const MAX_LINE_BYTES: usize = Limits::TEXT_BYTES + (64 << 10);
 
 /// One document of a file.
 #[derive(Debug)]

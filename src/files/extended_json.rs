@@ -20,9 +20,9 @@
 //!
 //! **See also:** [`bson`](super::bson), which does the same with the binary form.
 
+use crate::Value;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use psdb::Value;
 
 /// Returns `value` without Extended JSON.
 pub(crate) fn plain(value: Value) -> Value {
@@ -152,7 +152,7 @@ mod tests {
     //! Proves what each type becomes. The texts are those of MongoDB's specification of Extended
     //! JSON and of `mongoexport`.
 
-    use psdb::Value;
+    use crate::Value;
 
     use super::plain;
 

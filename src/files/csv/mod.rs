@@ -30,8 +30,8 @@ mod writer;
 use std::collections::HashSet;
 use std::io;
 
-use psdb::codec::EncodedDocument;
-use psdb::{Error, Limits};
+use crate::codec::EncodedDocument;
+use crate::{Error, Limits};
 
 use super::document;
 use super::document_reader::{Record, invalid};
@@ -41,19 +41,20 @@ use dialect::Dialect;
 use rows::{Cell, Mistake, Row, Rows};
 use types::{Kinds, is_no_value};
 
-pub(crate) use types::ColumnType;
-pub(crate) use writer::{Style, is_json_text, write_names, write_record};
+pub use types::ColumnType;
+pub(crate) use writer::is_json_text;
+pub use writer::{Style, write_names, write_record};
 
 /// How much of a file is looked at to find its separator.
 const SAMPLE_BYTES: usize = 64 << 10;
 
 /// What the user says about a CSV file.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct CsvOptions {
+pub struct CsvOptions {
     /// Types of columns that are not looked for. `*` is every column that is not named.
-    pub(crate) types: Vec<(String, ColumnType)>,
+    pub types: Vec<(String, ColumnType)>,
     /// Whether tabs separate the values.
-    pub(crate) has_tabs: bool,
+    pub has_tabs: bool,
 }
 
 /// The columns of a file, and how to read them.

@@ -5,18 +5,18 @@
 
 use std::collections::HashSet;
 
-use psdb::Limits;
-use psdb::codec::EncodedDocument;
+use crate::Limits;
+use crate::codec::EncodedDocument;
 use serde_json::{Map, Value};
 
 /// Limits that every stored document is within, also one that is over the limits for writes.
 const STORED: Limits = Limits { document_bytes: usize::MAX, nesting: 256 };
 
 /// The fields of a document, in their order.
-pub(crate) type Fields = Map<String, Value>;
+pub type Fields = Map<String, Value>;
 
 /// Parses a document. Any other JSON value becomes a row with one column, `value`.
-pub(crate) fn fields(document: &str) -> Fields {
+pub fn fields(document: &str) -> Fields {
     match parse(document) {
         Value::Object(fields) => fields,
         value => Fields::from_iter([("value".to_owned(), value)]),
@@ -25,7 +25,7 @@ pub(crate) fn fields(document: &str) -> Fields {
 
 /// Parses JSON that the database has written. A value that is too deep even for a stored document
 /// stays text.
-pub(crate) fn parse(json: &str) -> Value {
+pub fn parse(json: &str) -> Value {
     serde_json::from_str(json).unwrap_or_else(|_| {
         // `serde_json` reads 127 levels, but release 0.1.1 has stored up to 129.
         let document = EncodedDocument::from_json(json.as_bytes(), &STORED);
@@ -35,14 +35,14 @@ pub(crate) fn parse(json: &str) -> Value {
 
 /// The names of the columns for some documents.
 #[derive(Debug, Default)]
-pub(crate) struct Columns {
+pub struct Columns {
     names: Vec<String>,
     known: HashSet<String>,
 }
 
 impl Columns {
     /// Adds the fields of one more document.
-    pub(crate) fn add(&mut self, fields: &Fields) {
+    pub fn add(&mut self, fields: &Fields) {
         for name in fields.keys() {
             if !self.known.contains(name) {
                 self.known.insert(name.clone());
@@ -52,7 +52,7 @@ impl Columns {
     }
 
     /// The columns in the order in which they are shown.
-    pub(crate) fn in_order(mut self) -> Vec<String> {
+    pub fn in_order(mut self) -> Vec<String> {
         self.names.sort_by_key(|name| match name.as_str() {
             "_id" => 0,
             "_version" | "_created_at" | "_updated_at" => 2,

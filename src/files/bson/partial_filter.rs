@@ -6,7 +6,7 @@
 //!
 //! **Not supported:** `$or`, and tests of the elements of arrays: an array does not match.
 
-use psdb::Value;
+use crate::Value;
 
 /// The lambda for `filter`; `None` if it has something that is not translated.
 pub(super) fn lambda(filter: &Value) -> Option<String> {
@@ -96,7 +96,7 @@ mod tests {
     //! Proves that a lambda matches the documents that the manual of MongoDB gives its filter, and
     //! raises no exception.
 
-    use psdb::{Cluster, Value};
+    use crate::{Cluster, Value};
     use serde_json::json;
 
     use super::lambda;

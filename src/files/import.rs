@@ -13,8 +13,6 @@
 //! The types of a CSV file need all of its rows, so it is read twice. A pipe cannot be read twice,
 //! so it is copied until its end, in memory or in a temporary file. If the user gives the types of
 //! all columns, its documents come at once.
-//!
-//! **See also:** [`run::import`](crate::run), which inserts the batches.
 
 use std::fs::File;
 use std::io::{self, Read, Seek};
@@ -22,9 +20,9 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
+use crate::Error;
+use crate::env::lock::{Mutex, rank};
 use encoding_rs::Encoding;
-use psdb::Error;
-use psdb::env::lock::{Mutex, rank};
 use tempfile::SpooledTempFile;
 use tokio::sync::mpsc;
 
@@ -53,7 +51,7 @@ const PATIENCE: Duration = Duration::from_secs(1);
 const COPY_BYTES: usize = 64 << 20;
 
 /// Where documents come from.
-pub(crate) enum Input {
+pub enum Input {
     /// A file, and its name.
     File(File, PathBuf),
     /// A pipe or a device.
@@ -64,49 +62,50 @@ pub(crate) enum Input {
 
 /// How to read the documents.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct ReadOptions {
+pub struct ReadOptions {
     /// The form, if it is known.
-    pub(crate) form: Option<Form>,
-    pub(crate) encoding: Option<&'static Encoding>,
-    pub(crate) csv: CsvOptions,
+    pub form: Option<Form>,
+    pub encoding: Option<&'static Encoding>,
+    pub csv: CsvOptions,
     /// Read the features of a GeoJSON file.
-    pub(crate) features: bool,
+    pub features: bool,
     /// Whether documents come in the order of their ids.
-    pub(crate) sort: bool,
+    pub sort: bool,
     /// The number of documents at the beginning that are left out.
-    pub(crate) skip: u64,
+    pub skip: u64,
     /// Whether documents keep their versions and times.
-    pub(crate) keep_metadata: bool,
+    pub keep_metadata: bool,
 }
 
 /// Some documents of an import. They belong to the same collection.
 #[derive(Debug, Default)]
-pub(crate) struct Batch {
+pub struct Batch {
     /// All collections of the source, in its first batch. A source with documents only has none.
-    pub(crate) collections: Vec<Collection>,
+    pub collections: Vec<Collection>,
     /// The position of the collection of these documents.
-    pub(crate) collection: usize,
+    pub collection: usize,
     /// The numbers of the lines where the documents begin.
-    pub(crate) numbers: Vec<u64>,
+    pub numbers: Vec<u64>,
     /// The documents, in the same order.
-    pub(crate) documents: Vec<NewDocument>,
+    pub documents: Vec<NewDocument>,
     /// What cannot be sent to the database.
-    pub(crate) refused: Vec<Refused>,
+    pub refused: Vec<Refused>,
     bytes: usize,
 }
 
 /// A document that cannot be read.
 #[derive(Debug)]
-pub(crate) struct Refused {
+pub struct Refused {
     /// How many documents of the batch come before it.
-    pub(crate) position: usize,
-    pub(crate) line: u64,
-    pub(crate) error: Error,
+    pub position: usize,
+    pub line: u64,
+    pub error: Error,
 }
 
 impl Batch {
     /// The number of documents, refused ones included.
-    pub(crate) fn len(&self) -> usize {
+    #[allow(clippy::len_without_is_empty)]
+    pub fn len(&self) -> usize {
         self.documents.len() + self.refused.len()
     }
 
@@ -139,7 +138,7 @@ impl Batch {
 type CurrentBatch = Mutex<Batch, rank::ImportBatch>;
 
 /// The batches of an import that runs.
-pub(crate) struct Batches {
+pub struct Batches {
     receiver: mpsc::Receiver<io::Result<Batch>>,
     /// The batch that is being filled.
     current: Arc<CurrentBatch>,
@@ -147,7 +146,7 @@ pub(crate) struct Batches {
 }
 
 /// Starts to read `input` in the background.
-pub(crate) fn batches(input: Input, options: ReadOptions, remarks: Remarks) -> Batches {
+pub fn batches(input: Input, options: ReadOptions, remarks: Remarks) -> Batches {
     let (sender, receiver) = mpsc::channel(1);
     let current = Arc::new(CurrentBatch::default());
     let is_live = matches!(input, Input::Pipe(_));
@@ -165,7 +164,7 @@ pub(crate) fn batches(input: Input, options: ReadOptions, remarks: Remarks) -> B
 
 impl Batches {
     /// The next batch; `None` at the end.
-    pub(crate) async fn next(&mut self) -> Option<io::Result<Batch>> {
+    pub async fn next(&mut self) -> Option<io::Result<Batch>> {
         if !self.is_live {
             return self.receiver.recv().await;
         }

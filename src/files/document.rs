@@ -8,14 +8,14 @@
 //! becomes plain JSON. A document that PSDB exported is never changed: it is known by the metadata
 //! at its end.
 
-use psdb::codec::{EncodedDocument, RESERVED_FIELDS, ValueRef};
-use psdb::{DocumentId, Error, Limits, Value};
+use crate::codec::{EncodedDocument, RESERVED_FIELDS, ValueRef};
+use crate::{DocumentId, Error, Limits, Value};
 
 use super::extended_json;
 
 /// A document that is ready to be stored: its id, if it has one, and its other fields. A document
 /// that keeps its metadata has all of its fields, in the form in which they are stored.
-pub(crate) type NewDocument = (Option<DocumentId>, EncodedDocument);
+pub type NewDocument = (Option<DocumentId>, EncodedDocument);
 
 /// Reads the JSON text of one document.
 ///

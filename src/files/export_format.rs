@@ -12,10 +12,9 @@ use serde_json::Value;
 
 use super::columns::{Columns, fields};
 use super::csv::{Style, is_json_text};
-use crate::failure::Failure;
 
 /// The form in which documents are written.
-pub(crate) enum Shape {
+pub enum Shape {
     /// NDJSON.
     Lines,
     /// A JSON array.
@@ -26,21 +25,21 @@ pub(crate) enum Shape {
 
 /// Finds the columns and the style of a CSV file.
 #[derive(Default)]
-pub(crate) struct CsvSurvey {
+pub struct CsvSurvey {
     columns: Columns,
     has_json_text: bool,
 }
 
 impl CsvSurvey {
     /// Adds one more document.
-    pub(crate) fn add(&mut self, document: &str) {
+    pub fn add(&mut self, document: &str) {
         let fields = fields(document);
         self.columns.add(&fields);
         self.has_json_text |= fields.values().any(is_json_string);
     }
 
     /// The shape in which all documents can be written.
-    pub(crate) fn shape(self, delimiter: char, for_spreadsheets: bool) -> Shape {
+    pub fn shape(self, delimiter: char, for_spreadsheets: bool) -> Shape {
         let style = match (for_spreadsheets, self.has_json_text) {
             (true, _) => Style::Spreadsheet,
             (false, true) => Style::JsonStrings,
@@ -56,37 +55,37 @@ fn is_json_string(value: &Value) -> bool {
 }
 
 /// Writes exported documents one after the other.
-pub(crate) struct Sink<'a> {
+pub struct Sink<'a, E> {
     target: &'a mut (dyn Write + Send),
     shape: &'a Shape,
     written: u64,
     /// Makes a failure from an error of `target`.
-    to_failure: &'a (dyn Fn(io::Error) -> Failure + Sync),
+    to_failure: &'a (dyn Fn(io::Error) -> E + Sync),
 }
 
-impl<'a> Sink<'a> {
-    pub(crate) fn new(
+impl<'a, E> Sink<'a, E> {
+    pub fn new(
         target: &'a mut (dyn Write + Send),
         shape: &'a Shape,
-        to_failure: &'a (dyn Fn(io::Error) -> Failure + Sync),
-    ) -> Sink<'a> {
+        to_failure: &'a (dyn Fn(io::Error) -> E + Sync),
+    ) -> Sink<'a, E> {
         Sink { target, shape, written: 0, to_failure }
     }
 
     /// Writes what comes before the first document.
-    pub(crate) fn begin(&mut self) -> Result<(), Failure> {
+    pub fn begin(&mut self) -> Result<(), E> {
         self.shape.begin(self.target).map_err(self.to_failure)
     }
 
     /// Writes one document.
-    pub(crate) fn put(&mut self, document: &str) -> Result<(), Failure> {
+    pub fn put(&mut self, document: &str) -> Result<(), E> {
         self.shape.put(self.target, self.written, document).map_err(self.to_failure)?;
         self.written += 1;
         Ok(())
     }
 
     /// Writes what comes after the last document. Returns the number of documents.
-    pub(crate) fn end(&mut self) -> Result<u64, Failure> {
+    pub fn end(&mut self) -> Result<u64, E> {
         self.shape.end(self.target).map_err(self.to_failure)?;
         Ok(self.written)
     }

@@ -9,8 +9,8 @@ use std::collections::BinaryHeap;
 use std::fs::File;
 use std::io::{self, BufRead, BufReader, BufWriter, Seek};
 
-use psdb::DocumentId;
-use psdb::codec::{EncodedDocument, frames};
+use crate::DocumentId;
+use crate::codec::{EncodedDocument, frames};
 use serde::{Deserialize, Serialize};
 
 use super::document_reader::{Record, Records};

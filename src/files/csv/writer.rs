@@ -10,7 +10,7 @@ use serde_json::Value;
 
 /// How values are written.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Style {
+pub enum Style {
     /// Each value says what it is. No string is the text of an array or an object.
     Plain,
     /// The same, and strings that could be read as JSON are written as JSON strings.
@@ -20,7 +20,7 @@ pub(crate) enum Style {
 }
 
 /// Writes one record.
-pub(crate) fn write_record<'a>(
+pub fn write_record<'a>(
     out: &mut (dyn Write + Send),
     cells: impl Iterator<Item = Option<&'a Value>>,
 ) -> io::Result<()> {
@@ -28,7 +28,7 @@ pub(crate) fn write_record<'a>(
 }
 
 /// Writes the record that names the fields.
-pub(crate) fn write_names(out: &mut (dyn Write + Send), names: &[String]) -> io::Result<()> {
+pub fn write_names(out: &mut (dyn Write + Send), names: &[String]) -> io::Result<()> {
     Style::Plain.write_names(out, ',', names)
 }
 

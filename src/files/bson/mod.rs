@@ -13,15 +13,15 @@
 //!
 //! Invariant: lengths and types come from the file, so each is checked before it is used.
 
-pub(crate) mod dump;
+pub mod dump;
 mod partial_filter;
 
 use std::io;
 
+use crate::{Limits, Value};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use bson::{RawBsonRef, RawDocument};
-use psdb::{Limits, Value};
 
 use super::document;
 use super::document_reader::{Record, invalid};

@@ -4,21 +4,21 @@
 //! import:  source ─► window ─► json | csv | bson ─► document ─► (sorted) ─► batches (import)
 //! export:  documents ─► export_format ─► atomic_file
 //! ```
+#![allow(missing_docs, reason = "only the shell uses the public parts")]
 
-pub(super) mod atomic_file;
-pub(super) mod bson;
-pub(super) mod columns;
-pub(super) mod csv;
+pub mod atomic_file;
+pub mod bson;
+pub mod columns;
+pub mod csv;
 mod document;
 mod document_reader;
-pub(super) mod export_format;
+pub mod export_format;
 mod extended_json;
-pub(super) mod form;
-pub(super) mod import;
+pub mod form;
+pub mod import;
 mod json;
-pub(super) mod lines;
 mod sorted;
-pub(super) mod source;
+pub mod source;
 mod window;
 
-pub(crate) use document::NewDocument;
+pub use document::NewDocument;

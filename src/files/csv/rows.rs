@@ -12,7 +12,7 @@ use std::io;
 
 use memchr::{memchr, memchr_iter};
 
-use crate::files::lines::MAX_LINE_BYTES;
+use crate::files::document_reader::MAX_LINE_BYTES;
 use crate::files::window::Window;
 
 /// A quoted cell with this many lines that all look like rows is two quotes that do not belong

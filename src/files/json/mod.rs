@@ -16,13 +16,13 @@
 
 use std::io;
 
+use crate::Error;
+use crate::codec::ValueRef;
 use memchr::{memchr, memchr_iter, memchr3};
-use psdb::Error;
-use psdb::codec::ValueRef;
 
 use super::document::{self, NewDocument};
+use super::document_reader::MAX_LINE_BYTES;
 use super::document_reader::{Record, invalid, too_large};
-use super::lines::MAX_LINE_BYTES;
 use super::source::Remarks;
 use super::window::Window;
 

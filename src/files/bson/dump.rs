@@ -14,14 +14,14 @@ use std::io::{self, Read};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use psdb::{Limits, Value};
+use crate::{Limits, Value};
 
 use super::{BsonDocuments, partial_filter};
+use crate::duration::age;
 use crate::files::document_reader::Record;
 use crate::files::extended_json::plain;
 use crate::files::source::{self, Remarks};
 use crate::files::window::Window;
-use crate::output::simple::age;
 
 /// Databases that MongoDB needs for itself.
 const OWN_DATABASES: [&str; 3] = ["admin", "config", "local"];
@@ -35,27 +35,27 @@ const OPTIONS: [(&str, &str); 3] = [
 
 /// A collection, and what it becomes.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Collection {
+pub struct Collection {
     /// The database for its documents; `None` is the current one.
-    pub(crate) database: Option<String>,
-    pub(crate) indexes: Vec<Index>,
+    pub database: Option<String>,
+    pub indexes: Vec<Index>,
     /// What is not the same here, for the user.
-    pub(crate) remarks: Vec<String>,
+    pub remarks: Vec<String>,
     /// Whether its documents are not imported.
-    pub(crate) is_left_out: bool,
+    pub is_left_out: bool,
 }
 
 /// An index to create.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Index {
-    pub(crate) name: String,
-    pub(crate) fields: Vec<String>,
-    pub(crate) is_unique: bool,
+pub struct Index {
+    pub name: String,
+    pub fields: Vec<String>,
+    pub is_unique: bool,
     /// The lambda for the documents among which it is unique.
-    pub(crate) condition: Option<String>,
+    pub condition: Option<String>,
     /// The command that deletes old documents as it does. Only the user runs it, because it may
     /// delete most of an old dump at once.
-    pub(crate) expiry: Option<String>,
+    pub expiry: Option<String>,
 }
 
 /// The collection `name` of a dump, with the text of its metadata.

@@ -16,8 +16,8 @@
 use std::io::{self, Cursor, Read};
 use std::sync::Arc;
 
+use crate::env::lock::{Mutex, rank};
 use encoding_rs::{Decoder, DecoderResult, Encoding, UTF_8, UTF_16BE, UTF_16LE, WINDOWS_1252};
-use psdb::env::lock::{Mutex, rank};
 
 /// A source after decompression.
 pub(crate) struct Opened {
@@ -40,7 +40,7 @@ pub(crate) enum Content {
 
 /// What a reader noticed about a whole file, for the user.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Remarks(Arc<Mutex<Vec<String>, rank::ImportRemarks>>);
+pub struct Remarks(Arc<Mutex<Vec<String>, rank::ImportRemarks>>);
 
 impl Remarks {
     pub(crate) fn add(&self, remark: impl Into<String>) {
@@ -48,7 +48,7 @@ impl Remarks {
     }
 
     /// Takes the remarks that were not taken yet.
-    pub(crate) fn take(&self) -> Vec<String> {
+    pub fn take(&self) -> Vec<String> {
         std::mem::take(&mut *self.0.lock())
     }
 }

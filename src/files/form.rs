@@ -15,7 +15,7 @@ const OTHER_FORMATS: [&str; 46] = [
 
 /// The form of a file of documents.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Form {
+pub enum Form {
     /// One JSON object on each line.
     Ndjson,
     /// JSON in any arrangement. It is written as an array.
@@ -37,7 +37,7 @@ pub(crate) enum Packing {
 
 impl Form {
     /// The form with this name, as in `--format csv`.
-    pub(crate) fn named(name: &str) -> Option<Form> {
+    pub fn named(name: &str) -> Option<Form> {
         match name {
             "ndjson" | "jsonl" => Some(Form::Ndjson),
             "json" => Some(Form::Json),
@@ -49,7 +49,7 @@ impl Form {
     }
 
     /// The form that the name of a file stands for; `None` if it says nothing.
-    pub(crate) fn of(file: &str) -> Option<Form> {
+    pub fn of(file: &str) -> Option<Form> {
         match ending(Packing::of(file).1).to_ascii_lowercase().as_str() {
             "tab" => Some(Form::Tsv),
             ending => Form::named(ending),
@@ -62,10 +62,7 @@ impl Form {
     /// # Errors
     ///
     /// A text that says what is written, for an ending that promises another format.
-    pub(crate) fn to_write(
-        file: &str,
-        given: Option<Form>,
-    ) -> Result<(Form, Option<String>), String> {
+    pub fn to_write(file: &str, given: Option<Form>) -> Result<(Form, Option<String>), String> {
         let ending = ending(Packing::of(file).1);
         let is_other = OTHER_FORMATS.iter().any(|other| other.eq_ignore_ascii_case(ending));
         match given.or_else(|| Form::of(file)) {
@@ -85,7 +82,7 @@ impl Form {
     }
 
     /// The character between the values of a row; `None` for a form without rows.
-    pub(crate) fn delimiter(self) -> Option<char> {
+    pub fn delimiter(self) -> Option<char> {
         match self {
             Form::Csv => Some(','),
             Form::Tsv => Some('\t'),

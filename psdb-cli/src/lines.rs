@@ -1,4 +1,4 @@
-//! Reads the lines of a script or an import, with their numbers.
+//! Reads the lines of a script, with their numbers.
 //!
 //! A line longer than [`MAX_LINE_BYTES`] is not kept in memory: only its number is returned, and
 //! reading goes on with the next line. A line ends with `\n` or `\r\n`. A byte order mark at the

@@ -15,9 +15,9 @@ use std::io::{self, BufWriter, Write};
 use std::path::{Path, PathBuf};
 use std::sync::Once;
 
+use crate::env::lock::{Mutex, rank};
 use flate2::Compression;
 use flate2::write::GzEncoder;
-use psdb::env::lock::{Mutex, rank};
 use signal_hook::consts::{SIGHUP, SIGTERM};
 use signal_hook::iterator::Signals;
 use signal_hook::low_level::emulate_default_handler;
@@ -29,7 +29,7 @@ static PARTIAL: Mutex<Vec<PathBuf>, rank::PartialFiles> = Mutex::new(Vec::new())
 
 /// A file that is being written. If it is dropped before [`Target::finish`], the new file is
 /// removed.
-pub(crate) struct Target {
+pub struct Target {
     /// `None` after the end.
     writer: Option<Writer>,
     /// The path of the new file, and the name that it gets. `None` if the target is written
@@ -79,7 +79,7 @@ impl Target {
     /// # Errors
     ///
     /// Errors of the operating system.
-    pub(crate) fn open(file: &str) -> io::Result<Target> {
+    pub fn open(file: &str) -> io::Result<Target> {
         let target = Path::new(file);
         let (packing, _) = Packing::of(file);
         if fs::metadata(target).is_ok_and(|metadata| !metadata.is_file()) {
@@ -98,7 +98,7 @@ impl Target {
     /// # Errors
     ///
     /// Errors of the operating system. The target is then unchanged, unless it is written directly.
-    pub(crate) fn finish(mut self) -> io::Result<()> {
+    pub fn finish(mut self) -> io::Result<()> {
         let file = self.writer.take().map(Writer::finish).transpose()?;
         // Devices and pipes cannot all be synced.
         let Some((new_file, target)) = &self.rename else { return Ok(()) };
@@ -131,7 +131,7 @@ impl Drop for Target {
 }
 
 /// Removes all unfinished files and calls `end`, which ends the process without dropping anything.
-pub(crate) fn remove_partial_and(end: impl FnOnce()) {
+pub fn remove_partial_and(end: impl FnOnce()) {
     // The lock is held until the end, so that no other file is begun.
     let partial = PARTIAL.lock();
     for file in partial.iter() {

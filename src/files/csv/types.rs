@@ -20,7 +20,7 @@ use super::rows::Cell;
 
 /// The type of a column.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum ColumnType {
+pub enum ColumnType {
     Text,
     Number,
     Boolean,
@@ -30,7 +30,7 @@ pub(crate) enum ColumnType {
 
 impl ColumnType {
     /// The type with this name on the command line.
-    pub(crate) fn named(name: &str) -> Option<ColumnType> {
+    pub fn named(name: &str) -> Option<ColumnType> {
         match name {
             "text" => Some(ColumnType::Text),
             "number" => Some(ColumnType::Number),
