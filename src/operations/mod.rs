@@ -35,6 +35,8 @@ mod describe;
 mod groups;
 mod insert;
 mod read;
+#[cfg(test)]
+mod tests;
 mod write;
 
 use std::time::Duration;

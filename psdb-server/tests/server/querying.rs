@@ -7,6 +7,7 @@ use psdb::proto::v1::document_service_client::DocumentServiceClient;
 use psdb::wire::status::reason_of;
 use tonic::transport::Channel;
 use tonic::{Status, Streaming};
+use tonic_types::StatusExt as _;
 
 use super::support::processes::{Processes, channel};
 
@@ -234,4 +235,128 @@ async fn a_json_string_is_no_lambda() {
         let status = answer.expect_err("a string is no object");
         assert_eq!(reason_of(&status).as_deref(), Some("INVALID_DOCUMENT"), "{status:?}");
     }
+}
+
+/// A request has several aggregates. A parameter need not be used by all of them.
+#[tokio::test]
+async fn groups_have_several_aggregates() {
+    let (_cluster, mut api) = items().await;
+    let of = |function: Function, lambda: &str| v1::Aggregate {
+        function: function.into(),
+        lambda: Some(lambda.into()),
+    };
+    let request = v1::GroupDocumentsRequest {
+        database: "items".into(),
+        key: "lambda d: d.k".into(),
+        aggregates: vec![
+            v1::Aggregate::default(),
+            of(Function::Sum, "lambda d: d.n * factor"),
+            of(Function::Min, "lambda d: d.n // d.k"),
+        ],
+        parameters: [("factor".to_owned(), "2".into())].into(),
+        at_one_moment: true,
+        ..Default::default()
+    };
+    let messages = all(api.group_documents(request.clone()).await).await.expect("it answers");
+    let groups = messages.iter().flat_map(|message| &message.groups);
+    let shown: Vec<_> = groups.map(|it| texts([&it.key].into_iter().chain(&it.values))).collect();
+    assert_eq!(
+        shown,
+        [["0", "10", "270", "null"], ["1", "10", "290", "1"], ["2", "10", "310", "1"]]
+    );
+
+    let mut wrong = request;
+    wrong.aggregates[2] = of(Function::Min, "lambda d: (");
+    let refused = all(api.group_documents(wrong).await).await.expect_err("it is no lambda");
+    let details = refused.get_details_bad_request().expect("it names a field");
+    assert_eq!(details.field_violations[0].field, "aggregates[2].lambda");
+}
+
+/// Reads with a largest age are answered while their shard has no majority, and tell their age.
+#[tokio::test]
+async fn stale_reads_need_no_majority() {
+    let mut cluster = Processes::start(1, 3, 1).await;
+    let client = cluster.serving(&["m1"], |client| client.create_database("items")).await;
+    client.database("items").insert_json(r#"{"_id": "a", "k": 1}"#).await.expect("it is new");
+    let mut api = DocumentServiceClient::new(channel(&cluster.clients["m1"]).await);
+    let database = || "items".to_owned();
+    let get = v1::GetDocumentRequest { database: database(), id: "a".into(), ..Default::default() };
+    assert_eq!(api.get_document(get.clone()).await.expect("it is there").get_ref().age_millis, 0);
+
+    let shard = client.status().await.expect("they answer").shards.remove(0);
+    let leader = shard.leader.expect("it has just answered");
+    let leader = cluster.name_of(leader.as_str());
+    for follower in ["w1", "w2", "w3"].into_iter().filter(|name| *name != leader) {
+        cluster.node(follower).kill();
+    }
+
+    let max_age_millis = 600_000;
+    let is_plausible = |age: u64| assert!((1..=max_age_millis).contains(&age), "{age}");
+    let found = api.get_document(v1::GetDocumentRequest { max_age_millis, ..get }).await;
+    is_plausible(found.expect("a replica has it").get_ref().age_millis);
+    let count =
+        v1::CountDocumentsRequest { database: database(), max_age_millis, ..Default::default() };
+    let counted = api.count_documents(count.clone()).await.expect("it answers").into_inner();
+    assert_eq!(counted.count, 1);
+    is_plausible(counted.age_millis);
+    let found = v1::QueryDocumentsRequest { max_age_millis, ..query("lambda d: d.k == 1") };
+    let found = all(api.query_documents(found).await).await.expect("it answers");
+    assert_eq!(found[0].documents.len(), 1);
+    is_plausible(found[0].age_millis);
+    let values = v1::ListDistinctValuesRequest {
+        database: database(),
+        lambda: "lambda d: d.k".into(),
+        max_age_millis,
+        ..Default::default()
+    };
+    let values = all(api.list_distinct_values(values).await).await.expect("it answers");
+    assert_eq!(texts(&values[0].values), ["1"]);
+
+    let both = v1::CountDocumentsRequest { at_one_moment: true, ..count };
+    let refused = api.count_documents(both).await.expect_err("they contradict each other");
+    let details = refused.get_details_bad_request().expect("it names a field");
+    assert_eq!(details.field_violations[0].field, "max_age_millis");
+}
+
+/// A description has the fields of as many documents as are asked for.
+#[tokio::test]
+async fn documents_are_described() {
+    let (_cluster, mut api) = items().await;
+    let first = |limit| v1::DescribeDocumentsRequest {
+        database: "items".into(),
+        limit,
+        ..Default::default()
+    };
+    for (limit, documents, has_more) in
+        [(None, 31, false), (Some(31), 31, false), (Some(5), 5, true)]
+    {
+        let found = api.describe_documents(first(limit)).await.expect("it answers").into_inner();
+        assert_eq!((found.documents, found.has_more_documents), (documents, has_more));
+        let k = found.fields.iter().find(|field| field.path == ["k"]).expect("most have it");
+        assert_eq!((k.documents, k.types.join(" ")), (documents - 1, "integer".into()));
+        assert_eq!(texts(&k.examples), ["0", "1", "2"]);
+    }
+}
+
+/// A lambda can replace a document, and a deletion can return it.
+#[tokio::test]
+async fn a_replacement_is_computed_and_a_deletion_returns_the_document() {
+    let (_cluster, mut api) = items().await;
+    let replace = v1::ReplaceDocumentRequest {
+        database: "items".into(),
+        id: "i07".into(),
+        document_lambda: "lambda d: {'sum': d.n + more}".into(),
+        parameters: [("more".to_owned(), "3".into())].into(),
+        ..Default::default()
+    };
+    api.replace_document(replace).await.expect("it is there");
+    let delete = v1::DeleteDocumentRequest {
+        database: "items".into(),
+        id: "i07".into(),
+        returned: v1::ReturnedDocument::Old.into(),
+        ..Default::default()
+    };
+    let deleted = api.delete_document(delete).await.expect("it is there").into_inner();
+    let text = texts([&deleted.document]).remove(0);
+    assert!(text.starts_with(r#"{"_id": "i07", "sum": 10, "_version": 2"#), "{text}");
 }

@@ -185,6 +185,7 @@ fn calls() -> BTreeMap<&'static str, Vec<u8>> {
                 .encode_to_vec(),
         ),
         ("DocumentService/QueryDocuments", explained.encode_to_vec()),
+        ("DocumentService/DescribeDocuments", only_database()),
         (
             "DocumentService/CountDocuments",
             v1::CountDocumentsRequest { database: films(), ..Default::default() }.encode_to_vec(),
