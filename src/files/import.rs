@@ -444,7 +444,7 @@ mod tests {
 
         // The same for CSV, if no type has to be found.
         let types = vec![("*".to_owned(), ColumnType::Text)];
-        let csv = CsvOptions { types, has_tabs: false };
+        let csv = CsvOptions { types, ..CsvOptions::default() };
         let options = ReadOptions { form: Some(Form::Csv), csv, ..ReadOptions::default() };
         let (pipe, mut batches) = live(options);
         pipe.send("a,b\n1,2\n").expect("the reader waits");

@@ -196,7 +196,7 @@ fn ctrl_c_says_what_is_stored() {
 #[test]
 fn many_equal_failures_are_counted() {
     let place = Place::new();
-    let row = |n| format!("{n}{}\n", if n == 7 { "" } else { ",1,2" });
+    let row = |n| format!("{n}{}\n", if n == 7 { ",1,2,3" } else { ",1,2" });
     let rows = (0..50).map(row).collect::<Vec<_>>().concat();
     place.write("x.csv", format!("a,b\n{rows}"));
     let ran = place.run("import FOLDER/x.csv");

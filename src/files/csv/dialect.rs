@@ -1,164 +1,239 @@
-//! Finds out how a CSV file is written: its separator, and the row that names the columns.
+//! Finds out from the first lines how a CSV file is written: its delimiter, and where its table
+//! begins.
 //!
-//! ```text
-//! sep=;                      Excel's own line: it tells the separator
-//! Sales 2024                 a title, with nothing beside it
+//! Each possible delimiter cuts the lines, and the one that makes the most regular table wins.
+//! A first line such as `sep=;`, which Excel knows, names the delimiter.
 //!
-//! id;name;price              the names
-//! 1;Anna;12,5
-//! ```
-//! A file that PSDB exported is known by its names: `_id` is the first, `_version`, `_created_at`
-//! and `_updated_at` are the last, with commas or tabs between them.
+//! A file that PSDB exported is known by its header: `_id` is the first name, `_version`,
+//! `_created_at` and `_updated_at` are the last, with commas or tabs between them. Nothing is
+//! guessed about such a file.
 
-use super::rows::{Cell, Row, first_rows};
+use std::cmp::Reverse;
+use std::io::{self, Cursor};
+
+use memchr::{memchr2, memrchr2};
+
+use super::header::{SAMPLE_ROWS, SampleRow, TableStart, find_start};
+use super::notes::shown;
+use super::options::{CsvOptions, Header, Mark};
+use super::rows::{Row, Rows, Syntax};
+use super::values::{Marks, NullWords};
 use crate::codec::RESERVED_FIELDS;
+use crate::files::window::Window;
 
-const SEPARATORS: [u8; 4] = [b',', b';', b'\t', b'|'];
-/// How many rows are looked at.
-const ROWS: usize = 50;
+/// The delimiters that are detected. Of two equally good ones the first is taken.
+const DELIMITERS: [u8; 4] = [b',', b';', b'\t', b'|'];
+/// How much of a file is looked at.
+const SAMPLE_BYTES: usize = 64 << 10;
+/// How much of a file with very long lines is looked at.
+const MAX_SAMPLE_BYTES: usize = 1 << 20;
 
 /// How a file is written.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Debug)]
 pub(super) struct Dialect {
-    pub(super) separator: u8,
-    /// The line of the names, from 1.
-    pub(super) names_line: u64,
-    /// Whether lines above the names are left out.
-    pub(super) has_title: bool,
+    pub(super) syntax: Syntax,
+    /// `None` if there is no table.
+    pub(super) start: Option<TableStart>,
+    /// Whether all values have quotes, so that quotes say nothing about types.
+    pub(super) is_all_quoted: bool,
+    /// Whether no cell is empty without quotes, so that `""` is an empty cell.
+    pub(super) quotes_empty_cells: bool,
+}
+
+/// The first lines of a file.
+struct Sample {
+    text: Vec<u8>,
+    /// The number of the first one.
+    line: u64,
+}
+
+/// The first lines, cut by one delimiter.
+struct Trial {
+    dialect: Dialect,
+    /// The share of the rows that fit the table, in percent. A short row counts half. An export
+    /// beats every share.
+    fit: usize,
+    /// How many cells look as if another delimiter should cut them.
+    leftovers: usize,
+    width: usize,
 }
 
 impl Dialect {
-    /// Looks at the beginning of a file. With `is_all` it is the whole file. `usual` is the
-    /// separator that its name stands for.
-    pub(super) fn of(text: &[u8], is_all: bool, usual: Option<u8>) -> Dialect {
-        let told = told_separator(text);
-        // The end of the line stays, so that the other lines keep their numbers.
-        let is_end = |byte: &u8| matches!(byte, b'\n' | b'\r');
-        let text = match told {
-            Some(_) => &text[text.iter().position(is_end).unwrap_or(text.len())..],
-            None => text,
+    /// Looks at the beginning of a file, and leaves `rows` at the start of its table. With
+    /// `is_live` it waits for one line only.
+    pub(super) fn detect(
+        rows: &mut Rows,
+        options: &CsvOptions,
+        is_live: bool,
+    ) -> io::Result<Dialect> {
+        let mut sample = Sample::read(rows, is_live)?;
+        let told = told_delimiter(&sample.text);
+        let first_line = match options.header {
+            Header::Line(line) => line,
+            _ => 1 + u64::from(told.is_some()),
         };
-        let separator = told.or(usual).unwrap_or_else(|| find_separator(text, is_all));
-        let rows = first_rows(text, is_all, separator, ROWS);
-        let (names_line, has_title) = find_names(&rows);
-        Dialect { separator, names_line, has_title }
+        if first_line > 1 {
+            rows.skip_to(first_line)?;
+            sample = Sample::read(rows, is_live)?;
+        }
+
+        let given = options.delimiter.and_then(|delimiter| u8::try_from(delimiter).ok());
+        let dialect = match given.or(told) {
+            Some(delimiter) => sample.cut(delimiter, options)?.dialect,
+            None => sample.best(options)?,
+        };
+        rows.syntax = dialect.syntax;
+        if let Some(start) = &dialect.start {
+            rows.skip_to(start.line)?;
+        }
+        Ok(dialect)
     }
 }
 
-/// The separator that a first line such as `sep=;` tells.
-fn told_separator(text: &[u8]) -> Option<u8> {
+impl Sample {
+    fn read(rows: &mut Rows, is_live: bool) -> io::Result<Sample> {
+        let line = rows.line();
+        let window = rows.window();
+        let is_enough = |bytes: &[u8]| match bytes.len() {
+            MAX_SAMPLE_BYTES.. => true,
+            SAMPLE_BYTES.. => memchr2(b'\n', b'\r', &bytes[SAMPLE_BYTES..]).is_some(),
+            _ => is_live && bytes.trim_ascii_start().contains(&b'\n'),
+        };
+        while !is_enough(window.bytes()) && window.read_more()? {}
+
+        // The sample ends with a line, and does not depend on how much one read returns.
+        let bytes = window.bytes();
+        let bytes = &bytes[..bytes.len().min(MAX_SAMPLE_BYTES)];
+        let end = match bytes.get(SAMPLE_BYTES..).and_then(|rest| memchr2(b'\n', b'\r', rest)) {
+            Some(at) => SAMPLE_BYTES + at,
+            None if window.is_at_end() || bytes.len() == MAX_SAMPLE_BYTES => bytes.len(),
+            None => memrchr2(b'\n', b'\r', bytes).unwrap_or(bytes.len()),
+        };
+        Ok(Sample { text: bytes[..end].to_vec(), line })
+    }
+
+    fn best(&self, options: &CsvOptions) -> io::Result<Dialect> {
+        let usual = if options.has_tabs { b'\t' } else { b',' };
+        if options.has_tabs && self.text.contains(&b'\t') {
+            return Ok(self.cut(usual, options)?.dialect);
+        }
+
+        let mut trials = Vec::new();
+        for delimiter in DELIMITERS {
+            if self.text.contains(&delimiter) && options.quote != Mark::Char(delimiter.into()) {
+                trials.push(self.cut(delimiter, options)?);
+            }
+        }
+        // A TSV file without a tab has one column, unless another delimiter fits all rows.
+        trials.retain(|trial| trial.width > 1 && (!options.has_tabs || trial.fit >= 100));
+        trials.sort_by_key(|trial| (Reverse(trial.fit), trial.leftovers, Reverse(trial.width)));
+        let mut trials = trials.into_iter();
+        let Some(Trial { mut dialect, fit, .. }) = trials.next() else {
+            return Ok(self.cut(usual, options)?.dialect);
+        };
+
+        let rival = trials.next().filter(|rival| rival.fit == fit);
+        let rival = rival.map(|rival| rival.dialect.syntax.delimiter);
+        if let Some(rival) = rival.or(options.has_tabs.then_some(b'\t'))
+            && let Some(start) = &mut dialect.start
+        {
+            let (chosen, rival) = (shown([dialect.syntax.delimiter]), shown([rival]));
+            let note =
+                format!("the delimiter is taken to be {chosen}; --delimiter {rival} changes that");
+            start.notes.insert(0, note);
+        }
+        Ok(dialect)
+    }
+
+    fn cut(&self, delimiter: u8, options: &CsvOptions) -> io::Result<Trial> {
+        let quote = match options.quote {
+            Mark::Detected => Some(b'"'),
+            Mark::None => None,
+            Mark::Char(quote) => u8::try_from(quote).ok(),
+        };
+        let syntax = Syntax { delimiter, quote, is_strict: options.quote != Mark::Detected };
+        let mut rows = Rows::new(Window::new(Box::new(Cursor::new(self.text.clone()))), syntax);
+
+        let mut sample = Vec::new();
+        // The last line with a value without quotes, and the last with an empty cell without them.
+        let (mut bare_value, mut bare_empty) = (0, 0);
+        let mut is_export = false;
+        while sample.len() < SAMPLE_ROWS
+            && let Some(row) = rows.next_row()?
+        {
+            // A line that cannot be read is a title, or the header whose error is reported later.
+            let row = match row {
+                Ok(row) if row.is_empty() => continue,
+                Ok(row) => row,
+                Err(mistake) => {
+                    let line = self.line + mistake.line - 1;
+                    sample.push(SampleRow { line, cells: vec!["\"".into()] });
+                    continue;
+                }
+            };
+            let line = self.line + row.line - 1;
+            is_export |= sample.is_empty() && is_exported(row, delimiter);
+            for cell in row.cells().filter(|cell| !cell.is_quoted) {
+                if cell.is_missing() {
+                    bare_empty = line;
+                } else if !NullWords::Usual.has(cell.trimmed()) {
+                    bare_value = line;
+                }
+            }
+            let cells = row
+                .cells()
+                .map(|cell| String::from_utf8_lossy(cell.text.trim_ascii()).into_owned());
+            sample.push(SampleRow { line, cells: cells.collect() });
+        }
+
+        let header = match (options.header, sample.first()) {
+            (Header::Detected, Some(first)) if is_export => Header::Line(first.line),
+            (header, _) => header,
+        };
+        let start = find_start(&sample, header);
+        let (line, width) = start.as_ref().map_or((0, 0), |start| (start.line, start.width));
+        let table = || sample.iter().filter(|row| row.line >= line);
+        let points = table().map(|row| match row.cells.len() {
+            cells if cells >= width => {
+                2 * usize::from(row.cells[width..].iter().all(String::is_empty))
+            }
+            cells => usize::from(cells > 1),
+        });
+        let fit =
+            if is_export { usize::MAX } else { 50 * points.sum::<usize>() / sample.len().max(1) };
+        let marks = Marks::of(options);
+        let cells = table().flat_map(|row| &row.cells);
+        let leftovers = cells.filter(|cell| has_delimiter(cell, marks)).count();
+
+        let is_all_quoted = bare_value < line;
+        let quotes_empty_cells = is_all_quoted && bare_empty < line;
+        let dialect = Dialect { syntax, start, is_all_quoted, quotes_empty_cells };
+        Ok(Trial { dialect, fit, leftovers, width })
+    }
+}
+
+/// The delimiter that a first line such as `sep=;` names.
+fn told_delimiter(text: &[u8]) -> Option<u8> {
     let line = text.split(|byte| matches!(byte, b'\n' | b'\r')).next()?;
     let line = line.strip_prefix(b"\"").and_then(|line| line.strip_suffix(b"\"")).unwrap_or(line);
     let start = line.get(..4).filter(|start| start.eq_ignore_ascii_case(b"sep="))?;
     match &line[start.len()..] {
-        [separator] => Some(*separator),
+        [delimiter] => Some(*delimiter),
         _ => None,
     }
 }
 
-fn find_separator(text: &[u8], is_all: bool) -> u8 {
-    // The best separator is in the names, and cuts most rows into the same number of values.
-    let quality = |separator: u8| {
-        let rows = first_rows(text, is_all, separator, ROWS);
-        let widths: Vec<usize> = rows.iter().filter(|row| !row.is_empty()).map(Row::len).collect();
-        let count = |width: usize| widths.iter().filter(|other| **other == width).count();
-        let usual = widths.iter().copied().max_by_key(|width| (count(*width), *width))?;
-        let first = *widths.first()?;
-        let share = count(usual) * 100 / widths.len();
-        match (first > 1, usual > 1) {
-            (true, _) if first == usual => Some((2, share, usual)),
-            (true, _) => Some((1, 0, first)),
-            (false, true) => Some((0, share, usual)),
-            (false, false) => None,
-        }
-    };
-    let qualities = SEPARATORS.map(|separator| (quality(separator), separator));
-    let best = qualities.iter().rev().max_by_key(|(quality, _)| *quality);
-    best.filter(|(quality, _)| quality.is_some()).map_or(b',', |(_, separator)| *separator)
+/// Whether a cell has a delimiter that is neither punctuation before a space nor part of a number.
+fn has_delimiter(cell: &str, marks: Marks) -> bool {
+    let cuts = |pair: &[u8]| DELIMITERS.contains(&pair[0]) && (pair[1] != b' ' || pair[0] != b',');
+    cell.as_bytes().windows(2).any(cuts) && marks.read(cell.as_bytes(), b',').is_none()
 }
 
-/// The line of the names, and whether it has a title above it.
-fn find_names(rows: &[Row]) -> (u64, bool) {
-    let filled = |row: &Row| row.cells().filter(|cell| !cell.is_missing()).count();
-    let Some(first) = rows.iter().position(|row| !row.is_empty()) else { return (1, false) };
-    let first_line = rows[first].line;
-
-    // A title has one value, at the beginning. The names follow it, and none of them is a number.
-    let is_title = |row: &Row| {
-        row.is_empty() || (filled(row) == 1 && row.cells().next().is_some_and(|c| !c.is_missing()))
-    };
-    let Some(names) = rows.iter().position(|row| !is_title(row)) else {
-        return (first_line, false);
-    };
-    let is_name = |cell: Cell<'_>| {
-        cell.is_missing()
-            || !cell.trimmed().first().is_some_and(|byte| byte.is_ascii_digit() || *byte == b'-')
-    };
-    // A text with a comma below a single name looks like a title and two names.
-    let above = &rows[first..names];
-    let is_apart = above.iter().any(|row| row.is_empty() || row.len() > 1)
-        || above
-            .iter()
-            .any(|row| row.cells().next().is_some_and(|cell| cell.text.starts_with(b"#")))
-        || rows[names].len() > 2;
-    let has_rows = rows[names + 1..].iter().any(|row| row.len() == rows[names].len());
-    if names > first && is_apart && has_rows && rows[names].cells().all(is_name) {
-        (rows[names].line, true)
-    } else {
-        (first_line, false)
-    }
-}
-
-/// Whether these are the names of a file that PSDB exported.
-pub(super) fn is_exported(names: &Row, separator: u8) -> bool {
-    let names: Vec<&[u8]> = names.cells().map(|cell| cell.text).collect();
+/// Whether this is the header of a file that PSDB exported.
+pub(super) fn is_exported(header: &Row, delimiter: u8) -> bool {
+    let names: Vec<&[u8]> = header.cells().map(|cell| cell.text).collect();
     let ends = RESERVED_FIELDS.map(str::as_bytes);
-    matches!(separator, b',' | b'\t')
+    matches!(delimiter, b',' | b'\t')
         && names.first() == Some(&&b"_id"[..])
         && names.ends_with(&ends)
-}
-
-#[cfg(test)]
-mod tests {
-    //! Proves that the separator and the names are found as a person would find them.
-
-    use super::Dialect;
-
-    fn dialect(text: &str) -> (char, u64, bool) {
-        let found = Dialect::of(text.as_bytes(), true, None);
-        (char::from(found.separator), found.names_line, found.has_title)
-    }
-
-    #[test]
-    fn the_separator_is_in_the_names_and_fits_the_rows() {
-        for (text, separator) in [
-            ("id,name\n1,Anna\n", ','),
-            ("id;name;price\n1;Anna;12,5\n2;Bob;7,25\n", ';'),
-            ("id\tname, first\n1\tAnna\n", '\t'),
-            ("id|name\n1|a;b\n", '|'),
-            ("a,b;c\n1,2;3\n", ','),
-            ("\"a;b\",c\n1,2\n", ','),
-            ("names;only\n", ';'),
-            ("quote\nHello, world\nBye, now\n", ','),
-            ("one\n1\n", ','),
-            ("sep=;\na,b;c\n1;2\n", ';'),
-            ("", ','),
-        ] {
-            assert_eq!(dialect(text).0, separator, "{text}");
-        }
-    }
-
-    #[test]
-    fn a_title_above_the_names_is_left_out() {
-        let table = "id,name,size\n1,Anna,5\n2,Bob,6\n";
-        assert_eq!(dialect(table), (',', 1, false));
-        assert_eq!(dialect(&format!("\n\n{table}")), (',', 3, false));
-        assert_eq!(dialect(&format!("Sales 2024\n\n{table}")), (',', 3, true));
-        assert_eq!(dialect(&format!("Sales 2024,,\n{table}")), (',', 2, true));
-        assert_eq!(dialect(&format!("# Exported: today\n# By: me\n{table}")), (',', 3, true));
-        // The first column of a data frame has no name.
-        assert_eq!(dialect(",a\n0,5\n1,6\n"), (',', 1, false));
-        assert_eq!(dialect("quote\nHello, world\nBye, now\n"), (',', 1, false));
-        assert_eq!(dialect("name\nAnna\nBob\n"), (',', 1, false));
-    }
 }

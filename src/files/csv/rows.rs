@@ -3,14 +3,21 @@
 //! A line ends with `\n`, `\r\n`, `\r` or `\r\r\n`. A cell may have quotes around it, and spaces
 //! around the quotes. Inside quotes everything is text, and `""` is one quote.
 //!
-//! A quote that opens and is not closed as it should be is an error of the line where it opens. The
+//! People also write quotes that are text. Unless the syntax is strict, these are read as text:
+//!
+//! | stray quote | where |
+//! |---|---|
+//! | `"Blue" Monday` | in a row that then has a value for each column |
+//! | `"5 inch`, or two such quotes that would join cells or rows | between tabs |
+//!
+//! Any other quote that is not closed as it should be is an error of the line where it opens. The
 //! next line is read as if the quote was not there, so one such quote does not swallow the file.
 //!
 //! The crate `csv` does not say whether a cell had quotes, and that decides about its type.
 
 use std::io;
 
-use memchr::{memchr, memchr_iter};
+use memchr::{memchr, memchr_iter, memchr2, memchr2_iter};
 
 use crate::files::document_reader::MAX_LINE_BYTES;
 use crate::files::window::Window;
@@ -18,6 +25,15 @@ use crate::files::window::Window;
 /// A quoted cell with this many lines that all look like rows is two quotes that do not belong
 /// together.
 const SWALLOWED_LINES: usize = 10;
+
+/// The characters that structure a file.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct Syntax {
+    pub(super) delimiter: u8,
+    pub(super) quote: Option<u8>,
+    /// Whether the file is known to follow the RFC, so that no quote is taken for a stray one.
+    pub(super) is_strict: bool,
+}
 
 /// One value of a row.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -47,6 +63,10 @@ pub(super) struct Row {
     text: Vec<u8>,
     /// Where the text of each cell ends, and whether it had quotes.
     ends: Vec<(usize, bool)>,
+    /// The first cell that begins with a quote that is read as text.
+    pub(super) stray_quote: Option<usize>,
+    /// Whether quotes join lines that would each be a row without them.
+    pub(super) joins_rows: bool,
 }
 
 impl Row {
@@ -67,6 +87,11 @@ impl Row {
         self.cells().all(Cell::is_missing)
     }
 
+    /// Whether it has a value beyond this number of columns.
+    pub(super) fn has_more_than(&self, columns: usize) -> bool {
+        self.len() > columns && self.cells().skip(columns).any(|cell| !cell.trimmed().is_empty())
+    }
+
     fn push(&mut self, is_quoted: bool) {
         self.ends.push((self.text.len(), is_quoted));
     }
@@ -83,7 +108,7 @@ pub(super) struct Mistake {
 /// Reads rows one by one.
 pub(super) struct Rows {
     window: Window,
-    separator: u8,
+    pub(super) syntax: Syntax,
     /// The number of the next line, from 1.
     line: u64,
     /// The number of columns; 0 while it is not known.
@@ -103,13 +128,39 @@ enum Parsed {
 }
 
 impl Rows {
-    pub(super) fn new(window: Window, separator: u8) -> Rows {
-        Rows { window, separator, line: 1, width: 0, row: Row::default() }
+    pub(super) fn new(window: Window, syntax: Syntax) -> Rows {
+        Rows { window, syntax, line: 1, width: 0, row: Row::default() }
+    }
+
+    /// The bytes that are not cut into rows yet.
+    pub(super) fn window(&mut self) -> &mut Window {
+        &mut self.window
     }
 
     /// The number of the next line, from 1.
     pub(super) fn line(&self) -> u64 {
         self.line
+    }
+
+    /// Drops the lines above `line`, whatever quotes they have.
+    pub(super) fn skip_to(&mut self, line: u64) -> io::Result<()> {
+        while self.line < line && self.window.peek()?.is_some() {
+            let bytes = self.window.bytes();
+            let is_all = self.window.is_at_end() || bytes.len() > MAX_LINE_BYTES;
+            match memchr2(b'\n', b'\r', bytes) {
+                Some(0) => match line_end(bytes, is_all) {
+                    Some(length) => {
+                        self.window.consume(length);
+                        self.line += 1;
+                    }
+                    None => {
+                        self.window.read_more()?;
+                    }
+                },
+                end => self.window.consume(end.unwrap_or(bytes.len())),
+            }
+        }
+        Ok(())
     }
 
     /// The next row, also an empty one; `None` at the end.
@@ -120,7 +171,7 @@ impl Rows {
         loop {
             let bytes = self.window.bytes();
             let is_all = self.window.is_at_end() || bytes.len() > MAX_LINE_BYTES;
-            match parse(bytes, is_all, self.separator, self.width, &mut self.row) {
+            match parse(bytes, is_all, self.syntax, self.width, &mut self.row) {
                 Parsed::Row { bytes, lines } => {
                     self.row.line = self.line;
                     self.line += lines;
@@ -141,11 +192,14 @@ impl Rows {
                         self.window.read_more()?;
                         continue;
                     };
-                    let column = self.row.len() + 1;
+                    let column = self.row.stray_quote.unwrap_or(self.row.len()) + 1;
                     let line = self.line + lines;
                     self.line = line + u64::from(end.is_some());
                     self.window.consume(quote + length);
-                    let reason = format!("the quote that opens value {column} {reason}");
+                    let reason = format!(
+                        "the quote that opens value {column} {reason}; --quote none reads quotes \
+                         as text"
+                    );
                     return Ok(Some(Err(Mistake { line, reason })));
                 }
             }
@@ -153,68 +207,111 @@ impl Rows {
     }
 }
 
-/// Reads the rows at the beginning of a text, without those that are wrong or not complete.
-pub(super) fn first_rows(mut text: &[u8], is_all: bool, separator: u8, count: usize) -> Vec<Row> {
-    let mut rows = Vec::new();
-    let mut line = 1;
-    while !text.is_empty() && rows.len() < count {
-        let mut row = Row::default();
-        let Parsed::Row { bytes, lines } = parse(text, is_all, separator, 0, &mut row) else {
-            break;
-        };
-        row.line = line;
-        line += lines;
-        text = &text[bytes..];
-        rows.push(row);
+/// Reads one row into `row`. With `is_all` nothing follows `bytes`.
+fn parse(bytes: &[u8], is_all: bool, syntax: Syntax, width: usize, row: &mut Row) -> Parsed {
+    let parsed = parse_cells(bytes, is_all, syntax, width, row);
+    let Parsed::Row { bytes: length, lines } = parsed else { return parsed };
+    let is_unusual = lines > 1 || row.len() < width || length == bytes.len();
+    if syntax.is_strict || !is_unusual {
+        return parsed;
     }
-    rows
+
+    // Two stray quotes look like one quoted cell. Then the lines are rows without the quotes.
+    let text = &bytes[..length];
+    let is_joined = row.len() < width || memchr2(b'\n', b'\r', &row.text).is_some();
+    if is_joined && are_rows(lines_of(text), syntax.delimiter, width) {
+        if syntax.delimiter == b'\t' {
+            let first = row.cells().position(|cell| cell.is_quoted);
+            let parsed = parse_cells(bytes, is_all, Syntax { quote: None, ..syntax }, width, row);
+            row.stray_quote = first;
+            return parsed;
+        }
+        row.joins_rows = true;
+    }
+    parsed
 }
 
-/// Reads one row into `row`. With `is_all` nothing follows `bytes`.
-fn parse(bytes: &[u8], is_all: bool, separator: u8, width: usize, row: &mut Row) -> Parsed {
+fn parse_cells(bytes: &[u8], is_all: bool, syntax: Syntax, width: usize, row: &mut Row) -> Parsed {
     row.text.clear();
     row.ends.clear();
+    (row.stray_quote, row.joins_rows) = (None, false);
+    let delimiter = syntax.delimiter;
     let mut at = 0;
     let mut lines = 0;
-    loop {
-        let spaces = bytes[at..].iter().take_while(|byte| **byte == b' ').count();
-        if bytes.get(at + spaces) == Some(&b'"') {
-            let quote = at + spaces;
-            at = match quoted(bytes, quote, is_all, separator, row) {
-                Ok(Some(end)) => end,
+    // The error of a stray quote, in case the row does not fit with the quote as text.
+    let mut stray = None;
+    let (length, lines) = loop {
+        let quote = at + spaces(&bytes[at..], delimiter);
+        let start = row.text.len();
+        let mut wrong = None;
+        let mut is_quoted = syntax.quote.is_some() && bytes.get(quote) == syntax.quote.as_ref();
+        if is_quoted {
+            match quoted(bytes, quote, is_all, delimiter, row) {
+                Ok(Some(end)) => {
+                    let inside = &bytes[quote..end];
+                    let line_ends = count_line_ends(inside);
+                    if line_ends > SWALLOWED_LINES && !syntax.is_strict && delimiter != b'\t' {
+                        let whole_lines = lines_of(inside).count().saturating_sub(2);
+                        let whole = lines_of(inside).skip(1).take(whole_lines);
+                        if whole_lines >= SWALLOWED_LINES && are_rows(whole, delimiter, width) {
+                            let reason = "is not closed: the next lines look like rows";
+                            return Parsed::Wrong { quote, lines, reason };
+                        }
+                    }
+                    lines += line_ends as u64;
+                    at = end;
+                }
                 Ok(None) => return Parsed::Incomplete,
-                Err(reason) => return Parsed::Wrong { quote, lines, reason },
-            };
-            let inside = &bytes[quote..at];
-            let line_ends = memchr_iter(b'\n', inside).count();
-            if line_ends > SWALLOWED_LINES && are_rows(inside, separator, width) {
-                let reason = "is not closed: the next lines look like rows";
-                return Parsed::Wrong { quote, lines, reason };
+                Err(reason) => {
+                    wrong = Some(Parsed::Wrong { quote, lines, reason });
+                    row.text.truncate(start);
+                    is_quoted = false;
+                }
             }
-            lines += line_ends as u64;
-        } else {
-            let ends = |byte: &u8| *byte == separator || matches!(byte, b'\n' | b'\r');
+        }
+        if !is_quoted {
+            let ends = |byte: &u8| *byte == delimiter || matches!(byte, b'\n' | b'\r');
             let length = match bytes[at..].iter().position(ends) {
                 Some(length) => length,
                 None if is_all => bytes.len() - at,
                 None => return Parsed::Incomplete,
             };
-            row.text.extend_from_slice(&bytes[at..at + length]);
+            let text = &bytes[at..at + length];
+            if let Some(wrong) = wrong {
+                if !is_stray(text.trim_ascii(), syntax) {
+                    return stray.unwrap_or(wrong);
+                }
+                stray.get_or_insert(wrong);
+                row.stray_quote.get_or_insert(row.len());
+            }
+            row.text.extend_from_slice(text);
             row.push(false);
             at += length;
         }
 
         match bytes.get(at) {
-            Some(byte) if *byte == separator => at += 1,
-            None => return Parsed::Row { bytes: at, lines },
-            Some(_) => {
-                return match line_end(&bytes[at..], is_all) {
-                    Some(length) => Parsed::Row { bytes: at + length, lines: lines + 1 },
-                    None => Parsed::Incomplete,
-                };
-            }
+            Some(byte) if *byte == delimiter => at += 1,
+            None => break (at, lines),
+            Some(_) => match line_end(&bytes[at..], is_all) {
+                Some(length) => break (at + length, lines + 1),
+                None => return Parsed::Incomplete,
+            },
         }
-    }
+    };
+    let fits = width == 0 || row.len() == width || (delimiter == b'\t' && row.len() < width);
+    stray.filter(|_| !fits).unwrap_or(Parsed::Row { bytes: length, lines })
+}
+
+/// Whether a cell that begins with a quote, and is not quoted correctly, is text as it stands.
+fn is_stray(text: &[u8], syntax: Syntax) -> bool {
+    let quotes = syntax.quote.map_or(0, |quote| memchr_iter(quote, text).count());
+    let is_quotation = quotes.is_multiple_of(2) && text.last() != syntax.quote.as_ref();
+    !syntax.is_strict && (syntax.delimiter == b'\t' || is_quotation)
+}
+
+/// The number of spaces at the beginning that only pad a cell.
+fn spaces(bytes: &[u8], delimiter: u8) -> usize {
+    bytes.iter().take_while(|byte| **byte == b' ' && delimiter != b' ').count()
 }
 
 /// Reads the cell whose quote opens at `quote`. Returns the position after it and the spaces that
@@ -223,19 +320,20 @@ fn quoted(
     bytes: &[u8],
     quote: usize,
     is_all: bool,
-    separator: u8,
+    delimiter: u8,
     row: &mut Row,
 ) -> Result<Option<usize>, &'static str> {
+    let mark = bytes[quote];
     let mut at = quote + 1;
     loop {
-        let Some(length) = memchr(b'"', &bytes[at..]) else {
+        let Some(length) = memchr(mark, &bytes[at..]) else {
             return if is_all { Err("is not closed") } else { Ok(None) };
         };
         row.text.extend_from_slice(&bytes[at..at + length]);
         at += length + 1;
         match bytes.get(at) {
-            Some(b'"') => {
-                row.text.push(b'"');
+            Some(byte) if *byte == mark => {
+                row.text.push(mark);
                 at += 1;
             }
             None if !is_all => return Ok(None),
@@ -243,11 +341,11 @@ fn quoted(
         }
     }
 
-    at += bytes[at..].iter().take_while(|byte| **byte == b' ').count();
+    at += spaces(&bytes[at..], delimiter);
     match bytes.get(at) {
         None if !is_all => return Ok(None),
         None | Some(b'\n' | b'\r') => {}
-        Some(byte) if *byte == separator => {}
+        Some(byte) if *byte == delimiter => {}
         Some(_) => return Err("is followed by more text after it is closed"),
     }
     row.push(true);
@@ -264,12 +362,29 @@ fn line_end(bytes: &[u8], is_all: bool) -> Option<usize> {
     }
 }
 
-/// Whether all whole lines of a text have the separators of a row.
-fn are_rows(text: &[u8], separator: u8, width: usize) -> bool {
-    let lines = text.split(|byte| *byte == b'\n').skip(1);
-    let count = memchr_iter(b'\n', text).count() - 1;
-    let mut lines = lines.take(count);
-    width > 1 && lines.all(|line| memchr_iter(separator, line).count() == width - 1)
+/// The number of line ends in a text, as [`line_end`] cuts them.
+fn count_line_ends(text: &[u8]) -> usize {
+    let (mut count, mut returns, mut next) = (0, 0, 0);
+    for at in memchr2_iter(b'\n', b'\r', text) {
+        if at != next {
+            returns = 0;
+        }
+        next = at + 1;
+        // The returns before a line feed belong to it.
+        (count, returns) =
+            if text[at] == b'\r' { (count + 1, returns + 1) } else { (count + 1 - returns, 0) };
+    }
+    count
+}
+
+/// The lines of a text that are not empty.
+fn lines_of(text: &[u8]) -> impl Iterator<Item = &[u8]> {
+    text.split(|byte| matches!(byte, b'\n' | b'\r')).filter(|line| !line.is_empty())
+}
+
+/// Whether all lines have the delimiters of a row.
+fn are_rows<'a>(mut lines: impl Iterator<Item = &'a [u8]>, delimiter: u8, width: usize) -> bool {
+    width > 1 && lines.all(|line| memchr_iter(delimiter, line).count() == width - 1)
 }
 
 #[cfg(test)]
@@ -278,7 +393,7 @@ mod tests {
 
     use std::io::{Cursor, Read};
 
-    use super::Rows;
+    use super::{Rows, Syntax};
     use crate::files::window::Window;
 
     struct Steps(Cursor<Vec<u8>>, usize);
@@ -291,10 +406,11 @@ mod tests {
     }
 
     /// Each row as its line and its cells; a cell with quotes has them around it.
-    fn read(text: &str, separator: u8) -> Vec<(u64, Vec<String>)> {
+    fn read(text: &str, delimiter: u8) -> Vec<(u64, Vec<String>)> {
         let read = |step| {
             let source = Steps(Cursor::new(text.as_bytes().to_vec()), step);
-            let mut rows = Rows::new(Window::new(Box::new(source)), separator);
+            let syntax = Syntax { delimiter, quote: Some(b'"'), is_strict: false };
+            let mut rows = Rows::new(Window::new(Box::new(source)), syntax);
             rows.width = 2;
             let mut all = Vec::new();
             while let Some(row) = rows.next_row().expect("no I/O error") {
@@ -356,6 +472,7 @@ mod tests {
         assert_eq!(with(&[(11, "10,\"5 inch")]), [11], "to the end of the file");
         assert_eq!(with(&[(11, "10,\"5 inch"), (20, "19,\"6 inch")]), [11, 20]);
         assert_eq!(with(&[(5, "4,\"5 inch"), (25, "24,6\"")]), [5], "the second closes the first");
-        assert_eq!(with(&[(3, "\"x\"y,1")]), [3]);
+        assert_eq!(with(&[(3, "\"x,\"y,1")]), [3]);
+        assert_eq!(with(&[(3, "\"x\"y,1,2")]), [3], "as text it does not fit either");
     }
 }

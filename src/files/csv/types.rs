@@ -1,22 +1,26 @@
-//! Decides the type of each column of a CSV file.
+//! Decides the type of each column of a CSV file, from all of its values.
 //!
-//! A column has one type, which all of its values need: otherwise `02134` and `12345` of one column
-//! would be a text and a number. A column has numbers if each value is written again as it was
-//! read. So `02134`, `1.10`, `123e4` and numbers with too many digits stay text.
+//! A column has one type: otherwise `02134` and `12345` of one column would be a text and a number.
+//! It has numbers if all values are plain numbers ([`values`](super::values)) or null words, and no
+//! two of them become equal ([`collisions`](super::collisions)).
 //!
-//! | value | can be |
-//! |---|---|
-//! | `12`, `-7` | a number |
-//! | `12.5`, `1.5e-07` | a number with a decimal point |
-//! | `12,5` | a number with a decimal comma, if commas do not separate the values |
-//! | `true`, `False`, `TRUE` | a boolean |
-//! | `NULL`, `\N`, `NA`, `N/A`, `#N/A`, `NaN` | nothing, in a column of numbers or booleans |
-//! | `"12"` | text |
+//! `12.345` and `1,234` are ambiguous. Another value of the column, such as `1.5` or `1,203,417`,
+//! shows the decimal mark. If none does, the other columns do. If none does, the delimiter decides:
 //!
-//! A file has either decimal points or decimal commas. With a tab or `|` between the values,
-//! `1,234` can be a thousand too, so another value such as `1,5` must show that it is a comma.
+//! | delimiter | `12.345` | `1,234` |
+//! |---|---|---|
+//! | comma | 12.345 | 1234 |
+//! | semicolon | text | 1.234 |
+//! | others | 12.345 | text |
 
-use super::rows::Cell;
+use super::collisions::{Budget, Decimals, REMEMBERED_NUMBERS};
+use super::notes::{Notes, Topic, escaped, shown};
+use super::rows::{Cell, Row};
+use super::values::{NullWords, Spelling, boolean, other_mark};
+use super::{Column, Rules};
+
+/// A column is text, and no longer looked at, when its words outnumber its numbers by this many.
+const SETTLED_WORDS: u64 = 1_000;
 
 /// The type of a column.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -41,216 +45,245 @@ impl ColumnType {
     }
 }
 
-// The kinds of values that a column has.
-const WHOLE: u8 = 1;
-const POINT: u8 = 2;
-const COMMA: u8 = 4;
-/// A comma with three digits after it, which may stand for a thousand.
-const THOUSAND: u8 = 8;
-const BOOLEAN: u8 = 16;
-const TEXT: u8 = 32;
-
 /// What is known about the values of all columns.
+#[derive(Debug)]
+pub(super) struct Survey {
+    columns: Vec<Evidence>,
+    budget: Budget,
+}
+
+/// What is known about the values of one column.
 #[derive(Debug, Default)]
-pub(super) struct Kinds(Vec<u8>);
+struct Evidence {
+    /// Whether more values change nothing.
+    is_settled: bool,
+    /// How many values look like numbers, how many are booleans, and how many are neither.
+    numbers: u64,
+    booleans: u64,
+    words: u64,
+    has_integers: bool,
+    /// The first value that keeps the column text.
+    odd: Option<(Example, Odd)>,
+    null_word: Option<Example>,
+    /// The first value that needs a decimal point, and the first that needs a decimal comma.
+    needs: [Option<Example>; 2],
+    /// The first ambiguous value with a point, and the first with a comma.
+    ambiguous: [Option<Example>; 2],
+    decimals: Decimals,
+}
 
-impl Kinds {
-    pub(super) fn new(columns: usize) -> Kinds {
-        Kinds(vec![0; columns])
-    }
+/// A value for a note.
+#[derive(Clone, Debug)]
+struct Example {
+    line: u64,
+    /// Shortened and escaped.
+    text: String,
+}
 
-    /// Adds the value of a column.
-    pub(super) fn add(&mut self, column: usize, cell: Cell<'_>) {
-        if let Some(kinds) = self.0.get_mut(column)
-            && *kinds & TEXT == 0
-        {
-            *kinds |= kind(cell);
-        }
-    }
+/// Why a value keeps its column text.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Odd {
+    Word,
+    Amount,
+    Unusual,
+    Code,
+    Quoted,
+    Collision,
+    OtherMark,
+    Ambiguous(u8),
+}
 
-    /// The types of all columns.
-    pub(super) fn types(&self, separator: u8) -> Vec<ColumnType> {
-        let may_have_commas = separator != b',';
-        let proof = if separator == b';' { COMMA | THOUSAND } else { COMMA };
-        let has_commas = may_have_commas
-            && self
-                .0
-                .iter()
-                .any(|kinds| kinds & proof != 0 && kinds & !(WHOLE | COMMA | THOUSAND) == 0);
-        let number = if has_commas { WHOLE | COMMA | THOUSAND } else { WHOLE | POINT };
-
-        let decide = |kinds: &u8| match *kinds {
-            0 => ColumnType::Text,
-            BOOLEAN => ColumnType::Boolean,
-            kinds if kinds & !number == 0 => ColumnType::Number,
-            _ => ColumnType::Text,
+impl Survey {
+    pub(super) fn new(columns: &[Column]) -> Survey {
+        let evidence = |column: &Column| Evidence {
+            is_settled: !matches!(column.kind, None | Some(ColumnType::Number)),
+            ..Evidence::default()
         };
-        self.0.iter().map(decide).collect()
-    }
-}
-
-/// The kind of one value; 0 if it says nothing about its column.
-fn kind(cell: Cell<'_>) -> u8 {
-    let text = cell.trimmed();
-    if text.is_empty() || (!cell.is_quoted && (text == b"null" || is_no_value(text))) {
-        return 0;
-    }
-    if cell.is_quoted {
-        return TEXT;
-    }
-    if text.eq_ignore_ascii_case(b"true") || text.eq_ignore_ascii_case(b"false") {
-        return BOOLEAN;
-    }
-    number_kind(text)
-}
-
-/// Whether programs write this text for a number that they do not have.
-pub(super) fn is_no_value(text: &[u8]) -> bool {
-    matches!(text, b"NULL" | b"\\N" | b"NA" | b"N/A" | b"#N/A" | b"NaN" | b"nan")
-}
-
-fn number_kind(text: &[u8]) -> u8 {
-    let unsigned = text.strip_prefix(b"-").unwrap_or(text);
-    let digits = unsigned.iter().take_while(|byte| byte.is_ascii_digit()).count();
-    let (whole, rest) = unsigned.split_at(digits);
-    if digits == 0 || (digits > 1 && whole[0] == b'0') {
-        return TEXT;
+        let columns = columns.iter().map(evidence).collect();
+        Survey { columns, budget: Budget::new(REMEMBERED_NUMBERS) }
     }
 
-    let Some((mark, fraction)) = rest.split_first() else {
-        let is_kept = match std::str::from_utf8(text) {
-            _ if text == b"-0" => false,
-            Ok(text) => text.parse::<i64>().is_ok() || text.parse::<u64>().is_ok(),
-            Err(_) => false,
+    pub(super) fn add(&mut self, row: &Row, rules: &Rules) {
+        for (evidence, cell) in self.columns.iter_mut().zip(row.cells()) {
+            if !evidence.is_settled {
+                evidence.add(cell, row.line, rules, &mut self.budget);
+            }
+        }
+    }
+
+    /// Sets the type and the decimal mark of each column.
+    pub(super) fn decide(&self, columns: &mut [Column], rules: &Rules, notes: &mut Notes) {
+        let is_shown = |mark: u8| {
+            self.columns.iter().any(|column| column.odd.is_none() && column.decimal() == Some(mark))
         };
-        return if is_kept { WHOLE } else { TEXT };
-    };
-    let is_fraction = !fraction.is_empty() && fraction.iter().all(u8::is_ascii_digit);
-    match mark {
-        b'.' if is_fraction && is_kept(text, digits, fraction) => POINT,
-        b'.' if is_scientific(fraction) && is_finite(text) => POINT,
-        b',' if is_fraction && is_kept(text, digits, fraction) => {
-            if fraction.len() == 3 && whole != b"0" { THOUSAND } else { COMMA }
+        // Between commas, `"1,2"` is more often a list than a number.
+        let is_comma_shown = is_shown(b',') && rules.delimiter != b',';
+        let of_file = match (is_shown(b'.'), is_comma_shown) {
+            (true, false) => Some(b'.'),
+            (false, true) => Some(b','),
+            _ => None,
+        };
+        let usual = if is_comma_shown && rules.delimiter == b';' { b',' } else { b'.' };
+        let allowed = rules.marks.decimal.or(of_file).unwrap_or(usual);
+
+        for (column, evidence) in columns.iter_mut().zip(&self.columns) {
+            column.decimal = evidence.decimal().or(of_file);
+            column.is_doubtful = evidence.is_doubtful(of_file, rules.delimiter);
+            if column.kind.is_some() {
+                continue;
+            }
+
+            let odd = evidence.first_odd(allowed, column.decimal, rules.delimiter);
+            column.kind = Some(match (evidence.numbers, evidence.booleans, evidence.words) {
+                (0, 1.., 0) => ColumnType::Boolean,
+                (1.., _, _) if odd.is_none() => ColumnType::Number,
+                _ => ColumnType::Text,
+            });
+            if let Some((example, odd)) = odd {
+                if evidence.numbers >= evidence.words + evidence.booleans {
+                    let note = || evidence.stays_text(&column.name, example, odd, rules);
+                    notes.add(Topic::StaysText, note);
+                }
+            } else if evidence.decimals.is_unsure() {
+                notes.add(Topic::Ambiguous, || {
+                    format!(
+                        "column {0} is read as numbers, but has too many to compare them all, so \
+                         values such as 1.1 and 1.10 may become equal; --text {0} keeps them",
+                        shown(&column.name)
+                    )
+                });
+            }
         }
-        _ => TEXT,
     }
 }
 
-/// Whether a number with this fraction is written again with the same digits.
-fn is_kept(text: &[u8], digits: usize, fraction: &[u8]) -> bool {
-    if fraction.len() > 1 && fraction.ends_with(b"0") {
-        return false;
+impl Evidence {
+    fn add(&mut self, cell: Cell<'_>, line: u64, rules: &Rules, budget: &mut Budget) {
+        let text = cell.text.trim_ascii();
+        let example = || Example { line, text: escaped(text) };
+        if text.is_empty() {
+            return;
+        }
+        if rules.null_words.has(text) {
+            self.null_word.get_or_insert_with(example);
+            return;
+        }
+
+        // Quotes say "text", unless the value needs them or the file has them everywhere.
+        let is_quoted = cell.is_quoted && !rules.is_all_quoted && !text.contains(&rules.delimiter);
+        let odd = match rules.marks.read(text, b'.') {
+            Some(number) if number.spelling == Spelling::Code => Some(Odd::Code),
+            Some(mut number) => {
+                if let Some(mark) = rules.marks.ambiguous(&number) {
+                    self.ambiguous[slot(mark)].get_or_insert_with(example);
+                    number = rules.marks.read(text, mark).unwrap_or(number);
+                } else if let Some(mark) = number.decimal {
+                    self.needs[slot(mark)].get_or_insert_with(example);
+                }
+                self.has_integers |= number.is_integer();
+
+                if number.spelling == Spelling::Unusual {
+                    Some(Odd::Unusual)
+                } else if is_quoted {
+                    Some(Odd::Quoted)
+                } else {
+                    let collides = self.odd.is_none() && self.decimals.collides(&number, budget);
+                    collides.then_some(Odd::Collision)
+                }
+            }
+            None if rules.marks.is_amount(text) => Some(Odd::Amount),
+            None => Some(Odd::Word),
+        };
+
+        match odd {
+            Some(Odd::Word) if !is_quoted && boolean(text).is_some() => self.booleans += 1,
+            Some(Odd::Word | Odd::Code) => self.words += 1,
+            _ => self.numbers += 1,
+        }
+        if let Some(odd) = odd {
+            self.odd.get_or_insert_with(|| (example(), odd));
+            self.is_settled = self.words > self.numbers + SETTLED_WORDS;
+        }
     }
-    // A double keeps 15 digits. With more it depends on the number.
-    if digits + fraction.len() <= 15 {
-        return true;
+
+    /// The decimal mark that the values of the column show.
+    fn decimal(&self) -> Option<u8> {
+        match self.needs {
+            [Some(_), None] => Some(b'.'),
+            [None, Some(_)] => Some(b','),
+            _ => None,
+        }
     }
-    let text = String::from_utf8_lossy(text).replace(',', ".");
-    text.parse::<f64>().is_ok_and(|number| format!("{number:?}") == text)
+
+    /// Whether the reading of an ambiguous value is a guess that the user should know.
+    fn is_doubtful(&self, of_file: Option<u8>, delimiter: u8) -> bool {
+        let has = |mark: u8| self.ambiguous[slot(mark)].is_some();
+        match (self.decimal(), of_file) {
+            (Some(_), _) => false,
+            (None, Some(decimal)) => has(other_mark(decimal)),
+            // Between commas, `12.345` is suspicious only beside a value such as `987`.
+            (None, None) => has(b',') || delimiter != b',' || self.has_integers,
+        }
+    }
+
+    /// The value that keeps the column text. `allowed` is the decimal mark that values may need,
+    /// and `decimal` the one that is known for this column.
+    fn first_odd(
+        &self,
+        allowed: u8,
+        decimal: Option<u8>,
+        delimiter: u8,
+    ) -> Option<(&Example, Odd)> {
+        if let Some((example, odd)) = &self.odd {
+            return Some((example, *odd));
+        }
+        if let Some(example) = &self.needs[slot(other_mark(allowed))] {
+            return Some((example, Odd::OtherMark));
+        }
+        let mark = match (decimal, delimiter) {
+            (Some(_), _) | (None, b',') => return None,
+            (None, b';') => b'.',
+            (None, _) => b',',
+        };
+        self.ambiguous[slot(mark)].as_ref().map(|example| (example, Odd::Ambiguous(mark)))
+    }
+
+    fn stays_text(&self, name: &str, example: &Example, odd: Odd, rules: &Rules) -> String {
+        let Example { line, text } = example;
+        let name = escaped(name);
+        let as_number = |why: &str| format!("{why}; --types '{name}=number' reads numbers");
+        let why = match odd {
+            Odd::Word => {
+                // The option replaces the null words, so the advice repeats those in use.
+                let others = match (&rules.null_words, &self.null_word) {
+                    (NullWords::Given(words), _) if !words.is_empty() => {
+                        escaped(words.join(",")) + ","
+                    }
+                    (_, Some(word)) => format!("{},", word.text),
+                    (_, None) => String::new(),
+                };
+                format!("is not a number; --null '{others}{text}' reads it as null")
+            }
+            Odd::Amount => format!(
+                "has a unit or a sign that is not read; remove it for numbers, or confirm with \
+                 --text '{name}'"
+            ),
+            Odd::Unusual => as_number("is an unusual way to write a number"),
+            Odd::Code => as_number("would change as a number"),
+            Odd::Quoted => as_number("is in quotes"),
+            Odd::Collision => as_number("would become equal to an earlier, different value"),
+            Odd::OtherMark => as_number("has another decimal mark than is expected in this file"),
+            Odd::Ambiguous(mark) => format!(
+                "is ambiguous; --thousands '{0}' reads it as a whole number, --decimal '{0}' as a \
+                 fraction",
+                char::from(mark)
+            ),
+        };
+        format!("column '{name}' stays text: '{text}' in line {line} {why}")
+    }
 }
 
-/// Whether this is the rest of a number such as `1.5e-07`, which only programs write.
-fn is_scientific(fraction: &[u8]) -> bool {
-    let Some(at) = fraction.iter().position(|byte| matches!(byte, b'e' | b'E')) else {
-        return false;
-    };
-    let is_digits = |text: &[u8]| !text.is_empty() && text.iter().all(u8::is_ascii_digit);
-    let exponent = &fraction[at + 1..];
-    let power = exponent.strip_prefix(b"+").or_else(|| exponent.strip_prefix(b"-"));
-    is_digits(&fraction[..at]) && power.is_some_and(is_digits)
-}
-
-/// Whether a number fits into a double.
-fn is_finite(text: &[u8]) -> bool {
-    String::from_utf8_lossy(text).parse::<f64>().is_ok_and(f64::is_finite)
-}
-
-#[cfg(test)]
-mod tests {
-    //! Proves which columns have numbers and booleans.
-
-    use super::{ColumnType, Kinds};
-    use crate::files::csv::rows::Cell;
-
-    /// The type of a column with these values. A value in `<>` has quotes.
-    fn column(values: &[&str], separator: u8) -> ColumnType {
-        let mut kinds = Kinds::new(1);
-        for value in values {
-            let inside = value.strip_prefix('<').and_then(|value| value.strip_suffix('>'));
-            let text = inside.unwrap_or(value).as_bytes();
-            kinds.add(0, Cell { text, is_quoted: inside.is_some() });
-        }
-        kinds.types(separator)[0]
-    }
-
-    #[test]
-    fn a_column_has_numbers_if_each_one_is_written_again_as_it_was() {
-        for values in [
-            &["12", "-7", "0", "18446744073709551615", "-9223372036854775808"][..],
-            &["12.5", "7", "0.1", "-3.0", "3.141592653589793"],
-            &["1.5e-07", "2.50E+03", "1"],
-            &["", "12", "null", "NA", " 5 ", "<>"],
-        ] {
-            assert_eq!(column(values, b','), ColumnType::Number, "{values:?}");
-        }
-        for value in [
-            "02134",
-            "00",
-            "-0",
-            "1.10",
-            "1.",
-            ".5",
-            "+5",
-            "123e4",
-            "5E2",
-            "1e20",
-            "1e400",
-            "1.5e400",
-            "12345678901234567890123",
-            "0.12345678901234567890",
-            "0x10",
-            "1 000",
-            "1_000",
-            "12%",
-            "12,5",
-            "<12>",
-            "x",
-            "1.2.3",
-            "2024-01-01",
-            "٣",
-        ] {
-            assert_eq!(column(&["12", value, "7"], b','), ColumnType::Text, "{value}");
-        }
-        assert_eq!(column(&["", "null"], b','), ColumnType::Text);
-    }
-
-    #[test]
-    fn a_decimal_comma_needs_another_separator() {
-        for (values, separator, expected) in [
-            (&["12,5", "7,25", "3"][..], b';', ColumnType::Number),
-            (&["1,234"], b';', ColumnType::Number),
-            (&["1,234"], b'\t', ColumnType::Text),
-            (&["1,234", "1,5"], b'\t', ColumnType::Number),
-            (&["12.5", "3"], b';', ColumnType::Number),
-            (&["12.5", "12,5"], b';', ColumnType::Text),
-            (&["1.234,5"], b';', ColumnType::Text),
-            (&["12,50"], b';', ColumnType::Text),
-        ] {
-            assert_eq!(column(values, separator), expected, "{values:?}");
-        }
-        // In a file with decimal commas a point stands for a thousand.
-        let mut kinds = Kinds::new(2);
-        for (column, text) in [(0, "12,5"), (1, "1.234")] {
-            kinds.add(column, Cell { text: text.as_bytes(), is_quoted: false });
-        }
-        assert_eq!(kinds.types(b';'), [ColumnType::Number, ColumnType::Text]);
-    }
-
-    #[test]
-    fn a_column_has_booleans_if_all_values_are() {
-        assert_eq!(column(&["true", "False", "TRUE", "", "NULL"], b','), ColumnType::Boolean);
-        for values in [["true", "maybe"], ["true", "1"], ["true", "<false>"]] {
-            assert_eq!(column(&values, b','), ColumnType::Text, "{values:?}");
-        }
-    }
+/// The position of a point or a comma in the pairs of [`Evidence`].
+fn slot(mark: u8) -> usize {
+    usize::from(mark == b',')
 }

@@ -341,7 +341,11 @@ fn read_options(import: &Import) -> Result<ReadOptions, Failure> {
             ))
         })?),
     };
-    let csv = CsvOptions { types: import.types.clone(), has_tabs: form == Some(Form::Tsv) };
+    let csv = CsvOptions {
+        types: import.types.clone(),
+        has_tabs: form == Some(Form::Tsv),
+        ..CsvOptions::default()
+    };
     let Import { features, sort, skip, keep_metadata, .. } = *import;
     Ok(ReadOptions { form, encoding, csv, features, sort, skip, keep_metadata })
 }

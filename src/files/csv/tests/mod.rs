@@ -9,6 +9,8 @@ use super::{ColumnType, CsvDocuments, CsvOptions, Style, Surveyed, is_json_text,
 use crate::files::source::Remarks;
 use crate::files::window::Window;
 
+mod guesses;
+
 type Read = Vec<(u64, Result<Value, String>)>;
 
 fn window(text: &str) -> Window {
@@ -16,12 +18,18 @@ fn window(text: &str) -> Window {
 }
 
 fn read_with(text: &str, options: &CsvOptions) -> Read {
-    let surveyed = survey(window(text), options, false, &Remarks::default()).expect("no I/O error");
-    let mut documents = match surveyed {
+    read_and_notes(text, options).0
+}
+
+fn read_and_notes(text: &str, options: &CsvOptions) -> (Read, Vec<String>) {
+    let remarks = Remarks::default();
+    let mut documents = match survey(window(text), options, false, &remarks).expect("no I/O error")
+    {
         Surveyed::Ready(documents) => documents,
         Surveyed::ReadAgain(table) => CsvDocuments::new(window(text), table).expect("no I/O error"),
         Surveyed::Refused(record) => {
-            return vec![(record.line, Err(record.document.expect_err("refused").to_string()))];
+            let error = record.document.expect_err("refused").to_string();
+            return (vec![(record.line, Err(error))], remarks.take());
         }
     };
     let mut all = Vec::new();
@@ -35,7 +43,7 @@ fn read_with(text: &str, options: &CsvOptions) -> Read {
         });
         all.push((record.line, document.map_err(|error| error.to_string())));
     }
-    all
+    (all, remarks.take())
 }
 
 fn documents(text: &str) -> Vec<Value> {
@@ -94,7 +102,7 @@ fn the_user_can_choose_types() {
     let text = "zip,price,tags\n2134,007,\"[1, 2]\"\n2135,x,[]\n";
     let types = |types: &[(&str, ColumnType)]| CsvOptions {
         types: types.iter().map(|(name, kind)| ((*name).to_owned(), *kind)).collect(),
-        has_tabs: false,
+        ..CsvOptions::default()
     };
     let options = types(&[
         ("zip", ColumnType::Text),
@@ -116,12 +124,13 @@ fn the_user_can_choose_types() {
 
 #[test]
 fn wrong_rows_are_reported_and_the_next_ones_are_read() {
-    let read = read_with("a,b\n1\n1,2,3\n\"x\"y,2\n1,2\n\"open,1\n3,4\n", &CsvOptions::default());
+    let read =
+        read_with("a,b\n1,2,,4\n1,2,3\n\"x,\"y,2\n1,2\n\"open,1\n3,4\n", &CsvOptions::default());
     let lines: Vec<_> = read.iter().map(|(line, read)| (*line, read.is_ok())).collect();
     assert_eq!(lines, [(2, false), (3, false), (4, false), (5, true), (6, false), (7, true)]);
     let reason = |at: usize| read[at].1.clone().expect_err("an error");
     assert!(
-        reason(0).contains("has 1 values, the first has 2") && reason(4).contains("not closed")
+        reason(0).contains("has 4 values, the first has 2") && reason(4).contains("not closed")
     );
 
     let twice = read_with("name,name,x\na,b,1\n", &CsvOptions::default());
@@ -176,6 +185,12 @@ fn an_export_comes_back_unchanged() {
         json!("[not json"),
         json!("=1+1"),
         json!("\ta\tb\t"),
+        json!("120.50"),
+        json!("n/a"),
+        json!("1,234"),
+        // Lines that look like rows of the export.
+        json!("1,2,3,4,5,6\n".repeat(15)),
+        json!("\t\t\t\t\n\t"),
     ];
     let ambiguous = [
         json!("[1,2]"),
@@ -197,7 +212,9 @@ fn an_export_comes_back_unchanged() {
             .collect();
         let text = exported(&rows, delimiter);
         let options = CsvOptions { has_tabs: delimiter == '\t', ..CsvOptions::default() };
-        let read = read_with(&text, &options).into_iter();
+        let (read, notes) = read_and_notes(&text, &options);
+        assert!(notes.is_empty(), "{notes:?}");
+        let read = read.into_iter();
         let read: Vec<Value> = read.map(|(_, document)| document.expect(&text)).collect();
         assert_eq!(read.len(), rows.len());
         for (document, [a, b]) in read.iter().zip(&rows) {

@@ -1,0 +1,301 @@
+//! Finds the header row among the first rows of a table, and names the columns.
+//!
+//! It works on the texts of cells, so it serves CSV files and workbooks alike.
+//!
+//! ```text
+//! # exported today           a comment
+//! Account:,Savings           narrower than the table, and set apart from it
+//!
+//! date,text,amount           the header: words above dates and numbers
+//! 2024-03-01,Rent,-500
+//! ```
+//! The first row is the header, unless there is evidence against it. Each such decision has a note.
+
+use std::collections::HashSet;
+
+use super::notes::shown;
+use super::options::Header;
+use super::values::{NullWords, boolean};
+
+/// How many rows [`find_start`] should get.
+pub(crate) const SAMPLE_ROWS: usize = 500;
+/// The largest number of rows above a header, without comments and empty rows.
+const TITLE_ROWS: usize = 30;
+
+/// One of the first rows of a table.
+#[derive(Clone, Debug)]
+pub(crate) struct SampleRow {
+    /// The number of its line, from 1.
+    pub(crate) line: u64,
+    /// Its texts without spaces around them. A cell without a value is empty.
+    pub(crate) cells: Vec<String>,
+}
+
+/// Where a table begins.
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) struct TableStart {
+    /// The line of the header, or of the first row if there is no header.
+    pub(crate) line: u64,
+    pub(crate) has_header: bool,
+    /// The number of columns.
+    pub(crate) width: usize,
+    /// The guesses, for the user.
+    pub(crate) notes: Vec<String>,
+}
+
+/// What a cell looks like.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Shape {
+    /// Nothing, or a null word.
+    Empty,
+    Word,
+    Number,
+    /// A date or a time of day.
+    Date,
+    Boolean,
+}
+
+/// Finds the start of a table in its first rows. Empty rows may be missing from `rows`.
+///
+/// Returns `None` if no row has a value, or if the line that `header` names has none.
+pub(crate) fn find_start(rows: &[SampleRow], header: Header) -> Option<TableStart> {
+    let rows: Vec<&SampleRow> = rows.iter().filter(|row| row.filled() > 0).collect();
+    let first = rows.first()?;
+    let mut notes = Vec::new();
+    let (at, has_header) = match header {
+        Header::Line(line) => (rows.iter().position(|row| row.line == line)?, true),
+        Header::None => (0, false),
+        Header::Detected => {
+            let comments = comments(&rows);
+            let at = comments + titles(&rows[comments..]);
+            if at > 0 {
+                notes.push(format!(
+                    "the table begins in line {}; the text above it, from {} in line {}, is left \
+                     out; --header-line N names the line of the header",
+                    rows[at].line,
+                    shown(first.first_value()),
+                    first.line
+                ));
+            }
+            (at, is_header(rows[at], &rows[at + 1..], &mut notes))
+        }
+    };
+
+    let named = if has_header { &rows[at..=at] } else { &rows[at..] };
+    let width = named.iter().map(|row| row.cells.len()).max()?;
+    Some(TableStart { line: rows[at].line, has_header, width, notes })
+}
+
+/// The names of the columns. A column without a name is named after its position: `column_3`.
+///
+/// # Errors
+///
+/// The reason, if two columns have the same name.
+pub(crate) fn column_names<'a>(
+    cells: impl Iterator<Item = Option<&'a str>>,
+) -> Result<Vec<String>, String> {
+    let named = |(position, cell): (usize, Option<&str>)| {
+        cell.map_or_else(|| format!("column_{}", position + 1), str::to_owned)
+    };
+    let names: Vec<String> = cells.enumerate().map(named).collect();
+
+    let mut known = HashSet::new();
+    if let Some(name) = names.iter().find(|name| !known.insert(name.as_str())) {
+        return Err(format!(
+            "two columns have the name {}, so the file was not read; rename one of them, or use \
+             --header-line N or --no-header if this line is not the header",
+            shown(name)
+        ));
+    }
+    Ok(names)
+}
+
+impl SampleRow {
+    fn filled(&self) -> usize {
+        self.cells.iter().filter(|cell| !cell.is_empty()).count()
+    }
+
+    /// The number of columns that it could name. The index of a data frame has no name.
+    fn span(&self) -> usize {
+        self.filled() + usize::from(self.cell(0).is_empty())
+    }
+
+    fn cell(&self, column: usize) -> &str {
+        self.cells.get(column).map_or("", String::as_str)
+    }
+
+    fn first_value(&self) -> &str {
+        self.cells.iter().find(|cell| !cell.is_empty()).map_or("", String::as_str)
+    }
+
+    /// Whether it has only words and years.
+    fn has_names(&self) -> bool {
+        let is_name = |cell: &String| shape(cell) == Shape::Word || year(cell).is_some();
+        self.cells.iter().all(|cell| cell.is_empty() || is_name(cell))
+    }
+
+    /// Whether one of its cells is above a column of another kind, as a word is above numbers.
+    fn stands_out(&self, below: &[&SampleRow]) -> bool {
+        self.cells.iter().enumerate().any(|(column, cell)| {
+            let own = shape(cell);
+            matches!(own, Shape::Word | Shape::Date)
+                && column_shape(below, column).is_some_and(|of| of != Shape::Word && of != own)
+        })
+    }
+}
+
+/// The number of comments at the beginning. A header can begin with `#` too, as in `#,name`.
+fn comments(rows: &[&SampleRow]) -> usize {
+    let Some(marked) = rows.iter().position(|row| !row.cell(0).starts_with('#')) else { return 0 };
+    let next = rows[marked];
+    let is_next_header = next.has_names() && next.stands_out(&rows[marked + 1..]);
+    let is_comment = |row: &&SampleRow| {
+        let is_prose = row.cell(0).starts_with("# ") || row.cell(0).starts_with("##");
+        (row.filled() == 1 && next.filled() > 1)
+            || (is_prose && (is_next_header || row.cells.len() != next.cells.len()))
+    };
+    rows[..marked].iter().rposition(is_comment).map_or(0, |last| last + 1)
+}
+
+/// The number of rows above the header, such as a title or the details of an account.
+fn titles(rows: &[&SampleRow]) -> usize {
+    let mut found = 0;
+    let mut widest = rows[0].span();
+    for at in 1..rows.len().min(TITLE_ROWS + 1) {
+        let (above, row, below) = (&rows[..at], rows[at], &rows[at + 1..]);
+        if row.span() <= widest {
+            continue;
+        }
+
+        let fitting = below.iter().filter(|other| other.span() > widest).count();
+        let is_table = fitting > 0 && 4 * fitting >= below.len();
+        let is_apart = row.line > above[at - 1].line + 1
+            || above.iter().all(|title| title.first_value().ends_with(':'))
+            || (widest == 1 && (row.span() > 2 || above[0].cells.len() > 1));
+        let stands_out = row.stands_out(below);
+        let is_named =
+            if row.has_names() { is_apart || stands_out } else { is_apart && stands_out };
+        if is_table && is_named {
+            found = at;
+        }
+        widest = row.span();
+    }
+    found
+}
+
+/// Whether `row` names the columns of the rows below it.
+fn is_header(row: &SampleRow, below: &[&SampleRow], notes: &mut Vec<String>) -> bool {
+    let line = row.line;
+    let doubt = |cell: &str| {
+        format!(
+            "line {line} is read as the header, although {} looks like a value; --no-header reads \
+             it as a row",
+            shown(cell)
+        )
+    };
+    let cells = || row.cells.iter().map(String::as_str).enumerate();
+    let values: Vec<(usize, &str)> =
+        cells().filter(|(_, cell)| !matches!(shape(cell), Shape::Empty | Shape::Word)).collect();
+
+    let Some(&(_, value)) = values.first() else {
+        // Among words, only a name that occurs again in its column is suspicious.
+        let is_repeated = |(column, cell): &(usize, &str)| {
+            let has_it = |other: &&SampleRow| other.cell(*column) == *cell;
+            !cell.is_empty() && below.iter().any(|other| has_it(other) && other.cells != row.cells)
+        };
+        if !row.stands_out(below) {
+            notes.extend(cells().find(is_repeated).map(|(_, cell)| doubt(cell)));
+        }
+        return true;
+    };
+    if are_years(&values, below) {
+        return true;
+    }
+
+    let is_like_column = |(column, cell): &(usize, &str)| {
+        column_shape(below, *column).is_none_or(|of| of == shape(cell))
+    };
+    let is_lone_year = |(column, cell): &(usize, &str)| {
+        year(cell).is_some() && !below.iter().any(|other| year(other.cell(*column)).is_some())
+    };
+    if row.stands_out(below)
+        || !values.iter().any(is_like_column)
+        || values.iter().all(is_lone_year)
+        || are_positions(row, &values)
+    {
+        notes.extend(values.iter().find(|it| is_like_column(it)).map(|(_, cell)| doubt(cell)));
+        return true;
+    }
+
+    notes.push(format!(
+        "there is no header: {} in line {line} is a value, so the columns are named column_1, \
+         column_2, ...; --header-line {line} reads that line as the header",
+        shown(value)
+    ));
+    false
+}
+
+/// Whether these cells are years that name columns, as in `country,2019,2020`.
+fn are_years(values: &[(usize, &str)], below: &[&SampleRow]) -> bool {
+    let years: Option<Vec<u32>> = values.iter().map(|(_, cell)| year(cell)).collect();
+    let Some(years) = years.filter(|years| years.len() > 1) else { return false };
+    let has_other = |column: usize| {
+        below.iter().any(|row| !row.cell(column).is_empty() && year(row.cell(column)).is_none())
+    };
+    years.windows(2).all(|pair| pair[0].abs_diff(pair[1]) == 1)
+        || values.iter().all(|(column, _)| has_other(*column))
+}
+
+/// Whether these cells number the columns, as in `0,1,2`, `,0,1` or `name,1,2,3`.
+fn are_positions(row: &SampleRow, values: &[(usize, &str)]) -> bool {
+    let counts_from = |start: usize| {
+        values.iter().enumerate().all(|(at, (_, cell))| *cell == (start + at).to_string())
+    };
+    let is_long = values.len() >= 3;
+    match shape(row.cell(0)) {
+        Shape::Empty => counts_from(0) || counts_from(1),
+        Shape::Word => is_long && (counts_from(0) || counts_from(1)),
+        _ => is_long && counts_from(0),
+    }
+}
+
+/// The shape of a column: that of nine in ten values, or else `Word`. `None` if it has no value.
+fn column_shape(rows: &[&SampleRow], column: usize) -> Option<Shape> {
+    let shapes = rows.iter().map(|row| shape(row.cell(column)));
+    let shapes: Vec<Shape> = shapes.filter(|shape| *shape != Shape::Empty).collect();
+    shapes.first()?;
+    let is_usual = |usual: &Shape| {
+        10 * shapes.iter().filter(|shape| *shape == usual).count() >= 9 * shapes.len()
+    };
+    Some(
+        [Shape::Number, Shape::Date, Shape::Boolean]
+            .into_iter()
+            .find(is_usual)
+            .unwrap_or(Shape::Word),
+    )
+}
+
+fn shape(cell: &str) -> Shape {
+    let text = cell.as_bytes();
+    let is_made_of = |others: &[u8]| text.iter().all(|b| b.is_ascii_digit() || others.contains(b));
+    let count = |mark: u8| memchr::memchr_iter(mark, text).count();
+    if text.is_empty() || NullWords::Usual.has(text) {
+        Shape::Empty
+    } else if boolean(text).is_some() {
+        Shape::Boolean
+    } else if !text.iter().any(u8::is_ascii_digit) {
+        Shape::Word
+    } else if cell.parse::<f64>().is_ok() || is_made_of(b".,' ") {
+        Shape::Number
+    } else if is_made_of(b"-/:.+ TZ") && (count(b'-') > 1 || count(b'/') > 1 || count(b':') > 0) {
+        Shape::Date
+    } else if text.starts_with(b"-") && is_made_of(b"-.,' ") {
+        Shape::Number
+    } else {
+        Shape::Word
+    }
+}
+
+fn year(cell: &str) -> Option<u32> {
+    cell.parse().ok().filter(|year| cell.len() == 4 && (1800..=2200).contains(year))
+}

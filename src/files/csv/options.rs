@@ -1,0 +1,119 @@
+//! What the user says about a CSV file. Each option overrules one guess of the reader.
+
+use super::notes::shown;
+use super::types::ColumnType;
+
+/// What the user says about a CSV file.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct CsvOptions {
+    /// Types of columns that are not detected. `*` is every column that is not named.
+    pub types: Vec<(String, ColumnType)>,
+    /// Whether the file is said to be TSV.
+    pub has_tabs: bool,
+    /// The character between values.
+    pub delimiter: Option<char>,
+    /// The character around values.
+    pub quote: Mark,
+    /// The line that names the columns.
+    pub header: Header,
+    /// The decimal mark: a point or a comma.
+    pub decimal: Option<char>,
+    /// The character between groups of digits.
+    pub thousands: Mark,
+    /// The values that stand for null in every column, instead of the usual ones.
+    pub null_words: Option<Vec<String>>,
+}
+
+/// A character with a special meaning in a CSV file, which a file may also lack.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Mark {
+    /// The content of the file decides.
+    #[default]
+    Detected,
+    /// No character has this meaning.
+    None,
+    /// This character has it.
+    Char(char),
+}
+
+/// Which line of a table names its columns.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Header {
+    /// The content of the file decides.
+    #[default]
+    Detected,
+    /// No line does. The columns are named `column_1`, `column_2` and so on.
+    None,
+    /// This line does, counted from 1. The lines above it are left out.
+    Line(u64),
+}
+
+impl CsvOptions {
+    /// Checks that the options are valid and do not contradict each other.
+    ///
+    /// # Errors
+    ///
+    /// A text that names the options and the cause.
+    pub fn check(&self) -> Result<(), String> {
+        let show = |c: char| shown(c.to_string());
+        let quote = match self.quote {
+            Mark::Detected => Some('"'),
+            Mark::None => None,
+            Mark::Char(quote) => Some(quote),
+        };
+        if let Some(c) = self.delimiter
+            && (!c.is_ascii() || c.is_ascii_alphanumeric() || matches!(c, '\n' | '\r'))
+        {
+            return Err(format!(
+                "'--delimiter' is an ASCII character other than a letter, a digit or a line end, \
+                 not {}",
+                show(c)
+            ));
+        }
+        if let Some(c) = quote.filter(|c| !c.is_ascii_punctuation()) {
+            return Err(format!("'--quote' is ASCII punctuation or none, not {}", show(c)));
+        }
+        if let Some(c) = quote.filter(|c| self.delimiter == Some(*c)) {
+            return Err(format!(
+                "{} cannot be both the delimiter and the quote; change '--delimiter' or '--quote'",
+                show(c)
+            ));
+        }
+        if self.header == Header::Line(0) {
+            return Err("'--header-line' counts from 1; '--no-header' says there is none".into());
+        }
+
+        if let Some(c) = self.decimal.filter(|c| !matches!(c, '.' | ',')) {
+            return Err(format!("'--decimal' is a point or a comma, not {}", show(c)));
+        }
+        if let Mark::Char(c) = self.thousands {
+            if !matches!(c, '.' | ',' | '\'' | '_' | ' ') {
+                return Err(format!(
+                    "'--thousands' is a point, a comma, an apostrophe, _, a space or none, not {}",
+                    show(c)
+                ));
+            }
+            if self.decimal == Some(c) {
+                return Err(format!("'--decimal' and '--thousands' cannot both be {}", show(c)));
+            }
+        }
+
+        for (at, (name, kind)) in self.types.iter().enumerate() {
+            if self.types[..at].iter().any(|(other, earlier)| other == name && earlier != kind) {
+                return Err(format!("'--text' and '--types' give {} two types", shown(name)));
+            }
+        }
+        Ok(())
+    }
+
+    /// Whether the user says how to read values, so that the rules of an export do not apply.
+    pub(super) fn changes_values(&self) -> bool {
+        !self.types.is_empty()
+            || !matches!(self.quote, Mark::Detected | Mark::Char('"'))
+            || self.decimal.is_some()
+            || self.thousands != Mark::Detected
+            || self.null_words.is_some()
+    }
+}

@@ -1,0 +1,280 @@
+//! Reads the text of one cell as a number, a boolean or null.
+//!
+//! ```text
+//! number = [sign] digits {thousands-mark digits} [decimal-mark digits] [exponent]
+//! ```
+//! The decimal mark is a point or a comma, and the other of the two can separate thousands. So
+//! `12.345` and `1,234` have two readings, and the caller says which mark it prefers.
+
+use super::options::{CsvOptions, Mark};
+
+/// The number of decimal digits that a 64-bit float always keeps.
+const EXACT_DIGITS: usize = 15;
+/// The number of decimal digits that are enough to write any 64-bit float.
+const FLOAT_DIGITS: usize = 17;
+/// The spaces that separate thousands.
+const SPACES: [&str; 4] = [" ", "\u{a0}", "\u{202f}", "\u{2009}"];
+
+/// The values that stand for null.
+#[derive(Clone, Debug)]
+pub(super) enum NullWords {
+    /// What programs write for a number that they do not have.
+    Usual,
+    Given(Vec<String>),
+}
+
+impl NullWords {
+    pub(super) fn has(&self, text: &[u8]) -> bool {
+        const USUAL: [&[u8]; 8] =
+            [b"null", b"\\N", b"NA", b"N/A", b"#N/A", b"<NA>", b"NaN", b"None"];
+        match self {
+            NullWords::Usual if text.first().is_some_and(u8::is_ascii_digit) => false,
+            NullWords::Usual => USUAL.iter().any(|word| word.eq_ignore_ascii_case(text)),
+            NullWords::Given(words) => words.iter().any(|word| word.as_bytes() == text),
+        }
+    }
+}
+
+/// Reads `true` and `false` in any letter case.
+pub(super) fn boolean(text: &[u8]) -> Option<bool> {
+    let is_true = text.eq_ignore_ascii_case(b"true");
+    (is_true || text.eq_ignore_ascii_case(b"false")).then_some(is_true)
+}
+
+/// What the user says about the marks in numbers.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Marks {
+    pub(super) decimal: Option<u8>,
+    thousands: Mark,
+}
+
+impl Marks {
+    pub(super) fn of(options: &CsvOptions) -> Marks {
+        let decimal = match (options.decimal, options.thousands) {
+            (Some(','), _) | (None, Mark::Char('.')) => Some(b','),
+            (Some(_), _) | (None, Mark::Char(',')) => Some(b'.'),
+            (None, _) => None,
+        };
+        Marks { decimal, thousands: options.thousands }
+    }
+
+    /// Reads a number. `preferred` is the decimal mark if both are possible.
+    pub(super) fn read(self, text: &[u8], preferred: u8) -> Option<Number<'_>> {
+        if let Some(decimal) = self.decimal {
+            return parse(text, decimal, self.thousands);
+        }
+        parse(text, preferred, self.thousands)
+            .or_else(|| parse(text, other_mark(preferred), self.thousands))
+    }
+
+    /// The mark of a number such as `12.345`, if it can be a decimal or a thousands mark.
+    pub(super) fn ambiguous(self, number: &Number<'_>) -> Option<u8> {
+        if self.decimal.is_some() || self.thousands != Mark::Detected {
+            return None;
+        }
+        let (decimal, whole) = (number.decimal?, number.whole);
+        match (number.groups, number.fraction.len()) {
+            _ if !number.exponent.is_empty() => None,
+            (0, 3) if (1..=3).contains(&whole.len()) && whole[0] != b'0' => Some(decimal),
+            (1, 0) => Some(other_mark(decimal)),
+            _ => None,
+        }
+    }
+
+    /// Whether a text is a number with something around it: `$5`, `5%`, `5 kg`, `(5)` or `5-`.
+    pub(super) fn is_amount(self, text: &[u8]) -> bool {
+        let Ok(text) = std::str::from_utf8(text) else { return false };
+        let is_unit = |unit: &str| unit.len() <= 3 && unit.bytes().all(|b| b.is_ascii_alphabetic());
+        let text = text.split_once(' ').filter(|(_, unit)| is_unit(unit)).map_or(text, |it| it.0);
+        let bare = text.trim_matches(|c: char| c.is_whitespace() || "$€£¥₹%()-".contains(c));
+        self.read(bare.as_bytes(), b'.').is_some_and(|number| number.spelling != Spelling::Code)
+    }
+}
+
+/// How sure it is that a text is meant as a number.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Spelling {
+    /// `12`, `120.50`, `.5`, `1,234.5`, `1.5e-07`.
+    Plain,
+    /// `+5`, `5.`, `601 234 567`: also phone numbers and ordinals are written like this.
+    Unusual,
+    /// `02134`, `123e4`, too many digits: as a number it would lose something.
+    Code,
+}
+
+/// The parts of a number.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Number<'a> {
+    is_negative: bool,
+    /// The digits before the decimal mark, with the thousands marks.
+    whole: &'a [u8],
+    /// The number of thousands marks.
+    groups: usize,
+    has_decimal_mark: bool,
+    pub(super) fraction: &'a [u8],
+    /// With its `e`.
+    pub(super) exponent: &'a [u8],
+    /// The decimal mark that this reading depends on; `None` without a point or a comma.
+    pub(super) decimal: Option<u8>,
+    pub(super) spelling: Spelling,
+}
+
+impl Number<'_> {
+    /// Appends the number as JSON.
+    pub(super) fn write(&self, json: &mut Vec<u8>) {
+        let zeros = self.whole.iter().take_while(|byte| **byte == b'0').count();
+        let whole = &self.whole[zeros..];
+        if self.is_negative && !(whole.is_empty() && self.is_integer()) {
+            json.push(b'-');
+        }
+        match (whole.is_empty(), self.groups) {
+            (true, _) => json.push(b'0'),
+            (false, 0) => json.extend_from_slice(whole),
+            (false, _) => json.extend(whole.iter().filter(|byte| byte.is_ascii_digit())),
+        }
+        if self.has_decimal_mark {
+            json.push(b'.');
+            json.extend_from_slice(if self.fraction.is_empty() { b"0" } else { self.fraction });
+        }
+        json.extend_from_slice(self.exponent);
+    }
+
+    pub(super) fn to_json(self) -> String {
+        let mut json = Vec::new();
+        self.write(&mut json);
+        String::from_utf8_lossy(&json).into_owned()
+    }
+
+    pub(super) fn is_integer(&self) -> bool {
+        !self.has_decimal_mark && self.exponent.is_empty()
+    }
+
+    /// Whether it has more digits than a 64-bit float.
+    pub(super) fn is_rounded(&self) -> bool {
+        if self.is_integer() || self.whole.len() + self.fraction.len() <= FLOAT_DIGITS {
+            return false;
+        }
+        let digits = self.digits().skip_while(|digit| *digit == b'0');
+        digits.skip(FLOAT_DIGITS).any(|digit| digit != b'0')
+    }
+
+    pub(super) fn digits(&self) -> impl Iterator<Item = u8> {
+        self.whole.iter().chain(self.fraction).copied().filter(u8::is_ascii_digit)
+    }
+
+    /// Whether the stored number has the size and the whole part of this one.
+    fn fits(&self) -> bool {
+        if self.exponent.is_empty() && self.whole.len() <= EXACT_DIGITS && self.fraction.len() < 300
+        {
+            return true;
+        }
+        let json = self.to_json();
+        if self.is_integer() {
+            return json.parse::<i64>().is_ok() || json.parse::<u64>().is_ok();
+        }
+        let Ok(value) = json.parse::<f64>() else { return false };
+        if self.exponent.is_empty() && self.whole.len() > EXACT_DIGITS {
+            return json.split('.').next() == Some(&format!("{:.0}", value.trunc()));
+        }
+        value.is_finite() && (value != 0.0 || self.digits().all(|digit| digit == b'0'))
+    }
+}
+
+/// The comma for a point, and the point for a comma.
+pub(super) fn other_mark(mark: u8) -> u8 {
+    if mark == b'.' { b',' } else { b'.' }
+}
+
+fn parse(text: &[u8], decimal: u8, thousands: Mark) -> Option<Number<'_>> {
+    let (sign, unsigned) = match text {
+        [sign @ (b'-' | b'+'), rest @ ..] => (*sign, rest),
+        [0xe2, 0x88, 0x92, rest @ ..] => (b'-', rest), // U+2212, the minus of typesetters
+        _ => (0, text),
+    };
+
+    let (first, mut rest) = split_digits(unsigned);
+    let mark = thousands_mark(rest, decimal, thousands);
+    let (mut groups, mut pairs, mut last) = (0, 0, 3);
+    while let Some(after) = mark.and_then(|mark| rest.strip_prefix(mark)) {
+        let (group, after) = split_digits(after);
+        if !matches!(group.len(), 2 | 3) {
+            return None;
+        }
+        (rest, last) = (after, group.len());
+        groups += 1;
+        pairs += usize::from(last == 2);
+    }
+    // In India all groups but the last have two digits.
+    let is_indian = pairs > 0 && pairs + 1 == groups && first.len() <= 2;
+    let is_grouped = matches!(first, [b'1'..=b'9', ..]) && first.len() <= 3 && last == 3;
+    if groups > 0 && !(is_grouped && (pairs == 0 || is_indian)) {
+        return None;
+    }
+    let whole = &unsigned[..unsigned.len() - rest.len()];
+
+    let has_decimal_mark = rest.first() == Some(&decimal);
+    let (fraction, exponent) =
+        if has_decimal_mark { split_digits(&rest[1..]) } else { (&[][..], rest) };
+    let (power, is_signed) = match exponent {
+        [] => (&b"0"[..], false),
+        [b'e' | b'E', b'+' | b'-', power @ ..] => (power, true),
+        [b'e' | b'E', power @ ..] => (power, false),
+        _ => return None,
+    };
+    let is_power = !power.is_empty() && power.iter().all(u8::is_ascii_digit);
+    if !is_power || (whole.is_empty() && fraction.is_empty()) {
+        return None;
+    }
+
+    let mut number = Number {
+        is_negative: sign == b'-',
+        whole,
+        groups,
+        has_decimal_mark,
+        fraction,
+        exponent,
+        decimal: (has_decimal_mark || matches!(mark, Some(b"." | b","))).then_some(decimal),
+        spelling: Spelling::Plain,
+    };
+    let is_phone = sign == b'+' && !has_decimal_mark;
+    let is_article = !(exponent.is_empty() || has_decimal_mark || (is_signed && first.len() == 1));
+    let is_byte = |part: &[u8]| part.len() < 3 || part <= &b"255"[..];
+    let is_address =
+        || groups == 3 && mark == Some(b".") && whole.split(|b| *b == b'.').all(is_byte);
+    let is_guessed = groups > 0 && thousands == Mark::Detected && !has_decimal_mark;
+    if matches!(first, [b'0', _, ..])
+        || is_article
+        || (is_phone && whole.len() > 6)
+        || (is_guessed && is_address())
+        || !number.fits()
+    {
+        number.spelling = Spelling::Code;
+    } else if is_phone
+        || (has_decimal_mark && (fraction.is_empty() || (whole.is_empty() && decimal == b',')))
+        || (is_guessed && (is_indian || mark == Some(b" ")))
+    {
+        number.spelling = Spelling::Unusual;
+    }
+    Some(number)
+}
+
+fn split_digits(text: &[u8]) -> (&[u8], &[u8]) {
+    text.split_at(text.iter().take_while(|byte| byte.is_ascii_digit()).count())
+}
+
+/// The thousands mark at the beginning of `text`.
+fn thousands_mark(text: &[u8], decimal: u8, thousands: Mark) -> Option<&'static [u8]> {
+    if text.first().is_none_or(|first| *first == decimal) {
+        return None;
+    }
+    let marks: &[&str] = match thousands {
+        Mark::Detected => &[",", ".", "'", "’", SPACES[0], SPACES[1], SPACES[2], SPACES[3]],
+        Mark::None => &[],
+        Mark::Char(',') => &[","],
+        Mark::Char('.') => &["."],
+        Mark::Char('\'') => &["'", "’"],
+        Mark::Char('_') => &["_"],
+        Mark::Char(_) => &SPACES,
+    };
+    marks.iter().map(|mark| mark.as_bytes()).find(|mark| text.starts_with(mark))
+}
