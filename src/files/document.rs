@@ -1,67 +1,193 @@
 //! Makes a document of the database from a JSON text or a value of a file.
 //!
-//! The `_id` of another product may be a number or an object. Here it is a text, so it becomes its
-//! JSON text: `7` becomes `"7"`. The fields that only PSDB sets are left out, unless the user wants
-//! to keep them.
+//! | in the file | here |
+//! |---|---|
+//! | an `_id` that is a number or an object | its JSON text: `7` becomes `"7"` |
+//! | `_version`, `_created_at` and `_updated_at` as PSDB writes them | left out, or kept on request |
+//! | any other field with one of these names | renamed: `original_created_at` |
+//! | [Extended JSON](super::extended_json) of MongoDB | plain JSON |
+//! | [`NaN` and `Infinity`](super::non_finite) | null |
 //!
-//! A JSON text may have Extended JSON of MongoDB ([`extended_json`](super::extended_json)), which
-//! becomes plain JSON. A document that PSDB exported is never changed: it is known by the metadata
-//! at its end.
+//! Invariants: a document that PSDB exported is never changed; it is known by the metadata at its
+//! end. In any other, the first change of each kind after the id is told in a remark.
 
+use super::source::{Remarks, excerpt};
+use super::{extended_json, non_finite};
 use crate::codec::{EncodedDocument, RESERVED_FIELDS, ValueRef};
-use crate::{DocumentId, Error, Limits, Value};
-
-use super::extended_json;
+use crate::{DocumentId, Error, Limits, Timestamp, Value};
 
 /// A document that is ready to be stored: its id, if it has one, and its other fields. A document
 /// that keeps its metadata has all of its fields, in the form in which they are stored.
 pub type NewDocument = (Option<DocumentId>, EncodedDocument);
 
-/// Reads the JSON text of one document.
-///
-/// # Errors
-///
-/// Errors of a document that the database refuses.
-pub(crate) fn from_json(text: &[u8], keep_metadata: bool) -> Result<NewDocument, Error> {
-    let document = EncodedDocument::from_json(text, &Limits::DEFAULT)?;
-    let has_text_id = matches!(document.get("_id"), None | Some(ValueRef::Str(_)));
-    let may_be_extended = memchr::memmem::find(text, b"\"$").is_some();
-    if (has_text_id && !may_be_extended) || is_exported(&document) {
-        return ready(&document, keep_metadata);
-    }
-    ready(&with_text_id(extended_json::plain(document.to_value()))?, keep_metadata)
+/// Makes the documents of one import.
+#[derive(Debug, Default)]
+pub(crate) struct Converter {
+    /// Whether documents keep their versions and times.
+    pub(crate) keep_metadata: bool,
+    /// Whether Extended JSON stays as it is, except in `_id`.
+    pub(crate) keep_extended_json: bool,
+    /// Whether `NaN` and `Infinity` become strings.
+    pub(crate) nan_as_text: bool,
+    remarks: Remarks,
+    /// The kinds of changes that the user was told about.
+    told: Vec<&'static str>,
 }
 
-/// Separates the id of a document from its other fields. With `keep_metadata` a document with all
-/// its metadata stays whole.
-///
-/// # Errors
-///
-/// As for [`from_json`].
-pub(super) fn ready(document: &EncodedDocument, keep_metadata: bool) -> Result<NewDocument, Error> {
-    if keep_metadata && let Some((id, stored)) = document.to_stored()? {
-        return Ok((Some(id), stored));
+impl Converter {
+    pub(crate) fn new(remarks: Remarks) -> Converter {
+        Converter { remarks, ..Converter::default() }
     }
-    document.without_reserved().split_id()
+
+    /// Reads the JSON text of one document.
+    ///
+    /// # Errors
+    ///
+    /// Errors of a document that the database refuses.
+    pub(crate) fn json(&mut self, text: &[u8]) -> Result<NewDocument, Error> {
+        let document = EncodedDocument::from_json(text, &Limits::DEFAULT)
+            .or_else(|error| self.with_finite_numbers(text, error))?;
+        let has_text_id = matches!(document.get("_id"), None | Some(ValueRef::Str(_)));
+        let may_be_extended =
+            !self.keep_extended_json && memchr::memmem::find(text, b"\"$").is_some();
+        if (has_text_id && !may_be_extended) || is_exported(&document) {
+            return self.ready(&document);
+        }
+
+        let mut value = document.to_value();
+        // After the conversion, the dates of MongoDB look like the times of PSDB.
+        if !self.keep_metadata && !has_metadata(&document) {
+            self.rename_reserved(&mut value);
+        }
+        if may_be_extended {
+            self.tell("extended", || {
+                let (path, found) = extended_json::first(&value)?;
+                let (field, found) = (excerpt(&path.join(".")), excerpt(&found.to_json()));
+                Some(format!(
+                    "Extended JSON of MongoDB is converted, first {found} in field '{field}'; \
+                     --keep-extended-json keeps it as it is"
+                ))
+            });
+            value = extended_json::plain(value);
+        } else if let Some(id) = id_of(&mut value) {
+            *id = extended_json::plain(id.clone());
+        }
+        self.ready(&with_text_id(value)?)
+    }
+
+    /// Makes a document from one of MongoDB, whose fields are all its own.
+    ///
+    /// # Errors
+    ///
+    /// As for [`Converter::json`].
+    pub(crate) fn dumped(&mut self, mut value: Value) -> Result<NewDocument, Error> {
+        // In MongoDB these are ids like any other.
+        if let Some(id @ (Value::Null | Value::Bool(_))) = id_of(&mut value) {
+            *id = Value::String(id.to_json());
+        }
+        self.rename_reserved(&mut value);
+        with_text_id(value)?.split_id()
+    }
+
+    /// Separates the id of a document from its other fields. With `keep_metadata` a document with
+    /// all its metadata stays whole.
+    ///
+    /// # Errors
+    ///
+    /// As for [`Converter::json`].
+    pub(crate) fn ready(&mut self, document: &EncodedDocument) -> Result<NewDocument, Error> {
+        if self.keep_metadata
+            && let Some((id, stored)) = document.to_stored()?
+        {
+            return Ok((Some(id), stored));
+        }
+        let body = document.without_reserved();
+        if body.bytes().len() == document.bytes().len() || is_exported(document) {
+            return body.split_id();
+        }
+        if has_metadata(document) {
+            let remark = "_version, _created_at and _updated_at look like those of PSDB, and are \
+                          set anew; --keep-metadata keeps them in documents with an _id";
+            self.tell("metadata", || Some(remark.to_owned()));
+            return body.split_id();
+        }
+
+        let mut value = document.to_value();
+        self.rename_reserved(&mut value);
+        EncodedDocument::from_value(&value)?.split_id()
+    }
+
+    /// Reads a text that is not JSON, for the reason `error`, if Python would read it.
+    fn with_finite_numbers(&mut self, text: &[u8], error: Error) -> Result<EncodedDocument, Error> {
+        let non_finite::Replaced { text, word, field } =
+            non_finite::replace(text, self.nan_as_text).ok_or(error)?;
+        let document = EncodedDocument::from_json(&text, &Limits::DEFAULT)?;
+        if !self.nan_as_text {
+            self.tell("nan", || {
+                Some(format!(
+                    "NaN and Infinity become null, first {word} in field '{field}'; \
+                     --nan-as-text keeps them as strings"
+                ))
+            });
+        }
+        Ok(document)
+    }
+
+    /// Renames the fields whose names PSDB needs for its metadata.
+    fn rename_reserved(&mut self, document: &mut Value) {
+        let Value::Object(fields) = document else { return };
+        for reserved in RESERVED_FIELDS {
+            let Some(at) = fields.iter().position(|(name, _)| name == reserved) else { continue };
+            let mut new = stored_path(reserved);
+            while fields.iter().any(|(name, _)| *name == new) {
+                new.push('_');
+            }
+            self.tell(reserved, || {
+                Some(format!(
+                    "the field '{reserved}' is stored as '{new}', because PSDB sets '{reserved}' \
+                     itself"
+                ))
+            });
+            fields[at].0 = new;
+        }
+    }
+
+    /// Adds the remark about a kind of change, if there is one, and it is the first.
+    fn tell(&mut self, kind: &'static str, remark: impl FnOnce() -> Option<String>) {
+        if !self.told.contains(&kind)
+            && let Some(remark) = remark()
+        {
+            self.told.push(kind);
+            self.remarks.add(remark);
+        }
+    }
 }
 
-/// Makes a document from a value, which must be an object.
-///
-/// # Errors
-///
-/// As for [`from_json`].
-pub(crate) fn from_value(value: Value) -> Result<NewDocument, Error> {
-    ready(&with_text_id(value)?, false)
+/// The path that a field of another product has here.
+pub(super) fn stored_path(path: &str) -> String {
+    let is_reserved = path.split('.').next().is_some_and(|name| RESERVED_FIELDS.contains(&name));
+    if is_reserved { format!("original{path}") } else { path.to_owned() }
+}
+
+fn id_of(document: &mut Value) -> Option<&mut Value> {
+    let Value::Object(fields) = document else { return None };
+    fields.iter_mut().find(|(name, _)| name == "_id").map(|(_, id)| id)
 }
 
 fn with_text_id(mut value: Value) -> Result<EncodedDocument, Error> {
-    if let Value::Object(fields) = &mut value
-        && let Some((_, id)) = fields.iter_mut().find(|(name, _)| name == "_id")
-        && matches!(id, Value::Int(_) | Value::Float(_) | Value::Object(_))
-    {
+    if let Some(id @ (Value::Int(_) | Value::Float(_) | Value::Object(_))) = id_of(&mut value) {
         *id = Value::String(id.to_json());
     }
     EncodedDocument::from_value(&value)
+}
+
+/// Whether a document has a version and both times as PSDB writes them, in any place.
+fn has_metadata(document: &EncodedDocument) -> bool {
+    let [version, created, updated] = RESERVED_FIELDS;
+    let is_time = |field| matches!(document.get(field), Some(ValueRef::Str(text)) if Timestamp::parse(text).is_some());
+    matches!(document.get(version), Some(ValueRef::Int(1..)))
+        && is_time(created)
+        && is_time(updated)
 }
 
 /// Whether a document has the metadata that only PSDB writes, in its place.
@@ -69,19 +195,29 @@ fn is_exported(document: &EncodedDocument) -> bool {
     let root = document.root();
     let count = root.len();
     count > RESERVED_FIELDS.len()
-        && RESERVED_FIELDS.iter().all(|field| root.get(field).is_some())
+        && has_metadata(document)
         && root.iter().skip(count - RESERVED_FIELDS.len()).map(|(name, _)| name).eq(RESERVED_FIELDS)
 }
 
 #[cfg(test)]
 mod tests {
-    //! Proves what becomes of ids and of documents that PSDB exported.
+    //! Proves what becomes of ids, of fields that are not plain JSON or have reserved names, and of
+    //! documents that PSDB exported; and that each kind of change is told once.
 
-    use super::from_json;
+    use super::Converter;
 
-    fn read(text: &str) -> (Option<String>, String) {
-        let (id, body) = from_json(text.as_bytes(), false).expect("a document");
-        (id.map(|id| id.as_str().to_owned()), body.to_json())
+    const TIME: &str = r#""2026-11-22T08:15:30.250Z""#;
+
+    /// The id and the body of a document that is read twice, and the remarks.
+    fn read_with(mut converter: Converter, text: &str) -> (String, String, Vec<String>) {
+        converter.json(text.as_bytes()).expect("a document");
+        let (id, body) = converter.json(text.as_bytes()).expect("a document");
+        let id = id.map(|id| id.as_str().to_owned()).unwrap_or_default();
+        (id, body.to_json(), converter.remarks.take())
+    }
+
+    fn read(text: &str) -> (String, String, Vec<String>) {
+        read_with(Converter::default(), text)
     }
 
     #[test]
@@ -94,25 +230,85 @@ mod tests {
             (r#"{"$numberLong": "9007199254740993"}"#, "9007199254740993"),
             (r#"{"year": 2024, "n": 1}"#, r#"{"year": 2024, "n": 1}"#),
         ] {
-            let document = format!("{{\"_id\": {id}, \"x\": 1}}");
-            assert_eq!(read(&document), (Some(text.into()), r#"{"x": 1}"#.into()), "{id}");
+            for keep_extended_json in [false, true] {
+                let converter = Converter { keep_extended_json, ..Converter::default() };
+                let (id, body, _) = read_with(converter, &format!("{{\"_id\": {id}, \"x\": 1}}"));
+                assert_eq!((id.as_str(), body.as_str()), (text, r#"{"x": 1}"#));
+            }
         }
-        assert!(from_json(br#"{"_id": null}"#, false).is_err());
-        assert!(from_json(br#"{"_id": [1]}"#, false).is_err());
+        assert!(Converter::default().json(br#"{"_id": null}"#).is_err());
+        assert!(Converter::default().json(br#"{"_id": [1]}"#).is_err());
+    }
+
+    #[test]
+    fn extended_json_is_converted_with_a_remark_or_kept() {
+        let text = r#"{"$ref": "$5", "a": [{"n": {"$numberLong": "5"}}]}"#;
+        let (_, body, remarks) = read(text);
+        assert_eq!(body, r#"{"$ref": "$5", "a": [{"n": 5}]}"#);
+        let told = r#"first {"$numberLong": "5"} in field 'a.n'; --keep-extended-json"#;
+        assert!(matches!(&remarks[..], [only] if only.contains(told)), "{remarks:?}");
+
+        let keeping = Converter { keep_extended_json: true, ..Converter::default() };
+        assert_eq!(read_with(keeping, text), (String::new(), text.to_owned(), vec![]));
+        assert!(read(r#"{"$ref": "$5"}"#).2.is_empty());
+    }
+
+    #[test]
+    fn numbers_that_json_lacks_become_null_or_text() {
+        let text = r#"{"NaN": "\" NaN\\", "x": ["a", -Infinity, NaN], "y": Infinity}"#;
+        let (_, body, remarks) = read(text);
+        assert_eq!(body, r#"{"NaN": "\" NaN\\", "x": ["a", null, null], "y": null}"#);
+        let told = "first -Infinity in field 'x'; --nan-as-text";
+        assert!(matches!(&remarks[..], [only] if only.contains(told)), "{remarks:?}");
+
+        let (_, body, _) = read_with(Converter { nan_as_text: true, ..Converter::default() }, text);
+        assert!(body.ends_with(r#"["a", "-Infinity", "NaN"], "y": "Infinity"}"#), "{body}");
+        for wrong in [r#"{"a": NaNa}"#, r#"{"a": 1NaN}"#, "{NaN: 1}", r#"{"a": NaN, "b\"#] {
+            assert!(Converter::default().json(wrong.as_bytes()).is_err(), "{wrong}");
+        }
+    }
+
+    #[test]
+    fn a_field_with_a_reserved_name_is_renamed() {
+        let date = format!("{{\"$date\": {TIME}}}");
+        for (text, expected, remarks) in [
+            (r#"{"_version": "1.2"}"#.to_owned(), r#"{"original_version": "1.2"}"#.to_owned(), 1),
+            (
+                r#"{"_version": 1, "original_version": 2}"#.to_owned(),
+                r#"{"original_version_": 1, "original_version": 2}"#.to_owned(),
+                1,
+            ),
+            (
+                format!(
+                    r#"{{"_id": 1, "_version": 3, "_created_at": {date}, "_updated_at": {date}}}"#
+                ),
+                format!(
+                    r#"{{"original_version": 3, "original_created_at": {TIME}, "original_updated_at": {TIME}}}"#
+                ),
+                4,
+            ),
+            // An export whose keys another program has sorted.
+            (
+                format!(
+                    r#"{{"_created_at": {TIME}, "_updated_at": {TIME}, "_version": 3, "a": 1}}"#
+                ),
+                r#"{"a": 1}"#.to_owned(),
+                1,
+            ),
+        ] {
+            let (_, body, told) = read(&text);
+            assert_eq!((body, told.len()), (expected, remarks), "{told:?}");
+        }
     }
 
     #[test]
     fn an_exported_document_is_not_changed() {
-        let fields = r#"{"when": {"$date": "2024-02-29T12:30:00Z"}}"#;
-        let (_, imported) = read(fields);
-        assert_eq!(imported, r#"{"when": "2024-02-29T12:30:00.000Z"}"#);
-        let times = r#""_created_at": "2026-11-22T08:15:30.250Z", "_updated_at": "2026-11-22T08:15:30.250Z""#;
+        let field = r#""when": {"$date": "2024-02-29T12:30:00Z"}"#;
         let exported = format!(
-            "{{\"_id\": \"a\", {}, \"_version\": 1, {times}}}",
-            &fields[1..fields.len() - 1]
+            r#"{{"_id": "a", {field}, "_version": 1, "_created_at": {TIME}, "_updated_at": {TIME}}}"#
         );
-        assert_eq!(read(&exported), (Some("a".into()), fields.into()));
-        let (id, kept) = from_json(exported.as_bytes(), true).expect("a document");
-        assert_eq!((id, kept.to_json()), (Some("a".into()), exported));
+        assert_eq!(read(&exported), ("a".into(), format!("{{{field}}}"), vec![]));
+        let keeping = Converter { keep_metadata: true, ..Converter::default() };
+        assert_eq!(read_with(keeping, &exported), ("a".into(), exported, vec![]));
     }
 }

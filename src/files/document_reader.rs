@@ -14,7 +14,8 @@ use std::io;
 use crate::{Error, Limits};
 
 use super::bson::BsonDocuments;
-use super::bson::dump::DumpFolder;
+use super::bson::archive::Archive;
+use super::bson::folder::DumpFolder;
 use super::csv::CsvDocuments;
 use super::document::NewDocument;
 use super::json::JsonDocuments;
@@ -46,6 +47,7 @@ pub(crate) enum Records {
     Json(JsonDocuments),
     Csv(CsvDocuments),
     Bson(BsonDocuments),
+    Archive(Archive),
     Folder(DumpFolder),
     Sorted(Box<SortedDocuments>),
     /// A file that is refused as a whole, for this reason.
@@ -58,7 +60,8 @@ impl Records {
         match self {
             Records::Json(json) => json.next_record(),
             Records::Csv(csv) => csv.next_record(),
-            Records::Bson(bson) => bson.next_record(),
+            Records::Bson(bson) => Ok(bson.next_record()),
+            Records::Archive(archive) => archive.next_record(),
             Records::Folder(folder) => folder.next_record(),
             Records::Sorted(sorted) => sorted.next_record(),
             Records::Refused(record) => Ok(record.take()),

@@ -15,8 +15,8 @@
 //! | undefined | `{"$undefined": true}` | null |
 //! | MinKey, MaxKey | `$minKey`, `$maxKey` | the text `MinKey` or `MaxKey` |
 //!
-//! An object that only looks like one of these is kept as it is. So is a DBRef, which is an object
-//! with `$ref` and `$id`.
+//! The order of keys has no meaning. An object that only looks like one of these is kept as it is.
+//! So is a DBRef, which is an object with `$ref` and `$id`.
 //!
 //! **See also:** [`bson`](super::bson), which does the same with the binary form.
 
@@ -35,21 +35,38 @@ pub(crate) fn plain(value: Value) -> Value {
     }
 }
 
+/// The first object of Extended JSON in `value`, and the names of the fields that lead to it.
+pub(crate) fn first(value: &Value) -> Option<(Vec<&str>, &Value)> {
+    match value {
+        Value::Array(values) => values.iter().find_map(first),
+        Value::Object(fields) if wrapped(fields).is_some() => Some((Vec::new(), value)),
+        Value::Object(fields) => fields.iter().find_map(|(name, value)| {
+            let (mut path, found) = first(value)?;
+            path.insert(0, name.as_str());
+            Some((path, found))
+        }),
+        _ => None,
+    }
+}
+
+/// The values of two fields, if there are exactly these, in any order.
+fn pair<'a>(fields: &'a [(String, Value)], names: [&str; 2]) -> Option<[&'a Value; 2]> {
+    match fields {
+        [(a, first), (b, second)] | [(b, second), (a, first)] if [a, b] == names => {
+            Some([first, second])
+        }
+        _ => None,
+    }
+}
+
 /// The value that these fields stand for, if they are an object of Extended JSON.
 fn wrapped(fields: &[(String, Value)]) -> Option<Value> {
     let (name, value) = fields.first().filter(|(name, _)| name.starts_with('$'))?;
-    if let [_, (second, other)] = fields {
-        return match (name.as_str(), value, second.as_str(), other) {
-            ("$binary", Value::String(data), "$type", Value::String(kind)) => binary(data, kind),
-            ("$regex", Value::String(pattern), "$options", Value::String(options)) => {
-                Some(Value::String(format!("/{pattern}/{options}")))
-            }
-            ("$code", Value::String(_), "$scope", _) => Some(value.clone()),
-            _ => None,
-        };
-    }
-    if fields.len() != 1 {
-        return None;
+    if fields.len() > 1 {
+        let code = pair(fields, ["$code", "$scope"]).map(|[code, _]| code);
+        return (code.filter(|code| matches!(code, Value::String(_))).cloned())
+            .or_else(|| binary(pair(fields, ["$binary", "$type"])?))
+            .or_else(|| regular_expression(pair(fields, ["$regex", "$options"])?));
     }
 
     match (name.as_str(), value) {
@@ -63,21 +80,14 @@ fn wrapped(fields: &[(String, Value)]) -> Option<Value> {
             _ => value.clone(),
         }),
         ("$numberDecimal" | "$uuid" | "$symbol" | "$code", Value::String(_)) => Some(value.clone()),
-        ("$binary", Value::Object(inner)) => match &inner[..] {
-            [(data, Value::String(text)), (kind, Value::String(subtype))]
-                if data == "base64" && kind == "subType" =>
-            {
-                binary(text, subtype)
-            }
-            _ => None,
-        },
-        ("$regularExpression", Value::Object(inner)) => match &inner[..] {
-            [(_, Value::String(pattern)), (_, Value::String(options))] => {
-                Some(Value::String(format!("/{pattern}/{options}")))
-            }
-            _ => None,
-        },
-        ("$timestamp", Value::Object(_)) => Some(plain(value.clone())),
+        ("$binary", Value::Object(inner)) => binary(pair(inner, ["base64", "subType"])?),
+        ("$regularExpression", Value::Object(inner)) => {
+            regular_expression(pair(inner, ["pattern", "options"])?)
+        }
+        ("$timestamp", Value::Object(inner)) => {
+            let [t, i] = pair(inner, ["t", "i"])?.map(|number| plain(number.clone()));
+            Some(Value::Object(vec![("t".into(), t), ("i".into(), i)]))
+        }
         ("$undefined", Value::Bool(true)) => Some(Value::Null),
         ("$minKey", Value::Int(1)) => Some(Value::String("MinKey".into())),
         ("$maxKey", Value::Int(1)) => Some(Value::String("MaxKey".into())),
@@ -86,7 +96,7 @@ fn wrapped(fields: &[(String, Value)]) -> Option<Value> {
 }
 
 /// Whether `text` is `ObjectId` of MongoDB: 24 hexadecimal digits.
-pub(crate) fn is_object_id(text: &str) -> bool {
+fn is_object_id(text: &str) -> bool {
     text.len() == 24 && text.bytes().all(|byte| byte.is_ascii_hexdigit())
 }
 
@@ -130,11 +140,18 @@ pub(crate) fn time(millis: i64) -> Value {
     }
 }
 
-/// Binary data from base64. A UUID gets its own text.
-fn binary(base64: &str, subtype: &str) -> Option<Value> {
+/// A regular expression from its pattern and its options.
+fn regular_expression(parts: [&Value; 2]) -> Option<Value> {
+    let [Value::String(pattern), Value::String(options)] = parts else { return None };
+    Some(Value::String(format!("/{pattern}/{options}")))
+}
+
+/// Binary data from its base64 and its subtype. A UUID gets its own text.
+fn binary(parts: [&Value; 2]) -> Option<Value> {
+    let [Value::String(base64), Value::String(subtype)] = parts else { return None };
     let subtype = u8::from_str_radix(subtype, 16).ok()?;
     let bytes = STANDARD.decode(base64).ok()?;
-    Some(binary_text(subtype, &bytes, || base64.to_owned()))
+    Some(binary_text(subtype, &bytes, || base64.clone()))
 }
 
 /// The text of binary data: a UUID, or else `base64`.
@@ -158,6 +175,12 @@ mod tests {
 
     fn read(text: &str) -> String {
         plain(Value::from_json(text).expect("JSON")).to_json()
+    }
+
+    fn with_reversed_keys(value: Value) -> Value {
+        let Value::Object(fields) = value else { return value };
+        let reversed = fields.into_iter().rev();
+        Value::Object(reversed.map(|(name, value)| (name, with_reversed_keys(value))).collect())
     }
 
     #[test]
@@ -184,11 +207,14 @@ mod tests {
             (r#"{"$regularExpression": {"pattern": "^a", "options": "i"}}"#, r#""/^a/i""#),
             (r#"{"$regex": "^a", "$options": ""}"#, r#""/^a/""#),
             (r#"{"$timestamp": {"t": 42, "i": 1}}"#, r#"{"t": 42, "i": 1}"#),
+            (r#"{"$code": "f()", "$scope": {}}"#, r#""f()""#),
             (r#"{"$undefined": true}"#, "null"),
             (r#"{"$minKey": 1}"#, r#""MinKey""#),
             (r#"[{"a": {"$numberInt": "1"}}]"#, r#"[{"a": 1}]"#),
         ] {
             assert_eq!(read(extended), expected, "{extended}");
+            let reversed = with_reversed_keys(Value::from_json(extended).expect("JSON"));
+            assert_eq!(plain(reversed).to_json(), expected, "{extended}");
         }
     }
 
@@ -198,6 +224,7 @@ mod tests {
             r##"{"$ref": "#/definitions/a"}"##,
             r#"{"$oid": "short"}"#,
             r#"{"$date": "soon"}"#,
+            r#"{"$regularExpression": {"a": "x", "b": "y"}}"#,
             r#"{"a": {"$gt": 5}, "$oid": "57e193d7a9cc81b4027498b5"}"#,
         ] {
             assert_eq!(read(text), text);

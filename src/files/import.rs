@@ -22,15 +22,17 @@ use std::time::Duration;
 
 use crate::Error;
 use crate::env::lock::{Mutex, rank};
-use encoding_rs::Encoding;
 use tempfile::SpooledTempFile;
 use tokio::sync::mpsc;
 
 use super::bson::BsonDocuments;
-use super::bson::dump::{self, Collection, DumpFolder};
+use super::bson::archive::Archive;
+use super::bson::dump::Collection;
+use super::bson::folder::{self, DumpFolder};
 use super::csv::{self, CsvDocuments, CsvOptions, Surveyed};
-use super::document::NewDocument;
+use super::document::{Converter, NewDocument};
 use super::document_reader::{Record, Records};
+use super::encoding::TextEncoding;
 use super::form::Form;
 use super::json::JsonDocuments;
 use super::sorted::{PART_BYTES, SortedDocuments};
@@ -65,7 +67,7 @@ pub enum Input {
 pub struct ReadOptions {
     /// The form, if it is known.
     pub form: Option<Form>,
-    pub encoding: Option<&'static Encoding>,
+    pub encoding: Option<TextEncoding>,
     pub csv: CsvOptions,
     /// Read the features of a GeoJSON file.
     pub features: bool,
@@ -199,14 +201,10 @@ fn read_all(
         let sorted = SortedDocuments::new(records, PART_BYTES, move || sender.is_closed());
         records = Records::Sorted(Box::new(sorted));
     }
-    let is_left_out: Vec<bool> = collections.iter().map(|found| found.is_left_out).collect();
     current.lock().collections = collections;
 
     let mut sent = 0;
     while let Some(record) = records.next_record()? {
-        if is_left_out.get(record.collection) == Some(&true) {
-            continue;
-        }
         if left_to_skip > 0 {
             left_to_skip -= 1;
             continue;
@@ -249,6 +247,8 @@ fn open(
 ) -> io::Result<(Records, Vec<Collection>)> {
     let ReadOptions { form, encoding, csv, features, keep_metadata, .. } = options;
     let is_csv = matches!(form, Some(Form::Csv | Form::Tsv));
+    let mut converter = Converter::new(remarks.clone());
+    converter.keep_metadata = keep_metadata;
 
     // The same bytes once more, for a CSV file.
     let mut again = Again::None;
@@ -256,12 +256,12 @@ fn open(
     let reader: Box<dyn Read + Send> = match input {
         Input::Folder(_) if keep_metadata => return Err(without_metadata()),
         Input::Folder(path) => {
-            let (folder, collections) = DumpFolder::open(&path)?;
+            let (folder, collections) = DumpFolder::open(&path, converter, remarks)?;
             return Ok((Records::Folder(folder), collections));
         }
         Input::File(file, path) => {
             again = Again::File(file.try_clone()?);
-            beside = dump::beside(&path);
+            beside = folder::beside(&path);
             Box::new(file)
         }
         Input::Pipe(pipe) if is_csv => {
@@ -277,10 +277,10 @@ fn open(
     let mut window = Window::new(opened.reader);
     match opened.content {
         Content::Bson | Content::MongoArchive if keep_metadata => Err(without_metadata()),
-        Content::Bson => Ok((Records::Bson(BsonDocuments::file(window, 0)), vec![beside])),
+        Content::Bson => Ok((Records::Bson(BsonDocuments::new(window, converter)), vec![beside])),
         Content::MongoArchive => {
-            let (documents, collections) = BsonDocuments::archive(window)?;
-            Ok((Records::Bson(documents), collections))
+            let (documents, collections) = Archive::open(window, converter, remarks)?;
+            Ok((Records::Archive(documents), collections))
         }
         Content::Text if is_csv => {
             let mut documents = match csv::survey(window, &csv, opened.has_mark, remarks)? {
@@ -296,7 +296,7 @@ fn open(
                     CsvDocuments::new(Window::new(opened.reader), table)?
                 }
             };
-            documents.keep_metadata = keep_metadata;
+            documents.converter = converter;
             Ok((Records::Csv(documents), Vec::new()))
         }
         Content::Text => {
@@ -307,8 +307,8 @@ fn open(
                 }
             }
             let is_by_line = form == Some(Form::Ndjson);
-            let mut json = JsonDocuments::new(window, is_by_line, features, remarks.clone());
-            json.keep_metadata = keep_metadata;
+            let path = features.then_some("features");
+            let json = JsonDocuments::new(window, is_by_line, path, converter, remarks.clone());
             Ok((Records::Json(json), Vec::new()))
         }
     }

@@ -156,6 +156,7 @@ mod tests {
     //! Proves that the order does not depend on how much fits into memory.
 
     use super::*;
+    use crate::files::document::Converter;
     use crate::files::json::JsonDocuments;
     use crate::files::source::Remarks;
     use crate::files::window::Window;
@@ -170,7 +171,8 @@ mod tests {
 
         for part_bytes in [1, 2 * size_of::<Item>(), PART_BYTES] {
             let window = Window::new(Box::new(text.as_bytes()));
-            let json = JsonDocuments::new(window, false, false, Remarks::default());
+            let json =
+                JsonDocuments::new(window, false, None, Converter::default(), Remarks::default());
             let mut sorted = SortedDocuments::new(Records::Json(json), part_bytes, || false);
             let found: Vec<_> = std::iter::from_fn(|| sorted.next_record().expect("no I/O error"))
                 .map(|record| (record.line, record.document.ok().map(|(_, body)| body.to_json())))

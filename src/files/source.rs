@@ -1,23 +1,25 @@
 //! Opens a file or a pipe of documents, and finds out by its first bytes how to read it.
 //!
 //! ```text
-//! file or pipe ─► gzip or zstd? ─► a form that is not read? ─► BSON? ─► text as UTF-8
+//! file or pipe ─► gzip or zstd? ─► BSON? ─► a workbook? ─► a form that is not read? ─► text
 //! ```
-//! | text | how it is known |
-//! |---|---|
-//! | UTF-8 | a byte order mark, or the first characters that are not ASCII |
-//! | UTF-16 | a byte order mark, or a zero in every second byte |
-//! | Windows-1252, which has all of Latin-1 | bytes that are not UTF-8 |
-//!
-//! An encoding that the user names is not looked for. A byte order mark is dropped.
+//! BSON has no mark. It begins with a length, whose bytes can be the mark of anything else. Such a
+//! source is BSON if its first document is complete and valid.
 //!
 //! Invariant: the first document of a live pipe is not held back for more bytes.
 
 use std::io::{self, Cursor, Read};
 use std::sync::Arc;
 
+use encoding_rs::Encoding;
+
+use super::bson::{MAX_DOCUMENT_BYTES, is_document};
+use super::encoding::{TextEncoding, Utf8, by_mark_or_zeros};
+use super::form::Packing;
 use crate::env::lock::{Mutex, rank};
-use encoding_rs::{Decoder, DecoderResult, Encoding, UTF_8, UTF_16BE, UTF_16LE, WINDOWS_1252};
+
+/// How many times a file may be compressed. A file can be made that unpacks to itself.
+const MAX_PACKINGS: usize = 4;
 
 /// A source after decompression.
 pub(crate) struct Opened {
@@ -53,6 +55,14 @@ impl Remarks {
     }
 }
 
+/// The beginning of a text from a file, for a remark or an error.
+pub(crate) fn excerpt(text: &str) -> String {
+    const CHARACTERS: usize = 60;
+    let shown = text.chars().take(CHARACTERS).map(|c| if c.is_control() { ' ' } else { c });
+    let dots = if text.chars().nth(CHARACTERS).is_some() { "..." } else { "" };
+    shown.chain(dots.chars()).collect()
+}
+
 /// The beginnings of files that are known and not read, with what they are and what to do.
 const REFUSED: [(&[u8], &str); 16] = [
     (b"PAR1", "a Parquet file; DuckDB can write it as NDJSON: COPY 'FILE' TO 'out.ndjson'"),
@@ -79,41 +89,58 @@ const REFUSED: [(&[u8], &str); 16] = [
 ///
 /// An error whose text names the form of the file and a way out, if it is not read.
 pub(crate) fn open(
-    mut source: Box<dyn Read + Send>,
-    encoding: Option<&'static Encoding>,
+    source: Box<dyn Read + Send>,
+    encoding: Option<TextEncoding>,
     remarks: &Remarks,
 ) -> io::Result<Opened> {
-    loop {
-        let start = first_bytes(&mut *source)?;
-        let all = Box::new(Cursor::new(start.clone()).chain(source));
-        if start.starts_with(b"\x1f\x8b") {
-            source = Box::new(flate2::read::MultiGzDecoder::new(all));
-            continue;
-        }
-        if start.starts_with(b"\x28\xb5\x2f\xfd") {
-            source = Box::new(zstd::stream::read::Decoder::new(all)?);
-            continue;
-        }
-        if let Some(form) = refused(&start) {
-            return Err(io::Error::new(io::ErrorKind::InvalidData, format!("it is {form}")));
-        }
+    let Unpacked { start, is_bson, reader } = unpack(source)?;
+    let binary = |content, reader| Ok(Opened { content, has_mark: false, reader });
+    if is_bson {
+        return binary(Content::Bson, reader);
+    }
+    if start.starts_with(b"\x6d\xe2\x99\x81") {
+        return binary(Content::MongoArchive, reader);
+    }
+    if let Some(form) = refused(&start) {
+        return Err(io::Error::new(io::ErrorKind::InvalidData, format!("it is {form}")));
+    }
 
-        let content = if start.starts_with(b"\x6d\xe2\x99\x81") {
-            Content::MongoArchive
-        } else if is_bson(&start) {
-            Content::Bson
-        } else {
-            Content::Text
+    let has_mark = Encoding::for_bom(&start).is_some();
+    let reader = Box::new(Utf8::new(reader, &start, encoding, remarks));
+    Ok(Opened { content: Content::Text, has_mark, reader })
+}
+
+/// The bytes of a source after decompression.
+pub(super) struct Unpacked {
+    /// The first bytes, which `reader` returns too.
+    start: Vec<u8>,
+    is_bson: bool,
+    pub(super) reader: Box<dyn Read + Send>,
+}
+
+/// Decompresses a source, if it is compressed.
+pub(super) fn unpack(mut source: Box<dyn Read + Send>) -> io::Result<Unpacked> {
+    for _ in 0..=MAX_PACKINGS {
+        let mut start = first_bytes(&mut *source)?;
+        let is_bson = is_bson(&mut start, &mut *source)?;
+        let reader = Box::new(Cursor::new(start.clone()).chain(source));
+        source = match packing(&start) {
+            Packing::Gzip if !is_bson => Box::new(flate2::read::MultiGzDecoder::new(reader)),
+            Packing::Zstd => Box::new(zstd::stream::read::Decoder::new(reader)?),
+            _ => return Ok(Unpacked { start, is_bson, reader }),
         };
-        let reader: Box<dyn Read + Send> = match content {
-            Content::Text => {
-                let encoding = encoding.or_else(|| encoding_by_mark_or_zeros(&start));
-                Box::new(Utf8::new(all, encoding, remarks.clone()))
-            }
-            Content::Bson | Content::MongoArchive => all,
-        };
-        let has_mark = Encoding::for_bom(&start).is_some();
-        return Ok(Opened { content, has_mark, reader });
+    }
+    let reason = format!("it is compressed more than {MAX_PACKINGS} times; unpack it");
+    Err(io::Error::new(io::ErrorKind::InvalidData, reason))
+}
+
+/// How a file that begins like this is compressed.
+fn packing(start: &[u8]) -> Packing {
+    match start {
+        [0x1f, 0x8b, 8, ..] => Packing::Gzip,
+        // pzstd begins with a frame that a reader skips.
+        [0x28, 0xb5, 0x2f, 0xfd, ..] | [0x50..=0x5f, 0x2a, 0x4d, 0x18, ..] => Packing::Zstd,
+        _ => Packing::None,
     }
 }
 
@@ -154,181 +181,33 @@ fn refused(start: &[u8]) -> Option<&'static str> {
     found.filter(|(magic, _)| is_binary || !magic.is_ascii()).map(|(_, form)| *form)
 }
 
-/// Whether a file that begins like this has BSON documents.
-fn is_bson(start: &[u8]) -> bool {
-    let Some((length, rest)) = start.split_first_chunk::<4>() else { return false };
+/// Whether a source has BSON documents. Reads more of it into `start`, if that does not show it.
+fn is_bson(start: &mut Vec<u8>, source: &mut dyn Read) -> io::Result<bool> {
+    let Some((length, rest)) = start.split_first_chunk::<4>() else { return Ok(false) };
     let length = u32::from_le_bytes(*length) as usize;
     // No text has a zero among the first four bytes, except for UTF-16 and UTF-32.
-    let is_plausible = start[..4].contains(&0) && (5..=48 << 20).contains(&length);
-    let has_type = matches!(rest.first(), Some(0..=0x13 | 0x7f | 0xff));
-    let is_closed = start.get(length.wrapping_sub(1)).is_none_or(|last| *last == 0);
-    is_plausible && has_type && is_closed && encoding_by_mark_or_zeros(start).is_none()
-}
-
-/// The encoding that a byte order mark names, or UTF-16 if every second byte is zero.
-fn encoding_by_mark_or_zeros(start: &[u8]) -> Option<&'static Encoding> {
-    if let Some((encoding, _)) = Encoding::for_bom(start) {
-        return Some(encoding);
-    }
-    let pairs = start.chunks_exact(2).take(32);
-    let count = pairs.len();
-    let zeros = |at: usize| pairs.clone().filter(|pair| pair[at] == 0 && pair[1 - at] != 0).count();
-    // Letters beyond Latin-1 have no zero, so some pairs may lack it.
-    let most = count.div_ceil(2) + 1;
-    if count >= 2 && zeros(1) >= most.min(count) {
-        Some(UTF_16LE)
-    } else if count >= 2 && zeros(0) >= most.min(count) {
-        Some(UTF_16BE)
-    } else {
-        None
-    }
-}
-
-/// Reads text as UTF-8.
-struct Utf8 {
-    source: Box<dyn Read + Send>,
-    state: State,
-    /// Bytes of the source that are not decoded yet.
-    input: Vec<u8>,
-    /// Decoded text that is not returned yet.
-    output: Cursor<Vec<u8>>,
-    remarks: Remarks,
-}
-
-enum State {
-    /// All text so far was ASCII, which is the same in all encodings that are looked for.
-    Ascii,
-    /// The bytes are returned as they are. The reader of documents finds damage.
-    Utf8,
-    Other(Box<Decoder>),
-    End,
-}
-
-impl Utf8 {
-    fn new(
-        source: Box<dyn Read + Send>,
-        encoding: Option<&'static Encoding>,
-        remarks: Remarks,
-    ) -> Utf8 {
-        let state = match encoding {
-            None => State::Ascii,
-            Some(encoding) => State::Other(Box::new(encoding.new_decoder_with_bom_removal())),
-        };
-        Utf8 { source, state, input: Vec::new(), output: Cursor::default(), remarks }
+    let is_plausible = start[..4].contains(&0) && (5..=MAX_DOCUMENT_BYTES).contains(&length);
+    let has_type = match rest.first() {
+        Some(0) => length == 5,
+        other => matches!(other, Some(1..=0x13 | 0x7f | 0xff)),
+    };
+    if !is_plausible || !has_type {
+        return Ok(false);
     }
 
-    /// Reads the next bytes into `input`. Returns `false` at the end.
-    fn read_input(&mut self) -> io::Result<bool> {
-        let kept = self.input.len();
-        self.input.resize(kept + (64 << 10), 0);
-        let read = loop {
-            match self.source.read(&mut self.input[kept..]) {
-                Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
-                other => break other,
-            }
-        };
-        self.input.truncate(kept + *read.as_ref().unwrap_or(&0));
-        Ok(read? > 0)
+    let has_mark = packing(start) != Packing::None
+        || refused(start).is_some()
+        || by_mark_or_zeros(start).is_some();
+    if !has_mark {
+        return Ok(start.get(length - 1).is_none_or(|last| *last == 0));
     }
-
-    /// Fills `output`. It stays empty at the end of the source.
-    fn decode(&mut self) -> io::Result<()> {
-        while self.output.get_ref().len() as u64 == self.output.position() {
-            if matches!(self.state, State::End) {
-                return Ok(());
-            }
-            let is_last = !self.read_input()?;
-            if matches!(self.state, State::Ascii) {
-                self.choose(is_last);
-            }
-
-            let mut text = Vec::new();
-            match &mut self.state {
-                State::Ascii => {
-                    let length = ascii_length(&self.input);
-                    text.extend(self.input.drain(..length));
-                }
-                State::Utf8 => std::mem::swap(&mut text, &mut self.input),
-                State::Other(decoder) => {
-                    text = decoded(decoder, &self.input, is_last)?;
-                    self.input.clear();
-                }
-                State::End => {}
-            }
-            if is_last {
-                self.state = State::End;
-            }
-            self.output = Cursor::new(text);
-        }
-        Ok(())
+    // Only what goes on like the name of a field is worth waiting for.
+    let name = rest[1..].split(|byte| *byte == 0).next().unwrap_or_default();
+    if name.is_empty() || name.iter().any(u8::is_ascii_control) {
+        return Ok(false);
     }
-
-    /// Chooses between UTF-8 and Windows-1252 at the first characters that are not ASCII.
-    fn choose(&mut self, is_last: bool) {
-        let rest = &self.input[ascii_length(&self.input)..];
-        // The end of the input may cut off a character.
-        let is_wrong = |bytes: &[u8]| match std::str::from_utf8(bytes) {
-            Ok(_) => false,
-            Err(error) => is_last || error.error_len().is_some(),
-        };
-        let wrong = rest.utf8_chunks().filter(|chunk| is_wrong(chunk.invalid())).count();
-        let correct = rest.utf8_chunks().flat_map(|chunk| chunk.valid().chars());
-        let correct = correct.filter(|c| !c.is_ascii()).take(wrong + 1).count();
-
-        // A damaged UTF-8 file has more correct characters than wrong ones.
-        if correct > wrong {
-            self.state = State::Utf8;
-        } else if wrong > 0 {
-            self.state = State::Other(Box::new(WINDOWS_1252.new_decoder_without_bom_handling()));
-            let remark = "it is not UTF-8, so it is read as Windows-1252; --encoding names another";
-            self.remarks.add(remark);
-        }
-    }
-}
-
-impl Read for Utf8 {
-    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
-        self.decode()?;
-        self.output.read(buffer)
-    }
-}
-
-fn ascii_length(bytes: &[u8]) -> usize {
-    if bytes.is_ascii() {
-        return bytes.len();
-    }
-    bytes.iter().position(|byte| !byte.is_ascii()).unwrap_or(bytes.len())
-}
-
-/// Decodes the next bytes of a text.
-fn decoded(decoder: &mut Decoder, mut input: &[u8], is_last: bool) -> io::Result<Vec<u8>> {
-    let utf8 = decoder.encoding() == UTF_8;
-    let room = decoder.max_utf8_buffer_length(input.len()).unwrap_or(usize::MAX >> 1);
-    let mut text = vec![0; room];
-    let mut length = 0;
-    loop {
-        let (result, read, written) =
-            decoder.decode_to_utf8_without_replacement(input, &mut text[length..], is_last);
-        input = &input[read..];
-        length += written;
-        match result {
-            DecoderResult::InputEmpty => break,
-            DecoderResult::OutputFull => text.resize(2 * text.len() + 16, 0),
-            // The reader of documents reports a wrong byte with its line.
-            DecoderResult::Malformed(..) if utf8 => {
-                text.resize(text.len() + 16, 0);
-                text[length] = 0xff;
-                length += 1;
-            }
-            DecoderResult::Malformed(..) => {
-                let encoding = decoder.encoding().name();
-                let reason = format!("it is not valid {encoding}; --encoding names another");
-                return Err(io::Error::new(io::ErrorKind::InvalidData, reason));
-            }
-        }
-    }
-    text.truncate(length);
-    Ok(text)
+    source.take(length.saturating_sub(start.len()) as u64).read_to_end(start)?;
+    Ok(start.get(..length).is_some_and(is_document))
 }
 
 #[cfg(test)]
@@ -387,9 +266,6 @@ mod tests {
         assert_eq!(read_all(&utf16(text, u16::to_be_bytes)), text.as_bytes());
         // Half-width katakana begin with the first byte of a byte order mark.
         assert_eq!(read_all("ﾅﾏｴ".as_bytes()), "ﾅﾏｴ".as_bytes());
-        // One damaged byte does not change the encoding of a whole file.
-        let damaged = [text.as_bytes(), b"\xff", text.as_bytes()].concat();
-        assert_eq!(read_all(&damaged), damaged);
     }
 
     #[test]
@@ -398,13 +274,31 @@ mod tests {
         gzip.write_all(b"{\"a\": 1}\n").expect("memory");
         let gzip = gzip.finish().expect("memory");
         let zstd = zstd::encode_all(&b"{\"a\": 1}\n"[..], 1).expect("memory");
+        let pzstd = [&b"\x50\x2a\x4d\x18\x04\0\0\0\x15\0\0\0"[..], &zstd].concat();
         for (packed, times) in
-            [(gzip.clone(), 1), ([gzip.clone(), gzip.clone()].concat(), 2), (zstd, 1)]
+            [(gzip.clone(), 1), (gzip.repeat(2), 2), (zstd, 1), (pzstd.repeat(3), 3)]
         {
             let (_, text, _) = read(&packed, 5).expect("readable");
             assert_eq!(text, b"{\"a\": 1}\n".repeat(times));
         }
         assert!(read(&gzip[..gzip.len() - 9], 100).is_err(), "a part of the file is missing");
+    }
+
+    #[test]
+    fn bson_is_known_whatever_its_length_looks_like() {
+        // Gzip without and with its method, both marks of UTF-16, UTF-16 without one, and bzip2.
+        for length in [0x8b1f, 0x08_8b1f, 0xfeff, 0xfffe, 0x22_007b, 0x68_5a42] {
+            let document = bson::rawdoc! { "s": "x".repeat(length - 13) };
+            assert_eq!(document.as_bytes().len(), length);
+            let (content, bytes, _) = read(document.as_bytes(), 100_000).expect("readable");
+            assert!(content == Content::Bson && bytes == document.as_bytes(), "{length:x}");
+        }
+
+        // The time in this header of gzip looks like a type and a name.
+        let builder = flate2::GzBuilder::new().mtime(0x6564_6302);
+        let mut gzip = builder.write(Vec::new(), flate2::Compression::default());
+        gzip.write_all(b"{}").expect("memory");
+        assert_eq!(read(&gzip.finish().expect("memory"), 100).expect("readable").1, b"{}");
     }
 
     #[test]

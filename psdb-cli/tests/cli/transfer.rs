@@ -105,9 +105,9 @@ fn every_field_of_the_films_survives() {
     assert!(given == kept, "a film was changed on its way");
 }
 
-/// An import keeps `_id`, ignores other metadata, and reports each line that failed.
+/// An import keeps `_id`, sets the metadata itself, and reports each line that failed.
 #[test]
-fn an_import_keeps_ids_and_drops_other_metadata() {
+fn an_import_keeps_ids_and_sets_the_metadata() {
     let directory = tempfile::tempdir().expect("a temporary directory");
     let path = directory.path().join("in.ndjson");
     let text = "{\"_id\": \"x\", \"_version\": 9, \"_created_at\": 1, \
@@ -136,6 +136,7 @@ fn an_import_keeps_ids_and_drops_other_metadata() {
         (&objects[3]["document"]["_version"], &objects[3]["document"]["n"]),
         (&1.into(), &1.into())
     );
+    assert_eq!(objects[3]["document"]["original_version"], 9);
     assert_eq!(objects[4]["count"], 2);
 
     // The exit code is that of the first failure.

@@ -1,30 +1,28 @@
-//! Folders that `mongodump` wrote, and the indexes of their collections.
+//! What the collections of a dump become: their databases, and their indexes.
 //!
-//! ```text
-//! dump/shop/users.bson             the documents of the collection `users`
-//! dump/shop/users.metadata.json    its indexes
-//! ```
-//! Both may be packed with gzip. Each collection becomes a database with its name. The databases
-//! `admin`, `config` and `local` of MongoDB, and collections that begin with `system.`, are left
-//! out.
+//! | collection | database |
+//! |---|---|
+//! | `shop.users` | `users` |
+//! | `shop.users` and `blog.users` | `shop_users` and `blog_users` |
+//! | `shop.fs.files` and `shop.fs_files` | `fs_files_2` and `fs_files` |
+//! | `shop.café` | `cafu00e9` |
+//!
+//! Invariants: no two collections of a dump share a database. The user is told each name that
+//! changes, and each collection that is left out.
 
-use std::collections::VecDeque;
-use std::fs::{self, File};
-use std::io::{self, Read};
-use std::path::{Path, PathBuf};
+use std::collections::{HashMap, HashSet};
+use std::fmt::Write as _;
 use std::time::Duration;
 
+use super::{field, partial_filter};
+use crate::duration::age;
+use crate::files::document::stored_path;
+use crate::files::extended_json::plain;
+use crate::files::source::{Remarks, excerpt};
 use crate::{Limits, Value};
 
-use super::{BsonDocuments, partial_filter};
-use crate::duration::age;
-use crate::files::document_reader::Record;
-use crate::files::extended_json::plain;
-use crate::files::source::{self, Remarks};
-use crate::files::window::Window;
-
-/// Databases that MongoDB needs for itself.
-const OWN_DATABASES: [&str; 3] = ["admin", "config", "local"];
+/// How the collection with the documents of a time series begins.
+pub(super) const BUCKETS: &str = "system.buckets.";
 
 /// Options of a collection that are not imported, and what the user is told.
 const OPTIONS: [(&str, &str); 3] = [
@@ -58,34 +56,149 @@ pub struct Index {
     pub expiry: Option<String>,
 }
 
-/// The collection `name` of a dump, with the text of its metadata.
-pub(super) fn collection(database: &str, name: &str, metadata: &str) -> Collection {
-    let mut collection = indexes(metadata);
-    collection.is_left_out = OWN_DATABASES.contains(&database) || name.starts_with("system.");
-    let is_allowed = |c: char| c.is_ascii_alphanumeric() || matches!(c, '_' | '-');
-    let allowed = name.chars().map(|c| if is_allowed(c) { c } else { '_' });
-    collection.database = Some(allowed.take(Limits::DATABASE_NAME_BYTES).collect());
-    collection
+/// A collection as a dump lists it.
+pub(super) struct Dumped {
+    /// Its database in MongoDB. The oplog has none.
+    pub(super) database: String,
+    pub(super) name: String,
+    pub(super) is_view: bool,
+    /// Why it is not imported.
+    left_out: Option<&'static str>,
+    /// What it becomes, still without a database.
+    pub(super) collection: Collection,
 }
 
-/// The indexes that a metadata text describes.
-fn indexes(metadata: &str) -> Collection {
+impl Dumped {
+    /// `metadata` is its JSON text, or empty.
+    pub(super) fn new(database: String, mut name: String, metadata: &str) -> Dumped {
+        let parsed = Value::from_json(metadata).map_or(Value::Null, plain);
+        let mut collection = indexes(&parsed);
+        if !metadata.is_empty() && !matches!(parsed, Value::Object(_)) {
+            collection.remarks.push("its metadata is damaged, so it has no indexes here".into());
+        }
+        // The name of a file is cut if that of its collection is long.
+        if let Some(Value::String(whole)) = field(&parsed, "collectionName")
+            && name.contains('%')
+        {
+            name.clone_from(whole);
+        }
+
+        let has = |option| field(&parsed, "options").and_then(|all| field(all, option)).is_some();
+        let is_series = has("timeseries") || name.starts_with(BUCKETS);
+        let is_view = has("viewOn") && !is_series;
+        let is_oplog = (database.is_empty() && name == "oplog")
+            || (database == "local" && name.starts_with("oplog."));
+        let left_out = if is_series {
+            Some("it is a time series; write it with mongoexport, and import that file")
+        } else if is_view {
+            Some("it is a view, which has no documents of its own")
+        } else if is_oplog {
+            Some("it is the oplog, so writes during the dump may be missing")
+        } else {
+            name.starts_with("system.").then_some("MongoDB keeps it for itself")
+        };
+        Dumped { database, name, is_view, left_out, collection }
+    }
+
+    /// The same collection, if the dump has only its metadata.
+    pub(super) fn without_documents(self) -> Dumped {
+        let left_out = self.left_out.or(Some("the dump has no file with its documents"));
+        Dumped { left_out, ..self }
+    }
+
+    /// Its name in MongoDB, for the user.
+    pub(super) fn full_name(&self) -> String {
+        let name = excerpt(self.name.strip_prefix(BUCKETS).unwrap_or(&self.name));
+        if self.database.is_empty() { name } else { format!("{}.{name}", excerpt(&self.database)) }
+    }
+}
+
+/// What the collections of a dump become, in the same order.
+pub(super) fn collections(listed: &[Dumped], remarks: &Remarks) -> Vec<Collection> {
+    let mut told = HashSet::new();
+    let collection = |(dumped, database): (&Dumped, Option<String>)| {
+        let name = dumped.full_name();
+        match (dumped.left_out, &database) {
+            // A time series is in a directory twice: as its metadata, and as its buckets.
+            (Some(reason), _) if told.insert(name.clone()) => {
+                remarks.add(format!("'{name}' is left out: {reason}"));
+            }
+            (_, Some(database)) if *database != dumped.name => {
+                remarks.add(format!("the collection '{name}' becomes the database '{database}'"));
+            }
+            _ => {}
+        }
+        Collection { is_left_out: database.is_none(), database, ..dumped.collection.clone() }
+    };
+    listed.iter().zip(database_names(listed)).map(collection).collect()
+}
+
+/// A name of its own for each collection that is imported. It does not depend on their order.
+fn database_names(listed: &[Dumped]) -> Vec<Option<String>> {
+    let imported = || listed.iter().enumerate().filter(|(_, dumped)| dumped.left_out.is_none());
+    let mut owners: HashMap<String, HashSet<&str>> = HashMap::new();
+    for (_, dumped) in imported() {
+        owners.entry(valid_name(&dumped.name)).or_default().insert(&dumped.database);
+    }
+    let wish = |(at, dumped): (usize, &Dumped)| {
+        let mut name = valid_name(&dumped.name);
+        if owners[&name].len() > 1 {
+            name = valid_name(&format!("{}_{name}", dumped.database));
+        }
+        (name != dumped.name, dumped.database.clone(), dumped.name.clone(), name, at)
+    };
+    // A collection whose name needs no change has the first choice.
+    let mut wishes: Vec<_> = imported().map(wish).collect();
+    wishes.sort();
+
+    let mut names = vec![None; listed.len()];
+    let mut taken = HashSet::new();
+    let mut numbers = HashMap::new();
+    for (.., wanted, at) in wishes {
+        let mut name = wanted.clone();
+        while !taken.insert(name.clone()) {
+            let number = numbers.entry(wanted.clone()).or_insert(1_usize);
+            *number += 1;
+            let ending = format!("_{number}");
+            let kept = wanted.len().min(Limits::DATABASE_NAME_BYTES - ending.len());
+            name = format!("{}{ending}", &wanted[..kept]);
+        }
+        names[at] = Some(name);
+    }
+    names
+}
+
+/// A name with only the characters that a database may have. One that is not ASCII keeps its
+/// number, so that such names also differ from dump to dump.
+fn valid_name(name: &str) -> String {
+    let mut valid = String::new();
+    for c in name.chars().take(Limits::DATABASE_NAME_BYTES) {
+        if c.is_ascii() {
+            valid.push(if c.is_ascii_alphanumeric() || c == '-' { c } else { '_' });
+        } else {
+            let _ = write!(valid, "u{:04x}", u32::from(c));
+        }
+    }
+    valid.truncate(Limits::DATABASE_NAME_BYTES);
+    valid
+}
+
+/// The indexes that the metadata of a collection describes.
+fn indexes(metadata: &Value) -> Collection {
     let mut found = Collection::default();
-    let Ok(metadata) = Value::from_json(metadata) else { return found };
-    let metadata = plain(metadata);
     for (option, remark) in OPTIONS {
-        let value = field(&metadata, "options").and_then(|options| field(options, option));
+        let value = field(metadata, "options").and_then(|options| field(options, option));
         found.remarks.extend(value.filter(|value| is_set(value)).map(|_| remark.to_owned()));
     }
 
-    let Some(Value::Array(indexes)) = field(&metadata, "indexes") else { return found };
+    let Some(Value::Array(indexes)) = field(metadata, "indexes") else { return found };
     for index in indexes {
         let (Some(Value::Object(key)), Some(Value::String(name))) =
             (field(index, "key"), field(index, "name"))
         else {
             continue;
         };
-        let fields: Vec<String> = key.iter().map(|(field, _)| field.clone()).collect();
+        let fields: Vec<String> = key.iter().map(|(field, _)| stored_path(field)).collect();
         if fields == ["_id"] {
             continue;
         }
@@ -168,106 +281,4 @@ fn expiry_command(fields: &[String], seconds: &Value) -> Option<String> {
 
 fn is_set(value: &Value) -> bool {
     !matches!(value, Value::Bool(false) | Value::Int(0) | Value::Null)
-}
-
-fn field<'a>(value: &'a Value, name: &str) -> Option<&'a Value> {
-    let Value::Object(fields) = value else { return None };
-    fields.iter().find(|(field, _)| field == name).map(|(_, value)| value)
-}
-
-/// The collection of a single `.bson` file, with the indexes from the file beside it.
-pub(crate) fn beside(file: &Path) -> Collection {
-    indexes(&metadata_text(file))
-}
-
-/// The text of the metadata for a `.bson` file; empty if there is none.
-fn metadata_text(file: &Path) -> String {
-    let name = file.to_string_lossy();
-    let Some((stem, packed)) = name.rsplit_once(".bson") else { return String::new() };
-    let read = |ending: &str| -> io::Result<String> {
-        let file = File::open(format!("{stem}.metadata.json{ending}"))?;
-        let mut opened = source::open(Box::new(file), None, &Remarks::default())?;
-        let mut text = String::new();
-        opened.reader.read_to_string(&mut text)?;
-        Ok(text)
-    };
-    read(packed).or_else(|_| read("")).unwrap_or_default()
-}
-
-/// Reads all collections of a folder, one after the other.
-pub(crate) struct DumpFolder {
-    files: VecDeque<(usize, PathBuf)>,
-    current: Option<BsonDocuments>,
-}
-
-impl DumpFolder {
-    /// Finds the collections of a folder, also one folder deeper.
-    ///
-    /// # Errors
-    ///
-    /// Errors of the operating system, and an error for a folder without collections.
-    pub(crate) fn open(folder: &Path) -> io::Result<(DumpFolder, Vec<Collection>)> {
-        let mut found = bson_files(folder)?;
-        for inner in sorted(folder)?.into_iter().filter(|path| path.is_dir()) {
-            found.extend(bson_files(&inner)?);
-        }
-        if found.is_empty() {
-            return Err(io::Error::other("it is a folder without files of mongodump"));
-        }
-
-        let mut collections: Vec<Collection> = Vec::new();
-        let mut files = VecDeque::new();
-        for path in found {
-            let name = path.file_name().unwrap_or_default().to_string_lossy();
-            let name = name.split(".bson").next().unwrap_or_default().to_owned();
-            let parent = path.parent().and_then(Path::file_name).unwrap_or_default();
-            let new = collection(&parent.to_string_lossy(), &name, &metadata_text(&path));
-            if new.is_left_out {
-                continue;
-            }
-            if collections.iter().any(|other| other.database == new.database) {
-                return Err(io::Error::other(format!(
-                    "two collections would become the database '{}'; import their folders one by one",
-                    new.database.unwrap_or_default()
-                )));
-            }
-            files.push_back((collections.len(), path));
-            collections.push(new);
-        }
-        Ok((DumpFolder { files, current: None }, collections))
-    }
-
-    /// The next document of any collection; `None` at the end.
-    pub(crate) fn next_record(&mut self) -> io::Result<Option<Record>> {
-        loop {
-            if let Some(documents) = &mut self.current
-                && let Some(record) = documents.next_record()?
-            {
-                return Ok(Some(record));
-            }
-            let Some((collection, path)) = self.files.pop_front() else { return Ok(None) };
-            let named = |error: io::Error| {
-                io::Error::new(error.kind(), format!("{}: {error}", path.display()))
-            };
-            let file = File::open(&path).map_err(named)?;
-            let opened = source::open(Box::new(file), None, &Remarks::default()).map_err(named)?;
-            self.current = Some(BsonDocuments::file(Window::new(opened.reader), collection));
-        }
-    }
-}
-
-/// The files with documents in a folder, in the order of their names.
-fn bson_files(folder: &Path) -> io::Result<Vec<PathBuf>> {
-    let is_bson = |path: &PathBuf| {
-        let name = path.file_name().unwrap_or_default().to_string_lossy();
-        path.is_file() && (name.ends_with(".bson") || name.ends_with(".bson.gz"))
-    };
-    Ok(sorted(folder)?.into_iter().filter(is_bson).collect())
-}
-
-fn sorted(folder: &Path) -> io::Result<Vec<PathBuf>> {
-    let entries = fs::read_dir(folder)?.map(|entry| entry.map(|entry| entry.path()));
-    let mut paths = entries.collect::<io::Result<Vec<_>>>()?;
-    paths.sort();
-    Ok(paths)
 }

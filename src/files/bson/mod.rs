@@ -1,48 +1,39 @@
-//! Reads what `mongodump` writes: the documents of a collection, an archive of several, or a
-//! folder.
+//! Reads what `mongodump` writes: the documents of a collection, an [`archive`] of several, or a
+//! directory ([`folder`]).
 //!
-//! ```text
-//! users.bson      document, document, ...
-//! archive         magic, header, a document for each collection, end,
-//!                 (collection, document, document, ..., end), ...
-//! ```
-//! A document begins with its length. The end of a part is written as the length -1. An archive can
-//! have the documents of a collection in several parts.
-//!
-//! The values become what Extended JSON becomes ([`extended_json`](super::extended_json)).
+//! A file of one collection has its documents one after the other. Each begins with its length. The
+//! values become what Extended JSON becomes ([`extended_json`](super::extended_json)).
 //!
 //! Invariant: lengths and types come from the file, so each is checked before it is used.
 
+pub(crate) mod archive;
 pub mod dump;
+pub(crate) mod folder;
 mod partial_filter;
 
-use std::io;
-
-use crate::{Limits, Value};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use bson::{RawBsonRef, RawDocument};
 
-use super::document;
+use super::document::Converter;
 use super::document_reader::{Record, invalid};
 use super::extended_json::{binary_text, time};
 use super::window::Window;
-use dump::{Collection, collection};
+use crate::{Limits, Value};
 
-/// The length that stands for the end of a part.
+/// The length that stands for the end of a part of an archive.
 const END: u32 = u32::MAX;
 /// The longest document of MongoDB, with room for what its own tools add.
-const MAX_DOCUMENT_BYTES: usize = 48 << 20;
+pub(super) const MAX_DOCUMENT_BYTES: usize = 48 << 20;
 
-/// Reads documents of one file or archive.
+/// Reads the documents of one collection.
 pub(crate) struct BsonDocuments {
     window: Window,
+    converter: Converter,
     /// The number of documents so far.
     number: u64,
-    /// The collection of the next document. In an archive it is `None` between two parts.
-    collection: Option<usize>,
-    /// The database and the name of each collection of an archive.
-    names: Vec<(String, String)>,
+    /// The position of the collection in its dump.
+    collection: usize,
     is_at_end: bool,
 }
 
@@ -55,128 +46,83 @@ enum Next {
 }
 
 impl BsonDocuments {
-    /// Reads a file with the documents of one collection.
-    pub(crate) fn file(window: Window, collection: usize) -> BsonDocuments {
-        let collection = Some(collection);
-        BsonDocuments { window, number: 0, collection, names: Vec::new(), is_at_end: false }
-    }
-
-    /// Reads the beginning of an archive, which names its collections.
-    pub(crate) fn archive(window: Window) -> io::Result<(BsonDocuments, Vec<Collection>)> {
-        let mut documents = BsonDocuments {
-            window,
-            number: 0,
-            collection: None,
-            names: Vec::new(),
-            is_at_end: false,
-        };
-        documents.window.peek()?;
-        documents.window.consume(4);
-
-        let mut collections = Vec::new();
-        let mut is_header = true;
-        loop {
-            let length = match documents.next().map_err(io::Error::other)? {
-                Next::Document(length) => length,
-                Next::EndOfPart => return Ok((documents, collections)),
-                Next::EndOfFile => return Err(damaged("the list of collections is not complete")),
-            };
-            let value = value_of(&documents.window.bytes()[..length]).map_err(io::Error::other)?;
-            documents.window.consume(length);
-            if std::mem::take(&mut is_header) {
-                continue;
-            }
-            let (database, name) = (text(&value, "db"), text(&value, "collection"));
-            collections.push(collection(&database, &name, &text(&value, "metadata")));
-            documents.names.push((database, name));
-        }
+    pub(crate) fn new(window: Window, converter: Converter) -> BsonDocuments {
+        BsonDocuments { window, converter, number: 0, collection: 0, is_at_end: false }
     }
 
     /// The next document; `None` at the end.
-    #[allow(clippy::unnecessary_wraps, reason = "as the other readers of documents")]
-    pub(crate) fn next_record(&mut self) -> io::Result<Option<Record>> {
-        while !self.is_at_end {
-            let length = match self.next() {
-                Ok(Next::Document(length)) => length,
-                Ok(Next::EndOfPart) if !self.names.is_empty() => {
-                    self.collection = None;
-                    continue;
-                }
-                Ok(Next::EndOfFile) => return Ok(None),
-                Ok(Next::EndOfPart) => return Ok(Some(self.stop("it has a wrong length"))),
-                Err(reason) => return Ok(Some(self.stop(&reason))),
-            };
-
-            let value = value_of(&self.window.bytes()[..length]);
-            self.window.consume(length);
-            let Some(collection) = self.collection else {
-                let header = value.unwrap_or(Value::Null);
-                let name = (text(&header, "db"), text(&header, "collection"));
-                self.collection = self.names.iter().position(|known| *known == name);
-                if self.collection.is_none() {
-                    return Ok(Some(self.stop("the archive has a part without a collection")));
-                }
-                continue;
-            };
-
-            self.number += 1;
-            let document = value.map_err(invalid).and_then(document::from_value);
-            return Ok(Some(Record { line: self.number, document, collection }));
+    pub(crate) fn next_record(&mut self) -> Option<Record> {
+        if self.is_at_end {
+            return None;
         }
-        Ok(None)
-    }
-
-    /// Finds out what comes next, and reads it into the window.
-    fn next(&mut self) -> Result<Next, String> {
-        self.fill(4)?;
-        let Some(length) = self.window.bytes().first_chunk::<4>() else {
-            let is_end = self.window.bytes().is_empty();
-            return if is_end { Ok(Next::EndOfFile) } else { Err("the file is cut off".into()) };
+        let length = match next(&mut self.window) {
+            Ok(Next::EndOfFile) => return None,
+            Ok(Next::Document(length)) => Ok(length),
+            Ok(Next::EndOfPart) => Err("it has a wrong length".to_owned()),
+            Err(reason) => Err(reason),
         };
-        let length = u32::from_le_bytes(*length);
-        if length == END {
-            self.window.consume(4);
-            return Ok(Next::EndOfPart);
-        }
-
-        let length = length as usize;
-        if !(5..=MAX_DOCUMENT_BYTES).contains(&length) {
-            return Err(format!("it has a wrong length, {length} bytes"));
-        }
-        self.fill(length)?;
-        if self.window.bytes().len() < length {
-            return Err("the file is cut off inside it".into());
-        }
-        Ok(Next::Document(length))
-    }
-
-    /// Reads until there are `count` bytes, or all that the file has.
-    fn fill(&mut self, count: usize) -> Result<(), String> {
-        while self.window.bytes().len() < count {
-            if !self.window.read_more().map_err(|error| error.to_string())? {
-                break;
+        let value = match length {
+            Ok(length) => {
+                let value = value_of(&self.window.bytes()[..length]);
+                self.window.consume(length);
+                value
             }
-        }
-        Ok(())
-    }
+            Err(reason) => {
+                self.is_at_end = true;
+                Err(format!("{reason}; nothing after it was read"))
+            }
+        };
 
-    /// Ends the reading with an error, since the next document cannot be found.
-    fn stop(&mut self, reason: &str) -> Record {
-        self.is_at_end = true;
-        let error = invalid(format!("{reason}; nothing after it was read"));
-        Record::new(self.number + 1, Err(error))
+        self.number += 1;
+        let document = value.map_err(invalid).and_then(|value| self.converter.dumped(value));
+        Some(Record { line: self.number, document, collection: self.collection })
     }
 }
 
-fn damaged(reason: &str) -> io::Error {
-    io::Error::new(io::ErrorKind::InvalidData, reason)
+/// Whether `bytes` are one document. What is nested in it is not checked.
+pub(super) fn is_document(bytes: &[u8]) -> bool {
+    RawDocument::from_bytes(bytes).is_ok_and(|fields| fields.iter().all(|field| field.is_ok()))
+}
+
+/// Finds out what comes next, and reads it into the window.
+fn next(window: &mut Window) -> Result<Next, String> {
+    fill(window, 4)?;
+    let Some(length) = window.bytes().first_chunk::<4>() else {
+        let is_end = window.bytes().is_empty();
+        return if is_end { Ok(Next::EndOfFile) } else { Err("the file is cut off".into()) };
+    };
+    let length = u32::from_le_bytes(*length);
+    if length == END {
+        window.consume(4);
+        return Ok(Next::EndOfPart);
+    }
+
+    let length = length as usize;
+    if !(5..=MAX_DOCUMENT_BYTES).contains(&length) {
+        return Err(format!("it has a wrong length, {length} bytes"));
+    }
+    fill(window, length)?;
+    if window.bytes().len() < length {
+        return Err("the file is cut off inside it".into());
+    }
+    Ok(Next::Document(length))
+}
+
+/// Reads until there are `count` bytes, or all that the file has.
+fn fill(window: &mut Window, count: usize) -> Result<(), String> {
+    while window.bytes().len() < count && window.read_more().map_err(|error| error.to_string())? {}
+    Ok(())
+}
+
+fn field<'a>(value: &'a Value, name: &str) -> Option<&'a Value> {
+    let Value::Object(fields) = value else { return None };
+    fields.iter().find(|(field, _)| field == name).map(|(_, value)| value)
 }
 
 /// A field of an object that is a text, or an empty text.
-fn text(value: &Value, field: &str) -> String {
-    let Value::Object(fields) = value else { return String::new() };
-    match fields.iter().find(|(name, _)| name == field) {
-        Some((_, Value::String(text))) => text.clone(),
+fn text(value: &Value, name: &str) -> String {
+    match field(value, name) {
+        Some(Value::String(text)) => text.clone(),
         _ => String::new(),
     }
 }

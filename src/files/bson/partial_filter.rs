@@ -7,6 +7,7 @@
 //! **Not supported:** `$or`, and tests of the elements of arrays: an array does not match.
 
 use crate::Value;
+use crate::files::document::stored_path;
 
 /// The lambda for `filter`; `None` if it has something that is not translated.
 pub(super) fn lambda(filter: &Value) -> Option<String> {
@@ -39,6 +40,7 @@ fn add_filter(filter: &Value, tests: &mut Vec<String>) -> Option<()> {
 fn test(path: &str, operator: &str, operand: &Value) -> Option<String> {
     // A JSON string is a string of Python too.
     let quoted = |name: &str| Value::String(name.to_owned()).to_json();
+    let path = stored_path(path);
     let mut names = path.split('.').map(quoted);
     let last = names.next_back()?;
     let mut object = "d".to_owned();

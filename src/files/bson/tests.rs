@@ -6,17 +6,39 @@ use std::io::Cursor;
 use bson::{DateTime, doc, oid::ObjectId};
 
 use super::BsonDocuments;
-use super::dump::{Collection, Index, collection};
+use super::archive::{Archive, crc64};
+use super::dump::{Collection, Dumped, Index, collections};
+use super::folder::DumpFolder;
+use crate::files::document::Converter;
+use crate::files::document_reader::Record;
+use crate::files::source::Remarks;
 use crate::files::window::Window;
+
+/// The documents, each with its collection, and the errors.
+type Found = (Vec<(usize, String)>, Vec<String>);
 
 fn window(bytes: &[u8]) -> Window {
     Window::new(Box::new(Cursor::new(bytes.to_vec())))
 }
 
-/// The documents, each with its collection, and the errors.
-fn read(mut documents: BsonDocuments) -> (Vec<(usize, String)>, Vec<String>) {
+fn read_file(bytes: &[u8]) -> Found {
+    let mut documents = BsonDocuments::new(window(bytes), Converter::default());
+    read(|| documents.next_record())
+}
+
+fn read_archive(bytes: &[u8]) -> Option<(Vec<Collection>, Found)> {
+    let opened = Archive::open(window(bytes), Converter::default(), &Remarks::default());
+    let (mut archive, collections) = opened.ok()?;
+    Some((collections, read(|| archive.next_record().expect("no I/O error"))))
+}
+
+fn databases(collections: &[Collection]) -> Vec<&str> {
+    collections.iter().map(|found| found.database.as_deref().unwrap_or("-")).collect()
+}
+
+fn read(mut next: impl FnMut() -> Option<Record>) -> Found {
     let (mut stored, mut errors) = (Vec::new(), Vec::new());
-    while let Some(record) = documents.next_record().expect("no I/O error") {
+    while let Some(record) = next() {
         match record.document {
             Ok((id, body)) => {
                 let id = id.map(|id| id.as_str().to_owned()).unwrap_or_default();
@@ -43,7 +65,7 @@ fn each_type_has_a_plain_form() {
         "bin": bson::Binary { subtype: bson::spec::BinarySubtype::Generic, bytes: vec![255, 255] },
         "dec": "12.50".parse::<bson::Decimal128>().expect("a number"),
     };
-    let (stored, errors) = read(BsonDocuments::file(window(&bytes(&document)), 0));
+    let (stored, errors) = read_file(&bytes(&document));
     let expected = "65a1b2c3d4e5f60718293a4b {\"i\": 7, \"l\": -9223372036854775808, \"d\": 1.5, \
                     \"n\": \"NaN\", \"t\": \"é\", \"b\": true, \"z\": null, \
                     \"at\": \"2024-02-29T12:30:00.250Z\", \"a\": [1, {\"x\": []}], \"bin\": \"//8=\", \
@@ -52,47 +74,122 @@ fn each_type_has_a_plain_form() {
 }
 
 #[test]
-fn an_archive_has_the_documents_of_several_collections() {
+fn an_archive_is_read_whole_or_with_an_error() {
+    // The check value of CRC-64/XZ.
+    assert_eq!(crc64(crc64(0, b"1234"), b"56789"), 0x995d_c9bb_df19_39fa);
+
     let end = u32::MAX.to_le_bytes().to_vec();
-    let part = |name: &str, is_end: bool| {
-        bytes(&doc! { "db": "shop", "collection": name, "EOF": is_end, "CRC": 0_i64 })
+    let documents = |ids: &[i32]| ids.iter().flat_map(|id| bytes(&doc! { "_id": id })).collect();
+    let header = |name: &str, is_end: bool, crc: u64| {
+        bytes(&doc! { "db": "shop", "collection": name, "EOF": is_end, "CRC": crc as i64 })
     };
-    let listed = |name: &str| {
-        let metadata = r#"{"indexes": [{"key": {"a": {"$numberInt": "1"}}, "name": "a_1"}]}"#;
+    let part = |name, ids| [header(name, false, 0), documents(ids), end.clone()].concat();
+    let last = |name, ids| [header(name, true, crc64(0, &documents(ids))), end.clone()].concat();
+    let listed = |name: &str, metadata: &str| {
         bytes(&doc! { "db": "shop", "collection": name, "metadata": metadata, "size": 1 })
     };
-    let document = |id: i32| bytes(&doc! { "_id": id });
     let archive = [
         vec![0x6d, 0xe2, 0x99, 0x81],
         bytes(&doc! { "version": "0.1" }),
-        listed("users"),
-        listed("fs.files"),
+        listed("heat", r#"{"options": {"timeseries": {}}}"#),
+        listed("users", r#"{"indexes": [{"key": {"a": {"$numberInt": "1"}}, "name": "a_1"}]}"#),
+        listed("fs.files", ""),
+        listed("adults", r#"{"options": {"viewOn": "users"}}"#),
         end.clone(),
-        [part("users", false), document(1), document(2), end.clone()].concat(),
-        [part("fs.files", false), document(3), end.clone()].concat(),
-        [part("users", false), document(4), end.clone()].concat(),
-        [part("users", true), end.clone(), part("fs.files", true), end].concat(),
+        part("users", &[1, 2]),
+        part("system.buckets.heat", &[9]),
+        part("fs.files", &[3]),
+        last("fs.files", &[3]),
+        part("users", &[4]),
+        last("users", &[1, 2, 4]),
+        last("system.buckets.heat", &[9]),
     ]
     .concat();
 
-    let (documents, collections) = BsonDocuments::archive(window(&archive)).expect("readable");
-    let names: Vec<_> = collections.iter().filter_map(|c| c.database.as_deref()).collect();
-    assert_eq!(names, ["users", "fs_files"]);
+    let (collections, whole) = read_archive(&archive).expect("readable");
+    assert_eq!(databases(&collections), ["-", "users", "fs_files", "-"]);
     assert_eq!(
-        collections[0].indexes,
+        collections[1].indexes,
         [Index { name: "a_1".into(), fields: vec!["a".into()], ..Index::default() }]
     );
-    let (stored, errors) = read(documents);
-    let expected = [(0, "1 {}"), (0, "2 {}"), (1, "3 {}"), (0, "4 {}")];
-    assert_eq!(stored, expected.map(|(at, text)| (at, text.to_owned())));
-    assert!(errors.is_empty(), "{errors:?}");
+    let expected = [(1, "1 {}"), (1, "2 {}"), (2, "3 {}"), (1, "4 {}")];
+    assert_eq!(whole, (expected.map(|(at, text)| (at, text.to_owned())).into(), vec![]));
 
-    // However the archive is cut off, the reader ends.
-    for length in 4..archive.len() {
-        if let Ok((documents, _)) = BsonDocuments::archive(window(&archive[..length])) {
-            read(documents);
+    for at in 4..archive.len() {
+        let cut = read_archive(&archive[..at]);
+        assert!(cut.is_none_or(|(_, (_, errors))| !errors.is_empty()), "cut at {at}");
+
+        // A changed byte is noticed, or changes no document.
+        let mut changed = archive.clone();
+        changed[at] ^= 0x10;
+        if let Some((_, found)) = read_archive(&changed) {
+            assert!(!found.1.is_empty() || found == whole, "byte {at}: {found:?}");
         }
     }
+}
+
+#[test]
+fn each_collection_gets_a_database_of_its_own() {
+    let (long, longer) = ("x".repeat(64), "x".repeat(65));
+    let mut cases = vec![
+        ("shop", "orders", "orders".to_owned()),
+        ("admin", "notes", "notes".to_owned()),
+        ("shop", "users", "shop_users".to_owned()),
+        ("blog", "users", "blog_users_2".to_owned()),
+        ("shop", "blog_users", "blog_users".to_owned()),
+        ("shop", "a b", "a_b_2".to_owned()),
+        ("shop", "a.b", "a_b_3".to_owned()),
+        ("shop", "a_b", "a_b".to_owned()),
+        ("shop", "猫", "u732b".to_owned()),
+        ("shop", "犬", "u72ac".to_owned()),
+        ("shop", &longer, format!("{}_2", &long[..62])),
+        ("shop", &long, long.clone()),
+        ("admin", "system.users", "-".to_owned()),
+        ("", "oplog", "-".to_owned()),
+    ];
+    for _ in 0..2 {
+        let dumped = |case: &(&str, &str, String)| Dumped::new(case.0.into(), case.1.into(), "");
+        let remarks = Remarks::default();
+        let found = collections(&cases.iter().map(dumped).collect::<Vec<_>>(), &remarks);
+        assert_eq!(databases(&found), cases.iter().map(|case| &case.2).collect::<Vec<_>>());
+        assert_eq!(remarks.take().len(), cases.iter().filter(|case| case.1 != case.2).count());
+        cases.reverse();
+    }
+}
+
+#[test]
+fn a_directory_names_what_it_leaves_out() {
+    let directory = tempfile::tempdir().expect("a temporary directory");
+    let own = bytes(&doc! { "_id": bson::Bson::Null, "_created_at": DateTime::from_millis(0) });
+    let index = r#"{"indexes": [{"key": {"_created_at": 1}, "name": "at", "unique": true,
+                   "partialFilterExpression": {"_version": 1}}]}"#;
+    std::fs::create_dir(directory.path().join("app")).expect("a directory");
+    for (file, content) in [
+        ("oplog.bson", &own[..]),
+        ("app/%E7%8C%AB.bson", &own),
+        ("app/%E7%8C%AB.metadata.json", index.as_bytes()),
+        ("app/a.bson.old.bson", &own[..9]),
+        ("app/gone.metadata.json", b"{}"),
+        ("app/heat.metadata.json", br#"{"options": {"timeseries": {}}}"#),
+        ("app/system.buckets.heat.bson", &own),
+    ] {
+        std::fs::write(directory.path().join(file), content).expect("a file");
+    }
+
+    let remarks = Remarks::default();
+    let opened = DumpFolder::open(directory.path(), Converter::new(remarks.clone()), &remarks);
+    let (mut folder, collections) = opened.expect("a dump");
+    assert_eq!(databases(&collections), ["-", "u732b", "a_bson_old", "-", "-", "-"]);
+    let index = &collections[1].indexes[0];
+    assert_eq!(index.fields, ["original_created_at"]);
+    assert!(index.condition.as_ref().is_some_and(|lambda| lambda.contains("original_version")));
+
+    let (stored, errors) = read(|| folder.next_record().expect("no I/O error"));
+    let expected = r#"null {"original_created_at": "1970-01-01T00:00:00.000Z"}"#;
+    assert_eq!((stored, errors.len()), (vec![(1, expected.to_owned())], 1));
+    let remarks = remarks.take();
+    let named: Vec<_> = remarks.iter().filter_map(|remark| remark.split('\'').nth(1)).collect();
+    assert_eq!(named, ["oplog", "app.猫", "app.a.bson.old", "app.gone", "app.heat", "_created_at"]);
 }
 
 #[test]
@@ -103,7 +200,7 @@ fn damaged_files_are_refused() {
         (&[1, 2][..], "cut off"),
         (&[255, 255, 255, 127, 3, 0, 0, 0][..], "wrong length"),
     ] {
-        let (stored, errors) = read(BsonDocuments::file(window(&[&good[..], damage].concat()), 0));
+        let (stored, errors) = read_file(&[&good[..], damage].concat());
         assert_eq!((stored.len(), errors.len()), (1, 1), "{reason}");
         assert!(errors[0].starts_with("2: ") && errors[0].contains(reason), "{errors:?}");
     }
@@ -111,7 +208,7 @@ fn damaged_files_are_refused() {
     for _ in 0..200 {
         deep = doc! { "a": deep };
     }
-    let (stored, errors) = read(BsonDocuments::file(window(&[bytes(&deep), good].concat()), 0));
+    let (stored, errors) = read_file(&[bytes(&deep), good].concat());
     assert_eq!((stored.len(), errors.len()), (1, 1), "{errors:?}");
 }
 
@@ -122,7 +219,8 @@ fn indexes_come_from_the_metadata() {
         {"v": 2, "key": {"email": 1}, "name": "email_1", "unique": true},
         {"v": 2, "key": {"address.city": {"$numberInt": "1"}, "age": -1}, "name": "city"},
         {"v": 2, "key": {"text": "text"}, "name": "words"}], "uuid": "1"}"#;
-    let found = collection("shop", "my users", metadata);
+    let collection = |text| Dumped::new("shop".into(), "users".into(), text).collection;
+    let found = collection(metadata);
     let index = |name: &str, fields: &[&str]| Index {
         name: name.into(),
         fields: fields.iter().map(ToString::to_string).collect(),
@@ -133,9 +231,6 @@ fn indexes_come_from_the_metadata() {
         found.indexes,
         [index("email_1", &["email"]), index("city", &["address.city", "age"])]
     );
-    assert_eq!(found.database.as_deref(), Some("my_users"));
     assert_eq!(found.remarks.len(), 1, "{:?}", found.remarks);
-    assert!(collection("admin", "users", "").is_left_out);
-    assert!(collection("shop", "system.views", "").is_left_out);
-    assert_eq!(collection("shop", "a", "no JSON").indexes, Collection::default().indexes);
+    assert!(collection("no JSON").remarks[0].contains("damaged"));
 }

@@ -38,7 +38,7 @@ mod writer;
 
 use std::io;
 
-use super::document;
+use super::document::Converter;
 use super::document_reader::{Record, invalid};
 use super::source::Remarks;
 use super::window::Window;
@@ -270,8 +270,7 @@ fn columns(names: Vec<String>, options: &CsvOptions) -> Result<Vec<Column>, Stri
 pub(crate) struct CsvDocuments {
     rows: Rows,
     table: Table,
-    /// Whether documents keep their versions and times.
-    pub(crate) keep_metadata: bool,
+    pub(crate) converter: Converter,
     /// The JSON text of the current document.
     json: Vec<u8>,
 }
@@ -286,7 +285,7 @@ impl CsvDocuments {
     }
 
     fn of(rows: Rows, table: Table) -> CsvDocuments {
-        CsvDocuments { rows, table, keep_metadata: false, json: Vec::new() }
+        CsvDocuments { rows, table, converter: Converter::default(), json: Vec::new() }
     }
 
     /// The next document; `None` at the end.
@@ -301,7 +300,7 @@ impl CsvDocuments {
                 Some(Ok(row)) => row,
             };
             let document = record::document(&mut self.table, row, &mut self.json)
-                .and_then(|document| document::ready(&document, self.keep_metadata));
+                .and_then(|document| self.converter.ready(&document));
             return Ok(Some(Record::new(row.line, document)));
         }
     }

@@ -14,17 +14,19 @@
 //! Invariant: no part of a text that is refused is read as a document. So where it is not certain
 //! that a broken text ends, nothing after it is read.
 
+mod path;
+
 use std::io;
 
-use crate::Error;
-use crate::codec::ValueRef;
 use memchr::{memchr, memchr_iter, memchr3};
 
-use super::document::{self, NewDocument};
-use super::document_reader::MAX_LINE_BYTES;
-use super::document_reader::{Record, invalid, too_large};
+use super::document::{Converter, NewDocument};
+use super::document_reader::{MAX_LINE_BYTES, Record, invalid, too_large};
 use super::source::Remarks;
 use super::window::Window;
+use crate::Error;
+use crate::codec::ValueRef;
+use path::Search;
 
 /// How far to look for the end of a line that seems to be cut off.
 const CUT_OFF_BYTES: usize = 1 << 20;
@@ -40,66 +42,83 @@ pub(crate) struct JsonDocuments {
     /// Whether the line has more than one document.
     is_packed: bool,
     is_first: bool,
-    /// Whether documents keep their versions and times.
-    pub(crate) keep_metadata: bool,
+    /// The path of the array that the first document wraps, until a second document follows.
+    wrapped: Option<String>,
+    search: Search,
+    converter: Converter,
     remarks: Remarks,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum State {
-    /// Looks for the array `features` of an object, and reads only that.
-    Features,
+    /// Looks for the next array at the path.
+    Search,
     /// Reads documents and arrays.
     Values,
-    /// Reads the elements of an array. If it `is_only`, nothing after it is read.
-    Elements { is_only: bool },
+    /// Reads the elements of an array. If it `is_at_path`, the search goes on after it.
+    Elements { is_at_path: bool },
     /// Everything is read, or the rest cannot be read.
     End,
 }
 
 impl JsonDocuments {
     /// Begins to read. With `is_by_line` every document is expected on a line of its own, and with
-    /// `features` only the features of a GeoJSON file are documents.
+    /// a [`path`] only the elements of the array there are documents.
     pub(crate) fn new(
         window: Window,
         is_by_line: bool,
-        features: bool,
+        path: Option<&str>,
+        converter: Converter,
         remarks: Remarks,
     ) -> JsonDocuments {
         JsonDocuments {
             window,
             line: 1,
-            state: if features { State::Features } else { State::Values },
+            state: if path.is_some() { State::Search } else { State::Values },
             has_whole_lines: is_by_line,
             is_packed: false,
             is_first: true,
-            keep_metadata: false,
+            wrapped: None,
+            search: path.map(Search::new).unwrap_or_default(),
+            converter,
             remarks,
         }
     }
 
     /// The next document; `None` at the end.
     pub(crate) fn next_record(&mut self) -> io::Result<Option<Record>> {
+        let wrapped = self.wrapped.take();
+        let record = self.read_record()?;
+        self.is_first = false;
+        if let (None, Some(path)) = (&record, wrapped) {
+            self.remarks.add(format!(
+                "it is one document; --path '{path}' imports each element of that array"
+            ));
+        }
+        Ok(record)
+    }
+
+    fn read_record(&mut self) -> io::Result<Option<Record>> {
         loop {
             let next = if self.state == State::End { None } else { self.skip_spaces()? };
             match (self.state, next) {
-                (State::Features, _) => {
-                    if let Some(refused) = self.find_features()? {
+                (State::Search, _) => {
+                    if let Some(refused) = self.find_array()? {
                         return Ok(Some(refused));
                     }
                 }
                 (State::Elements { .. }, None) => {
                     return Ok(Some(self.stop(self.line, "the array is not closed")));
                 }
-                (State::Elements { is_only }, Some(b']')) => {
+                (State::Elements { is_at_path }, Some(b']')) => {
                     self.window.consume(1);
-                    self.state = if is_only { State::End } else { State::Values };
+                    self.state = if is_at_path { State::Search } else { State::Values };
                 }
                 (State::Elements { .. }, Some(_)) => return self.element().map(Some),
                 (State::End, _) | (State::Values, None) => return Ok(None),
                 (State::Values, Some(b'[')) => {
                     self.window.consume(1);
-                    self.state = State::Elements { is_only: false };
+                    self.state = State::Elements { is_at_path: false };
                 }
                 (State::Values, Some(_)) => return self.value().map(Some),
             }
@@ -127,7 +146,7 @@ impl JsonDocuments {
     fn value(&mut self) -> io::Result<Record> {
         let length = if self.is_packed { None } else { self.line_length()? };
         let Some(length) = length else { return self.long_value(0, Brackets::default()) };
-        match document::from_json(&self.window.bytes()[..length], self.keep_metadata) {
+        match self.converter.json(&self.window.bytes()[..length]) {
             Ok(document) => {
                 self.has_whole_lines = true;
                 Ok(self.record(length, Ok(document)))
@@ -163,7 +182,7 @@ impl JsonDocuments {
             let next = text[end..].iter().find(|byte| !matches!(byte, b' ' | b'\t' | b'\r' | 0x1e));
             if is_object && matches!(next, Some(b'{' | b'[')) {
                 self.is_packed = true;
-                let document = document::from_json(&text[..end], self.keep_metadata);
+                let document = self.converter.json(&text[..end]);
                 return Ok(self.record(end, document));
             }
             return Ok(self.record(length, Err(error)));
@@ -202,6 +221,9 @@ impl JsonDocuments {
             }
             scanned = self.window.bytes().len();
             if scanned > MAX_LINE_BYTES {
+                if self.is_first && !is_too_large {
+                    self.wrapped = path::of_wrapper(self.window.bytes());
+                }
                 is_too_large = true;
                 self.consume(scanned);
                 scanned = 0;
@@ -232,7 +254,7 @@ impl JsonDocuments {
                 format!("'{next}' follows it; a list of documents needs [ and ] around it");
             return Ok(Record::new(line, Err(invalid(reason))));
         }
-        let document = document::from_json(&self.window.bytes()[..end], self.keep_metadata);
+        let document = self.converter.json(&self.window.bytes()[..end]);
         Ok(self.record(end, document.map_err(|error| with_line_of_file(error, line))))
     }
 
@@ -285,8 +307,7 @@ impl JsonDocuments {
         let document = if is_too_large {
             Err(too_large())
         } else {
-            document::from_json(text, self.keep_metadata)
-                .map_err(|error| with_line_of_file(error, line))
+            self.converter.json(text).map_err(|error| with_line_of_file(error, line))
         };
         let has_comma = self.window.bytes()[end] == b',';
         let record = self.record(end, document);
@@ -294,59 +315,19 @@ impl JsonDocuments {
         Ok(Record { line, ..record })
     }
 
-    /// Goes to the array `features`. Returns an error if the text has none.
-    fn find_features(&mut self) -> io::Result<Option<Record>> {
-        const NONE: &str = "it has no array 'features', so it is not GeoJSON";
-        if self.skip_spaces()? != Some(b'{') {
-            return Ok(Some(self.stop(self.line, NONE)));
-        }
-        self.window.consume(1);
-        loop {
-            while self.skip_spaces()? == Some(b',') {
-                self.window.consume(1);
-            }
-
-            // One field: its name, a colon and its value.
-            let mut brackets = Brackets::default();
-            let end = loop {
-                if let Some(end) = brackets.end_of_element(self.window.bytes()) {
-                    break end;
-                }
-                let bytes = self.window.bytes();
-                if begins_features(bytes) || bytes.len() > MAX_LINE_BYTES {
-                    break bytes.len();
-                }
-                brackets = Brackets::default();
-                if !self.window.read_more()? {
-                    break 0;
-                }
-            };
-            let bytes = self.window.bytes();
-            if begins_features(bytes) {
-                let bracket = memchr(b'[', bytes).unwrap_or_default();
-                self.consume(bracket + 1);
-                self.state = State::Elements { is_only: true };
-                return Ok(None);
-            }
-            if end == 0 || bytes.get(end) != Some(&b',') {
-                return Ok(Some(self.stop(self.line, NONE)));
-            }
-            self.consume(end);
-        }
-    }
-
     /// Consumes the `length` bytes of a document and returns it.
     fn record(&mut self, length: usize, document: Result<NewDocument, Error>) -> Record {
+        if self.is_first {
+            let kind = document.as_ref().ok().and_then(|(_, body)| body.get("type"));
+            if matches!(kind, Some(ValueRef::Str("FeatureCollection"))) {
+                self.remarks
+                    .add("it is GeoJSON, and one document; --features imports each feature");
+            } else if self.state == State::Values && !matches!(document, Ok((Some(_), _))) {
+                self.wrapped = path::of_wrapper(&self.window.bytes()[..length]);
+            }
+        }
         let line = self.line;
         self.consume(length);
-        if std::mem::take(&mut self.is_first)
-            && let Ok((_, body)) = &document
-            && body
-                .get("type")
-                .is_some_and(|kind| matches!(kind, ValueRef::Str("FeatureCollection")))
-        {
-            self.remarks.add("it is GeoJSON, and one document; --features imports each feature");
-        }
         Record::new(line, document)
     }
 
@@ -360,13 +341,6 @@ impl JsonDocuments {
         self.state = State::End;
         Record::new(line, Err(invalid(reason)))
     }
-}
-
-/// Whether the next field is `features`, and its value an array.
-fn begins_features(bytes: &[u8]) -> bool {
-    let after_name = bytes.strip_prefix(b"\"features\"").map(<[u8]>::trim_ascii_start);
-    let value = after_name.and_then(|rest| rest.strip_prefix(b":"));
-    value.is_some_and(|value| value.trim_ascii_start().starts_with(b"["))
 }
 
 /// Changes the line in an error of a document that begins on `line` to that of the file.

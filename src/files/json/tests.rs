@@ -4,6 +4,8 @@
 use std::io::{Cursor, Read};
 
 use super::JsonDocuments;
+use crate::files::document::Converter;
+use crate::files::document_reader::MAX_LINE_BYTES;
 use crate::files::source::Remarks;
 use crate::files::window::Window;
 
@@ -19,9 +21,13 @@ impl Read for Steps {
 
 type Read1 = (u64, Result<String, String>);
 
-fn read_with(text: &str, step: usize, features: bool) -> Vec<Read1> {
+fn open(text: &str, step: usize, path: Option<&str>, remarks: &Remarks) -> JsonDocuments {
     let window = Window::new(Box::new(Steps(Cursor::new(text.as_bytes().to_vec()), step)));
-    let mut json = JsonDocuments::new(window, false, features, Remarks::default());
+    JsonDocuments::new(window, false, path, Converter::default(), remarks.clone())
+}
+
+fn read_with(text: &str, step: usize, path: Option<&str>) -> Vec<Read1> {
+    let mut json = open(text, step, path, &Remarks::default());
     let mut all = Vec::new();
     while let Some(record) = json.next_record().expect("no I/O error") {
         let document = record.document.map(|(_, body)| body.to_json());
@@ -32,9 +38,9 @@ fn read_with(text: &str, step: usize, features: bool) -> Vec<Read1> {
 
 /// The documents of a text, which are the same for every size of its parts.
 fn read(text: &str) -> Vec<Read1> {
-    let whole = read_with(text, usize::MAX, false);
+    let whole = read_with(text, usize::MAX, None);
     for step in [1, 2, 5] {
-        assert_eq!(read_with(text, step, false), whole, "{text}");
+        assert_eq!(read_with(text, step, None), whole, "{text}");
     }
     whole
 }
@@ -117,10 +123,10 @@ fn features_are_documents_if_that_is_asked_for() {
                 \"features\" : [\n{\"id\": 1},\n{\"id\": 2}\n], \"bbox\": [1, {\"no\": 2}]}\n";
     for step in [1, 3, usize::MAX] {
         let expected = [(3, Ok(r#"{"id": 1}"#.to_owned())), (4, Ok(r#"{"id": 2}"#.to_owned()))];
-        assert_eq!(read_with(text, step, true), expected, "step {step}");
-        assert_eq!(read_with(text, step, false).len(), 1);
+        assert_eq!(read_with(text, step, Some("features")), expected, "step {step}");
+        assert_eq!(read_with(text, step, None).len(), 1);
         for other in ["{\"a\": 1}", "[]", "", "{\"features\": 1, \"b\": 2}"] {
-            let read = read_with(other, step, true);
+            let read = read_with(other, step, Some("features"));
             assert!(read.len() == 1 && read[0].1.is_err(), "{other}: {read:?}");
         }
     }
@@ -131,12 +137,60 @@ fn reading_ends_for_every_order_of_brackets() {
     let signs = ['[', ']', '{', '}', ',', '"', '\n', '1'];
     for number in 0..signs.len().pow(4) {
         let text: String = (0..4).map(|place| signs[number >> (3 * place) & 7]).collect();
-        let window = Window::new(Box::new(Cursor::new(text.clone())));
-        let mut json = JsonDocuments::new(window, false, false, Remarks::default());
-        assert!((0..8).any(|_| json.next_record().expect("no I/O error").is_none()), "{text}");
+        for (text, path) in [(text.clone(), None), (format!("{{\"a\":{text}"), Some("a.b"))] {
+            let mut json = open(&text, usize::MAX, path, &Remarks::default());
+            assert!((0..8).any(|_| json.next_record().expect("no I/O error").is_none()), "{text}");
+        }
     }
 
     let text = "[{\"a\": 1},\n{\"b\": 2}},\n{\"c\": 3}]";
     assert_eq!(stored(text), [r#"{"a": 1}"#]);
     assert!(matches!(&errors(text)[..], [(2, error)] if error.contains("'}' closes nothing")));
+}
+
+#[test]
+fn a_path_leads_to_the_documents_of_all_answers() {
+    let expected = [Ok(r#"{"n": 1}"#.to_owned()), Ok(r#"{"n": 2}"#.to_owned())];
+    for (text, path) in [
+        (r#"{"x": "\"a\": [", "y": {"a": [{}]}, "a": [{"n": 1}, {"n": 2}], "z": [{}]}"#, "a"),
+        (r#"{"b": [{}], "a" : {"a": 1, "\u0062": [{"n": 1}, {"n": 2}]}}"#, "a.b"),
+        (r#"{"a": {"c": 1}, "a.b": [{"n": 1}, {"n": 2}]}"#, "a.b"),
+        ("{\"a\": [{\"n\": 1}]}\n{\"a\": []}\n{\"a\": [{\"n\": 2}]}\n", ".a[]"),
+        (r#"[{"a": [{"b": [{"n": 1}]}, 7]}, {"a": {"b": [{"n": 2}]}}]"#, "$.a[*].b"),
+    ] {
+        for step in [1, 3, usize::MAX] {
+            let read = read_with(text, step, Some(path));
+            assert_eq!(read.into_iter().map(|read| read.1).collect::<Vec<_>>(), expected, "{text}");
+        }
+    }
+
+    for (text, reason) in [
+        ("{\"a\": [{}]}\n{\"b\": [], \"c\": [1]}\n", "no array 'a'; it has 'b', 'c'"),
+        ("{\"a\": [{}],\n\"b\": [", "cut off"),
+        ("{\"a\": [{}],\nb: 1}", "not JSON"),
+    ] {
+        let read = read_with(text, 2, Some("a"));
+        assert!(matches!(&read[..], [(1, Ok(_)), (2, Err(e))] if e.contains(reason)), "{read:?}");
+    }
+}
+
+#[test]
+fn a_file_that_only_wraps_an_array_gets_a_hint() {
+    let many = |count: usize| vec![format!("{{\"s\": \"{}\"}}", "x".repeat(999)); count].join(",");
+    for (text, path) in [
+        (r#"{"total": 2, "next": "/?page=2", "items": [{"a": 1}]}"#.to_owned(), Some("items")),
+        (format!("{{\n\"n\": {{\"films\": [\n{}]}}}}\n", many(2)), Some("n.films")),
+        (format!("{{\"films\": [{}]}}", many(MAX_LINE_BYTES / 900)), Some("films")),
+        (r#"{"name": "Anna", "pets": [{"name": "Rex"}]}"#.to_owned(), None),
+        (r#"{"_id": "order", "items": [{"a": 1}]}"#.to_owned(), None),
+        (r#"{"items": [1, 2, 3]}"#.to_owned(), None),
+        (r#"[{"items": [{"a": 1}]}]"#.to_owned(), None),
+        ("{\"items\": [{\"a\": 1}]}\n".repeat(2), None),
+    ] {
+        let remarks = Remarks::default();
+        let mut json = open(&text, usize::MAX, None, &remarks);
+        while json.next_record().expect("no I/O error").is_some() {}
+        let remarks = remarks.take();
+        assert_eq!(remarks.first().and_then(|remark| remark.split('\'').nth(1)), path);
+    }
 }

@@ -20,7 +20,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use encoding_rs::Encoding;
+use psdb::files::encoding::TextEncoding;
 use psdb::{Code, Error};
 
 use super::{Done, Runner};
@@ -335,7 +335,7 @@ fn read_options(import: &Import) -> Result<ReadOptions, Failure> {
     }
     let encoding = match &import.encoding {
         None => None,
-        Some(name) => Some(Encoding::for_label(name.as_bytes()).ok_or_else(|| {
+        Some(name) => Some(TextEncoding::named(name).ok_or_else(|| {
             Failure::usage(format!(
                 "there is no encoding '{name}'; some names are utf-8, latin1, windows-1250 and utf-16le"
             ))

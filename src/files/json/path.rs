@@ -1,0 +1,204 @@
+//! Finds the documents in the answer of a service, such as `{"data": {"items": [...]}}`.
+//!
+//! A path has the names of the fields that lead to the array, with dots between them. Arrays on the
+//! way are entered, and a file may have several answers, so all pages of a result are read.
+//!
+//! Invariant: what is not on the path is skipped without being kept in memory.
+
+use std::io;
+
+use super::{Brackets, JsonDocuments, State};
+use crate::Limits;
+use crate::files::document_reader::{MAX_LINE_BYTES, Record, invalid};
+use crate::files::source::excerpt;
+
+/// The names that services use for the array of their results.
+const USUAL_NAMES: [&str; 12] = [
+    "content",
+    "data",
+    "docs",
+    "documents",
+    "entries",
+    "hits",
+    "items",
+    "records",
+    "result",
+    "results",
+    "rows",
+    "value",
+];
+/// How many other arrays an error names.
+const LISTED_ARRAYS: usize = 5;
+
+/// The search for the arrays at a path.
+#[derive(Default)]
+pub(super) struct Search {
+    path: String,
+    /// The objects and arrays that are entered: the closing bracket of each, and the number of
+    /// bytes of the path that lead to it.
+    levels: Vec<(u8, usize)>,
+    /// The line where the current answer begins; `None` before the first.
+    line: Option<u64>,
+    /// Whether the current answer has the array.
+    is_found: bool,
+    /// Other arrays that it has.
+    others: Vec<String>,
+}
+
+impl Search {
+    /// Also accepts a path as `jq` and JSONPath write it: `.items[]`, `$.items[*]`.
+    pub(super) fn new(path: &str) -> Search {
+        let path = path.strip_prefix("$.").or_else(|| path.strip_prefix('.')).unwrap_or(path);
+        Search { path: path.replace("[]", "").replace("[*]", ""), ..Search::default() }
+    }
+
+    fn not_found(&self) -> String {
+        let path = &self.path;
+        match &self.others[..] {
+            [] if path == "features" => "it has no array 'features', so it is not GeoJSON".into(),
+            [] => format!("it has no array '{path}'"),
+            others => format!("it has no array '{path}'; it has '{}'", others.join("', '")),
+        }
+    }
+}
+
+impl JsonDocuments {
+    /// Goes into the next array at the path, or to the end. Returns an error on the way.
+    pub(super) fn find_array(&mut self) -> io::Result<Option<Record>> {
+        while self.state == State::Search {
+            match (self.search.levels.last().copied(), self.skip_spaces()?) {
+                (None, None) if self.search.line.is_some() => self.state = State::End,
+                (None, Some(b'{' | b'[')) => {
+                    self.search.line = Some(self.line);
+                    self.search.is_found = false;
+                    self.search.others.clear();
+                    self.enter(0)?;
+                }
+                (None, _) if self.search.line.is_none() => {
+                    return Ok(Some(self.stop(self.line, &self.search.not_found())));
+                }
+                (Some(_), None) => return Ok(Some(self.stop(self.line, "the file is cut off"))),
+                (Some(_), Some(b',')) => self.window.consume(1),
+                (Some((closing, _)), Some(next)) if next == closing => {
+                    self.window.consume(1);
+                    self.search.levels.pop();
+                    if self.search.levels.is_empty() && !self.search.is_found {
+                        let line = self.search.line.unwrap_or(self.line);
+                        return Ok(Some(Record::new(line, Err(invalid(self.search.not_found())))));
+                    }
+                }
+                (Some((b']', matched)), Some(next)) if next != b'}' => self.enter(matched)?,
+                (Some((b'}', matched)), Some(b'"')) => match self.field_name()? {
+                    Some(name) => self.follow(matched, &name)?,
+                    None => return Ok(Some(self.not_json())),
+                },
+                _ => return Ok(Some(self.not_json())),
+            }
+        }
+        Ok(None)
+    }
+
+    /// Reads the name of a field and its colon; `None` if they are not there.
+    fn field_name(&mut self) -> io::Result<Option<String>> {
+        loop {
+            if let Some((name, length)) = string_at_start(self.window.bytes()) {
+                self.consume(length);
+                let has_colon = self.skip_spaces()? == Some(b':');
+                self.window.consume(usize::from(has_colon));
+                return Ok(has_colon.then_some(name));
+            }
+            if self.window.bytes().len() > MAX_LINE_BYTES || !self.window.read_more()? {
+                return Ok(None);
+            }
+        }
+    }
+
+    /// Enters the value of the field `name` if it is on the path, and skips it if not.
+    fn follow(&mut self, matched: usize, name: &str) -> io::Result<()> {
+        let is_array = self.skip_spaces()? == Some(b'[');
+        let Search { path, others, is_found, .. } = &mut self.search;
+        match path[matched..].strip_prefix(name) {
+            Some("") if is_array => {
+                *is_found = true;
+                self.window.consume(1);
+                self.state = State::Elements { is_at_path: true };
+                Ok(())
+            }
+            Some(rest) if rest.starts_with('.') => self.enter(matched + name.len() + 1),
+            _ => {
+                let other = is_array.then(|| excerpt(&format!("{}{name}", &path[..matched])));
+                let has_room = others.len() < LISTED_ARRAYS;
+                others.extend(other.filter(|other| has_room && !others.contains(other)));
+                self.skip_value()
+            }
+        }
+    }
+
+    /// Enters the object or array that begins here, or skips another value.
+    fn enter(&mut self, matched: usize) -> io::Result<()> {
+        let closing = match self.skip_spaces()? {
+            _ if self.search.levels.len() >= Limits::DEFAULT.nesting => return self.skip_value(),
+            Some(b'{') => b'}',
+            Some(b'[') => b']',
+            _ => return self.skip_value(),
+        };
+        self.window.consume(1);
+        self.search.levels.push((closing, matched));
+        Ok(())
+    }
+
+    fn skip_value(&mut self) -> io::Result<()> {
+        let mut brackets = Brackets::default();
+        loop {
+            let end = brackets.end_of_element(self.window.bytes());
+            self.consume(end.unwrap_or(self.window.bytes().len()));
+            if end.is_some() || !self.window.read_more()? {
+                return Ok(());
+            }
+        }
+    }
+
+    fn not_json(&mut self) -> Record {
+        self.stop(self.line, "it is not JSON here, so nothing after it was read")
+    }
+}
+
+/// The path of the documents in an object that seems to be only their wrapper: they have a usual
+/// name, or are nearly all of it. `text` may lack its end.
+pub(super) fn of_wrapper(text: &[u8]) -> Option<String> {
+    let mut names = Vec::new();
+    let mut object = text.trim_ascii_start();
+    while names.len() < 4 {
+        let (name, value) = largest_field(object)?;
+        let is_usual = USUAL_NAMES.contains(&name.to_ascii_lowercase().as_str());
+        names.push(name);
+        if let Some(elements) = value.strip_prefix(b"[") {
+            let has_objects = elements.trim_ascii_start().starts_with(b"{");
+            let is_most = value.len() * 5 >= text.len() * 4;
+            return (has_objects && (is_usual || is_most)).then(|| excerpt(&names.join(".")));
+        }
+        object = value;
+    }
+    None
+}
+
+/// The name and the text of the largest object or array in an object.
+fn largest_field(object: &[u8]) -> Option<(String, &[u8])> {
+    let mut rest = object.strip_prefix(b"{")?;
+    let fields = std::iter::from_fn(|| {
+        let field = rest.trim_ascii_start();
+        let (name, length) = string_at_start(field)?;
+        let value = field[length..].trim_ascii_start().strip_prefix(b":")?.trim_ascii_start();
+        let end = Brackets::default().end_of_element(value).unwrap_or(value.len());
+        rest = value[end..].strip_prefix(b",").unwrap_or_default();
+        Some((name, &value[..end]))
+    });
+    let nested = fields.filter(|(_, value)| matches!(value.first(), Some(b'{' | b'[')));
+    nested.max_by_key(|(_, value)| value.len())
+}
+
+/// The string with which `text` begins, and its length there.
+fn string_at_start(text: &[u8]) -> Option<(String, usize)> {
+    let mut strings = serde_json::Deserializer::from_slice(text).into_iter::<String>();
+    Some((strings.next()?.ok()?, strings.byte_offset()))
+}
