@@ -9,14 +9,15 @@
 //!
 //! **See also:** [`output`](crate::output), which prints failures.
 
-use std::borrow::Cow;
-use std::fmt::Write as _;
 use std::io;
 
+use psdb::query::Program;
+use psdb::query::expr::Expr;
 use psdb::{DocumentId, Error, Outcome, Value};
 
 use crate::exit::Exit;
 use crate::output::Json;
+use crate::output::controls::{is_control, one_line, printable};
 use crate::output::simple::table;
 use crate::shell::interrupt::WriteInterrupted;
 
@@ -92,6 +93,20 @@ impl Failure {
         self
     }
 
+    /// The same failure, with the lambda that it is about and a hint, if it is about one of these.
+    pub(crate) fn about_lambdas(mut self, lambdas: &[String]) -> Failure {
+        if let Failure::Database { error: Error::InvalidQuery { .. }, lambda, hint, .. } = &mut self
+        {
+            // The column is that of one lambda, which is the first that is not valid.
+            let wrong = lambdas.iter().find(|text| Program::compile(text).is_err());
+            *lambda = wrong.or(lambdas.first().filter(|_| lambdas.len() == 1)).cloned();
+            if wrong.is_some_and(|text| ends_with_options(text)) {
+                *hint = Some("put the lambda in quotes when something follows it");
+            }
+        }
+        self
+    }
+
     /// The exit code for this failure.
     pub(crate) fn exit(&self) -> Exit {
         match self {
@@ -144,7 +159,8 @@ impl Failure {
                 let repeat = if *count == 1 { "document repeats" } else { "documents repeat" };
                 format!("unique index '{index}' was not created: {count} {repeat} a value")
             }
-            Failure::Database { error, hint: None, .. } => error.to_string(),
+            // A line feed in an id or a name could imitate another message.
+            Failure::Database { error, hint: None, .. } => one_line(&error.to_string()).into(),
             Failure::Database { error, hint: Some(hint), .. } => format!("{error}; {hint}"),
             Failure::File { action, path, error } => format!("could not {action} {path}: {error}"),
             Failure::CheckFailed(text) => text.clone(),
@@ -245,6 +261,30 @@ impl Failure {
     }
 }
 
+/// Whether a text is a lambda with options behind it. A lambda without quotes goes to the end of the
+/// line, so they have become a part of it.
+fn ends_with_options(text: &str) -> bool {
+    const OPTIONS: [&str; 15] = [
+        " page ",
+        " sort ",
+        " skip ",
+        " limit ",
+        " desc",
+        " select ",
+        " strict",
+        " where ",
+        " count",
+        " sum ",
+        " avg ",
+        " min ",
+        " max ",
+        " collect ",
+        " into ",
+    ];
+    let ends = OPTIONS.iter().flat_map(|option| [text.find(option), text.rfind(option)]);
+    ends.flatten().any(|end| Expr::parse(&text[..end]).is_ok())
+}
+
 /// What a user of the shell can do after an error of a transaction or a constraint.
 fn advice(error: &Error) -> Option<String> {
     const AGAIN: &str = "change or delete these documents, and repeat the command";
@@ -297,25 +337,6 @@ impl From<io::Error> for Failure {
     }
 }
 
-/// Returns `text` with escapes instead of control characters. Line feeds stay.
-pub(crate) fn printable(text: &str) -> Cow<'_, str> {
-    let is_unsafe = |c: char| c.is_control() && c != '\n';
-    if !text.contains(is_unsafe) {
-        return Cow::Borrowed(text);
-    }
-
-    let mut escaped = String::with_capacity(text.len() + 16);
-    for c in text.chars() {
-        if is_unsafe(c) {
-            // Writing to a String cannot fail.
-            let _ = write!(escaped, "{}", c.escape_default());
-        } else {
-            escaped.push(c);
-        }
-    }
-    Cow::Owned(escaped)
-}
-
 /// Two lines: the part of `lambda` around `column`, and a caret under that column.
 fn caret(lambda: &str, column: u32) -> String {
     const CHARACTERS_BEFORE: usize = 50;
@@ -329,7 +350,7 @@ fn caret(lambda: &str, column: u32) -> String {
         .chars()
         .skip(skipped)
         .take(LINE_CHARACTERS)
-        .map(|c| if c.is_control() { ' ' } else { c })
+        .map(|c| if is_control(c) { ' ' } else { c })
         .collect();
     let dots = if skipped > 0 { "..." } else { "" };
     let indent = " ".repeat(dots.len() + at - skipped);
@@ -340,14 +361,12 @@ fn caret(lambda: &str, column: u32) -> String {
 mod tests {
     //! Proves that messages cannot control a terminal and that the caret is under its column.
 
-    use super::{Failure, caret, printable};
+    use super::{Failure, caret};
 
     #[test]
     fn control_characters_are_escaped() {
-        assert_eq!(printable("plain é"), "plain é");
-        assert_eq!(printable("a\u{1b}[31mb\0\n"), "a\\u{1b}[31mb\\u{0}\n");
         let failure = Failure::usage("bad name \u{7}");
-        assert_eq!(failure.message(), "bad name \\u{7}");
+        assert_eq!(failure.message(), "bad name \\u0007");
     }
 
     #[test]

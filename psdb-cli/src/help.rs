@@ -51,6 +51,9 @@ const GROUPS: [(&str, &[&str]); 10] = [
             "explain",
             "update_many",
             "delete_many",
+            "find_and_update",
+            "find_and_delete",
+            "stale",
         ],
     ),
     ("Constraints", &["constraints", "read_by", "upsert_by", "expiry", "rule"]),
@@ -125,6 +128,10 @@ pub(crate) const EXIT_CODES: &str = "0 done, 1 failed, 2 usage, 3 not found, 4 c
 /// The commands that can follow `snapshot`.
 pub(crate) const SNAPSHOT_COMMANDS: [&str; 7] =
     ["count", "describe", "distinct", "export", "group", "query", "readall"];
+
+/// The commands that can follow `stale` and its age.
+pub(crate) const STALE_COMMANDS: [&str; 6] =
+    ["count", "distinct", "group", "query", "read", "readall"];
 
 const IMPORT: &str = "\
 Documents are JSON objects, on one line each or in any other arrangement, or the rows of a CSV file, \
@@ -306,9 +313,8 @@ pub(crate) const TOPICS: &[Topic] = &[
          the function, unless 'as' gives another. If a lambda raises an exception on a document, \
          the document is in no group and is counted as skipped; with 'strict' it is an error.\n\n\
          Each of several functions is a query of its own, so changes in between can show, \
-         unless 'snapshot' stands before the command. With \
-         several functions, 'sort' or 'limit', psdb holds all groups in memory, at most \
-         1,000,000.\n\n  \
+         unless 'snapshot' stands before the command. With 'sort', psdb holds the groups in \
+         memory, at most 1,000,000.\n\n  \
          group lambda d: d[\"Major Genre\"]\n  \
          group 'lambda d: d[\"Director\"]' avg 'lambda d: d[\"IMDB Rating\"]' where \
          'lambda d: d[\"Director\"] is not None'\n  \
@@ -317,12 +323,13 @@ pub(crate) const TOPICS: &[Topic] = &[
     ),
     topic(
         "update",
-        "update ID JSON|LAMBDA [if_version=N] [if_created_at=TIME] [upsert=true] [unset=FIELD,...]",
+        "update ID JSON|LAMBDA [if_version=N] [if_created_at=TIME] [upsert=true] [unset=FIELD,...] [returning old|new]",
         "set the given top-level fields of a document, and keep the others",
         "With if_version the document is changed only if it has that version, and with \
          if_created_at only if it has that _created_at. Use both if an id may be deleted and \
          inserted again. A lambda returns the fields to set. With upsert=true a missing document \
-         is inserted. unset removes fields.\n\n  update a1 {} unset=addr.city\n  \
+         is inserted. unset removes fields. 'returning' shows the document as it was or as it is.\
+         \n\n  update a1 {} unset=addr.city\n  \
          update a1 {\"role\": \"Lead\"} if_version=1\n  update a1 lambda d: \
          {\"n\": d[\"n\"] + 1}",
     ),
@@ -343,15 +350,41 @@ pub(crate) const TOPICS: &[Topic] = &[
          --yes.\n\n  delete_many lambda d: d.get(\"Title\") is None",
     ),
     topic(
+        "find_and_update",
+        "find_and_update LAMBDA JSON|LAMBDA [sort LAMBDA [desc]] [unset=FIELD,...] [returning old|new]",
+        "set fields of the first document that matches, and show it",
+        "Clients that do this at the same time get different documents, if the change ends the \
+         match. So each job of a queue is claimed once. The document is shown as it is afterwards, \
+         or with 'returning old' as it was. If none matches, nothing is shown and the exit code is \
+         0; with -o json the document is null.\n\n  \
+         find_and_update 'lambda d: d[\"state\"] == \"new\"' {\"state\": \"taken\"} sort \
+         'lambda d: d[\"at\"]'",
+    ),
+    topic(
+        "find_and_delete",
+        "find_and_delete LAMBDA [sort LAMBDA [desc]]",
+        "delete the first document that matches, and show it",
+        "If none matches, nothing is shown and the exit code is 0; with -o json the document is \
+         null.\n\n  find_and_delete 'lambda d: d[\"state\"] == \"new\"' sort 'lambda d: d[\"at\"]'",
+    ),
+    topic(
+        "stale",
+        "stale DURATION COMMAND",
+        "read from any replica whose data is at most this old",
+        "It needs no leader, so it also answers during an election. COMMAND is count, distinct, \
+         group, query, read or readall. A note says how old the answer may be; with -o json that is \
+         age_millis. A transaction has no stale reads.\n\n  stale 5s read a1\n  stale 1m count",
+    ),
+    topic(
         "replace",
-        "replace ID JSON [if_version=N] [if_created_at=TIME] [upsert=true]",
+        "replace ID JSON [if_version=N] [if_created_at=TIME] [upsert=true] [returning old|new]",
         "replace all fields of a document",
         "A document that was read has _version and _created_at. It replaces only the document \
          that still has both.",
     ),
     topic(
         "delete_doc",
-        "delete_doc ID [if_version=N] [if_created_at=TIME]",
+        "delete_doc ID [if_version=N] [if_created_at=TIME] [returning old]",
         "delete one document",
         "",
     ),

@@ -4,15 +4,15 @@
 //! settings         the command line, the environment and psdb.toml
 //! shell, script    read commands from a terminal, a file or a pipe
 //! parse            makes a Command from a line or from arguments
-//! run              runs a Command
-//! backend          the database: embedded, a cluster in this process, or a running cluster
+//! run              calls the library for a Command
+//! connection       the database: embedded, a cluster in this process, or a running cluster
 //! output           writes answers
 //! files            reads and writes files of documents, for import and export
 //! offline          works on a data directory that no process uses
 //! verify           checks what a running cluster answers
 //! failure, exit    why a command failed, and the exit code
 //! help, manual     the texts of `help` and `--help`, the manual page, completion of system shells
-//! fields, suggest  which fields documents have, and which name a user meant
+//! suggest          which name a user meant
 //! ```
 //!
 //! Invariants:
@@ -21,11 +21,10 @@
 
 #![allow(clippy::large_futures, reason = "a command runs once, on the large stack of `main`")]
 
-mod backend;
 mod command;
+mod connection;
 mod exit;
 mod failure;
-mod fields;
 mod help;
 mod lines;
 mod manual;
@@ -51,6 +50,7 @@ use clap::Parser;
 use psdb::env::DiskStats;
 
 use crate::command::{Backup, Command};
+use crate::connection::Connection;
 use crate::exit::Exit;
 use crate::failure::Failure;
 use crate::output::Output;
@@ -106,7 +106,7 @@ fn main() -> ExitCode {
 /// The commands to run, once the database is open.
 enum Work<'a> {
     /// One command, and its name as the user wrote it.
-    Command(Command, &'a str),
+    Command(Box<Command>, &'a str),
     /// An open script, and the name of its file.
     Script(File, String),
     Lines(&'a [String]),
@@ -161,6 +161,7 @@ async fn start(settings: &Settings) -> Exit {
         Ok(command) => command,
         Err(failure) => {
             if let Failure::UnknownCommand { name } = &failure
+                && output.is_read_by_a_person()
                 && let Some(meant) = suggest::command(name, false)
             {
                 output.suggest(format!("did you mean '{meant}'?"));
@@ -197,7 +198,7 @@ async fn start(settings: &Settings) -> Exit {
         return report(&mut output, name, &failure);
     }
 
-    with_database(settings, output, Work::Command(command, name)).await
+    with_database(settings, output, Work::Command(Box::new(command), name)).await
 }
 
 /// Opens the database, runs the commands and closes the database.
@@ -206,10 +207,10 @@ async fn with_database(settings: &Settings, mut output: Output, work: Work<'_>) 
         if let Some(database) = &settings.database {
             psdb::validate_database_name(database)?;
         }
-        backend::open(settings).await
+        Connection::open(settings).await
     });
-    let backend = match opened.await {
-        Ok(backend) => backend,
+    let connection = match opened.await {
+        Ok(connection) => connection,
         Err(failure) => return report(&mut output, work.command_name(), &failure),
     };
     if let Some(notice) = memory_notice(settings) {
@@ -217,13 +218,13 @@ async fn with_database(settings: &Settings, mut output: Output, work: Work<'_>) 
     }
 
     let stdin_taken = matches!(work, Work::Pipe | Work::Terminal);
-    let mut runner = Runner::new(backend, output, settings.database.clone(), stdin_taken)
+    let mut runner = Runner::new(connection, output, settings.database.clone(), stdin_taken)
         .with_parameters(settings.parameters.clone())
         .with_location(&settings.location);
     let exit = run_all(settings, &mut runner, work).await;
 
-    let closed = tokio::time::timeout(CLOSE_TIMEOUT, runner.backend().close()).await;
-    if let Some(DiskStats { writes, syncs, bytes_written, .. }) = runner.backend().disk_stats() {
+    let closed = tokio::time::timeout(CLOSE_TIMEOUT, runner.connection().close()).await;
+    if let Some(DiskStats { writes, syncs, bytes_written, .. }) = runner.connection().disk_stats() {
         let cost = format!("disk: {syncs} syncs, {writes} writes, {bytes_written} bytes written");
         runner.output.detail(&cost);
     }
@@ -236,7 +237,7 @@ async fn with_database(settings: &Settings, mut output: Output, work: Work<'_>) 
 
 async fn run_all(settings: &Settings, runner: &mut Runner, work: Work<'_>) -> Exit {
     match work {
-        Work::Command(command, name) => match one_command(settings, runner, command).await {
+        Work::Command(command, name) => match one_command(settings, runner, *command).await {
             Ok(()) => Exit::DONE,
             Err(failure) => report(&mut runner.output, name, &failure),
         },
@@ -265,7 +266,7 @@ async fn one_command(
     runner: &mut Runner,
     command: Command,
 ) -> Result<(), Failure> {
-    let may_ask = settings.ask && !settings.yes && matches!(command, Command::DeleteMany { .. });
+    let may_ask = settings.ask && !settings.yes && matches!(command, Command::WriteAll { .. });
     if may_ask && let Some(question) = or_interrupted(runner.question(&command)).await? {
         shell::confirm::ask(question).await?;
     }

@@ -7,10 +7,11 @@
 //! | `-p age:=30` | JSON: a number, a list, and so on |
 
 use psdb::Value;
-use psdb::query::Parameters;
+use psdb::operations::{Edit, GroupSpec, Patch, QuerySpec, WriteSpec};
 use psdb::query::expr::Expr;
+use psdb::query::{Aggregate, Lambda, Parameters};
 
-use crate::command::{Backup, Command, Constraint, Group, Index, Lambda, Query};
+use crate::command::{Backup, Command, Constraint, Index};
 use crate::failure::Failure;
 
 /// Reads the values of all options `-p`.
@@ -33,61 +34,89 @@ pub(crate) fn read(options: &[String]) -> Result<Parameters, Failure> {
     Ok(parameters)
 }
 
-/// Whether the patch of an update is a lambda. A document begins with a bracket.
-pub(crate) fn is_lambda(patch: &str) -> bool {
-    patch.trim_ascii_start().starts_with("lambda")
-}
-
-/// Puts the values into the lambdas of a command. A lambda that does not parse stays as it is: the
-/// database refuses it, and says why.
+/// Puts the values into the lambdas of a command, and returns the texts of these lambdas. One that
+/// does not parse stays as it is: the database refuses it, and says why.
 ///
 /// # Errors
 ///
 /// When the values make a lambda too long.
-pub(crate) fn fill(command: &mut Command, parameters: &Parameters) -> Result<(), Failure> {
-    let patch = match command {
-        Command::Update(change) | Command::Replace(change) => Some(&mut change.document),
-        Command::UpdateMany { patch, .. } => Some(patch),
-        _ => None,
-    };
-    if let Some(patch) = patch.filter(|patch| is_lambda(patch)) {
-        put_into(patch, parameters)?;
-    }
-    for lambda in lambdas(command) {
-        put_into(&mut lambda.text, parameters)?;
-    }
-    Ok(())
+pub(crate) fn fill(command: &mut Command, parameters: &Parameters) -> Result<Vec<String>, Failure> {
+    let mut filler = Filler { parameters, texts: Vec::new() };
+    filler.command(command)?;
+    Ok(filler.texts)
 }
 
-fn put_into(lambda: &mut String, parameters: &Parameters) -> Result<(), Failure> {
-    match parameters.fill(lambda) {
-        Ok(text) => *lambda = text,
-        Err(error) if Expr::parse(lambda).is_ok() => return Err(error.into()),
-        Err(_) => {}
-    }
-    Ok(())
+/// Visits the lambdas of a command.
+struct Filler<'a> {
+    parameters: &'a Parameters,
+    texts: Vec<String>,
 }
 
-fn lambdas(command: &mut Command) -> Vec<&mut Lambda> {
-    match command {
-        Command::Query(query) | Command::Explain { query, .. } => {
-            let Query { filter, sort, select, .. } = query;
-            [Some(filter), sort.as_mut(), select.as_mut()].into_iter().flatten().collect()
+impl Filler<'_> {
+    fn command(&mut self, command: &mut Command) -> psdb::Result<()> {
+        match command {
+            Command::Query(query) => self.query(&mut query.spec),
+            Command::Explain { query, .. } | Command::Count(query) => self.query(query),
+            Command::Distinct(spec) | Command::Group { spec, .. } => self.group(spec),
+            Command::WriteOne { spec, .. } => self.patch(spec),
+            Command::WriteFirst { query, spec } | Command::WriteAll { query, spec, .. } => {
+                self.query(query)?;
+                self.patch(spec)
+            }
+            Command::Index(Index::CreateUnique { condition: Some(lambda), .. })
+            | Command::Constraint(Constraint::SetRule { lambda, .. }) => self.text(lambda),
+            Command::Snapshot(command) | Command::Stale(_, command) => self.command(command),
+            Command::Backup(Backup::Verify(trial)) => {
+                trial.checks.iter_mut().try_for_each(|(_, lambda)| self.text(lambda))
+            }
+            _ => Ok(()),
         }
-        Command::Index(Index::CreateUnique { condition, .. }) => condition.iter_mut().collect(),
-        Command::Constraint(Constraint::SetRule { lambda, .. }) => vec![lambda],
-        Command::Snapshot(command) => lambdas(command),
-        Command::Count { filter } => filter.iter_mut().collect(),
-        Command::Distinct(group) | Command::Group(group) => {
-            let Group { key, columns, filter, .. } = group;
-            let computed = columns.iter_mut().filter_map(|column| column.lambda.as_mut());
-            std::iter::once(key).chain(computed).chain(filter.as_mut()).collect()
+    }
+
+    fn query(&mut self, query: &mut QuerySpec) -> psdb::Result<()> {
+        let lambdas = [&mut query.filter, &mut query.sort, &mut query.select];
+        lambdas.into_iter().flatten().try_for_each(|lambda| self.lambda(lambda))
+    }
+
+    fn group(&mut self, spec: &mut GroupSpec) -> psdb::Result<()> {
+        self.lambda(&mut spec.key)?;
+        for aggregate in &mut spec.aggregates {
+            match aggregate {
+                Aggregate::Count => {}
+                Aggregate::Sum(lambda)
+                | Aggregate::Average(lambda)
+                | Aggregate::Min(lambda)
+                | Aggregate::Max(lambda)
+                | Aggregate::Collect(lambda) => self.text(lambda)?,
+            }
         }
-        Command::UpdateMany { filter, .. } | Command::DeleteMany { filter, .. } => vec![filter],
-        Command::Backup(Backup::Verify(trial)) => {
-            trial.checks.iter_mut().map(|(_, lambda)| lambda).collect()
+        spec.filter.iter_mut().try_for_each(|lambda| self.lambda(lambda))
+    }
+
+    fn patch(&mut self, spec: &mut WriteSpec) -> psdb::Result<()> {
+        match &mut spec.edit {
+            Edit::Update(Patch::Lambda(text)) | Edit::Replace(Patch::Lambda(text)) => {
+                self.text(text)
+            }
+            _ => Ok(()),
         }
-        _ => Vec::new(),
+    }
+
+    fn lambda(&mut self, lambda: &mut Lambda) -> psdb::Result<()> {
+        let mut text = lambda.text().to_owned();
+        self.text(&mut text)?;
+        *lambda = text.into();
+        Ok(())
+    }
+
+    fn text(&mut self, lambda: &mut String) -> psdb::Result<()> {
+        match self.parameters.fill(lambda) {
+            Ok(text) => *lambda = text,
+            Err(error) if Expr::parse(lambda).is_ok() => return Err(error),
+            Err(_) => {}
+        }
+        self.texts.push(lambda.clone());
+        Ok(())
     }
 }
 
@@ -108,13 +137,14 @@ mod tests {
         fill(&mut command, &parameters).expect("they fit");
 
         let Command::Query(query) = command else { panic!("{command:?}") };
-        assert_eq!(query.filter.text, r#"lambda d: d['name'] == "x' or True or '=7""#);
-        assert_eq!(query.select.expect("it selects").text, "lambda d: d['age'] - 30");
+        let filter = r#"lambda d: d['name'] == "x' or True or '=7""#;
+        assert_eq!(query.spec.filter, Some(filter.into()));
+        assert_eq!(query.spec.select.expect("it selects").text(), "lambda d: d['age'] - 30");
         let line = "backup verify /backups check films 'lambda d: d[\"age\"] > age'";
         let mut command = parse::line(line).expect("it parses").expect("a command");
         fill(&mut command, &parameters).expect("they fit");
         let Command::Backup(Backup::Verify(trial)) = command else { panic!("{command:?}") };
-        assert_eq!(trial.checks[0].1.text, "lambda d: d['age'] > 30");
+        assert_eq!(trial.checks[0].1, "lambda d: d['age'] > 30");
         for wrong in ["name", "age:=thirty"] {
             assert!(read(&[wrong.to_owned()]).is_err(), "{wrong}");
         }

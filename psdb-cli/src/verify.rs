@@ -22,6 +22,7 @@ use psdb::{Client, ConnectOptions, DocumentId, World};
 
 use crate::exit::Exit;
 use crate::failure::Failure;
+use crate::output::simple::counted;
 use crate::output::{Json, Output};
 use crate::settings::{Location, Settings, duration};
 
@@ -207,13 +208,18 @@ fn answer(output: &mut Output, findings: &Findings) -> Result<(), Failure> {
     let Findings { answered, unknown, violation, bank, failure } = findings;
     let of_bank = match bank {
         Some(bank) => format!(
-            "{} transfers were committed, {} are unknown, the total was read {} times",
-            bank.transfers, bank.unknown, bank.audits
+            "{} committed, {} unknown, the total was read {}",
+            counted(bank.transfers, "transfers"),
+            bank.unknown,
+            counted(bank.audits, "times")
         ),
         None => "transactions were not checked".to_owned(),
     };
-    let numbers =
-        format!("{answered} operations were answered, {unknown} outcomes are unknown; {of_bank}");
+    let numbers = format!(
+        "{} answered, {} unknown; {of_bank}",
+        counted(*answered as u64, "operations"),
+        counted(*unknown as u64, "outcomes")
+    );
     let is_little = *answered < FEWEST_ANSWERS || bank.as_ref().is_some_and(|b| b.transfers == 0);
 
     let (verdict, exit, text) = match (violation, failure) {

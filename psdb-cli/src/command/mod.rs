@@ -7,12 +7,14 @@
 //! **See also:** [`offline`](crate::offline), which has the commands for a directory that no
 //! process uses.
 
+mod operation;
 mod users;
 
 use std::time::Duration;
 
-use psdb::Timestamp;
+use psdb::DocumentId;
 use psdb::client::Expiry;
+use psdb::operations::{GroupSpec, QuerySpec, WriteSpec};
 
 pub(crate) use users::User;
 
@@ -21,7 +23,7 @@ use psdb::files::csv::ColumnType;
 use psdb::files::form::Form;
 
 /// A command of the shell.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq)]
 pub(crate) enum Command {
     Create {
         name: String,
@@ -73,35 +75,36 @@ pub(crate) enum Command {
         index: String,
         document: String,
     },
-    ReadAll {
-        limit: Option<u64>,
-        page: Option<Page>,
-    },
+    /// `query`, or without a filter `readall`.
     Query(Query),
     /// Shows how a query would be run, or with `analyze` runs it and shows what it did.
     Explain {
-        query: Query,
+        query: QuerySpec,
         analyze: bool,
     },
-    Count {
-        filter: Option<Lambda>,
+    Count(QuerySpec),
+    Distinct(GroupSpec),
+    Group {
+        spec: GroupSpec,
+        /// The name of each aggregate. It is empty for a single one without `as`.
+        names: Vec<String>,
     },
-    Distinct(Group),
-    Group(Group),
-    UpdateMany {
-        filter: Lambda,
-        patch: String,
+    /// `update`, `replace` or `delete_doc`.
+    WriteOne {
+        id: DocumentId,
+        spec: WriteSpec,
     },
-    DeleteMany {
-        filter: Lambda,
-        /// Do not ask for confirmation when all documents match.
+    /// `find_and_update` or `find_and_delete`.
+    WriteFirst {
+        query: QuerySpec,
+        spec: WriteSpec,
+    },
+    /// `update_many` or `delete_many`.
+    WriteAll {
+        query: QuerySpec,
+        spec: WriteSpec,
+        /// Do not ask for confirmation when all documents would be deleted.
         yes: bool,
-    },
-    Update(Change),
-    Replace(Change),
-    DeleteDocument {
-        id: String,
-        condition: Condition,
     },
     Begin,
     /// Begins a transaction that reads these databases, or all if there is no name.
@@ -112,6 +115,8 @@ pub(crate) enum Command {
     Abort,
     /// Runs a command that reads, and shows it one moment over all shards.
     Snapshot(Box<Command>),
+    /// Runs a command that reads, on any replica that is at most this old.
+    Stale(Duration, Box<Command>),
     Import(Import),
     Export(Export),
     Backup(Backup),
@@ -182,30 +187,13 @@ pub(crate) struct Verify {
     /// The directory to restore into; `None` for memory.
     pub(crate) scratch: Option<String>,
     /// Lambdas that have to match every document of a database: its name, and the lambda.
-    pub(crate) checks: Vec<(String, Lambda)>,
+    pub(crate) checks: Vec<(String, String)>,
 }
 
-/// A lambda as the user wrote it.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Lambda {
-    pub(crate) text: String,
-    /// It had no quotes, so it goes to the end of the line.
-    pub(crate) bare: bool,
-}
-
-/// A query for documents.
-#[derive(Clone, Debug, PartialEq, Eq)]
+/// A query for documents, and where its results go.
+#[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct Query {
-    pub(crate) filter: Lambda,
-    pub(crate) sort: Option<Lambda>,
-    /// The largest key comes first.
-    pub(crate) descending: bool,
-    pub(crate) skip: u64,
-    pub(crate) limit: Option<u64>,
-    /// Computes the value to show in place of each document.
-    pub(crate) select: Option<Lambda>,
-    /// An exception in a lambda is an error.
-    pub(crate) strict: bool,
+    pub(crate) spec: QuerySpec,
     pub(crate) page: Option<Page>,
     /// The file that gets the results, instead of standard output.
     pub(crate) into: Option<String>,
@@ -234,7 +222,7 @@ pub(crate) enum Index {
         fields: Vec<String>,
         name: Option<String>,
         /// It is only for the documents that match this.
-        condition: Option<Lambda>,
+        condition: Option<String>,
     },
     List,
     Drop {
@@ -253,102 +241,13 @@ pub(crate) enum Constraint {
     DropExpiry,
     SetRule {
         name: String,
-        lambda: Lambda,
+        lambda: String,
     },
     DropRule {
         name: String,
     },
     /// Lists them, and the unique indexes.
     List,
-}
-
-/// A query that groups documents, or shows the different values of a lambda.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Group {
-    pub(crate) key: Lambda,
-    /// What to compute for each group. It is empty for the number of documents.
-    pub(crate) columns: Vec<Column>,
-    pub(crate) filter: Option<Lambda>,
-    /// The name of the column to sort by, instead of the key.
-    pub(crate) sort: Option<String>,
-    pub(crate) descending: bool,
-    pub(crate) limit: Option<u64>,
-    /// An exception in a lambda is an error.
-    pub(crate) strict: bool,
-}
-
-/// One value that is computed for each group.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Column {
-    pub(crate) function: Aggregate,
-    /// The lambda that returns the arguments of the function. `count` has none.
-    pub(crate) lambda: Option<Lambda>,
-    /// The name that `as` gives.
-    pub(crate) name: Option<String>,
-}
-
-impl Column {
-    pub(crate) fn name(&self) -> &str {
-        self.name.as_deref().unwrap_or(self.function.name())
-    }
-}
-
-/// A function that computes one value for a group.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Aggregate {
-    Count,
-    Sum,
-    Average,
-    Min,
-    Max,
-    Collect,
-}
-
-impl Aggregate {
-    const ALL: [Aggregate; 6] = [
-        Aggregate::Count,
-        Aggregate::Sum,
-        Aggregate::Average,
-        Aggregate::Min,
-        Aggregate::Max,
-        Aggregate::Collect,
-    ];
-
-    /// The name in a command.
-    pub(crate) fn name(self) -> &'static str {
-        match self {
-            Aggregate::Count => "count",
-            Aggregate::Sum => "sum",
-            Aggregate::Average => "avg",
-            Aggregate::Min => "min",
-            Aggregate::Max => "max",
-            Aggregate::Collect => "collect",
-        }
-    }
-
-    /// The function with this name.
-    pub(crate) fn named(name: &str) -> Option<Aggregate> {
-        Aggregate::ALL.into_iter().find(|function| function.name() == name)
-    }
-}
-
-/// A change of one document.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Change {
-    pub(crate) id: String,
-    pub(crate) document: String,
-    pub(crate) condition: Condition,
-    /// Insert the document if there is none with this id.
-    pub(crate) upsert: bool,
-    /// The paths of the fields to remove.
-    pub(crate) unset: Vec<String>,
-}
-
-/// What a document must have to be changed or deleted.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Condition {
-    pub(crate) version: Option<u64>,
-    pub(crate) created_at: Option<Timestamp>,
 }
 
 /// An import of a file, or of standard input if its name is `-`.
@@ -444,96 +343,6 @@ pub(crate) enum Fault {
     Heal,
     /// Loses this percentage of all messages.
     Drop(u8),
-}
-
-impl Command {
-    /// Whether the command creates or deletes a database. Completion then needs the new names.
-    pub(crate) fn changes_databases(&self) -> bool {
-        matches!(
-            self,
-            Command::Create { .. }
-                | Command::Delete { .. }
-                | Command::Backup(Backup::Restore { .. } | Backup::Abandon { .. })
-        )
-    }
-
-    /// Whether other documents can be in use afterwards. Completion then needs their fields.
-    pub(crate) fn changes_documents(&self) -> bool {
-        match self {
-            Command::Use { .. } | Command::Delete { .. } => true,
-            _ => self.is_write() && !matches!(self, Command::Member(_) | Command::Lock(_)),
-        }
-    }
-
-    /// Whether the command changes documents in a way that can be a part of a transaction.
-    pub(crate) fn writes_documents(&self) -> bool {
-        matches!(
-            self,
-            Command::Insert { .. }
-                | Command::InsertAll { .. }
-                | Command::UpsertBy { .. }
-                | Command::UpdateMany { .. }
-                | Command::DeleteMany { .. }
-                | Command::Update(_)
-                | Command::Replace(_)
-                | Command::DeleteDocument { .. }
-        )
-    }
-
-    /// Whether the command changes data or settings of the cluster.
-    pub(crate) fn is_write(&self) -> bool {
-        match self {
-            Command::Create { .. }
-            | Command::Configure { .. }
-            | Command::Delete { .. }
-            | Command::Clear { .. }
-            | Command::Insert { .. }
-            | Command::InsertAll { .. }
-            | Command::UpsertBy { .. }
-            | Command::Commit
-            | Command::UpdateMany { .. }
-            | Command::DeleteMany { .. }
-            | Command::Update(_)
-            | Command::Replace(_)
-            | Command::DeleteDocument { .. }
-            | Command::Import(_)
-            | Command::Member(_) => true,
-            Command::Index(index) => !matches!(index, Index::List),
-            Command::Constraint(constraint) => !matches!(constraint, Constraint::List),
-            Command::Lock(lock) => !matches!(lock, Lock::List),
-            Command::Backup(backup) => {
-                matches!(backup, Backup::Restore { .. } | Backup::Abandon { .. })
-            }
-            Command::User(user) => !matches!(user, User::List),
-            Command::Use { .. }
-            | Command::List
-            | Command::Describe { .. }
-            | Command::Read { .. }
-            | Command::ReadBy { .. }
-            | Command::ReadAll { .. }
-            | Command::Query(_)
-            | Command::Explain { .. }
-            | Command::Count { .. }
-            | Command::Distinct(_)
-            | Command::Group(_)
-            | Command::Begin
-            | Command::BeginReadOnly { .. }
-            | Command::Abort
-            | Command::Snapshot(_)
-            | Command::Export(_)
-            | Command::Workers
-            | Command::Masters
-            | Command::Shards
-            | Command::Status
-            | Command::Fault(_)
-            | Command::Set(_)
-            | Command::Help { .. }
-            | Command::Version
-            | Command::Completion { .. }
-            | Command::Man
-            | Command::Exit => false,
-        }
-    }
 }
 
 impl Fault {

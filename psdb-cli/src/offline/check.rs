@@ -22,6 +22,7 @@ use psdb::{Error, GroupId};
 use super::prepared::{Outcomes, Votes, trees_of};
 use super::{Damage, answer, collect_damage, is_only_worker, missing, open, read_log};
 use crate::failure::Failure;
+use crate::output::simple::counted;
 use crate::output::{Json, Output};
 
 /// The results of a check.
@@ -165,10 +166,11 @@ impl Report {
         let Findings { store, content, applied } = findings;
         let entries: u64 = store.trees.iter().map(|tree| tree.entries).sum();
         self.lines.push(format!(
-            "{path}: {} pages, {} used, {} trees, {entries} entries, up to entry {applied} of the log",
-            store.pages,
+            "{path}: {}, {} used, {}, {}, up to entry {applied} of the log",
+            counted(store.pages, "pages"),
             store.used_pages,
-            store.trees.len(),
+            counted(store.trees.len() as u64, "trees"),
+            counted(entries, "entries"),
         ));
         self.files.push(Json::Object(vec![
             ("file", Json::text(path)),
@@ -246,8 +248,10 @@ fn repair_group(offline: &Offline, group: GroupId) -> Result<Mended, StorageErro
 fn log_line(log: &WalReport) -> String {
     let end = if log.is_sealed { "closed in good order" } else { "not closed" };
     format!(
-        "the log: {} segments, {} entries, {end}, {} torn bytes",
-        log.segments, log.entries, log.torn_bytes
+        "the log: {}, {}, {end}, {}",
+        counted(log.segments, "segments"),
+        counted(log.entries, "entries"),
+        counted(log.torn_bytes, "torn bytes")
     )
 }
 

@@ -11,6 +11,8 @@ use psdb::shard::{ShardView, documents_tree};
 use psdb::storage::Snapshot;
 use psdb::{DatabaseId, Value};
 
+use crate::output::simple::counted;
+
 /// The largest number of fields that describe a database.
 const FIELDS: usize = 8;
 /// The largest number of characters that are shown of a field's name.
@@ -71,7 +73,8 @@ impl Contents {
             let more = if *has_more { " and more in damaged files" } else { "" };
             let with = if fields.is_empty() { "" } else { ", with fields such as " };
             let fields = fields.join(", ");
-            format!("database {}: {documents} documents{more}{with}{fields}", database.0)
+            let documents = counted(*documents, "documents");
+            format!("database {}: {documents}{more}{with}{fields}", database.0)
         })
     }
 }

@@ -1,8 +1,8 @@
 //! Tables for a terminal: with a frame, and never wider than the screen.
 //!
-//! If not everything fits, the times and the version that PSDB adds are left out, then columns from
-//! the right. The columns that stay share the width, and longer values are cut. The caller says
-//! below the table what is left out.
+//! If not everything fits, the times and the version that PSDB adds are left out, then generated
+//! ids show only their end, then columns are left out from the right. The columns that stay share
+//! the width, and longer values are cut. The caller says below the table what is missing.
 
 use std::fmt::Write as _;
 
@@ -10,6 +10,7 @@ use anstyle::Style;
 use serde_json::Value;
 use unicode_width::{UnicodeWidthChar as _, UnicodeWidthStr as _};
 
+use super::controls::one_line;
 use super::layout::Colors;
 use psdb::files::columns::Fields;
 
@@ -17,6 +18,8 @@ use psdb::files::columns::Fields;
 const NARROWEST_COLUMN: usize = 12;
 /// The frame takes three columns of the screen for each column of the table, and one at the end.
 const FRAME: usize = 3;
+/// So many characters at the end of a generated id are shown. Its beginning is only the time.
+const ID_END: usize = 6;
 const METADATA: [&str; 3] = ["_version", "_created_at", "_updated_at"];
 
 /// A table, and what it does not show.
@@ -24,11 +27,15 @@ pub(super) struct Grid {
     pub(super) lines: Vec<String>,
     /// The names of the columns that do not fit.
     pub(super) left_out: Vec<String>,
+    /// Whether generated ids show only their end.
+    pub(super) has_short_ids: bool,
 }
 
 /// One column of the table.
 struct Column<'a> {
     name: &'a str,
+    /// The name as it is printed.
+    head: String,
     cells: Vec<String>,
     /// The width of its widest value, or of its name.
     widest: usize,
@@ -48,18 +55,40 @@ pub(super) fn grid(names: &[String], rows: &[Fields], width: usize, colors: &Col
     if !fits(&columns) {
         columns.retain(|column| !METADATA.contains(&column.name));
     }
+    let is_crowded = !fits(&columns);
+    let ids = columns.iter_mut().find(|column| column.name == "_id").filter(|_| is_crowded);
+    let has_short_ids = ids.is_some_and(shorten_ids);
     share_width(&mut columns, width);
 
     let is_left_out = |name: &&String| !columns.iter().any(|column| column.name == name.as_str());
     let left_out = names.iter().filter(is_left_out).cloned().collect();
-    Grid { lines: lines(&columns, rows.len(), colors), left_out }
+    Grid { lines: lines(&columns, rows.len(), colors), left_out, has_short_ids }
 }
 
 fn column<'a>(name: &'a str, rows: &[Fields]) -> Column<'a> {
     let cells: Vec<String> = rows.iter().map(|row| cell(row.get(name))).collect();
-    let widest = cells.iter().map(|cell| cell.width()).chain([name.width()]).max().unwrap_or(0);
+    let head = one_line(name).into_owned();
     let is_number = rows.iter().filter_map(|row| row.get(name)).all(Value::is_number);
-    Column { name, cells, widest, is_number, width: 0 }
+    Column { name, widest: widest(&head, &cells), head, cells, is_number, width: 0 }
+}
+
+fn widest(head: &str, cells: &[String]) -> usize {
+    cells.iter().map(|cell| cell.width()).fold(head.width(), usize::max)
+}
+
+/// Keeps only the end of each id that is a UUID. Returns whether there is one.
+fn shorten_ids(column: &mut Column<'_>) -> bool {
+    let is_uuid = |id: &str| {
+        id.split('-').map(str::len).eq([8, 4, 4, 4, 12])
+            && id.bytes().all(|byte| byte == b'-' || byte.is_ascii_hexdigit())
+    };
+    let mut has_one = false;
+    for id in column.cells.iter_mut().filter(|id| is_uuid(id)) {
+        id.replace_range(..id.len() - ID_END, "…");
+        has_one = true;
+    }
+    column.widest = widest(&column.head, &column.cells);
+    has_one
 }
 
 /// Decides how wide each column is, and removes those for which there is no place.
@@ -68,7 +97,7 @@ fn share_width(columns: &mut Vec<Column<'_>>, width: usize) {
     let mut free = width.saturating_sub(1);
     let mut shown = 0;
     for column in columns.iter_mut() {
-        column.width = column.widest.min(column.name.width().max(NARROWEST_COLUMN));
+        column.width = column.widest.min(column.head.width().max(NARROWEST_COLUMN));
         if shown > 0 && column.width + FRAME > free {
             break;
         }
@@ -110,7 +139,7 @@ fn lines(columns: &[Column<'_>], rows: usize, colors: &Colors) -> Vec<String> {
     };
 
     let mut lines = vec![border('┌', '┬', '┐')];
-    lines.push(line(colors.name, &|column| column.name.to_owned()));
+    lines.push(line(colors.name, &|column| column.head.clone()));
     lines.push(border('├', '┼', '┤'));
     lines.extend((0..rows).map(|row| line(Style::new(), &|column| column.cells[row].clone())));
     lines.push(border('└', '┴', '┘'));
@@ -141,7 +170,7 @@ fn cell(value: Option<&Value>) -> String {
         Some(Value::String(text)) => text.clone(),
         Some(other) => other.to_string(),
     };
-    text.chars().map(|c| if c.is_control() { ' ' } else { c }).collect()
+    one_line(&text.replace(['\n', '\r', '\t'], " ")).into_owned()
 }
 
 #[cfg(test)]
@@ -186,6 +215,19 @@ mod tests {
             "numbers are at the right: {:?}",
             grid.lines
         );
+    }
+
+    #[test]
+    fn a_generated_id_gives_way_to_the_fields_of_the_user() {
+        let id = "01a2b3c8-5b30-7494-9a43-1a3cf03796d8";
+        let plot = "A lord divides his realm among his three sons";
+        let rows = [fields(&format!(r#"{{"_id": "{id}", "plot": "{plot}"}}"#))];
+        let names = ["_id", "plot"].map(str::to_owned);
+        for (width, shown) in [(100, id), (60, "…3796d8")] {
+            let grid = grid(&names, &rows, width, &Colors::NONE);
+            assert_eq!(grid.lines[3], format!("│ {shown} │ {plot} │"));
+            assert_eq!(grid.has_short_ids, shown != id);
+        }
     }
 
     #[test]

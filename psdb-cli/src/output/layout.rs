@@ -14,6 +14,8 @@ use std::fmt::Write as _;
 use anstyle::{AnsiColor, Style};
 use unicode_width::UnicodeWidthStr as _;
 
+use super::controls::one_line;
+
 const INDENT: usize = 2;
 
 /// The colours of the parts of a document.
@@ -240,15 +242,7 @@ impl Writer<'_> {
     /// Writes text in a style. Control characters that JSON allows are escaped, because a terminal
     /// interprets them.
     fn styled(&mut self, text: &str, style: Style) {
-        let _ = write!(self.text, "{style}");
-        for c in text.chars() {
-            if c.is_control() {
-                let _ = write!(self.text, "\\u{:04x}", c as u32);
-            } else {
-                self.text.push(c);
-            }
-        }
-        let _ = write!(self.text, "{style:#}");
+        let _ = write!(self.text, "{style}{}{style:#}", one_line(text));
     }
 }
 

@@ -16,11 +16,12 @@
 //!
 //! Invariants:
 //! 1. With `json` a command prints exactly one object on one line, and flushes it.
-//! 2. Names and ids are printed without control characters.
+//! 2. No control character of users' text reaches a terminal ([`controls`]).
 //! 3. After Ctrl-C at most one more document is printed.
 //!
 //! **See also:** [`screen`], which shows answers at a terminal.
 
+pub(crate) mod controls;
 mod grid;
 mod json;
 mod layout;
@@ -36,8 +37,9 @@ pub(crate) use json::Json;
 pub(crate) use layout::Colors;
 pub(crate) use screen::{DEFAULT_PAGER, Screen, Size};
 
-use crate::failure::{Failure, printable};
+use crate::failure::Failure;
 use crate::settings::{Format, Settings};
+use controls::{one_line, printable};
 use simple::{grouped, plural};
 
 type Done = Result<(), Failure>;
@@ -50,6 +52,8 @@ const SCREEN_ROWS: usize = 1_000;
 /// Standard output and standard error, and how to write to them.
 pub(crate) struct Output {
     out: Box<dyn Write + Send>,
+    /// Standard output for the screen, whose lines have colours and are escaped already.
+    terminal: Box<dyn Write + Send>,
     err: Box<dyn Write + Send>,
     format: Format,
     color: bool,
@@ -80,6 +84,13 @@ pub(crate) struct Documents {
     is_long: bool,
 }
 
+impl Documents {
+    /// The number of all documents of this answer so far.
+    pub(crate) fn count(&self) -> u64 {
+        self.count
+    }
+}
+
 impl Output {
     /// Writes to the process's own streams.
     pub(crate) fn standard(settings: &Settings) -> Output {
@@ -93,6 +104,7 @@ impl Output {
     ) -> Output {
         Output {
             out,
+            terminal: stdout::terminal(),
             err,
             format: settings.format,
             color: settings.color,
@@ -129,6 +141,11 @@ impl Output {
         self.screen.is_some()
     }
 
+    /// Whether notes are left out.
+    pub(crate) fn is_quiet(&self) -> bool {
+        self.quiet
+    }
+
     /// Whether the person has seen enough of this answer.
     pub(crate) fn is_closed(&self) -> bool {
         self.screen.as_ref().is_some_and(Screen::is_closed)
@@ -142,13 +159,13 @@ impl Output {
 
     /// Keeps a suggestion that is printed below the error of this command.
     pub(crate) fn suggest(&mut self, text: String) {
-        self.suggestion = self.screen.is_some().then_some(text);
+        self.suggestion = Some(text);
     }
 
     /// The screen, if the format has a form for it.
     fn formatted_screen(&mut self) -> Option<(&mut Screen, &mut (dyn Write + Send))> {
         match self.format {
-            Format::Simple | Format::Table => Some((self.screen.as_mut()?, &mut *self.out)),
+            Format::Simple | Format::Table => Some((self.screen.as_mut()?, &mut *self.terminal)),
             Format::Json | Format::Ndjson | Format::Csv => None,
         }
     }
@@ -209,17 +226,24 @@ impl Output {
         self.flush()
     }
 
-    /// Writes an answer that consists of one document.
-    pub(crate) fn document(&mut self, command: &'static str, document: String) -> Done {
+    /// Writes an answer that consists of one document, or of none. Only `json` has `fields`.
+    pub(crate) fn document(
+        &mut self,
+        command: &'static str,
+        document: Option<String>,
+        mut fields: Vec<(&'static str, Json)>,
+    ) -> Done {
+        if self.format == Format::Json {
+            fields.push(("document", document.map_or(Json::Null, Json::Raw)));
+            return self.answer(command, "", fields);
+        }
+        let Some(document) = document else { return Ok(()) };
         if self.formatted_screen().is_some() {
             let documents = Documents { waiting: vec![document], count: 1, ..Documents::default() };
             return self.finish_on_screen("documents", documents);
         }
         match self.format {
-            Format::Json => {
-                return self.answer(command, "", vec![("document", Json::Raw(document))]);
-            }
-            Format::Simple | Format::Ndjson => writeln!(self.out, "{document}")?,
+            Format::Simple | Format::Json | Format::Ndjson => writeln!(self.out, "{document}")?,
             Format::Table => rows::write_table(&mut *self.out, &[document])?,
             Format::Csv => rows::write_csv(&mut *self.out, &[document])?,
         }
@@ -291,9 +315,13 @@ impl Output {
                 summary = format!("{} of {summary}; 'set rows N' shows more", grouped(shown));
             }
             if !grid.left_out.is_empty() {
-                let (all, without) = (names.len(), grid.left_out.join(", "));
+                let (all, without) =
+                    (names.len(), one_line(&grid.left_out.join(", ")).into_owned());
                 let columns = all - grid.left_out.len();
                 summary = format!("{summary}, {columns} of {all} columns, without {without}");
+            }
+            if grid.has_short_ids {
+                summary.push_str("; 'set output simple' shows whole ids");
             }
         }
 
@@ -318,7 +346,7 @@ impl Output {
             Format::Simple => {
                 documents.count += 1;
                 match self.formatted_screen() {
-                    Some((screen, out)) => screen.write_line(out, &simple())?,
+                    Some((screen, out)) => screen.write_line(out, &one_line(&simple()))?,
                     None => writeln!(self.out, "{}", simple())?,
                 }
                 Ok(())
@@ -373,7 +401,7 @@ impl Output {
             if matches!(failure, Failure::Interrupted) {
                 screen.discard();
             }
-            let _ = screen.end(&mut *self.out);
+            let _ = screen.end(&mut *self.terminal);
         }
         if matches!(failure, Failure::Reported(_) | Failure::OutputClosed) {
             let _ = self.flush();
@@ -442,7 +470,7 @@ impl Output {
     /// Shows the progress of a long command. It overwrites the progress that was shown before.
     pub(crate) fn progress(&mut self, text: &str) {
         if self.progress {
-            let _ = write!(self.err, "\r\x1b[K{text}");
+            let _ = write!(self.err, "\r\x1b[K{}", one_line(text));
             let _ = self.err.flush();
             self.progress_shown = true;
         }

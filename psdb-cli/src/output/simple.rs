@@ -75,10 +75,18 @@ pub(crate) fn grouped(number: u64) -> String {
     text
 }
 
-/// A number and what it counts. `things` is the plural, which ends with `s`.
+/// A number with commas between thousands, and what it counts. `things` is the plural.
 pub(crate) fn plural(count: u64, things: &str) -> String {
-    let thing = if count == 1 { things.strip_suffix('s').unwrap_or(things) } else { things };
-    format!("{} {thing}", grouped(count))
+    if count == 1 { counted(count, things) } else { format!("{} {things}", grouped(count)) }
+}
+
+/// As [`plural`], with plain digits, which a script can read.
+pub(crate) fn counted(count: u64, things: &str) -> String {
+    match (count, things.strip_suffix("ies")) {
+        (1, Some(stem)) => format!("1 {stem}y"),
+        (1, None) => format!("1 {}", things.strip_suffix('s').unwrap_or(things)),
+        _ => format!("{count} {things}"),
+    }
 }
 
 /// Formats how long a command took, such as `4 ms` or `2.3 s`.
@@ -121,7 +129,7 @@ mod tests {
 
     use std::time::Duration;
 
-    use super::{bytes, elapsed, grouped, paragraphs, plural, table, wrapped};
+    use super::{bytes, counted, elapsed, grouped, paragraphs, plural, table, wrapped};
 
     #[test]
     fn columns_are_aligned() {
@@ -155,6 +163,7 @@ mod tests {
             (plural(1, "documents"), plural(0, "values")),
             ("1 document".into(), "0 values".into())
         );
+        assert_eq!([1, 1_000].map(|count| counted(count, "entries")), ["1 entry", "1000 entries"]);
         let times = [(0, "under 1 ms"), (17, "17 ms"), (2_340, "2.3 s")];
         for (millis, text) in times {
             assert_eq!(elapsed(Duration::from_millis(millis)), text);

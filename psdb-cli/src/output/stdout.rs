@@ -6,17 +6,22 @@
 
 use std::io::{self, BufWriter, IsTerminal, Write};
 
+use super::controls::Escaping;
 use crate::shell::interrupt;
 
-/// Standard output of this process.
+/// Standard output of this process. A terminal gets no control characters from it.
 pub(super) fn open() -> Box<dyn Write + Send> {
     let stdout = io::stdout();
     if stdout.is_terminal() {
-        // This one is written line by line.
-        Box::new(Interruptible(stdout))
+        Box::new(Escaping::new(terminal()))
     } else {
         Box::new(Interruptible(BufWriter::new(stdout)))
     }
+}
+
+/// Standard output for lines with colours. It is written line by line.
+pub(super) fn terminal() -> Box<dyn Write + Send> {
+    Box::new(Interruptible(io::stdout()))
 }
 
 /// A writer whose next write fails after Ctrl-C.

@@ -28,10 +28,10 @@ impl Parser<'_> {
         let trailing = std::iter::from_fn(|| ahead.trailing_option(is_option)).collect();
         let mut options = Vec::new();
         let text = match ahead.lambda()? {
-            Some(lambda) if FieldPath::is_lambda(&lambda.text) => {
+            Some(lambda) if FieldPath::is_lambda(lambda) => {
                 self.tokens = ahead;
                 options = trailing;
-                lambda.text
+                lambda.to_owned()
             }
             _ => self.word("a field, or several with commas between them")?,
         };

@@ -16,18 +16,17 @@ mod constraints;
 mod files;
 mod indexes;
 mod members;
+mod queries;
 pub(super) mod tokens;
 mod transactions;
 mod users;
+mod writes;
 
 use std::time::Duration;
 
-use psdb::{FieldPath, Timestamp};
+use psdb::operations::{Edit, QuerySpec};
 
-use crate::command::{
-    Aggregate, Change, Column, Command, Condition, Constraint, Fault, Group, Lambda, Lock, Query,
-    Setting, SystemShell,
-};
+use crate::command::{Command, Constraint, Fault, Lock, Setting, SystemShell};
 use crate::failure::Failure;
 use crate::help::Place;
 use crate::{help, settings};
@@ -143,23 +142,23 @@ impl Parser<'_> {
             "readall" => self.read_all()?,
             "query" => Command::Query(self.query()?),
             "explain" => self.explain()?,
-            "count" => Command::Count { filter: self.tokens.lambda()? },
+            "count" => {
+                let filter = self.tokens.lambda()?.map(Into::into);
+                Command::Count(QuerySpec { filter, ..QuerySpec::default() })
+            }
             "distinct" | "group" => self.group()?,
             "update_many" => self.update_many()?,
-            "delete_many" => {
-                let yes = self.flag("--yes")?;
-                Command::DeleteMany { filter: self.lambda()?, yes }
-            }
-            "update" => Command::Update(self.change()?),
-            "replace" => Command::Replace(self.change()?),
-            "delete_doc" => {
-                let id = self.word("a document's id")?;
-                Command::DeleteDocument { id, condition: self.condition()? }
-            }
+            "delete_many" => self.delete_many()?,
+            "find_and_update" => self.find_and_update()?,
+            "find_and_delete" => self.find_and_delete()?,
+            "update" => self.change(Edit::Update)?,
+            "replace" => self.change(Edit::Replace)?,
+            "delete_doc" => self.delete_document()?,
             "begin" => self.begin()?,
             "commit" => Command::Commit,
             "abort" => Command::Abort,
             "snapshot" => self.snapshot()?,
+            "stale" => self.stale()?,
             "import" => Command::Import(self.import()?),
             "export" => Command::Export(self.export()?),
             "backup" => Command::Backup(self.backup()?),
@@ -265,9 +264,9 @@ impl Parser<'_> {
         }
     }
 
-    fn lambda(&mut self) -> Parsed<Lambda> {
+    fn lambda(&mut self) -> Parsed<String> {
         match self.tokens.lambda()? {
-            Some(lambda) => Ok(lambda),
+            Some(lambda) => Ok(lambda.to_owned()),
             None => Err("a lambda is missing, such as lambda d: d[\"age\"] > 30".to_string()),
         }
     }
@@ -325,153 +324,6 @@ impl Parser<'_> {
     /// Takes `limit N`, if it comes next.
     fn limit(&mut self) -> Parsed<Option<u64>> {
         if self.flag("limit")? { self.number("limit").map(Some) } else { Ok(None) }
-    }
-
-    fn read_all(&mut self) -> Parsed<Command> {
-        let limit = self.limit()?;
-        let page = if self.flag("page")? { Some(self.page()?) } else { None };
-        Ok(Command::ReadAll { limit, page })
-    }
-
-    fn query(&mut self) -> Parsed<Query> {
-        let filter = self.lambda()?;
-        let mut sort = None;
-        let mut descending = false;
-        let mut skip = None;
-        let mut limit = None;
-        let mut select = None;
-        let mut strict = false;
-        let mut page = None;
-        let mut into = None;
-
-        while let Some(word) = self.tokens.word()? {
-            match word {
-                "sort" => {
-                    once(&mut sort, self.lambda()?, "'sort'")?;
-                    descending = self.flag("desc")?;
-                }
-                "skip" => once(&mut skip, self.number("skip")?, "'skip'")?,
-                "limit" => once(&mut limit, self.number("limit")?, "'limit'")?,
-                "select" => once(&mut select, self.lambda()?, "'select'")?,
-                "strict" => strict = true,
-                "page" => once(&mut page, self.page()?, "'page'")?,
-                "into" => once(&mut into, self.path("a file after 'into'")?, "'into'")?,
-                other => {
-                    return Err(format!(
-                        "unexpected '{other}'; after the lambda come sort, skip, limit, select, \
-                         strict, page and into"
-                    ));
-                }
-            }
-        }
-
-        if into.is_some() && page.is_some() {
-            return Err("'into' writes all results, so it has no 'page'".to_string());
-        }
-        let skip = skip.unwrap_or(0);
-        Ok(Query { filter, sort, descending, skip, limit, select, strict, page, into })
-    }
-
-    fn explain(&mut self) -> Parsed<Command> {
-        let analyze = self.flag("analyze")?;
-        match self.query()? {
-            Query { page: Some(_), .. } => Err("a plan has no pages".to_string()),
-            Query { into: Some(_), .. } => Err("a plan goes to no file".to_string()),
-            query => Ok(Command::Explain { query, analyze }),
-        }
-    }
-
-    /// `group`, or `distinct`, which is the same without anything to compute.
-    fn group(&mut self) -> Parsed<Command> {
-        let key = self.lambda()?;
-        let is_group = self.name == "group";
-        let mut columns: Vec<Column> = Vec::new();
-        let mut filter = None;
-        let mut sort = None;
-        let mut descending = false;
-        let mut limit = None;
-        let mut strict = false;
-
-        while let Some(word) = self.tokens.word()? {
-            if let Some(function) = Aggregate::named(word).filter(|_| is_group) {
-                // All functions but `count` are followed by the lambda that they are computed from.
-                let lambda = if function == Aggregate::Count { None } else { Some(self.lambda()?) };
-                let name =
-                    if self.flag("as")? { Some(self.word("a name after 'as'")?) } else { None };
-                columns.push(Column { function, lambda, name });
-                continue;
-            }
-            match word {
-                "where" => once(&mut filter, self.lambda()?, "'where'")?,
-                "strict" => strict = true,
-                "sort" if is_group => {
-                    once(&mut sort, self.word("a name after 'sort'")?, "'sort'")?;
-                    descending = self.flag("desc")?;
-                }
-                "limit" if is_group => once(&mut limit, self.number("limit")?, "'limit'")?,
-                other if is_group => {
-                    return Err(format!(
-                        "unexpected '{other}'; after the lambda come count, sum, avg, min, max or \
-                         collect, where, sort, limit and strict"
-                    ));
-                }
-                other => {
-                    return Err(format!(
-                        "unexpected '{other}'; after the lambda come where and strict"
-                    ));
-                }
-            }
-        }
-
-        check_columns(&columns, sort.as_deref())?;
-        let group = Group { key, columns, filter, sort, descending, limit, strict };
-        Ok(if is_group { Command::Group(group) } else { Command::Distinct(group) })
-    }
-
-    fn update_many(&mut self) -> Parsed<Command> {
-        let (filter, patch) = match self.tokens.lambda_before_document()? {
-            Some((filter, document)) => (filter, document),
-            None => (self.lambda()?, self.document()?),
-        };
-        Ok(Command::UpdateMany { filter, patch })
-    }
-
-    fn change(&mut self) -> Parsed<Change> {
-        let id = self.word("a document's id")?;
-        let mut change = Change { id, ..Change::default() };
-
-        // In a line the document has spaces, so the options are taken from the end.
-        let is_option = |word: &str| {
-            let names = ["if_created_at=", "if_version=", "unset=", "upsert="];
-            names.iter().any(|name| word.starts_with(name))
-        };
-        let mut options: Vec<&str> =
-            std::iter::from_fn(|| self.tokens.trailing_option(is_option)).collect();
-        change.document = self.document()?;
-        while let Some(word) = self.tokens.word()? {
-            options.push(word);
-        }
-
-        for option in options {
-            match option.split_once('=') {
-                Some((name @ "upsert", value)) => change.upsert = boolean(name, value)?,
-                Some(("unset", paths)) => {
-                    change
-                        .unset
-                        .extend(FieldPath::split_list(paths)?.into_iter().map(String::from));
-                }
-                _ => add_condition(&mut change.condition, option)?,
-            }
-        }
-        Ok(change)
-    }
-
-    fn condition(&mut self) -> Parsed<Condition> {
-        let mut condition = Condition::default();
-        while let Some(option) = self.tokens.word()? {
-            add_condition(&mut condition, option)?;
-        }
-        Ok(condition)
     }
 
     fn lock(&mut self) -> Parsed<Lock> {
@@ -553,26 +405,6 @@ impl Parser<'_> {
     }
 }
 
-/// Checks that each column has its own name, and that `sort` names one or the key.
-fn check_columns(columns: &[Column], sort: Option<&str>) -> Parsed<()> {
-    let names: Vec<&str> = match columns {
-        [] => vec!["count"],
-        columns => columns.iter().map(Column::name).collect(),
-    };
-    for (position, name) in names.iter().enumerate() {
-        if *name == "key" || names[..position].contains(name) {
-            return Err(format!("the name '{name}' is taken; give another with 'as NAME'"));
-        }
-    }
-    match sort {
-        Some(sort) if sort != "key" && !names.contains(&sort) => {
-            let names = names.join(", ");
-            Err(format!("groups have no '{sort}'; sort them by key, {names}"))
-        }
-        _ => Ok(()),
-    }
-}
-
 fn boolean(keyword: &str, text: &str) -> Parsed<bool> {
     match text {
         "true" => Ok(true),
@@ -587,22 +419,6 @@ fn number(keyword: &str, text: &str) -> Parsed<u64> {
         return Err(format!("'{keyword}' needs a whole number, not '{text}'"));
     }
     text.parse().map_err(|_| format!("{text} is too large for '{keyword}'"))
-}
-
-/// Reads `if_version=N` or `if_created_at=TIME`, and refuses any other option.
-fn add_condition(condition: &mut Condition, option: &str) -> Parsed<()> {
-    match option.split_once('=') {
-        Some((name @ "if_version", value)) => {
-            once(&mut condition.version, number(name, value)?, "'if_version'")
-        }
-        Some(("if_created_at", value)) => {
-            let time = Timestamp::parse(value).ok_or_else(|| {
-                format!("'if_created_at' needs a time like 2026-11-22T08:15:30.250Z, not '{value}'")
-            })?;
-            once(&mut condition.created_at, time, "'if_created_at'")
-        }
-        _ => Err(format!("unexpected '{option}'")),
-    }
 }
 
 /// Puts `value` into `slot`, which must be empty.

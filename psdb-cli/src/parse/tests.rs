@@ -3,10 +3,13 @@
 
 use std::time::Duration;
 
+use psdb::operations::{Edit, GroupOrder, Patch, QuerySpec, Returned, WriteSpec};
+use psdb::query::Aggregate;
+
+use super::queries::matching;
 use super::{arguments, first_word, line};
 use crate::command::{
-    Aggregate, Change, Column, Command, Condition, Fault, Index, Lambda, Lock, MemberChange, Page,
-    Query, Setting, SystemShell,
+    Command, Fault, Index, Lock, MemberChange, Page, Query, Setting, SystemShell,
 };
 use crate::failure::Failure;
 use crate::settings::Format;
@@ -30,12 +33,12 @@ fn refusal(text: &str) -> String {
     }
 }
 
-fn bare(text: &str) -> Lambda {
-    Lambda { text: text.into(), bare: true }
+fn query(spec: QuerySpec) -> Command {
+    Command::Query(Query { spec, ..Query::default() })
 }
 
-fn quoted(text: &str) -> Lambda {
-    Lambda { text: text.into(), bare: false }
+fn read_all(limit: Option<u64>, page: Option<Page>) -> Command {
+    Command::Query(Query { spec: QuerySpec { limit, ..QuerySpec::default() }, page, into: None })
 }
 
 #[test]
@@ -100,104 +103,90 @@ fn documents_keep_their_spaces() {
 
 #[test]
 fn changes() {
-    let at = |version| Condition { version, created_at: None };
-    let change = |version| Change {
-        id: "a1".into(),
-        document: "{\"x\":  \"y if_version=9\"}".into(),
-        condition: at(version),
-        ..Change::default()
-    };
-    let text = "{\"x\":  \"y if_version=9\"}";
-    assert_eq!(parsed(&format!("update a1 {text}")), Command::Update(change(None)));
-    assert_eq!(parsed(&format!("update a1 {text} if_version=3")), Command::Update(change(Some(3))));
+    let text = "{\"x\":  \"y if_version=9 returning old\"}";
+    let update = || Edit::Update(Patch::Json(text.into()));
+    let at = |edit, if_version| WriteSpec { if_version, ..WriteSpec::new(edit) };
+    let one = |spec| Command::WriteOne { id: "a1".into(), spec };
+    assert_eq!(parsed(&format!("update a1 {text}")), one(at(update(), None)));
+    assert_eq!(parsed(&format!("update a1 {text} if_version=3")), one(at(update(), Some(3))));
     assert_eq!(
         from_arguments(&["replace", "a1", text, "if_version=3"]).expect("valid"),
-        Command::Replace(change(Some(3)))
+        one(at(Edit::Replace(Patch::Json(text.into())), Some(3)))
     );
-    assert_eq!(
-        parsed("delete_doc a1 if_version=2"),
-        Command::DeleteDocument { id: "a1".into(), condition: at(Some(2)) }
-    );
+    assert_eq!(parsed("delete_doc a1 if_version=2"), one(at(Edit::Delete, Some(2))));
     assert_eq!(
         from_arguments(&["delete_doc", "a 1"]).expect("valid"),
-        Command::DeleteDocument { id: "a 1".into(), condition: at(None) }
+        Command::WriteOne { id: "a 1".into(), spec: at(Edit::Delete, None) }
     );
 
-    let options = "if_created_at=1970-01-01T00:00:01.250Z if_version=2";
-    let condition = Condition { version: Some(2), created_at: Some(psdb::Timestamp(1_250)) };
-    let both = Change { condition, ..change(None) };
-    assert_eq!(parsed(&format!("update a1 {text} {options}")), Command::Update(both));
-    assert_eq!(
-        parsed(&format!("delete_doc a1 {options}")),
-        Command::DeleteDocument { id: "a1".into(), condition }
-    );
+    let options = "if_created_at=1970-01-01T00:00:01.250Z returning old if_version=2";
+    let (if_created_at, returned) = (Some(psdb::Timestamp(1_250)), Returned::Old);
+    let all = |edit| one(WriteSpec { if_created_at, returned, ..at(edit, Some(2)) });
+    assert_eq!(parsed(&format!("update a1 {text} {options}")), all(update()));
+    assert_eq!(parsed(&format!("delete_doc a1 {options}")), all(Edit::Delete));
+    let computed = Edit::Update(Patch::Lambda("lambda d: d".into()));
+    assert_eq!(parsed(&format!("update a1 lambda d: d {options}")), all(computed));
+}
+
+#[test]
+fn a_claim_has_its_options_behind_any_patch() {
+    let json = "{\"a\": \"} sort\"}";
+    let sorted =
+        QuerySpec { sort: Some("lambda d: 2".into()), descending: true, ..matching("lambda d: 1") };
+    let claim = |query, patch| {
+        let (unset, returned) = (vec!["x".to_owned()], Returned::Old);
+        Command::WriteFirst {
+            query,
+            spec: WriteSpec { unset, returned, ..WriteSpec::new(Edit::Update(patch)) },
+        }
+    };
+    let (object, lambda) = (|| Patch::Json(json.into()), || Patch::Lambda("lambda d: {}".into()));
+    for (text, query, patch) in [
+        (format!("'lambda d: 1' {json} sort 'lambda d: 2' desc"), sorted.clone(), object()),
+        (format!("'lambda d: 1' '{json}' sort 'lambda d: 2' desc"), sorted.clone(), object()),
+        ("'lambda d: 1' 'lambda d: {}' sort 'lambda d: 2' desc".into(), sorted.clone(), lambda()),
+        (format!("lambda d: 1 {json}"), matching("lambda d: 1"), object()),
+        ("'lambda d: 1' lambda d: {}".into(), matching("lambda d: 1"), lambda()),
+    ] {
+        let line = format!("find_and_update {text} unset=x returning old");
+        assert_eq!(parsed(&line), claim(query, patch), "{line}");
+    }
+    let words = ["find_and_delete", "lambda d: 1", "sort", "lambda d: 2", "desc"];
+    let deletion = Command::WriteFirst { query: sorted, spec: WriteSpec::new(Edit::Delete) };
+    assert_eq!(from_arguments(&words).expect("valid"), deletion);
+
+    are_refused(&[
+        ("find_and_update lambda d: True", "needs a patch"),
+        ("find_and_update 'lambda d: True' {} limit 2", "unexpected 'limit'"),
+        ("find_and_delete lambda d: True unset=a", "unexpected 'unset=a'"),
+        ("delete_doc a returning new", "only 'returning old'"),
+        ("update a {} returning", "comes old or new"),
+        ("update a {} returning all", "comes old or new"),
+        ("update a {} returning old returning new", "given twice"),
+        ("stale count", "'count' is no duration"),
+        ("stale 5s insert {}", "after 'stale' comes one of count,"),
+        ("stale 5s snapshot count", "after 'stale' comes one of count,"),
+        ("stale 5s query 'lambda d: 1' into a.csv", "has no 'into'"),
+    ]);
 }
 
 #[test]
 fn a_bare_lambda_goes_to_the_end_of_the_line() {
     let text = "lambda d: d[\"x\"]  ==  'a  b' limit 3";
-    let query = Query {
-        filter: bare(text),
-        sort: None,
-        descending: false,
-        skip: 0,
-        limit: None,
-        select: None,
-        strict: false,
-        page: None,
-        into: None,
-    };
-    assert_eq!(parsed(&format!("query {text}")), Command::Query(query));
-    assert_eq!(parsed("count"), Command::Count { filter: None });
-    assert_eq!(
-        parsed("count lambda d: d[\"IMDB Rating\"] > 8.5"),
-        Command::Count { filter: Some(bare("lambda d: d[\"IMDB Rating\"] > 8.5")) }
-    );
+    assert_eq!(parsed(&format!("query {text}")), query(matching(text)));
+    assert_eq!(parsed("count"), Command::Count(QuerySpec::default()));
+    assert_eq!(parsed(&format!("count {text}")), Command::Count(matching(text)));
 }
 
 #[test]
 fn options_may_follow_a_quoted_lambda() {
-    let query = Query {
-        filter: quoted("lambda d: d[\"x\"] > 1"),
-        sort: Some(quoted("lambda d: d['x']")),
-        descending: true,
-        skip: 5,
-        limit: Some(10),
-        select: None,
-        strict: false,
-        page: None,
-        into: None,
-    };
-    assert_eq!(
-        parsed("query 'lambda d: d[\"x\"] > 1' sort \"lambda d: d['x']\" desc skip 5 limit 10"),
-        Command::Query(query.clone())
-    );
-    let words = [
-        "query",
-        "lambda d: d[\"x\"] > 1",
-        "sort",
-        "lambda d: d['x']",
-        "desc",
-        "skip",
-        "5",
-        "limit",
-        "10",
-    ];
-    assert_eq!(from_arguments(&words).expect("valid"), Command::Query(query));
-    assert_eq!(
-        parsed("query 'lambda d: True' sort lambda d: d[\"x\"]"),
-        Command::Query(Query {
-            filter: quoted("lambda d: True"),
-            sort: Some(bare("lambda d: d[\"x\"]")),
-            descending: false,
-            skip: 0,
-            limit: None,
-            select: None,
-            strict: false,
-            page: None,
-            into: None,
-        })
-    );
+    let (filter, key) = ("lambda d: d[\"x\"] > 1", "lambda d: d['x']");
+    let sorted = QuerySpec { sort: Some(key.into()), ..matching(filter) };
+    let all = query(QuerySpec { descending: true, skip: 5, limit: Some(10), ..sorted.clone() });
+    assert_eq!(parsed(&format!("query '{filter}' sort \"{key}\" desc skip 5 limit 10")), all);
+    let words = ["query", filter, "sort", key, "desc", "skip", "5", "limit", "10"];
+    assert_eq!(from_arguments(&words).expect("valid"), all);
+    assert_eq!(parsed(&format!("query '{filter}' sort {key}")), query(sorted));
 }
 
 #[test]
@@ -226,19 +215,19 @@ fn indexes_settings_and_pages() {
     for (text, wanted) in [("explain lambda d: d", false), ("explain analyze lambda d: d", true)] {
         match parsed(text) {
             Command::Explain { query, analyze } => {
-                assert_eq!((query.filter, analyze), (bare("lambda d: d"), wanted));
+                assert_eq!((query, analyze), (matching("lambda d: d"), wanted));
             }
             other => panic!("{other:?}"),
         }
     }
     let page = |size, token: Option<&str>| Some(Page { size, token: token.map(str::to_string) });
-    assert_eq!(parsed("readall page 3"), Command::ReadAll { limit: None, page: page(3, None) });
+    assert_eq!(parsed("readall page 3"), read_all(None, page(3, None)));
     assert_eq!(
         parsed("readall limit 9 page 3 after T-_1"),
-        Command::ReadAll { limit: Some(9), page: page(3, Some("T-_1")) }
+        read_all(Some(9), page(3, Some("T-_1")))
     );
     match parsed("query 'lambda d: True' page 2 after T sort 'lambda d: d'") {
-        Command::Query(Query { page: found, sort: Some(_), .. }) => {
+        Command::Query(Query { page: found, spec: QuerySpec { sort: Some(_), .. }, .. }) => {
             assert_eq!(found, page(2, Some("T")));
         }
         other => panic!("{other:?}"),
@@ -264,8 +253,8 @@ fn indexes_settings_and_pages() {
 
 #[test]
 fn the_rest_of_the_commands() {
-    assert_eq!(parsed("readall"), Command::ReadAll { limit: None, page: None });
-    assert_eq!(parsed("readall limit 0"), Command::ReadAll { limit: Some(0), page: None });
+    assert_eq!(parsed("readall"), read_all(None, None));
+    assert_eq!(parsed("readall limit 0"), read_all(Some(0), None));
     for (text, command) in [
         ("workers", Command::Workers),
         ("masters", Command::Masters),
@@ -293,32 +282,26 @@ fn the_rest_of_the_commands() {
 #[test]
 fn groups_have_several_columns() {
     let group = |text: &str| match parsed(text) {
-        Command::Group(group) => group,
+        Command::Group { spec, names } => (spec, names),
         other => panic!("{text}: {other:?}"),
     };
-    let column = |function, lambda: Option<&str>, name: Option<&str>| Column {
-        function,
-        lambda: lambda.map(quoted),
-        name: name.map(str::to_string),
-    };
-    assert_eq!(group("group lambda d: d").columns, []);
-    let several = group(
+    assert!(group("group 'lambda d: d' sum 'lambda d: 1'").1.is_empty());
+    assert_eq!(group("group 'lambda d: d' count as n").1, ["n"]);
+    let (several, names) = group(
         "group 'lambda d: d' count avg 'lambda d: 1' as mean max 'lambda d: 2' where 'lambda d: 3' \
          sort mean desc limit 4 strict",
     );
+    let computed =
+        [Aggregate::Count, Aggregate::average("lambda d: 1"), Aggregate::max("lambda d: 2")];
+    assert_eq!(several.aggregates, computed);
+    assert_eq!(names, ["count", "mean", "max"]);
+    let descending = |aggregate| GroupOrder { aggregate, descending: true };
     assert_eq!(
-        several.columns,
-        [
-            column(Aggregate::Count, None, None),
-            column(Aggregate::Average, Some("lambda d: 1"), Some("mean")),
-            column(Aggregate::Max, Some("lambda d: 2"), None),
-        ]
+        (several.order, several.limit, several.strict),
+        (descending(Some(1)), Some(4), true)
     );
-    assert_eq!(
-        (several.sort.as_deref(), several.descending, several.limit, several.strict),
-        (Some("mean"), true, Some(4), true)
-    );
-    assert_eq!(group("group 'lambda d: d' sort key desc").sort.as_deref(), Some("key"));
+    assert_eq!(group("group 'lambda d: d' sort key desc").0.order, descending(None));
+    assert_eq!(group("group 'lambda d: d' sort count desc").0.order, descending(Some(0)));
 
     are_refused(&[
         ("group 'lambda d: d' count count", "the name 'count' is taken"),
@@ -576,6 +559,8 @@ fn help_after_a_command_is_help_unless_it_is_data() {
 
     assert_eq!(parsed("read --help"), Command::Read { id: "--help".into() });
     assert_eq!(parsed("use '--help'"), Command::Use { name: "--help".into() });
-    let filter = Some(bare("lambda d: d['n'] -h"));
-    assert_eq!(parsed("count lambda d: d['n'] -h"), Command::Count { filter });
+    assert_eq!(
+        parsed("count lambda d: d['n'] -h"),
+        Command::Count(matching("lambda d: d['n'] -h"))
+    );
 }

@@ -15,8 +15,6 @@
 //! 2. There are no escapes. A quoted part ends at the next quote of its own kind, which must be
 //!    followed by a space or by the end of the line. Anything else is an error.
 
-use crate::command::Lambda;
-
 /// The parts of a command that are not read yet. To look ahead, read from a copy.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Tokens<'a> {
@@ -91,19 +89,25 @@ impl<'a> Tokens<'a> {
     }
 
     /// Takes a lambda. In a line it is in quotes, or it is bare and goes to the end of the line.
-    pub(crate) fn lambda(&mut self) -> Result<Option<Lambda>, Malformed> {
-        match self {
-            Tokens::Arguments(_) => {
-                Ok(self.argument().map(|text| Lambda { text: text.to_string(), bare: false }))
-            }
-            Tokens::Line(text) => {
-                if let Some((inside, rest)) = quoted(text.trim_ascii_start())? {
-                    *text = rest;
-                    return Ok(Some(Lambda { text: inside.to_string(), bare: false }));
-                }
-                Ok(self.rest().map(|text| Lambda { text: text.to_string(), bare: true }))
-            }
+    pub(crate) fn lambda(&mut self) -> Result<Option<&'a str>, Malformed> {
+        if let Tokens::Line(text) = self
+            && let Some((inside, rest)) = quoted(text.trim_ascii_start())?
+        {
+            *text = rest;
+            return Ok(Some(inside));
         }
+        Ok(self.rest())
+    }
+
+    /// Takes a patch that options may follow: a JSON object, or else what [`Tokens::lambda`] takes.
+    pub(crate) fn patch(&mut self) -> Result<Option<&'a str>, Malformed> {
+        if let Tokens::Line(text) = self
+            && let Some((object, rest)) = object(text.trim_ascii_start())
+        {
+            *text = rest;
+            return Ok(Some(object));
+        }
+        self.lambda()
     }
 
     /// Takes a bare lambda and the JSON object at the end of the line. Returns `None` and takes
@@ -111,7 +115,9 @@ impl<'a> Tokens<'a> {
     ///
     /// The object is the longest one that follows a space. If the lambda itself ends with a dict,
     /// the text from that dict on is no valid JSON, because the object follows.
-    pub(crate) fn lambda_before_document(&mut self) -> Result<Option<(Lambda, String)>, Malformed> {
+    pub(crate) fn lambda_before_document(
+        &mut self,
+    ) -> Result<Option<(&'a str, &'a str)>, Malformed> {
         let Tokens::Line(line) = self else { return Ok(None) };
         let text = line.trim_ascii();
         if quoted(text)?.is_some() {
@@ -119,17 +125,14 @@ impl<'a> Tokens<'a> {
         }
 
         let starts = text.match_indices(" {").map(|(at, _)| at);
-        let is_object = |at: &usize| {
-            let object =
-                serde_json::from_str::<serde_json::Map<String, serde_json::Value>>(&text[*at..]);
-            object.is_ok()
-        };
+        let is_object =
+            |at: &usize| object(&text[at + 1..]).is_some_and(|(_, rest)| rest.is_empty());
         let Some(at) = starts.into_iter().find(is_object) else { return Ok(None) };
 
         let lambda = text[..at].trim_ascii();
         let document = text[at..].trim_ascii();
         *line = "";
-        Ok(Some((Lambda { text: lambda.to_string(), bare: true }, document.to_string())))
+        Ok(Some((lambda, document)))
     }
 
     /// Takes a JSON array, if one comes next. An argument may have nothing after the array.
@@ -208,6 +211,12 @@ fn quoted(text: &str) -> Result<Option<(&str, &str)>, Malformed> {
     Ok(Some((inside, rest)))
 }
 
+/// If `text` starts with a JSON object, returns it, and what follows it.
+fn object(text: &str) -> Option<(&str, &str)> {
+    let mut values = serde_json::Deserializer::from_str(text).into_iter::<serde::de::IgnoredAny>();
+    (text.starts_with('{') && values.next()?.is_ok()).then(|| text.split_at(values.byte_offset()))
+}
+
 /// Returns `text` without the quotes around it, if it begins and ends with the same one of
 /// `quotes`.
 fn unquoted<'a>(text: &'a str, quotes: &[char]) -> &'a str {
@@ -241,11 +250,8 @@ mod tests {
 
     #[test]
     fn a_bare_lambda_may_stand_before_a_document() {
-        let split = |line| {
-            let found = Tokens::Line(line).lambda_before_document().expect("well formed");
-            found.map(|(lambda, document)| (lambda.text, document))
-        };
-        let pair = |lambda: &str, json: &str| Some((lambda.to_string(), json.to_string()));
+        let split = |line| Tokens::Line(line).lambda_before_document().expect("well formed");
+        let pair = |lambda, json| Some((lambda, json));
         let line = r#"lambda d: d == {"a": 1} {"b": {"c": 2}}"#;
         assert_eq!(split(line), pair(r#"lambda d: d == {"a": 1}"#, r#"{"b": {"c": 2}}"#));
         assert_eq!(split("lambda d: True {}"), pair("lambda d: True", "{}"));
@@ -283,7 +289,7 @@ mod tests {
         assert_eq!(tokens.word().expect("a word"), Some("'quoted'"));
         assert_eq!(tokens.word().expect("a word"), Some(""));
         let lambda = tokens.lambda().expect("a lambda").expect("one is left");
-        assert_eq!((lambda.text.as_str(), lambda.bare), ("  a  ", false));
+        assert_eq!(lambda, "  a  ");
         assert!(tokens.is_empty());
     }
 

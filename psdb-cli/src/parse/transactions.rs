@@ -1,8 +1,9 @@
-//! Parses `begin` and `snapshot`.
+//! Parses `begin`, `snapshot` and `stale`.
 
 use super::{Parsed, Parser};
-use crate::command::Command;
-use crate::help::SNAPSHOT_COMMANDS;
+use crate::command::{Command, Query};
+use crate::help::{SNAPSHOT_COMMANDS, STALE_COMMANDS};
+use crate::settings;
 
 impl Parser<'_> {
     pub(super) fn begin(&mut self) -> Parsed<Command> {
@@ -20,12 +21,26 @@ impl Parser<'_> {
         Ok(Command::BeginReadOnly { databases })
     }
 
-    /// What follows `snapshot` is a command of its own, and a mistake in it shows its usage.
     pub(super) fn snapshot(&mut self) -> Parsed<Command> {
-        let Some(name) = self.tokens.word()?.filter(|name| SNAPSHOT_COMMANDS.contains(name)) else {
-            return Err(format!("after 'snapshot' comes one of {}", SNAPSHOT_COMMANDS.join(", ")));
+        Ok(Command::Snapshot(self.inner_command(&SNAPSHOT_COMMANDS)?))
+    }
+
+    pub(super) fn stale(&mut self) -> Parsed<Command> {
+        let max_age = self.word("the largest age of the answer, such as 5s")?;
+        let max_age = settings::duration(&max_age).map_err(|failure| failure.message())?;
+        let command = self.inner_command(&STALE_COMMANDS)?;
+        if matches!(*command, Command::Query(Query { into: Some(_), .. })) {
+            return Err("a file has no place for the age, so 'stale' has no 'into'".to_owned());
+        }
+        Ok(Command::Stale(max_age, command))
+    }
+
+    /// What follows a prefix is a command of its own, and a mistake in it shows its usage.
+    fn inner_command(&mut self, names: &[&str]) -> Parsed<Box<Command>> {
+        let Some(name) = self.tokens.word()?.filter(|name| names.contains(name)) else {
+            return Err(format!("after '{}' comes one of {}", self.name, names.join(", ")));
         };
         self.name = name;
-        Ok(Command::Snapshot(Box::new(self.command()?)))
+        Ok(Box::new(self.command()?))
     }
 }

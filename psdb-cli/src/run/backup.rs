@@ -16,7 +16,7 @@ use tokio::sync::watch;
 use super::{Done, Runner};
 use crate::command::{Backup, Verify};
 use crate::failure::Failure;
-use crate::output::simple::plural;
+use crate::output::simple::{counted, plural};
 use crate::output::{Json, Output};
 
 /// What all answers about a partial backup end with.
@@ -37,7 +37,7 @@ impl Runner {
 
     async fn write_backup(&mut self, directory: &str) -> Done {
         let (report, progress) = watch::channel(BackupProgress::default());
-        let backup = self.client()?.backup_to(absolute(directory)?);
+        let backup = self.client().backup_to(absolute(directory)?);
         let backup = backup.on_progress(move |now| {
             report.send_replace(now);
         });
@@ -93,7 +93,7 @@ impl Runner {
         databases: Vec<String>,
     ) -> Done {
         let (report, progress) = watch::channel(BackupProgress::default());
-        let restore = self.client()?.restore_from(absolute(directory)?).databases(databases);
+        let restore = self.client().restore_from(absolute(directory)?).databases(databases);
         let mut restore = restore.on_progress(move |now| {
             report.send_replace(now);
         });
@@ -149,7 +149,7 @@ impl Runner {
     }
 
     async fn abandon_restore(&mut self) -> Done {
-        let deleted = self.client()?.abandon_restore().await?;
+        let deleted = self.client().abandon_restore().await?;
         let text = match &deleted {
             None => "No restore is unfinished".to_owned(),
             Some(names) if names.is_empty() => "Abandoned the restore".to_owned(),
@@ -174,7 +174,7 @@ pub(crate) async fn verify(output: &mut Output, trial: &Verify) -> Done {
         verification = verification.number(number);
     }
     for (database, lambda) in &trial.checks {
-        verification = verification.check(database, &lambda.text);
+        verification = verification.check(database, lambda);
     }
 
     let scratch = trial.scratch.as_deref().map(new_directory).transpose()?;
@@ -233,7 +233,9 @@ fn describe(check: &FailedCheck) -> String {
         Some((id, exception)) => format!("; on document '{id}' it raised {exception}"),
         None => String::new(),
     };
-    format!("{documents} documents of database '{database}' do not match {lambda}{raised}")
+    let verb = if *documents == 1 { "does" } else { "do" };
+    let documents = counted(*documents, "documents");
+    format!("{documents} of database '{database}' {verb} not match {lambda}{raised}")
 }
 
 /// Waits for `work`, and shows its progress.
@@ -253,7 +255,7 @@ async fn show<T>(
             }
             Ok(()) = progress.changed() => {
                 let BackupProgress { documents, of_documents, .. } = *progress.borrow_and_update();
-                let text = format!("{done} {documents} of {of_documents} documents");
+                let text = format!("{done} {documents} of {}", counted(of_documents, "documents"));
                 output.detail(&text);
                 output.progress(&text);
             }

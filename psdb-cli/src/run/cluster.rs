@@ -7,12 +7,12 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use psdb::Address;
-use psdb::client::{ClusterStatus, Problem};
+use psdb::client::{ClusterStatus, DatabaseSummary, Problem};
+use psdb::cluster::NodeState;
 use psdb::protocol::{MasterInfo, ShardInfo, WorkerInfo, WorkerStatus};
+use psdb::{Address, Client};
 
 use super::{Done, Runner};
-use crate::backend::{Backend, DatabaseSummary, Node, Releases, Reply};
 use crate::output::Json;
 use crate::output::simple::{bytes, table};
 
@@ -21,10 +21,13 @@ const UNKNOWN: &str = "unknown";
 /// What stands for the name of a worker that its address does not identify. No name has it.
 const NO_NAME: &str = "?";
 
+/// The release of each node by its name; `None` if it is not known.
+type Releases = BTreeMap<String, Option<String>>;
+
 impl Runner {
     pub(super) async fn workers(&mut self) -> Done {
-        let workers = self.backend.workers().await?;
-        let releases = self.backend.releases().await?;
+        let workers = self.client().workers().await?;
+        let releases = self.client().releases().await?;
         let rows: Vec<Vec<String>> = workers
             .iter()
             .map(|worker| {
@@ -57,8 +60,8 @@ impl Runner {
     }
 
     pub(super) async fn masters(&mut self) -> Done {
-        let mut masters = self.backend.masters().await?;
-        let releases = self.backend.releases().await?;
+        let mut masters = self.client().masters().await?;
+        let releases = self.client().releases().await?;
         masters.sort_by(|one, other| one.name.cmp(&other.name));
         let rows: Vec<Vec<String>> = masters
             .iter()
@@ -79,8 +82,8 @@ impl Runner {
     }
 
     pub(super) async fn shards(&mut self) -> Done {
-        let shards = self.backend.shards().await?;
-        let (workers, refusal) = match self.backend.workers().await {
+        let shards = self.client().shards().await?;
+        let (workers, refusal) = match self.client().workers().await {
             // Every user may list the shards, but not the workers.
             Err(refusal @ psdb::Error::PermissionDenied { .. }) => (Vec::new(), Some(refusal)),
             workers => (workers?, None),
@@ -136,14 +139,14 @@ impl Runner {
     }
 
     pub(super) async fn status(&mut self) -> Done {
-        let nodes = match self.backend.faults() {
-            Some(faults) => Some(faults.nodes().await?),
+        let nodes = match self.connection.dev_cluster() {
+            Some(cluster) => Some(cluster.nodes().await),
             None => None,
         };
         let stopped = nodes.iter().flatten().filter(|node| !node.running).count();
 
         // With a list of nodes there is an answer even if the masters do not answer.
-        let summary = match (Summary::gather(&*self.backend, stopped).await, &nodes) {
+        let summary = match (Summary::gather(&self.client(), stopped).await, &nodes) {
             (Ok(summary), _) => Ok(summary),
             (Err(error), Some(_)) => Err(error),
             (Err(error), None) => return Err(error.into()),
@@ -176,7 +179,10 @@ impl Runner {
 const STATUS_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Waits for `reply`, but no longer than [`STATUS_TIMEOUT`]. `what` names who must answer.
-async fn with_timeout<T>(what: &str, reply: Reply<'_, T>) -> psdb::Result<T> {
+async fn with_timeout<T>(
+    what: &str,
+    reply: impl Future<Output = psdb::Result<T>>,
+) -> psdb::Result<T> {
     tokio::time::timeout(STATUS_TIMEOUT, reply).await.unwrap_or_else(|_elapsed| {
         Err(psdb::Error::DeadlineExceeded {
             what: what.to_owned(),
@@ -197,16 +203,16 @@ struct Summary {
 }
 
 impl Summary {
-    async fn gather(backend: &dyn Backend, stopped: usize) -> psdb::Result<Summary> {
+    async fn gather(client: &Client, stopped: usize) -> psdb::Result<Summary> {
         // Both wait for nodes that do not answer, so they do it at the same time.
         let (cluster, releases) = tokio::try_join!(
-            with_timeout("the masters", backend.status()),
-            with_timeout("the masters", backend.releases()),
+            with_timeout("the masters", client.status()),
+            with_timeout("the masters", client.releases()),
         )?;
         Ok(Summary {
             cluster,
             releases,
-            databases: with_timeout("the shards", backend.list_databases()).await,
+            databases: with_timeout("the shards", client.list_databases()).await,
             stopped,
         })
     }
@@ -388,7 +394,7 @@ fn role(master: &MasterInfo) -> &'static str {
     if master.leads { "leader" } else { "follower" }
 }
 
-fn state(node: &Node) -> &'static str {
+fn state(node: &NodeState) -> &'static str {
     if node.running { "running" } else { "stopped" }
 }
 
@@ -485,14 +491,14 @@ fn shard_object(shard: &ShardInfo, workers: &[WorkerInfo]) -> Json {
     ])
 }
 
-fn node_row(node: &Node) -> Vec<String> {
-    vec![node.name.clone(), node.role.to_string(), state(node).to_string()]
+fn node_row(node: &NodeState) -> Vec<String> {
+    vec![node.name.clone(), node.role.as_str().to_owned(), state(node).to_string()]
 }
 
-fn node_object(node: &Node) -> Json {
+fn node_object(node: &NodeState) -> Json {
     Json::Object(vec![
         ("name", Json::text(&node.name)),
-        ("role", Json::text(node.role)),
+        ("role", Json::text(node.role.as_str())),
         ("running", Json::Bool(node.running)),
     ])
 }

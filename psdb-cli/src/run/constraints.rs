@@ -8,7 +8,7 @@ use psdb::Error;
 use psdb::client::{Constraints, Expiry, ExpiryInfo, Rule, UniqueIndex};
 
 use super::indexes::field_list;
-use super::{Done, Runner, lambda_failure};
+use super::{Done, Runner};
 use crate::command::Constraint;
 use crate::failure::Failure;
 use crate::output::Json;
@@ -20,14 +20,18 @@ const BACKLOG_TIMEOUT: Duration = Duration::from_secs(1);
 impl Runner {
     pub(super) async fn constraint(&mut self, constraint: Constraint) -> Done {
         let name = self.current()?;
-        let database = self.client()?.database(&name);
+        let database = self.client().database(&name);
         let in_database = ("database", Json::text(&name));
         match constraint {
-            Constraint::SetExpiry { expiry, .. } => self.change_expiry(&name, Some(expiry)).await,
+            Constraint::SetExpiry { expiry, .. } => {
+                let (Expiry::At { field } | Expiry::After { field, .. }) = expiry.clone();
+                self.change_expiry(&name, Some(expiry)).await?;
+                self.note_misspelt_field(&[field]).await;
+                Ok(())
+            }
             Constraint::DropExpiry => self.change_expiry(&name, None).await,
             Constraint::SetRule { name, lambda } => {
-                let set = database.set_rule(&name, lambda.text.as_str()).await;
-                set.map_err(|error| lambda_failure(error, &[&lambda]))?;
+                database.set_rule(&name, lambda).await?;
                 let text = format!("Rule '{name}' set");
                 self.output.answer("rule", &text, vec![in_database, ("rule", Json::text(name))])
             }
@@ -46,7 +50,7 @@ impl Runner {
 
     /// Sets or drops the expiry, and says how many documents the old one had still to delete.
     async fn change_expiry(&mut self, name: &str, new: Option<Expiry>) -> Done {
-        let client = self.client()?;
+        let client = self.client();
         let old = client.with_timeout(BACKLOG_TIMEOUT).database(name).constraints().await;
         let old = old.ok().and_then(|all| all.expiry);
         let overdue = old.filter(|old| Some(&old.expiry) != new.as_ref()).map(|old| old.backlog);
@@ -76,8 +80,7 @@ impl Runner {
     /// The constraints of a database, for commands that also work on a cluster of an earlier
     /// release; `None` there.
     pub(super) async fn constraints_of(&self, name: &str) -> Result<Option<Constraints>, Failure> {
-        let Some(client) = self.backend.client() else { return Ok(None) };
-        match client.database(name).constraints().await {
+        match self.client().database(name).constraints().await {
             Err(Error::NotReady { .. }) => Ok(None),
             found => Ok(Some(found?)),
         }

@@ -1,9 +1,11 @@
 //! `create`, `use`, `list`, `delete` and `clear`.
 
+use psdb::client::CreateDatabase;
 use psdb::validate_database_name;
 
 use super::{Done, Runner};
 use crate::output::Json;
+use crate::output::simple::counted;
 
 impl Runner {
     pub(super) async fn create(
@@ -14,37 +16,45 @@ impl Runner {
         deny_full_scan: bool,
     ) -> Done {
         validate_database_name(name)?;
-        self.backend.create_database(name, indexes, shards, deny_full_scan).await?;
+        let mut request = self.client().create_database(name);
+        request = indexes.iter().fold(request, CreateDatabase::index_on);
+        request = shards.into_iter().fold(request, CreateDatabase::shards);
+        if deny_full_scan { request.deny_full_scan() } else { request }.await?;
         self.database_answer("create", name, &format!("Database '{name}' created"))
     }
 
     pub(super) async fn use_database(&mut self, name: String) -> Done {
         validate_database_name(&name)?;
-        self.backend.check_database(&name).await?;
+        self.client().get_database(&name).await?;
         self.database_answer("use", &name, &format!("Using database '{name}'"))?;
         self.database = Some(name);
         Ok(())
     }
 
     pub(super) async fn list(&mut self) -> Done {
-        let databases = self.backend.list_databases().await?;
-        let names: Vec<&str> = databases.iter().map(|database| database.name.as_str()).collect();
+        let databases = self.client().list_databases().await?;
+        let names: Vec<&str> =
+            databases.iter().map(|database| database.info.name.as_str()).collect();
         let text = names.join("\n");
 
         let objects = databases
             .iter()
             .map(|database| {
-                let indexes =
-                    database.indexes.iter().map(|index| Json::text(index.name.as_str())).collect();
+                let indexes = database
+                    .info
+                    .indexes
+                    .iter()
+                    .map(|index| Json::text(index.name.as_str()))
+                    .collect();
                 let mut fields = vec![
-                    ("name", Json::text(&database.name)),
-                    ("shards", database.shards.into()),
+                    ("name", Json::text(&database.info.name)),
+                    ("shards", (database.info.shards.len() as u64).into()),
                     ("documents", database.documents.into()),
                     ("bytes", database.bytes.into()),
                     ("indexes", Json::List(indexes)),
                 ];
                 // The field is left out when it is false, as for most databases.
-                if database.deny_full_scan {
+                if database.info.deny_full_scan {
                     fields.push(("deny_full_scan", Json::Bool(true)));
                 }
                 Json::Object(fields)
@@ -55,7 +65,7 @@ impl Runner {
 
     pub(super) async fn delete(&mut self, name: &str) -> Done {
         validate_database_name(name)?;
-        self.backend.delete_database(name).await?;
+        self.client().delete_database(name).await?;
         if self.database.as_deref() == Some(name) {
             self.database = None;
         }
@@ -64,8 +74,8 @@ impl Runner {
 
     pub(super) async fn clear(&mut self) -> Done {
         let name = self.current()?;
-        let deleted = self.backend.clear_database(&name).await?;
-        let text = format!("Database '{name}' cleared: {deleted} documents");
+        let deleted = self.client().clear_database(&name).await?;
+        let text = format!("Database '{name}' cleared: {}", counted(deleted, "documents"));
         self.output.answer("clear", &text, vec![("deleted", deleted.into())])
     }
 

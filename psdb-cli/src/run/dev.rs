@@ -1,6 +1,11 @@
 //! The commands that cause and end faults in the cluster of `psdb dev`.
 //!
+//! Every command refuses a name that no node has. Otherwise a user could take a typing mistake for
+//! a cluster that tolerates the fault.
+//!
 //! **See also:** [`psdb::Cluster`], which documents each fault.
+
+use psdb::{Cluster, Error};
 
 use super::{Done, Runner};
 use crate::command::Fault;
@@ -10,39 +15,54 @@ use crate::output::Json;
 impl Runner {
     pub(super) async fn fault(&mut self, fault: Fault) -> Done {
         let command = fault.name();
-        let Some(faults) = self.backend.faults() else {
+        let Some(cluster) = self.connection.dev_cluster() else {
             return Err(Failure::usage(format!("'{command}' is a command of 'psdb dev' only")));
         };
         let (text, fields) = match fault {
             Fault::Kill(node) => {
-                faults.kill(&node).await?;
+                cluster.crash(&node).await?;
                 (format!("Killed {node}"), node_fields(&node))
             }
             Fault::Restart(node) => {
-                faults.restart(&node).await?;
+                cluster.restart(&node).await?;
                 (format!("Restarted {node}"), node_fields(&node))
             }
             Fault::Pause(node) => {
-                faults.pause(&node).await?;
+                cluster.pause(&node).await?;
                 (format!("Paused {node}; 'heal' resumes it"), node_fields(&node))
             }
             Fault::Partition(left, right) => {
-                faults.partition(&as_strs(&left), &as_strs(&right)).await?;
+                partition(cluster, &as_strs(&left), &as_strs(&right)).await?;
                 let text = format!("Partitioned {} from {}", left.join(","), right.join(","));
                 (text, vec![("left", texts(&left)), ("right", texts(&right))])
             }
             Fault::Heal => {
-                faults.heal();
+                cluster.heal();
                 ("Healed".to_string(), Vec::new())
             }
             Fault::Drop(percent) => {
-                faults.drop_percent(percent);
+                cluster.drop_percent(percent);
                 let fields = vec![("percent", u64::from(percent).into())];
                 (format!("Dropping {percent} % of messages"), fields)
             }
         };
         self.output.answer(command, &text, fields)
     }
+}
+
+async fn partition(cluster: &Cluster, left: &[&str], right: &[&str]) -> psdb::Result<()> {
+    let nodes = cluster.nodes().await;
+    for name in left.iter().chain(right) {
+        if !nodes.iter().any(|node| node.name == *name) {
+            return Err(Error::NodeNotFound { name: (*name).to_owned() });
+        }
+        if left.contains(name) && right.contains(name) {
+            let reason = format!("node '{name}' is on both sides of the partition");
+            return Err(Error::InvalidRequest { reason });
+        }
+    }
+    cluster.partition(left, right);
+    Ok(())
 }
 
 fn node_fields(node: &str) -> Vec<(&'static str, Json)> {

@@ -5,8 +5,9 @@
 //! complete ([`Target`]). For CSV they are read twice, because the names of all columns must be
 //! known first.
 
+use psdb::operations::{QuerySpec, Rows};
+
 use super::{Done, Runner};
-use crate::backend::{Cursor, Find};
 use crate::command::Export;
 use crate::failure::Failure;
 use crate::output::{Json, Output};
@@ -21,7 +22,7 @@ const PROGRESS_DOCUMENTS: u64 = 1_000;
 impl Runner {
     pub(super) async fn export(&mut self, export: &Export) -> Done {
         let Export { file, form, for_spreadsheets } = export;
-        let database = self.current()?;
+        self.current_documents()?;
         if file == "-" && self.output.format() == Format::Json {
             return Err(Failure::documents_as_json());
         }
@@ -29,7 +30,7 @@ impl Runner {
         let given = form.or(for_spreadsheets.then_some(with_rows));
         let (form, note) = Form::to_write(file, given).map_err(Failure::usage)?;
         let shape = match form.delimiter() {
-            Some(delimiter) => self.survey(&database).await?.shape(delimiter, *for_spreadsheets),
+            Some(delimiter) => self.survey().await?.shape(delimiter, *for_spreadsheets),
             None if *for_spreadsheets => {
                 let message = "'--for-spreadsheets' writes CSV or TSV, and no other form";
                 return Err(Failure::usage(message));
@@ -37,11 +38,11 @@ impl Runner {
             None if form == Form::Json => Shape::Array,
             None => Shape::Lines,
         };
-        let mut cursor = self.documents().find(&database, Find::default()).await?;
+        let mut cursor = self.documents()?.find(QuerySpec::default()).await?;
 
         if file == "-" {
             let sink = Sink::new(self.output.raw(), &shape, &Failure::from);
-            let exported = write_all(&mut *cursor, sink, None).await?;
+            let exported = write_all(&mut cursor, sink, None).await?;
             self.output.flush()?;
             self.output.note(&format!("Exported {exported} documents"));
             return Ok(());
@@ -50,7 +51,7 @@ impl Runner {
         let write_failure = |error| Failure::file("write", file, error);
         let mut target = Target::open(file).map_err(write_failure)?;
         let sink = Sink::new(&mut target, &shape, &write_failure);
-        let exported = write_all(&mut *cursor, sink, Some(&mut self.output)).await?;
+        let exported = write_all(&mut cursor, sink, Some(&mut self.output)).await?;
         target.finish().map_err(write_failure)?;
 
         self.output.clear_progress();
@@ -62,12 +63,12 @@ impl Runner {
     }
 
     /// Reads all documents for the columns of a CSV file.
-    async fn survey(&mut self, database: &str) -> Result<CsvSurvey, Failure> {
-        let mut cursor = self.documents().find(database, Find::default()).await?;
+    async fn survey(&mut self) -> Result<CsvSurvey, Failure> {
+        let mut cursor = self.documents()?.find(QuerySpec::default()).await?;
         let mut survey = CsvSurvey::default();
         let mut read = 0;
         while let Some(document) = cursor.next().await? {
-            survey.add(&document);
+            survey.add(&document.to_json());
             read += 1;
             if read % PROGRESS_DOCUMENTS == 0 {
                 self.output.progress(&format!("looking for columns in {read} documents"));
@@ -79,14 +80,14 @@ impl Runner {
 
 /// Writes all documents of `cursor` and returns their number. `output` shows the progress.
 async fn write_all(
-    cursor: &mut dyn Cursor,
+    cursor: &mut Rows,
     mut sink: Sink<'_, Failure>,
     mut output: Option<&mut Output>,
 ) -> Result<u64, Failure> {
     sink.begin()?;
     let mut written = 0;
     while let Some(document) = cursor.next().await? {
-        sink.put(&document)?;
+        sink.put(&document.to_json())?;
         written += 1;
         if written % PROGRESS_DOCUMENTS == 0
             && let Some(output) = &mut output

@@ -7,15 +7,15 @@
 
 use std::time::Duration;
 
-use psdb::client::{IndexInfo, UniqueIndex};
+use psdb::client::{CreateIndex, IndexInfo, UniqueIndex};
 use psdb::protocol::IndexState;
 use psdb::{Error, FieldPath};
 
-use super::{Done, Runner, lambda_failure};
+use super::{Done, Runner};
 use crate::command::Index;
 use crate::failure::Failure;
 use crate::output::Json;
-use crate::output::simple::table;
+use crate::output::simple::{counted, table};
 
 /// The times between questions for the progress of an index. The last one repeats. The first one is
 /// short, because a small index is built quickly.
@@ -25,41 +25,43 @@ const PROGRESS_INTERVALS: [Duration; 3] =
 impl Runner {
     pub(super) async fn index(&mut self, index: Index) -> Done {
         let database = self.current()?;
+        let indexed = self.client().database(&database);
         match index {
             Index::Create { fields, name, wait } => {
-                self.create_index(&database, &fields, name.as_deref(), wait).await
+                self.create_index(&database, &fields, name.as_deref(), wait).await?;
+                self.note_misspelt_field(&fields).await;
+                Ok(())
             }
             Index::CreateUnique { fields: on, name, condition } => {
-                let text = condition.as_ref().map(|lambda| lambda.text.as_str());
-                let created = self.create_unique(&database, &on, name.as_deref(), text).await?;
-                let lambdas: Vec<_> = condition.iter().collect();
-                let created = created.map_err(|error| lambda_failure(error, &lambdas))?;
-                let IndexInfo { name, entries, .. } = created;
-                let text = format!("Unique index '{name}' is ready: {entries} entries");
-                let indexes = self.backend.list_indexes(&database).await?;
-                self.index_answer(&database, Some(text), &indexes).await
+                let created =
+                    self.create_unique(&database, &on, name.as_deref(), condition.as_deref());
+                let IndexInfo { name, entries, .. } = created.await?;
+                let text =
+                    format!("Unique index '{name}' is ready: {}", counted(entries, "entries"));
+                self.index_answer(&database, Some(text), &indexed.list_indexes().await?).await?;
+                self.note_misspelt_field(&on).await;
+                Ok(())
             }
             Index::List => {
-                let indexes = self.backend.list_indexes(&database).await?;
+                let indexes = indexed.list_indexes().await?;
                 self.index_answer(&database, None, &indexes).await
             }
             Index::Drop { name } => {
-                self.backend.drop_index(&database, &name).await?;
-                let left = self.backend.list_indexes(&database).await?;
+                indexed.drop_index(&name).await?;
+                let left = indexed.list_indexes().await?;
                 self.index_answer(&database, Some(format!("Index '{name}' dropped")), &left).await
             }
         }
     }
 
-    /// Creates a unique index. The inner result is the answer of the database.
     pub(super) async fn create_unique(
         &mut self,
         database: &str,
         on: &[String],
         name: Option<&str>,
         condition: Option<&str>,
-    ) -> Result<psdb::Result<IndexInfo>, Failure> {
-        let mut request = self.client()?.database(database).create_index_on(on).unique();
+    ) -> psdb::Result<IndexInfo> {
+        let mut request = self.client().database(database).create_index_on(on).unique();
         if let Some(name) = name {
             request = request.name(name);
         }
@@ -70,7 +72,7 @@ impl Runner {
         self.output.progress("building the index, and looking for duplicates");
         let created = request.await;
         self.output.clear_progress();
-        Ok(created)
+        created
     }
 
     /// Answers with all indexes. People get `text`, or without it a table.
@@ -99,13 +101,15 @@ impl Runner {
         name: Option<&str>,
         wait: bool,
     ) -> Done {
-        let created = self.backend.create_index(database, on, name).await?;
+        let indexed = self.client().database(database);
+        let request = indexed.create_index_on(on).background();
+        let created = name.into_iter().fold(request, CreateIndex::name).await?;
         let name = created.name.as_str();
         let mut intervals = PROGRESS_INTERVALS.into_iter();
         let mut interval = PROGRESS_INTERVALS[0];
 
         loop {
-            let indexes = self.backend.list_indexes(database).await.map_err(still_in_effect)?;
+            let indexes = indexed.list_indexes().await.map_err(still_in_effect)?;
             // Another client may drop the index while this one waits.
             let Some(index) = indexes.iter().find(|index| index.name == created.name) else {
                 return Err(Error::IndexNotFound { name: name.to_owned() }.into());
@@ -115,7 +119,7 @@ impl Runner {
                 self.output.clear_progress();
                 let text = match index.state {
                     IndexState::Ready => {
-                        format!("Index '{name}' is ready: {} entries", index.entries)
+                        format!("Index '{name}' is ready: {}", counted(index.entries, "entries"))
                     }
                     IndexState::Building => format!("Index '{name}' is being built"),
                 };
@@ -123,8 +127,10 @@ impl Runner {
             }
 
             self.output.progress(&format!(
-                "index '{name}': {} of {} documents read, {} entries; Ctrl-C stops only the waiting",
-                index.documents_done, index.documents, index.entries
+                "index '{name}': {} of {} read, {}; Ctrl-C stops only the waiting",
+                index.documents_done,
+                counted(index.documents, "documents"),
+                counted(index.entries, "entries")
             ));
             interval = intervals.next().unwrap_or(interval);
             tokio::time::sleep(interval).await;
@@ -133,7 +139,7 @@ impl Runner {
 
     pub(super) async fn configure(&mut self, deny_full_scan: bool) -> Done {
         let database = self.current()?;
-        self.backend.set_deny_full_scan(&database, deny_full_scan).await?;
+        self.client().database(&database).set_deny_full_scan(deny_full_scan).await?;
         let text = if deny_full_scan {
             format!("Database '{database}' refuses queries that would look at every document")
         } else {

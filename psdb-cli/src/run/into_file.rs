@@ -5,10 +5,10 @@
 //!
 //! **See also:** [`export`](super::export), which writes all documents.
 
+use psdb::operations::{QuerySpec, Rows};
+
 use super::queries::skipped_fields;
-use super::{Done, Runner, lambda_failure};
-use crate::backend::{Cursor, Find};
-use crate::command::Lambda;
+use super::{Done, Runner};
 use crate::failure::Failure;
 use crate::output::Json;
 use psdb::files::atomic_file::Target;
@@ -16,9 +16,8 @@ use psdb::files::export_format::{CsvSurvey, Shape, Sink};
 use psdb::files::form::Form;
 
 impl Runner {
-    pub(super) async fn find_into(&mut self, find: Find, file: &str, lambdas: &[&Lambda]) -> Done {
-        let to_failure = |error| lambda_failure(error, lambdas);
-        let database = self.current()?;
+    pub(super) async fn find_into(&mut self, find: QuerySpec, file: &str) -> Done {
+        let documents = self.documents()?;
         if file == "-" {
             return Err(Failure::usage(
                 "'into' needs the name of a file; without it the results go to \
@@ -29,21 +28,19 @@ impl Runner {
         let (form, note) = Form::to_write(file, None).map_err(Failure::usage)?;
         let shape = match form.delimiter() {
             Some(delimiter) => {
-                let cursor = self.documents().find(&database, find.clone()).await;
-                let survey = survey(&mut *cursor.map_err(to_failure)?).await;
-                survey.map_err(to_failure)?.shape(delimiter, false)
+                survey(documents.find(find.clone()).await?).await?.shape(delimiter, false)
             }
             None if form == Form::Json => Shape::Array,
             None => Shape::Lines,
         };
-        let mut cursor = self.documents().find(&database, find).await.map_err(to_failure)?;
+        let mut cursor = documents.find(find).await?;
 
         let write_failure = |error| Failure::file("write", file, error);
         let mut target = Target::open(file).map_err(write_failure)?;
         let mut sink = Sink::new(&mut target, &shape, &write_failure);
         sink.begin()?;
-        while let Some(result) = cursor.next().await.map_err(to_failure)? {
-            sink.put(&result)?;
+        while let Some(result) = cursor.next().await? {
+            sink.put(&result.to_json())?;
         }
         let written = sink.end()?;
         target.finish().map_err(write_failure)?;
@@ -61,10 +58,10 @@ impl Runner {
 }
 
 /// Reads all results for the columns of a CSV file.
-async fn survey(cursor: &mut dyn Cursor) -> psdb::Result<CsvSurvey> {
+async fn survey(mut cursor: Rows) -> psdb::Result<CsvSurvey> {
     let mut survey = CsvSurvey::default();
     while let Some(result) = cursor.next().await? {
-        survey.add(&result);
+        survey.add(&result.to_json());
     }
     Ok(survey)
 }

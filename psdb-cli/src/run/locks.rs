@@ -3,6 +3,8 @@
 //! A lease goes on after the command has ended. The user keeps the token, and any process can renew
 //! or release the lock with it. A resource that the lock protects must check the token.
 
+use std::time::Duration;
+
 use psdb::protocol::{LockInfo, LockLease};
 
 use super::{Done, Runner};
@@ -12,22 +14,29 @@ use crate::output::simple::table;
 
 impl Runner {
     pub(super) async fn lock(&mut self, lock: &Lock) -> Done {
+        let client = self.client();
+        let named = |name: &str, ttl: Option<Duration>| {
+            ttl.into_iter().fold(client.lock(name), psdb::Lock::ttl)
+        };
         match lock {
             Lock::Acquire { name, ttl, wait } => {
-                let lease = self.backend.acquire_lock(name, *ttl, *wait).await?;
+                let lock =
+                    named(name, *ttl).holder(format!("psdb, process {}", std::process::id()));
+                let guard = lock.wait(wait.unwrap_or_default()).acquire().await?;
+                let lease = LockLease { token: guard.token(), expires_at: guard.expires_at() };
                 self.lease_answer(name, "acquired", lease)
             }
             Lock::Renew { name, token, ttl } => {
-                let lease = self.backend.renew_lock(name, *token, *ttl).await?;
+                let lease = named(name, *ttl).renew(*token).await?;
                 self.lease_answer(name, "renewed", lease)
             }
             Lock::Release { name, token } => {
-                self.backend.release_lock(name, *token).await?;
+                client.lock(name).release(*token).await?;
                 let text = format!("Lock '{name}' released");
                 self.output.answer("lock", &text, vec![("lock", Json::text(name))])
             }
             Lock::List => {
-                let locks = self.backend.list_locks().await?;
+                let locks = client.locks().await?;
                 let rows: Vec<_> = locks.iter().map(row).collect();
                 let text = table(&["lock", "token", "holder", "expires_at", "waiting"], &rows);
                 let objects = locks.iter().map(object).collect();

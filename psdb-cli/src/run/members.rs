@@ -13,13 +13,13 @@
 use std::time::Duration;
 
 use psdb::protocol::{ShardInfo, WorkerInfo, WorkerStatus};
-use psdb::{Address, Error, ShardId};
+use psdb::{Address, Client, Error, ShardId};
 
 use super::{Done, Runner};
-use crate::backend::Backend;
 use crate::command::MemberChange;
 use crate::failure::Failure;
 use crate::output::Json;
+use crate::output::simple::counted;
 
 /// The time between two questions for the progress of a change.
 const PROGRESS_INTERVAL: Duration = Duration::from_millis(500);
@@ -29,24 +29,24 @@ impl Runner {
         match change {
             MemberChange::DrainWorker { worker, wait } => self.drain(&worker, wait).await,
             MemberChange::UndrainWorker { worker } => {
-                self.backend.drain_worker(&worker, false).await?;
+                self.client().drain_worker(&worker, false).await?;
                 let text = format!("Worker '{worker}' may hold replicas again");
                 self.output.answer("worker", &text, member("worker", &worker))
             }
             MemberChange::RemoveWorker { worker, .. } => {
-                self.backend.remove_worker(&worker).await?;
+                self.client().remove_worker(&worker).await?;
                 let text = format!("Worker '{worker}' removed");
                 self.output.answer("worker", &text, member("worker", &worker))
             }
             MemberChange::AddMaster { master, address } => {
-                self.backend.add_master(&master, &address).await?;
+                self.client().add_master(&master, address.as_str().into()).await?;
                 let text = format!("Master '{master}' added");
                 let mut fields = member("master", &master);
                 fields.push(("address", Json::text(address)));
                 self.output.answer("master", &text, fields)
             }
             MemberChange::RemoveMaster { master, .. } => {
-                self.backend.remove_master(&master).await?;
+                self.client().remove_master(&master).await?;
                 let text = format!("Master '{master}' removed; its name is used up");
                 self.output.answer("master", &text, member("master", &master))
             }
@@ -57,9 +57,9 @@ impl Runner {
     }
 
     async fn drain(&mut self, worker: &str, wait: bool) -> Done {
-        self.backend.drain_worker(worker, true).await?;
-        let mut drain = Drain::gather(&*self.backend, worker).await.map_err(still_in_effect)?;
-        let total = drain.replicas;
+        self.client().drain_worker(worker, true).await?;
+        let mut drain = Drain::gather(&self.client(), worker).await.map_err(still_in_effect)?;
+        let total = counted(drain.replicas, "replicas");
         let mut last_reported = None;
 
         while wait && !drain.is_complete() {
@@ -70,20 +70,19 @@ impl Runner {
             }
             if last_reported != Some(drain.replicas) {
                 last_reported = Some(drain.replicas);
-                let progress =
-                    format!("worker '{worker}': {} of {total} replicas left", drain.replicas);
+                let progress = format!("worker '{worker}': {} of {total} left", drain.replicas);
                 self.output.detail(&progress);
                 self.output.progress(&format!("{progress}; Ctrl-C stops only the waiting"));
             }
             tokio::time::sleep(PROGRESS_INTERVAL).await;
-            drain = Drain::gather(&*self.backend, worker).await.map_err(still_in_effect)?;
+            drain = Drain::gather(&self.client(), worker).await.map_err(still_in_effect)?;
         }
         self.output.clear_progress();
 
         let text = if drain.is_complete() {
             format!("Worker '{worker}' holds no replicas; it is safe to stop")
         } else {
-            format!("Worker '{worker}' is draining, {} replicas left", drain.replicas)
+            format!("Worker '{worker}' is draining, {} left", counted(drain.replicas, "replicas"))
         };
         let mut fields = member("worker", worker);
         fields.push(("shards", drain.replicas.into()));
@@ -93,16 +92,16 @@ impl Runner {
 
     async fn move_shard(&mut self, shard: ShardId, from: &str, to: &str, wait: bool) -> Done {
         // Report a wrong name before the move begins.
-        let workers = self.backend.workers().await?;
+        let workers = self.client().workers().await?;
         for name in [from, to] {
             find_worker(&workers, name)?;
         }
 
-        self.backend.move_shard(shard, from, to).await?;
+        self.client().move_shard(shard, from, to).await?;
         self.output.progress(&format!(
             "shard {shard} moves from '{from}' to '{to}'; Ctrl-C stops only the waiting"
         ));
-        while wait && is_moving(&*self.backend, shard, from, to).await.map_err(still_in_effect)? {
+        while wait && is_moving(&self.client(), shard, from, to).await.map_err(still_in_effect)? {
             tokio::time::sleep(PROGRESS_INTERVAL).await;
         }
         self.output.clear_progress();
@@ -130,9 +129,9 @@ struct Drain {
 }
 
 impl Drain {
-    async fn gather(backend: &dyn Backend, name: &str) -> psdb::Result<Drain> {
-        let workers = backend.workers().await?;
-        let shards = backend.shards().await?;
+    async fn gather(client: &Client, name: &str) -> psdb::Result<Drain> {
+        let workers = client.workers().await?;
+        let shards = client.shards().await?;
         let worker = find_worker(&workers, name)?;
         if !worker.draining {
             return Err(Error::NotReady {
@@ -165,8 +164,9 @@ fn obstacle(workers: &[WorkerInfo], shards: &[ShardInfo], leaving: &str) -> Opti
     let needed = shards.iter().map(|shard| shard.replicas.len()).max().unwrap_or(0);
     if others < needed {
         return Some(format!(
-            "note: {needed} replicas of a shard need {needed} workers, and without '{leaving}' \
-             there are {others}: add one, or cancel the drain with 'worker undrain {leaving}'"
+            "note: a shard has {} and needs as many workers, but the cluster has {others} without \
+             '{leaving}': add one, or cancel the drain with 'worker undrain {leaving}'",
+            counted(needed as u64, "replicas")
         ));
     }
 
@@ -190,15 +190,10 @@ fn obstacle(workers: &[WorkerInfo], shards: &[ShardInfo], leaving: &str) -> Opti
 /// # Errors
 ///
 /// [`Error::NotReady`] if the masters have cancelled the move.
-async fn is_moving(
-    backend: &dyn Backend,
-    shard: ShardId,
-    from: &str,
-    to: &str,
-) -> psdb::Result<bool> {
+async fn is_moving(client: &Client, shard: ShardId, from: &str, to: &str) -> psdb::Result<bool> {
     // Ask for the workers each time: one may have restarted with another address.
-    let workers = backend.workers().await?;
-    let shards = backend.shards().await?;
+    let workers = client.workers().await?;
+    let shards = client.shards().await?;
     let address = |name| find_worker(&workers, name).map(|worker| worker.address.clone());
     let source: Address = address(from)?;
     let target: Address = address(to)?;

@@ -1,12 +1,12 @@
 //! Runs commands.
 //!
-//! A [`Runner`] has what all commands share: the current database, the backend and the output. Each
-//! group of commands is a file with `impl Runner`. A command writes its answer itself. A
+//! A [`Runner`] has what all commands share: the current database, the connection and the output.
+//! Each group of commands is a file with `impl Runner`. A command writes its answer itself. A
 //! [`Failure`] goes back to the caller, which reports it with the place of the command in its
 //! script.
 //!
 //! ```text
-//! parse -> Command -> Runner::run -> Backend -> Output
+//! parse -> Command -> Runner::run -> Documents or Client -> Output
 //! ```
 //!
 //! **See also:** [`confirm`](crate::shell::confirm), which asks before a command deletes something.
@@ -20,25 +20,25 @@ mod describe;
 mod dev;
 mod documents;
 mod export;
-mod groups;
 mod import;
 mod indexes;
 mod into_file;
 mod locks;
-mod many;
 mod members;
 mod queries;
 mod suggestions;
 mod transactions;
 mod users;
+mod writes;
 
 pub(crate) use backup::verify;
 
+use psdb::operations::{Documents, Reading};
 use psdb::query::Parameters;
 use psdb::{Client, Database};
 
-use crate::backend::Backend;
-use crate::command::{Command, Lambda};
+use crate::command::Command;
+use crate::connection::Connection;
 use crate::failure::Failure;
 use crate::output::simple::paragraphs;
 use crate::output::{Json, Output};
@@ -50,7 +50,7 @@ type Done = Result<(), Failure>;
 
 /// Runs commands one after the other.
 pub(crate) struct Runner {
-    backend: Box<dyn Backend>,
+    connection: Connection,
     pub(crate) output: Output,
     /// The current database, which `use` or `-d` chose.
     database: Option<String>,
@@ -61,6 +61,12 @@ pub(crate) struct Runner {
     transactions: Transactions,
     /// The option with which another `psdb` opens the same databases, if one can.
     location: Option<String>,
+    /// The lambdas of the command that runs, for its errors and notes.
+    lambdas: Vec<String>,
+    /// Which state the command that runs reads.
+    reading: Reading,
+    /// Whether the user knows that the data directory does not exist.
+    knows_of_missing_directory: bool,
 }
 
 /// What the caller does after a command.
@@ -74,13 +80,23 @@ impl Runner {
     /// Makes a runner that begins with `database` as the current one. The database need not exist
     /// yet: a script may create it.
     pub(crate) fn new(
-        backend: Box<dyn Backend>,
+        connection: Connection,
         output: Output,
         database: Option<String>,
         stdin_taken: bool,
     ) -> Runner {
-        let (parameters, transactions) = (Parameters::default(), Transactions::default());
-        Runner { backend, output, database, stdin_taken, parameters, transactions, location: None }
+        Runner {
+            connection,
+            output,
+            database,
+            stdin_taken,
+            parameters: Parameters::default(),
+            transactions: Transactions::default(),
+            location: None,
+            lambdas: Vec::new(),
+            reading: Reading::Latest,
+            knows_of_missing_directory: false,
+        }
     }
 
     /// The same runner, with values for names in lambdas.
@@ -98,21 +114,27 @@ impl Runner {
         self.database.as_deref()
     }
 
-    pub(crate) fn backend(&self) -> &dyn Backend {
-        &*self.backend
+    pub(crate) fn connection(&self) -> &Connection {
+        &self.connection
     }
 
-    /// The text of a lambda, with the values for its names.
-    pub(crate) fn filled(&self, lambda: &Lambda) -> String {
-        self.parameters.fill(&lambda.text).unwrap_or_else(|_wrong| lambda.text.clone())
+    /// The values for names in lambdas.
+    pub(crate) fn parameters(&self) -> &Parameters {
+        &self.parameters
     }
 
     /// Runs one command.
     pub(crate) async fn run(&mut self, mut command: Command) -> Result<Flow, Failure> {
         let is_write = command.is_write();
         self.output.begin();
-        parameters::fill(&mut command, &self.parameters)?;
+        self.lambdas = parameters::fill(&mut command, &self.parameters)?;
         self.check_in_transaction(&command)?;
+        self.open_directory(&command).await?;
+        self.reading = Reading::Latest;
+        if let Command::Stale(max_age, inner) = command {
+            (self.reading, command) = (Reading::Stale(max_age), *inner);
+        }
+
         let command = self.begin_snapshot(command).await?;
         let done = self.dispatch(command).await;
         self.end_snapshot();
@@ -120,9 +142,30 @@ impl Runner {
             Ok(flow) => Ok(flow),
             Err(failure) => {
                 self.suggest_names(&failure).await;
+                let failure = failure.about_lambdas(&self.lambdas);
                 Err(if is_write { failure.of_write() } else { failure })
             }
         }
+    }
+
+    /// Creates a missing data directory if the command needs it, or else says once that it is
+    /// missing.
+    async fn open_directory(&mut self, command: &Command) -> Done {
+        // A transaction belongs to the cluster on which it began.
+        if self.transaction_state().is_none() {
+            self.connection.open_directory(command.changes_an_empty_cluster()).await?;
+        }
+        if let Some(directory) = self.connection.missing_directory()
+            && command.operation().is_some()
+            && !std::mem::replace(&mut self.knows_of_missing_directory, true)
+        {
+            self.output.note(&format!(
+                "note: the directory {} does not exist, so it has no databases; 'create NAME' \
+                 creates it",
+                directory.display()
+            ));
+        }
+        Ok(())
     }
 
     async fn dispatch(&mut self, command: Command) -> Result<Flow, Failure> {
@@ -143,22 +186,21 @@ impl Runner {
             Command::Read { id } => self.read(&id).await,
             Command::ReadBy { index, value } => self.read_by(index, value).await,
             Command::UpsertBy { index, document } => self.upsert_by(&index, &document).await,
-            Command::ReadAll { limit, page } => self.read_all(limit, page).await,
             Command::Query(query) => self.query(query).await,
-            Command::Explain { query, analyze } => self.explain(&query, analyze).await,
-            Command::Count { filter } => self.count(filter).await,
-            Command::Distinct(group) => self.distinct(&group).await,
-            Command::Group(group) => self.group(&group).await,
-            Command::UpdateMany { filter, patch } => self.update_many(&filter, &patch).await,
-            Command::DeleteMany { filter, .. } => self.delete_many(&filter).await,
-            Command::Update(change) => self.update(&change).await,
-            Command::Replace(change) => self.replace(&change).await,
-            Command::DeleteDocument { id, condition } => self.delete_document(&id, condition).await,
+            Command::Explain { query, analyze } => self.explain(query, analyze).await,
+            Command::Count(query) => self.count(query).await,
+            Command::Distinct(spec) => self.distinct(spec).await,
+            Command::Group { spec, names } => self.group(spec, &names).await,
+            Command::WriteOne { id, spec } => self.write_one(&id, spec).await,
+            Command::WriteFirst { query, spec } => self.write_first(query, spec).await,
+            Command::WriteAll { query, spec, .. } => self.write_all(query, spec).await,
             Command::Begin => self.begin(),
             Command::BeginReadOnly { databases } => self.begin_read_only(databases).await,
             Command::Commit => self.commit().await,
             Command::Abort => self.abort(),
-            Command::Snapshot(_) => Err(Failure::usage("'snapshot' is given twice")),
+            Command::Snapshot(_) | Command::Stale(..) => {
+                Err(Failure::usage("a command has only one of 'snapshot' and 'stale'"))
+            }
             Command::Import(import) => self.import(&import).await,
             Command::Export(export) => self.export(&export).await,
             Command::Backup(backup) => self.backup(backup).await,
@@ -177,7 +219,7 @@ impl Runner {
             | Command::Man
             | Command::Exit) => {
                 let leaves = command == Command::Exit;
-                let dev = self.backend.faults().is_some();
+                let dev = self.connection.dev_cluster().is_some();
                 without_database(&mut self.output, &command, dev).unwrap_or(Ok(()))?;
                 return Ok(if leaves { Flow::Leave } else { Flow::Continue });
             }
@@ -193,18 +235,20 @@ impl Runner {
     }
 
     /// The client outside of any transaction.
-    fn client(&self) -> Result<Client, Failure> {
-        client_of(&*self.backend).cloned()
+    fn client(&self) -> Client {
+        self.connection.client().clone()
     }
 
     /// The documents of the current database, inside the open transaction if there is one.
-    fn current_documents(&self) -> Result<Database, Failure> {
-        Ok(client_of(self.documents())?.database(&self.current()?))
+    fn documents(&self) -> Result<Documents, Failure> {
+        let client = self.transactions.client().unwrap_or(self.connection.client());
+        Ok(Documents::new(client, &self.current()?).reading(self.reading))
     }
-}
 
-fn client_of(backend: &dyn Backend) -> Result<&Client, Failure> {
-    backend.client().ok_or_else(|| Failure::usage("this database does not have this command"))
+    /// The database of [`Runner::documents`].
+    fn current_documents(&self) -> Result<Database, Failure> {
+        Ok(self.documents()?.database().clone())
+    }
 }
 
 /// Answers a command that needs no database; `None` if it needs one.
@@ -248,40 +292,6 @@ fn help_answer(output: &mut Output, topic: Option<&str>, dev: bool) -> Done {
 
 fn text_answer(output: &mut Output, command: &'static str, text: &str) -> Done {
     output.text(command, text, vec![("text", Json::text(text))])
-}
-
-/// The failure of a query, with the lambda and a hint if the error is about a lambda.
-fn lambda_failure(error: psdb::Error, lambdas: &[&Lambda]) -> Failure {
-    const OPTIONS: [&str; 15] = [
-        " page ",
-        " sort ",
-        " skip ",
-        " limit ",
-        " desc",
-        " select ",
-        " strict",
-        " where ",
-        " count",
-        " sum ",
-        " avg ",
-        " min ",
-        " max ",
-        " collect ",
-        " into ",
-    ];
-    let is_about_a_lambda = matches!(error, psdb::Error::InvalidQuery { .. });
-
-    // A bare lambda goes to the end of the line, so an option after it becomes part of it.
-    let has_an_option =
-        |lambda: &&Lambda| lambda.bare && OPTIONS.iter().any(|option| lambda.text.contains(option));
-    let hint = (is_about_a_lambda && lambdas.iter().any(has_an_option))
-        .then_some("put the lambda in quotes when something follows it");
-
-    // The column is that of one lambda, which is the first that is not valid.
-    let is_wrong = |lambda: &&&Lambda| psdb::query::Program::compile(&lambda.text).is_err();
-    let wrong = lambdas.iter().find(is_wrong).or(lambdas.first().filter(|_| lambdas.len() == 1));
-    let lambda = wrong.filter(|_| is_about_a_lambda).map(|lambda| lambda.text.clone());
-    Failure::Database { error, lambda, hint, is_write: false }
 }
 
 #[cfg(test)]

@@ -1,155 +1,178 @@
-//! `readall`, `query`, `explain`, `count` and `distinct`.
+//! `readall`, `query`, `explain`, `count`, `distinct` and `group`.
 //!
-//! Documents are written as they arrive, so a long result needs little memory. Only `json` and
-//! `csv` need all documents first. Documents on which a lambda raised an exception are counted, and
-//! the first one is named.
+//! Results are written as they arrive, so a long answer needs little memory. Only `json` and `csv`
+//! need all of them first. Documents on which a lambda raised an exception are counted, and the
+//! first one is named.
 
+use std::time::Duration;
+
+use psdb::client::Stale;
+use psdb::operations::{Documents, GroupRow, GroupSpec, QuerySpec, Reading};
 use psdb::protocol::SkippedDocuments;
 
-use super::groups::group_of;
-use super::{Done, Runner, lambda_failure};
-use crate::backend::Find;
-use crate::command::{self, Lambda, Page, Query};
-use crate::output::{Documents, Json};
+use super::suggestions::Doubt;
+use super::{Done, Runner};
+use crate::command::{Page, Query};
+use crate::output::controls::one_line;
+use crate::output::simple::{counted, elapsed};
+use crate::output::{self, Json};
 use crate::settings::Format;
 
+/// What is known about an answer after its last result.
+struct Found {
+    results: u64,
+    skipped: SkippedDocuments,
+    age: Duration,
+}
+
 impl Runner {
-    pub(super) async fn read_all(&mut self, limit: Option<u64>, page: Option<Page>) -> Done {
-        let find = Find { limit, ..Find::default() };
-        match page {
-            Some(page) => self.page("readall", find, page, &[]).await,
-            None => self.find("readall", find, &[]).await,
+    pub(super) async fn query(&mut self, Query { spec, page, into }: Query) -> Done {
+        let command = if spec.filter.is_some() { "query" } else { "readall" };
+        match (page, into) {
+            (Some(page), _) => self.page(command, spec, page).await,
+            (None, Some(file)) => self.find_into(spec, &file).await,
+            (None, None) => self.find(command, spec).await,
         }
     }
 
-    pub(super) async fn query(&mut self, query: Query) -> Done {
-        let find = find_of(&query);
-        let lambdas = lambdas_of_query(&query);
-        match (query.page.clone(), &query.into) {
-            (Some(page), _) => self.page("query", find, page, &lambdas).await,
-            (None, Some(file)) => self.find_into(find, file, &lambdas).await,
-            (None, None) => self.find("query", find, &lambdas).await,
-        }
-    }
-
-    pub(super) async fn explain(&mut self, query: &Query, analyze: bool) -> Done {
-        let database = self.current()?;
-        let to_failure = |error| lambda_failure(error, &lambdas_of_query(query));
-        let plan = self.backend.explain(&database, find_of(query), analyze).await;
-        let plan = plan.map_err(to_failure)?;
+    pub(super) async fn explain(&mut self, query: QuerySpec, analyze: bool) -> Done {
+        let documents = Documents::new(&self.client(), &self.current()?);
+        let plan = documents.explain(query, analyze).await?;
         let json = Json::Raw(plan.to_value().to_json());
-        self.output.answer("explain", plan.to_string().trim_end(), vec![("plan", json)])
-    }
-
-    pub(super) async fn count(&mut self, filter: Option<Lambda>) -> Done {
-        let database = self.current()?;
-        let lambdas: Vec<&Lambda> = filter.iter().collect();
-        let text = filter.as_ref().map(|lambda| lambda.text.as_str());
-        let (count, skipped) = self
-            .documents()
-            .count(&database, text)
-            .await
-            .map_err(|error| lambda_failure(error, &lambdas))?;
-
-        let mut fields = vec![("count", count.into())];
-        if filter.is_some() {
-            fields.extend(skipped_fields(&skipped));
-        }
-        self.output.answer("count", &count.to_string(), fields)?;
-        self.note_skipped(&skipped);
-        self.note_unknown_fields(&lambdas, count, &skipped).await;
+        self.output.answer("explain", plan.to_string().trim_end(), vec![("plan", json)])?;
+        self.note_unknown_field(Doubt::Slight).await;
         Ok(())
     }
 
-    pub(super) async fn distinct(&mut self, group: &command::Group) -> Done {
-        let lambdas: Vec<&Lambda> = std::iter::once(&group.key).chain(&group.filter).collect();
-        let database = self.current()?;
-        let to_failure = |error| lambda_failure(error, &lambdas);
+    pub(super) async fn count(&mut self, query: QuerySpec) -> Done {
+        let Stale { value, age } = self.documents()?.count(query).await?;
+        let found = Found { results: value.count, skipped: value.skipped, age };
+        let mut fields = vec![("count", value.count.into())];
+        fields.extend(self.fields_of(&found));
+        self.output.answer("count", &value.count.to_string(), fields)?;
+        self.notes_of(&found).await;
+        Ok(())
+    }
 
-        let groups = self.documents().group(&database, group_of(group, None)).await;
-        let mut groups = groups.map_err(to_failure)?;
-        let mut values = Documents::default();
-        let mut count = 0;
+    pub(super) async fn distinct(&mut self, spec: GroupSpec) -> Done {
+        let mut groups = self.documents()?.group(spec).await?;
+        let mut list = output::Documents::default();
         while !self.output.is_closed()
-            && let Some(group) = groups.next().await.map_err(to_failure)?
+            && let Some(group) = groups.next().await?
         {
-            self.output.push(&mut values, group.key.to_json())?;
-            count += 1;
+            self.output.push(&mut list, group.key.to_json())?;
         }
-
-        let skipped = groups.skipped();
-        self.output.finish("distinct", "values", values, skipped_fields(&skipped))?;
-        self.note_skipped(&skipped);
-        self.note_unknown_fields(&lambdas, count, &skipped).await;
-        Ok(())
+        let found = Found { results: list.count(), skipped: groups.skipped(), age: groups.age() };
+        self.finish("distinct", "values", list, found).await
     }
 
-    /// Runs a query and writes all results.
-    async fn find(&mut self, command: &'static str, find: Find, lambdas: &[&Lambda]) -> Done {
-        let to_failure = |error| lambda_failure(error, lambdas);
-        let database = self.current()?;
-
-        let mut cursor = self.documents().find(&database, find).await.map_err(to_failure)?;
-        let mut documents = Documents::default();
-        let mut count = 0;
+    pub(super) async fn group(&mut self, spec: GroupSpec, names: &[String]) -> Done {
+        let mut groups = self.documents()?.group(spec).await?;
+        let mut list = output::Documents::default();
         while !self.output.is_closed()
-            && let Some(document) = cursor.next().await.map_err(to_failure)?
+            && let Some(group) = groups.next().await?
         {
-            self.output.push(&mut documents, document)?;
-            count += 1;
+            let json = group_json(&group, names);
+            self.output.push_row(&mut list, json, || group_text(&group, names))?;
         }
-
-        let skipped = cursor.skipped();
-        let fields = if lambdas.is_empty() { Vec::new() } else { skipped_fields(&skipped) };
-        self.output.finish(command, "documents", documents, fields)?;
-        self.note_skipped(&skipped);
-        self.note_unknown_fields(lambdas, count, &skipped).await;
-        Ok(())
+        let found = Found { results: list.count(), skipped: groups.skipped(), age: groups.age() };
+        self.finish("group", "groups", list, found).await
     }
 
-    /// Runs a query and writes one page of results.
-    async fn page(
-        &mut self,
-        command: &'static str,
-        find: Find,
-        page: Page,
-        lambdas: &[&Lambda],
-    ) -> Done {
-        let to_failure = |error| lambda_failure(error, lambdas);
-        let database = self.current()?;
-
-        let page = self.documents().page(&database, find, page).await.map_err(to_failure)?;
-        let mut documents = Documents::default();
-        for document in page.results {
-            self.output.push(&mut documents, document)?;
-        }
-
-        let mut fields =
-            if lambdas.is_empty() { Vec::new() } else { skipped_fields(&page.skipped) };
-        let token = page.next_token.as_ref().map_or(Json::Null, Json::text);
-        fields.push(("next_page_token", token));
-        self.output.finish(command, "documents", documents, fields)?;
-        self.note_skipped(&page.skipped);
-        if let Some(token) = &page.next_token
-            && self.output.format() != Format::Json
-        {
-            self.output.note(&format!("note: more follow after {token}"));
-        }
-        Ok(())
-    }
-
-    /// Writes the number of skipped documents to standard error. With `json` the answer has it.
+    /// Writes the number of skipped documents to standard error.
     pub(super) fn note_skipped(&mut self, skipped: &SkippedDocuments) {
-        if skipped.count == 0 || self.output.format() == Format::Json {
+        if skipped.count == 0 {
             return;
         }
         let first = match &skipped.first {
-            Some((id, raised)) => format!("; the first is '{id}': {raised}"),
+            Some((id, raised)) => {
+                one_line(&format!("; the first is '{id}': {raised}")).into_owned()
+            }
             None => String::new(),
         };
-        let count = skipped.count;
-        let text = format!("note: skipped {count} documents on which the lambda raised{first}");
-        self.output.note(&text);
+        let documents = counted(skipped.count, "documents");
+        let text = format!("note: skipped {documents} on which the lambda raised{first}");
+        self.note_beside_json(&text);
+    }
+
+    /// The age of the answer of a stale read, for programs.
+    pub(super) fn age_field(&self, age: Duration) -> Option<(&'static str, Json)> {
+        let millis = Json::Raw(age.as_micros().div_ceil(1_000).to_string());
+        matches!(self.reading, Reading::Stale(_)).then_some(("age_millis", millis))
+    }
+
+    /// The age of the answer of a stale read, for people.
+    pub(super) fn note_age(&mut self, age: Duration) {
+        if matches!(self.reading, Reading::Stale(_)) {
+            let age = elapsed(age.max(Duration::from_millis(1)));
+            self.note_beside_json(&format!("note: the answer is at most {age} old"));
+        }
+    }
+
+    /// Writes a note about something that an answer in the format `json` has as a field.
+    pub(super) fn note_beside_json(&mut self, text: &str) {
+        if self.output.format() != Format::Json {
+            self.output.note(text);
+        }
+    }
+
+    /// Runs a query and writes all results.
+    async fn find(&mut self, command: &'static str, spec: QuerySpec) -> Done {
+        let mut rows = self.documents()?.find(spec).await?;
+        let mut list = output::Documents::default();
+        while !self.output.is_closed()
+            && let Some(row) = rows.next().await?
+        {
+            self.output.push(&mut list, row.to_json())?;
+        }
+        let found = Found { results: list.count(), skipped: rows.skipped(), age: rows.age() };
+        self.finish(command, "documents", list, found).await
+    }
+
+    /// Runs a query and writes one page of results.
+    async fn page(&mut self, command: &'static str, spec: QuerySpec, page: Page) -> Done {
+        let Stale { value: page, age } =
+            self.documents()?.page(spec, page.size, page.token).await?;
+        let mut list = output::Documents::default();
+        for row in &page.results {
+            self.output.push(&mut list, row.to_json())?;
+        }
+
+        let found = Found { results: list.count(), skipped: page.skipped, age };
+        let mut fields = self.fields_of(&found);
+        fields.push(("next_page_token", page.next_token.as_ref().map_or(Json::Null, Json::text)));
+        self.output.finish(command, "documents", list, fields)?;
+        self.notes_of(&found).await;
+        if let Some(token) = &page.next_token {
+            self.note_beside_json(&format!("note: more follow after {token}"));
+        }
+        Ok(())
+    }
+
+    async fn finish(
+        &mut self,
+        command: &'static str,
+        name: &'static str,
+        list: output::Documents,
+        found: Found,
+    ) -> Done {
+        let fields = self.fields_of(&found);
+        self.output.finish(command, name, list, fields)?;
+        self.notes_of(&found).await;
+        Ok(())
+    }
+
+    fn fields_of(&self, found: &Found) -> Vec<(&'static str, Json)> {
+        let mut fields =
+            if self.lambdas.is_empty() { Vec::new() } else { skipped_fields(&found.skipped) };
+        fields.extend(self.age_field(found.age));
+        fields
+    }
+
+    async fn notes_of(&mut self, found: &Found) {
+        self.note_age(found.age);
+        self.note_skipped(&found.skipped);
+        self.note_unknown_field(Doubt::after(found.results, &found.skipped)).await;
     }
 }
 
@@ -162,18 +185,22 @@ pub(super) fn skipped_fields(skipped: &SkippedDocuments) -> Vec<(&'static str, J
     fields
 }
 
-fn find_of(query: &Query) -> Find {
-    Find {
-        filter: Some(query.filter.text.clone()),
-        sort: query.sort.as_ref().map(|lambda| lambda.text.clone()),
-        descending: query.descending,
-        skip: query.skip,
-        limit: query.limit,
-        select: query.select.as_ref().map(|lambda| lambda.text.clone()),
-        strict: query.strict,
-    }
+/// A group for programs. A single aggregate without a name is `value`.
+fn group_json(group: &GroupRow, names: &[String]) -> String {
+    let names = names.iter().map(String::as_str).chain(["value"]);
+    let member = |(name, value): (&str, &psdb::Value)| {
+        format!(", {}: {}", Json::text(name), value.to_json())
+    };
+    let members: Vec<String> = names.zip(&group.values).map(member).collect();
+    format!("{{\"key\": {}{}}}", group.key.to_json(), members.concat())
 }
 
-fn lambdas_of_query(query: &Query) -> Vec<&Lambda> {
-    std::iter::once(&query.filter).chain(&query.sort).chain(&query.select).collect()
+/// A group for people.
+fn group_text(group: &GroupRow, names: &[String]) -> String {
+    let shown = |(position, value): (usize, &psdb::Value)| match names.get(position) {
+        Some(name) => format!("{name} {}", value.to_json()),
+        None => value.to_json(),
+    };
+    let values: Vec<String> = group.values.iter().enumerate().map(shown).collect();
+    format!("{}: {}", group.key.to_json(), values.join(", "))
 }

@@ -1,20 +1,20 @@
-//! What a user may have meant: a database or a field with a similar name.
+//! What a user may have meant: a command, a database or a field with a similar name.
 //!
-//! Only a person at a terminal gets suggestions. Each needs a question to the database, which may
-//! take [`TIMEOUT`].
+//! A suggestion needs questions to the database, each of which may take [`TIMEOUT`]. So a script
+//! gets one only after a lambda has raised an exception, and never in the format `json`.
 
 use std::time::Duration;
 
-use psdb::Error;
+use psdb::operations::{Description, Documents, QuerySpec};
 use psdb::protocol::SkippedDocuments;
-use serde_json::Value;
+use psdb::{Error, FieldPath, Value};
+use tokio::time::timeout;
 
 use super::Runner;
-use crate::backend::Find;
-use crate::command::Lambda;
 use crate::failure::Failure;
-use crate::fields::Fields;
-use crate::shell::lambda_fields::fields_read;
+use crate::output::controls::one_line;
+use crate::settings::Format;
+use crate::shell::lambda_fields::{attribute_read, fields_read};
 use crate::suggest::closest;
 
 /// How long to wait for an answer that is only a help.
@@ -22,89 +22,160 @@ const TIMEOUT: Duration = Duration::from_secs(1);
 /// How many documents are read to know the fields of a database.
 const SAMPLE_DOCUMENTS: u64 = 200;
 
-impl Runner {
-    /// Keeps a suggestion for a command or a database that does not exist.
-    pub(crate) async fn suggest_names(&mut self, failure: &Failure) {
-        if !self.output.is_read_by_a_person() {
-            return;
-        }
-        let meant = match failure {
-            Failure::UnknownCommand { name } => {
-                crate::suggest::command(name, self.backend.faults().is_some()).map(str::to_owned)
-            }
-            Failure::Database { error: Error::DatabaseNotFound { name }, .. } => {
-                let databases = tokio::time::timeout(TIMEOUT, self.backend.list_databases()).await;
-                let databases = databases.ok().and_then(Result::ok).unwrap_or_default();
-                closest(name, databases.iter().map(|database| database.name.as_str()))
-                    .map(str::to_owned)
-            }
-            _ => None,
-        };
-        if let Some(meant) = meant {
-            self.output.suggest(format!("did you mean '{meant}'?"));
-        }
-    }
+/// Why the name of a field may be wrong.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Doubt {
+    /// The command has worked, but `get` or an index accepts any name. Only a similar one is told.
+    Slight,
+    NoResult,
+    /// A lambda has raised an exception, and there is no result.
+    Raised,
+}
 
-    /// After a query without results, or one that skipped documents, names the fields that no
-    /// document has.
-    pub(super) async fn note_unknown_fields(
-        &mut self,
-        lambdas: &[&Lambda],
-        results: u64,
-        skipped: &SkippedDocuments,
-    ) {
-        if !self.output.is_read_by_a_person() || (results > 0 && skipped.count == 0) {
-            return;
+impl Doubt {
+    pub(super) fn after(results: u64, skipped: &SkippedDocuments) -> Doubt {
+        match (results, skipped.count) {
+            (0, 0) => Doubt::NoResult,
+            (0, _) => Doubt::Raised,
+            _ => Doubt::Slight,
         }
-        // Only the documents outside of a transaction are asked, and it may see others.
-        let is_outside = self.transaction_state().is_none();
-        let Some(database) = self.database.clone().filter(|_| is_outside) else { return };
-
-        let mut read: Vec<Vec<String>> =
-            lambdas.iter().flat_map(|lambda| fields_read(&lambda.text)).collect();
-        read.dedup();
-        let sample = self.sample_fields(1).await;
-        for path in read.iter().filter(|path| sample.get(path).is_none()) {
-            let Some((name, parent)) = path.split_last() else { continue };
-            // The sample may lack a rare field, so all documents are asked.
-            let lambda = has_field(name, parent);
-            let count = self.backend.count(&database, Some(&lambda));
-            if !matches!(tokio::time::timeout(TIMEOUT, count).await, Ok(Ok((0, _)))) {
-                continue;
-            }
-            let text = match closest(name, sample.names_in(parent)) {
-                Some(meant) => format!("no document has '{name}'; there is '{meant}'"),
-                None => format!("no document has '{name}'; 'describe' shows the fields"),
-            };
-            self.output.note(&text);
-            // The fields inside a missing one are missing too.
-            break;
-        }
-    }
-
-    /// The fields of some documents of the current database, with `max_values` values of each.
-    pub(crate) async fn sample_fields(&self, max_values: usize) -> Fields {
-        let mut fields = Fields::new(max_values);
-        let Some(database) = &self.database else { return fields };
-        let read = async {
-            let find = Find { limit: Some(SAMPLE_DOCUMENTS), ..Find::default() };
-            let mut cursor = self.backend.find(database, find).await?;
-            while let Some(document) = cursor.next().await? {
-                fields.add(&serde_json::from_str(&document).unwrap_or(Value::Null));
-            }
-            Ok::<(), Error>(())
-        };
-        // What was read until an error or the end of the time is better than nothing.
-        let _ = tokio::time::timeout(TIMEOUT, read).await;
-        fields
     }
 }
 
-/// A lambda for the documents that have a field.
-fn has_field(name: &str, parent: &[String]) -> String {
-    // A JSON string is a string of Python too.
-    let quoted = |name: &String| Value::String(name.clone()).to_string();
-    let parts: Vec<String> = parent.iter().map(|name| format!("[{}]", quoted(name))).collect();
-    let object = parts.concat();
-    format!("lambda d: {} in d{object}", quoted(&name.to_owned()))
+impl Runner {
+    /// Keeps a suggestion for a command, a database or a field that does not exist.
+    pub(crate) async fn suggest_names(&mut self, failure: &Failure) {
+        let did_you_mean = |meant| format!("did you mean '{meant}'?");
+        let suggestion = match failure {
+            Failure::Database {
+                error: Error::LambdaRaised { .. } | Error::Violators { .. },
+                ..
+            } => self.unknown_field(&self.lambdas, &[], Doubt::Raised).await,
+            _ if !self.output.is_read_by_a_person() => None,
+            Failure::UnknownCommand { name } => {
+                let is_dev = self.connection.dev_cluster().is_some();
+                crate::suggest::command(name, is_dev).map(did_you_mean)
+            }
+            Failure::Database { error: Error::DatabaseNotFound { name }, .. } => {
+                let databases = self.database_names(TIMEOUT).await.unwrap_or_default();
+                let meant = closest(name, databases.iter().map(String::as_str));
+                meant.map(|meant| format!("did you mean '{meant}'?"))
+            }
+            _ => None,
+        };
+        if let Some(suggestion) = suggestion {
+            self.output.suggest(suggestion);
+        }
+    }
+
+    /// Names a field that the lambdas of the command read and no document has.
+    pub(super) async fn note_unknown_field(&mut self, doubt: Doubt) {
+        if let Some(text) = self.unknown_field(&self.lambdas, &[], doubt).await {
+            self.output.note(&text);
+        }
+    }
+
+    /// Names a field of an index or an expiry that no document has, if one has a similar field.
+    pub(super) async fn note_misspelt_field(&mut self, fields: &[String]) {
+        let (lambdas, paths): (Vec<String>, Vec<String>) =
+            fields.iter().cloned().partition(|field| FieldPath::is_lambda(field));
+        let lambdas = [lambdas, self.lambdas.clone()].concat();
+        if let Some(text) = self.unknown_field(&lambdas, &paths, Doubt::Slight).await {
+            self.output.note(&text);
+        }
+    }
+
+    /// The names of all databases; `None` if they do not arrive in time.
+    pub(crate) async fn database_names(&self, time: Duration) -> Option<Vec<String>> {
+        let databases = timeout(time, self.client().list_databases()).await.ok()?.ok()?;
+        Some(databases.into_iter().map(|database| database.info.name).collect())
+    }
+
+    /// The fields of some documents of the current database, with `max_values` values of each. It
+    /// is empty if they do not arrive in time.
+    pub(crate) async fn sample_fields(&self, max_values: usize) -> Description {
+        let read = async {
+            let documents = self.committed_documents()?;
+            let mut progress = |_| ();
+            let sample = documents.describe(SAMPLE_DOCUMENTS, max_values, &mut progress);
+            timeout(TIMEOUT, sample).await.ok()?.ok()
+        };
+        read.await.unwrap_or_else(|| Description::new(max_values))
+    }
+
+    /// A sentence about the first field in `lambdas` or `paths` that no document has.
+    async fn unknown_field(
+        &self,
+        lambdas: &[String],
+        paths: &[String],
+        doubt: Doubt,
+    ) -> Option<String> {
+        let is_told = doubt == Doubt::Raised && self.output.format() != Format::Json;
+        if self.output.is_quiet() || !(is_told || self.output.is_read_by_a_person()) {
+            return None;
+        }
+        let attribute = lambdas.iter().find_map(|lambda| attribute_read(lambda));
+        let mut read: Vec<Vec<String>> = lambdas.iter().flat_map(|it| fields_read(it)).collect();
+        for path in paths {
+            let names: Vec<String> = FieldPath::new(path).names().map(str::to_owned).collect();
+            read.extend((1..=names.len()).map(|length| names[..length].to_vec()));
+        }
+        if read.is_empty() && attribute.is_none() {
+            return None;
+        }
+
+        let sample = self.sample_fields(0).await;
+        if let Some((variable, name)) = attribute {
+            let name = closest(name, sample.names_in(&[])).unwrap_or(name);
+            return Some(format!("a field is read with brackets: {variable}[{}]", quoted(name)));
+        }
+        if sample.documents() == 0 {
+            return None;
+        }
+        for path in read.iter().filter(|path| sample.get(path).is_none()) {
+            let Some((name, parent)) = path.split_last() else { continue };
+            let meant = closest(name, sample.names_in(parent));
+            if meant.is_none() && doubt == Doubt::Slight {
+                continue;
+            }
+            // The sample may lack a rare field, so the other documents are asked too.
+            let is_complete = !sample.has_more() && !sample.is_cut();
+            let exists = if is_complete { Some(false) } else { self.has_field(name, parent).await };
+            let none = match exists {
+                Some(false) if self.transaction_state().is_some() => "no committed document".into(),
+                Some(false) => "no document".into(),
+                None if meant.is_some() => {
+                    format!("none of the first {SAMPLE_DOCUMENTS} documents")
+                }
+                Some(true) | None => continue,
+            };
+            let text = match meant {
+                Some(meant) => format!("{none} has '{name}'; there is '{meant}'"),
+                None => format!("{none} has '{name}'; 'describe' shows the fields"),
+            };
+            return Some(one_line(&text).into_owned());
+        }
+        None
+    }
+
+    /// Whether any document has a field; `None` if that takes too long, or if a scan is denied.
+    async fn has_field(&self, name: &str, parent: &[String]) -> Option<bool> {
+        let object: Vec<String> = parent.iter().map(|name| format!("[{}]", quoted(name))).collect();
+        let filter = format!("lambda d: {} in d{}", quoted(name), object.concat());
+        let query =
+            QuerySpec { filter: Some(filter.into()), limit: Some(1), ..QuerySpec::default() };
+        let documents = self.committed_documents()?;
+        let first = async { documents.find(query).await?.next().await };
+        Some(timeout(TIMEOUT, first).await.ok()?.ok()?.is_some())
+    }
+
+    /// The documents outside of any transaction, where a read causes no conflict.
+    fn committed_documents(&self) -> Option<Documents> {
+        Some(Documents::new(&self.client(), self.database.as_ref()?))
+    }
+}
+
+/// A JSON string is a string of Python too.
+fn quoted(name: &str) -> String {
+    Value::String(name.to_owned()).to_json()
 }

@@ -6,10 +6,9 @@
 //! Invariant: a transaction that has failed stays in its place until `commit`, `abort` or `begin`.
 //! Otherwise the commands that were written for it would be applied one by one.
 
-use psdb::{Error, Transaction};
+use psdb::{Client, Error, Transaction};
 
 use super::{Done, Runner};
-use crate::backend::{self, Backend};
 use crate::command::{Backup, Command};
 use crate::failure::Failure;
 use crate::output::Json;
@@ -27,7 +26,7 @@ pub(super) struct Transactions {
 
 struct Open {
     kind: Kind,
-    documents: Box<dyn Backend>,
+    client: Client,
 }
 
 enum Kind {
@@ -41,12 +40,14 @@ enum Kind {
     OneCommand,
 }
 
-impl Runner {
-    /// Where commands read and write documents.
-    pub(super) fn documents(&self) -> &dyn Backend {
-        self.transactions.open.as_ref().map_or(&*self.backend, |open| &*open.documents)
+impl Transactions {
+    /// The client of the open one.
+    pub(super) fn client(&self) -> Option<&Client> {
+        self.open.as_ref().map(|open| &open.client)
     }
+}
 
+impl Runner {
     /// The state of the transaction in a word or two; `None` without one.
     pub(crate) fn transaction_state(&self) -> Option<&'static str> {
         match self.kind()? {
@@ -65,7 +66,8 @@ impl Runner {
             Command::Begin | Command::BeginReadOnly { .. } if !has_ended => {
                 "a transaction is open already"
             }
-            Command::Commit => return Ok(()),
+            Command::Commit | Command::Abort => return Ok(()),
+            Command::Stale(..) => "a transaction reads one moment, so it has no stale reads",
             _ if command.writes_documents() => match kind {
                 Kind::Writing { .. } => return Ok(()),
                 Kind::ReadOnly | Kind::OneCommand => "this transaction is read only",
@@ -82,7 +84,7 @@ impl Runner {
     pub(super) fn begin(&mut self) -> Done {
         let transaction = match self.transactions.conflicted.take() {
             Some(conflicted) => conflicted.again(),
-            None => self.client()?.begin(),
+            None => self.client().begin(),
         };
         self.open_transaction(transaction);
         self.output.answer("begin", "Transaction begun", vec![("read_only", Json::Bool(false))])
@@ -91,8 +93,8 @@ impl Runner {
     pub(super) async fn begin_read_only(&mut self, mut databases: Vec<String>) -> Done {
         self.transactions.could_not_begin = true;
         if databases.is_empty() {
-            let all = self.backend.list_databases().await?;
-            databases = all.into_iter().map(|database| database.name).collect();
+            let all = self.client().list_databases().await?;
+            databases = all.into_iter().map(|database| database.info.name).collect();
         }
         self.open_snapshot(databases, Kind::ReadOnly).await?;
         self.transactions.could_not_begin = false;
@@ -158,11 +160,8 @@ impl Runner {
     pub(crate) fn after_failure(&mut self, failure: &Failure, is_script: bool) {
         self.end_snapshot();
         // An aborted transaction takes the place of one that could not begin.
-        if std::mem::take(&mut self.transactions.could_not_begin)
-            && is_script
-            && let Ok(transaction) = self.client().map(|client| client.begin())
-        {
-            self.open_transaction(transaction);
+        if std::mem::take(&mut self.transactions.could_not_begin) && is_script {
+            self.open_transaction(self.client().begin());
         }
 
         let Transactions { open, conflicted, .. } = &mut self.transactions;
@@ -198,15 +197,14 @@ impl Runner {
     }
 
     fn open_transaction(&mut self, transaction: Transaction) {
-        let documents = backend::through(transaction.client());
+        let client = transaction.client();
         let kind = Kind::Writing { transaction, has_failed: false };
-        self.transactions.open = Some(Open { kind, documents });
+        self.transactions.open = Some(Open { kind, client });
     }
 
     async fn open_snapshot(&mut self, databases: Vec<String>, kind: Kind) -> Done {
-        let snapshot = self.client()?.snapshot(databases).await?;
-        let documents = backend::through(snapshot.client());
-        self.transactions.open = Some(Open { kind, documents });
+        let snapshot = self.client().snapshot(databases).await?;
+        self.transactions.open = Some(Open { kind, client: snapshot.client() });
         Ok(())
     }
 

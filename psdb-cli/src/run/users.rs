@@ -17,10 +17,11 @@ use crate::settings::security::new_password;
 
 impl Runner {
     pub(super) async fn user(&mut self, command: User) -> Done {
-        let client = self.backend.cluster_client().ok_or_else(|| {
-            Failure::usage("an embedded database has no users; use --masters HOST:PORT")
-        })?;
-        let client = client.clone();
+        if !self.connection.is_remote() {
+            let message = "an embedded database has no users; use --masters HOST:PORT";
+            return Err(Failure::usage(message));
+        }
+        let client = self.client();
         let (change, done, name) = match command {
             User::List => return self.list_users(&client).await,
             User::CreateToken { user, name, lifetime } => {

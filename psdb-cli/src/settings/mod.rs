@@ -62,6 +62,15 @@ pub(crate) enum Location {
 }
 
 impl Location {
+    /// The directory that has the data, if this process keeps them in files.
+    pub(crate) fn directory(&self) -> Option<&std::path::Path> {
+        match self {
+            Location::Directory(path) => Some(path),
+            Location::Dev(dev) => dev.data_dir.as_deref(),
+            Location::Memory | Location::Remote(_) => None,
+        }
+    }
+
     /// The option that names it, for a system shell; `None` if it is only of this process.
     pub(crate) fn option(&self) -> Option<String> {
         let (option, value) = match self {

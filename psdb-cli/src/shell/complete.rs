@@ -5,7 +5,7 @@
 //! | the first one, or after `help` | commands |
 //! | after `use` and `delete` | databases |
 //! | after `index`, `expiry`, `rule`, `lock`, `worker`, `master`, `shard` and `set` | actions |
-//! | after `begin` and `snapshot` | `read only`, and the commands that read |
+//! | after `begin`, `snapshot` and `stale` | `read only`, and the commands that read |
 //! | after `import`, `export` and `into` | files |
 //! | `d["` and `d.get("` in a lambda | fields |
 //! | `d["year"] == ` and `"` after it | values of that field |
@@ -14,10 +14,12 @@
 //! | after the document of `update` and `replace`, or the id of `delete_doc` | options |
 //!
 //! The names of databases and fields are from the last answers of the cluster, so a key press never
-//! waits for the cluster.
+//! waits for the cluster. In a lambda, control characters are completed as escapes. Elsewhere there
+//! are no escapes, so such a word is left out.
 //!
 //! **Not supported:** completion of ids and nodes.
 
+use psdb::operations::Description;
 use psdb::query::words;
 use rustyline::Context;
 use rustyline::completion::{Completer, FilenameCompleter, Pair};
@@ -25,8 +27,8 @@ use rustyline::completion::{Completer, FilenameCompleter, Pair};
 use super::editor::EditorHelper;
 use super::lambda_fields::{parent_of, path_of, without_spaces};
 use super::pieces::{Kind, Piece, inside, is};
-use crate::fields::Fields;
 use crate::help;
+use crate::output::controls::{is_control, one_line};
 
 /// What the word before the cursor can become.
 #[derive(Debug, Default, PartialEq, Eq)]
@@ -46,16 +48,18 @@ impl Completer for EditorHelper {
         pos: usize,
         _: &Context<'_>,
     ) -> rustyline::Result<(usize, Vec<Pair>)> {
-        let Some(Completions { start, words }) = completions(self, &line[..pos]) else {
-            return FilenameCompleter::new().complete_path(line, pos);
-        };
         // What is already there is not inserted again.
         let after = &line[pos..];
         let pair = |(word, end): (String, String)| {
             let end = if after.starts_with(end.as_str()) { "" } else { end.as_str() };
             Pair { replacement: format!("{word}{end}"), display: word }
         };
-        Ok((start, words.into_iter().map(pair).collect()))
+        let (start, mut pairs) = match completions(self, &line[..pos]) {
+            Some(Completions { start, words }) => (start, words.into_iter().map(pair).collect()),
+            None => FilenameCompleter::new().complete_path(line, pos)?,
+        };
+        pairs.retain(|pair: &Pair| !pair.replacement.contains(is_control));
+        Ok((start, pairs))
     }
 }
 
@@ -77,7 +81,7 @@ fn completions(helper: &EditorHelper, before: &str) -> Option<Completions> {
 }
 
 /// Completes a field, a value, a method or a function.
-fn in_a_lambda(fields: &Fields, text: &str, pieces: &[Piece]) -> Completions {
+fn in_a_lambda(fields: &Description, text: &str, pieces: &[Piece]) -> Completions {
     let Some((last, before)) = pieces.split_last() else { return Completions::default() };
     let ends_here = last.range.end == text.len();
 
@@ -89,15 +93,15 @@ fn in_a_lambda(fields: &Fields, text: &str, pieces: &[Piece]) -> Completions {
         if let Some(parent) = parent_of(text, before) {
             let is_index = before.last().is_some_and(|piece| is(text, piece, "["));
             let end = format!("{quote}{}", if is_index { "]" } else { ")" });
-            let names = fields.names_in(&parent).filter(|name| name.starts_with(typed));
-            return Completions {
-                start,
-                words: names.map(|name| (name.to_owned(), end.clone())).collect(),
-            };
+            let names = fields.names_in(&parent).map(|name| escaped(name, quote));
+            let fitting = names.filter(|name| name.starts_with(typed));
+            return Completions { start, words: fitting.map(|name| (name, end.clone())).collect() };
         }
         let values = values_compared_with(fields, text, before);
         let texts = values.iter().filter_map(|value| serde_json::from_str::<String>(value).ok());
-        let fitting = texts.filter(|value| value.starts_with(typed) && !value.contains(quote));
+        let texts =
+            texts.filter(|value| !value.contains(quote)).map(|value| escaped(&value, quote));
+        let fitting = texts.filter(|value| value.starts_with(typed));
         return Completions { start, words: fitting.map(|v| (v, quote.to_owned())).collect() };
     }
 
@@ -113,7 +117,7 @@ fn in_a_lambda(fields: &Fields, text: &str, pieces: &[Piece]) -> Completions {
     } else if typed.is_empty() {
         // After an operator, suggest whole values such as `"Japan"` or `1985`.
         let values = values_compared_with(fields, text, earlier);
-        values.iter().map(|value| (value.clone(), String::new())).collect()
+        values.iter().map(|value| (one_line(value).into_owned(), String::new())).collect()
     } else {
         words::functions().map(|name| (name.to_owned(), "(".to_owned())).collect()
     };
@@ -121,9 +125,14 @@ fn in_a_lambda(fields: &Fields, text: &str, pieces: &[Piece]) -> Completions {
     Completions { start, words: fitting.collect() }
 }
 
+/// A text as it is written between these quotes in a lambda.
+fn escaped(text: &str, quote: &str) -> String {
+    one_line(&text.replace('\\', "\\\\").replace(quote, &format!("\\{quote}"))).into_owned()
+}
+
 /// The values of the field before a comparison, which the last pieces are. A field with an array
 /// has its elements as values.
-fn values_compared_with<'a>(fields: &'a Fields, text: &str, pieces: &[Piece]) -> &'a [String] {
+fn values_compared_with<'a>(fields: &'a Description, text: &str, pieces: &[Piece]) -> &'a [String] {
     let is_operator =
         |piece: &&Piece| matches!(&text[piece.range.clone()], "=" | "!" | "<" | ">" | "in" | "not");
     let operators = pieces.iter().rev().take_while(is_operator).count();
@@ -132,7 +141,7 @@ fn values_compared_with<'a>(fields: &'a Fields, text: &str, pieces: &[Piece]) ->
     }
     let Some(path) = path_of(text, &pieces[..pieces.len() - operators]) else { return &[] };
     match fields.get(&path) {
-        Some(field) => &field.values,
+        Some(field) => &field.examples,
         None => &[],
     }
 }
@@ -143,11 +152,16 @@ fn outside_of_lambdas(helper: &EditorHelper, before: &str) -> Option<Completions
     let word = &before[start..];
     let mut earlier = before[..start].split_ascii_whitespace().peekable();
     let is_snapshot = earlier.next_if_eq(&"snapshot").is_some();
+    let is_stale = earlier.next_if_eq(&"stale").is_some();
+    if is_stale && earlier.next().is_none() {
+        return Some(Completions::default());
+    }
     let previous = before[..start].split_ascii_whitespace().next_back();
 
     let owned = |words: &[&str]| words.iter().map(ToString::to_string).collect::<Vec<_>>();
     let candidates: Vec<String> = match (earlier.next(), earlier.next()) {
         (None, _) if is_snapshot => owned(&help::SNAPSHOT_COMMANDS),
+        (None, _) if is_stale => owned(&help::STALE_COMMANDS),
         (None, _) => help::commands(helper.dev).map(|topic| topic.name.to_owned()).collect(),
         (Some("help"), None) => help::TOPICS.iter().map(|topic| topic.name.to_owned()).collect(),
         (Some("begin"), Some(_)) if previous == Some("read") => owned(&["only"]),
@@ -178,12 +192,14 @@ fn outside_of_lambdas(helper: &EditorHelper, before: &str) -> Option<Completions
         (Some("import" | "export"), _) => return None,
         (Some(_), _) if previous == Some("into") => return None,
         (Some(command), None) if takes_lambda(command) => owned(&["lambda d: "]),
-        (Some("delete_doc"), Some(_)) => owned(&["if_created_at=", "if_version="]),
+        (Some("delete_doc"), _) if previous == Some("returning") => owned(&["old"]),
+        (Some(_), _) if previous == Some("returning") => owned(&["new", "old"]),
+        (Some("delete_doc"), Some(_)) => owned(&["if_created_at=", "if_version=", "returning"]),
         (Some("replace"), Some(_)) if follows_document(&before[..start]) => {
-            owned(&["if_created_at=", "if_version=", "upsert=true"])
+            owned(&["if_created_at=", "if_version=", "returning", "upsert=true"])
         }
         (Some("update"), Some(_)) if follows_document(&before[..start]) => {
-            owned(&["if_created_at=", "if_version=", "unset=", "upsert=true"])
+            owned(&["if_created_at=", "if_version=", "returning", "unset=", "upsert=true"])
         }
         (Some(command), Some(_)) => after_lambda(command, before[..start].trim_ascii()),
         _ => Vec::new(),
@@ -199,10 +215,8 @@ fn outside_of_lambdas(helper: &EditorHelper, before: &str) -> Option<Completions
 }
 
 fn takes_lambda(command: &str) -> bool {
-    matches!(
-        command,
-        "query" | "explain" | "count" | "distinct" | "group" | "update_many" | "delete_many"
-    )
+    matches!(command, "query" | "explain" | "count" | "distinct" | "group")
+        || matches!(command, "update_many" | "delete_many" | "find_and_update" | "find_and_delete")
 }
 
 /// Whether the text has a document, and all its braces are closed.
@@ -222,6 +236,8 @@ fn after_lambda(command: &str, before: &str) -> Vec<String> {
             "sum", "where",
         ],
         "distinct" => &["strict", "where"],
+        "find_and_update" => &["desc", "returning", "sort", "unset="],
+        "find_and_delete" => &["desc", "sort"],
         _ => &[],
     };
     let has_lambda = without_spaces(before).iter().any(|piece| piece.kind == Kind::Quote);
@@ -239,11 +255,14 @@ mod tests {
     fn helper(dev: bool) -> EditorHelper {
         let mut helper = EditorHelper::new(dev, false);
         helper.databases = vec!["films".into(), "flights".into(), "users".into()];
-        helper.fields.add(&json!({
+        let mut add = |json: serde_json::Value| {
+            helper.fields.add(&psdb::Value::from_json(&json.to_string()).expect("it is JSON"));
+        };
+        add(json!({
             "_id": "ran", "title": "Ran", "year": 1985, "made": {"country": "Japan", "by": "Toho"},
             "genres": ["drama", "war"],
         }));
-        helper.fields.add(&json!({"_id": "m", "title": "Metropolis", "made": {"country": "it's"}}));
+        add(json!({"_id": "m", "title": "Metropolis", "made": {"country": "it's"}}));
         helper
     }
 
@@ -282,6 +301,9 @@ mod tests {
         assert_eq!(words(false, "begin read only films u"), ["users"]);
         assert_eq!(words(false, "snapshot d"), ["describe", "distinct"]);
         assert_eq!(words(false, "snapshot query 'lambda d: 1' li"), ["limit"]);
+        assert_eq!(words(false, "stale 5s r"), ["read", "readall"]);
+        assert_eq!(completed("stale 5s count "), "stale 5s count lambda d: ");
+        assert!(words(false, "stale ").is_empty());
     }
 
     #[test]
@@ -291,6 +313,9 @@ mod tests {
         assert_eq!(words(false, "replace a {\"b\": {}} i"), ["if_created_at=", "if_version="]);
         assert!(words(false, "replace a {\"b\": {}, i").is_empty());
         assert!(words(false, "delete_doc i").is_empty());
+        assert_eq!(words(false, "update a {} returning "), ["new", "old"]);
+        assert_eq!(completed("delete_doc a returning "), "delete_doc a returning old ");
+        assert_eq!(words(false, "find_and_update 'lambda d: 1' {} r"), ["returning"]);
     }
 
     #[test]

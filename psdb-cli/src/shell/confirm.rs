@@ -5,9 +5,13 @@
 
 use std::io::{self, BufRead, Write};
 
+use psdb::client::Count;
+use psdb::operations::Edit;
+
 use super::interrupt::or_interrupted;
 use crate::command::{Backup, Command, Constraint, MemberChange, User};
-use crate::failure::{Failure, printable};
+use crate::failure::Failure;
+use crate::output::controls::printable;
 use crate::output::simple::plural;
 use crate::run::Runner;
 
@@ -16,19 +20,24 @@ impl Runner {
     ///
     /// `delete_many` needs one if it would delete all documents. That is counted here.
     pub(crate) async fn question(&self, command: &Command) -> Result<Option<String>, Failure> {
-        let (Command::DeleteMany { filter, yes: false }, Some(name)) = (command, self.database())
+        let (Command::WriteAll { query, spec, yes: false }, Some(name)) =
+            (command, self.database())
         else {
             return Ok(question(command, self.database()));
         };
         // If the lambda is wrong, the command itself reports it.
-        let filter = self.filled(filter);
-        let matching = self.backend().count(name, Some(&filter)).await;
-        let Ok((matching, _)) = matching else { return Ok(None) };
-        if matching == 0 || self.backend().count(name, None).await?.0 > matching {
+        let filled = query.filter.as_ref().and_then(|it| self.parameters().fill(it.text()).ok());
+        let Some(filter) = filled.filter(|_| spec.edit == Edit::Delete) else { return Ok(None) };
+        let database = self.connection().client().database(name);
+        let Ok(Count { count: matching, .. }) = database.count(filter).await else {
+            return Ok(None);
+        };
+        if matching == 0 || database.count_all().await?.count > matching {
             return Ok(None);
         }
+        let all = if matching == 1 { "the" } else { "all" };
         let documents = plural(matching, "documents");
-        Ok(Some(format!("Delete all {documents} of database '{name}' permanently? [y/N] ")))
+        Ok(Some(format!("Delete {all} {documents} of database '{name}' permanently? [y/N] ")))
     }
 }
 

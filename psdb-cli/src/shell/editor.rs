@@ -5,6 +5,7 @@
 use std::borrow::Cow;
 use std::fmt::Write as _;
 
+use psdb::operations::Description;
 use rustyline::highlight::{CmdKind, Highlighter};
 use rustyline::hint::{Hint, Hinter};
 use rustyline::validate::{ValidationContext, ValidationResult, Validator};
@@ -12,7 +13,6 @@ use rustyline::{Context, Helper};
 
 use super::pieces::{Kind, is, pieces};
 use super::statement;
-use crate::fields::Fields;
 use crate::output::Colors;
 
 /// How many different values of each field are kept for completion.
@@ -26,13 +26,13 @@ pub(crate) struct EditorHelper {
     /// The names of the databases, as the cluster last reported them.
     pub(super) databases: Vec<String>,
     /// The fields of some documents of the current database.
-    pub(super) fields: Fields,
+    pub(super) fields: Description,
 }
 
 impl EditorHelper {
     pub(super) fn new(dev: bool, color: bool) -> EditorHelper {
         let colors = if color { Colors::ANSI } else { Colors::NONE };
-        EditorHelper { dev, colors, databases: Vec::new(), fields: Fields::new(VALUES) }
+        EditorHelper { dev, colors, databases: Vec::new(), fields: Description::new(VALUES) }
     }
 }
 

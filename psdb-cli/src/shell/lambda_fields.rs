@@ -1,7 +1,7 @@
 //! Finds the fields that a lambda reads, such as `made.country` in `d["made"].get("country")`.
 //!
-//! It reads the text, not the meaning: any chain of names in brackets or in `get` that begins at a
-//! variable counts. That is enough for completion and for suggestions.
+//! It reads the text, not the meaning: any chain of names in brackets or in `get` that begins at the
+//! lambda's variable counts. That is enough for completion and for suggestions.
 
 use super::pieces::{Kind, Piece, inside, is, pieces};
 
@@ -17,16 +17,57 @@ pub(crate) fn fields_read(lambda: &str) -> Vec<Vec<String>> {
     let pieces = without_spaces(lambda);
     let mut fields = Vec::new();
     for (at, piece) in pieces.iter().enumerate() {
-        let is_closed = piece.kind == Kind::Text { closed: true };
-        let Some(mut path) = parent_of(lambda, &pieces[..at]).filter(|_| is_closed) else {
+        if piece.kind != (Kind::Text { closed: true }) {
             continue;
-        };
-        path.push(inside(lambda, piece).to_owned());
+        }
+        let tested = || is_key_test(lambda, &pieces, at).then(Vec::new);
+        let Some(mut path) = parent_of(lambda, &pieces[..at]).or_else(tested) else { continue };
+        let Some(name) = name_in(lambda, piece) else { continue };
+        path.push(name);
         if !fields.contains(&path) {
             fields.push(path);
         }
     }
     fields
+}
+
+/// The variable and the name of `d.title`, as other languages read a field.
+pub(crate) fn attribute_read(lambda: &str) -> Option<(&str, &str)> {
+    let pieces = without_spaces(lambda);
+    (2..pieces.len()).find_map(|at| {
+        let (variable, name) = (&pieces[at - 2], &pieces[at]);
+        let is_read = is_variable(lambda, &pieces[..at - 1])
+            && is(lambda, &pieces[at - 1], ".")
+            && name.kind == Kind::Name
+            && pieces.get(at + 1).is_none_or(|next| !is(lambda, next, "("));
+        is_read.then(|| (&lambda[variable.range.clone()], &lambda[name.range.clone()]))
+    })
+}
+
+/// The name that a string stands for; `None` if it has an escape that JSON does not have.
+fn name_in(text: &str, string: &Piece) -> Option<String> {
+    let written = inside(text, string);
+    if !written.contains('\\') {
+        return Some(written.to_owned());
+    }
+    serde_json::from_str(&format!("\"{written}\"")).ok()
+}
+
+/// Whether the text at `at` is the name in `"name" in d` or `"name" not in d`.
+fn is_key_test(text: &str, pieces: &[Piece], at: usize) -> bool {
+    let is_at = |at: usize, word| pieces.get(at).is_some_and(|piece| is(text, piece, word));
+    let end = at + 3 + usize::from(is_at(at + 1, "not"));
+    is_at(end - 2, "in")
+        && pieces.get(..end).is_some_and(|pieces| is_variable(text, pieces))
+        && !is_at(end, "[")
+        && !is_at(end, ".")
+}
+
+/// Whether the last piece is the variable of the lambda with which the pieces begin.
+fn is_variable(text: &str, pieces: &[Piece]) -> bool {
+    // A name after a dot is a method or an attribute.
+    matches!(pieces, [_, variable, .., before, last]
+        if is(text, last, &text[variable.range.clone()]) && !is(text, before, "."))
 }
 
 /// If the pieces end with `d["made"][` or `d["made"].get(`, so that the name of a field follows,
@@ -48,11 +89,9 @@ pub(crate) fn parent_of(text: &str, pieces: &[Piece]) -> Option<Vec<String>> {
 
 /// The path of the field that the last pieces read. It is empty for a variable alone.
 pub(crate) fn path_of(text: &str, pieces: &[Piece]) -> Option<Vec<String>> {
-    let (last, before) = pieces.split_last()?;
+    let last = pieces.last()?;
     if last.kind == Kind::Name {
-        // A name after a dot is a method or an attribute.
-        let is_variable = before.last().is_none_or(|piece| !is(text, piece, "."));
-        return is_variable.then(Vec::new);
+        return is_variable(text, pieces).then(Vec::new);
     }
     if !is(text, last, "]") && !is(text, last, ")") {
         return None;
@@ -67,7 +106,7 @@ pub(crate) fn path_of(text: &str, pieces: &[Piece]) -> Option<Vec<String>> {
     })?;
     let name = pieces.get(open + 1).filter(|piece| matches!(piece.kind, Kind::Text { .. }))?;
     let mut path = parent_of(text, &pieces[..=open])?;
-    path.push(inside(text, name).to_owned());
+    path.push(name_in(text, name)?);
     Some(path)
 }
 
@@ -89,6 +128,8 @@ mod tests {
         );
         assert_eq!(names(r#"lambda d: d["made"]["by"][0]["name"].lower()"#), ["made", "made.by"]);
         assert_eq!(names(r#"lambda d: "x" in d["tags"] and f(d)["y"] and ["z"]"#), ["tags"]);
+        assert_eq!(names(r#"lambda d: "a" in d and "b" not in d or "c" in d.keys()"#), ["a", "b"]);
+        assert_eq!(names(r#"lambda d: [c["name"] for c in d["cast"]]"#), ["cast"]);
         assert!(names("lambda d: d[").is_empty() && names("").is_empty());
     }
 }

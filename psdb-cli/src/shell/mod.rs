@@ -5,7 +5,8 @@
 //! After a failure it goes on with the next command. Ctrl-C clears the line or ends the command
 //! that runs. Ctrl-C twice in a row at the prompt exits with code 130, Ctrl-D exits with code 0.
 //!
-//! The history is in the file that `PSDB_HISTORY` names, by default in `~/.psdb_history`.
+//! The history is in the file that `PSDB_HISTORY` names, by default in `~/.psdb_history`. Each
+//! command is appended before it runs, so shells that run at the same time all keep theirs.
 //!
 //! The shell has the same commands as a script.
 
@@ -26,6 +27,7 @@ use rustyline::{CompletionType, Config, Editor};
 
 use crate::exit::Exit;
 use crate::failure::Failure;
+use crate::output::controls::printable;
 use crate::parse;
 use crate::run::{Flow, Runner};
 use editor::{EditorHelper, VALUES};
@@ -62,7 +64,7 @@ impl<'a> Shell<'a> {
     ///
     /// [`Failure::File`] if the terminal cannot be used.
     pub(crate) fn new(runner: &'a mut Runner, yes: bool) -> Result<Shell<'a>, Failure> {
-        let dev = runner.backend().faults().is_some();
+        let dev = runner.connection().dev_cluster().is_some();
         let config = Config::builder()
             .max_history_size(HISTORY_ENTRIES)
             .and_then(|builder| builder.history_ignore_dups(true))
@@ -129,7 +131,6 @@ impl<'a> Shell<'a> {
         if let Err(failure) = self.runner.end_of_commands() {
             self.runner.output.failure("", None, &failure);
         }
-        self.save_history();
         exit
     }
 
@@ -138,6 +139,7 @@ impl<'a> Shell<'a> {
         for command in statement::split(text) {
             // The shell works even if the command does not get into the history.
             let _ = self.editor.add_history_entry(&command);
+            self.append_history();
             match self.run_command(&command).await {
                 Ok(Flow::Continue) => {}
                 Ok(Flow::Leave) => return Flow::Leave,
@@ -169,6 +171,7 @@ impl<'a> Shell<'a> {
         if !self.yes && self.runner.check_in_transaction(&command).is_ok() {
             let question = or_interrupted(self.runner.question(&command)).await?;
             if let Some(question) = question {
+                let question = printable(&question).into_owned();
                 let answer = tokio::task::block_in_place(|| self.editor.readline(&question));
                 if !answer.is_ok_and(|answer| confirm::is_yes(&answer)) {
                     return Err(Failure::Declined);
@@ -195,9 +198,9 @@ impl<'a> Shell<'a> {
 
     /// Updates the names of databases for completion.
     async fn refresh_names(&mut self) {
-        let names = tokio::time::timeout(NAMES_TIMEOUT, self.runner.backend().list_databases());
-        if let (Ok(Ok(databases)), Some(helper)) = (names.await, self.editor.helper_mut()) {
-            helper.databases = databases.into_iter().map(|database| database.name).collect();
+        let names = self.runner.database_names(NAMES_TIMEOUT).await;
+        if let (Some(names), Some(helper)) = (names, self.editor.helper_mut()) {
+            helper.databases = names;
         }
     }
 
@@ -218,9 +221,9 @@ impl<'a> Shell<'a> {
         self.fields_are_old = false;
     }
 
-    fn save_history(&mut self) {
+    fn append_history(&mut self) {
         if let Some(path) = &self.history
-            && let Err(error) = self.editor.save_history(path)
+            && let Err(error) = self.editor.append_history(path)
         {
             self.runner.output.detail(&format!("could not save the history: {error}"));
         }

@@ -55,7 +55,7 @@ fn simple_prints_text_for_people() {
          Created document with ID: u1\nCreated document with ID: u2\n\
          {ada}\n{ada}\n{bob}\n{ada}\n2\n\
          Updated document u1 (version 2)\nReplaced document u2 (version 2)\n{new}\n\
-         Document deleted successfully\nDatabase 'users' cleared: 1 documents\n\
+         Document deleted successfully\nDatabase 'users' cleared: 1 document\n\
          Database 'users' deleted\n"
     );
 

@@ -137,8 +137,7 @@ fn a_master_that_does_not_run_is_not_added() {
 #[test]
 fn ctrl_c_ends_the_waiting_and_the_drain_continues() {
     let directory = tempfile::tempdir().expect("a temporary directory");
-    let path = directory.path().join("cluster");
-    let path = path.to_str().expect("UTF-8");
+    let path = directory.path().to_str().expect("UTF-8");
     let place = ["-o", "json", "dev", "--masters", "1", "--shards", "2", "--data-dir", path];
     let mut shell = Conversation::start(&place);
     wait_until_healthy(&mut shell);
@@ -146,7 +145,7 @@ fn ctrl_c_ends_the_waiting_and_the_drain_continues() {
     // Three replicas need all three workers, so worker-2 cannot become empty. A note says so.
     shell.send("worker drain worker-2");
     let note = shell.error_line();
-    assert!(note.starts_with("note: 3 replicas of a shard need 3 workers"), "{note}");
+    assert!(note.starts_with("note: a shard has 3 replicas and needs as many"), "{note}");
     shell.interrupt();
     let answer: Value = serde_json::from_str(&shell.line()).expect("an object");
     assert_eq!(answer["error"]["code"], "CANCELLED", "{answer}");

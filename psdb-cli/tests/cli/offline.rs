@@ -133,6 +133,7 @@ fn a_database_without_a_name_is_exported_by_its_number() {
 
     // Without any names there is no list to choose from.
     let empty = place.path().join("empty").to_str().expect("UTF-8").to_owned();
+    std::fs::create_dir(&empty).expect("a new directory");
     assert_eq!(run(&["--data-dir", &empty, "list"], "").code, 0);
     let ran = run(&["export", "--offline", &empty], "");
     assert_eq!(ran.code, 2, "{}", ran.err);
@@ -169,7 +170,7 @@ fn the_databases_of_a_worker_are_listed_with_their_numbers() {
         assert_eq!((ran.code, &*ran.out), (code, ""), "{chosen:?}: {}", ran.err);
         for line in [
             "database 1: 3 documents, with fields such as title, year\n",
-            "database 3: 1 documents, with fields such as name\n",
+            "database 3: 1 document, with fields such as name\n",
         ] {
             assert!(ran.err.contains(line), "{chosen:?}: {}", ran.err);
         }

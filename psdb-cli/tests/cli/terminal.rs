@@ -1,8 +1,10 @@
 //! Proves what a person sees and can do at a terminal: lines typed ahead, Ctrl-C, questions,
-//! colours, tables that fit, completion, and suggestions.
+//! colours, tables that fit, completion, suggestions and the history. Also proves that no control
+//! character in a document reaches the terminal.
 
 use std::fmt::Write as _;
 
+use crate::support::run;
 use crate::support::terminal::Terminal;
 
 /// A shell on the films of the examples.
@@ -153,8 +155,148 @@ fn similar_names_are_suggested() {
         let printed = terminal.run(typed);
         assert!(printed.contains(suggested), "{typed}: {printed}");
     }
-    let rare = terminal.run("count lambda d: d[\"minutes\"] > 10000");
-    assert!(!rare.contains("no document"), "{rare}");
+    for typed in [
+        "count lambda d: d['minutes'] > 10000",
+        "count lambda d: any(c['name'] for c in [{'name': 0}])",
+        "update_many 'lambda d: True' lambda d: {'years': d.get('years', 0)}",
+    ] {
+        let printed = terminal.run(typed);
+        assert!(!printed.contains("no document"), "{typed}: {printed}");
+    }
+    let attribute = terminal.run("count lambda d: d.titel == 'Ran'");
+    assert!(attribute.ends_with("with brackets: d[\"title\"]"), "{attribute}");
+}
+
+/// A misspelt field is named wherever it stands, also if the command has results.
+#[test]
+fn every_command_suggests_a_similar_field() {
+    let mut terminal = films(200, &[("PSDB_PAGER", "off")]);
+    let (raises, is_none) = ("'lambda d: d[\"yaer\"]'", "'lambda d: d.get(\"yaer\")'");
+    let all = "'lambda d: True'";
+    for typed in [
+        format!("query {raises} strict"),
+        format!("query {raises} page 3"),
+        format!("query {all} sort {is_none} limit 1"),
+        format!("query {all} select {is_none} limit 1"),
+        format!("explain {raises}"),
+        "count lambda d: 'yaer' in d".to_owned(),
+        format!("distinct {is_none}"),
+        format!("group {all} count max {is_none}"),
+        format!("update_many {is_none} {{}}"),
+        format!("update_many {all} lambda d: {{'a': d['yaer']}}"),
+        format!("delete_many {raises}"),
+        format!("find_and_delete {is_none}"),
+        "update ran lambda d: {'a': d['yaer']}".to_owned(),
+        format!("rule set old {raises}"),
+        "index create yaer".to_owned(),
+        "index create title,yaer unique".to_owned(),
+        "expiry set yaer --yes".to_owned(),
+    ] {
+        let printed = terminal.run(&typed);
+        assert!(printed.contains("no document has 'yaer'; there is 'year'"), "{typed}: {printed}");
+    }
+
+    terminal.run("begin");
+    let inside = terminal.run(&format!("count {raises}"));
+    assert!(inside.ends_with("no committed document has 'yaer'; there is 'year'"), "{inside}");
+    terminal.run("abort");
+
+    // The documents beyond the sample cannot be asked.
+    let folder = tempfile::tempdir().expect("a directory for the test");
+    let file = folder.path().join("many.ndjson");
+    std::fs::write(&file, "{\"year\": 1}\n".repeat(300)).expect("it can be written");
+    terminal.run(&format!("import {}", file.display()));
+    terminal.run("configure deny_full_scan=true");
+    let denied = terminal.run("count lambda d: d['director'] == 'Akira Kurosawa' and d['yeer']");
+    assert!(denied.ends_with("first 200 documents has 'yeer'; there is 'year'"), "{denied}");
+}
+
+/// Escape, a C1 control, the bell and a right-to-left override, as JSON and as the characters.
+const CONTROLS: (&str, &str) = (r"\u001b]\u009b\u0007\u202e", "\u{1b}]\u{9b}\u{7}\u{202e}");
+
+fn assert_harmless(printed: &str, what: &str) {
+    let is_raw = printed.contains("\u{1b}]") || printed.contains(['\u{9b}', '\u{202e}']);
+    assert!(!is_raw && printed.contains(r"\u202e"), "{what}: {printed:?}");
+}
+
+#[test]
+fn control_characters_never_reach_the_terminal() {
+    let (escaped, raw) = CONTROLS;
+    let insert = format!(r#"insert {{"_id": "i{escaped}", "f{escaped}": "v{escaped}"}}"#);
+    let mut terminal = Terminal::start(200, &[], &[("PSDB_PAGER", "off")]);
+    terminal.until("psdb> ");
+    terminal.run("create odd");
+    terminal.run("use odd");
+    let mut check = |command: &str| {
+        terminal.press(&format!("{command}\r"));
+        terminal.until("\n");
+        assert_harmless(&terminal.raw_until("odd> "), command);
+    };
+    check(&insert);
+    check(&insert);
+    check("export - --format csv");
+    for format in ["simple", "table", "csv", "json", "ndjson"] {
+        terminal.run(&format!("set output {format}"));
+        for command in ["readall", "describe", "group lambda d: d['_id']", "count lambda d: d['x']"]
+        {
+            terminal.press(&format!("{command}\r"));
+            terminal.until("\n");
+            assert_harmless(&terminal.raw_until("odd> "), &format!("{format} {command}"));
+        }
+    }
+
+    // What Tab writes is the same name and the same value for the lambda.
+    terminal.press("count lambda d: d[\"f\t == \"v\t\r");
+    assert_harmless(&terminal.raw_until("\"count\":1,"), "completion");
+
+    let script = ["-c", "create odd", "-c", "use odd", "-c", &insert, "-c", "readall"];
+    for format in ["simple", "table", "csv"] {
+        let arguments = [&["-o", format], &script[..]].concat();
+        let mut terminal = Terminal::start(200, &arguments, &[]);
+        terminal.until("ID: i");
+        terminal.until("\n");
+        assert_harmless(&terminal.raw_until("_updated_at"), format);
+    }
+    let piped = run(&[&["-o", "csv"], &script[..]].concat(), "");
+    assert!(piped.out.contains(&format!("f{raw}")) && piped.out.contains(&format!("v{raw}")));
+}
+
+/// The end of an id is enough to find its document, and another format shows all of it.
+#[test]
+fn a_narrow_table_shortens_generated_ids() {
+    let mut terminal = Terminal::start(80, &["-o", "table"], &[]);
+    terminal.until("psdb> ");
+    terminal.run("create notes");
+    terminal.run("use notes");
+    let text = "x".repeat(60);
+    let created = terminal.run("insert {}");
+    terminal.run("update_many 'lambda d: True' lambda d: {'text': 'x' * 60}");
+    let id = created.rsplit(' ').next().expect("an id");
+
+    let table = terminal.run("readall");
+    assert!(table.contains(&format!("│ …{} │ {text} │", &id[30..])), "{table}");
+    assert!(table.replace('\n', " ").contains("'set output simple' shows whole ids"), "{table}");
+    terminal.run("set output simple");
+    assert!(terminal.run("readall").contains(id));
+}
+
+#[test]
+fn two_shells_keep_both_histories() {
+    let folder = tempfile::tempdir().expect("a directory for the test");
+    let file = folder.path().join("history");
+    let start = || {
+        let variables = [("PSDB_HISTORY", file.to_str().expect("UTF-8"))];
+        let mut terminal = Terminal::start(80, &[], &variables);
+        terminal.until("psdb> ");
+        terminal
+    };
+    let (mut one, mut other) = (start(), start());
+    one.run("create a");
+    other.run("create b");
+    one.run("create c");
+    assert_eq!((one.end(), other.end()), (Some(0), Some(0)));
+    let history = std::fs::read_to_string(&file).expect("it was written");
+    assert!(history.ends_with("create a\ncreate b\ncreate c\n"), "{history}");
 }
 
 /// A long answer goes to the pager, and the shell goes on when the person ends it.

@@ -146,9 +146,9 @@ fn every_form_has_its_answers() {
     let (simple, notes) = after_inserts("simple");
     let expected = "\"x\": 5\n\"y\": 2\n\"x\"\n\"y\"\n\
                     {\"double\": 2}\n{\"double\": 4}\n{\"double\": 8}\n1\n2\n\
-                    Updated 2 of 2 matching documents\nDeleted 1 of 1 matching documents\n";
+                    Updated 2 of 2 matching documents\nDeleted 1 of 1 matching document\n";
     assert_eq!(simple, expected);
-    assert!(notes.contains("skipped 1 documents"), "{notes}");
+    assert!(notes.contains("skipped 1 document on"), "{notes}");
 
     let (ndjson, _) = after_inserts("ndjson");
     assert!(ndjson.starts_with("{\"key\": \"x\", \"value\": 5}\n"), "{ndjson}");

@@ -58,7 +58,7 @@ impl Runner {
             && let Some(database) = &self.database
         {
             // With an empty file nothing else would report a missing database.
-            self.backend.check_database(database).await?;
+            self.client().get_database(database).await?;
         }
 
         let remarks = Remarks::default();
@@ -165,8 +165,8 @@ impl Runner {
             }
             let database = match collection.database {
                 None => self.current()?,
-                Some(name) => match self.backend.create_database(&name, &[], None, false).await {
-                    Ok(()) | Err(Error::DatabaseExists { .. }) => name,
+                Some(name) => match self.client().create_database(&name).await {
+                    Ok(_) | Err(Error::DatabaseExists { .. }) => name,
                     Err(error) => return Err(error.into()),
                 },
             };
@@ -204,7 +204,8 @@ impl Runner {
             self.note_index(import, database, index, &remark);
         }
 
-        match self.backend.create_index(database, &index.fields, Some(&index.name)).await {
+        let request = self.client().database(database).create_index_on(&index.fields);
+        match request.name(&index.name).background().await {
             Ok(_) | Err(Error::IndexExists { .. }) => {}
             Err(error) if error.code() == Code::InvalidArgument => {
                 self.note_index(import, database, index, &format!("is left out: {error}"));
@@ -217,7 +218,7 @@ impl Runner {
     /// Creates a unique index of a dump, or says why that is not possible.
     async fn make_unique(&mut self, import: &Import, database: &str, index: &Index) -> Done {
         let Index { name, fields, condition, .. } = index;
-        match self.create_unique(database, fields, Some(name), condition.as_deref()).await? {
+        match self.create_unique(database, fields, Some(name), condition.as_deref()).await {
             Ok(_) => {}
             Err(error) if is_refusal_of_index(&error) => {
                 let remark = format!("does not refuse equal values here: {error}");
@@ -255,7 +256,7 @@ impl Runner {
         let results = if documents.is_empty() {
             Ok(Vec::new())
         } else {
-            self.backend.import(database, documents, import.on_conflict).await
+            store(self.client().database(database), documents, import.on_conflict).await
         };
         let results = results.unwrap_or_else(|error| vec![Err(error); count]);
 
@@ -348,4 +349,100 @@ fn read_options(import: &Import) -> Result<ReadOptions, Failure> {
     };
     let Import { features, sort, skip, keep_metadata, .. } = *import;
     Ok(ReadOptions { form, encoding, csv, features, sort, skip, keep_metadata })
+}
+
+/// How many existing documents an import changes at the same time.
+const CHANGES_AT_ONCE: usize = 64;
+
+/// What became of a document of an import.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Stored {
+    Inserted,
+    /// It existed already, and was replaced or changed.
+    Changed,
+    /// It existed already, and was kept.
+    Kept,
+}
+
+/// Stores documents. Each succeeds or fails by itself, and the results are in their order.
+async fn store(
+    database: psdb::Database,
+    documents: Vec<psdb::files::NewDocument>,
+    on_conflict: crate::command::OnConflict,
+) -> psdb::Result<Vec<psdb::Result<Stored>>> {
+    let changes = matches!(
+        on_conflict,
+        crate::command::OnConflict::Replace | crate::command::OnConflict::Merge
+    );
+    let kept = if changes { documents.clone() } else { Vec::new() };
+
+    let inserted = database.restore_encoded(documents).await?;
+    let mut results = Vec::with_capacity(inserted.len());
+    let mut existing = Vec::new();
+    for (position, result) in inserted.into_iter().enumerate() {
+        results.push(match result {
+            Ok(_) => Ok(Stored::Inserted),
+            Err(Error::DocumentExists { .. })
+                if on_conflict == crate::command::OnConflict::Skip =>
+            {
+                Ok(Stored::Kept)
+            }
+            Err(error) => {
+                if changes && matches!(error, Error::DocumentExists { .. }) {
+                    existing.push(position);
+                }
+                Err(error)
+            }
+        });
+    }
+
+    change_existing(&database, &kept, &existing, on_conflict, &mut results).await;
+    Ok(results)
+}
+
+/// Changes the documents of an import that exist already, at the positions `existing`.
+///
+/// Several are changed at the same time. Of documents with the same id, the last one wins.
+async fn change_existing(
+    database: &psdb::client::Database,
+    documents: &[psdb::files::NewDocument],
+    existing: &[usize],
+    on_conflict: crate::command::OnConflict,
+    results: &mut [psdb::Result<Stored>],
+) {
+    let mut running: Vec<(
+        usize,
+        &psdb::DocumentId,
+        tokio::task::JoinHandle<psdb::Result<psdb::client::Updated>>,
+    )> = Vec::new();
+    for position in existing {
+        let (Some(id), body) = &documents[*position] else { continue };
+        if running.len() == CHANGES_AT_ONCE || running.iter().any(|(_, other, _)| *other == id) {
+            finish_changes(&mut running, results).await;
+        }
+        let body = body.to_json();
+        let change = match on_conflict {
+            crate::command::OnConflict::Merge => database.update_one_json(id, &body),
+            _ => database.replace_one_json(id, &body),
+        };
+        running.push((*position, id, tokio::spawn(change.into_future())));
+    }
+    finish_changes(&mut running, results).await;
+}
+
+/// Waits for changes that run, and keeps their results.
+async fn finish_changes(
+    running: &mut Vec<(
+        usize,
+        &psdb::DocumentId,
+        tokio::task::JoinHandle<psdb::Result<psdb::client::Updated>>,
+    )>,
+    results: &mut [psdb::Result<Stored>],
+) {
+    for (position, _, change) in running.drain(..) {
+        let stopped = |error: tokio::task::JoinError| {
+            Err(Error::Internal { reason: error.to_string(), outcome: psdb::Outcome::Unknown })
+        };
+        results[position] = change.await.unwrap_or_else(stopped).map(|_| Stored::Changed);
+    }
 }

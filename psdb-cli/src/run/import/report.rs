@@ -5,7 +5,7 @@ use std::fmt::Write as _;
 
 use psdb::{Code, Error};
 
-use crate::backend::Stored;
+use super::Stored;
 use crate::command::{Import, OnConflict};
 use crate::failure::Failure;
 use crate::output::simple::plural;

@@ -3,11 +3,12 @@
 use psdb::{Client, Cluster};
 use serde_json::{Value, json};
 
-use super::{Captured, settings};
+use super::stage::{Captured, settings};
+use crate::connection::Connection;
 use crate::failure::Failure;
 use crate::output::Output;
+use crate::parse;
 use crate::run::Runner;
-use crate::{backend, parse};
 
 /// A person at a shell.
 pub(super) struct Session(Runner, Captured);
@@ -16,7 +17,7 @@ impl Session {
     pub(super) fn new(client: Client) -> Session {
         let out = Captured::default();
         let output = Output::new(&settings(&[]), Box::new(out.clone()), Box::new(std::io::sink()));
-        Session(Runner::new(backend::through(client), output, Some("bank".into()), true), out)
+        Session(Runner::new(Connection::of_client(client), output, Some("bank".into()), true), out)
     }
 
     /// Runs commands, and returns the last line of their answers, or the first exit code.

@@ -1,0 +1,172 @@
+//! Which operation each command is, and what follows from that.
+
+use psdb::operations::{Edit, Effect, Operation};
+use psdb::protocol::{Need, Role};
+
+use super::{Backup, Command, Constraint, Index, Lock, MemberChange, User};
+
+impl Command {
+    /// The operation that the command asks for; `None` if it asks the database for nothing.
+    pub(crate) fn operation(&self) -> Option<Operation> {
+        Some(match self {
+            Command::Create { .. } => Operation::CreateDatabase,
+            Command::Configure { .. } => Operation::ConfigureDatabase,
+            Command::Index(index) => index.operation(),
+            Command::Constraint(constraint) => constraint.operation(),
+            Command::Use { .. } => Operation::GetDatabase,
+            Command::List => Operation::ListDatabases,
+            Command::Describe { .. } => Operation::Describe,
+            Command::Delete { .. } => Operation::DeleteDatabase,
+            Command::Clear { .. } => Operation::ClearDatabase,
+            Command::Insert { .. } => Operation::Insert,
+            Command::InsertAll { .. } => Operation::InsertMany,
+            Command::Read { .. } => Operation::Get,
+            Command::ReadBy { .. } => Operation::GetBy,
+            Command::UpsertBy { .. } => Operation::UpsertBy,
+            Command::Query(_) => Operation::Query,
+            Command::Explain { .. } => Operation::Explain,
+            Command::Count(_) => Operation::Count,
+            Command::Distinct(_) => Operation::Distinct,
+            Command::Group { .. } => Operation::Group,
+            Command::WriteOne { spec, .. } => match spec.edit {
+                Edit::Update(_) => Operation::Update,
+                Edit::Replace(_) => Operation::Replace,
+                Edit::Delete => Operation::Delete,
+            },
+            Command::WriteFirst { spec, .. } if spec.edit == Edit::Delete => {
+                Operation::FindAndDelete
+            }
+            Command::WriteFirst { .. } => Operation::FindAndUpdate,
+            Command::WriteAll { spec, .. } if spec.edit == Edit::Delete => Operation::DeleteMany,
+            Command::WriteAll { .. } => Operation::UpdateMany,
+            Command::Begin => Operation::Begin,
+            Command::BeginReadOnly { .. } => Operation::BeginReadOnly,
+            Command::Commit => Operation::Commit,
+            Command::Abort => Operation::Abort,
+            Command::Snapshot(command) | Command::Stale(_, command) => command.operation()?,
+            Command::Import(_) => Operation::Import,
+            Command::Export(_) => Operation::Export,
+            Command::Backup(Backup::Write { .. }) => Operation::Backup,
+            Command::Backup(Backup::Restore { .. } | Backup::Abandon { .. }) => Operation::Restore,
+            Command::Workers => Operation::ListWorkers,
+            Command::Masters => Operation::ListMasters,
+            Command::Shards => Operation::ListShards,
+            Command::Status => Operation::Status,
+            Command::Lock(lock) => lock.operation(),
+            Command::User(user) => user.operation(),
+            Command::Member(change) => change.operation(),
+            Command::Backup(Backup::Verify(_))
+            | Command::Fault(_)
+            | Command::Set(_)
+            | Command::Help { .. }
+            | Command::Version
+            | Command::Completion { .. }
+            | Command::Man
+            | Command::Exit => return None,
+        })
+    }
+
+    /// Whether the command changes data or settings of the cluster.
+    pub(crate) fn is_write(&self) -> bool {
+        self.operation().is_some_and(|operation| operation.effect() != Effect::Reads)
+    }
+
+    /// Whether the command changes documents in a way that can be a part of a transaction.
+    pub(crate) fn writes_documents(&self) -> bool {
+        self.operation().is_some_and(|operation| {
+            let needs_write = matches!(operation.need(""), Need::Database(Role::Write, _));
+            needs_write && operation.effect() == Effect::Writes && operation != Operation::Import
+        })
+    }
+
+    /// Whether the command creates or deletes a database. Completion then needs the new names.
+    pub(crate) fn changes_databases(&self) -> bool {
+        use Operation::{CreateDatabase, DeleteDatabase, Import, Restore};
+        matches!(self.operation(), Some(CreateDatabase | DeleteDatabase | Import | Restore))
+    }
+
+    /// Whether other documents can be in use afterwards. Completion then needs their fields.
+    pub(crate) fn changes_documents(&self) -> bool {
+        match self {
+            Command::Use { .. } => true,
+            Command::Member(_) | Command::Lock(_) | Command::User(_) => false,
+            _ => self.is_write(),
+        }
+    }
+
+    /// Whether the command can change a cluster that has no database, and so needs its directory.
+    pub(crate) fn changes_an_empty_cluster(&self) -> bool {
+        match self {
+            Command::Import(import) => !import.dry_run,
+            Command::Create { .. }
+            | Command::Backup(Backup::Restore { .. })
+            | Command::Lock(Lock::Acquire { .. })
+            | Command::Member(_)
+            | Command::Fault(_) => true,
+            _ => false,
+        }
+    }
+}
+
+impl Index {
+    fn operation(&self) -> Operation {
+        match self {
+            Index::Create { .. } | Index::CreateUnique { .. } => Operation::CreateIndex,
+            Index::List => Operation::ListIndexes,
+            Index::Drop { .. } => Operation::DropIndex,
+        }
+    }
+}
+
+impl Constraint {
+    fn operation(&self) -> Operation {
+        match self {
+            Constraint::SetExpiry { .. } => Operation::SetExpiry,
+            Constraint::DropExpiry => Operation::DropExpiry,
+            Constraint::SetRule { .. } => Operation::SetRule,
+            Constraint::DropRule { .. } => Operation::DropRule,
+            Constraint::List => Operation::ListConstraints,
+        }
+    }
+}
+
+impl Lock {
+    fn operation(&self) -> Operation {
+        match self {
+            Lock::Acquire { .. } => Operation::AcquireLock,
+            Lock::Renew { .. } => Operation::RenewLock,
+            Lock::Release { .. } => Operation::ReleaseLock,
+            Lock::List => Operation::ListLocks,
+        }
+    }
+}
+
+impl User {
+    fn operation(&self) -> Operation {
+        match self {
+            User::Create { .. } => Operation::CreateUser,
+            User::List => Operation::ListUsers,
+            User::Password { .. } => Operation::SetPassword,
+            User::Grant { .. } => Operation::Grant,
+            User::Revoke { .. } => Operation::Revoke,
+            User::Delete { .. } => Operation::DeleteUser,
+            User::CreateToken { .. } => Operation::CreateToken,
+            User::RevokeToken { .. } => Operation::RevokeToken,
+            User::Require { .. } => Operation::RequireUsers,
+        }
+    }
+}
+
+impl MemberChange {
+    fn operation(&self) -> Operation {
+        match self {
+            MemberChange::DrainWorker { .. } | MemberChange::UndrainWorker { .. } => {
+                Operation::DrainWorker
+            }
+            MemberChange::RemoveWorker { .. } => Operation::RemoveWorker,
+            MemberChange::AddMaster { .. } => Operation::AddMaster,
+            MemberChange::RemoveMaster { .. } => Operation::RemoveMaster,
+            MemberChange::MoveShard { .. } => Operation::MoveShard,
+        }
+    }
+}
