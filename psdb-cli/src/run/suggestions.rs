@@ -1,7 +1,8 @@
 //! What a user may have meant: a command, a database or a field with a similar name.
 //!
 //! A suggestion needs questions to the database, each of which may take [`TIMEOUT`]. So a script
-//! gets one only after a lambda has raised an exception, and never in the format `json`.
+//! is only told a similar field, after a lambda has raised an exception, and never in the format
+//! `json`.
 
 use std::time::Duration;
 
@@ -135,7 +136,7 @@ impl Runner {
         for path in read.iter().filter(|path| sample.get(path).is_none()) {
             let Some((name, parent)) = path.split_last() else { continue };
             let meant = closest(name, sample.names_in(parent));
-            if meant.is_none() && doubt == Doubt::Slight {
+            if meant.is_none() && (doubt == Doubt::Slight || !self.output.is_read_by_a_person()) {
                 continue;
             }
             // The sample may lack a rare field, so the other documents are asked too.

@@ -133,7 +133,7 @@ fn a_database_without_a_name_is_exported_by_its_number() {
 
     // Without any names there is no list to choose from.
     let empty = place.path().join("empty").to_str().expect("UTF-8").to_owned();
-    std::fs::create_dir(&empty).expect("a new directory");
+    fs::create_dir(&empty).expect("a new directory");
     assert_eq!(run(&["--data-dir", &empty, "list"], "").code, 0);
     let ran = run(&["export", "--offline", &empty], "");
     assert_eq!(ran.code, 2, "{}", ran.err);
