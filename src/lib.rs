@@ -19,6 +19,7 @@
 //! | connect with TLS, a user, or other time limits | [`Connector`] |
 //! | read and write | [`Client`], [`Database`], and the front page of [`psdb_core`] |
 //! | run requests that arrive as data; describe a database | [`operations`] |
+//! | import and export files | the module `files`, with the feature `files` |
 //! | embed a database, or start a cluster in a test | [`Cluster`] |
 //! | call the gRPC API directly | [`proto::v1`] |
 //!

@@ -4,22 +4,17 @@
 use std::io::Cursor;
 
 use libfuzzer_sys::fuzz_target;
-use psdb::codec::EncodedDocument;
-use psdb::files::form::Form;
-use psdb::files::import::{Input, ReadOptions, batches};
+use psdb::files::{Form, Import, ImportOptions};
 
 fuzz_target!(|input: &[u8]| {
     // Another thread reads the input, so the time is real.
     let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build();
     let runtime = runtime.expect("a runtime");
-    for form in [None, Some(Form::Csv)] {
-        let pipe = Input::Pipe(Box::new(Cursor::new(input.to_vec())));
-        let options = ReadOptions { form, ..ReadOptions::default() };
-        let mut batches = batches(pipe, options, Default::default());
-        while let Some(Ok(batch)) = runtime.block_on(batches.next()) {
-            for (_, document) in batch.documents {
-                EncodedDocument::from_bytes(document.bytes().clone()).expect("a valid document");
-            }
-        }
+    for format in [None, Some(Form::Csv)] {
+        let mut options = ImportOptions::default();
+        options.format = format;
+        // With debug assertions, a dry run checks that each document is valid.
+        let import = Import::from_reader(Cursor::new(input.to_vec())).options(options);
+        let _ = runtime.block_on(import.dry_run());
     }
 });

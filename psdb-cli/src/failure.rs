@@ -11,6 +11,7 @@
 
 use std::io;
 
+use psdb::files::FileError;
 use psdb::query::Program;
 use psdb::query::expr::Expr;
 use psdb::{DocumentId, Error, Outcome, Value};
@@ -75,6 +76,18 @@ impl Failure {
 
     pub(crate) fn file(action: &'static str, file: &str, error: io::Error) -> Failure {
         Failure::File { action, path: file.to_owned(), error }
+    }
+
+    /// The failure of an import from `file`, or of an export to it.
+    pub(crate) fn of_file(file: &str, error: FileError) -> Failure {
+        match error {
+            FileError::Open(error) | FileError::Read(error) => Failure::file("read", file, error),
+            FileError::Write(error) if file == "-" => error.into(),
+            FileError::Write(error) => Failure::file("write", file, error),
+            FileError::Database(error) | FileError::Document { error, .. } => error.into(),
+            FileError::Stopped => Failure::Interrupted,
+            other => Failure::usage(other.to_string()),
+        }
     }
 
     /// The mistake of `export -` with `-o json`, which would print more than one object.

@@ -37,6 +37,7 @@ mod script;
 mod settings;
 mod shell;
 mod suggest;
+mod termination;
 mod verify;
 
 use std::fs::File;

@@ -4,32 +4,33 @@
 //! durable, so a failure does not change an existing file. A device or a named pipe cannot be
 //! replaced, so it is written directly. A name that ends with `.gz` or `.zst` gets a packed file.
 //!
+//! A symbolic link stays: the target is the file that it names, which need not exist. The new file
+//! has the permissions of the one that it replaces, before it has any content.
+//!
 //! Invariants:
 //! 1. Only [`Target::finish`] changes the target, unless that is a device or a pipe.
-//! 2. An unfinished file is removed when its [`Target`] is dropped, and when SIGTERM or SIGHUP ends
-//!    the process.
+//! 2. An unfinished file is removed when its [`Target`] is dropped, and by
+//!    [`remove_unfinished_and`].
 
-use std::ffi::c_int;
 use std::fs::{self, File};
 use std::io::{self, BufWriter, Write};
 use std::path::{Path, PathBuf};
-use std::sync::Once;
 
 use crate::env::lock::{Mutex, rank};
 use flate2::Compression;
 use flate2::write::GzEncoder;
-use signal_hook::consts::{SIGHUP, SIGTERM};
-use signal_hook::iterator::Signals;
-use signal_hook::low_level::emulate_default_handler;
 
 use super::form::Packing;
+
+/// How many symbolic links in a row are followed, as on Linux.
+const MAX_LINKS: usize = 40;
 
 /// The new files of all targets that are not finished.
 static PARTIAL: Mutex<Vec<PathBuf>, rank::PartialFiles> = Mutex::new(Vec::new());
 
 /// A file that is being written. If it is dropped before [`Target::finish`], the new file is
 /// removed.
-pub struct Target {
+pub(super) struct Target {
     /// `None` after the end.
     writer: Option<Writer>,
     /// The path of the new file, and the name that it gets. `None` if the target is written
@@ -79,16 +80,20 @@ impl Target {
     /// # Errors
     ///
     /// Errors of the operating system.
-    pub fn open(file: &str) -> io::Result<Target> {
-        let target = Path::new(file);
-        let (packing, _) = Packing::of(file);
-        if fs::metadata(target).is_ok_and(|metadata| !metadata.is_file()) {
-            let opened = File::options().write(true).open(target)?;
+    pub(super) fn open(path: &Path) -> io::Result<Target> {
+        let (packing, _) = Packing::of(&path.to_string_lossy());
+        let existing = fs::metadata(path).ok();
+        if existing.as_ref().is_some_and(|metadata| !metadata.is_file()) {
+            let opened = File::options().write(true).open(path)?;
             return Ok(Target { writer: Some(Writer::new(packing, opened)?), rename: None });
         }
-        let new_file = temporary_name(target);
-        let created = create_partial(&new_file)?;
-        let mut begun = Target { writer: None, rename: Some((new_file, target.to_owned())) };
+
+        let target = behind_links(path, existing.is_some())?;
+        let (new_file, created) = create_partial(&target, existing.is_some())?;
+        let mut begun = Target { writer: None, rename: Some((new_file, target)) };
+        if let Some(existing) = existing {
+            copy_permissions(&existing, &created);
+        }
         begun.writer = Some(Writer::new(packing, created)?);
         Ok(begun)
     }
@@ -98,7 +103,7 @@ impl Target {
     /// # Errors
     ///
     /// Errors of the operating system. The target is then unchanged, unless it is written directly.
-    pub fn finish(mut self) -> io::Result<()> {
+    pub(super) fn finish(mut self) -> io::Result<()> {
         let file = self.writer.take().map(Writer::finish).transpose()?;
         // Devices and pipes cannot all be synced.
         let Some((new_file, target)) = &self.rename else { return Ok(()) };
@@ -130,8 +135,11 @@ impl Drop for Target {
     }
 }
 
-/// Removes all unfinished files and calls `end`, which ends the process without dropping anything.
-pub fn remove_partial_and(end: impl FnOnce()) {
+/// Removes the unfinished files of all exports, and calls `end`.
+///
+/// This is for a program that ends without dropping its exports, as after a signal. `end` should
+/// end the process: no export can begin or complete a file until it returns.
+pub fn remove_unfinished_and(end: impl FnOnce()) {
     // The lock is held until the end, so that no other file is begun.
     let partial = PARTIAL.lock();
     for file in partial.iter() {
@@ -141,50 +149,73 @@ pub fn remove_partial_and(end: impl FnOnce()) {
     end();
 }
 
-/// Creates a file that is removed if a signal ends the process.
-fn create_partial(path: &Path) -> io::Result<File> {
-    watch_signals();
+/// Creates the file that becomes `target`. If `is_private`, only its owner can open it.
+fn create_partial(target: &Path, is_private: bool) -> io::Result<(PathBuf, File)> {
     let mut partial = PARTIAL.lock();
-    let created = File::create(path)?;
-    partial.push(path.to_owned());
-    Ok(created)
+    let with_ending = |path: &Path, ending: &str| {
+        let mut name = path.as_os_str().to_owned();
+        name.push(ending);
+        PathBuf::from(name)
+    };
+    let mut stem = with_ending(target, &format!(".{}", std::process::id()));
+    // Several exports of one process may have the same target.
+    while partial.contains(&with_ending(&stem, ".partial")) {
+        stem = with_ending(&stem, "+");
+    }
+    let path = with_ending(&stem, ".partial");
+
+    let mut options = File::options();
+    #[cfg(unix)]
+    std::os::unix::fs::OpenOptionsExt::mode(&mut options, if is_private { 0o600 } else { 0o666 });
+    #[cfg(not(unix))]
+    let _ = is_private;
+    let created = options.write(true).create(true).truncate(true).open(&path)?;
+    partial.push(path.clone());
+    Ok((path, created))
 }
 
-/// Starts a thread that waits for SIGTERM and SIGHUP. The thread of an export may be blocked.
-fn watch_signals() {
-    static STARTED: Once = Once::new();
-    STARTED.call_once(|| {
-        let ending = [SIGTERM, SIGHUP].into_iter().filter(|signal| !is_ignored(*signal));
-        // Without a handler the signals still end the process as usual.
-        let Ok(mut signals) = Signals::new(ending) else { return };
-        std::thread::spawn(move || {
-            for signal in signals.forever() {
-                // The parent sees the same end as without a handler.
-                remove_partial_and(|| drop(emulate_default_handler(signal)));
-            }
-        });
-    });
+/// Gives `file` the owner, the group and the permissions of `existing`, as far as the user may and
+/// the file system can. Otherwise it stays private.
+fn copy_permissions(existing: &fs::Metadata, file: &File) {
+    #[cfg(unix)]
+    {
+        use std::os::unix::fs::{MetadataExt, fchown};
+        let _ = fchown(file, None, Some(existing.gid()));
+        let _ = fchown(file, Some(existing.uid()), None);
+    }
+    let _ = file.set_permissions(existing.permissions());
 }
 
-/// Whether the process was started with `signal` ignored, as `nohup` does. A handler would undo
-/// that. Safe code can ask only Linux, so on other systems SIGHUP counts as ignored.
-fn is_ignored(signal: c_int) -> bool {
-    let status = fs::read_to_string("/proc/self/status").unwrap_or_default();
-    let mask = status.lines().find_map(|line| line.strip_prefix("SigIgn:"));
-    let mask = mask.and_then(|mask| u128::from_str_radix(mask.trim(), 16).ok());
-    mask.map_or(signal == SIGHUP, |mask| mask & (1 << (signal - 1)) != 0)
-}
+/// The absolute path at the end of the symbolic links that begin at `path`.
+fn behind_links(path: &Path, exists: bool) -> io::Result<PathBuf> {
+    let mut path = path.to_owned();
+    for _ in 0..=MAX_LINKS {
+        // A name such as `out/` is not that of a file.
+        let name = path
+            .file_name()
+            .filter(|name| path.as_os_str().as_encoded_bytes().ends_with(name.as_encoded_bytes()));
+        let name = name.ok_or(io::ErrorKind::NotFound)?;
+        let directory = path.parent().filter(|parent| !parent.as_os_str().is_empty());
+        let directory = directory.unwrap_or(Path::new(".")).canonicalize()?;
 
-/// The name of the new file until it is complete.
-fn temporary_name(target: &Path) -> PathBuf {
-    let mut name = target.as_os_str().to_owned();
-    name.push(format!(".{}.partial", std::process::id()));
-    PathBuf::from(name)
+        // Replacing the file behind `/dev/stdout` would lose what `>>` has to keep.
+        if exists && (directory.starts_with("/proc") || directory == Path::new("/dev/fd")) {
+            return Err(io::Error::other(
+                "it stands for a file that is open; use the name of that file, or '-'",
+            ));
+        }
+        let file = directory.join(name);
+        match fs::read_link(&file) {
+            Ok(next) => path = directory.join(next),
+            Err(_) => return Ok(file),
+        }
+    }
+    Err(io::Error::other("its symbolic links form a loop"))
 }
 
 #[cfg(test)]
 mod tests {
-    //! Proves that a target is replaced as a whole or not at all.
+    //! Proves that a target is replaced as a whole or not at all, also behind links.
 
     use super::*;
 
@@ -193,7 +224,7 @@ mod tests {
         let directory = tempfile::tempdir().expect("a temporary directory");
         let path = directory.path().join("out");
         fs::write(&path, "old").expect("writable");
-        let file = path.to_str().expect("UTF-8");
+        let file = path.as_path();
         let files = || fs::read_dir(directory.path()).expect("a directory").count();
 
         let mut unfinished = Target::open(file).expect("opens");
@@ -207,5 +238,56 @@ mod tests {
         target.write_all(b"new").expect("writes");
         target.finish().expect("is renamed");
         assert_eq!((fs::read(&path).expect("readable"), files()), (b"new".to_vec(), 1));
+    }
+
+    fn write(path: &Path, text: &str) -> io::Result<()> {
+        let mut target = Target::open(path)?;
+        target.write_all(text.as_bytes())?;
+        target.finish()
+    }
+
+    #[test]
+    fn two_exports_to_one_name_do_not_mix() {
+        let directory = tempfile::tempdir().expect("a temporary directory");
+        let path = directory.path().join("out");
+        let mut slow = Target::open(&path).expect("opens");
+        slow.write_all(b"slow").and_then(|()| slow.flush()).expect("writes");
+        write(&path, "the fast one").expect("writes");
+        slow.finish().expect("is renamed");
+        assert_eq!(fs::read(&path).expect("readable"), b"slow");
+    }
+
+    #[cfg(unix)]
+    #[test]
+    fn links_stay_and_the_file_behind_them_keeps_its_permissions() {
+        use std::os::unix::fs::{PermissionsExt, symlink};
+
+        let directory = tempfile::tempdir().expect("a temporary directory");
+        let [first, second, real] =
+            ["first", "sub/second", "sub/real"].map(|name| directory.path().join(name));
+        fs::create_dir(directory.path().join("sub")).expect("writable");
+        symlink("sub/second", &first).and_then(|()| symlink("real", &second)).expect("links");
+
+        write(&first, "behind a dangling link").expect("writes");
+        assert_eq!(fs::read(&real).expect("readable"), b"behind a dangling link");
+        fs::set_permissions(&real, fs::Permissions::from_mode(0o640)).expect("its owner may");
+        write(&first, "new").expect("writes");
+        assert_eq!(fs::read(&real).expect("readable"), b"new");
+        assert_eq!(fs::metadata(&real).expect("exists").permissions().mode() & 0o777, 0o640);
+        assert!(first.is_symlink() && second.is_symlink());
+
+        fs::remove_file(&real).and_then(|()| symlink("../first", &real)).expect("a loop");
+        assert!(write(&first, "").is_err_and(|error| error.to_string().contains("loop")));
+    }
+
+    #[cfg(target_os = "linux")]
+    #[test]
+    fn the_file_behind_a_descriptor_is_not_replaced() {
+        use std::os::fd::AsRawFd;
+
+        let mut log = tempfile::NamedTempFile::new().expect("a temporary file");
+        log.write_all(b"old").expect("writes");
+        assert!(write(Path::new(&format!("/dev/fd/{}", log.as_raw_fd())), "new").is_err());
+        assert_eq!(fs::read(log.path()).expect("readable"), b"old");
     }
 }

@@ -4,10 +4,13 @@
 //! comes first, then the fields in the order in which they first appear, then the other metadata.
 
 use std::collections::HashSet;
+use std::io::{self, Write};
 
 use crate::Limits;
 use crate::codec::EncodedDocument;
 use serde_json::{Map, Value};
+
+use super::csv::{CsvWriter, Formula, Style};
 
 /// Limits that every stored document is within, also one that is over the limits for writes.
 const STORED: Limits = Limits { document_bytes: usize::MAX, nesting: 256 };
@@ -31,6 +34,20 @@ pub fn parse(json: &str) -> Value {
         let document = EncodedDocument::from_json(json.as_bytes(), &STORED);
         document.and_then(|document| document.deserialize()).unwrap_or_else(|_| json.into())
     })
+}
+
+/// Writes rows that are in memory as CSV. Returns the first cell that would be a formula.
+pub fn write_csv(
+    out: &mut (dyn Write + Send),
+    names: Vec<String>,
+    rows: &[Fields],
+    for_spreadsheets: bool,
+) -> io::Result<Option<Formula>> {
+    let style = if for_spreadsheets { Style::Spreadsheet } else { Style::Plain };
+    let mut csv = CsvWriter::new(names, ',', style);
+    csv.write_names(out)?;
+    rows.iter().try_for_each(|row| csv.write_record(out, row))?;
+    Ok(csv.formula)
 }
 
 /// The names of the columns for some documents.

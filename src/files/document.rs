@@ -18,7 +18,7 @@ use crate::{DocumentId, Error, Limits, Timestamp, Value};
 
 /// A document that is ready to be stored: its id, if it has one, and its other fields. A document
 /// that keeps its metadata has all of its fields, in the form in which they are stored.
-pub type NewDocument = (Option<DocumentId>, EncodedDocument);
+pub(crate) type NewDocument = (Option<DocumentId>, EncodedDocument);
 
 /// Makes the documents of one import.
 #[derive(Debug, Default)]

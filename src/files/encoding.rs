@@ -34,7 +34,7 @@ const RUN_BYTES: usize = 1 << 10;
 
 /// An encoding that the user names.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum TextEncoding {
+pub(crate) enum TextEncoding {
     /// One that browsers know.
     Standard(&'static Encoding),
     /// A code page of DOS, with its characters from 128.
@@ -43,7 +43,7 @@ pub enum TextEncoding {
 
 impl TextEncoding {
     /// The encoding with this name, as browsers, Python, iconv, Windows or MySQL spell it.
-    pub fn named(name: &str) -> Option<TextEncoding> {
+    pub(crate) fn named(name: &str) -> Option<TextEncoding> {
         let standard = |label: &str| {
             Encoding::for_label_no_replacement(label.as_bytes()).map(TextEncoding::Standard)
         };

@@ -15,11 +15,13 @@ const OTHER_FORMATS: [&str; 46] = [
 
 /// The form of a file of documents.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
 pub enum Form {
     /// One JSON object on each line.
     Ndjson,
     /// JSON in any arrangement. It is written as an array.
     Json,
+    /// Rows of values. They are written with commas between the values.
     Csv,
     /// CSV with tabs between the values.
     Tsv,
@@ -48,6 +50,17 @@ impl Form {
         }
     }
 
+    /// The name of the form, as in `--format csv`.
+    pub fn name(self) -> &'static str {
+        match self {
+            Form::Ndjson => "ndjson",
+            Form::Json => "json",
+            Form::Csv => "csv",
+            Form::Tsv => "tsv",
+            Form::Bson => "bson",
+        }
+    }
+
     /// The form that the name of a file stands for; `None` if it says nothing.
     pub fn of(file: &str) -> Option<Form> {
         match ending(Packing::of(file).1).to_ascii_lowercase().as_str() {
@@ -62,7 +75,10 @@ impl Form {
     /// # Errors
     ///
     /// A text that says what is written, for an ending that promises another format.
-    pub fn to_write(file: &str, given: Option<Form>) -> Result<(Form, Option<String>), String> {
+    pub(crate) fn to_write(
+        file: &str,
+        given: Option<Form>,
+    ) -> Result<(Form, Option<String>), String> {
         let ending = ending(Packing::of(file).1);
         let is_other = OTHER_FORMATS.iter().any(|other| other.eq_ignore_ascii_case(ending));
         match given.or_else(|| Form::of(file)) {
@@ -70,8 +86,7 @@ impl Form {
             None if !is_other => {
                 // A device, a name without an ending, or one that ends with a date needs no note.
                 let is_word = ending.starts_with(|c: char| c.is_ascii_alphabetic());
-                let note =
-                    format!("note: {file} is written as NDJSON, one JSON value on each line");
+                let note = format!("{file} is written as NDJSON, one JSON value on each line");
                 Ok((Form::Ndjson, is_word.then_some(note)))
             }
             _ => Err(format!(
@@ -82,7 +97,7 @@ impl Form {
     }
 
     /// The character between the values of a row; `None` for a form without rows.
-    pub fn delimiter(self) -> Option<char> {
+    pub(crate) fn delimiter(self) -> Option<char> {
         match self {
             Form::Csv => Some(','),
             Form::Tsv => Some('\t'),

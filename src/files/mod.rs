@@ -1,26 +1,70 @@
-//! Reads and writes files of documents.
+//! Imports and exports files of documents. It needs the feature `files`.
+//!
+//! | task | start with |
+//! |---|---|
+//! | store the documents of a file, or see their fields first | [`Import`] |
+//! | write a database, or the results of a query | [`Export`] |
+//! | write documents that come from elsewhere | [`DocumentWriter`] |
+//!
+//! The client reads and writes the files, so an embedded database and a cluster behave alike. The
+//! commands `import` and `export` of the shell call this module, and its messages name options as
+//! the shell does: `--format csv` is [`ImportOptions::format`].
+//!
+//! ```
+//! use psdb::files::{Export, Import};
+//! use psdb::operations::Documents;
+//!
+//! # tokio::runtime::Runtime::new()?.block_on(async {
+//! # let folder = tempfile::tempdir()?;
+//! # let (csv, json) = (folder.path().join("films.csv"), folder.path().join("films.json.gz"));
+//! let cluster = psdb::Cluster::memory().await?;
+//! let client = cluster.client();
+//! client.create_database("films").await?;
+//!
+//! std::fs::write(&csv, "title,year\nAlien,1979\nBrazil,1985\n")?;
+//! let summary = Import::from_path(&csv).run(&client, Some("films")).await?;
+//! assert_eq!((summary.inserted, summary.failed), (2, 0));
+//!
+//! let films = Documents::new(&client, "films");
+//! assert_eq!(Export::of(&films).to_path(&json).await?.written, 2);
+//! # Ok::<(), Box<dyn std::error::Error>>(())
+//! # })?;
+//! # Ok::<(), Box<dyn std::error::Error>>(())
+//! ```
 //!
 //! ```text
-//! import:  source ─► window ─► json | csv | bson ─► document ─► (sorted) ─► batches (import)
-//! export:  documents ─► export_format ─► atomic_file
+//! import:  source ─► window ─► json | csv | bson ─► document ─► (sorted) ─► batches ─► import
+//! export:  query ─► export ─► document_writer ─► atomic_file
 //! ```
-#![allow(missing_docs, reason = "only the shell uses the public parts")]
 
-pub mod atomic_file;
-pub mod bson;
+mod atomic_file;
+mod batches;
+mod bson;
+#[cfg_attr(not(psdb_internals), doc(hidden))]
 pub mod columns;
-pub mod csv;
+mod csv;
 mod document;
 mod document_reader;
-pub mod encoding;
-pub mod export_format;
+mod document_writer;
+mod encoding;
+mod error;
+mod export;
 mod extended_json;
-pub mod form;
-pub mod import;
+mod form;
+mod import;
 mod json;
 mod non_finite;
 mod sorted;
-pub mod source;
+mod source;
 mod window;
 
-pub use document::NewDocument;
+pub use atomic_file::remove_unfinished_and;
+pub use csv::{ColumnType, CsvOptions, Formula, Header, Mark};
+pub use document_writer::{DocumentWriter, ExportOptions, ExportSummary};
+pub use error::FileError;
+pub use export::{Export, ExportProgress};
+pub use form::Form;
+pub use import::{
+    FailedDocument, FieldTypes, Import, ImportError, ImportEvent, ImportOptions, ImportSummary,
+    OnConflict,
+};

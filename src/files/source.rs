@@ -42,7 +42,7 @@ pub(crate) enum Content {
 
 /// What a reader noticed about a whole file, for the user.
 #[derive(Clone, Debug, Default)]
-pub struct Remarks(Arc<Mutex<Vec<String>, rank::ImportRemarks>>);
+pub(crate) struct Remarks(Arc<Mutex<Vec<String>, rank::ImportRemarks>>);
 
 impl Remarks {
     pub(crate) fn add(&self, remark: impl Into<String>) {
@@ -50,7 +50,7 @@ impl Remarks {
     }
 
     /// Takes the remarks that were not taken yet.
-    pub fn take(&self) -> Vec<String> {
+    pub(crate) fn take(&self) -> Vec<String> {
         std::mem::take(&mut *self.0.lock())
     }
 }

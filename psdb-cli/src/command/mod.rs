@@ -19,8 +19,7 @@ use psdb::operations::{GroupSpec, QuerySpec, WriteSpec};
 pub(crate) use users::User;
 
 use crate::settings::Format;
-use psdb::files::csv::ColumnType;
-use psdb::files::form::Form;
+use psdb::files::{ExportOptions, ImportOptions};
 
 /// A command of the shell.
 #[derive(Clone, Debug, PartialEq)]
@@ -196,7 +195,7 @@ pub(crate) struct Query {
     pub(crate) spec: QuerySpec,
     pub(crate) page: Option<Page>,
     /// The file that gets the results, instead of standard output.
-    pub(crate) into: Option<String>,
+    pub(crate) into: Option<Export>,
 }
 
 /// A request for one page of results.
@@ -254,48 +253,16 @@ pub(crate) enum Constraint {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Import {
     pub(crate) file: String,
-    /// The form, if the user names it.
-    pub(crate) form: Option<Form>,
-    /// The name of the encoding, if the user names it.
-    pub(crate) encoding: Option<String>,
-    /// The types of columns of a CSV file. `*` is every column that is not named.
-    pub(crate) types: Vec<(String, ColumnType)>,
-    /// Import the features of a GeoJSON file.
-    pub(crate) features: bool,
-    /// Store the documents in the order of their ids.
-    pub(crate) sort: bool,
-    /// The number of documents at the beginning that are left out.
-    pub(crate) skip: u64,
-    pub(crate) on_conflict: OnConflict,
-    /// Keep the versions and times that the documents have.
-    pub(crate) keep_metadata: bool,
-    pub(crate) stop_on_error: bool,
+    pub(crate) options: ImportOptions,
     /// Only read the file, and show what would be imported.
     pub(crate) dry_run: bool,
-}
-
-/// What an import does with a document whose `_id` exists already.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) enum OnConflict {
-    /// Reports it.
-    #[default]
-    Error,
-    /// Keeps the stored document.
-    Skip,
-    /// Replaces the stored document.
-    Replace,
-    /// Sets the fields of the stored document that the new one has.
-    Merge,
 }
 
 /// An export to a file, or to standard output if its name is `-`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Export {
     pub(crate) file: String,
-    /// The form, if the user names it.
-    pub(crate) form: Option<Form>,
-    /// Write CSV for people, not for `import`.
-    pub(crate) for_spreadsheets: bool,
+    pub(crate) options: ExportOptions,
 }
 
 /// An action on locks. The database chooses the durations that are `None`.

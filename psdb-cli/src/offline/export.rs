@@ -19,6 +19,7 @@ use std::path::Path;
 
 use psdb::codec::EncodedDocument;
 use psdb::env::Env;
+use psdb::files::{DocumentWriter, ExportOptions, Form};
 use psdb::metadata::Metadata;
 use psdb::raft::{Offline, Salvaged, StateError};
 use psdb::shard::{PreparedWrites, Shard, documents_tree};
@@ -29,13 +30,11 @@ use super::contents::Contents;
 use super::prepared::{Outcomes, Votes, trees_of};
 use super::{Damage, answer, collect_damage, is_only_worker, missing, open, read_log};
 use crate::failure::Failure;
-use crate::output::simple::plural;
+use crate::output::simple::{counted, plural};
 use crate::output::{Json, Output};
 use crate::settings::Format;
 use crate::shell::interrupt;
-use psdb::files::atomic_file::Target;
-use psdb::files::export_format::{Shape, Sink};
-use psdb::files::form::Form;
+use crate::termination;
 
 /// What becomes of a transaction that cannot be decided.
 const UNDECIDED: &str = "their documents are exported as they were before";
@@ -49,40 +48,38 @@ pub(super) fn export(
     if file == "-" && output.format() == Format::Json {
         return Err(Failure::documents_as_json());
     }
-    let (form, note) = Form::to_write(file, None).map_err(Failure::usage)?;
-    let shape = match form {
-        Form::Json => Shape::Array,
-        Form::Ndjson => Shape::Lines,
-        _ => {
-            return Err(Failure::usage(
-                "export --offline cannot write CSV or TSV: use a file name that ends with .ndjson \
-                 or .json",
-            ));
-        }
-    };
+    let options = ExportOptions::default();
+    let to_failure = |error| Failure::of_file(file, error);
+    if matches!(options.format_for(file).map_err(to_failure)?, Form::Csv | Form::Tsv) {
+        return Err(Failure::usage(
+            "export --offline cannot write CSV or TSV: use a file name that ends with .ndjson or \
+             .json",
+        ));
+    }
     let mut source = Source::open(directory)?;
     let database = source.choose(output, database)?;
 
     if file == "-" {
-        let written = source.write(database, &mut Sink::new(output.raw(), &shape, &Failure::from));
+        let mut writer = DocumentWriter::new(output.raw(), &options).map_err(to_failure)?;
+        let read = source.write(database, &mut |json| writer.put(json).map_err(to_failure));
+        let summary = writer.finish().map_err(to_failure);
         source.list_unless_found(output, database);
-        let written = written.inspect_err(|_| source.note_damages(output))?;
-        output.flush()?;
-        return source.report(output, written);
+        read.inspect_err(|_| source.note_damages(output))?;
+        return source.report(output, summary?.written);
     }
 
     interrupt::exit_at_once();
-    let write_failure = |error| Failure::file("write", file, error);
-    let mut target = Target::open(file).map_err(write_failure)?;
-    let written = source.write(database, &mut Sink::new(&mut target, &shape, &write_failure));
+    termination::watch_signals();
+    let mut writer = DocumentWriter::create(file, &options).map_err(to_failure)?;
+    let read = source.write(database, &mut |json| writer.put(json).map_err(to_failure));
     source.list_unless_found(output, database);
-    let written = written.inspect_err(|_| source.note_damages(output))?;
+    read.inspect_err(|_| source.note_damages(output))?;
+    let written = writer.written();
     let mut lines = vec![source.summary(written)];
     lines.extend(source.outcomes().line(UNDECIDED));
     if written > 0 || source.damages.is_empty() {
-        target.finish().map_err(write_failure)?;
-        if let Some(note) = note {
-            output.note(&note);
+        for note in writer.finish().map_err(to_failure)?.notes {
+            output.note(&format!("note: {note}"));
         }
     } else {
         lines.push(format!("{file} was not changed"));
@@ -211,7 +208,7 @@ impl Source {
         Err(name.map_or_else(|| Failure::usage(advice), |name| not_found(name.to_owned(), advice)))
     }
 
-    /// Writes the documents of all shards, and returns their number.
+    /// Writes the documents of all shards.
     ///
     /// # Errors
     ///
@@ -220,12 +217,11 @@ impl Source {
     fn write(
         &mut self,
         database: DatabaseId,
-        sink: &mut Sink<'_, Failure>,
-    ) -> Result<u64, Failure> {
-        sink.begin()?;
+        write: &mut dyn FnMut(&str) -> Result<(), Failure>,
+    ) -> Result<(), Failure> {
         let (now, mut expired) = (Env::real().now(), 0);
         let mut put = |found| match found {
-            Found::Living(document) => sink.put(&document.to_json()),
+            Found::Living(document) => write(&document.to_json()),
             Found::Expired => {
                 expired += 1;
                 Ok(())
@@ -253,7 +249,7 @@ impl Source {
         if self.damages.is_empty() && !self.has(database) {
             return missing("no shard in this directory has it");
         }
-        sink.end()
+        Ok(())
     }
 
     /// Reads each shard, notes its damage and its databases, and passes it to `visit`.
@@ -328,7 +324,7 @@ impl Source {
             0 => String::new(),
             count => format!(", and left out {}", plural(count, "expired documents")),
         };
-        format!("Exported {written} documents{expired}{missing}")
+        format!("Exported {}{expired}{missing}", counted(written, "documents"))
     }
 
     /// Reports the result on standard error, because standard output has the documents.

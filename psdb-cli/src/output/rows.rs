@@ -10,8 +10,7 @@ use serde_json::Value;
 
 use super::Json;
 use super::simple::table;
-use psdb::files::columns::{Columns, Fields, fields};
-use psdb::files::csv;
+use psdb::files::columns::{self, Columns, Fields, fields};
 
 /// The largest number of documents in one table.
 pub(super) const TABLE_ROWS: usize = 1_000;
@@ -29,8 +28,7 @@ pub(super) fn write_table(out: &mut (dyn Write + Send), documents: &[String]) ->
 /// Writes documents as CSV.
 pub(super) fn write_csv(out: &mut (dyn Write + Send), documents: &[String]) -> io::Result<()> {
     let (names, rows) = rows(documents);
-    csv::write_names(out, &names)?;
-    rows.iter().try_for_each(|row| csv::write_record(out, names.iter().map(|name| row.get(name))))
+    columns::write_csv(out, names, &rows, false).map(drop)
 }
 
 /// If an answer has only a list of objects, returns their JSON texts. Each is a row of a table.

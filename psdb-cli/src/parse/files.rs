@@ -1,4 +1,4 @@
-//! Parses `import` and `export`.
+//! Parses `import`, `export` and `into`.
 //!
 //! The name of the file may have spaces and needs no quotes. Options come before it or after it:
 //!
@@ -8,74 +8,68 @@
 //! ```
 //! A name with ` --` inside needs quotes.
 
+use psdb::files::{ColumnType, ExportOptions, Form, ImportOptions, OnConflict};
+
 use super::tokens::Tokens;
 use super::{Parsed, Parser, number, once};
-use crate::command::{Export, Import, OnConflict};
-use psdb::files::csv::ColumnType;
-use psdb::files::form::Form;
+use crate::command::{Export, Import};
 
 /// An option, and the text after its `=` if it has one.
 type Opt<'a> = (&'a str, Option<&'a str>);
 
 impl<'a> Parser<'a> {
     pub(super) fn import(&mut self) -> Parsed<Import> {
-        let mut import = Import::default();
-        let mut file = None;
+        let mut options = ImportOptions::default();
+        let (mut file, mut dry_run) = (None, false);
         while let Some((name, value)) = self.option(&mut file)? {
             match name {
-                "--format" => once(&mut import.form, self.form(name, value)?, "'--format'")?,
+                "--format" => once(&mut options.format, self.form(name, value)?, "'--format'")?,
                 "--encoding" => {
-                    once(&mut import.encoding, self.value(name, value)?, "'--encoding'")?;
+                    once(&mut options.encoding, self.value(name, value)?, "'--encoding'")?;
                 }
                 "--text" => {
                     let names = self.value(name, value)?;
                     let names = names.split(',').map(|name| (name.trim().into(), ColumnType::Text));
-                    import.types.extend(names);
+                    options.csv.types.extend(names);
                 }
-                "--types" => import.types.extend(types(&self.value(name, value)?)?),
-                "--features" => import.features = true,
-                "--sort" => import.sort = true,
-                "--skip" => import.skip = number("--skip", &self.value(name, value)?)?,
+                "--types" => options.csv.types.extend(types(&self.value(name, value)?)?),
+                "--features" => options.features = true,
+                "--sort" => options.sort = true,
+                "--skip" => options.skip = number("--skip", &self.value(name, value)?)?,
                 "--on-conflict" => {
-                    import.on_conflict = match self.value(name, value)?.as_str() {
-                        "error" => OnConflict::Error,
-                        "skip" => OnConflict::Skip,
-                        "replace" => OnConflict::Replace,
-                        "merge" => OnConflict::Merge,
-                        other => {
-                            return Err(format!(
-                                "'--on-conflict' is error, skip, replace or merge, not '{other}'"
-                            ));
-                        }
-                    };
+                    let value = self.value(name, value)?;
+                    options.on_conflict = OnConflict::named(&value).ok_or_else(|| {
+                        format!("'--on-conflict' is error, skip, replace or merge, not '{value}'")
+                    })?;
                 }
-                "--stop-on-error" => import.stop_on_error = true,
-                "--dry-run" => import.dry_run = true,
-                "--keep-metadata" => import.keep_metadata = true,
+                "--stop-on-error" => options.stop_on_error = true,
+                "--dry-run" => dry_run = true,
+                "--keep-metadata" => options.keep_metadata = true,
                 unknown => return Err(unknown_option(unknown)),
             }
         }
-        if import.keep_metadata && import.on_conflict != OnConflict::Error {
-            return Err("'--keep-metadata' never changes a stored document, so it cannot be \
-                        combined with '--on-conflict' skip, replace or merge"
-                .into());
-        }
-        import.file = self.needed(file)?;
-        Ok(import)
+        Ok(Import { file: self.needed(file)?, options, dry_run })
     }
 
     pub(super) fn export(&mut self) -> Parsed<Export> {
-        let mut export = Export::default();
+        let mut options = ExportOptions::default();
         let mut file = None;
         while let Some((name, value)) = self.option(&mut file)? {
             match name {
-                "--format" => once(&mut export.form, self.form(name, value)?, "'--format'")?,
-                "--for-spreadsheets" => export.for_spreadsheets = true,
+                "--format" => once(&mut options.format, self.form(name, value)?, "'--format'")?,
+                "--for-spreadsheets" => options.for_spreadsheets = true,
                 unknown => return Err(unknown_option(unknown)),
             }
         }
-        export.file = self.needed(file)?;
-        Ok(export)
+        Ok(Export { file: self.needed(file)?, options })
+    }
+
+    /// What follows `into`: a file, and maybe `--for-spreadsheets`.
+    pub(super) fn target(&mut self) -> Parsed<Export> {
+        let file = self.path("a file after 'into'")?;
+        let mut options = ExportOptions::default();
+        options.for_spreadsheets = self.flag("--for-spreadsheets")?;
+        Ok(Export { file, options })
     }
 
     /// Takes the next option; `None` at the end. The name of a file before it goes into `file`.
@@ -149,9 +143,9 @@ fn unknown_option(name: &str) -> String {
 mod tests {
     //! Proves that options may be before and after a file, whose name may have spaces.
 
-    use crate::command::{Command, Export, Import, OnConflict};
-    use psdb::files::csv::ColumnType;
-    use psdb::files::form::Form;
+    use psdb::files::{ColumnType, Form, ImportOptions, OnConflict};
+
+    use crate::command::{Command, Import};
 
     fn import(line: &str) -> Import {
         match crate::parse::line(line) {
@@ -189,27 +183,20 @@ mod tests {
             ("price", ColumnType::Number),
             ("ok", ColumnType::Boolean),
         ];
-        let expected = Import {
-            file: "a.txt".into(),
-            form: Some(Form::Csv),
-            encoding: Some("latin1".into()),
-            types: types.map(|(name, kind)| (name.into(), kind)).into(),
-            features: true,
-            skip: 7,
-            on_conflict: OnConflict::Merge,
-            keep_metadata: false,
-            sort: false,
-            stop_on_error: true,
-            dry_run: false,
-        };
-        assert_eq!(all, expected);
-
-        let kept = Import { file: "a".into(), keep_metadata: true, ..Import::default() };
-        assert_eq!(import("import a --keep-metadata --on-conflict error"), kept);
+        let mut options = ImportOptions::default();
+        (options.format, options.encoding) = (Some(Form::Csv), Some("latin1".into()));
+        options.csv.types = types.map(|(name, kind)| (name.into(), kind)).into();
+        (options.skip, options.on_conflict) = (7, OnConflict::Merge);
+        (options.features, options.stop_on_error) = (true, true);
+        assert_eq!(all, Import { file: "a.txt".into(), options, dry_run: false });
+        assert!(import("import a --keep-metadata --on-conflict error").options.keep_metadata);
 
         let words = ["export", "x", "--format", "csv", "--for-spreadsheets"].map(String::from);
-        let export = Export { file: "x".into(), form: Some(Form::Csv), for_spreadsheets: true };
-        assert_eq!(crate::parse::arguments(&words).expect("valid"), Command::Export(export));
+        let Ok(Command::Export(export)) = crate::parse::arguments(&words) else { panic!("valid") };
+        assert_eq!(
+            (export.options.format, export.options.for_spreadsheets),
+            (Some(Form::Csv), true)
+        );
     }
 
     #[test]
@@ -223,8 +210,6 @@ mod tests {
             ("import a --types price=money", "must be text"),
             ("import a --nonsense", "no option '--nonsense'"),
             ("import a --on-conflict maybe", "not 'maybe'"),
-            ("import a --keep-metadata --on-conflict skip", "cannot be combined"),
-            ("import a --on-conflict replace --keep-metadata", "cannot be combined"),
             ("export a --dry-run", "no option"),
         ] {
             let message = crate::parse::line(line).expect_err(line).message();

@@ -24,7 +24,7 @@ impl Parser<'_> {
                 "select" => once(&mut spec.select, self.lambda()?.into(), "'select'")?,
                 "strict" => spec.strict = true,
                 "page" => once(&mut page, self.page()?, "'page'")?,
-                "into" => once(&mut into, self.path("a file after 'into'")?, "'into'")?,
+                "into" => once(&mut into, self.target()?, "'into'")?,
                 other => {
                     return Err(format!(
                         "unexpected '{other}'; after the lambda come sort, skip, limit, select, \

@@ -1,99 +1,82 @@
-//! `export`: writes all documents of the database to a file. The ending of its name decides the
-//! form.
+//! `export` and `query ... into FILE`: write documents or results to a file, and report it.
 //!
-//! The documents go from the shards directly into the file, which appears under its name when it is
-//! complete ([`Target`]). For CSV they are read twice, because the names of all columns must be
-//! known first.
+//! **See also:** [`psdb::files::Export`], which does the work.
 
-use psdb::operations::{QuerySpec, Rows};
+use psdb::files::{self, ExportProgress, ExportSummary};
+use psdb::operations::QuerySpec;
 
+use super::queries::skipped_fields;
 use super::{Done, Runner};
 use crate::command::Export;
 use crate::failure::Failure;
-use crate::output::{Json, Output};
+use crate::output::Json;
+use crate::output::simple::counted;
 use crate::settings::Format;
-use psdb::files::atomic_file::Target;
-use psdb::files::export_format::{CsvSurvey, Shape, Sink};
-use psdb::files::form::Form;
-
-/// After how many documents the progress is shown again.
-const PROGRESS_DOCUMENTS: u64 = 1_000;
+use crate::termination;
 
 impl Runner {
     pub(super) async fn export(&mut self, export: &Export) -> Done {
-        let Export { file, form, for_spreadsheets } = export;
-        self.current_documents()?;
-        if file == "-" && self.output.format() == Format::Json {
-            return Err(Failure::documents_as_json());
-        }
-        let with_rows = Form::of(file).filter(|form| *form == Form::Tsv).unwrap_or(Form::Csv);
-        let given = form.or(for_spreadsheets.then_some(with_rows));
-        let (form, note) = Form::to_write(file, given).map_err(Failure::usage)?;
-        let shape = match form.delimiter() {
-            Some(delimiter) => self.survey().await?.shape(delimiter, *for_spreadsheets),
-            None if *for_spreadsheets => {
-                let message = "'--for-spreadsheets' writes CSV or TSV, and no other form";
-                return Err(Failure::usage(message));
-            }
-            None if form == Form::Json => Shape::Array,
-            None => Shape::Lines,
-        };
-        let mut cursor = self.documents()?.find(QuerySpec::default()).await?;
-
+        let Export { file, .. } = export;
+        let written = self.write_file(QuerySpec::default(), export).await?.written;
+        let text = format!("Exported {}", counted(written, "documents"));
         if file == "-" {
-            let sink = Sink::new(self.output.raw(), &shape, &Failure::from);
-            let exported = write_all(&mut cursor, sink, None).await?;
-            self.output.flush()?;
-            self.output.note(&format!("Exported {exported} documents"));
+            self.output.note(&text);
             return Ok(());
         }
-
-        let write_failure = |error| Failure::file("write", file, error);
-        let mut target = Target::open(file).map_err(write_failure)?;
-        let sink = Sink::new(&mut target, &shape, &write_failure);
-        let exported = write_all(&mut cursor, sink, Some(&mut self.output)).await?;
-        target.finish().map_err(write_failure)?;
-
-        self.output.clear_progress();
-        if let Some(note) = note {
-            self.output.note(&note);
-        }
-        let fields = vec![("exported", exported.into()), ("file", Json::text(file))];
-        self.output.answer("export", &format!("Exported {exported} documents"), fields)
+        let fields = vec![("exported", written.into()), ("file", Json::text(file))];
+        self.output.answer("export", &text, fields)
     }
 
-    /// Reads all documents for the columns of a CSV file.
-    async fn survey(&mut self) -> Result<CsvSurvey, Failure> {
-        let mut cursor = self.documents()?.find(QuerySpec::default()).await?;
-        let mut survey = CsvSurvey::default();
-        let mut read = 0;
-        while let Some(document) = cursor.next().await? {
-            survey.add(&document.to_json());
-            read += 1;
-            if read % PROGRESS_DOCUMENTS == 0 {
-                self.output.progress(&format!("looking for columns in {read} documents"));
-            }
+    pub(super) async fn find_into(&mut self, query: QuerySpec, export: &Export) -> Done {
+        let Export { file, .. } = export;
+        if file == "-" {
+            return Err(Failure::usage(
+                "'into' needs the name of a file; without it the results go to standard output",
+            ));
         }
-        Ok(survey)
-    }
-}
+        let ExportSummary { written, skipped, .. } = self.write_file(query, export).await?;
 
-/// Writes all documents of `cursor` and returns their number. `output` shows the progress.
-async fn write_all(
-    cursor: &mut Rows,
-    mut sink: Sink<'_, Failure>,
-    mut output: Option<&mut Output>,
-) -> Result<u64, Failure> {
-    sink.begin()?;
-    let mut written = 0;
-    while let Some(document) = cursor.next().await? {
-        sink.put(&document.to_json())?;
-        written += 1;
-        if written % PROGRESS_DOCUMENTS == 0
-            && let Some(output) = &mut output
-        {
-            output.progress(&format!("exported {written} documents"));
-        }
+        let mut fields = vec![("written", written.into()), ("file", Json::text(file))];
+        fields.extend(skipped_fields(&skipped));
+        let text = format!("Wrote {} to {file}", counted(written, "results"));
+        self.output.answer("query", &text, fields)?;
+        self.note_skipped(&skipped);
+        Ok(())
     }
-    sink.end()
+
+    /// Writes the results of a query, and shows the progress and the notes.
+    async fn write_file(
+        &mut self,
+        query: QuerySpec,
+        Export { file, options }: &Export,
+    ) -> Result<ExportSummary, Failure> {
+        let documents = self.documents()?;
+        let export = files::Export::of(&documents).query(query).options(options.clone());
+        let output = &mut self.output;
+        let summary = if file != "-" {
+            termination::watch_signals();
+            let show = |progress| match progress {
+                ExportProgress::Surveyed(read) => {
+                    output.progress(&format!("looking for columns in {read} documents"));
+                }
+                ExportProgress::Written(written) => {
+                    output.progress(&format!("exported {written} documents"));
+                }
+                _ => {}
+            };
+            export.on_progress(show).to_path(file).await
+        } else if output.format() == Format::Json {
+            return Err(Failure::documents_as_json());
+        } else {
+            export.to_writer(output.raw()).await
+        };
+
+        output.clear_progress();
+        let summary = summary.map_err(|error| Failure::of_file(file, error))?;
+        let formula = summary.formula.iter().map(ToString::to_string);
+        for note in summary.notes.iter().cloned().chain(formula) {
+            output.note(&format!("note: {note}"));
+        }
+        Ok(summary)
+    }
 }

@@ -22,7 +22,6 @@ mod documents;
 mod export;
 mod import;
 mod indexes;
-mod into_file;
 mod locks;
 mod members;
 mod queries;

@@ -25,7 +25,7 @@ use tokio::sync::Notify;
 
 use crate::exit::Exit;
 use crate::failure::Failure;
-use psdb::files::atomic_file::remove_partial_and;
+use psdb::files::remove_unfinished_and;
 
 /// Keeps one interrupt until a command takes it.
 static PENDING: Notify = Notify::const_new();
@@ -96,7 +96,7 @@ pub(crate) fn exit_at_once() {
     listen();
     tokio::spawn(async {
         PENDING.notified().await;
-        remove_partial_and(|| std::process::exit(Exit::INTERRUPTED.0.into()));
+        remove_unfinished_and(|| std::process::exit(Exit::INTERRUPTED.0.into()));
     });
 }
 

@@ -33,27 +33,27 @@ const OPTIONS: [(&str, &str); 3] = [
 
 /// A collection, and what it becomes.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Collection {
+pub(crate) struct Collection {
     /// The database for its documents; `None` is the current one.
-    pub database: Option<String>,
-    pub indexes: Vec<Index>,
+    pub(crate) database: Option<String>,
+    pub(crate) indexes: Vec<Index>,
     /// What is not the same here, for the user.
-    pub remarks: Vec<String>,
+    pub(crate) remarks: Vec<String>,
     /// Whether its documents are not imported.
-    pub is_left_out: bool,
+    pub(crate) is_left_out: bool,
 }
 
 /// An index to create.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Index {
-    pub name: String,
-    pub fields: Vec<String>,
-    pub is_unique: bool,
+pub(crate) struct Index {
+    pub(crate) name: String,
+    pub(crate) fields: Vec<String>,
+    pub(crate) is_unique: bool,
     /// The lambda for the documents among which it is unique.
-    pub condition: Option<String>,
+    pub(crate) condition: Option<String>,
     /// The command that deletes old documents as it does. Only the user runs it, because it may
     /// delete most of an old dump at once.
-    pub expiry: Option<String>,
+    pub(crate) expiry: Option<String>,
 }
 
 /// A collection as a dump lists it.

@@ -7,7 +7,7 @@
 //! Invariant: lengths and types come from the file, so each is checked before it is used.
 
 pub(crate) mod archive;
-pub mod dump;
+pub(crate) mod dump;
 pub(crate) mod folder;
 mod partial_filter;
 

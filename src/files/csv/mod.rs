@@ -50,8 +50,8 @@ use values::{Marks, NullWords};
 
 pub use options::{CsvOptions, Header, Mark};
 pub use types::ColumnType;
-pub(crate) use writer::is_json_text;
-pub use writer::{Style, write_names, write_record};
+pub use writer::Formula;
+pub(crate) use writer::{CsvWriter, Style, is_json_text};
 
 /// How many names of columns an error lists.
 const LISTED_NAMES: usize = 30;

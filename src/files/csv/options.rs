@@ -5,11 +5,12 @@ use super::types::ColumnType;
 
 /// What the user says about a CSV file.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
 pub struct CsvOptions {
     /// Types of columns that are not detected. `*` is every column that is not named.
     pub types: Vec<(String, ColumnType)>,
     /// Whether the file is said to be TSV.
-    pub has_tabs: bool,
+    pub(crate) has_tabs: bool,
     /// The character between values.
     pub delimiter: Option<char>,
     /// The character around values.

@@ -24,9 +24,13 @@ const SETTLED_WORDS: u64 = 1_000;
 
 /// The type of a column.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
 pub enum ColumnType {
+    /// Each value stays as it is written.
     Text,
+    /// Each value is a number.
     Number,
+    /// Each value is true or false.
     Boolean,
     /// Each value is JSON, such as `[1, 2]`.
     Json,

@@ -3,14 +3,22 @@
 //! Values that are written here are equal when they are read again, except for
 //! [`Style::Spreadsheet`]. The header of [`csv`](super) has the rules.
 
+use std::fmt;
 use std::io::{self, Write};
 
 use serde::de::IgnoredAny;
 use serde_json::Value;
 
+use crate::files::columns::Fields;
+
+/// The first characters of a text that may be a formula in a spreadsheet.
+const FORMULA_SIGNS: [char; 4] = ['=', '+', '-', '@'];
+/// How many characters of a formula and of its column are reported.
+const REPORTED_CHARACTERS: usize = 40;
+
 /// How values are written.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Style {
+pub(crate) enum Style {
     /// Each value says what it is. No string is the text of an array or an object.
     Plain,
     /// The same, and strings that could be read as JSON are written as JSON strings.
@@ -19,49 +27,53 @@ pub enum Style {
     Spreadsheet,
 }
 
-/// Writes one record.
-pub fn write_record<'a>(
-    out: &mut (dyn Write + Send),
-    cells: impl Iterator<Item = Option<&'a Value>>,
-) -> io::Result<()> {
-    Style::Plain.write_record(out, ',', cells)
+/// A cell that a spreadsheet would run as a formula. Its text says so, and names the option that
+/// prevents it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Formula {
+    /// The name of its column, cut after 40 characters.
+    pub column: String,
+    /// Its text, cut after 40 characters; `None` if the name of the column is the formula.
+    pub value: Option<String>,
 }
 
-/// Writes the record that names the fields.
-pub fn write_names(out: &mut (dyn Write + Send), names: &[String]) -> io::Result<()> {
-    Style::Plain.write_names(out, ',', names)
-}
-
-impl Style {
-    /// Writes one record.
-    pub(crate) fn write_record<'a>(
-        self,
-        out: &mut (dyn Write + Send),
-        delimiter: char,
-        cells: impl Iterator<Item = Option<&'a Value>>,
-    ) -> io::Result<()> {
-        for (position, value) in cells.enumerate() {
-            if position > 0 {
-                write!(out, "{delimiter}")?;
-            }
-            if let Some(value) = value {
-                out.write_all(self.cell(value, delimiter).as_bytes())?;
-            }
+impl fmt::Display for Formula {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match &self.value {
+            Some(value) => write!(f, "'{value}' in the column '{}'", self.column)?,
+            None => write!(f, "the name of the column '{}'", self.column)?,
         }
-        writeln!(out)
+        f.write_str(" would be a formula in a spreadsheet; --for-spreadsheets keeps it text")
+    }
+}
+
+/// Writes the rows of one file.
+pub(crate) struct CsvWriter {
+    names: Vec<String>,
+    delimiter: char,
+    pub(crate) style: Style,
+    /// The first formula that was written.
+    pub(crate) formula: Option<Formula>,
+}
+
+impl CsvWriter {
+    pub(crate) fn new(names: Vec<String>, delimiter: char, style: Style) -> CsvWriter {
+        CsvWriter { names, delimiter, style, formula: None }
     }
 
     /// Writes the record that names the fields.
-    pub(crate) fn write_names(
-        self,
-        out: &mut (dyn Write + Send),
-        delimiter: char,
-        names: &[String],
-    ) -> io::Result<()> {
+    pub(crate) fn write_names(&mut self, out: &mut (dyn Write + Send)) -> io::Result<()> {
+        let CsvWriter { ref names, delimiter, style, .. } = *self;
+        if style != Style::Spreadsheet {
+            let name = names.iter().find(|name| is_formula(name));
+            self.formula = name.map(|name| Formula { column: cut(name), value: None });
+        }
+
         // Programs for spreadsheets read UTF-8 only after this mark.
-        let mark = if self == Style::Spreadsheet { "\u{feff}" } else { "" };
-        let mut names: Vec<String> = names.iter().map(|name| self.name(name, delimiter)).collect();
-        if self == Style::JsonStrings
+        let mark = if style == Style::Spreadsheet { "\u{feff}" } else { "" };
+        let mut names: Vec<String> = names.iter().map(|name| style.name(name, delimiter)).collect();
+        if style == Style::JsonStrings
             && let Some(first) = names.first_mut()
         {
             *first = quote("_id");
@@ -69,6 +81,39 @@ impl Style {
         writeln!(out, "{mark}{}", names.join(&delimiter.to_string()))
     }
 
+    /// Writes one record, without the fields that have no column.
+    pub(crate) fn write_record(
+        &mut self,
+        out: &mut (dyn Write + Send),
+        fields: &Fields,
+    ) -> io::Result<()> {
+        for (position, name) in self.names.iter().enumerate() {
+            if position > 0 {
+                write!(out, "{}", self.delimiter)?;
+            }
+            let Some(value) = fields.get(name) else { continue };
+            if self.formula.is_none()
+                && self.style != Style::Spreadsheet
+                && let Some(text) = value.as_str().filter(|text| is_formula(text))
+            {
+                self.formula = Some(Formula { column: cut(name), value: Some(cut(text)) });
+            }
+            out.write_all(self.style.cell(value, self.delimiter).as_bytes())?;
+        }
+        writeln!(out)
+    }
+
+    /// The first field that has no column.
+    pub(crate) fn field_without_column<'a>(&self, fields: &'a Fields) -> Option<&'a String> {
+        let with_column = self.names.iter().filter(|name| fields.contains_key(*name)).count();
+        if with_column == fields.len() {
+            return None;
+        }
+        fields.keys().find(|name| !self.names.contains(name))
+    }
+}
+
+impl Style {
     fn name(self, name: &str, delimiter: char) -> String {
         if self == Style::Spreadsheet {
             spreadsheet_text(name, delimiter)
@@ -145,9 +190,25 @@ fn has_to_be_quoted(text: &str, delimiter: char) -> bool {
 
 /// A string for a spreadsheet. An apostrophe in front keeps a formula as text.
 fn spreadsheet_text(text: &str, delimiter: char) -> String {
-    let is_formula = text.starts_with(['=', '+', '-', '@', '\t', '\r']);
-    let text = if is_formula { format!("'{text}") } else { text.to_owned() };
+    let may_be_formula = text.starts_with(FORMULA_SIGNS) || text.starts_with(['\t', '\r']);
+    let text = if may_be_formula { format!("'{text}") } else { text.to_owned() };
     if has_to_be_quoted(&text, delimiter) { quote(&text) } else { text }
+}
+
+/// Whether a spreadsheet would run a text. A sign alone and a number with a sign are no formulas.
+fn is_formula(text: &str) -> bool {
+    let text = text.trim_start_matches(['\t', '\r']);
+    let Some(rest) = text.strip_prefix(FORMULA_SIGNS) else { return false };
+    let has_only_digits = rest.bytes().all(|byte| matches!(byte, b'0'..=b'9' | b'.' | b','));
+    let is_signed_number = text.starts_with(['+', '-']) && (has_only_digits || is_number(rest));
+    !rest.is_empty() && !is_signed_number
+}
+
+/// The beginning of a text, on one line.
+fn cut(text: &str) -> String {
+    let more = text.chars().nth(REPORTED_CHARACTERS).map(|_| '\u{2026}');
+    let plain = |c: char| if c.is_control() { ' ' } else { c };
+    text.chars().take(REPORTED_CHARACTERS).map(plain).chain(more).collect()
 }
 
 fn quote(text: &str) -> String {
@@ -160,7 +221,8 @@ mod tests {
 
     use serde_json::json;
 
-    use super::{Style, is_number};
+    use super::{CsvWriter, Style, is_formula, is_number};
+    use crate::files::columns::Fields;
 
     #[test]
     fn numbers_are_written_as_json_writes_them() {
@@ -172,15 +234,41 @@ mod tests {
         }
     }
 
+    /// The text of a file with one row, and what is said about its first formula.
+    fn written(style: Style, row: &serde_json::Value) -> (String, Option<String>) {
+        let row: &Fields = row.as_object().expect("an object");
+        let mut csv = CsvWriter::new(row.keys().cloned().collect(), ',', style);
+        let mut out = Vec::new();
+        csv.write_names(&mut out).and_then(|()| csv.write_record(&mut out, row)).expect("memory");
+        (String::from_utf8(out).expect("text"), csv.formula.map(|formula| formula.to_string()))
+    }
+
     #[test]
     fn spreadsheets_get_no_formulas() {
-        let mut out = Vec::new();
-        Style::Spreadsheet
-            .write_names(&mut out, ',', &["_id".into(), "-x".into()])
-            .expect("memory");
-        let row = [json!("=1+1"), json!(null), json!(-5), json!("@a,b"), json!("é"), json!("007")];
-        Style::Spreadsheet.write_record(&mut out, ',', row.iter().map(Some)).expect("memory");
-        let text = String::from_utf8(out).expect("text");
-        assert_eq!(text, "\u{feff}_id,'-x\n'=1+1,,-5,\"'@a,b\",é,007\n");
+        let row = json!({"a": "=1+1", "-x": null, "c": -5, "d": "@a,b", "e": "é", "f": "007"});
+        let text = "\u{feff}a,'-x,c,d,e,f\n'=1+1,,-5,\"'@a,b\",é,007\n";
+        assert_eq!(written(Style::Spreadsheet, &row), (text.to_owned(), None));
+    }
+
+    #[test]
+    fn the_first_formula_is_reported_and_written_as_it_is() {
+        let (text, said) = written(Style::Plain, &json!({"a": -5, "b": "=1+1", "c": "@x"}));
+        assert_eq!(text, "a,b,c\n-5,=1+1,@x\n");
+        assert!(said.expect("a formula").starts_with("'=1+1' in the column 'b' would be"));
+
+        let (_, said) = written(Style::Plain, &json!({"a": "=1", "=b": 1}));
+        assert!(said.expect("a formula").starts_with("the name of the column '=b' would be"));
+        let (_, said) = written(Style::Plain, &json!({"a": "=\n".repeat(9_000)}));
+        assert!(said.is_some_and(|said| said.len() < 160 && !said.contains('\n')));
+    }
+
+    #[test]
+    fn numbers_with_a_sign_are_no_formulas() {
+        for text in ["=1", "=A1", "+1+1", "-2+3", "-x", "@SUM(1)", "\t=1", "\r-A1", "+49 30 12"] {
+            assert!(is_formula(text), "{text}");
+        }
+        for text in ["", "-", "=", "-5", "-0.50", "-1,5", "+7", "-1e-3", "a=1", "\tx", "a@b.c"] {
+            assert!(!is_formula(text), "{text}");
+        }
     }
 }

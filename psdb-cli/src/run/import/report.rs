@@ -1,115 +1,90 @@
-//! Counts the stored and the failed documents of an import, and reports the failures.
+//! Prints the events of an import, and its answer.
 
 use std::collections::HashMap;
 use std::fmt::Write as _;
 
-use psdb::{Code, Error};
+use psdb::Error;
+use psdb::files::{FailedDocument, FileError, ImportError, ImportEvent, ImportSummary, OnConflict};
 
-use super::Stored;
-use crate::command::{Import, OnConflict};
+use super::advice::how_to_go_on;
+use super::fields;
+use crate::command::Import;
 use crate::failure::Failure;
-use crate::output::simple::plural;
+use crate::output::simple::counted;
 use crate::output::{Json, Output};
 use crate::run::Done;
-
-use super::summary::Summary;
 
 /// The largest number of failed lines in a JSON answer.
 const MAX_LISTED_FAILURES: usize = 100;
 /// How many failures of one kind are written to standard error. The others are counted.
 const MAX_SHOWN_FAILURES: u64 = 10;
 
-/// The results of an import so far.
-pub(super) struct Report {
-    import: Import,
-    /// The database of the present batch, if there are several. Each counts its own lines.
-    database: Option<String>,
-    /// The documents of all batches that are acknowledged.
-    done: u64,
-    inserted: u64,
-    changed: u64,
-    kept: u64,
-    failed: u64,
+/// The failures of an import so far.
+pub(super) struct Report<'a> {
+    import: &'a Import,
+    output: &'a mut Output,
+    /// The option with which another `psdb` opens the same databases, if one can.
+    location: Option<&'a str>,
     /// The number of failures of each kind, and the line of the first one.
     kinds: HashMap<String, (u64, u64)>,
     /// The first failed lines, at most [`MAX_LISTED_FAILURES`].
     listed: Vec<Json>,
     /// The failure that decides the exit code: the first, or the one that stopped the import.
     decisive: Option<Failure>,
-    stopped: bool,
-    /// How many documents after the done ones may be stored.
-    unknown: u64,
+    is_stopped: bool,
 }
 
-impl Report {
-    pub(super) fn new(import: &Import) -> Report {
-        Report {
-            import: import.clone(),
-            database: None,
-            done: 0,
-            inserted: 0,
-            changed: 0,
-            kept: 0,
-            failed: 0,
-            kinds: HashMap::new(),
-            listed: Vec::new(),
-            decisive: None,
-            stopped: false,
-            unknown: 0,
+impl<'a> Report<'a> {
+    pub(super) fn new(
+        import: &'a Import,
+        output: &'a mut Output,
+        location: Option<&'a str>,
+    ) -> Report<'a> {
+        let (kinds, listed) = (HashMap::new(), Vec::new());
+        Report { import, output, location, kinds, listed, decisive: None, is_stopped: false }
+    }
+
+    pub(super) fn show(&mut self, event: ImportEvent) {
+        let (file, output) = (&self.import.file, &mut *self.output);
+        match event {
+            ImportEvent::Imported(count) => {
+                output.detail(&format!("imported {count}"));
+                output.progress(&format!("imported {}", counted(count, "documents")));
+            }
+            ImportEvent::Read(count) => {
+                output.progress(&format!("read {}", counted(count, "documents")));
+            }
+            ImportEvent::Sorting => output.progress("reading and sorting all documents"),
+            ImportEvent::Indexing => {
+                output.progress("building the index, and looking for duplicates");
+            }
+            ImportEvent::Failed(document) => self.failed(document),
+            ImportEvent::Note { database: None, text } => output.note(&format!("{file}: {text}")),
+            ImportEvent::Note { database: Some(database), text } => {
+                output.note(&format!("{file}: {database}: {text}"));
+            }
+            ImportEvent::Expiry { database, index, command } => {
+                let how = match self.location {
+                    Some(option) => format!(": psdb {option} -d {database}"),
+                    None => format!(", after 'use {database}':"),
+                };
+                output.note(&format!(
+                    "{file}: {database}: the index '{index}' deletes no documents here; this \
+                     switches expiry on{how} {command}"
+                ));
+            }
+            _ => {}
         }
     }
 
-    pub(super) fn is_stopped(&self) -> bool {
-        self.stopped
-    }
-
-    /// The number of documents that are stored as the file has them.
-    pub(super) fn imported(&self) -> u64 {
-        self.inserted + self.changed
-    }
-
-    pub(super) fn stored(&mut self, stored: Stored) {
-        self.unknown += u64::from(self.stopped);
-        match stored {
-            Stored::Inserted => self.inserted += 1,
-            Stored::Changed => self.changed += 1,
-            Stored::Kept => self.kept += 1,
-        }
-    }
-
-    pub(super) fn begin_batch(&mut self, database: Option<&String>) {
-        self.database = database.cloned();
-    }
-
-    /// Counts the documents of a batch as done, unless the batch stopped the import.
-    pub(super) fn end_batch(&mut self) {
-        if !self.stopped {
-            self.done = self.inserted + self.changed + self.kept + self.failed;
-        }
-    }
-
-    /// Ends the import because the file cannot be read. The documents before the error are
-    /// imported, and the answer has their number.
-    pub(super) fn stop(&mut self, output: &mut Output, failure: Failure) {
-        output.error_text(None, &failure);
-        self.decisive = Some(failure);
-        self.stopped = true;
-    }
-
-    /// Reports a document that failed.
-    pub(super) fn failed(&mut self, output: &mut Output, line: u64, error: Error) {
-        let concerns_one = concerns_one_document(&error);
-        let stops = !concerns_one || self.import.stop_on_error;
+    fn failed(&mut self, document: FailedDocument) {
+        let FailedDocument { line, database, error, is_fatal, .. } = document;
         let failure = Failure::from(error).of_write();
-        if concerns_one && stops && !self.stopped {
-            self.done = self.inserted + self.changed + self.kept;
-        }
-        self.failed += 1;
 
         // An error that stops the import is the same for all its documents, so it is reported once.
-        if !self.stopped && self.is_shown(&failure, line) {
-            let within = self.database.as_ref().map(|name| format!(": {name}")).unwrap_or_default();
-            output.error_text(Some(&format!("{}{within}:{line}", self.import.file)), &failure);
+        if !self.is_stopped && self.is_shown(&failure, line) {
+            let within = database.as_ref().map(|name| format!(": {name}")).unwrap_or_default();
+            self.output.error_text(Some(&format!("{}{within}:{line}", self.import.file)), &failure);
         }
         if self.listed.len() < MAX_LISTED_FAILURES {
             let mut fields = vec![
@@ -117,15 +92,14 @@ impl Report {
                 ("code", Json::text(failure.code())),
                 ("message", Json::text(failure.message())),
             ];
-            fields.extend(self.database.as_ref().map(|name| ("database", Json::text(name))));
+            fields.extend(database.map(|name| ("database", Json::text(name))));
             fields.extend(failure.details());
             self.listed.push(Json::Object(fields));
         }
-        self.unknown += u64::from(failure.may_be_applied());
-        if self.decisive.is_none() || (!concerns_one && !self.stopped) {
+        if self.decisive.is_none() || is_fatal {
             self.decisive = Some(failure);
         }
-        self.stopped |= stops;
+        self.is_stopped |= is_fatal;
     }
 
     /// Counts a failure, and returns whether it is one of the first of its kind.
@@ -145,114 +119,100 @@ impl Report {
     }
 
     /// Writes how many failures were only counted.
-    fn count_others(&self, output: &mut Output) {
+    fn count_others(&mut self) {
         let mut others: Vec<(u64, u64)> = self.kinds.values().copied().collect();
         others.retain(|(count, _)| *count > MAX_SHOWN_FAILURES);
         others.sort_unstable_by_key(|(_, line)| *line);
         for (count, line) in others {
             let more = count - MAX_SHOWN_FAILURES;
             let text = format!("{more} more documents failed for the same reason as line {line}");
-            output.error_text(Some(&self.import.file), &Failure::usage(text));
+            self.output.error_text(Some(&self.import.file), &Failure::usage(text));
         }
     }
 
-    /// How an import that ended early can be continued. The next `unknown` documents may be stored.
-    pub(super) fn how_to_go_on(&self, unknown: u64) -> String {
-        let (file, imported) = (&self.import.file, self.imported());
-        let skip = self.import.skip + self.done;
-        let mut again = format!("import {file} --skip {skip}");
-        if self.import.keep_metadata {
-            again.push_str(" --keep-metadata");
-        }
-        if self.import.sort {
-            again.push_str(" --sort");
-        }
-        // A corrected document may have another place in the sorted order.
-        let go_on =
-            if self.import.sort { "To go on, if the file is unchanged" } else { "To go on" };
-        if unknown == 0 {
-            return format!("{imported} documents are stored. {go_on}: {again}");
-        }
-        let stored =
-            format!("{imported} documents are stored, and maybe some of the next {unknown}");
-        if self.import.keep_metadata {
-            return format!("{stored}. {go_on}: {again}, which changes nothing in those");
-        }
-        format!(
-            "{stored}. {go_on}: {again} --on-conflict skip, which leaves out documents whose _id is \
-             stored"
-        )
-    }
-
-    pub(super) fn answer(mut self, output: &mut Output, databases: &[String]) -> Done {
-        self.count_others(output);
-        let mut text = format!("Imported {} documents", self.imported());
-        let names: Vec<&str> =
-            databases.iter().map(String::as_str).filter(|name| !name.is_empty()).collect();
-        if databases.len() > 1 {
-            let _ = write!(
-                text,
-                " into {} ({})",
-                plural(names.len() as u64, "databases"),
-                names.join(", ")
-            );
-        }
-        let mut fields = vec![("imported", self.imported().into()), ("failed", self.failed.into())];
-        match self.import.on_conflict {
-            OnConflict::Error => {}
-            OnConflict::Skip => {
-                let _ = write!(text, ", {} existed already", self.kept);
-                fields.push(("existed", self.kept.into()));
-            }
-            OnConflict::Replace | OnConflict::Merge => {
-                let _ = write!(text, ", of which {} existed already", self.changed);
-                fields.push(("existed", self.changed.into()));
-            }
-        }
-        if databases.len() > 1 {
-            fields.push(("databases", Json::List(names.into_iter().map(Json::text).collect())));
-        }
-        let Some(failure) = self.decisive.take() else {
-            return output.answer("import", &text, fields);
+    /// Answers for an import that has ended.
+    pub(super) fn answer(mut self, ended: Result<ImportSummary, ImportError>) -> Done {
+        self.output.clear_progress();
+        let error = match ended {
+            Ok(summary) => return self.summarize(&summary),
+            Err(error) => error,
         };
 
-        let _ = write!(text, ", {} failed", self.failed);
-        if self.stopped {
+        let file = &self.import.file;
+        let has_begun = error.resume.skip > self.import.options.skip || error.uncertain > 0;
+        let is_interrupted = matches!(error.cause, FileError::Stopped);
+        let advice = (has_begun || is_interrupted).then(|| how_to_go_on(file, &error));
+        let answered = match error.cause {
+            FileError::Document { .. } => self.summarize(&error.summary),
+            // The documents before the error are imported, and the answer has their number.
+            cause @ FileError::Read(_) => {
+                let failure = Failure::of_file(file, cause);
+                self.output.error_text(None, &failure);
+                (self.decisive, self.is_stopped) = (Some(failure), true);
+                self.summarize(&error.summary)
+            }
+            cause => Err(Failure::of_file(file, cause)),
+        };
+        if let Some(advice) = advice {
+            self.output.note(&advice);
+        }
+        answered
+    }
+
+    fn summarize(&mut self, summary: &ImportSummary) -> Done {
+        self.count_others();
+        let (mut text, mut fields) =
+            if self.import.dry_run { read(summary) } else { self.stored(summary) };
+        let table = fields::as_table(&summary.fields);
+        let Some(failure) = self.decisive.take() else {
+            return self.output.answer("import", &(text + &table), fields);
+        };
+
+        let _ = write!(text, ", {} failed{table}", summary.failed);
+        if self.is_stopped && !self.import.dry_run {
             text.push_str("; stopped there");
         }
         fields.push(("failures", Json::List(std::mem::take(&mut self.listed))));
-        output.failed_answer("import", &text, &failure, fields)?;
-        if self.stopped && self.done + self.unknown > 0 {
-            output.note(&self.how_to_go_on(self.unknown));
-        }
+        self.output.failed_answer("import", &text, &failure, fields)?;
         Err(Failure::Reported(failure.exit()))
     }
 
-    /// The answer of an import that only read the file.
-    pub(super) fn dry_answer(mut self, output: &mut Output, summary: &Summary) -> Done {
-        self.count_others(output);
-        let mut text = format!("{} documents could be imported", summary.documents());
-        let mut fields = vec![
-            ("dry_run", Json::Bool(true)),
-            ("documents", summary.documents().into()),
-            ("failed", self.failed.into()),
-            ("fields", summary.json()),
-        ];
-        let Some(failure) = self.decisive.take() else {
-            text.push_str(&summary.table());
-            return output.answer("import", &text, fields);
-        };
-        let _ = write!(text, ", {} failed{}", self.failed, summary.table());
-        fields.push(("failures", Json::List(std::mem::take(&mut self.listed))));
-        output.failed_answer("import", &text, &failure, fields)?;
-        Err(Failure::Reported(failure.exit()))
+    /// The text and the fields that say what is stored.
+    fn stored(&self, summary: &ImportSummary) -> (String, Vec<(&'static str, Json)>) {
+        let ImportSummary { changed, kept, failed, collections, ref databases, .. } = *summary;
+        let mut text = format!("Imported {}", counted(summary.imported(), "documents"));
+        if collections > 1 {
+            let count = counted(databases.len() as u64, "databases");
+            let _ = write!(text, " into {count} ({})", databases.join(", "));
+        }
+        let mut fields = vec![("imported", summary.imported().into()), ("failed", failed.into())];
+        match self.import.options.on_conflict {
+            OnConflict::Error => {}
+            OnConflict::Skip => {
+                let _ = write!(text, ", {kept} existed already");
+                fields.push(("existed", kept.into()));
+            }
+            _ => {
+                let _ = write!(text, ", of which {changed} existed already");
+                fields.push(("existed", changed.into()));
+            }
+        }
+        if collections > 1 {
+            fields.push(("databases", Json::List(databases.iter().map(Json::text).collect())));
+        }
+        (text, fields)
     }
 }
 
-/// Whether the error concerns only one document, so that others can still succeed.
-fn concerns_one_document(error: &Error) -> bool {
-    matches!(error.code(), Code::InvalidArgument | Code::AlreadyExists)
-        || matches!(error, Error::RuleViolated { .. })
+/// The text and the fields of an import that only read the file.
+fn read(summary: &ImportSummary) -> (String, Vec<(&'static str, Json)>) {
+    let fields = vec![
+        ("dry_run", Json::Bool(true)),
+        ("documents", summary.read.into()),
+        ("failed", summary.failed.into()),
+        ("fields", fields::as_json(&summary.fields)),
+    ];
+    (format!("{} could be imported", counted(summary.read, "documents")), fields)
 }
 
 /// A message without its numbers and quoted texts, which differ from document to document.

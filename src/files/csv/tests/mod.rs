@@ -5,7 +5,9 @@ use std::io::Cursor;
 
 use serde_json::{Value, json};
 
-use super::{ColumnType, CsvDocuments, CsvOptions, Style, Surveyed, is_json_text, survey};
+use super::{
+    ColumnType, CsvDocuments, CsvOptions, CsvWriter, Style, Surveyed, is_json_text, survey,
+};
 use crate::files::source::Remarks;
 use crate::files::window::Window;
 
@@ -148,11 +150,14 @@ fn exported(rows: &[[Option<Value>; 2]], delimiter: char) -> String {
     let style = if has_text { Style::JsonStrings } else { Style::Plain };
     let names = ["_id", "a", "b,c", "_version", "_created_at", "_updated_at"].map(String::from);
     let mut text = Vec::new();
-    style.write_names(&mut text, delimiter, &names).expect("memory");
+    let mut csv = CsvWriter::new(names.to_vec(), delimiter, style);
+    csv.write_names(&mut text).expect("memory");
     for (number, [a, b]) in rows.iter().enumerate() {
         let (id, version, time) = (json!(number.to_string()), json!(1), json!("2026-01-01"));
         let cells = [Some(&id), a.as_ref(), b.as_ref(), Some(&version), Some(&time), Some(&time)];
-        style.write_record(&mut text, delimiter, cells.into_iter()).expect("memory");
+        let row =
+            names.iter().zip(cells).filter_map(|(name, it)| Some((name.clone(), it?.clone())));
+        csv.write_record(&mut text, &row.collect()).expect("memory");
     }
     String::from_utf8(text).expect("text")
 }

@@ -1,13 +1,13 @@
 //! Reads the documents of an import in batches.
 //!
-//! A separate thread reads ahead and makes the documents. So Ctrl-C works while a pipe is slow, and
-//! the next batch is ready when the database has inserted the last one. At most three batches are
-//! in memory.
+//! A separate thread reads ahead and makes the documents. So an import can stop while a pipe is
+//! slow, and the next batch is ready when the database has inserted the last one. At most three
+//! batches are in memory.
 //!
 //! ```text
-//! file or pipe -> thread: documents -> batches -> channel of 1 -> the command, one batch at a time
+//! file or pipe -> thread: documents -> batches -> channel of 1 -> the import, one batch at a time
 //! ```
-//! A live pipe may not fill a batch for a long time. The command then takes what is there after
+//! A live pipe may not fill a batch for a long time. The import then takes what is there after
 //! [`PATIENCE`].
 //!
 //! The types of a CSV file need all of its rows, so it is read twice. A pipe cannot be read twice,
@@ -16,6 +16,7 @@
 
 use std::fs::File;
 use std::io::{self, Read, Seek};
+use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
@@ -29,11 +30,11 @@ use super::bson::BsonDocuments;
 use super::bson::archive::Archive;
 use super::bson::dump::Collection;
 use super::bson::folder::{self, DumpFolder};
-use super::csv::{self, CsvDocuments, CsvOptions, Surveyed};
+use super::csv::{self, CsvDocuments, Surveyed};
 use super::document::{Converter, NewDocument};
 use super::document_reader::{Record, Records};
-use super::encoding::TextEncoding;
 use super::form::Form;
+use super::import::ImportOptions;
 use super::json::JsonDocuments;
 use super::sorted::{PART_BYTES, SortedDocuments};
 use super::source::{self, Content, Remarks};
@@ -53,7 +54,7 @@ const PATIENCE: Duration = Duration::from_secs(1);
 const COPY_BYTES: usize = 64 << 20;
 
 /// Where documents come from.
-pub enum Input {
+pub(crate) enum Input {
     /// A file, and its name.
     File(File, PathBuf),
     /// A pipe or a device.
@@ -62,56 +63,59 @@ pub enum Input {
     Folder(PathBuf),
 }
 
-/// How to read the documents.
-#[derive(Clone, Debug, Default)]
-pub struct ReadOptions {
-    /// The form, if it is known.
-    pub form: Option<Form>,
-    pub encoding: Option<TextEncoding>,
-    pub csv: CsvOptions,
-    /// Read the features of a GeoJSON file.
-    pub features: bool,
-    /// Whether documents come in the order of their ids.
-    pub sort: bool,
-    /// The number of documents at the beginning that are left out.
-    pub skip: u64,
-    /// Whether documents keep their versions and times.
-    pub keep_metadata: bool,
+impl Input {
+    /// Opens a file, a folder or a pipe.
+    pub(crate) fn open(path: PathBuf) -> io::Result<Input> {
+        let metadata = std::fs::metadata(&path)?;
+        if metadata.is_dir() {
+            return Ok(Input::Folder(path));
+        }
+        let file = File::open(&path)?;
+        Ok(if metadata.is_file() { Input::File(file, path) } else { Input::Pipe(Box::new(file)) })
+    }
 }
 
 /// Some documents of an import. They belong to the same collection.
 #[derive(Debug, Default)]
-pub struct Batch {
+pub(crate) struct Batch {
     /// All collections of the source, in its first batch. A source with documents only has none.
-    pub collections: Vec<Collection>,
+    pub(crate) collections: Vec<Collection>,
     /// The position of the collection of these documents.
-    pub collection: usize,
+    pub(crate) collection: usize,
     /// The numbers of the lines where the documents begin.
-    pub numbers: Vec<u64>,
+    pub(crate) numbers: Vec<u64>,
     /// The documents, in the same order.
-    pub documents: Vec<NewDocument>,
+    pub(crate) documents: Vec<NewDocument>,
     /// What cannot be sent to the database.
-    pub refused: Vec<Refused>,
+    pub(crate) refused: Vec<Refused>,
     bytes: usize,
 }
 
 /// A document that cannot be read.
 #[derive(Debug)]
-pub struct Refused {
+pub(crate) struct Refused {
     /// How many documents of the batch come before it.
-    pub position: usize,
-    pub line: u64,
-    pub error: Error,
+    pub(crate) position: usize,
+    pub(crate) line: u64,
+    pub(crate) error: Error,
 }
 
 impl Batch {
     /// The number of documents, refused ones included.
-    #[allow(clippy::len_without_is_empty)]
-    pub fn len(&self) -> usize {
+    pub(crate) fn len(&self) -> usize {
         self.documents.len() + self.refused.len()
     }
 
-    /// Whether the command has to see it.
+    /// Drops everything after the first document that cannot be read.
+    pub(crate) fn end_at_first_refused(&mut self) {
+        if let Some(position) = self.refused.first().map(|first| first.position) {
+            self.refused.truncate(1);
+            self.documents.truncate(position);
+            self.numbers.truncate(position);
+        }
+    }
+
+    /// Whether the import has to see it.
     fn has_news(&self) -> bool {
         self.len() > 0 || !self.collections.is_empty()
     }
@@ -136,46 +140,64 @@ impl Batch {
     }
 }
 
+type SharedBatch = Arc<Mutex<Batch, rank::ImportBatch>>;
+
 /// The batch that is being filled.
-type CurrentBatch = Mutex<Batch, rank::ImportBatch>;
+enum Filling {
+    Own(Batch),
+    /// The batch of a live pipe, which the import takes when it has waited long enough.
+    Shared(SharedBatch),
+}
+
+impl Filling {
+    fn with<T>(&mut self, action: impl FnOnce(&mut Batch) -> T) -> T {
+        match self {
+            Filling::Own(batch) => action(batch),
+            Filling::Shared(batch) => action(&mut batch.lock()),
+        }
+    }
+}
 
 /// The batches of an import that runs.
-pub struct Batches {
+pub(crate) struct Batches {
     receiver: mpsc::Receiver<io::Result<Batch>>,
-    /// The batch that is being filled.
-    current: Arc<CurrentBatch>,
-    is_live: bool,
+    /// The batch that is being filled, if the input is a live pipe.
+    live: Option<SharedBatch>,
 }
 
 /// Starts to read `input` in the background.
-pub fn batches(input: Input, options: ReadOptions, remarks: Remarks) -> Batches {
+pub(crate) fn batches(input: Input, options: ImportOptions, remarks: Remarks) -> Batches {
     let (sender, receiver) = mpsc::channel(1);
-    let current = Arc::new(CurrentBatch::default());
-    let is_live = matches!(input, Input::Pipe(_));
-    let filled = current.clone();
+    let live = matches!(input, Input::Pipe(_)).then(SharedBatch::default);
+    let mut filling = live.clone().map_or_else(|| Filling::Own(Batch::default()), Filling::Shared);
     std::thread::spawn(move || {
-        // Sending fails only if the command ended early, and then it needs no error.
-        if let Err(error) = read_all(input, options, &remarks, &filled, &sender) {
-            let rest = std::mem::take(&mut *filled.lock());
-            let _ = !rest.has_news() || sender.blocking_send(Ok(rest)).is_ok();
+        // Without an error, the end of this thread would look like the end of the input.
+        let read = || read_all(input, options, &remarks, &mut filling, &sender);
+        let read = catch_unwind(AssertUnwindSafe(read))
+            .unwrap_or_else(|_| Err(io::Error::other("its reader has panicked")));
+
+        // Sending fails only if the import has ended, and then it needs nothing more.
+        let rest = filling.with(std::mem::take);
+        if rest.has_news() {
+            let _ = sender.blocking_send(Ok(rest));
+        }
+        if let Err(error) = read {
             let _ = sender.blocking_send(Err(error));
         }
     });
-    Batches { receiver, current, is_live }
+    Batches { receiver, live }
 }
 
 impl Batches {
     /// The next batch; `None` at the end.
-    pub async fn next(&mut self) -> Option<io::Result<Batch>> {
-        if !self.is_live {
-            return self.receiver.recv().await;
-        }
+    pub(crate) async fn next(&mut self) -> Option<io::Result<Batch>> {
+        let Some(live) = &self.live else { return self.receiver.recv().await };
         loop {
             if let Ok(batch) = tokio::time::timeout(PATIENCE, self.receiver.recv()).await {
                 return batch;
             }
             // While the lock is held no document is added. So a batch that was sent is older.
-            let mut current = self.current.lock();
+            let mut current = live.lock();
             if let Ok(batch) = self.receiver.try_recv() {
                 return Some(batch);
             }
@@ -186,66 +208,59 @@ impl Batches {
     }
 }
 
-/// Reads all documents and sends them in batches.
+/// Reads all documents and sends the full batches. The last one stays in `filling`.
 fn read_all(
     input: Input,
-    options: ReadOptions,
+    options: ImportOptions,
     remarks: &Remarks,
-    current: &CurrentBatch,
+    filling: &mut Filling,
     sender: &mpsc::Sender<io::Result<Batch>>,
 ) -> io::Result<()> {
-    let ReadOptions { skip: mut left_to_skip, sort, .. } = options;
+    let ImportOptions { skip: mut left_to_skip, sort, .. } = options;
     let (mut records, collections) = open(input, options, remarks)?;
     if sort {
         let sender = sender.clone();
         let sorted = SortedDocuments::new(records, PART_BYTES, move || sender.is_closed());
         records = Records::Sorted(Box::new(sorted));
     }
-    current.lock().collections = collections;
+    filling.with(|batch| batch.collections = collections);
 
-    let mut sent = 0;
+    // A shared batch is not locked while one is sent, because the import may wait for the lock.
+    let has_ended =
+        |batch: Option<Batch>| batch.is_some_and(|it| sender.blocking_send(Ok(it)).is_err());
+    let (mut sent, mut collection) = (0, 0);
     while let Some(record) = records.next_record()? {
         if left_to_skip > 0 {
             left_to_skip -= 1;
             continue;
         }
 
-        // The lock is free while a batch is sent, because the command may wait for it.
-        let collection = record.collection;
-        let of_other = take_if(current, |batch| batch.len() > 0 && batch.collection != collection);
-        if of_other.is_some_and(|batch| sender.blocking_send(Ok(batch)).is_err()) {
+        if std::mem::replace(&mut collection, record.collection) != record.collection
+            && has_ended(filling.with(|batch| (batch.len() > 0).then(|| std::mem::take(batch))))
+        {
             return Ok(());
         }
-        current.lock().push(record);
         let max = if sent < SMALL_BATCHES { BATCH_DOCUMENTS } else { LATER_BATCH_DOCUMENTS };
-        if let Some(full) = take_if(current, |batch| batch.is_full(max)) {
-            sent += 1;
-            if sender.blocking_send(Ok(full)).is_err() {
-                return Ok(());
-            }
+        let full = filling.with(|batch| {
+            batch.push(record);
+            batch.is_full(max).then(|| std::mem::take(batch))
+        });
+        sent += usize::from(full.is_some());
+        if has_ended(full) {
+            return Ok(());
         }
     }
-
-    if let Some(rest) = take_if(current, Batch::has_news) {
-        // Sending fails only if the command has ended.
-        let _ = sender.blocking_send(Ok(rest));
-    }
     Ok(())
-}
-
-/// Takes the batch if `is_ready` says so.
-fn take_if(current: &CurrentBatch, is_ready: impl Fn(&Batch) -> bool) -> Option<Batch> {
-    let mut batch = current.lock();
-    is_ready(&batch).then(|| std::mem::take(&mut *batch))
 }
 
 /// Finds out what the input is, and begins to read its documents.
 fn open(
     input: Input,
-    options: ReadOptions,
+    options: ImportOptions,
     remarks: &Remarks,
 ) -> io::Result<(Records, Vec<Collection>)> {
-    let ReadOptions { form, encoding, csv, features, keep_metadata, .. } = options;
+    let encoding = options.known_encoding().map_err(io::Error::other)?;
+    let ImportOptions { format: form, csv, features, keep_metadata, .. } = options;
     let is_csv = matches!(form, Some(Form::Csv | Form::Tsv));
     let mut converter = Converter::new(remarks.clone());
     converter.keep_metadata = keep_metadata;
@@ -384,12 +399,12 @@ mod tests {
     use std::io::{self, Cursor, Read};
     use std::sync::mpsc::{Receiver, Sender, channel};
 
-    use super::{Batch, Batches, Input, ReadOptions, batches};
+    use super::{Batch, Batches, ImportOptions, Input, batches};
     use crate::files::csv::{ColumnType, CsvOptions};
     use crate::files::form::Form;
     use crate::files::source::Remarks;
 
-    fn start(source: impl Read + Send + 'static, options: ReadOptions) -> Batches {
+    fn start(source: impl Read + Send + 'static, options: ImportOptions) -> Batches {
         batches(Input::Pipe(Box::new(source)), options, Remarks::default())
     }
 
@@ -404,7 +419,7 @@ mod tests {
     #[tokio::test]
     async fn batches_have_all_documents_in_order() {
         let lines: Vec<String> = (1..=30_000).map(|n| format!("{{\"n\": {n}}}")).collect();
-        let options = ReadOptions { skip: 500, ..ReadOptions::default() };
+        let options = ImportOptions { skip: 500, ..ImportOptions::default() };
         let batches = all(start(Cursor::new(lines.join("\n")), options)).await;
         let numbers: Vec<u64> = batches.iter().flat_map(|batch| batch.numbers.clone()).collect();
         assert!(numbers.iter().copied().eq(501..=30_000));
@@ -426,14 +441,14 @@ mod tests {
         }
     }
 
-    fn live(options: ReadOptions) -> (Sender<&'static str>, Batches) {
+    fn live(options: ImportOptions) -> (Sender<&'static str>, Batches) {
         let (sender, receiver) = channel();
         (sender, start(Live(receiver), options))
     }
 
     #[tokio::test]
     async fn the_documents_of_a_live_pipe_do_not_wait_for_its_end() {
-        let (pipe, mut batches) = live(ReadOptions::default());
+        let (pipe, mut batches) = live(ImportOptions::default());
         for (part, line) in [("{\"a\": 1}\n", 1), ("{\"a\": 2}\n{\"a\"", 2), (": 3}\n", 3)] {
             pipe.send(part).expect("the reader waits");
             let batch = batches.next().await.expect("a batch").expect("no I/O error");
@@ -445,7 +460,7 @@ mod tests {
         // The same for CSV, if no type has to be found.
         let types = vec![("*".to_owned(), ColumnType::Text)];
         let csv = CsvOptions { types, ..CsvOptions::default() };
-        let options = ReadOptions { form: Some(Form::Csv), csv, ..ReadOptions::default() };
+        let options = ImportOptions { format: Some(Form::Csv), csv, ..ImportOptions::default() };
         let (pipe, mut batches) = live(options);
         pipe.send("a,b\n1,2\n").expect("the reader waits");
         let batch = batches.next().await.expect("a batch").expect("no I/O error");
@@ -455,7 +470,7 @@ mod tests {
     #[tokio::test]
     async fn a_csv_pipe_has_the_same_types_as_a_file() {
         let text = (0..5_000).map(|n| format!("{n},0{n}")).collect::<Vec<_>>().join("\n");
-        let options = ReadOptions { form: Some(Form::Csv), ..ReadOptions::default() };
+        let options = ImportOptions { format: Some(Form::Csv), ..ImportOptions::default() };
         let batches = all(start(Cursor::new(format!("a,b\n{text}")), options)).await;
         let last = &batches.last().expect("a batch").documents.last().expect("a document").1;
         assert_eq!(last.to_json(), r#"{"a": 4999, "b": "04999"}"#);
@@ -473,7 +488,7 @@ mod tests {
                 Ok(8)
             }
         }
-        let mut batches = start(Broken(false), ReadOptions::default());
+        let mut batches = start(Broken(false), ImportOptions::default());
         assert_eq!(batches.next().await.expect("a batch").expect("documents").len(), 1);
         assert!(batches.next().await.expect("one message").is_err());
         assert!(batches.next().await.is_none());

@@ -1,0 +1,271 @@
+//! Writes documents as NDJSON, as a JSON array, or as CSV with commas or tabs.
+//!
+//! For CSV the names of all columns must be known first, and whether a string is the text of an
+//! array or an object. So all documents are read once before. If a document changes so that this is
+//! not true any more while it is exported, the export fails.
+
+use std::io::{self, Write};
+use std::path::Path;
+use std::time::Duration;
+
+use serde_json::Value;
+
+use super::atomic_file::Target;
+use super::columns::{Columns, fields};
+use super::csv::{CsvWriter, Formula, Style, is_json_text};
+use super::{FileError, Form};
+use crate::protocol::SkippedDocuments;
+
+/// How to write documents. Begin with the default, and set fields.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct ExportOptions {
+    /// The format. By default the name of the file decides, and otherwise it is NDJSON.
+    pub format: Option<Form>,
+    /// Write CSV for people, not for an import: with a byte order mark, null as an empty cell, and
+    /// an apostrophe before text that would be a formula. It makes CSV the default format.
+    pub for_spreadsheets: bool,
+}
+
+/// What an export has done.
+#[derive(Clone, Debug, Default)]
+#[non_exhaustive]
+pub struct ExportSummary {
+    /// The number of documents or results that are written.
+    pub written: u64,
+    /// The documents on which a lambda of the query raised an exception.
+    pub skipped: SkippedDocuments,
+    /// How old the documents may be. Zero unless the read is stale.
+    pub age: Duration,
+    /// What the user should know, such as a format that the name of the file does not say.
+    pub notes: Vec<String>,
+    /// The first cell of CSV that a spreadsheet would run as a formula.
+    pub formula: Option<Formula>,
+}
+
+impl ExportOptions {
+    /// The format in which a file with this name is written.
+    ///
+    /// # Errors
+    ///
+    /// [`FileError::Options`] for a format that is not written, or a name that promises one.
+    pub fn format_for(&self, path: impl AsRef<Path>) -> Result<Form, FileError> {
+        self.form_and_note(path.as_ref()).map(|(form, _)| form)
+    }
+
+    /// The format, and a note if the name does not say it.
+    pub(super) fn form_and_note(&self, path: &Path) -> Result<(Form, Option<String>), FileError> {
+        let name = path.to_string_lossy();
+        let with_rows = Form::of(&name).filter(|form| *form == Form::Tsv).unwrap_or(Form::Csv);
+        let given = self.format.or(self.for_spreadsheets.then_some(with_rows));
+        let (form, note) = Form::to_write(&name, given).map_err(FileError::Options)?;
+        if self.for_spreadsheets && form.delimiter().is_none() {
+            let reason = "'--for-spreadsheets' writes CSV or TSV, and no other form";
+            return Err(FileError::Options(reason.to_owned()));
+        }
+        Ok((form, note))
+    }
+}
+
+/// Writes documents that can be read only once, such as [`Rows`](crate::operations::Rows), as
+/// NDJSON or as a JSON array. CSV needs its columns first, so only [`Export`](super::Export) writes
+/// it.
+///
+/// ```
+/// use psdb::files::{DocumentWriter, ExportOptions, Form};
+///
+/// let mut options = ExportOptions::default();
+/// options.format = Some(Form::Json);
+/// let mut json = Vec::new();
+/// let mut writer = DocumentWriter::new(&mut json, &options)?;
+/// writer.put(r#"{"n": 1}"#)?;
+/// writer.put(r#"{"n": 2}"#)?;
+/// assert_eq!(writer.finish()?.written, 2);
+/// assert_eq!(json, b"[\n{\"n\": 1},\n{\"n\": 2}\n]\n");
+/// # Ok::<(), psdb::files::FileError>(())
+/// ```
+pub struct DocumentWriter<'a> {
+    sink: Sink<'a>,
+    shape: Shape,
+    written: u64,
+    note: Option<String>,
+}
+
+enum Sink<'a> {
+    File(Box<Target>),
+    Writer(Box<dyn Write + Send + 'a>),
+}
+
+impl<'a> DocumentWriter<'a> {
+    /// Begins a file, which is packed if its name ends with `.gz` or `.zst`.
+    ///
+    /// The file appears, durable, at [`DocumentWriter::finish`]. Until then, and if the writer is
+    /// dropped, an existing file is unchanged. The new one gets its permissions. A symbolic link
+    /// stays, and the file that it names is written. A device or a named pipe is written directly.
+    pub fn create(path: impl AsRef<Path>, options: &ExportOptions) -> Result<Self, FileError> {
+        let (form, note) = options.form_and_note(path.as_ref())?;
+        DocumentWriter::in_file(path.as_ref(), Shape::without_columns(form)?, note)
+    }
+
+    /// Begins to write to `writer`, which should have a buffer.
+    pub fn new(writer: impl Write + Send + 'a, options: &ExportOptions) -> Result<Self, FileError> {
+        let shape = Shape::without_columns(options.format_for("-")?)?;
+        DocumentWriter::in_writer(Box::new(writer), shape)
+    }
+
+    pub(super) fn in_file(
+        path: &Path,
+        shape: Shape,
+        note: Option<String>,
+    ) -> Result<Self, FileError> {
+        let target = Target::open(path).map_err(FileError::Write)?;
+        DocumentWriter { sink: Sink::File(Box::new(target)), shape, written: 0, note }.begin()
+    }
+
+    pub(super) fn in_writer(
+        writer: Box<dyn Write + Send + 'a>,
+        shape: Shape,
+    ) -> Result<Self, FileError> {
+        DocumentWriter { sink: Sink::Writer(writer), shape, written: 0, note: None }.begin()
+    }
+
+    fn begin(mut self) -> Result<Self, FileError> {
+        self.shape.begin(self.sink.writer()).map_err(FileError::Write)?;
+        Ok(self)
+    }
+
+    /// Writes one document. `json` must be JSON on one line, which is not checked.
+    pub fn put(&mut self, json: &str) -> Result<(), FileError> {
+        self.shape.put(self.sink.writer(), self.written, json).map_err(FileError::Write)?;
+        self.written += 1;
+        Ok(())
+    }
+
+    /// The number of documents so far.
+    pub fn written(&self) -> u64 {
+        self.written
+    }
+
+    /// Writes the end, and completes the file or flushes the writer.
+    pub fn finish(self) -> Result<ExportSummary, FileError> {
+        let DocumentWriter { mut sink, shape, written, note } = self;
+        let formula = shape.end(sink.writer()).map_err(FileError::Write)?;
+        let finished = match sink {
+            Sink::File(target) => target.finish(),
+            Sink::Writer(mut writer) => writer.flush(),
+        };
+        finished.map_err(FileError::Write)?;
+        let notes = note.into_iter().collect();
+        Ok(ExportSummary { written, notes, formula, ..ExportSummary::default() })
+    }
+}
+
+impl Sink<'_> {
+    fn writer(&mut self) -> &mut (dyn Write + Send) {
+        match self {
+            Sink::File(target) => target,
+            Sink::Writer(writer) => writer,
+        }
+    }
+}
+
+/// The form in which documents are written.
+pub(super) enum Shape {
+    /// NDJSON.
+    Lines,
+    /// A JSON array.
+    Array,
+    Csv(CsvWriter),
+}
+
+impl Shape {
+    /// The shape of a form for which the documents need not be known.
+    pub(super) fn without_columns(form: Form) -> Result<Shape, FileError> {
+        match form {
+            Form::Ndjson => Ok(Shape::Lines),
+            Form::Json => Ok(Shape::Array),
+            _ => Err(FileError::Options(
+                "documents that are read only once cannot be written as CSV or TSV: use a file \
+                 name that ends with .ndjson or .json"
+                    .to_owned(),
+            )),
+        }
+    }
+
+    /// Writes what comes before the first document.
+    fn begin(&mut self, target: &mut (dyn Write + Send)) -> io::Result<()> {
+        match self {
+            Shape::Lines => Ok(()),
+            Shape::Array => target.write_all(b"["),
+            Shape::Csv(csv) => csv.write_names(target),
+        }
+    }
+
+    /// Writes a document. `written` is the number of documents before it.
+    fn put(
+        &mut self,
+        target: &mut (dyn Write + Send),
+        written: u64,
+        document: &str,
+    ) -> io::Result<()> {
+        match self {
+            Shape::Lines => writeln!(target, "{document}"),
+            Shape::Array => {
+                write!(target, "{}{document}", if written > 0 { ",\n" } else { "\n" })
+            }
+            Shape::Csv(csv) => {
+                let fields = fields(document);
+                if let Some(new) = csv.field_without_column(&fields) {
+                    return Err(io::Error::other(format!(
+                        "a document got the new field '{new}' while it was exported; try again"
+                    )));
+                }
+                if csv.style == Style::Plain && fields.values().any(is_json_string) {
+                    let reason = "a document was changed while it was exported; try again";
+                    return Err(io::Error::other(reason));
+                }
+                csv.write_record(target, &fields)
+            }
+        }
+    }
+
+    /// Writes what comes after the last document. Returns the first cell that is a formula.
+    fn end(self, target: &mut (dyn Write + Send)) -> io::Result<Option<Formula>> {
+        match self {
+            Shape::Lines => Ok(None),
+            Shape::Array => target.write_all(b"\n]\n").map(|()| None),
+            Shape::Csv(csv) => Ok(csv.formula),
+        }
+    }
+}
+
+/// Finds the columns and the style of a CSV file.
+#[derive(Default)]
+pub(super) struct CsvSurvey {
+    columns: Columns,
+    has_json_text: bool,
+}
+
+impl CsvSurvey {
+    /// Adds one more document.
+    pub(super) fn add(&mut self, document: &str) {
+        let fields = fields(document);
+        self.columns.add(&fields);
+        self.has_json_text |= fields.values().any(is_json_string);
+    }
+
+    /// The shape in which all documents can be written.
+    pub(super) fn shape(self, delimiter: char, for_spreadsheets: bool) -> Shape {
+        let style = match (for_spreadsheets, self.has_json_text) {
+            (true, _) => Style::Spreadsheet,
+            (false, true) => Style::JsonStrings,
+            (false, false) => Style::Plain,
+        };
+        Shape::Csv(CsvWriter::new(self.columns.in_order(), delimiter, style))
+    }
+}
+
+/// Whether a value is a string that is the text of an array or an object.
+fn is_json_string(value: &Value) -> bool {
+    value.as_str().is_some_and(is_json_text)
+}

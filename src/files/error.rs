@@ -1,0 +1,40 @@
+//! The reasons why an import or an export ends early.
+
+use std::io;
+
+use crate::Error;
+
+/// Why an import or an export has ended early.
+#[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum FileError {
+    /// The options do not fit each other, or the file. The text says what to change.
+    #[error("{0}")]
+    Options(String),
+    /// The source has documents that name no database. Give one to the import.
+    #[error("the documents need a database, and none is given")]
+    NoDatabase,
+    /// The source cannot be opened. Nothing is stored.
+    #[error("could not open the file: {0}")]
+    Open(io::Error),
+    /// The source cannot be read, is damaged, or has a format that is not read.
+    #[error("could not read the file: {0}")]
+    Read(io::Error),
+    /// The target cannot be written. A file that existed is unchanged.
+    #[error("could not write the file: {0}")]
+    Write(io::Error),
+    /// A document was not stored, and the import cannot continue, or was told not to.
+    #[error("line {line}: {error}")]
+    Document {
+        /// As [`FailedDocument::line`](super::FailedDocument::line).
+        line: u64,
+        /// Why it was not stored.
+        error: Error,
+    },
+    /// The database has refused a query, or to find or create a database or an index.
+    #[error(transparent)]
+    Database(#[from] Error),
+    /// The caller has stopped the import.
+    #[error("the import was stopped")]
+    Stopped,
+}

@@ -1,0 +1,152 @@
+//! Finds the database of each batch, and creates the databases and indexes of a dump.
+//!
+//! A dump of MongoDB can have several collections. Each becomes a database. An index on a path with
+//! dots becomes unique only at the end, because it would refuse documents that have an array there.
+
+use super::ImportEvent;
+use super::report::Report;
+use crate::files::FileError;
+use crate::files::batches::Batch;
+use crate::files::bson::dump::{Collection, Index};
+use crate::{Client, Code, Database, Error};
+
+/// The databases that an import writes.
+pub(super) struct Databases<'a> {
+    client: &'a Client,
+    /// The database for documents that name none.
+    given: Option<&'a str>,
+    /// The database of each collection, from the first batch on. One that is left out has none.
+    of_collections: Vec<Option<Database>>,
+    /// The indexes that become unique after the documents.
+    later: Vec<(Database, Index)>,
+}
+
+impl<'a> Databases<'a> {
+    pub(super) fn new(client: &'a Client, given: Option<&'a str>) -> Databases<'a> {
+        Databases { client, given, of_collections: Vec::new(), later: Vec::new() }
+    }
+
+    /// The database for the documents of `batch`. The first batch describes all collections.
+    pub(super) async fn of(
+        &mut self,
+        batch: &mut Batch,
+        report: &mut Report<'_>,
+    ) -> Result<Database, FileError> {
+        if self.of_collections.is_empty() {
+            let mut collections = std::mem::take(&mut batch.collections);
+            if collections.is_empty() {
+                collections.push(Collection::default());
+            }
+            report.summary.collections = collections.len();
+            for collection in collections {
+                let database = self.prepare(collection, report).await?;
+                report.summary.databases.extend(database.iter().map(|it| it.name().to_owned()));
+                self.of_collections.push(database);
+            }
+        }
+        // Only a batch without documents can name a collection that is left out.
+        let database = self.of_collections.get(batch.collection).cloned().flatten();
+        Ok(database.unwrap_or_else(|| self.client.database("")))
+    }
+
+    /// Makes the indexes unique that had to wait for the documents.
+    pub(super) async fn finish(&self, report: &mut Report<'_>) -> Result<(), Error> {
+        for (database, index) in &self.later {
+            make_unique(database, index, report).await?;
+        }
+        Ok(())
+    }
+
+    /// Says which indexes are not unique yet, after an early end.
+    pub(super) fn note_unfinished(&self, report: &mut Report<'_>) {
+        for (database, index) in &self.later {
+            let remark = "does not refuse equal values until the import is complete";
+            report.send(note(database, index, remark));
+        }
+    }
+
+    async fn prepare(
+        &mut self,
+        collection: Collection,
+        report: &mut Report<'_>,
+    ) -> Result<Option<Database>, FileError> {
+        if collection.is_left_out {
+            return Ok(None);
+        }
+        let database = match &collection.database {
+            None => self.client.database(self.given.ok_or(FileError::NoDatabase)?),
+            Some(name) => match self.client.create_database(name).await {
+                Ok(_) | Err(Error::DatabaseExists { .. }) => self.client.database(name),
+                Err(error) => return Err(error.into()),
+            },
+        };
+
+        for index in collection.indexes {
+            if index.is_unique && index.fields.iter().any(|field| field.contains('.')) {
+                self.later.push((database.clone(), index.clone()));
+            } else if index.is_unique {
+                make_unique(&database, &index, report).await?;
+            }
+            create_index(&database, &index, report).await?;
+        }
+        for text in collection.remarks {
+            report.send(ImportEvent::Note { database: Some(database.name().to_owned()), text });
+        }
+        Ok(Some(database))
+    }
+}
+
+/// Creates an index of a dump as an ordinary one, unless its fields have an index.
+async fn create_index(
+    database: &Database,
+    index: &Index,
+    report: &mut Report<'_>,
+) -> Result<(), Error> {
+    if let Some(command) = index.expiry.clone() {
+        let (database, index) = (database.name().to_owned(), index.name.clone());
+        report.send(ImportEvent::Expiry { database, index, command });
+    }
+
+    match database.create_index_on(&index.fields).name(&index.name).background().await {
+        Ok(_) | Err(Error::IndexExists { .. }) => {}
+        Err(error) if error.code() == Code::InvalidArgument => {
+            report.send(note(database, index, &format!("is left out: {error}")));
+        }
+        Err(error) => return Err(error),
+    }
+    Ok(())
+}
+
+/// Creates a unique index of a dump, or says why that is not possible.
+async fn make_unique(
+    database: &Database,
+    index: &Index,
+    report: &mut Report<'_>,
+) -> Result<(), Error> {
+    let mut request = database.create_index_on(&index.fields).unique().name(&index.name);
+    if let Some(condition) = &index.condition {
+        request = request.only_if(condition.as_str());
+    }
+
+    report.send(ImportEvent::Indexing);
+    match request.await {
+        Ok(_) => {}
+        Err(error) if is_refusal_of_index(&error) => {
+            let remark = format!("does not refuse equal values here: {error}");
+            report.send(note(database, index, &remark));
+        }
+        Err(error) => return Err(error),
+    }
+    Ok(())
+}
+
+/// Whether the error concerns only a unique index, so that documents can still be imported.
+fn is_refusal_of_index(error: &Error) -> bool {
+    matches!(error, Error::Duplicates { .. } | Error::IndexExists { .. } | Error::NotReady { .. })
+        || error.code() == Code::InvalidArgument
+}
+
+fn note(database: &Database, index: &Index, remark: &str) -> ImportEvent {
+    let text = format!("the index '{}' {remark}", index.name);
+    ImportEvent::Note { database: Some(database.name().to_owned()), text }
+}

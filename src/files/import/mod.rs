@@ -1,0 +1,253 @@
+//! Stores the documents of a file, in batches.
+//!
+//! An error that concerns one document (not JSON, a duplicate id, a broken rule) is reported, and
+//! the import goes on, unless the caller wants it to stop there. After any other error (no leader,
+//! a full disk) the import stops, because all later documents would fail in the same way.
+//!
+//! Invariant: batches are stored one after the other, so the acknowledged documents are always the
+//! first ones of the file, and `skip` leaves them out the next time. With `sort`, this counts in
+//! the order of the ids.
+
+mod databases;
+mod fields;
+mod options;
+mod report;
+mod stop;
+mod store;
+
+use std::io::{self, Read};
+use std::path::PathBuf;
+use std::time::Duration;
+
+pub use fields::FieldTypes;
+pub use options::{ImportOptions, OnConflict};
+pub use report::{FailedDocument, ImportError, ImportEvent, ImportSummary};
+
+use super::FileError;
+use super::batches::{Batch, Batches, Input, batches};
+use super::source::Remarks;
+use crate::Client;
+use databases::Databases;
+use fields::FieldSurvey;
+use report::{OnEvent, Report};
+use stop::Stop;
+
+/// How long an import that is stopped waits for the batch that is being stored.
+const LAST_BATCH_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// An import of NDJSON, JSON, CSV or a dump of MongoDB, also packed with gzip or zstd.
+///
+/// It is no transaction: documents are stored in batches, and each succeeds or fails by itself.
+/// Documents with the same `_id` are stored in the order of the source. A thread reads ahead, and
+/// a few batches of about 4 MiB are in memory. It needs a tokio runtime with timers.
+///
+/// ```
+/// use psdb::files::{Import, ImportEvent, ImportOptions, OnConflict};
+///
+/// # tokio::runtime::Runtime::new()?.block_on(async {
+/// let cluster = psdb::Cluster::memory().await?;
+/// let client = cluster.client();
+/// client.create_database("films").await?.insert_json(r#"{"_id": "alien"}"#).await?;
+///
+/// let text = "{\"_id\": \"alien\"}\nnot JSON\n{\"_id\": \"brazil\"}\n";
+/// let mut options = ImportOptions::default();
+/// options.on_conflict = OnConflict::Skip;
+/// let mut wrong_lines = Vec::new();
+/// let summary = Import::from_reader(text.as_bytes())
+///     .options(options)
+///     .on_event(|event| {
+///         if let ImportEvent::Failed(document) = event {
+///             wrong_lines.push(document.line);
+///         }
+///     })
+///     .run(&client, Some("films"))
+///     .await?;
+/// assert_eq!((summary.inserted, summary.kept, summary.failed), (1, 1, 1));
+/// assert_eq!(wrong_lines, [2]);
+/// # Ok::<(), Box<dyn std::error::Error>>(())
+/// # })?;
+/// # Ok::<(), Box<dyn std::error::Error>>(())
+/// ```
+#[must_use = "an import does nothing until it runs"]
+pub struct Import<'a> {
+    source: Source,
+    options: ImportOptions,
+    on_event: OnEvent<'a>,
+    stop: Stop<'a>,
+}
+
+enum Source {
+    Path(PathBuf),
+    Reader(Box<dyn Read + Send>),
+}
+
+impl<'a> Import<'a> {
+    /// An import of a file, a named pipe, or a directory of `mongodump`.
+    pub fn from_path(path: impl Into<PathBuf>) -> Import<'a> {
+        Import::new(Source::Path(path.into()))
+    }
+
+    /// An import of what `reader` returns. If it is slow, its documents are stored every second.
+    ///
+    /// After an early end, the thread drops `reader` when its current read returns.
+    pub fn from_reader(reader: impl Read + Send + 'static) -> Import<'a> {
+        Import::new(Source::Reader(Box::new(reader)))
+    }
+
+    fn new(source: Source) -> Import<'a> {
+        let stop = Stop::when(std::future::pending());
+        Import { source, options: ImportOptions::default(), on_event: Box::new(drop), stop }
+    }
+
+    /// Sets all options.
+    pub fn options(self, options: ImportOptions) -> Import<'a> {
+        Import { options, ..self }
+    }
+
+    /// Calls `on_event` with the progress, each note and each failed document. The import waits
+    /// for it.
+    pub fn on_event(self, on_event: impl FnMut(ImportEvent) + Send + 'a) -> Import<'a> {
+        Import { on_event: Box::new(on_event), ..self }
+    }
+
+    /// Ends the import with [`FileError::Stopped`] when `signal` completes. It then waits at most
+    /// five seconds for the batch that is being stored.
+    ///
+    /// Dropping the future of an import stops it too, but does not say what is stored.
+    pub fn stop_when(self, signal: impl Future<Output = ()> + Send + 'a) -> Import<'a> {
+        Import { stop: Stop::when(signal), ..self }
+    }
+
+    /// Stores the documents in `database`, which must exist. A dump of MongoDB that names its
+    /// collections needs none: each becomes a database, with its indexes.
+    ///
+    /// Documents that fail by themselves are no error: check [`ImportSummary::failed`].
+    ///
+    /// # Errors
+    ///
+    /// The import has ended early. The error says why, what is stored, and how to resume.
+    pub async fn run(
+        self,
+        client: &Client,
+        database: Option<&str>,
+    ) -> Result<ImportSummary, ImportError> {
+        let Import { source, options, on_event, mut stop } = self;
+        let mut report = Report::new(on_event);
+        let work = async {
+            let (input, options) = stop.or(source.open(&options)).await?;
+            if let Some(database) = database.filter(|_| !matches!(input, Input::Folder(_))) {
+                // With an empty file nothing else would report a missing database.
+                stop.or(client.get_database(database)).await?;
+            }
+
+            let mut databases = Databases::new(client, database);
+            let reader = Reader::start(input, options.clone(), &mut report);
+            let stored = store_all(reader, &options, &mut databases, &mut stop, &mut report).await;
+            if stored.is_err() {
+                databases.note_unfinished(&mut report);
+            }
+            stored?;
+            stop.or(databases.finish(&mut report)).await
+        };
+        let ended = work.await;
+        report.end(ended, options)
+    }
+
+    /// Reads all documents and stores none. The summary has their fields and types. Unique indexes
+    /// and rules are not checked, and a failed document does not end it.
+    ///
+    /// ```
+    /// use psdb::files::Import;
+    ///
+    /// # tokio::runtime::Runtime::new()?.block_on(async {
+    /// let text = r#"[{"year": 1979}, {"year": "unknown"}, {"year": 1985}]"#;
+    /// let summary = Import::from_reader(text.as_bytes()).dry_run().await?;
+    /// assert_eq!((summary.read, summary.fields[0].name.as_str()), (3, "year"));
+    /// assert_eq!(summary.fields[0].types, [("text", 1), ("integer", 2)]);
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// # })?;
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
+    pub async fn dry_run(self) -> Result<ImportSummary, ImportError> {
+        let Import { source, options, on_event, mut stop } = self;
+        let mut report = Report::new(on_event);
+        let mut survey = FieldSurvey::default();
+        let work = async {
+            let (input, options) = stop.or(source.open(&options)).await?;
+            let mut reader = Reader::start(input, options, &mut report);
+            while let Some(batch) = stop.or(reader.next(&mut report)).await? {
+                batch.documents.iter().for_each(|document| survey.add(document));
+                report.count_read(batch);
+            }
+            Ok(())
+        };
+        let ended = work.await;
+        report.summary.fields = survey.fields();
+        report.end(ended, options)
+    }
+}
+
+/// Stores all batches, one after the other.
+async fn store_all(
+    mut reader: Reader,
+    options: &ImportOptions,
+    databases: &mut Databases<'_>,
+    stop: &mut Stop<'_>,
+    report: &mut Report<'_>,
+) -> Result<(), FileError> {
+    while let Some(mut batch) = stop.or(reader.next(report)).await? {
+        let database = stop.or(databases.of(&mut batch, report)).await?;
+        if options.stop_on_error {
+            batch.end_at_first_refused();
+        }
+
+        let documents = std::mem::take(&mut batch.documents);
+        report.begin_batch(documents.len());
+        let storing = store::store(&database, documents, options.on_conflict);
+        let results = stop.or_after(LAST_BATCH_TIMEOUT, storing).await?;
+        report.count_stored(database.name(), batch, results, options.stop_on_error)?;
+    }
+    Ok(())
+}
+
+impl Source {
+    /// Checks the options, and opens the source.
+    async fn open(self, options: &ImportOptions) -> Result<(Input, ImportOptions), FileError> {
+        let path = match self {
+            Source::Reader(reader) => return Ok((Input::Pipe(reader), options.checked(None)?)),
+            Source::Path(path) => path,
+        };
+        let options = options.checked(Some(&path))?;
+        // Opening a named pipe waits for its writer.
+        let opened = tokio::task::spawn_blocking(move || Input::open(path)).await;
+        let input = opened.map_err(io::Error::other).flatten().map_err(FileError::Open)?;
+        Ok((input, options))
+    }
+}
+
+/// The batches of a source, and what its thread has noticed.
+struct Reader {
+    batches: Batches,
+    remarks: Remarks,
+}
+
+impl Reader {
+    fn start(input: Input, options: ImportOptions, report: &mut Report<'_>) -> Reader {
+        if options.sort {
+            report.send(ImportEvent::Sorting);
+        }
+        let remarks = Remarks::default();
+        Reader { batches: batches(input, options, remarks.clone()), remarks }
+    }
+
+    async fn next(&mut self, report: &mut Report<'_>) -> Result<Option<Batch>, FileError> {
+        let batch = self.batches.next().await;
+        for text in self.remarks.take() {
+            report.send(ImportEvent::Note { database: None, text });
+        }
+        batch.transpose().map_err(FileError::Read)
+    }
+}
+
+#[cfg(test)]
+mod tests;

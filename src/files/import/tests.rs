@@ -1,0 +1,199 @@
+//! Proves what an import reports, and that its options for resuming store exactly the rest.
+
+use std::io::{self, Cursor, Read};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use bytes::Bytes;
+use psdb_core::client::ClientOptions;
+use psdb_core::codec::frame;
+use psdb_core::protocol::Reply;
+use psdb_core::transport::{BoxFuture, Message, Transport, TransportError};
+
+use super::{Import, ImportEvent, ImportOptions, ImportSummary, OnConflict};
+use crate::files::{ColumnType, FileError};
+use crate::{Address, Client, Cluster, Error, Outcome};
+
+async fn cluster() -> (Cluster, Client) {
+    let cluster = Cluster::memory().await.expect("a cluster");
+    let client = cluster.client();
+    client.create_database("d").await.expect("a database");
+    (cluster, client)
+}
+
+fn of(text: &str) -> Import<'static> {
+    Import::from_reader(Cursor::new(text.to_owned()))
+}
+
+/// Lines with the ids from 0 on.
+fn numbered(count: usize) -> String {
+    (0..count).map(|n| format!("{{\"_id\": \"{n}\"}}")).collect::<Vec<_>>().join("\n")
+}
+
+async fn count(client: &Client) -> u64 {
+    client.database("d").stats().await.expect("statistics").documents
+}
+
+fn counts(summary: &ImportSummary) -> [u64; 4] {
+    [summary.inserted, summary.changed, summary.kept, summary.failed]
+}
+
+#[tokio::test]
+async fn failed_documents_are_reported_in_order_and_the_import_goes_on() {
+    let (_cluster, client) = cluster().await;
+    let mut failed = Vec::new();
+    let text = "oops\n{\"_id\": \"a\"}\n\nnot json\n{\"_id\": \"a\"}\n{\"_id\": \"d\"}\noops";
+    let import = of(text).on_event(|event| {
+        if let ImportEvent::Failed(it) = event {
+            failed.push((it.line, matches!(it.error, Error::DocumentExists { .. }), it.is_fatal));
+        }
+    });
+    let summary = import.run(&client, Some("d")).await.expect("it reaches the end");
+    assert_eq!((counts(&summary), count(&client).await), ([2, 0, 0, 4], 2));
+    assert_eq!(failed, [(1, false, false), (4, false, false), (5, true, false), (7, false, false)]);
+}
+
+#[tokio::test]
+async fn progress_counts_the_durable_documents() {
+    let (_cluster, client) = cluster().await;
+    let mut progress = Vec::new();
+    let import = of(&numbered(12_500)).on_event(|event| {
+        if let ImportEvent::Imported(count) = event {
+            progress.push(count);
+        }
+    });
+    // A program can run it in a task.
+    let running: BoxFuture<'_, _> = Box::pin(import.run(&client, Some("d")));
+    running.await.expect("it reaches the end");
+    assert!(progress.into_iter().eq((1..=12).map(|n| n * 1_000).chain([12_500])));
+}
+
+#[tokio::test]
+async fn the_last_document_with_an_id_wins() {
+    let lines = (0..300).map(|n| format!("{{\"_id\": \"{}\", \"n\": {n}}}", n % 100));
+    let text = lines.collect::<Vec<_>>().join("\n");
+    for on_conflict in [OnConflict::Replace, OnConflict::Merge] {
+        let (_cluster, client) = cluster().await;
+        let import = of(&text).options(ImportOptions { on_conflict, ..ImportOptions::default() });
+        let summary = import.run(&client, Some("d")).await.expect("it reaches the end");
+        assert_eq!(counts(&summary), [100, 200, 0, 0]);
+        let last = client.database("d").count("lambda d: d['n'] >= 200").await.expect("a count");
+        assert_eq!(last.count, 100);
+    }
+}
+
+#[tokio::test]
+async fn a_refused_document_is_where_the_next_import_begins() {
+    let (_cluster, client) = cluster().await;
+    client.database("d").insert_json(r#"{"_id": "1200"}"#).await.expect("is new");
+    let text = numbered(2_500);
+    let options = ImportOptions { skip: 100, stop_on_error: true, ..ImportOptions::default() };
+    let error = of(&text).options(options).run(&client, Some("d")).await.expect_err("it stops");
+    assert!(matches!(error.cause, FileError::Document { line: 1_201, .. }), "{error}");
+    assert_eq!((error.resume.skip, error.uncertain), (1_200, 899));
+
+    let rest = of(&text).options(*error.resume).run(&client, Some("d")).await.expect("the rest");
+    assert_eq!((counts(&rest), count(&client).await), ([400, 0, 900, 0], 2_400));
+}
+
+/// Delivers all messages. While `is_broken` is set, each reply says that the outcome is unknown.
+#[derive(Debug)]
+struct Unsure {
+    inner: Arc<dyn Transport>,
+    is_broken: Arc<AtomicBool>,
+}
+
+impl Transport for Unsure {
+    fn call(&self, to: &Address, message: Message) -> BoxFuture<'_, Result<Bytes, TransportError>> {
+        let reply = self.inner.call(to, message);
+        Box::pin(async move {
+            let reply = reply.await?;
+            let error = Error::Internal { reason: "a test".into(), outcome: Outcome::Unknown };
+            let failed = frame::encode(&Reply::<()>::Failed(error));
+            Ok(if self.is_broken.load(Ordering::Relaxed) { failed } else { reply })
+        })
+    }
+}
+
+#[tokio::test]
+async fn an_import_whose_answers_are_lost_says_what_may_be_stored() {
+    for (given, resumed) in
+        [(OnConflict::Error, OnConflict::Skip), (OnConflict::Replace, OnConflict::Replace)]
+    {
+        let (cluster, client) = cluster().await;
+        let is_broken = Arc::new(AtomicBool::new(false));
+        let transport = Unsure { inner: cluster.transport("test"), is_broken: is_broken.clone() };
+        let nodes = cluster.nodes().await.into_iter().map(|it| it.name.as_str().into()).collect();
+        let (env, options) = (cluster.env().clone(), ClientOptions::default());
+        let unlucky = Client::new(env, Arc::new(transport), nodes, options);
+
+        let text = numbered(2_500);
+        let import = of(&text)
+            .options(ImportOptions { on_conflict: given, ..ImportOptions::default() })
+            .on_event(|_| is_broken.store(true, Ordering::Relaxed));
+        let error = import.run(&unlucky, Some("d")).await.expect_err("it stops");
+        let FileError::Document { line: 1_001, error: lost } = &error.cause else {
+            panic!("{error}")
+        };
+        assert_eq!(lost.outcome(), Outcome::Unknown);
+        assert_eq!((counts(&error.summary), error.uncertain), ([1_000, 0, 0, 1_000], 1_000));
+        assert_eq!((error.resume.skip, error.resume.on_conflict), (1_000, resumed));
+        assert!(error.to_string().contains("stored: 1000, maybe 1000 more"), "{error}");
+        assert_eq!(count(&client).await, 2_000, "the third batch is not sent");
+
+        let rest =
+            of(&text).options(*error.resume).run(&client, Some("d")).await.expect("the rest");
+        assert_eq!((rest.inserted, rest.failed, count(&client).await), (500, 0, 2_500));
+    }
+}
+
+#[tokio::test]
+async fn a_stopped_import_stores_no_further_batch() {
+    let (_cluster, client) = cluster().await;
+    let stop = tokio::sync::Notify::new();
+    let import = of(&numbered(2_500)).on_event(|_| stop.notify_one()).stop_when(stop.notified());
+    let error = import.run(&client, Some("d")).await.expect_err("it stops");
+    assert!(matches!(error.cause, FileError::Stopped), "{error}");
+    assert_eq!((error.resume.skip, error.uncertain, count(&client).await), (1_000, 0, 1_000));
+}
+
+#[tokio::test]
+async fn a_reader_that_fails_or_panics_is_not_the_end_of_the_source() {
+    struct Broken {
+        panics: bool,
+    }
+    impl Read for Broken {
+        fn read(&mut self, _: &mut [u8]) -> io::Result<usize> {
+            assert!(!self.panics, "a reader of the caller panics");
+            Err(io::Error::other("broken"))
+        }
+    }
+    let (_cluster, client) = cluster().await;
+    for panics in [false, true] {
+        let import = Import::from_reader(b"{\"a\": 1}\n{\"a\": 2}\n".chain(Broken { panics }));
+        let error = import.run(&client, Some("d")).await.expect_err("it fails");
+        assert!(matches!(error.cause, FileError::Read(_)), "{error}");
+        assert_eq!((error.summary.inserted, error.resume.skip), (2, 2));
+    }
+}
+
+#[tokio::test]
+async fn an_import_that_cannot_begin_says_why() {
+    let (_cluster, client) = cluster().await;
+    let cause = async |import: Import<'static>, database| {
+        import.run(&client, database).await.expect_err("it fails").cause
+    };
+    let missing = cause(of(""), Some("nowhere")).await;
+    assert!(matches!(missing, FileError::Database(Error::DatabaseNotFound { .. })), "{missing}");
+    assert!(matches!(cause(of("{}"), None).await, FileError::NoDatabase));
+    assert!(matches!(cause(Import::from_path("no/file"), Some("d")).await, FileError::Open(_)));
+
+    let mut wrong = [(); 3].map(|()| ImportOptions::default());
+    (wrong[0].keep_metadata, wrong[0].on_conflict) = (true, OnConflict::Skip);
+    wrong[1].encoding = Some("klingon".into());
+    wrong[2].csv.types.push(("zip".into(), ColumnType::Text));
+    for options in wrong {
+        assert!(matches!(cause(of("{}").options(options), Some("d")).await, FileError::Options(_)));
+    }
+    assert_eq!(count(&client).await, 0);
+}
