@@ -267,7 +267,7 @@ pub(crate) const TOPICS: &[Topic] = &[
     ),
     topic(
         "query",
-        "query LAMBDA [sort LAMBDA [desc]] [skip N] [limit N] [select LAMBDA] [strict] [page N [after TOKEN]] [into FILE]",
+        "query LAMBDA [sort LAMBDA [desc]] [skip N] [limit N] [select LAMBDA] [strict] [page N [after TOKEN]] [into FILE [--for-spreadsheets]]",
         "show the documents that match, or the values that 'select' computes from them",
         with_lambda!(
             "'into FILE' writes the results to a file. The end of its name decides the form, as \
@@ -403,7 +403,8 @@ pub(crate) const TOPICS: &[Topic] = &[
          as *.xlsx. --format decides for any name. The file is written completely or not at all. \
          An existing file is replaced.\n\n\
          --for-spreadsheets writes CSV for people: null is an empty cell, and text that begins with \
-         = + - or @ is no formula. To import the documents again, export them without it.",
+         = + - or @ is no formula. To import the documents again, export them without it. Before \
+         the command, it applies to all CSV, also to that of -o csv.",
     ),
     topic(
         "begin",

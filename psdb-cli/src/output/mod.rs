@@ -56,6 +56,8 @@ pub(crate) struct Output {
     terminal: Box<dyn Write + Send>,
     err: Box<dyn Write + Send>,
     format: Format,
+    /// Whether all CSV and TSV is written for people, not for `import`.
+    pub(crate) for_spreadsheets: bool,
     color: bool,
     quiet: bool,
     verbose: bool,
@@ -107,6 +109,7 @@ impl Output {
             terminal: stdout::terminal(),
             err,
             format: settings.format,
+            for_spreadsheets: settings.for_spreadsheets,
             color: settings.color,
             quiet: settings.quiet,
             verbose: settings.verbose,
@@ -208,7 +211,7 @@ impl Output {
             Format::Simple | Format::Json | Format::Ndjson => None,
         };
         match (self.format, rows) {
-            (Format::Csv, Some(rows)) => rows::write_csv(&mut *self.out, &rows)?,
+            (Format::Csv, Some(rows)) => self.csv(&rows)?,
             (Format::Table, Some(rows)) if self.screen.is_some() => {
                 let count = rows.len() as u64;
                 let documents = Documents { waiting: rows, count, ..Documents::default() };
@@ -245,7 +248,7 @@ impl Output {
         match self.format {
             Format::Simple | Format::Json | Format::Ndjson => writeln!(self.out, "{document}")?,
             Format::Table => rows::write_table(&mut *self.out, &[document])?,
-            Format::Csv => rows::write_csv(&mut *self.out, &[document])?,
+            Format::Csv => self.csv(&[document])?,
         }
         self.flush()
     }
@@ -375,12 +378,21 @@ impl Output {
                 return self.answer(command, "", all);
             }
             Format::Csv if !documents.waiting.is_empty() => {
-                rows::write_csv(&mut *self.out, &documents.waiting)?;
+                self.csv(&documents.waiting)?;
             }
             Format::Table if !documents.waiting.is_empty() => self.table(&mut documents)?,
             Format::Simple | Format::Ndjson | Format::Table | Format::Csv => {}
         }
         self.flush()
+    }
+
+    /// Writes documents as CSV, and says if a cell would be a formula.
+    fn csv(&mut self, documents: &[String]) -> Done {
+        if let Some(formula) = rows::write_csv(&mut *self.out, documents, self.for_spreadsheets)? {
+            self.flush()?;
+            self.note(&format!("note: {formula}"));
+        }
+        Ok(())
     }
 
     /// Writes the waiting documents as a table. An empty line separates it from an earlier table.

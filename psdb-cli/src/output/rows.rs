@@ -10,6 +10,7 @@ use serde_json::Value;
 
 use super::Json;
 use super::simple::table;
+use psdb::files::Formula;
 use psdb::files::columns::{self, Columns, Fields, fields};
 
 /// The largest number of documents in one table.
@@ -25,10 +26,14 @@ pub(super) fn write_table(out: &mut (dyn Write + Send), documents: &[String]) ->
     writeln!(out, "{}", table(&head, &rows.iter().map(row).collect::<Vec<_>>()))
 }
 
-/// Writes documents as CSV.
-pub(super) fn write_csv(out: &mut (dyn Write + Send), documents: &[String]) -> io::Result<()> {
+/// Writes documents as CSV. Returns the first cell that would be a formula.
+pub(super) fn write_csv(
+    out: &mut (dyn Write + Send),
+    documents: &[String],
+    for_spreadsheets: bool,
+) -> io::Result<Option<Formula>> {
     let (names, rows) = rows(documents);
-    columns::write_csv(out, names, &rows, false).map(drop)
+    columns::write_csv(out, names, &rows, for_spreadsheets)
 }
 
 /// If an answer has only a list of objects, returns their JSON texts. Each is a row of a table.
@@ -89,7 +94,7 @@ mod tests {
         );
         assert_eq!(String::from_utf8(out).expect("text"), expected);
         let mut out = Vec::new();
-        write_csv(&mut out, &documents).expect("memory");
+        write_csv(&mut out, &documents, false).expect("memory");
         let expected = format!(
             "_id,n,s,l,_version\na,7,\"two\nlines\",,1\nb,,{},\"[1]\",12\n",
             "x".repeat(50)

@@ -2,7 +2,7 @@
 //!
 //! **See also:** [`psdb::files::Export`], which does the work.
 
-use psdb::files::{self, ExportProgress, ExportSummary};
+use psdb::files::{self, ExportProgress, ExportSummary, Form};
 use psdb::operations::QuerySpec;
 
 use super::queries::skipped_fields;
@@ -51,7 +51,12 @@ impl Runner {
         Export { file, options }: &Export,
     ) -> Result<ExportSummary, Failure> {
         let documents = self.documents()?;
-        let export = files::Export::of(&documents).query(query).options(options.clone());
+        let mut options = options.clone();
+        // The option before the command does not choose the form.
+        let has_rows = matches!(options.format_for(file), Ok(Form::Csv | Form::Tsv));
+        options.for_spreadsheets |= self.output.for_spreadsheets && has_rows;
+
+        let export = files::Export::of(&documents).query(query).options(options);
         let output = &mut self.output;
         let summary = if file != "-" {
             termination::watch_signals();

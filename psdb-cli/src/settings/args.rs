@@ -65,6 +65,9 @@ pub(crate) struct Common {
     /// [env: PSDB_OUTPUT]
     #[arg(short, long, value_name = "FORMAT", global = true)]
     pub(crate) output: Option<String>,
+    /// Write all CSV and TSV for spreadsheets, so that no text becomes a formula
+    #[arg(long, global = true)]
+    pub(crate) for_spreadsheets: bool,
     /// Read settings from the table [client] of FILE; the default is psdb.toml here, if it exists
     /// [env: PSDB_CONFIG]
     #[arg(long, value_name = "FILE", global = true)]

@@ -146,6 +146,8 @@ pub(crate) struct Settings {
     pub(crate) parameters: Parameters,
     pub(crate) timeout: Option<Duration>,
     pub(crate) yes: bool,
+    /// Write all CSV and TSV for people, not for `import`.
+    pub(crate) for_spreadsheets: bool,
     pub(crate) quiet: bool,
     pub(crate) verbose: bool,
     /// Use colours on standard error.
@@ -222,6 +224,7 @@ impl Settings {
             parameters: crate::parameters::read(&common.parameters)?,
             timeout: timeout.as_deref().map(duration).transpose()?,
             yes: common.yes,
+            for_spreadsheets: common.for_spreadsheets,
             quiet: common.quiet,
             verbose: common.verbose,
             color: uses_color(terminal.stderr),

@@ -111,3 +111,41 @@ async fn an_export_writes_all_documents_and_a_failed_one_keeps_the_old_file() {
     let nowhere = Stage::films().await.run(&["-d", "films"], "export /nonexistent/out").await;
     assert_eq!(nowhere.exit, 3);
 }
+
+#[tokio::test]
+async fn all_csv_names_a_formula_or_keeps_it_text() {
+    let (directory, _) = file("");
+    let path = directory.path().join("out.csv").display().to_string();
+    let stage = Stage::films().await;
+    let insert = r#"insert {"_id": "f", "n": -5, "sum": "=1+1", "to": "@home"}"#;
+    assert_eq!(stage.run_as("simple", insert).await.exit, 0);
+
+    let into = format!("query 'lambda d: True' into {path}");
+    for command in [&format!("export {path}"), &into, "export - --format csv", "readall", "read f"]
+    {
+        let in_file = command.ends_with(".csv");
+        let run = async |option: &[&str], after: &str| {
+            let options = [&["-d", "films", "-o", "csv"], option].concat();
+            let ran = stage.run(&options, format!("{command}{after}")).await;
+            let csv =
+                if in_file { std::fs::read_to_string(&path).expect("a file") } else { ran.out };
+            let notes = ran.err.lines().filter(|line| line.contains("formula"));
+            (csv, notes.map(String::from).collect::<Vec<_>>())
+        };
+
+        let (csv, notes) = run(&[], "").await;
+        assert!(csv.contains(",-5,=1+1,@home,"), "{command}: {csv}");
+        let note = "note: '=1+1' in the column 'sum' would be a formula in a spreadsheet; \
+                    --for-spreadsheets keeps it text";
+        assert_eq!(notes, [note], "{command}");
+
+        let (csv, notes) = run(&["--for-spreadsheets"], "").await;
+        assert!(csv.contains(",-5,'=1+1,'@home,") && notes.is_empty(), "{command}: {csv}");
+        if !command.starts_with("read") {
+            assert_eq!(run(&[], " --for-spreadsheets").await, (csv, notes), "{command}");
+        }
+    }
+
+    let other = stage.run(&["-d", "films", "--for-spreadsheets"], "export -").await;
+    assert!(other.out.contains(r#""sum": "=1+1""#), "{}", other.out);
+}
