@@ -32,9 +32,9 @@ mod writes;
 
 pub(crate) use backup::verify;
 
+use psdb::Client;
 use psdb::operations::{Documents, Reading};
 use psdb::query::Parameters;
-use psdb::{Client, Database};
 
 use crate::command::Command;
 use crate::connection::Connection;
@@ -242,11 +242,6 @@ impl Runner {
     fn documents(&self) -> Result<Documents, Failure> {
         let client = self.transactions.client().unwrap_or(self.connection.client());
         Ok(Documents::new(client, &self.current()?).reading(self.reading))
-    }
-
-    /// The database of [`Runner::documents`].
-    fn current_documents(&self) -> Result<Database, Failure> {
-        Ok(self.documents()?.database().clone())
     }
 }
 

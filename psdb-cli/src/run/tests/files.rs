@@ -123,7 +123,7 @@ async fn all_csv_names_a_formula_or_keeps_it_text() {
     let into = format!("query 'lambda d: True' into {path}");
     for command in [&format!("export {path}"), &into, "export - --format csv", "readall", "read f"]
     {
-        let in_file = command.ends_with(".csv");
+        let in_file = command.ends_with(&path);
         let run = async |option: &[&str], after: &str| {
             let options = [&["-d", "films", "-o", "csv"], option].concat();
             let ran = stage.run(&options, format!("{command}{after}")).await;
