@@ -138,16 +138,21 @@ Documents are JSON objects, on one line each or in any other arrangement, or the
 whose first row names the fields. In CSV a column has numbers or booleans only if all of its values \
 are. Text in quotes is text, except in files that PSDB exported. Files may be packed with gzip or zstd.
 
-An _id is kept. _version, _created_at and _updated_at are ignored without --keep-metadata, so an \
-export can be imported. A document that fails is reported with its line, and the import continues. \
+An _id is kept. _version, _created_at and _updated_at of an export are ignored without \
+--keep-metadata; other fields with these names become original_version and so on. \
+A document that fails is reported with its line, and the import continues. \
 With -v the number of stored documents is reported.
 
-  --format ndjson|json|csv|tsv|bson
+  --format ndjson|json|csv|tsv|xlsx|bson
                                  the form, if the name does not say it
   --text COLUMN,...              read these columns of CSV as text; '*' is all
   --types COLUMN=TYPE,...        read columns of CSV as text, number, boolean or json
   --encoding NAME                the encoding of the text, such as latin1
   --features                     import each feature of a GeoJSON file
+  --path FIELD.FIELD             import each element of this array of a JSON file
+  --keep-extended-json           do not convert values of MongoDB, such as {\"$date\": ...}
+  --nan-as-text                  store NaN and Infinity of a JSON file as strings, not as null
+  --sheet NAME                   read this sheet of an Excel workbook, not the first one
   --on-conflict error|skip|replace|merge
                                  what to do if the _id exists: report it, keep the stored document,
                                  replace it, or set only the fields that the new one has

@@ -39,6 +39,7 @@ use super::json::JsonDocuments;
 use super::sorted::{PART_BYTES, SortedDocuments};
 use super::source::{self, Content, Remarks};
 use super::window::Window;
+use super::workbook::SheetReader;
 
 /// The largest number of documents in one of the first batches.
 const BATCH_DOCUMENTS: usize = 1_000;
@@ -260,10 +261,22 @@ fn open(
     remarks: &Remarks,
 ) -> io::Result<(Records, Vec<Collection>)> {
     let encoding = options.known_encoding().map_err(io::Error::other)?;
-    let ImportOptions { format: form, csv, features, keep_metadata, .. } = options;
+    let ImportOptions { format: form, csv, features, path, sheet, keep_metadata, .. } = options;
     let is_csv = matches!(form, Some(Form::Csv | Form::Tsv));
     let mut converter = Converter::new(remarks.clone());
     converter.keep_metadata = keep_metadata;
+    converter.keep_extended_json = options.keep_extended_json;
+    converter.nan_as_text = options.nan_as_text;
+    // An option that would have no effect is a mistake.
+    let check = |is_workbook: bool, is_json: bool| {
+        if sheet.is_some() && !is_workbook {
+            Err(io::Error::other("it is not a workbook, so it has no sheets for --sheet"))
+        } else if (path.is_some() || options.keep_extended_json) && !is_json {
+            Err(io::Error::other("it is not JSON, which --path and --keep-extended-json are for"))
+        } else {
+            Ok(())
+        }
+    };
 
     // The same bytes once more, for a CSV file.
     let mut again = Again::None;
@@ -271,6 +284,7 @@ fn open(
     let reader: Box<dyn Read + Send> = match input {
         Input::Folder(_) if keep_metadata => return Err(without_metadata()),
         Input::Folder(path) => {
+            check(false, false)?;
             let (folder, collections) = DumpFolder::open(&path, converter, remarks)?;
             return Ok((Records::Folder(folder), collections));
         }
@@ -289,15 +303,26 @@ fn open(
     };
 
     let opened = source::open(reader, encoding, remarks)?;
-    let mut window = Window::new(opened.reader);
+    check(opened.content == Content::Workbook, opened.content == Content::Text && !is_csv)?;
     match opened.content {
+        Content::Workbook => {
+            again.stop();
+            let file = if let Again::File(file) = again { Some(file) } else { None };
+            let reader = SheetReader { sheet, options: csv, converter, remarks: remarks.clone() };
+            Ok((Records::Sheet(reader.start(opened.reader, file)), Vec::new()))
+        }
         Content::Bson | Content::MongoArchive if keep_metadata => Err(without_metadata()),
-        Content::Bson => Ok((Records::Bson(BsonDocuments::new(window, converter)), vec![beside])),
+        Content::Bson => Ok((
+            Records::Bson(BsonDocuments::new(Window::new(opened.reader), converter)),
+            vec![beside],
+        )),
         Content::MongoArchive => {
-            let (documents, collections) = Archive::open(window, converter, remarks)?;
+            let (documents, collections) =
+                Archive::open(Window::new(opened.reader), converter, remarks)?;
             Ok((Records::Archive(documents), collections))
         }
         Content::Text if is_csv => {
+            let window = Window::new(opened.reader);
             let mut documents = match csv::survey(window, &csv, opened.has_mark, remarks)? {
                 Surveyed::Ready(documents) => {
                     again.stop();
@@ -315,6 +340,14 @@ fn open(
             Ok((Records::Csv(documents), Vec::new()))
         }
         Content::Text => {
+            let mut window = Window::new(opened.reader);
+            if form == Some(Form::Xlsx) && !matches!(window.peek()?, Some(b'{' | b'[')) {
+                return Err(io::Error::other(if window.bytes().is_empty() {
+                    "it is empty, and not a workbook"
+                } else {
+                    "it is text, and not a workbook; if it is CSV, add --format csv"
+                }));
+            }
             if form.is_none() {
                 window.peek()?;
                 if looks_like_csv(window.bytes()) {
@@ -322,7 +355,7 @@ fn open(
                 }
             }
             let is_by_line = form == Some(Form::Ndjson);
-            let path = features.then_some("features");
+            let path = path.as_deref().or(features.then_some("features"));
             let json = JsonDocuments::new(window, is_by_line, path, converter, remarks.clone());
             Ok((Records::Json(json), Vec::new()))
         }

@@ -11,7 +11,8 @@
 //! Invariants: a document that PSDB exported is never changed; it is known by the metadata at its
 //! end. In any other, the first change of each kind after the id is told in a remark.
 
-use super::source::{Remarks, excerpt};
+use super::csv::notes::escaped;
+use super::source::Remarks;
 use super::{extended_json, non_finite};
 use crate::codec::{EncodedDocument, RESERVED_FIELDS, ValueRef};
 use crate::{DocumentId, Error, Limits, Timestamp, Value};
@@ -62,7 +63,7 @@ impl Converter {
         if may_be_extended {
             self.tell("extended", || {
                 let (path, found) = extended_json::first(&value)?;
-                let (field, found) = (excerpt(&path.join(".")), excerpt(&found.to_json()));
+                let (field, found) = (escaped(path.join(".")), escaped(found.to_json()));
                 Some(format!(
                     "Extended JSON of MongoDB is converted, first {found} in field '{field}'; \
                      --keep-extended-json keeps it as it is"

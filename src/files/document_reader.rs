@@ -4,6 +4,7 @@
 //! |---|---|---|
 //! | CSV | `--format csv`, or the name `*.csv` or `*.tsv` | [`csv`](super::csv) |
 //! | BSON, and archives of `mongodump` | the content | [`bson`](super::bson) |
+//! | an Excel workbook | the content | [`workbook`](super::workbook) |
 //! | JSON in any arrangement | everything else | [`json`](super::json) |
 //!
 //! A [`Record`] has a document that is ready for the database, and the line where it begins. Text
@@ -20,6 +21,7 @@ use super::csv::CsvDocuments;
 use super::document::NewDocument;
 use super::json::JsonDocuments;
 use super::sorted::SortedDocuments;
+use super::workbook::SheetDocuments;
 
 /// The longest text of one document that is read into memory.
 pub(crate) const MAX_LINE_BYTES: usize = Limits::TEXT_BYTES + (64 << 10);
@@ -47,6 +49,7 @@ pub(crate) enum Records {
     Json(JsonDocuments),
     Csv(CsvDocuments),
     Bson(BsonDocuments),
+    Sheet(SheetDocuments),
     Archive(Archive),
     Folder(DumpFolder),
     Sorted(Box<SortedDocuments>),
@@ -61,6 +64,7 @@ impl Records {
             Records::Json(json) => json.next_record(),
             Records::Csv(csv) => csv.next_record(),
             Records::Bson(bson) => Ok(bson.next_record()),
+            Records::Sheet(sheet) => sheet.next_record(),
             Records::Archive(archive) => archive.next_record(),
             Records::Folder(folder) => folder.next_record(),
             Records::Sorted(sorted) => sorted.next_record(),

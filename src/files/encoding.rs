@@ -16,7 +16,8 @@ use std::io::{self, Cursor, Read};
 use encoding_rs::{Decoder, DecoderResult, Encoding, UTF_8, UTF_16BE, UTF_16LE, WINDOWS_1252};
 use memchr::memchr_iter;
 
-use super::source::{Remarks, excerpt};
+use super::csv::notes::escaped;
+use super::source::Remarks;
 
 /// The characters of the bytes from 128 in the code pages of DOS, which browsers do not have.
 const CP437: &str = "\
@@ -260,7 +261,7 @@ impl Guesser {
         let is_gap = |byte: &u8| byte.is_ascii() && !byte.is_ascii_alphanumeric();
         let start = text[..at].iter().rposition(is_gap).map_or(0, |gap| gap + 1);
         let word = text[start..].split(is_gap).next().unwrap_or_default();
-        let word = excerpt(&String::from_utf8_lossy(word));
+        let word = escaped(word);
         let line = lines_before + 1 + memchr_iter(b'\n', &text[..at]).count() as u64;
         self.remarks.add(format!(
             "text that is not UTF-8 is read as Windows-1252, first '{word}' in line {line}; \

@@ -27,6 +27,8 @@ pub enum Form {
     Tsv,
     /// What `mongodump` writes. It is not written.
     Bson,
+    /// An Excel workbook. It is not written.
+    Xlsx,
 }
 
 /// How a file is packed.
@@ -46,6 +48,7 @@ impl Form {
             "csv" => Some(Form::Csv),
             "tsv" => Some(Form::Tsv),
             "bson" => Some(Form::Bson),
+            "xlsx" | "xlsm" => Some(Form::Xlsx),
             _ => None,
         }
     }
@@ -58,6 +61,7 @@ impl Form {
             Form::Csv => "csv",
             Form::Tsv => "tsv",
             Form::Bson => "bson",
+            Form::Xlsx => "xlsx",
         }
     }
 
@@ -82,7 +86,7 @@ impl Form {
         let ending = ending(Packing::of(file).1);
         let is_other = OTHER_FORMATS.iter().any(|other| other.eq_ignore_ascii_case(ending));
         match given.or_else(|| Form::of(file)) {
-            Some(form) if form != Form::Bson => Ok((form, None)),
+            Some(form) if !matches!(form, Form::Bson | Form::Xlsx) => Ok((form, None)),
             None if !is_other => {
                 // A device, a name without an ending, or one that ends with a date needs no note.
                 let is_word = ending.starts_with(|c: char| c.is_ascii_alphabetic());
@@ -101,7 +105,7 @@ impl Form {
         match self {
             Form::Csv => Some(','),
             Form::Tsv => Some('\t'),
-            Form::Ndjson | Form::Json | Form::Bson => None,
+            Form::Ndjson | Form::Json | Form::Bson | Form::Xlsx => None,
         }
     }
 }

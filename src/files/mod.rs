@@ -33,7 +33,7 @@
 //! ```
 //!
 //! ```text
-//! import:  source ─► window ─► json | csv | bson ─► document ─► (sorted) ─► batches ─► import
+//! import:  source ─► window ─► json | csv | bson | workbook ─► document ─► (sorted) ─► batches
 //! export:  query ─► export ─► document_writer ─► atomic_file
 //! ```
 
@@ -57,6 +57,7 @@ mod non_finite;
 mod sorted;
 mod source;
 mod window;
+mod workbook;
 
 pub use atomic_file::remove_unfinished_and;
 pub use csv::{ColumnType, CsvOptions, Formula, Header, Mark};

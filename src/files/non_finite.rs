@@ -1,7 +1,7 @@
 //! Replaces `NaN`, `Infinity` and `-Infinity`, which Python writes into JSON although JSON does not
 //! have them.
 
-use super::source::excerpt;
+use super::csv::notes::escaped;
 
 const WORDS: [&str; 3] = ["NaN", "Infinity", "-Infinity"];
 
@@ -42,6 +42,6 @@ pub(super) fn replace(text: &[u8], as_text: bool) -> Option<Replaced> {
 
     let (word, field) = first?;
     replaced.extend_from_slice(&text[copied..]);
-    let field = excerpt(&String::from_utf8_lossy(&text[field]));
+    let field = escaped(&text[field]);
     Some(Replaced { text: replaced, word, field })
 }

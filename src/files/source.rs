@@ -1,7 +1,7 @@
 //! Opens a file or a pipe of documents, and finds out by its first bytes how to read it.
 //!
 //! ```text
-//! file or pipe ─► gzip or zstd? ─► BSON? ─► a workbook? ─► a form that is not read? ─► text
+//! file or pipe ─► gzip or zstd? ─► BSON? ─► a form that is not read? ─► a workbook? ─► text
 //! ```
 //! BSON has no mark. It begins with a length, whose bytes can be the mark of anything else. Such a
 //! source is BSON if its first document is complete and valid.
@@ -16,6 +16,7 @@ use encoding_rs::Encoding;
 use super::bson::{MAX_DOCUMENT_BYTES, is_document};
 use super::encoding::{TextEncoding, Utf8, by_mark_or_zeros};
 use super::form::Packing;
+use super::workbook;
 use crate::env::lock::{Mutex, rank};
 
 /// How many times a file may be compressed. A file can be made that unpacks to itself.
@@ -38,6 +39,8 @@ pub(crate) enum Content {
     Bson,
     /// An archive of `mongodump`.
     MongoArchive,
+    /// A zip archive, which may be an Excel workbook.
+    Workbook,
 }
 
 /// What a reader noticed about a whole file, for the user.
@@ -55,18 +58,13 @@ impl Remarks {
     }
 }
 
-/// The beginning of a text from a file, for a remark or an error.
-pub(crate) fn excerpt(text: &str) -> String {
-    const CHARACTERS: usize = 60;
-    let shown = text.chars().take(CHARACTERS).map(|c| if c.is_control() { ' ' } else { c });
-    let dots = if text.chars().nth(CHARACTERS).is_some() { "..." } else { "" };
-    shown.chain(dots.chars()).collect()
-}
-
 /// The beginnings of files that are known and not read, with what they are and what to do.
 const REFUSED: [(&[u8], &str); 16] = [
     (b"PAR1", "a Parquet file; DuckDB can write it as NDJSON: COPY 'FILE' TO 'out.ndjson'"),
-    (b"\xd0\xcf\x11\xe0", "an old Excel or Office file; save it as 'CSV UTF-8' and import that"),
+    (
+        b"\xd0\xcf\x11\xe0",
+        "an old Excel file (xls), or a workbook with a password; save it as .xlsx without a password",
+    ),
     (b"SQLite format 3\0", "a SQLite database; export a table as CSV and import that"),
     (b"ARROW1", "an Arrow file; write it as NDJSON or CSV and import that"),
     (b"Obj\x01", "an Avro file; write it as NDJSON and import that"),
@@ -103,6 +101,10 @@ pub(crate) fn open(
     }
     if let Some(form) = refused(&start) {
         return Err(io::Error::new(io::ErrorKind::InvalidData, format!("it is {form}")));
+    }
+
+    if start.starts_with(workbook::MAGIC) {
+        return binary(Content::Workbook, reader);
     }
 
     let has_mark = Encoding::for_bom(&start).is_some();
@@ -162,15 +164,10 @@ fn first_bytes(source: &mut dyn Read) -> io::Result<Vec<u8>> {
 
 /// What a file is that begins like this, if it is known and not read.
 fn refused(start: &[u8]) -> Option<&'static str> {
-    if start.starts_with(b"PK\x03\x04") {
-        let has = |name: &[u8]| memchr::memmem::find(start, name).is_some();
-        return Some(if has(b"xl/") || has(b"[Content_Types].xml") {
-            "an Excel workbook (xlsx); save it as 'CSV UTF-8' and import that"
-        } else if has(b"opendocument.spreadsheet") {
-            "an OpenDocument spreadsheet (ods); save it as CSV and import that"
-        } else {
-            "a zip archive; unpack it and import the files"
-        });
+    let has = |name: &[u8]| memchr::memmem::find(start, name).is_some();
+    if start.starts_with(workbook::MAGIC) {
+        let is_ods = has(b"mimetypeapplication/vnd.oasis.opendocument.spreadsheet");
+        return is_ods.then_some("an OpenDocument spreadsheet (ods); save it as .xlsx or as CSV");
     }
     if start.get(257..262) == Some(b"ustar") {
         return Some("a tar archive; unpack it and import the files");
@@ -304,8 +301,7 @@ mod tests {
     #[test]
     fn files_that_are_not_read_are_named() {
         for (bytes, name) in [
-            (&b"PK\x03\x04.........[Content_Types].xml"[..], "xlsx"),
-            (b"PK\x03\x04.........other.txt", "zip"),
+            (&b"PK\x03\x04..mimetypeapplication/vnd.oasis.opendocument.spreadsheet"[..], "ods"),
             (b"PAR1\x15\0..", "Parquet"),
             (b"SQLite format 3\0", "SQLite"),
             (b"\xd0\xcf\x11\xe0\xa1\xb1\x1a\xe1", "Excel"),

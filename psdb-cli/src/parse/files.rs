@@ -34,6 +34,10 @@ impl<'a> Parser<'a> {
                 }
                 "--types" => options.csv.types.extend(types(&self.value(name, value)?)?),
                 "--features" => options.features = true,
+                "--path" => once(&mut options.path, self.value(name, value)?, "'--path'")?,
+                "--sheet" => once(&mut options.sheet, self.value(name, value)?, "'--sheet'")?,
+                "--keep-extended-json" => options.keep_extended_json = true,
+                "--nan-as-text" => options.nan_as_text = true,
                 "--sort" => options.sort = true,
                 "--skip" => options.skip = number("--skip", &self.value(name, value)?)?,
                 "--on-conflict" => {
@@ -111,8 +115,9 @@ impl<'a> Parser<'a> {
 
     fn form(&mut self, name: &str, value: Option<&str>) -> Parsed<Form> {
         let value = self.value(name, value)?;
-        Form::named(&value)
-            .ok_or_else(|| format!("'{name}' is ndjson, json, csv, tsv or bson, not '{value}'"))
+        Form::named(&value).ok_or_else(|| {
+            format!("'{name}' is ndjson, json, csv, tsv, xlsx or bson, not '{value}'")
+        })
     }
 
     fn needed(&self, file: Option<String>) -> Parsed<String> {
@@ -204,7 +209,7 @@ mod tests {
         for (line, reason) in [
             ("import", "needs a file"),
             ("import --dry-run", "needs a file"),
-            ("import a --format xlsx", "not 'xlsx'"),
+            ("import a --format xls", "not 'xls'"),
             ("import a --skip", "needs a value"),
             ("import a --types price", "COLUMN=TYPE"),
             ("import a --types price=money", "must be text"),

@@ -58,6 +58,31 @@ fn documents(ran: &Ran) -> Vec<Value> {
     documents
 }
 
+/// The options for JSON and for workbooks reach their readers, and no other.
+#[test]
+fn options_choose_what_is_read() {
+    let place = Place::new();
+    let answer = place.write("a.json", r#"{"data": {"items": [{"a": NaN, "b": {"$date": 0}}]}}"#);
+    assert!(place.run(&format!("import {answer}")).err.contains("--path 'data.items'"));
+    let converted = json!({"a": null, "b": "1970-01-01T00:00:00.000Z"});
+    assert_eq!(place.imported(&answer, "--path data.items"), [converted]);
+    let kept = place.imported(&answer, "--path data.items --nan-as-text --keep-extended-json");
+    assert_eq!(kept, [json!({"a": "NaN", "b": {"$date": 0}})]);
+
+    // openpyxl wrote it.
+    let workbook = place.write("b.xlsx", include_bytes!("two-sheets.xlsx"));
+    assert_eq!(place.imported(&workbook, ""), [json!({"day": "2024-02-29", "n": 7})]);
+    let second = place.imported(&workbook, "--sheet 'Q 2' --text n");
+    assert_eq!(second, [json!({"name": "Zoë", "n": "1.5"})]);
+
+    for (file, option, reason) in
+        [(&answer, "--sheet a", "not a workbook"), (&workbook, "--path a", "not JSON")]
+    {
+        let ran = place.run(&format!("import {file} {option}"));
+        assert!(ran.code != 0 && ran.err.contains(reason), "{}", ran.err);
+    }
+}
+
 /// Each of these files is read as a person would read it.
 #[test]
 fn ordinary_files_are_read_as_they_are_meant() {
@@ -110,7 +135,8 @@ fn ordinary_files_are_read_as_they_are_meant() {
 fn other_files_are_refused_by_name() {
     let place = Place::new();
     for (name, bytes, reason) in [
-        ("x.xlsx", &b"PK\x03\x04....[Content_Types].xml"[..], "Excel workbook"),
+        ("x.xlsx", &b"PK\x03\x04....[Content_Types].xml"[..], "cut off or damaged"),
+        ("text.xlsx", b"a,b\n1,2\n", "not a workbook"),
         ("x.parquet", b"PAR1\x15\0..", "Parquet"),
         ("twice.csv", b"a,b,a\n1,2,3\n", "twice.csv:1: invalid document: two columns"),
         ("cut.json", b"{\"pets\": [\n{\"name\": \"Rex\"},\n{\"name\": \"Tom\"}\n", "is not closed"),

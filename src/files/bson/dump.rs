@@ -18,11 +18,14 @@ use super::{field, partial_filter};
 use crate::duration::age;
 use crate::files::document::stored_path;
 use crate::files::extended_json::plain;
-use crate::files::source::{Remarks, excerpt};
+use crate::files::source::Remarks;
 use crate::{Limits, Value};
 
 /// How the collection with the documents of a time series begins.
 pub(super) const BUCKETS: &str = "system.buckets.";
+
+/// The longest name of a collection in MongoDB, with that of its database.
+const NAME_CHARS: usize = 255;
 
 /// Options of a collection that are not imported, and what the user is told.
 const OPTIONS: [(&str, &str); 3] = [
@@ -108,8 +111,10 @@ impl Dumped {
 
     /// Its name in MongoDB, for the user.
     pub(super) fn full_name(&self) -> String {
-        let name = excerpt(self.name.strip_prefix(BUCKETS).unwrap_or(&self.name));
-        if self.database.is_empty() { name } else { format!("{}.{name}", excerpt(&self.database)) }
+        let name = self.name.strip_prefix(BUCKETS).unwrap_or(&self.name);
+        let dot = if self.database.is_empty() { "" } else { "." };
+        let whole = self.database.chars().chain(dot.chars()).chain(name.chars());
+        whole.take(NAME_CHARS).collect::<String>().escape_debug().to_string()
     }
 }
 

@@ -28,12 +28,12 @@
 mod collisions;
 mod dialect;
 pub(super) mod header;
-mod notes;
+pub(super) mod notes;
 mod options;
 mod record;
 mod rows;
 mod types;
-mod values;
+pub(super) mod values;
 mod writer;
 
 use std::io;
@@ -98,6 +98,7 @@ struct Rules {
 }
 
 /// The result of a first look at a file.
+#[allow(clippy::large_enum_variant, reason = "an import has one")]
 pub(crate) enum Surveyed {
     /// The documents can be read now.
     Ready(CsvDocuments),
@@ -165,7 +166,7 @@ impl Table {
         let rules = Rules {
             delimiter: dialect.syntax.delimiter,
             marks: Marks::of(options),
-            null_words: options.null_words.clone().map_or(NullWords::Usual, NullWords::Given),
+            null_words: NullWords::of(options),
             is_all_quoted: dialect.is_all_quoted,
             quotes_empty_cells: dialect.quotes_empty_cells,
         };
@@ -229,25 +230,34 @@ impl Table {
                 continue;
             }
             survey.add(row, &self.rules);
-
-            let label = first.trimmed();
-            let label = label.strip_suffix(b":").unwrap_or(label);
-            let is_total = TOTALS.iter().any(|total| total.as_bytes().eq_ignore_ascii_case(label));
-            total = is_total.then(|| (row.line, shown(label)));
+            total = total_note(first.trimmed(), row.line);
         }
 
         survey.decide(&mut self.columns, &self.rules, &mut self.notes);
-        if let Some((line, label)) = total {
-            remarks.add(format!(
-                "the last row, {label} in line {line}, is stored like the others; remove it from \
-                 the file if it has their sums"
-            ));
+        if let Some(note) = total {
+            remarks.add(note);
         }
         Ok(())
     }
 }
 
-fn columns(names: Vec<String>, options: &CsvOptions) -> Result<Vec<Column>, String> {
+/// The note about a last row that begins with `label`, if that is a word for sums.
+pub(super) fn total_note(label: &[u8], line: u64) -> Option<String> {
+    let label = label.strip_suffix(b":").unwrap_or(label);
+    TOTALS.iter().any(|total| total.as_bytes().eq_ignore_ascii_case(label)).then(|| {
+        format!(
+            "the last row, {} in line {line}, is stored like the others; remove it from the file if \
+             it has their sums",
+            shown(label)
+        )
+    })
+}
+
+/// The type that the user gives to each column, or the reason why the options do not fit them.
+pub(super) fn given_types(
+    names: &[String],
+    options: &CsvOptions,
+) -> Result<Vec<Option<ColumnType>>, String> {
     let unknown = options.types.iter().find(|(name, _)| name != "*" && !names.contains(name));
     if let Some((name, _)) = unknown {
         let listed: Vec<String> = names.iter().take(LISTED_NAMES).map(notes::escaped).collect();
@@ -256,14 +266,21 @@ fn columns(names: Vec<String>, options: &CsvOptions) -> Result<Vec<Column>, Stri
         return Err(format!("there is no column {name}; the columns are {listed}{more}"));
     }
 
-    let column = |name: String| {
-        let given = |wanted: &str| options.types.iter().find(|(column, _)| column == wanted);
-        let kind = given(&name).or_else(|| given("*")).map(|(_, kind)| *kind);
-        let kind = if name == "_id" { Some(ColumnType::Text) } else { kind };
+    let given = |wanted: &str| options.types.iter().find(|(column, _)| column == wanted);
+    let kind = |name: &String| match name.as_str() {
+        "_id" => Some(ColumnType::Text),
+        name => given(name).or_else(|| given("*")).map(|(_, kind)| *kind),
+    };
+    Ok(names.iter().map(kind).collect())
+}
+
+fn columns(names: Vec<String>, options: &CsvOptions) -> Result<Vec<Column>, String> {
+    let kinds = given_types(&names, options)?;
+    let column = |(name, kind): (String, _)| {
         let key = format!("{}:", serde_json::Value::from(name.as_str()));
         Column { name, key, kind, decimal: None, is_doubtful: true }
     };
-    Ok(names.into_iter().map(column).collect())
+    Ok(names.into_iter().zip(kinds).map(column).collect())
 }
 
 /// Reads the documents of a CSV file.

@@ -9,31 +9,35 @@ const NOTED_COLUMNS: usize = 5;
 
 /// What a note is about.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Topic {
+pub(crate) enum Topic {
     StaysText,
     Ambiguous,
     NullWord,
     Rounded,
     ShortRow,
     StrayQuote,
+    MixedCells,
+    MergedCells,
+    ErrorCell,
+    NoValue,
     JoinedLines,
 }
 
 /// The notes about one file.
 #[derive(Debug)]
-pub(super) struct Notes {
+pub(crate) struct Notes {
     remarks: Remarks,
     /// How often each topic has come up.
     counts: [usize; Topic::JoinedLines as usize + 1],
 }
 
 impl Notes {
-    pub(super) fn new(remarks: &Remarks) -> Notes {
+    pub(crate) fn new(remarks: &Remarks) -> Notes {
         Notes { remarks: remarks.clone(), counts: Default::default() }
     }
 
     /// Adds a note, unless the topic has had its share.
-    pub(super) fn add(&mut self, topic: Topic, note: impl FnOnce() -> String) {
+    pub(crate) fn add(&mut self, topic: Topic, note: impl FnOnce() -> String) {
         let earlier = self.counts[topic as usize];
         self.counts[topic as usize] = earlier.saturating_add(1);
         let more = match topic {
@@ -41,6 +45,7 @@ impl Notes {
                 Some("more columns with numbers stay text; --dry-run shows all types")
             }
             Topic::Ambiguous => Some("more columns have such ambiguous numbers"),
+            Topic::MixedCells => Some("more columns have mixed types; --dry-run shows them"),
             _ => None,
         };
         match more {
@@ -58,7 +63,7 @@ pub(crate) fn shown(text: impl AsRef<[u8]>) -> String {
 }
 
 /// The same without quotes.
-pub(super) fn escaped(text: impl AsRef<[u8]>) -> String {
+pub(crate) fn escaped(text: impl AsRef<[u8]>) -> String {
     let text = text.as_ref();
     let start = String::from_utf8_lossy(&text[..text.len().min(4 * SHOWN_CHARS + 4)]);
     let mut escaped = String::new();

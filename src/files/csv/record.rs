@@ -5,7 +5,7 @@
 
 use super::notes::{Notes, Topic, escaped, shown};
 use super::rows::{Cell, Row};
-use super::values::{NullWords, boolean};
+use super::values::{NullWords, asked_boolean};
 use super::{Column, ColumnType, Rules, Table, writer};
 use crate::codec::EncodedDocument;
 use crate::files::document_reader::invalid;
@@ -233,11 +233,7 @@ fn without_object_id(text: &[u8]) -> &[u8] {
 }
 
 fn write_boolean(text: &[u8], json: &mut Vec<u8>) -> bool {
-    let value = boolean(text).or_else(|| match text.to_ascii_lowercase().as_slice() {
-        b"yes" | b"1" => Some(true),
-        b"no" | b"0" => Some(false),
-        _ => None,
-    });
+    let value = asked_boolean(text);
     json.extend_from_slice(if value == Some(true) { b"true" } else { b"false" });
     value.is_some()
 }

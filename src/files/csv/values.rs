@@ -17,14 +17,18 @@ const SPACES: [&str; 4] = [" ", "\u{a0}", "\u{202f}", "\u{2009}"];
 
 /// The values that stand for null.
 #[derive(Clone, Debug)]
-pub(super) enum NullWords {
+pub(crate) enum NullWords {
     /// What programs write for a number that they do not have.
     Usual,
     Given(Vec<String>),
 }
 
 impl NullWords {
-    pub(super) fn has(&self, text: &[u8]) -> bool {
+    pub(crate) fn of(options: &CsvOptions) -> NullWords {
+        options.null_words.clone().map_or(NullWords::Usual, NullWords::Given)
+    }
+
+    pub(crate) fn has(&self, text: &[u8]) -> bool {
         const USUAL: [&[u8]; 8] =
             [b"null", b"\\N", b"NA", b"N/A", b"#N/A", b"<NA>", b"NaN", b"None"];
         match self {
@@ -41,15 +45,24 @@ pub(super) fn boolean(text: &[u8]) -> Option<bool> {
     (is_true || text.eq_ignore_ascii_case(b"false")).then_some(is_true)
 }
 
+/// Reads a value of a column for which the user asks for booleans.
+pub(crate) fn asked_boolean(text: &[u8]) -> Option<bool> {
+    boolean(text).or_else(|| match text.to_ascii_lowercase().as_slice() {
+        b"yes" | b"1" => Some(true),
+        b"no" | b"0" => Some(false),
+        _ => None,
+    })
+}
+
 /// What the user says about the marks in numbers.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Marks {
+pub(crate) struct Marks {
     pub(super) decimal: Option<u8>,
     thousands: Mark,
 }
 
 impl Marks {
-    pub(super) fn of(options: &CsvOptions) -> Marks {
+    pub(crate) fn of(options: &CsvOptions) -> Marks {
         let decimal = match (options.decimal, options.thousands) {
             (Some(','), _) | (None, Mark::Char('.')) => Some(b','),
             (Some(_), _) | (None, Mark::Char(',')) => Some(b'.'),
@@ -59,7 +72,7 @@ impl Marks {
     }
 
     /// Reads a number. `preferred` is the decimal mark if both are possible.
-    pub(super) fn read(self, text: &[u8], preferred: u8) -> Option<Number<'_>> {
+    pub(crate) fn read(self, text: &[u8], preferred: u8) -> Option<Number<'_>> {
         if let Some(decimal) = self.decimal {
             return parse(text, decimal, self.thousands);
         }
@@ -68,7 +81,7 @@ impl Marks {
     }
 
     /// The mark of a number such as `12.345`, if it can be a decimal or a thousands mark.
-    pub(super) fn ambiguous(self, number: &Number<'_>) -> Option<u8> {
+    pub(crate) fn ambiguous(self, number: &Number<'_>) -> Option<u8> {
         if self.decimal.is_some() || self.thousands != Mark::Detected {
             return None;
         }
@@ -82,7 +95,7 @@ impl Marks {
     }
 
     /// Whether a text is a number with something around it: `$5`, `5%`, `5 kg`, `(5)` or `5-`.
-    pub(super) fn is_amount(self, text: &[u8]) -> bool {
+    pub(crate) fn is_amount(self, text: &[u8]) -> bool {
         let Ok(text) = std::str::from_utf8(text) else { return false };
         let is_unit = |unit: &str| unit.len() <= 3 && unit.bytes().all(|b| b.is_ascii_alphabetic());
         let text = text.split_once(' ').filter(|(_, unit)| is_unit(unit)).map_or(text, |it| it.0);
@@ -93,7 +106,7 @@ impl Marks {
 
 /// How sure it is that a text is meant as a number.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Spelling {
+pub(crate) enum Spelling {
     /// `12`, `120.50`, `.5`, `1,234.5`, `1.5e-07`.
     Plain,
     /// `+5`, `5.`, `601 234 567`: also phone numbers and ordinals are written like this.
@@ -104,7 +117,7 @@ pub(super) enum Spelling {
 
 /// The parts of a number.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Number<'a> {
+pub(crate) struct Number<'a> {
     is_negative: bool,
     /// The digits before the decimal mark, with the thousands marks.
     whole: &'a [u8],
@@ -116,7 +129,7 @@ pub(super) struct Number<'a> {
     pub(super) exponent: &'a [u8],
     /// The decimal mark that this reading depends on; `None` without a point or a comma.
     pub(super) decimal: Option<u8>,
-    pub(super) spelling: Spelling,
+    pub(crate) spelling: Spelling,
 }
 
 impl Number<'_> {
@@ -139,7 +152,7 @@ impl Number<'_> {
         json.extend_from_slice(self.exponent);
     }
 
-    pub(super) fn to_json(self) -> String {
+    pub(crate) fn to_json(self) -> String {
         let mut json = Vec::new();
         self.write(&mut json);
         String::from_utf8_lossy(&json).into_owned()

@@ -14,10 +14,18 @@ pub struct ImportOptions {
     pub format: Option<Form>,
     /// The name of the encoding, such as `windows-1250`. By default it is detected.
     pub encoding: Option<String>,
-    /// How to read CSV.
+    /// How to read CSV. The header, the types and the null words also apply to a workbook.
     pub csv: CsvOptions,
     /// Import the features of a GeoJSON file.
     pub features: bool,
+    /// Import the elements of the array at this path of a JSON file, such as `data.items`.
+    pub path: Option<String>,
+    /// Store Extended JSON of MongoDB as it is, except in `_id`. By default it becomes plain JSON.
+    pub keep_extended_json: bool,
+    /// Store `NaN` and `Infinity` of a JSON file as strings. By default they become null.
+    pub nan_as_text: bool,
+    /// The name of the sheet of a workbook. By default it is the first visible one with values.
+    pub sheet: Option<String>,
     /// Store the documents in the order of their ids, which is faster for many random ids. It reads
     /// the whole source first, and needs space for it in the temporary directory.
     pub sort: bool,
@@ -65,6 +73,10 @@ impl ImportOptions {
             encoding,
             csv,
             features,
+            path,
+            keep_extended_json,
+            nan_as_text,
+            sheet,
             sort,
             skip,
             on_conflict,
@@ -93,6 +105,8 @@ impl ImportOptions {
             ("--skip", (*skip > 0).then(|| skip.to_string())),
             ("--format", format.map(|form| form.name().to_owned())),
             ("--encoding", encoding.clone()),
+            ("--path", path.clone()),
+            ("--sheet", sheet.clone()),
             ("--on-conflict", conflict),
             ("--delimiter", delimiter.map(|c| if c == '\t' { "tab".into() } else { c.into() })),
             ("--quote", mark(quote)),
@@ -104,6 +118,8 @@ impl ImportOptions {
         let flags = [
             ("--no-header", &(*header == Header::None)),
             ("--features", features),
+            ("--keep-extended-json", keep_extended_json),
+            ("--nan-as-text", nan_as_text),
             ("--keep-metadata", keep_metadata),
             ("--sort", sort),
             ("--stop-on-error", stop_on_error),
@@ -119,10 +135,10 @@ impl ImportOptions {
     pub(super) fn checked(&self, path: Option<&Path>) -> Result<ImportOptions, FileError> {
         let refuse = |reason: &str| Err(FileError::Options(reason.to_owned()));
         let format = self.format.or_else(|| Form::of(&path?.to_string_lossy()));
-        let is_csv = matches!(format, Some(Form::Csv | Form::Tsv));
-        if !is_csv && !self.csv.types.is_empty() {
+        let is_table = matches!(format, Some(Form::Csv | Form::Tsv | Form::Xlsx));
+        if !is_table && self.sheet.is_none() && !self.csv.types.is_empty() {
             return refuse(
-                "'--text' and '--types' are for CSV; if the file is CSV, add --format csv",
+                "'--text' and '--types' are for CSV and workbooks; add --format csv or --format xlsx",
             );
         }
         if self.keep_metadata && self.on_conflict != OnConflict::Error {
@@ -130,6 +146,9 @@ impl ImportOptions {
                 "'--keep-metadata' never changes a stored document, so it cannot be combined with \
                  '--on-conflict' skip, replace or merge",
             );
+        }
+        if self.features && self.path.is_some() {
+            return refuse("'--features' is the same as '--path features'; use one of them");
         }
         self.csv.check().map_err(FileError::Options)?;
         self.known_encoding().map_err(FileError::Options)?;

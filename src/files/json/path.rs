@@ -9,8 +9,8 @@ use std::io;
 
 use super::{Brackets, JsonDocuments, State};
 use crate::Limits;
+use crate::files::csv::notes::escaped;
 use crate::files::document_reader::{MAX_LINE_BYTES, Record, invalid};
-use crate::files::source::excerpt;
 
 /// The names that services use for the array of their results.
 const USUAL_NAMES: [&str; 12] = [
@@ -126,7 +126,7 @@ impl JsonDocuments {
             }
             Some(rest) if rest.starts_with('.') => self.enter(matched + name.len() + 1),
             _ => {
-                let other = is_array.then(|| excerpt(&format!("{}{name}", &path[..matched])));
+                let other = is_array.then(|| escaped(format!("{}{name}", &path[..matched])));
                 let has_room = others.len() < LISTED_ARRAYS;
                 others.extend(other.filter(|other| has_room && !others.contains(other)));
                 self.skip_value()
@@ -175,7 +175,7 @@ pub(super) fn of_wrapper(text: &[u8]) -> Option<String> {
         if let Some(elements) = value.strip_prefix(b"[") {
             let has_objects = elements.trim_ascii_start().starts_with(b"{");
             let is_most = value.len() * 5 >= text.len() * 4;
-            return (has_objects && (is_usual || is_most)).then(|| excerpt(&names.join(".")));
+            return (has_objects && (is_usual || is_most)).then(|| escaped(names.join(".")));
         }
         object = value;
     }

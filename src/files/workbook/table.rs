@@ -1,0 +1,321 @@
+//! Makes documents from the rows of a sheet.
+//!
+//! The header and the names of the columns are found as in CSV. But each cell has its own type, so
+//! none is guessed: text stays text, also if it looks like a number.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::io::{self, Read, Seek};
+use std::ops::ControlFlow;
+
+use super::refusal;
+use super::sheet::{Cell, Row, Sheet};
+use crate::codec::EncodedDocument;
+use crate::files::csv::header::{SAMPLE_ROWS, SampleRow, column_names, find_start};
+use crate::files::csv::notes::{Notes, Topic, escaped, shown};
+use crate::files::csv::values::{Marks, NullWords, Spelling, asked_boolean};
+use crate::files::csv::{ColumnType, CsvOptions, Header, given_types, total_note};
+use crate::files::document_reader::{invalid, too_large};
+use crate::files::source::Remarks;
+use crate::{Error, Value};
+
+/// How many columns, and how many characters of a cell, are looked at to find the header.
+const SAMPLE_COLUMNS: usize = 256;
+const SAMPLE_CHARS: usize = 100;
+/// Up to here, a number of a workbook can be each integer.
+const MAX_INTEGER: f64 = (1_u64 << 53) as f64;
+const MIDNIGHT: &str = "T00:00:00";
+
+/// The columns of a sheet, and how to read them.
+pub(super) struct Table {
+    /// The line of the first row below the header.
+    first_line: u64,
+    columns: Vec<Column>,
+    null_words: NullWords,
+    marks: Marks,
+    notes: Notes,
+}
+
+#[derive(Default)]
+struct Column {
+    name: String,
+    /// The type that the user gives.
+    kind: Option<ColumnType>,
+    /// Its texts other than null words, and its numbers, booleans and times.
+    texts: Tally,
+    others: Tally,
+    /// The texts that look like numbers, and whether one would change as a number, as `02134`.
+    numerals: Tally,
+    has_codes: bool,
+    /// Whether one of its dates has a time of day. Then all are written with one.
+    has_times: bool,
+}
+
+/// A number of cells, with the text and the place of the first.
+#[derive(Default)]
+struct Tally {
+    count: u64,
+    text: String,
+    place: String,
+}
+
+impl Table {
+    /// Finds the header, and looks at all rows. `None` if the sheet is empty.
+    pub(super) fn survey(
+        sheet: &mut Sheet<impl Read + Seek>,
+        options: &CsvOptions,
+        remarks: &Remarks,
+    ) -> io::Result<Option<Table>> {
+        let Some(start) = find_start(&sample(sheet, options.header)?, options.header) else {
+            let Header::Line(line) = options.header else { return Ok(None) };
+            return Err(refusal(format!("--header-line names row {line}, which is empty")));
+        };
+        for note in start.notes {
+            remarks.add(note);
+        }
+
+        let mut table = Table {
+            first_line: start.line + u64::from(start.has_header),
+            columns: Vec::new(),
+            null_words: NullWords::of(options),
+            marks: Marks::of(options),
+            notes: Notes::new(remarks),
+        };
+        let mut header = BTreeMap::new();
+        let mut total = None;
+        let _ = sheet.rows(|row| {
+            if row.line >= table.first_line {
+                table.add(&row);
+                let label = row.cells.values().next().map(|cell| text(cell, false));
+                total = label.and_then(|label| total_note(label.as_bytes(), row.line));
+            } else if row.line == start.line {
+                header = row.cells.iter().map(|(at, cell)| (*at, text(cell, false))).collect();
+            }
+            ControlFlow::Continue(())
+        })?;
+
+        let width = table.columns.len().max(header.keys().last().map_or(0, |last| last + 1));
+        table.columns.resize_with(width, Column::default);
+        let name = |at| header.get(&at).map(String::as_str).filter(|name| !name.is_empty());
+        let names = column_names((0..width).map(name)).map_err(refusal)?;
+        let kinds = given_types(&names, options).map_err(refusal)?;
+        for (column, (name, kind)) in table.columns.iter_mut().zip(names.into_iter().zip(kinds)) {
+            (column.name, column.kind) = (name, kind);
+            if let (None, Some(note)) = (kind, column.note(table.marks)) {
+                table.notes.add(Topic::MixedCells, || note);
+            }
+        }
+        if let Some(note) = total {
+            remarks.add(note);
+        }
+        Ok(Some(table))
+    }
+
+    /// Counts the cells of a row.
+    fn add(&mut self, row: &Row) {
+        for (&at, cell) in &row.cells {
+            if at >= self.columns.len() {
+                self.columns.resize_with(at + 1, Column::default);
+            }
+            let column = &mut self.columns[at];
+            match cell {
+                Cell::Error(_) | Cell::NoValue => {}
+                _ if is_null_word(&self.null_words, cell) => {}
+                Cell::Text(text) => {
+                    column.texts.add(row, at);
+                    let read = self.marks.read(text.as_bytes(), b'.');
+                    column.has_codes |= read.is_some_and(|read| read.spelling == Spelling::Code);
+                    let is_plain = read.is_some_and(|read| read.spelling == Spelling::Plain);
+                    if is_plain || (read.is_none() && self.marks.is_amount(text.as_bytes())) {
+                        column.numerals.add(row, at);
+                    }
+                }
+                Cell::Number(_) | Cell::Boolean(_) | Cell::Time(_) => column.others.add(row, at),
+            }
+            if let Cell::Time(time) = cell {
+                column.has_times |= time.as_bytes().get(10) == Some(&b'T')
+                    && !time.starts_with(['P', '-'])
+                    && !time.ends_with(MIDNIGHT);
+            }
+        }
+    }
+
+    /// The document of a row; `None` if it is above the first row of values, or has none.
+    pub(super) fn document(&mut self, row: &Row) -> Option<Result<EncodedDocument, Error>> {
+        if row.line < self.first_line {
+            return None;
+        }
+        if row.cells.is_empty() {
+            return Some(Err(too_large()));
+        }
+        if let Some(at) = row.merged {
+            self.notes.add(Topic::MergedCells, || {
+                format!("merged cells have their value in each row, first in {}", row.place(at))
+            });
+        }
+
+        let mut fields = Vec::with_capacity(row.cells.len());
+        for (&at, cell) in &row.cells {
+            let value = self.value(row, at, cell);
+            let name = &self.columns.get(at)?.name;
+            match value {
+                Ok(None) => {}
+                Ok(Some(Value::Null)) if name == "_id" => {}
+                Ok(Some(value)) => fields.push((name.clone(), value)),
+                Err(error) => return Some(Err(error)),
+            }
+        }
+        (!fields.is_empty()).then(|| EncodedDocument::from_value(&Value::Object(fields)))
+    }
+
+    /// The value of the cell in column `at`; `None` if the document lacks the field.
+    fn value(&mut self, row: &Row, at: usize, cell: &Cell) -> Result<Option<Value>, Error> {
+        let Some(column) = self.columns.get(at) else { return Ok(None) };
+        let text = || text(cell, column.has_times);
+        let about =
+            || format!("column {}: {} in {}", shown(&column.name), shown(text()), row.place(at));
+        let is_text = match column.kind {
+            Some(kind) => kind == ColumnType::Text,
+            None => column.texts.count >= column.others.count,
+        };
+
+        if is_null_word(&self.null_words, cell) {
+            if matches!(self.null_words, NullWords::Given(_)) {
+                return Ok(Some(Value::Null));
+            }
+            // In a column of text, `NA` can be Namibia.
+            if !is_text {
+                let advice = "--null WORDS names other words, --null '' none";
+                self.notes
+                    .add(Topic::NullWord, || format!("{} is read as null; {advice}", about()));
+                return Ok(Some(Value::Null));
+            }
+        }
+
+        let (value, expected) = match (cell, column.kind) {
+            (Cell::NoValue, _) => {
+                self.notes.add(Topic::NoValue, || {
+                    format!(
+                        "column {}: the formula in {} has no stored value, so such cells are left \
+                         out; open the workbook in a spreadsheet program, and save it",
+                        shown(&column.name),
+                        row.place(at)
+                    )
+                });
+                return Ok(None);
+            }
+            (Cell::Error(_), _)
+                if column.kind != Some(ColumnType::Text) || column.name == "_id" =>
+            {
+                self.notes.add(Topic::ErrorCell, || {
+                    let name = shown(&column.name);
+                    format!(
+                        "{} is read as null, as are all errors; --text {name} keeps it",
+                        about()
+                    )
+                });
+                return Ok(Some(Value::Null));
+            }
+            (Cell::Number(value), None | Some(ColumnType::Number)) => {
+                return Ok(Some(number(*value)));
+            }
+            (Cell::Boolean(value), None) => return Ok(Some(Value::Bool(*value))),
+            (_, None | Some(ColumnType::Text)) => return Ok(Some(Value::String(text()))),
+            (_, Some(ColumnType::Number)) => {
+                let text = text();
+                let read = self.marks.read(text.as_bytes(), b'.');
+                if read.is_some_and(|read| self.marks.ambiguous(&read) == Some(b',')) {
+                    return Err(invalid(format!("{} is ambiguous; add --decimal", about())));
+                }
+                (read.and_then(|read| Value::from_json(&read.to_json()).ok()), "a number")
+            }
+            (_, Some(ColumnType::Boolean)) => {
+                (asked_boolean(text().as_bytes()).map(Value::Bool), "true or false")
+            }
+            (_, Some(ColumnType::Json)) => (Value::from_json(&text()).ok(), "JSON"),
+        };
+        value.map(Some).ok_or_else(|| {
+            let name = shown(&column.name);
+            invalid(format!("{} is not {expected}; --text {name} keeps it as text", about()))
+        })
+    }
+}
+
+impl Tally {
+    fn add(&mut self, row: &Row, at: usize) {
+        if self.count == 0 {
+            (self.text, self.place) = (escaped(text(&row.cells[&at], false)), row.place(at));
+        }
+        self.count += 1;
+    }
+}
+
+impl Column {
+    /// The note about a column with text beside other values, or with numbers as text.
+    fn note(&self, marks: Marks) -> Option<String> {
+        let name = escaped(&self.name);
+        let Column { texts, others, numerals, .. } = self;
+        let (odd, what) = match (texts.count, others.count) {
+            (0, _) => return None,
+            (_, 0) if self.has_codes || 2 * numerals.count <= texts.count => return None,
+            (_, 0) => (numerals, "has numbers as text"),
+            _ if texts.count > others.count => (others, "has values that are not text"),
+            _ => (texts, "has text among its values"),
+        };
+        let Tally { text, place, .. } = odd;
+        let advice = if texts.count > others.count && others.count > 0 {
+            format!("--text '{name}' reads all as text")
+        } else if marks.read(text.as_bytes(), b'.').is_some() {
+            format!("--types '{name}=number' reads numbers")
+        } else if marks.is_amount(text.as_bytes()) {
+            format!("remove its unit for a number, or confirm with --text '{name}'")
+        } else {
+            format!("--null '{text}' reads it as null")
+        };
+        Some(format!("column '{name}' {what}, first '{text}' in {place}; {advice}"))
+    }
+}
+
+/// The first rows as text, without the columns that are empty in all of them.
+fn sample(sheet: &mut Sheet<impl Read + Seek>, header: Header) -> io::Result<Vec<SampleRow>> {
+    let first = if let Header::Line(line) = header { line } else { 1 };
+    let mut rows: Vec<(u64, BTreeMap<usize, String>)> = Vec::new();
+    let _ = sheet.rows(|row| {
+        if row.line >= first {
+            let start = |cell| text(cell, false).chars().take(SAMPLE_CHARS).collect();
+            let cells = row.cells.iter().take(SAMPLE_COLUMNS).map(|(at, cell)| (*at, start(cell)));
+            rows.push((row.line, cells.collect()));
+        }
+        if rows.len() < SAMPLE_ROWS { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
+    })?;
+
+    let used: BTreeSet<usize> = rows.iter().flat_map(|(_, cells)| cells.keys().copied()).collect();
+    let dense = |(line, mut cells): (u64, BTreeMap<usize, String>)| {
+        let columns = used.iter().take(SAMPLE_COLUMNS);
+        SampleRow { line, cells: columns.map(|at| cells.remove(at).unwrap_or_default()).collect() }
+    };
+    Ok(rows.into_iter().map(dense).collect())
+}
+
+fn is_null_word(words: &NullWords, cell: &Cell) -> bool {
+    match (cell, words) {
+        (Cell::Text(text), _) => words.has(text.as_bytes()),
+        (_, NullWords::Given(_)) => words.has(text(cell, false).as_bytes()),
+        (_, NullWords::Usual) => false,
+    }
+}
+
+fn number(value: f64) -> Value {
+    let is_whole = value.fract() == 0.0 && value.abs() <= MAX_INTEGER;
+    if is_whole { Value::Int(value as i128) } else { Value::Float(value) }
+}
+
+/// A cell as text. Unless its column `has_times`, a date at midnight is only a date.
+fn text(cell: &Cell, has_times: bool) -> String {
+    match cell {
+        Cell::Time(time) if !has_times => time.trim_end_matches(MIDNIGHT).to_owned(),
+        Cell::Text(text) | Cell::Time(text) | Cell::Error(text) => text.clone(),
+        Cell::Number(number) => number.to_string(),
+        Cell::Boolean(value) => value.to_string(),
+        Cell::NoValue => String::new(),
+    }
+}
