@@ -147,6 +147,34 @@ async fn an_import_whose_answers_are_lost_says_what_may_be_stored() {
     }
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn crashes_during_an_import_lose_no_documents() {
+    let cluster = Cluster::builder().shards(4).start().await.expect("a cluster");
+    let client = cluster.client();
+    client.create_database("d").await.expect("a database");
+
+    let (sender, mut progress) = tokio::sync::mpsc::unbounded_channel();
+    let import = of(&numbered(6_000)).on_event(move |event| sender.send(event).expect("it waits"));
+    let crashes = async {
+        // The import goes on, so the faults happen while documents are written.
+        while let Some(event) = progress.recv().await {
+            match event {
+                ImportEvent::Imported(1_000) => cluster.crash("worker-1").await,
+                ImportEvent::Imported(2_000) => cluster.restart("worker-1").await,
+                ImportEvent::Imported(3_000) => cluster.crash("master-1").await,
+                ImportEvent::Imported(4_000) => cluster.crash("worker-2").await,
+                _ => Ok(()),
+            }
+            .expect("the node exists");
+        }
+    };
+    let (summary, ()) = tokio::join!(import.run(&client, Some("d")), crashes);
+
+    // No insert may fail, also not because its own first attempt has stored the document.
+    assert_eq!(counts(&summary.expect("it reaches the end")), [6_000, 0, 0, 0]);
+    assert_eq!(client.database("d").count_all().await.expect("a count").count, 6_000);
+}
+
 #[tokio::test]
 async fn a_stopped_import_stores_no_further_batch() {
     let (_cluster, client) = cluster().await;
