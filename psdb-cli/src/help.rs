@@ -376,7 +376,7 @@ pub(crate) const TOPICS: &[Topic] = &[
         "stale",
         "stale DURATION COMMAND",
         "read from any replica whose data is at most this old",
-        "It needs no leader, so it also answers during an election. COMMAND is count, distinct, \
+        "Such reads spread over all replicas, and most need no majority. COMMAND is count, distinct, \
          group, query, read or readall. A note says how old the answer may be; with -o json that is \
          age_millis. A transaction has no stale reads.\n\n  stale 5s read a1\n  stale 1m count",
     ),

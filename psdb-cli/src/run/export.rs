@@ -6,6 +6,7 @@ use psdb::files::{self, ExportProgress, ExportSummary, Form};
 use psdb::operations::QuerySpec;
 
 use super::queries::skipped_fields;
+use super::suggestions::Doubt;
 use super::{Done, Runner};
 use crate::command::Export;
 use crate::failure::Failure;
@@ -41,6 +42,7 @@ impl Runner {
         let text = format!("Wrote {} to {file}", counted(written, "results"));
         self.output.answer("query", &text, fields)?;
         self.note_skipped(&skipped);
+        self.note_unknown_field(Doubt::after(written, &skipped)).await;
         Ok(())
     }
 
@@ -62,10 +64,13 @@ impl Runner {
             termination::watch_signals();
             let show = |progress| match progress {
                 ExportProgress::Surveyed(read) => {
-                    output.progress(&format!("looking for columns in {read} documents"));
+                    output.progress(&format!(
+                        "looking for columns in {}",
+                        counted(read, "documents")
+                    ));
                 }
                 ExportProgress::Written(written) => {
-                    output.progress(&format!("exported {written} documents"));
+                    output.progress(&format!("exported {}", counted(written, "documents")));
                 }
                 _ => {}
             };

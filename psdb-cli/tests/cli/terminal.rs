@@ -173,11 +173,13 @@ fn every_command_suggests_a_similar_field() {
     let mut terminal = films(200, &[("PSDB_PAGER", "off")]);
     let (raises, is_none) = ("'lambda d: d[\"yaer\"]'", "'lambda d: d.get(\"yaer\")'");
     let all = "'lambda d: True'";
+    let folder = tempfile::tempdir().expect("a directory for the test");
     for typed in [
         format!("query {raises} strict"),
         format!("query {raises} page 3"),
         format!("query {all} sort {is_none} limit 1"),
         format!("query {all} select {is_none} limit 1"),
+        format!("query {raises} into {}/none.json", folder.path().display()),
         format!("explain {raises}"),
         "count lambda d: 'yaer' in d".to_owned(),
         format!("distinct {is_none}"),
@@ -202,7 +204,6 @@ fn every_command_suggests_a_similar_field() {
     terminal.run("abort");
 
     // The documents beyond the sample cannot be asked.
-    let folder = tempfile::tempdir().expect("a directory for the test");
     let file = folder.path().join("many.ndjson");
     std::fs::write(&file, "{\"year\": 1}\n".repeat(300)).expect("it can be written");
     terminal.run(&format!("import {}", file.display()));

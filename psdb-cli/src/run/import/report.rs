@@ -124,8 +124,8 @@ impl<'a> Report<'a> {
         others.retain(|(count, _)| *count > MAX_SHOWN_FAILURES);
         others.sort_unstable_by_key(|(_, line)| *line);
         for (count, line) in others {
-            let more = count - MAX_SHOWN_FAILURES;
-            let text = format!("{more} more documents failed for the same reason as line {line}");
+            let more = counted(count - MAX_SHOWN_FAILURES, "more documents");
+            let text = format!("{more} failed for the same reason as line {line}");
             self.output.error_text(Some(&self.import.file), &Failure::usage(text));
         }
     }

@@ -288,10 +288,12 @@ async fn a_script_is_told_a_similar_field_only_after_an_exception() {
         ("simple", "query 'lambda d: d[\"titel\"]' strict", true),
         ("simple", "update a lambda d: {'name': d['titel']}", true),
         ("simple", "query lambda d: d.get('titel')", false),
+        ("simple", "query lambda d: d['unlike']", false),
         ("json", "query lambda d: d['titel']", false),
     ] {
         let err = stage.run_as(format, script).await.err;
-        assert_eq!(err.ends_with("no document has 'titel'; there is 'title'\n"), is_told, "{err}");
+        assert!(!is_told || err.ends_with("'titel'; there is 'title'\n"), "{err}");
+        assert_eq!(err.contains("no document has "), is_told, "{err}");
     }
 }
 
