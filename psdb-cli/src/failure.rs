@@ -274,8 +274,8 @@ impl Failure {
     }
 }
 
-/// Whether a text is a lambda with options behind it. A lambda without quotes goes to the end of the
-/// line, so they have become a part of it.
+/// Whether a text is a lambda with options behind it. A lambda without quotes goes to the end of
+/// the line, so they have become a part of it.
 fn ends_with_options(text: &str) -> bool {
     const OPTIONS: [&str; 15] = [
         " page ",

@@ -1,4 +1,4 @@
-//! Parses the commands that change stored documents: one, the first that matches, or all that match.
+//! Parses changes of stored documents: of one, of the first that matches, or of all that match.
 //!
 //! In a line a patch has spaces, so the options behind it are taken from the end.
 

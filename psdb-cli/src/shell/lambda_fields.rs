@@ -1,7 +1,7 @@
 //! Finds the fields that a lambda reads, such as `made.country` in `d["made"].get("country")`.
 //!
-//! It reads the text, not the meaning: any chain of names in brackets or in `get` that begins at the
-//! lambda's variable counts. That is enough for completion and for suggestions.
+//! It reads the text, not the meaning: any chain of names in brackets or in `get` that begins at
+//! the lambda's variable counts. That is enough for completion and for suggestions.
 
 use super::pieces::{Kind, Piece, inside, is, pieces};
 

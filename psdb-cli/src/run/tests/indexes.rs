@@ -7,8 +7,8 @@ use psdb::protocol::{IndexState, IndexStatus, ShardRequest, ShardResponse};
 
 use super::stage::{Stage, in_turn, unavailable};
 
-/// A shard of 7 documents that builds an index on `role`. `done` has the number of indexed documents
-/// for each answer.
+/// A shard of 7 documents that builds an index on `role`. `done` has the number of indexed
+/// documents for each answer.
 async fn building(done: &[u64]) -> Stage {
     let stage = Stage::films().await;
     let mut next = in_turn(done.to_vec());
