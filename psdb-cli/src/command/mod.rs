@@ -7,6 +7,8 @@
 //! **See also:** [`offline`](crate::offline), which has the commands for a directory that no
 //! process uses.
 
+#[cfg(test)]
+mod front_ends;
 mod operation;
 mod users;
 

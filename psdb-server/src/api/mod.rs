@@ -6,7 +6,8 @@
 //! So a master can answer requests for documents, and a worker those for databases. The client
 //! finds the right node, retries within the caller's deadline, and reports the outcome of a write.
 //!
-//! Invariant: a service gets a client only for a user that a [`Permit`](permit::Permit) has admitted.
+//! Invariant: a service gets a client only for a user that a [`Permit`](permit::Permit) has
+//! admitted.
 //!
 //! **See also:** `psdb::wire::methods` for the operation of each method, and `psdb::operations` and
 //! `psdb::client` for what the requests do.

@@ -51,7 +51,8 @@ impl Deref for Scope {
 }
 
 impl Api {
-    /// Answers a request for documents with `call`. `fields` finds the field that an error is about.
+    /// Answers a request for documents with `call`. `fields` finds the field that an error is
+    /// about.
     pub(super) async fn answer<R: Targeted, T, F: Future<Output = Result<T>>>(
         &self,
         request: Request<R>,

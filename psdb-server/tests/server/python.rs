@@ -1,7 +1,7 @@
 //! Proves that a node serves Python clients that have only a script and no code of ours:
 //! `reflection` inserts, reads, queries and reads the details of errors; `options` does what the
-//! manual says about such clients; `shop` changes documents with lambdas. The examples of the manual
-//! run as they are printed.
+//! manual says about such clients; `shop` changes documents with lambdas. The examples of the
+//! manual run as they are printed.
 //!
 //! The tests create their own environment for Python packages. Without `python3`, `pip` or a
 //! connection to a package registry they are skipped and print that.

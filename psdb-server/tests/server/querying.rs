@@ -283,6 +283,12 @@ async fn stale_reads_need_no_majority() {
     let get = v1::GetDocumentRequest { database: database(), id: "a".into(), ..Default::default() };
     assert_eq!(api.get_document(get.clone()).await.expect("it is there").get_ref().age_millis, 0);
 
+    // A replica learns how old its state is when it answers a stale read.
+    let max_age_millis = 600_000;
+    for _ in 0..30 {
+        let stale = v1::GetDocumentRequest { max_age_millis, ..get.clone() };
+        api.get_document(stale).await.expect("a replica has it");
+    }
     let shard = client.status().await.expect("they answer").shards.remove(0);
     let leader = shard.leader.expect("it has just answered");
     let leader = cluster.name_of(leader.as_str());
@@ -290,7 +296,6 @@ async fn stale_reads_need_no_majority() {
         cluster.node(follower).kill();
     }
 
-    let max_age_millis = 600_000;
     let is_plausible = |age: u64| assert!((1..=max_age_millis).contains(&age), "{age}");
     let found = api.get_document(v1::GetDocumentRequest { max_age_millis, ..get }).await;
     is_plausible(found.expect("a replica has it").get_ref().age_millis);

@@ -1,0 +1,381 @@
+//! Proves that Rust, gRPC and the shell have every operation and every option, or a stated reason
+//! why not, and makes the tables of `docs/operations.md`.
+//!
+//! A call in Rust has to compile. A method of gRPC comes from the table that the server uses. A
+//! command has to parse, and says itself which operation it is.
+
+use std::fmt::Write as _;
+use std::time::Duration;
+
+use psdb::client::{Expiry, NamedRequest};
+use psdb::files::{Export, Import};
+use psdb::operations::{Documents, Effect, GroupOrder, GroupSpec, LimitClass, Operation};
+use psdb::proto::v1;
+use psdb::protocol::{AccessChange, Need, Right};
+use psdb::wire::methods::METHODS;
+use psdb::{Address, Client, Connector, Database, DocumentId, Lock, ShardId, Transaction};
+
+use crate::parse;
+
+/// A command for each operation that the shell has.
+const COMMANDS: &str = r#"insert {}
+insert_all []
+read ID
+read_by INDEX VALUE
+upsert_by INDEX {}
+update ID {}
+replace ID {}
+delete_doc ID
+find_and_update 'lambda d: True' {}
+find_and_delete 'lambda d: True'
+update_many 'lambda d: True' {}
+delete_many 'lambda d: True'
+query 'lambda d: True'
+count
+group 'lambda d: 1'
+distinct 'lambda d: 1'
+explain 'lambda d: True'
+describe
+begin
+begin read only
+commit
+abort
+create NAME
+use NAME
+list
+configure deny_full_scan=true
+clear
+delete NAME
+index create FIELD
+index list
+index drop NAME
+expiry set FIELD
+expiry drop
+rule set NAME 'lambda d: True'
+rule drop NAME
+constraints
+lock acquire NAME
+lock renew NAME 1
+lock release NAME 1
+lock list
+status
+masters
+workers
+shards
+master add ID=HOST:1
+master remove ID
+worker drain ID
+worker remove ID
+shard move 1 FROM TO
+user create NAME
+user list
+user passwd NAME
+user grant NAME read
+user revoke NAME read
+user delete NAME
+user token create USER NAME
+user token revoke USER NAME
+user require on
+import FILE
+export FILE
+backup DIR
+restore DIR"#;
+
+const NO_PATHS: &str = "only clients read and write files";
+const INSIDE_CLIENT: &str = "the client does this itself";
+const AS_CODE: &str = "a transaction runs the steps";
+const NO_KEYS: &str = "the shell retries by itself, and has no keys";
+
+/// The text of a call that compiles. It is never made.
+macro_rules! call {
+    (|$($name:ident: $type:ty),*| $call:expr) => {{
+        let _compiles = |$($name: $type),*| drop($call);
+        Ok(stringify!($call).split_whitespace().collect::<Vec<_>>().join(" "))
+    }};
+}
+
+/// The names of fields that a request has.
+macro_rules! fields {
+    ($($request:ident.$field:ident),*) => {{
+        $(drop(Some(Box::new(v1::$request::default().$field)));)*
+        let mut names = vec![$(stringify!($field)),*];
+        names.dedup();
+        Ok(names.join("`, `"))
+    }};
+}
+
+/// How a front end offers something, or why it does not.
+type Cell = Result<String, &'static str>;
+
+/// Arguments of the calls.
+const NAME: &str = "";
+const L: &str = "";
+const DOC: &() = &();
+
+fn in_rust(operation: Operation) -> Cell {
+    use Operation as O;
+    match operation {
+        O::Insert => call!(|db: &Database| db.insert_one(DOC)),
+        O::InsertMany => call!(|db: &Database| db.insert_all([DOC])),
+        O::Get => call!(|db: &Database, id: &DocumentId| db.get(id)),
+        O::GetBy => call!(|db: &Database, value: &str| db.get_by(NAME, value)),
+        O::UpsertBy => call!(|db: &Database| db.upsert_by(NAME, DOC)),
+        O::Update => call!(|db: &Database, id: &DocumentId| db.update_one(id, DOC)),
+        O::Replace => call!(|db: &Database, id: &DocumentId| db.replace_one(id, DOC)),
+        O::Delete => call!(|db: &Database, id: &DocumentId| db.delete_one(id)),
+        O::FindAndUpdate => call!(|db: &Database| db.find_one_and_update(L, DOC)),
+        O::FindAndDelete => call!(|db: &Database| db.find_one_and_delete(L)),
+        O::UpdateMany => call!(|db: &Database| db.update_many(L, DOC)),
+        O::DeleteMany => call!(|db: &Database| db.delete_many(L)),
+        O::Query => call!(|db: &Database| db.find(L)),
+        O::Count => call!(|db: &Database| db.count(L)),
+        O::Group => call!(|db: &Database, aggregate: _| db.group(L, aggregate)),
+        O::Distinct => call!(|db: &Database| db.distinct(L)),
+        O::Explain => call!(|db: &Database| db.explain(L)),
+        O::Describe => call!(|documents: &Documents| documents.describe(10, 3, &mut |_| ())),
+        O::Batch => Err(AS_CODE),
+        O::Begin => call!(|client: &Client| client.begin()),
+        O::BeginReadOnly => call!(|client: &Client| client.snapshot([NAME])),
+        O::Commit => call!(|transaction: &Transaction| transaction.commit()),
+        O::Abort => call!(|transaction: &Transaction| transaction.abort()),
+        O::GetOutcome => call!(|client: &Client, key: _| client.transaction_outcome(key)),
+        O::CreateDatabase => call!(|client: &Client| client.create_database(NAME)),
+        O::GetDatabase => call!(|client: &Client| client.get_database(NAME)),
+        O::ListDatabases => call!(|client: &Client| client.list_databases()),
+        O::ConfigureDatabase => call!(|db: &Database| db.set_deny_full_scan(true)),
+        O::ClearDatabase => call!(|client: &Client| client.clear_database(NAME)),
+        O::DeleteDatabase => call!(|client: &Client| client.delete_database(NAME)),
+        O::CreateIndex => call!(|db: &Database| db.create_index(NAME)),
+        O::ListIndexes => call!(|db: &Database| db.list_indexes()),
+        O::DropIndex => call!(|db: &Database| db.drop_index(NAME)),
+        O::SetExpiry => call!(|db: &Database| db.set_expiry(Expiry::at(NAME))),
+        O::DropExpiry => call!(|db: &Database| db.drop_expiry()),
+        O::SetRule => call!(|db: &Database| db.set_rule(NAME, L)),
+        O::DropRule => call!(|db: &Database| db.drop_rule(NAME)),
+        O::ListConstraints => call!(|db: &Database| db.constraints()),
+        O::AcquireLock => call!(|lock: &Lock| lock.acquire()),
+        O::RenewLock => call!(|lock: &Lock, token: u64| lock.renew(token)),
+        O::ReleaseLock => call!(|lock: &Lock, token: u64| lock.release(token)),
+        O::ListLocks => call!(|client: &Client| client.locks()),
+        O::Route => Err(INSIDE_CLIENT),
+        O::Status => call!(|client: &Client| client.status()),
+        O::ListMasters => call!(|client: &Client| client.masters()),
+        O::ListWorkers => call!(|client: &Client| client.workers()),
+        O::ListShards => call!(|client: &Client| client.shards()),
+        O::AddMaster => call!(|client: &Client, at: Address| client.add_master(NAME, at)),
+        O::RemoveMaster => call!(|client: &Client| client.remove_master(NAME)),
+        O::DrainWorker => call!(|client: &Client| client.drain_worker(NAME, true)),
+        O::RemoveWorker => call!(|client: &Client| client.remove_worker(NAME)),
+        O::MoveShard => {
+            call!(|client: &Client, shard: ShardId| client.move_shard(shard, NAME, NAME))
+        }
+        O::Login => call!(|connector: Connector, password: &str| connector.user(NAME, password)),
+        O::ListUsers => call!(|client: &Client| client.access()),
+        O::Import => call!(|path: &str| Import::from_path(path)),
+        O::Export => call!(|documents: &Documents| Export::of(documents)),
+        O::Backup | O::BackupUsers => call!(|client: &Client, dir: &str| client.backup_to(dir)),
+        O::Restore | O::RestoreUsers => {
+            call!(|client: &Client, dir: &str| client.restore_from(dir))
+        }
+        _ => {
+            let changes = changes_of_users();
+            let is_change = changes.iter().any(|change| change.operation().0 == operation);
+            assert!(is_change, "Rust has no call for {operation:?}, and no reason why not");
+            call!(|client: &Client, change: AccessChange| client.change_access(change))
+        }
+    }
+}
+
+fn changes_of_users() -> Vec<AccessChange> {
+    use psdb::protocol::Hidden;
+    let name = String::new;
+    let right = || Right::parse("read").expect("it is a right");
+    let (hash, lifetime) = (Hidden([0; 32]), Duration::ZERO);
+    vec![
+        AccessChange::CreateUser { name: name(), password: Hidden(name()), rights: [].into() },
+        AccessChange::SetPassword { name: name(), password: Hidden(name()) },
+        AccessChange::Grant { name: name(), right: right() },
+        AccessChange::Revoke { name: name(), right: right() },
+        AccessChange::DeleteUser { name: name() },
+        AccessChange::Require(true),
+        AccessChange::CreateToken { user: name(), name: name(), hash, lifetime },
+        AccessChange::RevokeToken { user: name(), name: name() },
+    ]
+}
+
+fn in_grpc(operation: Operation) -> Cell {
+    use Operation as O;
+    let methods = METHODS.iter().filter(|(_, _, it)| *it == operation).map(|(_, name, _)| *name);
+    let methods = methods.collect::<Vec<_>>().join("`, `");
+    match operation {
+        _ if !methods.is_empty() => Ok(methods),
+        O::BeginReadOnly => fields!(BeginTransactionRequest.read_only),
+        O::Route => Err("any node answers"),
+        O::Import | O::Export | O::Backup | O::BackupUsers | O::Restore | O::RestoreUsers => {
+            Err(NO_PATHS)
+        }
+        _ => panic!("gRPC has no method for {operation:?}, and no reason why not"),
+    }
+}
+
+fn in_shell(operation: Operation) -> Cell {
+    use Operation as O;
+    let command = COMMANDS.lines().find(|line| operation_of(line) == operation);
+    match (command, operation) {
+        (Some(line), _) => {
+            let is_word = |word: &&str| word.chars().all(|c| c.is_ascii_lowercase() || c == '_');
+            Ok(line.split(' ').take_while(is_word).collect::<Vec<_>>().join(" "))
+        }
+        (None, O::BackupUsers) => in_shell(O::Backup),
+        (None, O::RestoreUsers) => in_shell(O::Restore),
+        (None, O::Login) => Err("`--user` logs in at the start"),
+        (None, O::Batch) => Err(AS_CODE),
+        (None, O::GetOutcome) => Err(NO_KEYS),
+        (None, O::Route) => Err(INSIDE_CLIENT),
+        (None, _) => panic!("the shell has no command for {operation:?}, and no reason why not"),
+    }
+}
+
+fn operation_of(line: &str) -> Operation {
+    let command = parse::line(line).unwrap_or_else(|failure| panic!("{line}: {failure:?}"));
+    command.and_then(|command| command.operation()).expect("it is an operation")
+}
+
+/// The options that several operations share: what each does, and its form in each front end.
+fn options() -> Vec<(&'static str, [Cell; 3])> {
+    // The part of a command that the table shows.
+    let shell = |before: &str, option: &str, after: &str| {
+        operation_of(&format!("{before} {option} {after}"));
+        Ok(option.to_owned())
+    };
+    let group = "group 'lambda d: 1' count";
+    vec![
+        (
+            "a stale read",
+            [
+                call!(|db: &Database, age: Duration| db.stale_ok(age)),
+                fields!(
+                    GetDocumentRequest.max_age_millis,
+                    QueryDocumentsRequest.max_age_millis,
+                    CountDocumentsRequest.max_age_millis,
+                    GroupDocumentsRequest.max_age_millis
+                ),
+                shell("", "stale 5s", "count"),
+            ],
+        ),
+        (
+            "one moment over all shards",
+            [
+                call!(|db: &Database| db.at_one_moment()),
+                fields!(QueryDocumentsRequest.at_one_moment, GroupDocumentsRequest.at_one_moment),
+                shell("", "snapshot", "count"),
+            ],
+        ),
+        (
+            "pages",
+            [
+                call!(|db: &Database| db.find(L).page_size(10)),
+                fields!(QueryDocumentsRequest.page_size, QueryDocumentsRequest.page_token),
+                shell("readall", "page 10", ""),
+            ],
+        ),
+        (
+            "several aggregates",
+            [
+                call!(|aggregates: _| GroupSpec { aggregates, ..GroupSpec::by(L) }),
+                fields!(GroupDocumentsRequest.aggregates),
+                shell("group 'lambda d: 1'", "count sum 'lambda d: d.n'", ""),
+            ],
+        ),
+        (
+            "groups in another order",
+            [
+                call!(|order: GroupOrder| GroupSpec { order, ..GroupSpec::by(L) }),
+                Err("a node would have to hold all groups; sort them in the client"),
+                shell(group, "sort count desc", ""),
+            ],
+        ),
+        (
+            "a lambda as the change",
+            [
+                call!(|db: &Database, id: &DocumentId| db.update_one(id, L)),
+                fields!(UpdateDocumentRequest.patch_lambda, ReplaceDocumentRequest.document_lambda),
+                shell("", "update ID 'lambda d: {}'", ""),
+            ],
+        ),
+        (
+            "the changed document",
+            [
+                call!(|write: psdb::client::WriteOne| write.returning_new()),
+                fields!(
+                    UpdateDocumentRequest.returned,
+                    ReplaceDocumentRequest.returned,
+                    DeleteDocumentRequest.returned
+                ),
+                shell("update ID {}", "returning new", ""),
+            ],
+        ),
+        (
+            "a condition",
+            [
+                call!(|write: psdb::client::WriteOne| write.if_version(1)),
+                fields!(UpdateDocumentRequest.if_version, UpdateDocumentRequest.if_created_at),
+                shell("update ID {}", "if_version=1", ""),
+            ],
+        ),
+        (
+            "an idempotency key",
+            [
+                call!(|client: &Client, key: NamedRequest| client.named(key)),
+                fields!(InsertDocumentRequest.request_id),
+                Err(NO_KEYS),
+            ],
+        ),
+    ]
+}
+
+fn shown(cells: &[Cell]) -> String {
+    let shown = |cell: &Cell| match cell {
+        Ok(how) => format!("`{}`", how.replace('|', "\\|")),
+        Err(reason) => format!("*{reason}*"),
+    };
+    cells.iter().map(shown).collect::<Vec<_>>().join(" | ")
+}
+
+#[test]
+fn each_front_end_has_each_operation_or_a_reason() {
+    let mut operations = "| operation | Rust | gRPC | shell | right | limit | audit |\n".to_owned();
+    operations.push_str("|---|---|---|---|---|---|---|\n");
+    for operation in Operation::ALL.iter().copied() {
+        let cells = shown(&[in_rust(operation), in_grpc(operation), in_shell(operation)]);
+        let right = match operation.need("") {
+            _ if operation.is_open() => "none".to_owned(),
+            Need::Database(role, _) => format!("`{}`", role.as_str()),
+            Need::Cluster => "`cluster`".to_owned(),
+            Need::Own(_) => "that user, or `cluster`".to_owned(),
+            Need::User | Need::Node => "any user".to_owned(),
+        };
+        let limit = match operation.limit_class() {
+            LimitClass::Query => "queries",
+            LimitClass::Claim => "claims",
+            _ => "others",
+        };
+        let audit = match operation.effect() {
+            Effect::Reads => "all",
+            Effect::Writes => "writes",
+            Effect::Administers => "admin",
+        };
+        writeln!(operations, "| {operation:?} | {cells} | {right} | {limit} | `{audit}` |")
+            .expect("a string has room");
+    }
+
+    let mut shared = "| option | Rust | gRPC | shell |\n|---|---|---|---|\n".to_owned();
+    for (what, cells) in options() {
+        writeln!(shared, "| {what} | {} |", shown(&cells)).expect("a string has room");
+    }
+
+    let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/operations.md");
+    let page = std::fs::read_to_string(path).expect("the manual has this page");
+    let is_current = page.contains(&operations) && page.contains(&shared);
+    assert!(is_current, "docs/operations.md needs these tables:\n\n{operations}\n{shared}");
+}
