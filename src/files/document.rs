@@ -3,7 +3,7 @@
 //! | in the file | here |
 //! |---|---|
 //! | an `_id` that is a number or an object | its JSON text: `7` becomes `"7"` |
-//! | `_version`, `_created_at` and `_updated_at` as PSDB writes them | left out, or kept on request |
+//! | `_version`, `_created_at` and `_updated_at` as PSDB writes them | set anew, or kept |
 //! | any other field with one of these names | renamed: `original_created_at` |
 //! | [Extended JSON](super::extended_json) of MongoDB | plain JSON |
 //! | [`NaN` and `Infinity`](super::non_finite) | null |
@@ -186,9 +186,13 @@ fn with_text_id(mut value: Value) -> Result<EncodedDocument, Error> {
 fn has_metadata(document: &EncodedDocument) -> bool {
     let [version, created, updated] = RESERVED_FIELDS;
     let is_time = |field| matches!(document.get(field), Some(ValueRef::Str(text)) if Timestamp::parse(text).is_some());
-    matches!(document.get(version), Some(ValueRef::Int(1..)))
-        && is_time(created)
-        && is_time(updated)
+    let has_version = match document.get(version) {
+        Some(ValueRef::Int(number)) => number > 0,
+        // An export as CSV that is read with `--text`.
+        Some(ValueRef::Str(text)) => text.parse::<u64>().is_ok(),
+        _ => false,
+    };
+    has_version && is_time(created) && is_time(updated)
 }
 
 /// Whether a document has the metadata that only PSDB writes, in its place.
@@ -309,6 +313,7 @@ mod tests {
             r#"{{"_id": "a", {field}, "_version": 1, "_created_at": {TIME}, "_updated_at": {TIME}}}"#
         );
         assert_eq!(read(&exported), ("a".into(), format!("{{{field}}}"), vec![]));
+        assert_eq!(read(&exported.replace(": 1,", ": \"1\",")), read(&exported));
         let keeping = Converter { keep_metadata: true, ..Converter::default() };
         assert_eq!(read_with(keeping, &exported), ("a".into(), exported, vec![]));
     }

@@ -63,7 +63,7 @@ enum State {
 
 impl JsonDocuments {
     /// Begins to read. With `is_by_line` every document is expected on a line of its own, and with
-    /// a [`path`] only the elements of the array there are documents.
+    /// a `path` only the elements of the array there are documents.
     pub(crate) fn new(
         window: Window,
         is_by_line: bool,
@@ -177,6 +177,13 @@ impl JsonDocuments {
     fn unusual_line(&mut self, length: usize, error: Error) -> io::Result<Record> {
         let text = &self.window.bytes()[..length];
         let is_object = text.starts_with(b"{");
+        let error = match text {
+            [b'/', b'/' | b'*', ..] | [b'#', ..] => {
+                invalid("it is a comment, which JSON does not have")
+            }
+            [b'`', b'`', b'`', ..] => invalid("it is a code fence of Markdown, not JSON"),
+            _ => error,
+        };
         let mut brackets = Brackets::default();
         if let Some(end) = brackets.close(text) {
             let next = text[end..].iter().find(|byte| !matches!(byte, b' ' | b'\t' | b'\r' | 0x1e));

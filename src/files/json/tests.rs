@@ -81,6 +81,8 @@ fn errors_have_the_line_of_the_file() {
     let errors = errors(text);
     assert_eq!(errors.iter().map(|(line, _)| *line).collect::<Vec<_>>(), [2, 4]);
     assert!(errors[1].1.contains("(line 6, "), "{errors:?}");
+    let pasted = self::errors("```json\n// note\n{}\n");
+    assert!(pasted[0].1.contains("code fence") && pasted[1].1.contains("comment"), "{pasted:?}");
     let in_array: Vec<u64> = read("[{},\n{\n\"a\": x},\n\n7, {}]").iter().map(|r| r.0).collect();
     assert_eq!(in_array, [1, 2, 5, 5]);
 }

@@ -31,6 +31,26 @@ pub(super) fn duration(days: f64) -> Option<String> {
     Some(format!("{sign}PT{hours}H{minutes}M{seconds}S"))
 }
 
+/// Whether a text looks like `31.01.2024`, `1/31/2024`, `2024/01/31` or `31 Jan 2024`.
+pub(super) fn is_written_date(text: &str) -> bool {
+    const MONTHS: [&str; 12] =
+        ["jan", "feb", "mar", "apr", "may", "jun", "jul", "aug", "sep", "oct", "nov", "dec"];
+    let is_in = |part: &str, first: u16, last: u16| {
+        part.parse().is_ok_and(|number: u16| (first..=last).contains(&number))
+    };
+    let is_day_or_month = |part: &str| {
+        let is_name = |start: &str| MONTHS.iter().any(|name| name.eq_ignore_ascii_case(start));
+        is_in(part, 1, 31) || part.get(..3).is_some_and(is_name)
+    };
+
+    let parts = text.split(['/', '.', '-', ' ', ',']).filter(|part| !part.is_empty());
+    let [first, middle, last] = parts.take(4).collect::<Vec<_>>()[..] else { return false };
+    let has_year_first = is_in(first, 1900, 2100) && !text.contains('-');
+    is_day_or_month(middle)
+        && ((has_year_first && is_day_or_month(last))
+            || (is_day_or_month(first) && is_in(last, 1900, 2100)))
+}
+
 fn millis(days: f64) -> Option<i64> {
     (days.abs() < 1e7).then(|| (days * DAY_MILLIS as f64).round() as i64)
 }

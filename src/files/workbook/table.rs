@@ -7,8 +7,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, Read, Seek};
 use std::ops::ControlFlow;
 
-use super::refusal;
 use super::sheet::{Cell, Row, Sheet};
+use super::{dates, refusal};
 use crate::codec::EncodedDocument;
 use crate::files::csv::header::{SAMPLE_ROWS, SampleRow, column_names, find_start};
 use crate::files::csv::notes::{Notes, Topic, escaped, shown};
@@ -46,6 +46,8 @@ struct Column {
     /// The texts that look like numbers, and whether one would change as a number, as `02134`.
     numerals: Tally,
     has_codes: bool,
+    /// The texts that look like dates in a form other than ISO 8601.
+    dates: Tally,
     /// Whether one of its dates has a time of day. Then all are written with one.
     has_times: bool,
 }
@@ -127,6 +129,8 @@ impl Table {
                     let is_plain = read.is_some_and(|read| read.spelling == Spelling::Plain);
                     if is_plain || (read.is_none() && self.marks.is_amount(text.as_bytes())) {
                         column.numerals.add(row, at);
+                    } else if dates::is_written_date(text) {
+                        column.dates.add(row, at);
                     }
                 }
                 Cell::Number(_) | Cell::Boolean(_) | Cell::Time(_) => column.others.add(row, at),
@@ -223,7 +227,7 @@ impl Table {
             (_, Some(ColumnType::Number)) => {
                 let text = text();
                 let read = self.marks.read(text.as_bytes(), b'.');
-                if read.is_some_and(|read| self.marks.ambiguous(&read) == Some(b',')) {
+                if read.is_some_and(|read| self.marks.ambiguous(&read).is_some()) {
                     return Err(invalid(format!("{} is ambiguous; add --decimal", about())));
                 }
                 (read.and_then(|read| Value::from_json(&read.to_json()).ok()), "a number")
@@ -250,19 +254,28 @@ impl Tally {
 }
 
 impl Column {
-    /// The note about a column with text beside other values, or with numbers as text.
+    /// The note about a column with text beside other values, or with numbers or dates as text.
     fn note(&self, marks: Marks) -> Option<String> {
         let name = escaped(&self.name);
         let Column { texts, others, numerals, .. } = self;
+        let are_most = |tally: &Tally| 2 * tally.count > texts.count;
+        if are_most(&self.dates) {
+            let Tally { text, place, .. } = &self.dates;
+            return Some(format!(
+                "column '{name}' has dates as text, which stay as they are, first '{text}' in \
+                 {place}; make them dates in the workbook, or confirm with --text '{name}'"
+            ));
+        }
+        let has_numerals = are_most(numerals) && !self.has_codes;
+        let is_text = !has_numerals && texts.count > others.count;
         let (odd, what) = match (texts.count, others.count) {
-            (0, _) => return None,
-            (_, 0) if self.has_codes || 2 * numerals.count <= texts.count => return None,
-            (_, 0) => (numerals, "has numbers as text"),
-            _ if texts.count > others.count => (others, "has values that are not text"),
+            _ if has_numerals => (numerals, "has numbers as text"),
+            (0, _) | (_, 0) => return None,
+            _ if is_text => (others, "has values that are not text"),
             _ => (texts, "has text among its values"),
         };
         let Tally { text, place, .. } = odd;
-        let advice = if texts.count > others.count && others.count > 0 {
+        let advice = if is_text {
             format!("--text '{name}' reads all as text")
         } else if marks.read(text.as_bytes(), b'.').is_some() {
             format!("--types '{name}=number' reads numbers")

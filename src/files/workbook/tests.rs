@@ -143,6 +143,11 @@ fn odd_cells_are_told_and_options_overrule() {
     let told = ["'1.5' in A2; --types 'a=number'", "'7' in B4; --text 'b'"];
     assert_read(cells("a|b\n'1.5|x\n'2|y\n|7"), CsvOptions::default(), &texts, &told);
 
+    let dates = [r#"{"a": "31.01.2024", "b": "2024-01-31", "c": "1.2.3", "d": "Jan 31, 2024"}"#];
+    let written = cells("a|b|c|d\n31.01.2024|2024-01-31|1.2.3|Jan 31, 2024");
+    let header = CsvOptions { header: Header::Line(1), ..CsvOptions::default() };
+    assert_read(written, header, &dates, &["'a' has dates as text", "'d' has dates as text"]);
+
     let types = vec![("a".into(), ColumnType::Number), ("b".into(), ColumnType::Text)];
     let null_words = Some(vec!["N/A".into(), "-99".into()]);
     assert_read(
