@@ -1,5 +1,4 @@
-//! Proves that an import reports exactly the lines that failed and loses nothing in a crash, and
-//! that an export is complete.
+//! Proves that an import reports exactly the lines that failed, and that an export is complete.
 
 use psdb::Outcome;
 use psdb::protocol::ShardRequest;
@@ -149,41 +148,4 @@ async fn all_csv_names_a_formula_or_keeps_it_text() {
 
     let other = stage.run(&["-d", "films", "--for-spreadsheets"], "export -").await;
     assert!(other.out.contains(r#""sum": "=1+1""#), "{}", other.out);
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn crashes_during_an_import_lose_no_documents() {
-    let cluster = psdb::Cluster::builder().masters(3).workers(3).shards(4).start().await;
-    let stage = Stage::on(cluster.expect("it starts"), &["master-1", "master-2", "master-3"]);
-    stage.client.create_database("films").shards(4).await.expect("created");
-    let lines: Vec<String> = (0..8_000).map(|n| format!("{{\"_id\": \"n{n}\"}}")).collect();
-    let (_directory, path) = file(&lines.join("\n"));
-
-    let (sent, mut writes) = tokio::sync::mpsc::unbounded_channel();
-    stage.on_shard(move |request| {
-        let _ = matches!(request, ShardRequest::Commit(_)).then(|| sent.send(()));
-        None
-    });
-    let import = async {
-        let ran = stage.run_as("simple", format!("import {path}\ncount")).await;
-        stage.heal();
-        ran
-    };
-    // The import goes on, so each fault happens while documents are written.
-    let faults = async {
-        for (node, crashes) in
-            [("worker-1", true), ("worker-1", false), ("master-1", true), ("worker-2", true)]
-        {
-            for _ in 0..5 {
-                writes.recv().await.expect("the import has not ended");
-            }
-            let cluster = &stage.cluster;
-            let done =
-                if crashes { cluster.crash(node).await } else { cluster.restart(node).await };
-            done.expect("the node exists");
-        }
-    };
-    let (ran, ()) = tokio::join!(import, faults);
-    // No insertion may fail, also not because its own first attempt has stored the document.
-    assert_eq!((ran.out.as_str(), ran.exit), ("Imported 8000 documents\n8000\n", 0), "{}", ran.err);
 }

@@ -56,15 +56,11 @@ pub(super) struct Captured(Arc<Mutex<Vec<u8>>>);
 
 impl Stage {
     pub(super) async fn empty() -> Stage {
-        Stage::on(Cluster::memory().await.expect("it starts"), &["node-1"])
-    }
-
-    pub(super) fn on(cluster: Cluster, masters: &[&str]) -> Stage {
+        let cluster = Cluster::memory().await.expect("it starts");
         let network = cluster.transport("shell");
         let transport =
             Arc::new(Scripted { network, rules: Mutex::default(), has_failed: false.into() });
-        let masters = masters.iter().copied().map(Address::from).collect();
-        let env = cluster.env().clone();
+        let (env, masters) = (cluster.env().clone(), vec![Address::from("node-1")]);
         let client = Client::new(env, transport.clone(), masters, ClientOptions::default());
         Stage { cluster, client, transport }
     }
