@@ -194,7 +194,8 @@ fn behind_links(path: &Path, exists: bool) -> io::Result<PathBuf> {
         let name = path
             .file_name()
             .filter(|name| path.as_os_str().as_encoded_bytes().ends_with(name.as_encoded_bytes()));
-        let name = name.ok_or(io::ErrorKind::NotFound)?;
+        let name =
+            name.ok_or_else(|| io::Error::new(io::ErrorKind::NotFound, "it names no file"))?;
         let directory = path.parent().filter(|parent| !parent.as_os_str().is_empty());
         let directory = directory.unwrap_or(Path::new(".")).canonicalize()?;
 

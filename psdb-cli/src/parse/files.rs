@@ -1,4 +1,4 @@
-//! Parses `import`, `export` and `into`.
+//! Parses `import` and `export`.
 //!
 //! The name of the file may have spaces and needs no quotes. Options come before it or after it:
 //!
@@ -66,14 +66,6 @@ impl<'a> Parser<'a> {
             }
         }
         Ok(Export { file: self.needed(file)?, options })
-    }
-
-    /// What follows `into`: a file, and maybe `--for-spreadsheets`.
-    pub(super) fn target(&mut self) -> Parsed<Export> {
-        let file = self.path("a file after 'into'")?;
-        let mut options = ExportOptions::default();
-        options.for_spreadsheets = self.flag("--for-spreadsheets")?;
-        Ok(Export { file, options })
     }
 
     /// Takes the next option; `None` at the end. The name of a file before it goes into `file`.

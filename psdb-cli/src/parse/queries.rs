@@ -1,10 +1,11 @@
 //! Parses `readall`, `query`, `explain`, `distinct` and `group`.
 
+use psdb::files::ExportOptions;
 use psdb::operations::{GroupOrder, GroupSpec, QuerySpec};
 use psdb::query::Aggregate;
 
 use super::{Parsed, Parser, once};
-use crate::command::{Command, Query};
+use crate::command::{Command, Export, Query};
 
 impl Parser<'_> {
     pub(super) fn read_all(&mut self) -> Parsed<Command> {
@@ -16,6 +17,7 @@ impl Parser<'_> {
     pub(super) fn query(&mut self) -> Parsed<Query> {
         let mut spec = matching(&self.lambda()?);
         let (mut skip, mut page, mut into) = (None, None, None);
+        let mut options = ExportOptions::default();
         while let Some(word) = self.tokens.word()? {
             match word {
                 "sort" => self.sort(&mut spec)?,
@@ -24,7 +26,8 @@ impl Parser<'_> {
                 "select" => once(&mut spec.select, self.lambda()?.into(), "'select'")?,
                 "strict" => spec.strict = true,
                 "page" => once(&mut page, self.page()?, "'page'")?,
-                "into" => once(&mut into, self.target()?, "'into'")?,
+                "into" => once(&mut into, self.path("a file after 'into'")?, "'into'")?,
+                "--for-spreadsheets" => options.for_spreadsheets = true,
                 other => {
                     return Err(format!(
                         "unexpected '{other}'; after the lambda come sort, skip, limit, select, \
@@ -37,8 +40,11 @@ impl Parser<'_> {
         if into.is_some() && page.is_some() {
             return Err("'into' writes all results, so it has no 'page'".to_string());
         }
+        if into.is_none() && options.for_spreadsheets {
+            return Err("without 'into', '--for-spreadsheets' stands before the command".into());
+        }
         spec.skip = skip.unwrap_or(0);
-        Ok(Query { spec, page, into })
+        Ok(Query { spec, page, into: into.map(|file| Export { file, options }) })
     }
 
     /// What follows `sort`: a lambda, and maybe `desc`.

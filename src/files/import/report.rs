@@ -130,9 +130,12 @@ impl ImportError {
         if imported + uncertain == 0 {
             return String::new();
         }
-        let maybe = if uncertain > 0 { format!(", maybe {uncertain} more") } else { String::new() };
         let options = self.resume.to_arguments().join(" ");
-        format!("; documents stored: {imported}{maybe}; resume with the options [{options}]")
+        let advice = format!("; documents stored: {imported}; resume with the options [{options}]");
+        match uncertain {
+            0 => advice,
+            _ => format!("{advice}, which may find {uncertain} stored already"),
+        }
     }
 }
 

@@ -138,7 +138,10 @@ async fn an_import_whose_answers_are_lost_says_what_may_be_stored() {
         assert_eq!(lost.outcome(), Outcome::Unknown);
         assert_eq!((counts(&error.summary), error.uncertain), ([1_000, 0, 0, 1_000], 1_000));
         assert_eq!((error.resume.skip, error.resume.on_conflict), (1_000, resumed));
-        assert!(error.to_string().contains("stored: 1000, maybe 1000 more"), "{error}");
+        assert!(
+            error.to_string().contains("stored: 1000; resume with the options [--skip 1000"),
+            "{error}"
+        );
         assert_eq!(count(&client).await, 2_000, "the third batch is not sent");
 
         let rest =

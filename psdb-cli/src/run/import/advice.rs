@@ -14,9 +14,10 @@ pub(super) fn how_to_go_on(file: &str, error: &ImportError) -> String {
     let maybe = match (uncertain, resume.on_conflict) {
         (0, _) => String::new(),
         (_, OnConflict::Skip) => format!(
-            ", and maybe {uncertain} more; '--on-conflict skip' leaves out those whose _id is stored"
+            ". The next import may find {uncertain} stored already; '--on-conflict skip' leaves \
+             out those that have an _id"
         ),
-        _ => format!(", and maybe {uncertain} more"),
+        _ => format!(". The next import may find {uncertain} stored already"),
     };
     // A corrected document may have another place in the sorted order.
     let condition = if resume.sort { ", if the file is unchanged" } else { "" };

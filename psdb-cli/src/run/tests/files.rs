@@ -120,10 +120,10 @@ async fn all_csv_names_a_formula_or_keeps_it_text() {
     let insert = r#"insert {"_id": "f", "n": -5, "sum": "=1+1", "to": "@home"}"#;
     assert_eq!(stage.run_as("simple", insert).await.exit, 0);
 
-    let into = format!("query 'lambda d: True' into {path}");
+    let into = format!("query 'lambda d: True' into {path} limit 9");
     for command in [&format!("export {path}"), &into, "export - --format csv", "readall", "read f"]
     {
-        let in_file = command.ends_with(&path);
+        let in_file = command.contains(&path);
         let run = async |option: &[&str], after: &str| {
             let options = [&["-d", "films", "-o", "csv"], option].concat();
             let ran = stage.run(&options, format!("{command}{after}")).await;
