@@ -23,6 +23,8 @@ use crate::files::window::Window;
 
 /// The delimiters that are detected. Of two equally good ones the first is taken.
 const DELIMITERS: [u8; 4] = [b',', b';', b'\t', b'|'];
+/// Delimiters that are only suggested, because they are more often part of a text.
+const RARE_DELIMITERS: [char; 6] = [' ', ':', '~', '^', '\x01', '\x1f'];
 /// How much of a file is looked at.
 const SAMPLE_BYTES: usize = 64 << 10;
 /// How much of a file with very long lines is looked at.
@@ -129,7 +131,11 @@ impl Sample {
         trials.sort_by_key(|trial| (Reverse(trial.fit), trial.leftovers, Reverse(trial.width)));
         let mut trials = trials.into_iter();
         let Some(Trial { mut dialect, fit, .. }) = trials.next() else {
-            return Ok(self.cut(usual, options)?.dialect);
+            let mut dialect = self.cut(usual, options)?.dialect;
+            if let Some(start) = &mut dialect.start {
+                start.notes.splice(..0, self.rare_delimiter(start.line));
+            }
+            return Ok(dialect);
         };
 
         let rival = trials.next().filter(|rival| rival.fit == fit);
@@ -143,6 +149,25 @@ impl Sample {
             start.notes.insert(0, note);
         }
         Ok(dialect)
+    }
+
+    /// A note for a table of one column whose lines all have the same number of a rare delimiter.
+    fn rare_delimiter(&self, first_line: u64) -> Option<String> {
+        let text = String::from_utf8_lossy(&self.text);
+        let lines = text.lines().skip((first_line - self.line) as usize).map(str::trim);
+        let lines: Vec<&str> = lines.filter(|line| !line.is_empty()).take(SAMPLE_ROWS).collect();
+        let fits = |delimiter: &char| {
+            let parts = |line: &str| line.split(*delimiter).filter(|part| !part.is_empty()).count();
+            let has_number = |line: &&str| line.split(' ').any(|part| part.parse::<f64>().is_ok());
+            let [first, below @ ..] = lines.as_slice() else { return false };
+            // Names of people have spaces too.
+            parts(first) > 1
+                && !below.is_empty()
+                && below.iter().all(|line| parts(line) == parts(first))
+                && (*delimiter != ' ' || below.iter().all(has_number))
+        };
+        let delimiter = shown(RARE_DELIMITERS.into_iter().find(fits)?.to_string());
+        Some(format!("it is read as one column; --delimiter {delimiter} cuts it into several"))
     }
 
     fn cut(&self, delimiter: u8, options: &CsvOptions) -> io::Result<Trial> {

@@ -44,7 +44,7 @@ use super::source::Remarks;
 use super::window::Window;
 use dialect::Dialect;
 use notes::{Notes, shown};
-use rows::{Mistake, Row, Rows, Syntax};
+use rows::{Cell, Mistake, Row, Rows, Syntax};
 use types::Survey;
 use values::{Marks, NullWords};
 
@@ -199,6 +199,11 @@ impl Table {
                      without them all values come back unchanged",
                 );
             }
+        }
+
+        let has_apostrophes = |cell: Cell<'_>| matches!(cell.trimmed(), [b'\'', .., b'\'']);
+        if options.quote == Mark::Detected && row.cells().all(has_apostrophes) {
+            remarks.add("the names keep their apostrophes; --quote \"'\" reads them as quotes");
         }
 
         let mut names = Vec::with_capacity(row.len());

@@ -188,6 +188,11 @@ fn the_delimiter_makes_the_most_regular_table() {
     check("1,5;2,5\n", &json!([{"column_1": 1.5, "column_2": 2.5}]), &["be ';'", "no header"]);
     check("Sales, May\n\na;b\n1;2\n", &json!([{"a": 1, "b": 2}]), &["begins in line 3"]);
 
+    check("a b\nx 2\n", &json!([{"a b": "x 2"}]), &["--delimiter ' '"]);
+    check("a~b\nx~y\n", &json!([{"a~b": "x~y"}]), &["--delimiter '~'"]);
+    check("full name\nAda King\n", &json!([{"full name": "Ada King"}]), &[]);
+    check("'a','b'\n1,2\n", &json!([{"'a'": 1, "'b'": 2}]), &["--quote \"'\""]);
+
     let tsv = CsvOptions { has_tabs: true, ..CsvOptions::default() };
     check_with(&tsv, "a,b\n1,2\n", &json!([{"a": 1, "b": 2}]), &["--delimiter '\\t'"]);
     check_with(&tsv, "a\nx, y, z\nu, v, w\n", &json!([{"a": "x, y, z"}, {"a": "u, v, w"}]), &[]);
