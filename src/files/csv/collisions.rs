@@ -1,45 +1,40 @@
 //! Finds two different values of a column that would be stored as the same number, such as the
 //! versions `1.1` and `1.10`.
 //!
-//! It remembers the digits of each distinct decimal number. All columns of a file share one budget,
-//! so memory is bounded. After that, values are only compared with the remembered ones.
+//! Two values can collide only in a column with a trailing zero and fractions of several lengths,
+//! or with more digits than a float keeps. Until a column has shown that, its numbers are only
+//! appended to a list, which is much faster than to compare them.
+//!
+//! All columns of a file share one budget, so memory is bounded. When it is used up, further values
+//! are compared only with the remembered ones.
 
 use std::collections::HashMap;
 
 use super::values::Number;
 
-/// How many distinct decimal numbers of a file are remembered. Each takes up to 60 bytes.
-pub(super) const REMEMBERED_NUMBERS: usize = 500_000;
+/// How many decimal numbers of a file are remembered. Each takes up to 60 bytes.
+pub(super) const REMEMBERED_NUMBERS: usize = 1_000_000;
 
-/// What all columns of a file share.
-#[derive(Debug)]
-pub(super) struct Budget {
-    left: usize,
-    json: Vec<u8>,
-}
-
-impl Budget {
-    pub(super) fn new(numbers: usize) -> Budget {
-        Budget { left: numbers, json: Vec::new() }
-    }
-}
-
-/// The decimal numbers of one column.
+/// The decimal numbers of one column, each as its value and a hash of its digits.
 #[derive(Debug, Default)]
 pub(super) struct Decimals {
-    /// A hash of the digits for each number.
-    digits: HashMap<u64, u64>,
+    /// The numbers while none can collide, with repetitions.
+    listed: Vec<(u64, u64)>,
+    /// The distinct numbers after that.
+    compared: HashMap<u64, u64>,
     /// The length of the first fraction.
     scale: Option<usize>,
     has_other_scale: bool,
     has_trailing_zero: bool,
+    has_long: bool,
     has_rounded: bool,
     is_incomplete: bool,
 }
 
 impl Decimals {
-    /// Adds a number, and returns whether an earlier one with other digits is equal to it.
-    pub(super) fn collides(&mut self, number: &Number<'_>, budget: &mut Budget) -> bool {
+    /// Adds a number, and returns whether an earlier one with other digits is equal to it. `budget`
+    /// is how many more numbers the file may remember.
+    pub(super) fn collides(&mut self, number: &Number<'_>, budget: &mut usize) -> bool {
         // An integer is stored as one, and the digits before an exponent are no name or version.
         let fraction = number.fraction;
         if fraction.is_empty() || !number.exponent.is_empty() {
@@ -47,62 +42,86 @@ impl Decimals {
         }
         self.has_other_scale |= *self.scale.get_or_insert(fraction.len()) != fraction.len();
         self.has_trailing_zero |= matches!(fraction, [_, .., b'0']);
+        self.has_long |= number.is_long();
         self.has_rounded |= number.is_rounded();
-        self.is_incomplete |= budget.left == 0;
-        if self.is_incomplete && !self.may_collide() {
+        self.is_incomplete |= *budget == 0;
+        if self.is_incomplete && !self.is_unsure() {
             return false;
         }
 
-        budget.json.clear();
-        number.write(&mut budget.json);
-        let value = std::str::from_utf8(&budget.json).ok().and_then(|json| json.parse().ok());
-        // `1,100` is not a spelling of `1.1`, so each decimal mark has keys of its own.
-        let bits = value.map_or(0, f64::to_bits);
-        let key = if number.decimal == Some(b',') { !bits } else { bits };
-        let hash = |hash: u64, byte: &u8| (hash ^ u64::from(*byte)).wrapping_mul(0x0100_0000_01b3);
-        let digits = budget.json.iter().fold(0, hash);
+        let (value, digits) = identity(number);
+        if !self.is_padded() && !self.has_long && *budget > 0 {
+            *budget -= 1;
+            self.listed.push((value, digits));
+            return false;
+        }
+        if !self.listed.is_empty() {
+            *budget += self.listed.len();
+            self.compared.extend(std::mem::take(&mut self.listed));
+            *budget -= self.compared.len();
+        }
 
-        if let Some(earlier) = self.digits.get(&key) {
+        if let Some(earlier) = self.compared.get(&value) {
             return *earlier != digits;
         }
-        if budget.left > 0 {
-            budget.left -= 1;
-            self.digits.insert(key, digits);
+        if *budget > 0 {
+            *budget -= 1;
+            self.compared.insert(value, digits);
         }
         false
     }
 
-    /// Whether two values could be equal without having been compared.
+    /// Whether two values could be equal without having been compared. Numbers of 16 or 17 digits
+    /// do not count: that is how programs print floats that differ.
     pub(super) fn is_unsure(&self) -> bool {
-        self.is_incomplete && self.may_collide()
+        self.is_incomplete && (self.is_padded() || self.has_rounded)
     }
 
-    fn may_collide(&self) -> bool {
-        (self.has_other_scale && self.has_trailing_zero) || self.has_rounded
+    fn is_padded(&self) -> bool {
+        self.has_other_scale && self.has_trailing_zero
     }
+}
+
+/// The bits of the value of a number, and a hash of its digits.
+fn identity(number: &Number<'_>) -> (u64, u64) {
+    let append =
+        |digits: u64, digit: u8| digits.wrapping_mul(10).wrapping_add((digit - b'0').into());
+    let digits = number.digits().fold(0, append);
+    let scale = number.fraction.len();
+    let value = if number.is_long() {
+        number.to_json().parse().map_or(0.0, f64::abs)
+    } else {
+        // Both are exact floats, so the quotient is the float that is nearest to the number.
+        digits as f64 / 10_u64.pow(scale as u32) as f64
+    };
+    // `1,100` is not a spelling of `1.1`, so each decimal mark has values of its own.
+    let bits = if number.is_negative { -value } else { value }.to_bits();
+    let bits = if number.decimal == Some(b',') { !bits } else { bits };
+    (bits, digits ^ (scale as u64).rotate_right(16))
 }
 
 #[cfg(test)]
 mod tests {
     //! Proves that memory is bounded, and that the limit is admitted only where it matters.
 
-    use super::{Budget, Decimals};
+    use super::Decimals;
     use crate::files::csv::CsvOptions;
     use crate::files::csv::values::Marks;
 
     #[test]
     fn beyond_the_budget_values_are_compared_with_the_remembered_ones() {
         let marks = Marks::of(&CsvOptions::default());
-        let (mut decimals, mut budget) = (Decimals::default(), Budget::new(2));
+        let (mut decimals, mut budget) = (Decimals::default(), 2);
         let mut add = |text: &str| {
             let number = marks.read(text.as_bytes(), b'.').expect(text);
             (decimals.collides(&number, &mut budget), decimals.is_unsure())
         };
-        for text in ["1.1", "1.1", "1.2", "1.3", "1.45"] {
+        for text in ["1.1", "1.2", "1.1", "1.3", "1.45"] {
             assert_eq!(add(text), (false, false), "{text}");
         }
         assert_eq!(add("1.30"), (false, true));
+        assert_eq!(add("-1.10"), (false, true));
         assert_eq!(add("1.10"), (true, true));
-        assert_eq!(decimals.digits.len(), 2);
+        assert_eq!(decimals.compared.len() + decimals.listed.len(), 2);
     }
 }

@@ -13,7 +13,7 @@
 //! | semicolon | text | 1.234 |
 //! | others | 12.345 | text |
 
-use super::collisions::{Budget, Decimals, REMEMBERED_NUMBERS};
+use super::collisions::{Decimals, REMEMBERED_NUMBERS};
 use super::notes::{Notes, Topic, escaped, shown};
 use super::rows::{Cell, Row};
 use super::values::{NullWords, Spelling, boolean, other_mark};
@@ -53,7 +53,8 @@ impl ColumnType {
 #[derive(Debug)]
 pub(super) struct Survey {
     columns: Vec<Evidence>,
-    budget: Budget,
+    /// How many more decimal numbers may be remembered.
+    budget: usize,
 }
 
 /// What is known about the values of one column.
@@ -104,7 +105,7 @@ impl Survey {
             ..Evidence::default()
         };
         let columns = columns.iter().map(evidence).collect();
-        Survey { columns, budget: Budget::new(REMEMBERED_NUMBERS) }
+        Survey { columns, budget: REMEMBERED_NUMBERS }
     }
 
     pub(super) fn add(&mut self, row: &Row, rules: &Rules) {
@@ -162,7 +163,7 @@ impl Survey {
 }
 
 impl Evidence {
-    fn add(&mut self, cell: Cell<'_>, line: u64, rules: &Rules, budget: &mut Budget) {
+    fn add(&mut self, cell: Cell<'_>, line: u64, rules: &Rules, budget: &mut usize) {
         let text = cell.text.trim_ascii();
         let example = || Example { line, text: escaped(text) };
         if text.is_empty() {

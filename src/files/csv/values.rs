@@ -118,7 +118,7 @@ pub(crate) enum Spelling {
 /// The parts of a number.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Number<'a> {
-    is_negative: bool,
+    pub(super) is_negative: bool,
     /// The digits before the decimal mark, with the thousands marks.
     whole: &'a [u8],
     /// The number of thousands marks.
@@ -162,7 +162,12 @@ impl Number<'_> {
         !self.has_decimal_mark && self.exponent.is_empty()
     }
 
-    /// Whether it has more digits than a 64-bit float.
+    /// Whether it may have more digits than a 64-bit float always keeps.
+    pub(super) fn is_long(&self) -> bool {
+        self.whole.len() + self.fraction.len() > EXACT_DIGITS
+    }
+
+    /// Whether it has more digits than any 64-bit float needs.
     pub(super) fn is_rounded(&self) -> bool {
         if self.is_integer() || self.whole.len() + self.fraction.len() <= FLOAT_DIGITS {
             return false;
@@ -177,8 +182,8 @@ impl Number<'_> {
 
     /// Whether the stored number has the size and the whole part of this one.
     fn fits(&self) -> bool {
-        if self.exponent.is_empty() && self.whole.len() <= EXACT_DIGITS && self.fraction.len() < 300
-        {
+        let is_small = self.whole.len() <= EXACT_DIGITS && self.fraction.len() < 300;
+        if is_small && self.exponent.is_empty() {
             return true;
         }
         let json = self.to_json();
