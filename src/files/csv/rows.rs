@@ -17,7 +17,7 @@
 
 use std::io;
 
-use memchr::{memchr, memchr_iter, memchr2, memchr2_iter};
+use memchr::{memchr, memchr_iter, memchr2};
 
 use crate::files::document_reader::MAX_LINE_BYTES;
 use crate::files::window::Window;
@@ -364,15 +364,14 @@ fn line_end(bytes: &[u8], is_all: bool) -> Option<usize> {
 
 /// The number of line ends in a text, as [`line_end`] cuts them.
 fn count_line_ends(text: &[u8]) -> usize {
-    let (mut count, mut returns, mut next) = (0, 0, 0);
-    for at in memchr2_iter(b'\n', b'\r', text) {
-        if at != next {
-            returns = 0;
-        }
-        next = at + 1;
-        // The returns before a line feed belong to it.
-        (count, returns) =
-            if text[at] == b'\r' { (count + 1, returns + 1) } else { (count + 1 - returns, 0) };
+    let (mut count, mut returns) = (0, 0);
+    for byte in text {
+        (count, returns) = match byte {
+            b'\r' => (count + 1, returns + 1),
+            // The returns before a line feed belong to it.
+            b'\n' => (count + 1 - returns, 0),
+            _ => (count, 0),
+        };
     }
     count
 }

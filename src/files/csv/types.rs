@@ -176,6 +176,12 @@ impl Evidence {
 
         // Quotes say "text", unless the value needs them or the file has them everywhere.
         let is_quoted = cell.is_quoted && !rules.is_all_quoted && !text.contains(&rules.delimiter);
+        if !is_quoted && boolean(text).is_some() {
+            self.booleans += 1;
+            self.odd.get_or_insert_with(|| (example(), Odd::Word));
+            return;
+        }
+
         let odd = match rules.marks.read(text, b'.') {
             Some(number) if number.spelling == Spelling::Code => Some(Odd::Code),
             Some(mut number) => {
@@ -201,7 +207,6 @@ impl Evidence {
         };
 
         match odd {
-            Some(Odd::Word) if !is_quoted && boolean(text).is_some() => self.booleans += 1,
             Some(Odd::Word | Odd::Code) => self.words += 1,
             _ => self.numbers += 1,
         }

@@ -211,6 +211,32 @@ fn parse(text: &[u8], decimal: u8, thousands: Mark) -> Option<Number<'_>> {
     };
 
     let (first, mut rest) = split_digits(unsigned);
+    let mut number = Number {
+        is_negative: sign == b'-',
+        whole: first,
+        groups: 0,
+        has_decimal_mark: false,
+        fraction: &[],
+        exponent: &[],
+        decimal: None,
+        spelling: Spelling::Plain,
+    };
+    // Most numbers are short, and have nothing but digits and a decimal mark.
+    if sign != b'+' && text.len() <= EXACT_DIGITS && matches!(first, [_] | [b'1'..=b'9', ..]) {
+        match rest {
+            [] => return Some(number),
+            [mark, fraction @ ..] if *mark == decimal && is_digits(fraction) => {
+                return Some(Number {
+                    has_decimal_mark: true,
+                    fraction,
+                    decimal: Some(decimal),
+                    ..number
+                });
+            }
+            _ => {}
+        }
+    }
+
     let mark = thousands_mark(rest, decimal, thousands);
     let (mut groups, mut pairs, mut last) = (0, 0, 3);
     while let Some(after) = mark.and_then(|mark| rest.strip_prefix(mark)) {
@@ -239,21 +265,14 @@ fn parse(text: &[u8], decimal: u8, thousands: Mark) -> Option<Number<'_>> {
         [b'e' | b'E', power @ ..] => (power, false),
         _ => return None,
     };
-    let is_power = !power.is_empty() && power.iter().all(u8::is_ascii_digit);
-    if !is_power || (whole.is_empty() && fraction.is_empty()) {
+    if !is_digits(power) || (whole.is_empty() && fraction.is_empty()) {
         return None;
     }
 
-    let mut number = Number {
-        is_negative: sign == b'-',
-        whole,
-        groups,
-        has_decimal_mark,
-        fraction,
-        exponent,
-        decimal: (has_decimal_mark || matches!(mark, Some(b"." | b","))).then_some(decimal),
-        spelling: Spelling::Plain,
-    };
+    let decimal_shown = has_decimal_mark || matches!(mark, Some(b"." | b","));
+    number = Number { whole, groups, has_decimal_mark, fraction, exponent, ..number };
+    number.decimal = decimal_shown.then_some(decimal);
+
     let is_phone = sign == b'+' && !has_decimal_mark;
     let is_article = !(exponent.is_empty() || has_decimal_mark || (is_signed && first.len() == 1));
     let is_byte = |part: &[u8]| part.len() < 3 || part <= &b"255"[..];
@@ -274,6 +293,10 @@ fn parse(text: &[u8], decimal: u8, thousands: Mark) -> Option<Number<'_>> {
         number.spelling = Spelling::Unusual;
     }
     Some(number)
+}
+
+fn is_digits(text: &[u8]) -> bool {
+    !text.is_empty() && text.iter().all(u8::is_ascii_digit)
 }
 
 fn split_digits(text: &[u8]) -> (&[u8], &[u8]) {
