@@ -23,6 +23,18 @@ pub(crate) struct Topic {
     pub(crate) place: Place,
 }
 
+impl Topic {
+    /// The options that its syntax and its details name, such as `--dry-run`.
+    pub(crate) fn options(&self) -> Vec<&'static str> {
+        let listed = self.detail.lines().filter(|line| line.starts_with("  --"));
+        let words = self
+            .usage
+            .split([' ', '[', ']'])
+            .chain(listed.filter_map(|line| line.split_whitespace().next()));
+        words.filter(|word| word.starts_with("--")).collect()
+    }
+}
+
 /// Where a command exists.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Place {
@@ -136,7 +148,8 @@ pub(crate) const STALE_COMMANDS: [&str; 6] =
 const IMPORT: &str = "\
 Documents are JSON objects, on one line each or in any other arrangement, or the rows of a CSV file, \
 whose first row names the fields. In CSV a column has numbers or booleans only if all of its values \
-are. Text in quotes is text, except in files that PSDB exported. Files may be packed with gzip or zstd.
+are. A note tells each guess about a file, and the option that overrules it. Files may be packed \
+with gzip or zstd.
 
 An _id is kept. _version, _created_at and _updated_at of an export are ignored without \
 --keep-metadata; other fields with these names become original_version and so on. \
@@ -147,6 +160,13 @@ With -v the number of stored documents is reported.
                                  the form, if the name does not say it
   --text COLUMN,...              read these columns of CSV as text; '*' is all
   --types COLUMN=TYPE,...        read columns of CSV as text, number, boolean or json
+  --delimiter C|tab|space        the character between the values of CSV
+  --quote C|none                 the character around values
+  --header-line N                the line that names the fields; the lines above it are left out
+  --no-header                    no line does: the fields are column_1, column_2, ...
+  --decimal .|,                  the decimal mark of numbers
+  --thousands C|space|none       the character between their groups of digits
+  --null WORD,...                the values that are null, instead of NULL, NA, n/a and the like
   --encoding NAME                the encoding of the text, such as latin1
   --features                     import each feature of a GeoJSON file
   --path FIELD.FIELD             import each element of this array of a JSON file

@@ -8,7 +8,7 @@
 //! ```
 //! A name with ` --` inside needs quotes.
 
-use psdb::files::{ColumnType, ExportOptions, Form, ImportOptions, OnConflict};
+use psdb::files::{ColumnType, ExportOptions, Form, Header, ImportOptions, Mark, OnConflict};
 
 use super::tokens::Tokens;
 use super::{Parsed, Parser, number, once};
@@ -21,6 +21,7 @@ impl<'a> Parser<'a> {
     pub(super) fn import(&mut self) -> Parsed<Import> {
         let mut options = ImportOptions::default();
         let (mut file, mut dry_run) = (None, false);
+        let (mut quote, mut header, mut thousands) = (None, None, None);
         while let Some((name, value)) = self.option(&mut file)? {
             match name {
                 "--format" => once(&mut options.format, self.form(name, value)?, "'--format'")?,
@@ -33,6 +34,30 @@ impl<'a> Parser<'a> {
                     options.csv.types.extend(names);
                 }
                 "--types" => options.csv.types.extend(types(&self.value(name, value)?)?),
+                "--delimiter" => {
+                    let delimiter = character(name, &self.value(name, value)?)?;
+                    once(&mut options.csv.delimiter, delimiter, "'--delimiter'")?;
+                }
+                "--quote" => once(&mut quote, mark(name, &self.value(name, value)?)?, "'--quote'")?,
+                "--header-line" => {
+                    let line = Header::Line(number(name, &self.value(name, value)?)?);
+                    once(&mut header, line, "'--header-line' or '--no-header'")?;
+                }
+                "--no-header" => {
+                    once(&mut header, Header::None, "'--header-line' or '--no-header'")?;
+                }
+                "--decimal" => {
+                    let decimal = character(name, &self.value(name, value)?)?;
+                    once(&mut options.csv.decimal, decimal, "'--decimal'")?;
+                }
+                "--thousands" => {
+                    once(&mut thousands, mark(name, &self.value(name, value)?)?, "'--thousands'")?;
+                }
+                "--null" => {
+                    let words = self.value(name, value)?;
+                    let words = words.split(',').map(str::trim).filter(|word| !word.is_empty());
+                    options.csv.null_words.get_or_insert_default().extend(words.map(str::to_owned));
+                }
                 "--features" => options.features = true,
                 "--path" => once(&mut options.path, self.value(name, value)?, "'--path'")?,
                 "--sheet" => once(&mut options.sheet, self.value(name, value)?, "'--sheet'")?,
@@ -52,6 +77,9 @@ impl<'a> Parser<'a> {
                 unknown => return Err(unknown_option(unknown)),
             }
         }
+        options.csv.quote = quote.unwrap_or_default();
+        options.csv.header = header.unwrap_or_default();
+        options.csv.thousands = thousands.unwrap_or_default();
         Ok(Import { file: self.needed(file)?, options, dry_run })
     }
 
@@ -118,7 +146,21 @@ impl<'a> Parser<'a> {
     }
 }
 
-/// Reads `COLUMN=TYPE,...`.
+/// Reads one character, or the name of one that is hard to type.
+fn character(option: &str, text: &str) -> Parsed<char> {
+    match text {
+        "tab" | "\\t" => Ok('\t'),
+        "space" => Ok(' '),
+        _ => text.parse().map_err(|_| format!("'{option}' is one character, not '{text}'")),
+    }
+}
+
+/// Reads a character, or `none`.
+fn mark(option: &str, text: &str) -> Parsed<Mark> {
+    if text == "none" { Ok(Mark::None) } else { character(option, text).map(Mark::Char) }
+}
+
+/// Reads `COLUMN=TYPE,...`. The name of a column may have commas.
 fn types(text: &str) -> Parsed<Vec<(String, ColumnType)>> {
     let one = |part: &str| {
         let (name, kind) = part.rsplit_once('=').ok_or_else(|| {
@@ -129,7 +171,12 @@ fn types(text: &str) -> Parsed<Vec<(String, ColumnType)>> {
             .ok_or_else(|| format!("the type in '{part}' must be text, number, boolean or json"))?;
         Ok((name.trim().to_owned(), kind))
     };
-    text.split(',').map(one).collect()
+    let mut has_type = false;
+    let ends_part = |c: char| {
+        has_type |= c == '=';
+        c == ',' && std::mem::take(&mut has_type)
+    };
+    text.split(ends_part).map(one).collect()
 }
 
 fn unknown_option(name: &str) -> String {
@@ -197,6 +244,22 @@ mod tests {
     }
 
     #[test]
+    fn the_options_of_csv_are_repeated_as_they_were_given() {
+        for given in [
+            &["--delimiter", "tab", "--quote", "none", "--header-line", "3", "--null", "-,n.a."][..],
+            &["--quote", "'", "--decimal", ",", "--thousands", " ", "--null", "", "--no-header"],
+            &["--delimiter", ";", "--thousands", "none", "--types", "a, b=text,c=number"],
+        ] {
+            let words: Vec<String> =
+                ["import", "a"].iter().chain(given).map(|&w| w.into()).collect();
+            let Ok(Command::Import(import)) = crate::parse::arguments(&words) else {
+                panic!("{given:?}");
+            };
+            assert_eq!(import.options.to_arguments(), given);
+        }
+    }
+
+    #[test]
     fn mistakes_are_named() {
         for (line, reason) in [
             ("import", "needs a file"),
@@ -205,6 +268,8 @@ mod tests {
             ("import a --skip", "needs a value"),
             ("import a --types price", "COLUMN=TYPE"),
             ("import a --types price=money", "must be text"),
+            ("import a --delimiter ;;", "one character"),
+            ("import a --header-line 2 --no-header", "'--header-line' or '--no-header'"),
             ("import a --nonsense", "no option '--nonsense'"),
             ("import a --on-conflict maybe", "not 'maybe'"),
             ("export a --dry-run", "no option"),

@@ -6,7 +6,7 @@
 //! | after `use` and `delete` | databases |
 //! | after `index`, `expiry`, `rule`, `lock`, `worker`, `master`, `shard` and `set` | actions |
 //! | after `begin`, `snapshot` and `stale` | `read only`, and the commands that read |
-//! | after `import`, `export` and `into` | files |
+//! | after `import`, `export` and `into` | files; after `--`, the options of the first two |
 //! | `d["` and `d.get("` in a lambda | fields |
 //! | `d["year"] == ` and `"` after it | values of that field |
 //! | `.` in a lambda | methods |
@@ -189,6 +189,9 @@ fn outside_of_lambdas(helper: &EditorHelper, before: &str) -> Option<Completions
         (Some("set"), Some("output")) => owned(&["csv", "json", "ndjson", "simple", "table"]),
         (Some("set"), Some("pager")) => owned(&["off", "on"]),
         (Some("completion"), None) => owned(&["bash", "fish", "zsh"]),
+        (Some(command @ ("import" | "export")), _) if word.starts_with("--") => {
+            owned(&help::topic_of(command)?.options())
+        }
         (Some("import" | "export"), _) => return None,
         (Some(_), _) if previous == Some("into") => return None,
         (Some(command), None) if takes_lambda(command) => owned(&["lambda d: "]),
@@ -369,6 +372,12 @@ mod tests {
     fn files_follow_import_export_and_into() {
         for before in ["import ../da", "export ", "query 'lambda d: True' into ../da"] {
             assert!(completions(&helper(false), before).is_none(), "{before}");
+        }
+        for (before, option) in
+            [("import a --thou", "--thousands"), ("export --for-", "--for-spreadsheets")]
+        {
+            let found = completions(&helper(false), before).expect("options");
+            assert_eq!(found.words, [(option.to_owned(), " ".to_owned())]);
         }
     }
 }

@@ -237,6 +237,34 @@ fn many_equal_failures_are_counted() {
     assert_eq!(ran.objects()[2]["failed"], 50);
 }
 
+/// A guess about a CSV file has a note, also in a dry run, and options overrule it.
+#[test]
+fn guesses_about_csv_are_told_and_can_be_overruled() {
+    let place = Place::new();
+    let file = place.write("x.csv", "Towns;\n\nname;people\nAu;12.345\nBerg;-\n");
+    let notes = |options: &str| -> Vec<String> {
+        let ran = place.run(&format!("import {file} {options}"));
+        ran.err.lines().filter(|line| line.contains("x.csv")).map(str::to_owned).collect()
+    };
+    let guessed = notes("");
+    assert!(guessed.len() == 2 && guessed[1].contains("--null '-'"), "{guessed:?}");
+    assert_eq!(notes("--dry-run"), guessed);
+
+    let options = "--header-line 3 --null - --thousands . --delimiter ';' --quote none";
+    assert_eq!(notes(options), [""; 0]);
+    let towns = [json!({"name": "Au", "people": 12_345}), json!({"name": "Berg", "people": null})];
+    assert_eq!(place.imported(&file, options), towns);
+
+    for (options, reason) in [
+        ("--decimal , --thousands ,", "cannot both be"),
+        ("--format tsv --delimiter ,", "means tabs"),
+        ("--format json --null x", "'--null' is for CSV"),
+    ] {
+        let ran = place.run(&format!("import {file} {options}"));
+        assert!(ran.code == 2 && ran.err.contains(reason), "{options}: {}", ran.err);
+    }
+}
+
 /// `--dry-run` shows fields and types, and stores nothing.
 #[test]
 fn a_dry_run_stores_nothing() {

@@ -246,7 +246,7 @@ fn mistakes_in_arrays_and_csv_are_reported_with_their_lines() {
     for (name, text, lines) in [
         ("a.json", "[{\"a\": 1},\n7,\n{\"a\": 2}\n, {\"n\": 1e400}]", &[2, 4][..]),
         ("b.json", "[{\"a\": 1}, {\"a\": 2},\n", &[2]),
-        ("c.csv", "a,b\n1,2\n3\n4,5\n\"x\"y,1\n", &[3, 5]),
+        ("c.csv", "a,b\n1,2\n3,3,3\n4,5\n\"x,1\n", &[3, 5]),
     ] {
         let path = directory.path().join(name);
         std::fs::write(&path, text).expect("a file");

@@ -57,7 +57,7 @@ impl CsvOptions {
     /// # Errors
     ///
     /// A text that names the options and the cause.
-    pub fn check(&self) -> Result<(), String> {
+    pub(crate) fn check(&self) -> Result<(), String> {
         let show = |c: char| shown(c.to_string());
         let quote = match self.quote {
             Mark::Detected => Some('"'),

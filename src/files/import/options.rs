@@ -136,9 +136,20 @@ impl ImportOptions {
         let refuse = |reason: &str| Err(FileError::Options(reason.to_owned()));
         let format = self.format.or_else(|| Form::of(&path?.to_string_lossy()));
         let is_table = matches!(format, Some(Form::Csv | Form::Tsv | Form::Xlsx));
-        if !is_table && self.sheet.is_none() && !self.csv.types.is_empty() {
+        if !is_table && self.sheet.is_none() && self.csv != CsvOptions::default() {
+            let given = ImportOptions { csv: self.csv.clone(), ..ImportOptions::default() };
+            let option = given.to_arguments().into_iter().next().unwrap_or_default();
+            return refuse(&format!(
+                "'{option}' is for CSV and workbooks; add --format csv or --format xlsx"
+            ));
+        }
+        let is_workbook = format == Some(Form::Xlsx) || self.sheet.is_some();
+        if is_workbook && (self.csv.delimiter.is_some() || self.csv.quote != Mark::Detected) {
+            return refuse("'--delimiter' and '--quote' are for CSV, not for workbooks");
+        }
+        if self.format == Some(Form::Tsv) && self.csv.delimiter.is_some_and(|c| c != '\t') {
             return refuse(
-                "'--text' and '--types' are for CSV and workbooks; add --format csv or --format xlsx",
+                "'--format tsv' means tabs; use --format csv with another '--delimiter'",
             );
         }
         if self.keep_metadata && self.on_conflict != OnConflict::Error {
@@ -188,8 +199,11 @@ impl OnConflict {
 
 /// `--text` and `--types` with their values. The columns keep their order.
 fn type_options(types: &[(String, ColumnType)]) -> impl Iterator<Item = (&'static str, String)> {
-    let is_text = |(_, kind): &(String, ColumnType)| *kind == ColumnType::Text;
+    // Only `--types` takes a name with a comma.
+    let is_text =
+        |(name, kind): &(String, ColumnType)| *kind == ColumnType::Text && !name.contains(',');
     let part = |(column, kind): &(String, ColumnType)| match kind {
+        ColumnType::Text if column.contains(',') => format!("{column}=text"),
         ColumnType::Text => column.clone(),
         ColumnType::Number => format!("{column}=number"),
         ColumnType::Boolean => format!("{column}=boolean"),
