@@ -163,15 +163,21 @@ fn titles(rows: &[&SampleRow]) -> usize {
     let mut widest = rows[0].span();
     for at in 1..rows.len().min(TITLE_ROWS + 1) {
         let (above, row, below) = (&rows[..at], rows[at], &rows[at + 1..]);
+        let has_gap = row.line > above[at - 1].line + 1;
+        let has_labels = above.iter().all(|title| title.first_value().ends_with(':'));
         if row.span() <= widest {
+            // Details can be as wide as a narrow table. Then all other evidence is needed.
+            let is_apart = has_labels || (has_gap && at == 1);
+            if is_apart && row.span() == widest && row.has_names() && row.stands_out(below) {
+                found = at;
+            }
             continue;
         }
 
         let fitting = below.iter().filter(|other| other.span() > widest).count();
         let is_table = fitting > 0 && 4 * fitting >= below.len();
-        let is_apart = row.line > above[at - 1].line + 1
-            || above.iter().all(|title| title.first_value().ends_with(':'))
-            || (widest == 1 && (row.span() > 2 || above[0].cells.len() > 1));
+        let is_apart =
+            has_gap || has_labels || (widest == 1 && (row.span() > 2 || above[0].cells.len() > 1));
         let stands_out = row.stands_out(below);
         let is_named =
             if row.has_names() { is_apart || stands_out } else { is_apart && stands_out };

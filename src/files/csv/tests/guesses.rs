@@ -209,6 +209,8 @@ fn text_above_the_header_is_left_out_with_a_note() {
         ("Bank\nAccount,12345\nFrom,2024-01-01\n\n", 5),
         ("# made by a, b, c, d\n# today\n", 3),
         ("Who,,How much\n", 2),
+        ("Account:,Savings,EUR\nPeriod:,May,June\n", 3),
+        ("Report,May,2024\n\n", 3),
         ("\"Open\" \"quote\n", 2),
         (&"#\n".repeat(80), 81),
     ] {
