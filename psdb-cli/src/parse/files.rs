@@ -246,7 +246,7 @@ mod tests {
     #[test]
     fn the_options_of_csv_are_repeated_as_they_were_given() {
         for given in [
-            &["--delimiter", "tab", "--quote", "none", "--header-line", "3", "--null", "-,n.a."][..],
+            &["--delimiter", "tab", "--quote", "none", "--header-line", "3", "--null", "-,?"][..],
             &["--quote", "'", "--decimal", ",", "--thousands", " ", "--null", "", "--no-header"],
             &["--delimiter", ";", "--thousands", "none", "--types", "a, b=text,c=number"],
         ] {

@@ -251,8 +251,8 @@ pub(super) fn total_note(label: &[u8], line: u64) -> Option<String> {
     let label = label.strip_suffix(b":").unwrap_or(label);
     TOTALS.iter().any(|total| total.as_bytes().eq_ignore_ascii_case(label)).then(|| {
         format!(
-            "the last row, {} in line {line}, is stored like the others; remove it from the file if \
-             it has their sums",
+            "the last row, {} in line {line}, is stored like the others; remove it from the file \
+             if it has their sums",
             shown(label)
         )
     })

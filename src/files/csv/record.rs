@@ -50,9 +50,9 @@ fn check_row(table: &mut Table, row: &Row) -> Result<(), Error> {
     let (line, values, expected) = (row.line, row.len(), table.columns.len());
     if row.has_more_than(expected) || (values < expected && table.is_exported) {
         let advice = if table.is_exported { "" } else { "; see --delimiter and --header-line" };
-        return Err(invalid(format!(
-            "the record has {values} values, the first has {expected} names{advice}"
-        )));
+        let counted = |count, word| format!("{count} {word}{}", if count == 1 { "" } else { "s" });
+        let (values, names) = (counted(values, "value"), counted(expected, "name"));
+        return Err(invalid(format!("the record has {values}, the first has {names}{advice}")));
     }
 
     if let Some(column) = table.columns.get(values) {
@@ -212,8 +212,8 @@ impl Field<'_> {
         if number.is_rounded() {
             self.notes.add(Topic::Rounded, || {
                 format!(
-                    "column '{0}': {1} in line {line} is rounded to about 16 digits, as are all such \
-                     numbers; --text '{0}' keeps the digits",
+                    "column '{0}': {1} in line {line} is rounded to about 16 digits, as are all \
+                     such numbers; --text '{0}' keeps the digits",
                     escaped(&column.name),
                     shown(text)
                 )

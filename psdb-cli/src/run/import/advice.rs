@@ -51,7 +51,9 @@ mod tests {
     use crate::{help, parse};
 
     /// Together, they have every option of `import`.
-    const COMMANDS: [&str; 4] = [
+    const COMMANDS: [&str; 6] = [
+        "import a.csv --delimiter tab --quote \"'\" --header-line 3 --null '-,n. a.' --decimal ,",
+        "import a.csv --delimiter ; --quote none --no-header --null '' --thousands space",
         "import a --path 'my data.items' --keep-extended-json --nan-as-text --sheet 'Q1 2026'",
         "import it's $5.txt --format csv --text 'Zip Code,*' --types a=b=number,ok=boolean,l=json \
          --text é --encoding latin1 --skip 7 --on-conflict merge --stop-on-error",
