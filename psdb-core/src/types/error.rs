@@ -159,7 +159,7 @@ pub enum Error {
     },
     /// Some documents were changed before the rest failed. See the cause. The same call again
     /// changes the documents that match at that time.
-    #[error("{changed} documents were changed, then: {cause}")]
+    #[error("{} {} changed, then: {cause}", super::counted(*.changed, "documents"), if *.changed == 1 { "was" } else { "were" })]
     PartlyDone {
         /// How many were certainly changed.
         changed: u64,

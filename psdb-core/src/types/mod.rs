@@ -13,6 +13,7 @@
 //!
 //! **See also:** `codec`, for encodings.
 
+mod counted;
 mod error;
 mod feature;
 mod field_path;
@@ -53,4 +54,4 @@ pub use limits::{
     validate_node_name,
 };
 #[cfg_attr(not(psdb_internals), doc(hidden))]
-pub use value::PyError;
+pub use {counted::counted, value::PyError};

@@ -176,7 +176,7 @@ async fn a_stream_that_fails_late_does_not_deny_what_it_has_inserted() {
         let status = failed.expect_err("the second is refused");
         assert_eq!(status.code(), Code::InvalidArgument, "{status:?}");
         assert_eq!(outcome_of(&status), Outcome::Unknown, "{status:?}");
-        assert!(status.message().starts_with("1 documents were changed, then: "), "{status:?}");
+        assert!(status.message().starts_with("1 document was changed, then: "), "{status:?}");
     }
 
     let count =

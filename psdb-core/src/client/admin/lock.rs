@@ -203,7 +203,10 @@ impl Lock {
                     attempts.uncertain = true;
                     if router.has_passed(last_deadline) {
                         return Err(Error::DeadlineExceeded {
-                            what: format!("lock '{}' ({ahead} claims come before)", self.name),
+                            what: format!(
+                                "lock '{}' (claims that come before: {ahead})",
+                                self.name
+                            ),
                             after: self.wait + self.client.timeout,
                             outcome: Outcome::Unknown,
                         });

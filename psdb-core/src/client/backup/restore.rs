@@ -479,9 +479,10 @@ impl Restore {
         Err(Error::NotReady {
             what: format!("completing the restore of database '{}'", saved.name),
             reason: format!(
-                "it has {} documents and the backup has {}, or some differ: it was changed during \
+                "it has {} and the backup has {}, or some differ: it was changed during \
                  the restore; run 'psdb restore --abandon', and restore again",
-                found.documents, saved.totals.documents
+                crate::types::counted(found.documents, "documents"),
+                saved.totals.documents
             ),
         })
     }

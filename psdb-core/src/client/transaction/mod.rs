@@ -313,7 +313,9 @@ impl Transaction {
         let limit = format!("{TOO_LONG} {} seconds", self.0.limit.0.as_secs_f64());
         let limit = match self.0.attempt {
             0 => limit,
-            conflicts => format!("{limit}, after {conflicts} conflicts"),
+            conflicts => {
+                format!("{limit}, after {}", crate::types::counted(conflicts.into(), "conflicts"))
+            }
         };
         Error::TransactionLimit { limit }
     }

@@ -75,7 +75,10 @@ impl EncodedDocument {
     /// does not have.
     pub fn from_value(value: &Value) -> Result<Self> {
         let Value::Object(fields) = value else {
-            return Err(invalid(format!("a {} is not an object", value.type_name())));
+            return Err(invalid(format!(
+                "a value of the type {} is not an object",
+                value.type_name()
+            )));
         };
         let mut builder = Builder::new();
         builder.fields(fields).map_err(invalid)?;

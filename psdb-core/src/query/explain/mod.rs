@@ -23,7 +23,7 @@ use super::plan::{ChosenPlan, Plan};
 use super::source::{Direction, Documents, Estimate, Ids, LookAtEntry, Source, SourceIndex};
 use super::{Meter, PlanTree, Program};
 use crate::codec::EncodedDocument;
-use crate::types::{DocumentId, IndexName, Result, Value};
+use crate::types::{DocumentId, IndexName, Result, Value, counted};
 use remaining_filter::residual;
 
 /// A query that is to be explained.
@@ -113,7 +113,8 @@ pub fn analyze<S: Source>(
         .fact("documents_read", number(documents))
         .fact("results", number(results))
         .fact("skipped", number(skipped));
-    let read = format!("{entries} entries, {documents} documents read, {results} results");
+    let (entries, documents) = (counted(entries, "entries"), counted(documents, "documents"));
+    let read = format!("{entries}, {documents} read, {}", counted(results, "results"));
     let step = PlanTree { text: format!("{}; {read}", step.text), ..step };
 
     Ok(steps(query, &chosen, step))
