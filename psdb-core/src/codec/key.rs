@@ -77,10 +77,11 @@ pub fn encode_prefix(prefix: &str, out: &mut Vec<u8>) {
 /// The first eight bytes of a key or name as a number; missing ones count as zero. If two heads are
 /// different, the keys are in the same order as these numbers.
 pub(crate) fn head(key: &[u8]) -> u64 {
-    let mut head = [0; 8];
-    let length = key.len().min(head.len());
-    head[..length].copy_from_slice(&key[..length]);
-    u64::from_be_bytes(head)
+    if let Some(head) = key.first_chunk() {
+        return u64::from_be_bytes(*head);
+    }
+    // A loop is faster here than a call that copies a few bytes.
+    key.iter().enumerate().fold(0, |head, (at, byte)| head | u64::from(*byte) << (56 - 8 * at))
 }
 
 /// Cuts the key that begins at `start`, if it is longer than `cut` bytes. Returns whether it was

@@ -324,6 +324,9 @@ fn checked_body(bytes: Bytes, bodies: Bodies) -> Result<EncodedDocument> {
         Bodies::Foreign => EncodedDocument::from_bytes(bytes)?,
         Bodies::Checked => EncodedDocument::from_verified(bytes),
     };
+    if !body.may_have_metadata() {
+        return Ok(body);
+    }
     let mut reserved = std::iter::once("_id").chain(RESERVED_FIELDS);
     match reserved.find(|field| body.get(field).is_some()) {
         None => Ok(body),

@@ -17,7 +17,7 @@ use bytes::Bytes;
 
 use super::layout::{
     ARRAY, FALSE, FLOAT, INT, LARGE_INT, NULL, OBJECT, ObjectRef, SORTED_ABOVE, STRING, TRUE,
-    VERSION, ValueRef, word,
+    VERSION, ValueRef, are_equal, word,
 };
 use super::table::{Table, TableSize};
 use crate::codec::key::head;
@@ -33,8 +33,10 @@ pub(crate) struct DuplicateName(pub(crate) String);
 /// A document that is being written. Its outermost object is open from the start.
 pub(crate) struct Builder {
     bytes: Vec<u8>,
-    /// The open containers, the innermost last.
-    open: Vec<OpenContainer>,
+    /// The innermost open container.
+    open: OpenContainer,
+    /// The containers around it, the outermost first.
+    outer: Vec<OpenContainer>,
     /// The offsets of the items of all open containers, each from the beginning of its body.
     offsets: Vec<u32>,
 }
@@ -65,7 +67,8 @@ impl Builder {
         let mut document = Vec::with_capacity(bytes);
         document.push(VERSION);
         let root = OpenContainer { body: 1, first_offset: 0 };
-        Builder { bytes: document, open: vec![root], offsets: Vec::with_capacity(USUAL_ITEMS) }
+        let offsets = Vec::with_capacity(USUAL_ITEMS);
+        Builder { bytes: document, open: root, outer: Vec::new(), offsets }
     }
 
     /// The document will have at least this many bytes. A table takes two or more for each item.
@@ -74,6 +77,7 @@ impl Builder {
     }
 
     /// Begins the next field of the open object; its value must follow.
+    #[inline]
     pub(crate) fn name(&mut self, name: &str) {
         self.add_offset();
         self.sized(name.as_bytes());
@@ -85,11 +89,11 @@ impl Builder {
     }
 
     fn add_offset(&mut self) {
-        let open = self.open.last().expect("a container is open");
-        self.offsets.push((self.bytes.len() - open.body) as u32);
+        self.offsets.push((self.bytes.len() - self.open.body) as u32);
     }
 
     /// Writes a length and the bytes.
+    #[inline]
     fn sized(&mut self, bytes: &[u8]) {
         self.bytes.extend_from_slice(&(bytes.len() as u32).to_le_bytes());
         self.bytes.extend_from_slice(bytes);
@@ -122,6 +126,7 @@ impl Builder {
         self.bytes.extend_from_slice(&value.to_le_bytes());
     }
 
+    #[inline]
     pub(crate) fn string(&mut self, text: &str) {
         self.bytes.push(STRING);
         self.sized(text.as_bytes());
@@ -139,17 +144,24 @@ impl Builder {
         self.bytes.push(tag);
         self.bytes.extend_from_slice(&[0; 4]);
         let first_offset = self.offsets.len();
-        self.open.push(OpenContainer { body: self.bytes.len(), first_offset });
+        self.outer.push(self.open);
+        self.open = OpenContainer { body: self.bytes.len(), first_offset };
+    }
+
+    /// Returns the innermost container, and goes on with the one around it.
+    fn leave(&mut self) -> OpenContainer {
+        let outer = self.outer.pop().expect("a container below the root is open");
+        std::mem::replace(&mut self.open, outer)
     }
 
     pub(crate) fn close_array(&mut self) {
-        let open = self.open.pop().expect("an array is open");
+        let open = self.leave();
         self.insert_table(open, &[]);
         self.patch_size(open.body);
     }
 
     pub(crate) fn close_object(&mut self) -> Result<(), DuplicateName> {
-        let open = self.open.pop().expect("an object is open");
+        let open = self.leave();
         self.finish_object(open)?;
         self.patch_size(open.body);
         Ok(())
@@ -170,7 +182,7 @@ impl Builder {
             &self.bytes[at + 4..at + 4 + word(&self.bytes, at)]
         };
         let count = offsets.len() as u32;
-        let is_new = |index: u32| (0..index).all(|earlier| name(earlier) != name(index));
+        let is_new = |index: u32| (0..index).all(|earlier| !are_equal(name(earlier), name(index)));
         if offsets.len() <= SORTED_ABOVE && (1..count).all(is_new) {
             return Ok(Vec::new());
         }
@@ -180,7 +192,8 @@ impl Builder {
         order.sort_unstable_by(|a, b| {
             a.head.cmp(&b.head).then_with(|| name(a.index).cmp(name(b.index)))
         });
-        match order.windows(2).find(|pair| name(pair[0].index) == name(pair[1].index)) {
+        let are_same = |a: &Ranked, b: &Ranked| a.head == b.head && name(a.index) == name(b.index);
+        match order.windows(2).find(|pair| are_same(&pair[0], &pair[1])) {
             Some(pair) => {
                 let name = String::from_utf8_lossy(name(pair[0].index));
                 Err(DuplicateName(name.into_owned()))
@@ -219,9 +232,8 @@ impl Builder {
     /// Closes the outermost object and returns the document's bytes. Nothing can be written after
     /// this.
     pub(crate) fn finish(&mut self) -> Result<Bytes, DuplicateName> {
-        let root = self.open.pop().expect("the root is open");
-        assert!(self.open.is_empty(), "{} containers were left open", self.open.len());
-        self.finish_object(root)?;
+        assert!(self.outer.is_empty(), "{} containers were left open", self.outer.len());
+        self.finish_object(self.open)?;
         Ok(Bytes::from(std::mem::take(&mut self.bytes)))
     }
 
@@ -234,8 +246,7 @@ impl Builder {
         };
         let entries = begin(fields.start)..begin(fields.end);
 
-        let open = self.open.last().expect("a container is open");
-        let at = self.bytes.len() - open.body;
+        let at = self.bytes.len() - self.open.body;
         self.offsets.extend(fields.map(|field| (at + table.item(field) - entries.start) as u32));
         self.bytes.extend_from_slice(&object.body[entries]);
     }

@@ -16,6 +16,9 @@ pub const RESERVED_FIELDS: [&str; 3] = ["_version", "_created_at", "_updated_at"
 /// About as many bytes as metadata adds to a body, besides the id itself.
 const METADATA_BYTES: usize = 160;
 
+/// Above this number of fields, searches for single names are faster than a look at all.
+const FEW_FIELDS: usize = 32;
+
 /// The bytes of the fields `_created_at` and `_updated_at`. Each has a name of 11 bytes and a text
 /// of 24, both with their lengths, and a tag.
 const TIMES_BYTES: usize = 2 * (4 + 11 + 1 + 4 + 24);
@@ -41,6 +44,9 @@ impl EncodedDocument {
     /// [`Error::ReservedField`] for a field that only PSDB sets, [`Error::InvalidDocument`] for an
     /// `_id` that is not a string, [`Error::InvalidName`] for an `_id` of a wrong length.
     pub fn split_id(&self) -> Result<(Option<DocumentId>, EncodedDocument)> {
+        if !self.may_have_metadata() {
+            return Ok((None, self.clone()));
+        }
         let root = self.root();
         if let Some(field) = RESERVED_FIELDS.iter().find(|field| root.get(field).is_some()) {
             return Err(Error::ReservedField { field: (*field).to_owned() });
@@ -77,7 +83,14 @@ impl EncodedDocument {
 
     /// The document without the fields that only PSDB sets. It keeps its `_id`.
     pub fn without_reserved(&self) -> EncodedDocument {
-        self.without(&RESERVED_FIELDS)
+        if self.may_have_metadata() { self.without(&RESERVED_FIELDS) } else { self.clone() }
+    }
+
+    /// False if it has neither `_id` nor a field that only PSDB sets. One look at the names of a
+    /// small document is faster than a search for each of these.
+    pub(crate) fn may_have_metadata(&self) -> bool {
+        let root = self.root();
+        root.len() > FEW_FIELDS || (0..root.len()).any(|at| root.unread(at).0.starts_with(b"_"))
     }
 
     /// The id and the stored form of a document that has all its metadata, such as one that was
@@ -140,10 +153,16 @@ impl EncodedDocument {
         builder.copy_fields(self.root(), 0..self.root().len());
         builder.name("_version");
         builder.int(i128::from(metadata.version));
-        builder.name("_created_at");
-        metadata.created_at.with_text(|text| builder.string(text));
-        builder.name("_updated_at");
-        metadata.updated_at.with_text(|text| builder.string(text));
+        metadata.created_at.with_text(|created| {
+            builder.name("_created_at");
+            builder.string(created);
+            builder.name("_updated_at");
+            if metadata.updated_at == metadata.created_at {
+                builder.string(created);
+            } else {
+                metadata.updated_at.with_text(|updated| builder.string(updated));
+            }
+        });
         finish(builder).expect("a body has no metadata")
     }
 

@@ -82,7 +82,7 @@ fn check_object(body: &[u8], depth: usize) -> Check<()> {
         let value = (at + 4).checked_add(length).filter(|value| *value <= body.len());
         let value = value.ok_or("a field's name is cut short")?;
         let name = &body[at + 4..value];
-        std::str::from_utf8(name).map_err(|_| "a field's name is not UTF-8")?;
+        check_text(name, "a field's name is not UTF-8")?;
         if let Some(place) = names.get_mut(index) {
             *place = name;
         }
@@ -138,6 +138,11 @@ fn check_value(bytes: &[u8], depth: usize) -> Check<usize> {
     }
 }
 
+fn check_text(bytes: &[u8], mistake: &'static str) -> Check<()> {
+    // Most texts are short and ASCII, which takes less time to see.
+    if bytes.is_ascii() || std::str::from_utf8(bytes).is_ok() { Ok(()) } else { Err(mistake) }
+}
+
 fn check_number(tag: u8, payload: &[u8]) -> Check<()> {
     let bytes = payload.first_chunk::<8>().ok_or("a number is cut short")?;
     match tag {
@@ -154,7 +159,7 @@ fn check_sized(tag: u8, body: &[u8], depth: usize) -> Check<()> {
         return Err("it is nested too deeply");
     }
     match tag {
-        STRING => std::str::from_utf8(body).map(|_| ()).map_err(|_| "a string is not UTF-8"),
+        STRING => check_text(body, "a string is not UTF-8"),
         ARRAY => check_array(body, depth),
         _ => check_object(body, depth),
     }

@@ -72,6 +72,8 @@ type Read<T> = std::result::Result<T, String>;
 
 struct Reader<'a> {
     text: &'a [u8],
+    /// The text up to its first byte that is not UTF-8. One check is faster than one per string.
+    valid: &'a str,
     /// The position of the next byte.
     at: usize,
     /// The deepest nesting that is allowed.
@@ -86,7 +88,9 @@ impl<'a> Reader<'a> {
         // The binary form is mostly a little longer than the text.
         let builder = Builder::with_capacity((text.len() * 3 / 2).min(FIRST_BYTES));
         let max_bytes = limits.stored_bytes().saturating_add(METADATA_BYTES);
-        Reader { text, at: 0, nesting: limits.nesting, max_bytes, builder }
+        let valid = std::str::from_utf8(text)
+            .unwrap_or_else(|_| text.utf8_chunks().next().map_or("", |chunk| chunk.valid()));
+        Reader { text, valid, at: 0, nesting: limits.nesting, max_bytes, builder }
     }
 
     fn is_full(&self) -> bool {
@@ -241,7 +245,7 @@ impl<'a> Reader<'a> {
         }
 
         // Parse it and write it.
-        let text = std::str::from_utf8(&self.text[start..self.at]).map_err(|e| e.to_string())?;
+        let text = self.valid.get(start..self.at).ok_or("a number was expected")?;
         let stored = if integer {
             text.parse::<i128>().is_ok_and(|value| self.builder.int(value))
         } else {
@@ -282,7 +286,7 @@ impl<'a> Reader<'a> {
 
         let plain = self.plain_text();
         let text: Option<Cow<'a, str>> = if self.peek() == Some(b'"') {
-            std::str::from_utf8(plain).ok().map(Cow::Borrowed)
+            self.valid.get(opened + 1..self.at).map(Cow::Borrowed)
         } else {
             String::from_utf8(self.escaped_text(plain, opened)?).ok().map(Cow::Owned)
         };
@@ -315,8 +319,7 @@ impl<'a> Reader<'a> {
     /// Reads the text up to the next quote, escape or control character.
     fn plain_text(&mut self) -> &'a [u8] {
         let rest = &self.text[self.at..];
-        let plain = rest.iter().take_while(|b| **b >= 0x20 && **b != b'"' && **b != b'\\');
-        let length = plain.count();
+        let length = plain_length(rest);
         self.at += length;
         &rest[..length]
     }
@@ -402,5 +405,43 @@ impl<'a> Reader<'a> {
         let start = before.iter().rposition(|byte| *byte == b'\n').map_or(0, |at| at + 1);
         let column = String::from_utf8_lossy(&before[start..]).chars().count() + 1;
         Error::InvalidDocument { reason: format!("{reason} (line {line}, column {column})") }
+    }
+}
+
+/// The number of bytes before the first quote, backslash or control character.
+fn plain_length(text: &[u8]) -> usize {
+    const ONES: u64 = u64::from_le_bytes([1; 8]);
+    // Sets the high bit of each byte below `limit`. A borrow can set it only in later bytes.
+    let below = |word: u64, limit: u64| word.wrapping_sub(ONES * limit) & !word & (ONES * 0x80);
+
+    let (words, rest) = text.as_chunks::<8>();
+    for (index, bytes) in words.iter().enumerate() {
+        let word = u64::from_le_bytes(*bytes);
+        let equal_to = |byte: u8| below(word ^ (ONES * u64::from(byte)), 1);
+        let found = below(word, 0x20) | equal_to(b'"') | equal_to(b'\\');
+        if found != 0 {
+            return index * 8 + found.trailing_zeros() as usize / 8;
+        }
+    }
+    let is_plain = |byte: &&u8| **byte >= 0x20 && !matches!(byte, b'"' | b'\\');
+    words.len() * 8 + rest.iter().take_while(is_plain).count()
+}
+
+#[cfg(test)]
+mod tests {
+    //! Proves that the search by words finds what a search by bytes finds.
+
+    use super::plain_length;
+
+    #[test]
+    fn each_byte_ends_a_plain_text_or_not_at_each_position() {
+        for filler in [b' ', b'!', b'#', b']', 0x7f, 0x80, 0xa2, 0xff] {
+            for (byte, position) in (0..=255).flat_map(|byte| (0..19).map(move |at| (byte, at))) {
+                let mut text = [filler; 19];
+                text[position] = byte;
+                let ends = byte < 0x20 || byte == b'"' || byte == b'\\';
+                assert_eq!(plain_length(&text), if ends { position } else { 19 }, "{text:?}");
+            }
+        }
     }
 }
