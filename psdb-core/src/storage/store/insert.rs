@@ -40,6 +40,8 @@ pub(super) struct LastLeaf {
     tree: Bytes,
     leaf: Option<Pointer>,
     bounds: Bounds,
+    /// No key of the tree is greater. It is known after an insert at the end of the tree.
+    greatest: Bound,
     /// Memory for building cells.
     cell: ValueCell,
 }
@@ -100,6 +102,13 @@ impl LastLeaf {
     /// Forgets the leaf.
     pub(super) fn forget(&mut self) {
         self.leaf = None;
+        self.greatest.is_set = false;
+    }
+
+    /// Whether `key` is known to be greater than all keys of a tree. A writer that adds ascending
+    /// keys then needs no walk down to learn that each is new.
+    pub(super) fn is_behind_all(&self, tree: &[u8], key: &[u8]) -> bool {
+        self.greatest.get().is_some_and(|greatest| self.tree == tree && greatest < key)
     }
 }
 
@@ -226,6 +235,9 @@ impl Store {
         }
         self.last_leaf.leaf = Some(leaf);
         self.last_leaf.bounds = bounds;
+        if place.is_last {
+            self.last_leaf.greatest.set(key);
+        }
         Ok(is_new)
     }
 
@@ -233,7 +245,7 @@ impl Store {
     /// and have room. Does nothing if the writer does not own that leaf any more (`copy_on_write`).
     /// Returns how many entries were put, and how many of their keys are new.
     fn insert_into_last_leaf(&mut self, tree: &[u8], entries: &[Entry<'_>]) -> (usize, u64) {
-        let LastLeaf { tree: last_tree, leaf, bounds, cell } = &mut self.last_leaf;
+        let LastLeaf { tree: last_tree, leaf, bounds, greatest, cell } = &mut self.last_leaf;
         let belongs = |(key, _): &Entry<'_>| last_tree[..] == *tree && bounds.contain(key);
         let Some(leaf) = leaf.filter(|_| entries.first().is_some_and(belongs)) else {
             return (0, 0);
@@ -243,7 +255,13 @@ impl Store {
         let put = pager.update_since(leaf.id, self.era.newest_snapshot(), |page| {
             put_into_page(page, bounds, cell, entries)
         });
-        put.unwrap_or_default()
+        let (put, new_keys) = put.unwrap_or_default();
+        for (key, _) in &entries[..put] {
+            if greatest.get().is_some_and(|greatest| greatest < *key) {
+                greatest.set(key);
+            }
+        }
+        (put, new_keys)
     }
 
     /// Walks down to the place of `key`. Calls `visit_branch` with each branch on the way and the

@@ -180,6 +180,9 @@ impl Store {
     ///
     /// [`StorageError::Io`] or [`StorageError::Corrupt`] when a page cannot be read.
     pub fn get(&self, tree: &[u8], key: &[u8]) -> Result<Option<Bytes>, StorageError> {
+        if self.last_leaf.is_behind_all(tree, key) {
+            return self.shared.pager.check_usable().map(|()| None);
+        }
         read::get(&self.shared.pager, self.root(tree), key)
     }
 

@@ -22,6 +22,9 @@
 //! The segment that a log is opened with gets its zeros in growing steps, as it fills. So a log
 //! that is opened for a few records writes few zeros.
 //!
+//! No zeros are written while the batches are large, as in an import. They would double the bytes
+//! written, and the sync of a large batch gains little from them.
+//!
 //! Invariants:
 //! 1. There is at most one spare, and only the writer uses it.
 //! 2. A full disk is not an error here: the spare contains no data and is removed.
@@ -148,8 +151,12 @@ impl Preallocator {
 
     /// Whether the spare of segment `number` should get more zeros, to have `due` bytes.
     pub(super) fn lacks(&self, number: u64, due: u64) -> bool {
-        let filled = self.spare.as_ref().map_or(0, |spare| spare.filled);
-        filled < due && self.given_up != number
+        self.filled() < due && self.given_up != number
+    }
+
+    /// How many bytes the spare has.
+    pub(super) fn filled(&self) -> u64 {
+        self.spare.as_ref().map_or(0, |spare| spare.filled)
     }
 
     /// Fills the spare of segment `number` until it has `due` bytes. Creates it if there is none.

@@ -56,6 +56,10 @@ const BRIEF_BYTES: usize = 16 << 10;
 const FAST_SYNC: Duration = Duration::from_micros(500);
 /// After how many fast syncs in a row the next one is expected to be fast.
 const FAST_SERIES: u32 = 4;
+/// Batches of this size get no zeros ahead of them: these would take longer than they save.
+const BULK_BYTES: usize = 128 << 10;
+/// The most zeros that the spare gets after one batch, when it has to catch up.
+const CATCH_UP_BYTES: u64 = 2 << 20;
 
 /// The end of the log, and everything that is needed to append to it.
 pub(super) struct Writer {
@@ -69,10 +73,12 @@ pub(super) struct Writer {
     batch_at: u64,
     buffer: BatchBuffer,
     spare: Preallocator,
-    /// Up to where the segment has zeros; `None` after the one that the log was opened with.
+    /// Up to where the segment has zeros; `None` if it is to get no more.
     prepared: Option<u64>,
     /// How many batches in a row were synced within [`FAST_SYNC`].
     fast_syncs: u32,
+    /// The moving average of the sizes of batches.
+    usual_bytes: usize,
     _lock: DirectoryLock,
 }
 
@@ -184,6 +190,7 @@ impl Writer {
             spare,
             prepared,
             fast_syncs: 0,
+            usual_bytes: 0,
             _lock: lock,
         }
     }
@@ -307,6 +314,7 @@ impl Writer {
 
         let (bytes, chain) = self.buffer.finish(self.segment.salt, self.chain);
         self.batch_at = self.segment.len;
+        self.usual_bytes = (3 * self.usual_bytes + bytes.len()) / 4;
         let began = self.env.instant();
         self.segment.append(bytes)?;
         let was_fast = self.env.instant().elapsed_since(began) <= FAST_SYNC;
@@ -334,10 +342,12 @@ impl Writer {
         }
 
         let (bytes, chain) = checkpoint.finish(salt, self.chain);
+        let filled = self.spare.filled();
         let spare = self.spare.take(number);
         self.segment = Segment::create(&**self.env.disk(), &self.dir, header, bytes, spare)?;
         self.chain = chain;
-        self.prepared = None;
+        // After a bulk load the spare is not complete. Small batches then get their zeros in steps.
+        self.prepared = Some(filled).filter(|_| self.capacity(0) > preallocation::SYNC_BYTES);
         self.shared.streams.lock().begin_segment(number);
 
         let mut stats = self.shared.stats.lock();
@@ -420,7 +430,7 @@ impl Writer {
     /// Where the zeros of the current segment end, if it needs more soon.
     fn unprepared(&self) -> Option<u64> {
         let needed = self.capacity(0).min(self.segment.len + BRIEF_BYTES as u64);
-        self.prepared.filter(|prepared| *prepared < needed)
+        self.prepared.filter(|prepared| *prepared < needed && self.usual_bytes < BULK_BYTES)
     }
 
     /// Adds zeros to the segment that the log was opened with: about as many as the log has written
@@ -440,10 +450,13 @@ impl Writer {
     /// How many bytes the file of the next segment should have by now. It is begun when the current
     /// segment is half full, and is complete when that is three quarters full.
     fn spare_due(&self) -> u64 {
+        if self.usual_bytes >= BULK_BYTES {
+            return 0;
+        }
         let current = self.capacity(0);
         let next = self.capacity(1);
         let beyond_half = self.segment.len.saturating_sub(current / 2);
         let due = next * beyond_half / (current / 4).max(1);
-        next.min(due.next_multiple_of(SPARE_STEP_BYTES))
+        next.min(due.next_multiple_of(SPARE_STEP_BYTES)).min(self.spare.filled() + CATCH_UP_BYTES)
     }
 }

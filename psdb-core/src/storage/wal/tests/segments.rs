@@ -286,3 +286,28 @@ fn segments_have_different_salts_even_if_random_numbers_repeat() {
         assert!(salts.len() > 12 && different.len() == salts.len(), "{salts:x?}");
     });
 }
+
+#[test]
+fn large_batches_get_no_zeros_and_small_ones_get_them_again() {
+    run(async {
+        let disk = SimDisk::new();
+        let (wal, _) = open(&disk, WalOptions { segment_bytes: 4 << 20, ..SMALL }).await.unwrap();
+        let large = "x".repeat(500_000);
+        for index in 1..=26 {
+            wal.write(vec![append(1, index, &large)]).await.unwrap();
+        }
+        let written = disk.stats().bytes_written;
+        assert!((13_000_000..13_500_000).contains(&written), "{written}");
+
+        for index in 27..=40 {
+            wal.write(vec![append(1, index, "small")]).await.unwrap();
+        }
+        let last = segment_files(&disk).pop().unwrap();
+        let length = disk.open(&dir().join(&last), OpenMode::Read).unwrap().len().unwrap();
+        assert!(length > used_bytes(&disk, number_of(&last).unwrap()) + 16_000, "{length}");
+
+        drop(wal);
+        disk.power_loss(5);
+        assert_eq!(contents(&disk).await[&1].entries.len(), 40);
+    });
+}
