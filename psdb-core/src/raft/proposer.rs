@@ -5,6 +5,9 @@
 //! and one quorum round serve many requests (the engine waits for the sync of each entry by
 //! itself).
 //!
+//! A *bulk* entry is the exception: a large one whose requests are all made. It is written to the
+//! log while the bulk entry before it is applied, since both take long.
+//!
 //! Invariants:
 //! 1. A refusal ([`ProposeError::NotLeader`], [`Error::Overloaded`]) means that nothing was
 //!    proposed. After any other error the outcome is unknown.
@@ -13,10 +16,9 @@
 //!    reach a majority. Otherwise the engine's write could hang when a snapshot is installed
 //!    meanwhile.
 //! 3. The requests of one proposal stay together, in order.
-//!
-//! **Not supported:** several entries of one group in flight. Shards work in parallel instead.
+//! 4. An entry that is not a bulk entry is the only one in flight.
 
-use std::future::Future;
+use std::future::{Future, poll_fn};
 use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
@@ -30,6 +32,9 @@ use crate::env::{Env, Instant, Task, lending, task};
 use crate::protocol::TransactionLock;
 use crate::transport::BoxFuture;
 use crate::types::{Address, Error, GroupId, Outcome, Timestamp};
+
+/// The least bytes of commands in a bulk entry.
+const BULK_BYTES: usize = 64 << 10;
 
 /// Why a proposal has no response.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -260,10 +265,12 @@ impl Batcher {
     async fn run(mut self) {
         let mut left_over = None;
         let mut was_shared = false;
+        // The write of the last entry, if that is a bulk entry and not yet applied.
+        let mut earlier: Option<BoxFuture<'static, ()>> = None;
         loop {
             let first = match left_over.take() {
                 Some(first) => first,
-                None => match self.waiting.recv().await {
+                None => match beside(&mut earlier, self.waiting.recv()).await {
                     Some(first) if first.is_given_up() => continue,
                     Some(first) => first,
                     None => return,
@@ -275,12 +282,36 @@ impl Batcher {
                 // would have to wait for two entries.
                 task::yield_now().await;
             }
-            let gate = self.gate.clone();
-            let _open = gate.read().await;
+            let is_large = is_bulk(std::slice::from_ref(&first));
+            if !is_large && let Some(earlier) = earlier.take() {
+                // More proposals can join this one meanwhile.
+                earlier.await;
+            }
+            let open = beside(&mut earlier, self.gate.clone().read_owned()).await;
             let batch;
-            (batch, left_over) = self.gather(first);
+            (batch, left_over) = if earlier.is_none() && is_large {
+                // Alone it is soon being applied, and meanwhile the others are written.
+                (vec![first], None)
+            } else {
+                self.gather(first)
+            };
             was_shared = batch.len() > 1;
-            self.write(batch).await;
+
+            if is_bulk(&batch) {
+                let quorum = self.quorum.clone();
+                let last = earlier.replace(Box::pin(async move {
+                    write_entry(&quorum, batch).await;
+                    drop(open);
+                }));
+                if let Some(last) = last {
+                    beside(&mut earlier, last).await;
+                }
+            } else {
+                if let Some(earlier) = earlier.take() {
+                    earlier.await;
+                }
+                write_entry(&self.quorum, batch).await;
+            }
         }
     }
 
@@ -305,68 +336,83 @@ impl Batcher {
         }
         (batch, None)
     }
+}
 
-    /// Writes a batch as one log entry, and answers its proposals.
-    async fn write(&self, mut batch: Vec<WaitingProposal>) {
-        let QuorumWatch { env, group, raft, .. } = &self.quorum;
-        let now = env.instant();
-        let time = env.now();
-        let deadline = batch.iter().map(|waiting| waiting.deadline).max().unwrap_or(now);
+fn is_bulk(batch: &[WaitingProposal]) -> bool {
+    batch.iter().all(|waiting| matches!(waiting.work, Work::Ready(_)))
+        && batch.iter().map(WaitingProposal::bytes).sum::<usize>() >= BULK_BYTES
+}
 
-        // Requests that depend on the state come first, so that no other one changes it before.
-        batch.sort_by_key(|waiting| matches!(waiting.work, Work::Ready(_)));
-        let mut requests = Vec::with_capacity(batch.len());
-        let mut callers = Vec::with_capacity(batch.len());
-        for WaitingProposal { work, answer, .. } in batch {
-            let made = match work {
-                Work::Ready(requests) => requests,
-                Work::Late { make, .. } => make(time),
-            };
-            if made.is_empty() {
-                let _gave_up = answer.send(Ok(Written { log_id: None, time, answers: Vec::new() }));
-                continue;
-            }
-            callers.push((answer, made.len()));
-            requests.extend(made);
+/// Waits for `work`, and lets `other` go on meanwhile. It becomes `None` when it has ended.
+async fn beside<T>(other: &mut Option<BoxFuture<'static, ()>>, work: impl Future<Output = T>) -> T {
+    let mut work = pin!(work);
+    poll_fn(|context| {
+        other.take_if(|other| other.as_mut().poll(context).is_ready());
+        work.as_mut().poll(context)
+    })
+    .await
+}
+
+/// Writes a batch as one log entry, and answers its proposals.
+async fn write_entry(quorum: &QuorumWatch, mut batch: Vec<WaitingProposal>) {
+    let QuorumWatch { env, group, raft, .. } = quorum;
+    let now = env.instant();
+    let time = env.now();
+    let deadline = batch.iter().map(|waiting| waiting.deadline).max().unwrap_or(now);
+
+    // Requests that depend on the state come first, so that no other one changes it before.
+    batch.sort_by_key(|waiting| matches!(waiting.work, Work::Ready(_)));
+    let mut requests = Vec::with_capacity(batch.len());
+    let mut callers = Vec::with_capacity(batch.len());
+    for WaitingProposal { work, answer, .. } in batch {
+        let made = match work {
+            Work::Ready(requests) => requests,
+            Work::Late { make, .. } => make(time),
+        };
+        if made.is_empty() {
+            let _gave_up = answer.send(Ok(Written { log_id: None, time, answers: Vec::new() }));
+            continue;
         }
-        if requests.is_empty() {
+        callers.push((answer, made.len()));
+        requests.extend(made);
+    }
+    if requests.is_empty() {
+        return;
+    }
+
+    let count = requests.len();
+    let entry = Batch { time, requests: Arc::from(requests) };
+    let limit = (deadline, deadline.elapsed_since(now));
+    let written = quorum.wait(limit, raft.client_write(entry)).await;
+
+    let failed = match written {
+        Ok(Ok(response)) if response.data.0.len() == count => {
+            let log_id = Some(response.log_id);
+            let mut answers = response.data.0.into_iter();
+            for (caller, requests) in callers {
+                let answers = answers.by_ref().take(requests).collect();
+                let _gave_up = caller.send(Ok(Written { log_id, time, answers }));
+            }
             return;
         }
+        Ok(Ok(response)) => Error::Internal {
+            reason: format!(
+                "{} answers came for {} requests of {}",
+                response.data.0.len(),
+                count,
+                group_name(*group)
+            ),
+            outcome: Outcome::Unknown,
+        },
+        Ok(Err(error)) => Error::Unavailable {
+            what: group_name(*group),
+            reason: error.to_string(),
+            outcome: Outcome::Unknown,
+        },
+        Err(error) => error,
+    };
 
-        let count = requests.len();
-        let entry = Batch { time, requests: Arc::from(requests) };
-        let limit = (deadline, deadline.elapsed_since(now));
-        let written = self.quorum.wait(limit, raft.client_write(entry)).await;
-
-        let failed = match written {
-            Ok(Ok(response)) if response.data.0.len() == count => {
-                let log_id = Some(response.log_id);
-                let mut answers = response.data.0.into_iter();
-                for (caller, requests) in callers {
-                    let answers = answers.by_ref().take(requests).collect();
-                    let _gave_up = caller.send(Ok(Written { log_id, time, answers }));
-                }
-                return;
-            }
-            Ok(Ok(response)) => Error::Internal {
-                reason: format!(
-                    "{} answers came for {} requests of {}",
-                    response.data.0.len(),
-                    count,
-                    group_name(*group)
-                ),
-                outcome: Outcome::Unknown,
-            },
-            Ok(Err(error)) => Error::Unavailable {
-                what: group_name(*group),
-                reason: error.to_string(),
-                outcome: Outcome::Unknown,
-            },
-            Err(error) => error,
-        };
-
-        for (caller, _) in callers {
-            let _gave_up = caller.send(Err(failed.clone()));
-        }
+    for (caller, _) in callers {
+        let _gave_up = caller.send(Err(failed.clone()));
     }
 }

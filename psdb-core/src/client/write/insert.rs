@@ -3,10 +3,11 @@
 //! Invariant: under an idempotency key, each attempt sends the same documents to the same shard in
 //! the same batches, also those whose ids the client generates. The answer has the first ids.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use bytes::Bytes;
+use futures_util::{FutureExt as _, StreamExt as _, stream};
 
 use super::commits::{Batch, BatchResults};
 use crate::client::database::{Database, shard_of};
@@ -25,6 +26,11 @@ use crate::types::{DocumentId, Error, Outcome, Result, ShardId, validate_documen
 const CLAIMED_DOCUMENTS: usize = 1_000;
 /// The most bytes of them, unless a single one is larger.
 const CLAIMED_BYTES: usize = 4 << 20;
+/// How many batches of a call may be under way to one shard: some are applied, some are written to
+/// the log, and one is sent.
+const BATCHES_AT_ONCE: usize = 4;
+/// Larger batches are sent one after the other, so that each has all of a slow connection.
+const OVERLAPPING_BYTES: usize = 1 << 20;
 
 /// A document that is about to be stored.
 pub(crate) struct NewDocument {
@@ -192,16 +198,17 @@ impl Database {
             by_shard.entry(shard_of(route, &id)?).or_default().push((position, id));
         }
 
-        // One task for each shard, which writes its batches one after the other.
-        let start = |(shard, placed)| {
+        // One task for each shard, which writes its batches in their order.
+        let start = |(shard, placed): (ShardId, Vec<Placed>)| {
+            let at_once = if self.may_overlap(documents, &placed) { BATCHES_AT_ONCE } else { 1 };
             let batches = self.batches(documents, placed);
             let (router, place) = (self.router().clone(), (shard, route.info.id));
             let task = async move {
-                let mut answers = Vec::new();
-                for (placed, batch) in batches {
-                    answers.push((placed, router.write_batch(place, batch, call).await));
-                }
-                answers
+                let write = |(placed, batch)| {
+                    router.write_batch(place, batch, call).map(|answer| (placed, answer))
+                };
+                let writes: Vec<_> = batches.into_iter().map(write).collect();
+                stream::iter(writes).buffered(at_once).collect::<Vec<_>>().await
             };
             (shard, self.router().env().spawn(task))
         };
@@ -225,6 +232,22 @@ impl Database {
         }
         let missing = || Err(Error::unexpected_response("a shard"));
         Ok(results.into_iter().map(|result| result.unwrap_or_else(missing)).collect())
+    }
+
+    /// Whether a batch of these documents may be sent before the last one is answered. It may then
+    /// overtake that one, so no id may come twice, and no idempotency key may count the batches.
+    fn may_overlap(&self, documents: &[NewDocument], placed: &[Placed]) -> bool {
+        let size = self.router().options.batch_operations.max(1);
+        let is_small = |batch: &[Placed]| {
+            let bytes = batch.iter().map(|(position, _)| documents[*position].bytes.len());
+            bytes.sum::<usize>() <= OVERLAPPING_BYTES
+        };
+        let mut ids = BTreeSet::new();
+        placed.len() > size
+            && self.named().is_none()
+            && placed.chunks(size).all(is_small)
+            && (placed.is_sorted_by(|a, b| a.1 < b.1)
+                || placed.iter().all(|(_, id)| ids.insert(id)))
     }
 
     /// Generates an id. Under an idempotency key it belongs to the same shard in each attempt.
