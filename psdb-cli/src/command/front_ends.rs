@@ -18,7 +18,7 @@ use psdb::{Address, Client, Connector, Database, DocumentId, Lock, ShardId, Tran
 use crate::parse;
 
 /// A command for each operation that the shell has.
-const COMMANDS: &str = r#"insert {}
+const COMMANDS: &str = "insert {}
 insert_all []
 read ID
 read_by INDEX VALUE
@@ -79,7 +79,7 @@ user require on
 import FILE
 export FILE
 backup DIR
-restore DIR"#;
+restore DIR";
 
 const NO_PATHS: &str = "only clients read and write files";
 const INSIDE_CLIENT: &str = "the client does this itself";
@@ -89,7 +89,9 @@ const NO_KEYS: &str = "the shell retries by itself, and has no keys";
 /// The text of a call that compiles. It is never made.
 macro_rules! call {
     (|$($name:ident: $type:ty),*| $call:expr) => {{
-        let _compiles = |$($name: $type),*| drop($call);
+        let _compiles = |$($name: $type),*| {
+            let _unused = $call;
+        };
         Ok(stringify!($call).split_whitespace().collect::<Vec<_>>().join(" "))
     }};
 }
@@ -97,7 +99,7 @@ macro_rules! call {
 /// The names of fields that a request has.
 macro_rules! fields {
     ($($request:ident.$field:ident),*) => {{
-        $(drop(Some(Box::new(v1::$request::default().$field)));)*
+        $(let _exists = v1::$request::default().$field;)*
         let mut names = vec![$(stringify!($field)),*];
         names.dedup();
         Ok(names.join("`, `"))
@@ -132,7 +134,9 @@ fn in_rust(operation: Operation) -> Cell {
         O::Group => call!(|db: &Database, aggregate: _| db.group(L, aggregate)),
         O::Distinct => call!(|db: &Database| db.distinct(L)),
         O::Explain => call!(|db: &Database| db.explain(L)),
-        O::Describe => call!(|documents: &Documents| documents.describe(10, 3, &mut |_| ())),
+        O::Describe => {
+            call!(|documents: &Documents, progress: _| documents.describe(10, 3, progress))
+        }
         O::Batch => Err(AS_CODE),
         O::Begin => call!(|client: &Client| client.begin()),
         O::BeginReadOnly => call!(|client: &Client| client.snapshot([NAME])),
@@ -336,7 +340,7 @@ fn options() -> Vec<(&'static str, [Cell; 3])> {
 
 fn shown(cells: &[Cell]) -> String {
     let shown = |cell: &Cell| match cell {
-        Ok(how) => format!("`{}`", how.replace('|', "\\|")),
+        Ok(how) => format!("`{how}`"),
         Err(reason) => format!("*{reason}*"),
     };
     cells.iter().map(shown).collect::<Vec<_>>().join(" | ")

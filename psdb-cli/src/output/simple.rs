@@ -3,6 +3,7 @@
 use std::fmt::Write as _;
 use std::time::Duration;
 
+pub(crate) use psdb::counted;
 pub(crate) use psdb::duration::{AGE_UNITS, age};
 use unicode_width::UnicodeWidthStr as _;
 
@@ -80,15 +81,6 @@ pub(crate) fn plural(count: u64, things: &str) -> String {
     if count == 1 { counted(count, things) } else { format!("{} {things}", grouped(count)) }
 }
 
-/// As [`plural`], with plain digits, which a script can read.
-pub(crate) fn counted(count: u64, things: &str) -> String {
-    match (count, things.strip_suffix("ies")) {
-        (1, Some(stem)) => format!("1 {stem}y"),
-        (1, None) => format!("1 {}", things.strip_suffix('s').unwrap_or(things)),
-        _ => format!("{count} {things}"),
-    }
-}
-
 /// Formats how long a command took, such as `4 ms` or `2.3 s`.
 pub(crate) fn elapsed(time: Duration) -> String {
     match time.as_millis() {
@@ -129,7 +121,7 @@ mod tests {
 
     use std::time::Duration;
 
-    use super::{bytes, counted, elapsed, grouped, paragraphs, plural, table, wrapped};
+    use super::{bytes, elapsed, grouped, paragraphs, plural, table, wrapped};
 
     #[test]
     fn columns_are_aligned() {
@@ -163,7 +155,6 @@ mod tests {
             (plural(1, "documents"), plural(0, "values")),
             ("1 document".into(), "0 values".into())
         );
-        assert_eq!([1, 1_000].map(|count| counted(count, "entries")), ["1 entry", "1000 entries"]);
         let times = [(0, "under 1 ms"), (17, "17 ms"), (2_340, "2.3 s")];
         for (millis, text) in times {
             assert_eq!(elapsed(Duration::from_millis(millis)), text);

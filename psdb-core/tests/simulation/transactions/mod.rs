@@ -9,11 +9,13 @@
 //! | `named` | a named transaction is applied at most once, and its outcome is true and final |
 //! | `unique` | a unique value has one owner, also while its index is created, and `get_by` finds it |
 //! | `expiry` | an expired document never comes back, and one wrong clock deletes nothing early |
+//! | `bulk` | large inserts, whose entries overlap, lose nothing and overwrite no transaction |
 //!
 //! After the faults of each seed, `hot` proves that all writers of the same documents get through,
 //! and `stage` that no transaction stays undecided.
 
 mod bank;
+mod bulk;
 mod duty;
 mod expiry;
 mod hot;
@@ -30,7 +32,7 @@ use stage::Stage;
 
 /// One seed: one workload, and faults.
 pub(crate) async fn transaction_workload(world: World) {
-    let workload = world.random_below(13);
+    let workload = world.random_below(14);
     let stage = Stage::start(world).await;
     match workload {
         0..5 => Box::pin(lists::run(&stage)).await,
@@ -41,6 +43,7 @@ pub(crate) async fn transaction_workload(world: World) {
         }
         9 => Box::pin(named::run(&stage)).await,
         10 => Box::pin(expiry::run(&stage)).await,
+        13 => Box::pin(bulk::run(&stage)).await,
         _ => Box::pin(unique::run(&stage)).await,
     }
     Box::pin(hot::run(&stage)).await;
@@ -51,6 +54,15 @@ pub(crate) async fn transaction_workload(world: World) {
 #[test]
 fn transactions_hold_under_random_faults() {
     simulate(1..=12, transaction_workload);
+}
+
+#[test]
+fn bulk_inserts_hold_under_random_faults() {
+    simulate(1..=4, |world| async {
+        let stage = Stage::start(world).await;
+        Box::pin(bulk::run(&stage)).await;
+        stage.end().await;
+    });
 }
 
 /// Two runs of a seed are equal in every message.
