@@ -1,11 +1,11 @@
 //! Reads the documents of an import in batches.
 //!
 //! A separate thread reads ahead and makes the documents. So an import can stop while a pipe is
-//! slow, and the next batch is ready when the database has inserted the last one. At most three
+//! slow, and the next batch is ready when the database has inserted the last one. At most four
 //! batches are in memory.
 //!
 //! ```text
-//! file or pipe -> thread: documents -> batches -> channel of 1 -> the import, one batch at a time
+//! file or pipe -> thread: documents -> batches -> channel of 1 -> the import
 //! ```
 //! A live pipe may not fill a batch for a long time. The import then takes what is there after
 //! [`PATIENCE`].
@@ -42,7 +42,7 @@ use super::window::Window;
 use super::workbook::SheetReader;
 
 /// The largest number of documents in one of the first batches.
-const BATCH_DOCUMENTS: usize = 1_000;
+pub(crate) const BATCH_DOCUMENTS: usize = 1_000;
 /// How many batches are small, so that a short import is reported soon.
 const SMALL_BATCHES: usize = 10;
 /// The largest number of documents in a later batch.
@@ -162,6 +162,8 @@ impl Filling {
 /// The batches of an import that runs.
 pub(crate) struct Batches {
     receiver: mpsc::Receiver<io::Result<Batch>>,
+    /// What comes next, if it was looked at already.
+    received: Option<io::Result<Batch>>,
     /// The batch that is being filled, if the input is a live pipe.
     live: Option<SharedBatch>,
 }
@@ -186,12 +188,23 @@ pub(crate) fn batches(input: Input, options: ImportOptions, remarks: Remarks) ->
             let _ = sender.blocking_send(Err(error));
         }
     });
-    Batches { receiver, live }
+    Batches { receiver, live, received: None }
 }
 
 impl Batches {
+    /// The next batch, if it is complete and `is_wanted`.
+    pub(crate) fn next_if_ready(&mut self, is_wanted: impl Fn(&Batch) -> bool) -> Option<Batch> {
+        if self.received.is_none() {
+            self.received = self.receiver.try_recv().ok();
+        }
+        self.received.take_if(|next| next.as_ref().is_ok_and(is_wanted))?.ok()
+    }
+
     /// The next batch; `None` at the end.
     pub(crate) async fn next(&mut self) -> Option<io::Result<Batch>> {
+        if self.received.is_some() {
+            return self.received.take();
+        }
         let Some(live) = &self.live else { return self.receiver.recv().await };
         loop {
             if let Ok(batch) = tokio::time::timeout(PATIENCE, self.receiver.recv()).await {

@@ -19,11 +19,13 @@ pub(super) struct Databases<'a> {
     of_collections: Vec<Option<Database>>,
     /// The indexes that become unique after the documents.
     later: Vec<(Database, Index)>,
+    /// The last answer of [`Databases::may_overlap`], with its database.
+    overlaps: Option<(String, bool)>,
 }
 
 impl<'a> Databases<'a> {
     pub(super) fn new(client: &'a Client, given: Option<&'a str>) -> Databases<'a> {
-        Databases { client, given, of_collections: Vec::new(), later: Vec::new() }
+        Databases { client, given, of_collections: Vec::new(), later: Vec::new(), overlaps: None }
     }
 
     /// The database for the documents of `batch`. The first batch describes all collections.
@@ -47,6 +49,21 @@ impl<'a> Databases<'a> {
         // Only a batch without documents can name a collection that is left out.
         let database = self.of_collections.get(batch.collection).cloned().flatten();
         Ok(database.unwrap_or_else(|| self.client.database("")))
+    }
+
+    /// Whether two batches may be stored in a database at the same time. Not with a unique index,
+    /// where the first of two equal values must win. Nor with several shards: these work in
+    /// parallel anyway, and when one fails, more documents would be stored beyond the point of
+    /// resuming.
+    pub(super) async fn may_overlap(&mut self, database: &Database) -> bool {
+        let name = database.name();
+        if let Some((_, answer)) = self.overlaps.as_ref().filter(|(known, _)| known == name) {
+            return *answer;
+        }
+        let answer = self.client.get_database(name).await.is_ok_and(|it| it.shards.len() == 1)
+            && database.constraints().await.is_ok_and(|it| it.unique.is_empty());
+        self.overlaps = Some((name.to_owned(), answer));
+        answer
     }
 
     /// Makes the indexes unique that had to wait for the documents.

@@ -4,9 +4,12 @@
 //! the import goes on, unless the caller wants it to stop there. After any other error (no leader,
 //! a full disk) the import stops, because all later documents would fail in the same way.
 //!
-//! Invariant: batches are stored one after the other, so the acknowledged documents are always the
+//! Invariant: batches are counted one after the other, so the acknowledged documents are always the
 //! first ones of the file, and `skip` leaves them out the next time. With `sort`, this counts in
 //! the order of the ids.
+//!
+//! A single shard would be idle between two batches. So there a large batch is sent while the one
+//! before is stored, if their order cannot change the result.
 
 mod databases;
 mod fields;
@@ -31,11 +34,12 @@ use databases::Databases;
 use fields::FieldSurvey;
 use report::{OnEvent, Report};
 use stop::Stop;
+use store::Storing;
 
 /// How long an import that is stopped waits for the batch that is being stored.
 const LAST_BATCH_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// An import of NDJSON, JSON, CSV or a dump of MongoDB, also packed with gzip or zstd.
+/// An import of NDJSON, JSON, CSV, a workbook or a dump of MongoDB, also packed with gzip or zstd.
 ///
 /// It is no transaction: documents are stored in batches, and each succeeds or fails by itself.
 /// Documents with the same `_id` are stored in the order of the source. A thread reads ahead, and
@@ -187,7 +191,7 @@ impl<'a> Import<'a> {
     }
 }
 
-/// Stores all batches, one after the other.
+/// Stores all batches.
 async fn store_all(
     mut reader: Reader,
     options: &ImportOptions,
@@ -195,19 +199,36 @@ async fn store_all(
     stop: &mut Stop<'_>,
     report: &mut Report<'_>,
 ) -> Result<(), FileError> {
-    while let Some(mut batch) = stop.or(reader.next(report)).await? {
-        let database = stop.or(databases.of(&mut batch, report)).await?;
-        if options.stop_on_error {
-            batch.end_at_first_refused();
+    let mut ahead: Option<Storing> = None;
+    let mut ended = Ok(());
+    loop {
+        let mut current = match ahead.take() {
+            Some(ahead) => ahead,
+            None => {
+                std::mem::replace(&mut ended, Ok(()))?;
+                let Some(mut batch) = stop.or(reader.next(report)).await? else { return Ok(()) };
+                let database = stop.or(databases.of(&mut batch, report)).await?;
+                Storing::begin(database, batch, options, report)
+            }
+        };
+
+        let goes_on = ended.is_ok() && !stop.has_come() && !options.stop_on_error;
+        if goes_on
+            && current.is_large()
+            && stop.or_after(LAST_BATCH_TIMEOUT, databases.may_overlap(&current.database)).await?
+            && let Some(batch) = reader.batches.next_if_ready(|it| current.is_apart_from(it))
+        {
+            ahead = Some(Storing::begin(current.database.clone(), batch, options, report));
         }
 
-        let documents = std::mem::take(&mut batch.documents);
-        report.begin_batch(documents.len());
-        let storing = store::store(&database, documents, options.on_conflict);
-        let results = stop.or_after(LAST_BATCH_TIMEOUT, storing).await?;
-        report.count_stored(database.name(), batch, results, options.stop_on_error)?;
+        let results = match stop.or_after(LAST_BATCH_TIMEOUT, current.results(&mut ahead)).await {
+            Ok(results) => results,
+            Err(stopped) => return ended.and(Err(stopped)),
+        };
+        let Storing { database, batch, .. } = current;
+        let counted = report.count_stored(database.name(), batch, results, options.stop_on_error);
+        ended = ended.and(counted);
     }
-    Ok(())
 }
 
 impl Source {

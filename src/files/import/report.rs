@@ -149,11 +149,16 @@ pub(super) struct Report<'a> {
     done: u64,
     /// How many documents after those may be stored.
     uncertain: u64,
+    /// How many documents are sent, and have no result yet.
+    under_way: u64,
+    /// Whether a document has ended the import.
+    has_ended: bool,
 }
 
 impl<'a> Report<'a> {
     pub(super) fn new(on_event: OnEvent<'a>) -> Report<'a> {
-        Report { on_event, summary: ImportSummary::default(), done: 0, uncertain: 0 }
+        let summary = ImportSummary::default();
+        Report { on_event, summary, done: 0, uncertain: 0, under_way: 0, has_ended: false }
     }
 
     pub(super) fn send(&mut self, event: ImportEvent) {
@@ -172,7 +177,7 @@ impl<'a> Report<'a> {
     /// Counts documents that are sent now. They are uncertain until their results are counted.
     pub(super) fn begin_batch(&mut self, documents: usize) {
         self.summary.read += documents as u64;
-        self.uncertain = documents as u64;
+        self.under_way += documents as u64;
     }
 
     /// Counts the results of a batch, in the order of the source.
@@ -190,13 +195,16 @@ impl<'a> Report<'a> {
         let database = (self.summary.collections > 1).then_some(database);
         let (count, before) = (batch.numbers.len() + batch.refused.len(), self.done);
         let mut fatal = None;
-        self.uncertain = 0;
+        self.under_way -= batch.numbers.len() as u64;
+        if !self.has_ended {
+            self.uncertain = 0;
+        }
 
         let mut sent = 0;
         let last = batch.numbers.len();
         for (position, (line, result, was_sent)) in in_order(batch, results).enumerate() {
             // After a fatal error, the next run begins at the document that had it.
-            let has_ended = fatal.is_some();
+            let has_ended = self.has_ended;
             match result {
                 Ok(stored) => {
                     self.uncertain += u64::from(has_ended);
@@ -210,7 +218,7 @@ impl<'a> Report<'a> {
                     self.uncertain += u64::from(error.outcome() == Outcome::Unknown);
                     let is_fatal = !has_ended && (stop_on_error || !concerns_one_document(&error));
                     if is_fatal {
-                        self.done = before + position as u64;
+                        (self.done, self.has_ended) = (before + position as u64, true);
                         fatal = Some(FileError::Document { line, error: error.clone() });
                     }
                     let database = database.map(str::to_owned);
@@ -224,11 +232,10 @@ impl<'a> Report<'a> {
         }
 
         self.send(ImportEvent::Imported(self.summary.imported()));
-        if let Some(fatal) = fatal {
-            return Err(fatal);
+        if !self.has_ended {
+            self.done = before + count as u64;
         }
-        self.done = before + count as u64;
-        Ok(())
+        fatal.map_or(Ok(()), Err)
     }
 
     fn fail(&mut self, document: FailedDocument) {
@@ -242,7 +249,8 @@ impl<'a> Report<'a> {
         ended: Result<(), FileError>,
         options: ImportOptions,
     ) -> Result<ImportSummary, ImportError> {
-        let Report { summary, done, uncertain, .. } = self;
+        let Report { summary, done, uncertain, under_way, .. } = self;
+        let uncertain = uncertain + under_way;
         let Err(cause) = ended else { return Ok(summary) };
 
         let mut resume = Box::new(ImportOptions { skip: options.skip + done, ..options });

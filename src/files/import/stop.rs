@@ -42,6 +42,11 @@ impl<'a> Stop<'a> {
         }
     }
 
+    /// Whether a wait has seen the signal.
+    pub(super) fn has_come(&self) -> bool {
+        self.0.is_none()
+    }
+
     async fn signal(&mut self) {
         if let Some(signal) = &mut self.0 {
             signal.await;

@@ -1,9 +1,16 @@
 //! Stores one batch, and resolves conflicts with documents that are stored already.
 
-use futures_util::future::join_all;
+use std::collections::HashSet;
+use std::future::poll_fn;
+use std::hash::{BuildHasher as _, RandomState};
+use std::pin::Pin;
 
-use super::OnConflict;
+use futures_util::future::{BoxFuture, MaybeDone, join_all, maybe_done};
+
+use super::report::Report;
+use super::{ImportOptions, OnConflict};
 use crate::client::WriteOne;
+use crate::files::batches::{BATCH_DOCUMENTS, Batch};
 use crate::files::document::NewDocument;
 use crate::{Database, DocumentId, Error, Result};
 
@@ -23,8 +30,72 @@ pub(super) enum Stored {
 /// The change of a stored document, with its id and the place for its result.
 type Change<'a> = (&'a DocumentId, WriteOne, &'a mut Result<Stored>);
 
+/// A batch that is being stored.
+pub(super) struct Storing {
+    pub(super) database: Database,
+    /// The batch without its documents.
+    pub(super) batch: Batch,
+    /// The hashes of the ids that the source has given.
+    ids: HashSet<u64>,
+    hasher: RandomState,
+    results: MaybeDone<BoxFuture<'static, Vec<Result<Stored>>>>,
+}
+
+impl Storing {
+    pub(super) fn begin(
+        database: Database,
+        mut batch: Batch,
+        options: &ImportOptions,
+        report: &mut Report<'_>,
+    ) -> Storing {
+        if options.stop_on_error {
+            batch.end_at_first_refused();
+        }
+        let mut documents = std::mem::take(&mut batch.documents);
+        report.begin_batch(documents.len());
+
+        // Ids are generated here, so that they have the order of the source.
+        let (mut ids, hasher) = (HashSet::new(), RandomState::new());
+        for (id, _) in &mut documents {
+            match id {
+                Some(id) => ids.extend([hasher.hash_one(id.as_str())]),
+                None => *id = Some(database.generate_id()),
+            }
+        }
+        let (target, on_conflict) = (database.clone(), options.on_conflict);
+        let results: BoxFuture<'_, _> =
+            Box::pin(async move { store(&target, documents, on_conflict).await });
+        Storing { database, batch, ids, hasher, results: maybe_done(results) }
+    }
+
+    /// Whether it takes long enough that another batch should be sent meanwhile.
+    pub(super) fn is_large(&self) -> bool {
+        self.batch.numbers.len() > BATCH_DOCUMENTS
+    }
+
+    /// Whether `next` is for the same database, and has none of the same ids.
+    pub(super) fn is_apart_from(&self, next: &Batch) -> bool {
+        let mut ids = next.documents.iter().filter_map(|(id, _)| id.as_ref());
+        next.collection == self.batch.collection
+            && !ids.any(|id| self.ids.contains(&self.hasher.hash_one(id.as_str())))
+    }
+
+    /// Waits for the result of each document. The batch `ahead` goes on meanwhile.
+    pub(super) async fn results(&mut self, ahead: &mut Option<Storing>) -> Vec<Result<Stored>> {
+        poll_fn(|context| {
+            let own = Pin::new(&mut self.results).poll(context);
+            if let Some(ahead) = ahead {
+                let _kept_in_it = Pin::new(&mut ahead.results).poll(context);
+            }
+            own
+        })
+        .await;
+        Pin::new(&mut self.results).take_output().unwrap_or_default()
+    }
+}
+
 /// Stores documents, and returns a result for each. Those that have their metadata keep it.
-pub(super) async fn store(
+async fn store(
     database: &Database,
     documents: Vec<NewDocument>,
     on_conflict: OnConflict,

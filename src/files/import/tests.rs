@@ -2,7 +2,7 @@
 
 use std::io::{self, Cursor, Read};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 
 use bytes::Bytes;
 use psdb_core::client::ClientOptions;
@@ -227,4 +227,95 @@ async fn an_import_that_cannot_begin_says_why() {
         assert!(matches!(cause(of("{}").options(options), Some("d")).await, FileError::Options(_)));
     }
     assert_eq!(count(&client).await, 0);
+}
+
+/// Refuses the one large write that follows the first `works`, and delivers all else. It holds back
+/// every other large write, so that later ones overtake it.
+#[derive(Debug)]
+struct Unordered {
+    inner: Arc<dyn Transport>,
+    writes: AtomicUsize,
+    works: usize,
+    /// How many large writes are under way, and the most that ever were.
+    under_way: (AtomicUsize, AtomicUsize),
+}
+
+impl Transport for Unordered {
+    fn call(&self, to: &Address, message: Message) -> BoxFuture<'_, Result<Bytes, TransportError>> {
+        let to = to.clone();
+        Box::pin(async move {
+            if message.body.len() < 10_000 {
+                return self.inner.call(&to, message).await;
+            }
+            let number = self.writes.fetch_add(1, Ordering::Relaxed);
+            if number == self.works {
+                let error =
+                    Error::Internal { reason: "a test".into(), outcome: Outcome::NotApplied };
+                return Ok(frame::encode(&Reply::<()>::Failed(error)));
+            }
+            let (now, most) = &self.under_way;
+            most.fetch_max(now.fetch_add(1, Ordering::Relaxed) + 1, Ordering::Relaxed);
+            for _ in 0..number % 2 * 200 {
+                tokio::task::yield_now().await;
+            }
+            let reply = self.inner.call(&to, message).await;
+            now.fetch_sub(1, Ordering::Relaxed);
+            reply
+        })
+    }
+}
+
+/// A database with one shard, and a client of it whose writes overtake each other.
+async fn unordered(works: usize) -> (Cluster, Client, Arc<Unordered>) {
+    let cluster = Cluster::memory().await.expect("a cluster");
+    cluster.client().create_database("d").shards(1).await.expect("a database");
+    let (inner, writes, under_way) = (cluster.transport("test"), 0.into(), Default::default());
+    let transport = Arc::new(Unordered { inner, writes, works, under_way });
+    let nodes = cluster.nodes().await.into_iter().map(|it| it.name.as_str().into()).collect();
+    let client =
+        Client::new(cluster.env().clone(), transport.clone(), nodes, ClientOptions::default());
+    (cluster, client, transport)
+}
+
+/// Lines with a number `n` from 0 on, and with the id that `id_of` returns.
+fn lines(count: usize, id_of: impl Fn(usize) -> Option<usize>) -> String {
+    let line = |n| match id_of(n) {
+        Some(id) => format!("{{\"_id\": \"k{id}\", \"n\": {n}}}\n"),
+        None => format!("{{\"n\": {n}}}\n"),
+    };
+    (0..count).map(line).collect()
+}
+
+async fn numbers(client: &Client) -> Vec<usize> {
+    let all = client.database("d").find_all().select("lambda d: d['n']").typed::<usize>();
+    all.await.expect("a query").try_collect().await.expect("numbers")
+}
+
+#[tokio::test]
+async fn batches_that_overlap_keep_the_order_of_the_source() {
+    let (_cluster, client, transport) = unordered(usize::MAX).await;
+    // One id ends a batch and begins the next, and one is in two writes of the same batch.
+    let id_of = |n| match n {
+        17_999 | 18_000 => Some(1),
+        19_999 | 20_000 => Some(2),
+        _ => None,
+    };
+    let summary = of(&lines(50_000, id_of)).run(&client, Some("d")).await.expect("it ends");
+    assert_eq!(counts(&summary), [49_998, 0, 0, 2]);
+    let expected = (0..50_000).filter(|n| id_of(*n).is_none()).chain([17_999, 19_999]);
+    assert!(numbers(&client).await.into_iter().eq(expected));
+    assert!(transport.under_way.1.load(Ordering::Relaxed) > 1);
+}
+
+#[tokio::test]
+async fn a_failure_among_overlapping_batches_counts_all_that_is_stored() {
+    let (cluster, client, _) = unordered(20).await;
+    let text = lines(50_000, Some);
+    let error = of(&text).run(&client, Some("d")).await.expect_err("a write is refused");
+    let stored = count(&client).await;
+    assert_eq!((error.summary.inserted, error.summary.failed), (stored, 1_000));
+    assert_eq!(error.resume.skip + error.uncertain, stored);
+
+    let rest = of(&text).options(*error.resume).run(&cluster.client(), Some("d")).await;
+    assert_eq!(counts(&rest.expect("the rest")), [50_000 - stored, 0, error.uncertain, 0]);
 }

@@ -27,8 +27,8 @@ const CLAIMED_DOCUMENTS: usize = 1_000;
 /// The most bytes of them, unless a single one is larger.
 const CLAIMED_BYTES: usize = 4 << 20;
 /// How many batches of a call may be under way to one shard: some are applied, some are written to
-/// the log, and one is sent.
-const BATCHES_AT_ONCE: usize = 4;
+/// the log, and the others wait there for their turn.
+const BATCHES_AT_ONCE: usize = 8;
 /// Larger batches are sent one after the other, so that each has all of a slow connection.
 const OVERLAPPING_BYTES: usize = 1 << 20;
 
@@ -66,6 +66,12 @@ impl NewDocument {
 type Placed = (usize, DocumentId);
 
 impl Database {
+    /// The id that a document without one would get now. Each is greater than the one before.
+    #[cfg_attr(not(psdb_internals), doc(hidden))]
+    pub fn generate_id(&self) -> DocumentId {
+        self.router().env().document_id()
+    }
+
     /// Inserts one document.
     #[inline(never)]
     pub(crate) fn insert_single(
