@@ -7,6 +7,7 @@
 //! fields would fill the memory.
 
 use std::collections::{HashMap, HashSet};
+use std::time::Duration;
 
 use psdb_core::query::QuerySpec;
 use psdb_core::{Result, Value};
@@ -25,6 +26,7 @@ const PROGRESS_DOCUMENTS: u64 = 1_000;
 pub struct Description {
     documents: u64,
     has_more: bool,
+    age: Duration,
     /// In the order in which they were first seen.
     fields: Vec<FieldInfo>,
     positions: HashMap<Vec<String>, usize>,
@@ -78,7 +80,7 @@ impl Documents {
         // One more tells whether there are more.
         let query = QuerySpec { limit: Some(limit.saturating_add(1)), ..QuerySpec::default() };
         let mut rows = self.find(query).await?;
-        let mut description = Description::new(examples);
+        let mut description = Description { age: rows.age(), ..Description::new(examples) };
         while let Some(Row::Document(document)) = rows.next().await? {
             if description.documents == limit {
                 description.has_more = true;
@@ -106,6 +108,7 @@ impl Description {
         Description {
             documents: 0,
             has_more: false,
+            age: Duration::ZERO,
             fields: Vec::new(),
             positions: HashMap::new(),
             path_bytes: 0,
@@ -130,6 +133,11 @@ impl Description {
     /// Whether the database has more documents than were read.
     pub fn has_more(&self) -> bool {
         self.has_more
+    }
+
+    /// How old the documents may be. Zero unless the read is stale.
+    pub fn age(&self) -> Duration {
+        self.age
     }
 
     /// Whether some fields are missing, because there are too many.

@@ -76,6 +76,13 @@ impl WriteSpec {
         }
     }
 
+    fn check_returned(&self) -> Result<()> {
+        if self.edit == Edit::Delete && self.returned == Returned::New {
+            return Err(refused("a deleted document has no new content; ask for the old one"));
+        }
+        Ok(())
+    }
+
     /// Refuses the options that are only for a document with a known id.
     fn check_for_query(&self, what: &str) -> Result<()> {
         let options = [
@@ -95,6 +102,7 @@ impl Documents {
         id: &DocumentId,
         spec: WriteSpec,
     ) -> Result<(Updated, Option<Document>)> {
+        spec.check_returned()?;
         let mut write = match &spec.edit {
             Edit::Update(Patch::Json(json)) => self.database.update_one_json(id, json),
             Edit::Update(Patch::Lambda(lambda)) => self.database.update_one(id, lambda),
@@ -127,6 +135,7 @@ impl Documents {
     pub async fn write_first(&self, query: QuerySpec, spec: WriteSpec) -> Result<Option<Document>> {
         const WHAT: &str = "a change of the first document";
         spec.check_for_query(WHAT)?;
+        spec.check_returned()?;
         let (sort, descending) = (query.sort.clone(), query.descending);
         let (filter, parameters) = only_filter(WHAT, QuerySpec { sort: None, ..query })?;
         let filter = filter.unwrap_or_else(|| lambda(EVERY_DOCUMENT));
@@ -135,9 +144,6 @@ impl Documents {
             Edit::Update(Patch::Lambda(patch)) => self.database.find_one_and_update(filter, patch),
             Edit::Update(Patch::Json(json)) => {
                 self.database.find_one_and_update(filter, &fields_of(json)?)
-            }
-            Edit::Delete if spec.returned == Returned::New => {
-                return Err(refused("a deleted document has no new content"));
             }
             Edit::Delete => self.database.find_one_and_delete(filter),
             Edit::Replace(_) => return Err(refused("only a document with an id can be replaced")),

@@ -91,9 +91,10 @@ fn denied(user: Option<&str>) -> Error {
     Error::PermissionDenied { user: named(user), action: Need::Node.action() }
 }
 
-/// Says in a record what a request to a shard does. A transaction is described by its first step.
-fn describe(request: &ShardRequest, record: &mut Record) {
-    let Some(operation) = request.operation() else { return };
+/// Says in a record what a request to a shard does, and returns its database. A transaction is
+/// described by its first step.
+fn describe(request: &ShardRequest, record: &mut Record) -> Option<DatabaseId> {
+    let operation = request.operation()?;
     let main = match request.need() {
         ShardNeed::Database(_, database) => Some((operation, database)),
         _ => request.steps().first().copied(),
@@ -104,6 +105,12 @@ fn describe(request: &ShardRequest, record: &mut Record) {
     {
         record.action = format!("{} database {}", role.as_str(), database.visible());
     }
+    match request {
+        ShardRequest::Transaction(request) => note_transaction(request, record),
+        _ if main.is_none() => record.action = format!("{operation:?}"),
+        _ => {}
+    }
+    main.map(|(_, database)| database.visible())
 }
 
 /// Says in the record of a message which transaction it belongs to. The log gets too little of an
@@ -206,9 +213,11 @@ impl Access {
                     return Ok(Checked::default());
                 };
                 let request = set_owner(request, &mut message.body, &rules, user);
-                describe(&request, &mut record);
-                if let ShardRequest::Transaction(request) = &request {
-                    note_transaction(request, &mut record);
+                let database = describe(&request, &mut record);
+                if let Some(database) = database.filter(|_| record.mode <= self.audit)
+                    && let Ok(Some(name)) = self.name_of(database).await
+                {
+                    record.action = format!("{} '{name}'", record.action);
                 }
                 self.check_shard_request(&rules, user, &request).await.map(|()| false)
             }

@@ -14,6 +14,19 @@ use super::{Answer, Api, failed};
 use crate::tls::Caller;
 
 impl Api {
+    /// Reads the right in a request. The audit log has the request also if that fails.
+    async fn right_in(
+        &self,
+        request: &Request<impl Targeted>,
+        text: &str,
+    ) -> Result<Right, Status> {
+        let right = Right::parse(text);
+        if right.is_err() {
+            self.admit(request).await?;
+        }
+        right.map_err(|error| failed_in(&error, "right"))
+    }
+
     /// Changes the rules, if the user may do that.
     async fn change(
         &self,
@@ -103,7 +116,7 @@ impl AccessService for Api {
         request: Request<v1::GrantRightRequest>,
     ) -> Answer<v1::GrantRightResponse> {
         let v1::GrantRightRequest { name, right, .. } = request.get_ref();
-        let right = Right::parse(right).map_err(|error| failed_in(&error, "right"))?;
+        let right = self.right_in(&request, right).await?;
         let change = AccessChange::Grant { name: name.clone(), right };
         self.change(&request, change).await?;
         Ok(Response::new(v1::GrantRightResponse {}))
@@ -114,7 +127,7 @@ impl AccessService for Api {
         request: Request<v1::RevokeRightRequest>,
     ) -> Answer<v1::RevokeRightResponse> {
         let v1::RevokeRightRequest { name, right, .. } = request.get_ref();
-        let right = Right::parse(right).map_err(|error| failed_in(&error, "right"))?;
+        let right = self.right_in(&request, right).await?;
         let change = AccessChange::Revoke { name: name.clone(), right };
         self.change(&request, change).await?;
         Ok(Response::new(v1::RevokeRightResponse {}))

@@ -168,6 +168,7 @@ pub(super) async fn describe(
         documents: found.documents(),
         has_more_documents: found.has_more(),
         has_more_fields: found.is_cut(),
+        age_millis: millis(found.age()),
     })
 }
 
