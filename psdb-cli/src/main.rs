@@ -230,10 +230,13 @@ async fn with_database(settings: &Settings, mut output: Output, work: Work<'_>) 
         runner.output.detail(&cost);
     }
 
-    match closed {
+    let exit = match closed {
         Ok(Err(error)) if exit == Exit::DONE => report(&mut runner.output, "", &error.into()),
         Ok(_) | Err(_) => exit,
-    }
+    };
+    // The end of the process frees a full cache faster than its destructor.
+    std::mem::forget(runner.into_connection());
+    exit
 }
 
 async fn run_all(settings: &Settings, runner: &mut Runner, work: Work<'_>) -> Exit {

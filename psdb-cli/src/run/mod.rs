@@ -117,6 +117,10 @@ impl Runner {
         &self.connection
     }
 
+    pub(crate) fn into_connection(self) -> Connection {
+        self.connection
+    }
+
     /// The values for names in lambdas.
     pub(crate) fn parameters(&self) -> &Parameters {
         &self.parameters
