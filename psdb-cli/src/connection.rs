@@ -36,8 +36,13 @@ impl Connection {
         if has_seed || !directory.is_some_and(is_missing) {
             return Connection::open_in(settings, directory).await;
         }
-        let empty = Connection::open_in(settings, None).await?;
+        let empty = Connection::in_memory(settings).await?;
         Ok(Connection { postponed: Some(Box::new(settings.clone())), ..empty })
+    }
+
+    /// An empty cluster in memory, with the nodes that the data directory would have.
+    pub(crate) async fn in_memory(settings: &Settings) -> Result<Connection, Failure> {
+        Connection::open_in(settings, None).await
     }
 
     /// A connection that has only a client.
@@ -57,6 +62,11 @@ impl Connection {
     /// The cluster of `psdb dev`.
     pub(crate) fn dev_cluster(&self) -> Option<&Cluster> {
         self.cluster.as_ref().filter(|_| self.is_dev)
+    }
+
+    /// The settings, while their data directory does not exist.
+    pub(crate) fn postponed(&self) -> Option<&Settings> {
+        self.postponed.as_deref()
     }
 
     /// The data directory, if it is not open because it did not exist.

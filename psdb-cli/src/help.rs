@@ -142,8 +142,8 @@ pub(crate) const SNAPSHOT_COMMANDS: [&str; 7] =
     ["count", "describe", "distinct", "export", "group", "query", "readall"];
 
 /// The commands that can follow `stale` and its age.
-pub(crate) const STALE_COMMANDS: [&str; 6] =
-    ["count", "distinct", "group", "query", "read", "readall"];
+pub(crate) const STALE_COMMANDS: [&str; 7] =
+    ["count", "describe", "distinct", "group", "query", "read", "readall"];
 
 const IMPORT: &str = "\
 Documents are JSON objects, on one line each or in any other arrangement, or the rows of a CSV file, \
@@ -396,9 +396,9 @@ pub(crate) const TOPICS: &[Topic] = &[
         "stale",
         "stale DURATION COMMAND",
         "read from any replica whose data is at most this old",
-        "Such reads spread over all replicas, and most need no majority. COMMAND is count, distinct, \
-         group, query, read or readall. A note says how old the answer may be; with -o json that is \
-         age_millis. A transaction has no stale reads.\n\n  stale 5s read a1\n  stale 1m count",
+        "Such reads spread over all replicas, and most need no majority. COMMAND is count, describe, \
+         distinct, group, query, read or readall. A note says how old the answer may be; with -o json \
+         that is age_millis. A transaction has no stale reads.\n\n  stale 5s read a1\n  stale 1m count",
     ),
     topic(
         "replace",

@@ -137,7 +137,7 @@ async fn start(settings: &Settings) -> Exit {
         Input::Terminal => return with_database(settings, output, Work::Terminal).await,
     };
 
-    let name = words.first().map_or("", String::as_str);
+    let name = parse::command_name(words.iter().map(String::as_str));
     let dev = matches!(settings.location, Location::Dev(_));
     if let Some(help) = parse::help_request(&words.iter().map(String::as_str).collect::<Vec<_>>())
         && let Some(done) = run::without_database(&mut output, &help, dev)

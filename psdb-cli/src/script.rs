@@ -99,7 +99,7 @@ async fn run_line(runner: &mut Runner, line: Line) -> (String, Result<Flow, Fail
         }
     };
 
-    let name = parse::first_word(&text).to_string();
+    let name = parse::command_name(text.split_ascii_whitespace()).to_string();
     let result = match parse::line(&text) {
         Ok(None) => Ok(Flow::Continue),
         Ok(Some(command)) => or_interrupted(runner.run(command)).await,

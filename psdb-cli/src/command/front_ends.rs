@@ -18,7 +18,7 @@ use psdb::{Address, Client, Connector, Database, DocumentId, Lock, ShardId, Tran
 use crate::parse;
 
 /// A command for each operation that the shell has.
-const COMMANDS: &str = "insert {}
+pub(crate) const COMMANDS: &str = "insert {}
 insert_all []
 read ID
 read_by INDEX VALUE

@@ -18,6 +18,8 @@ use psdb::DocumentId;
 use psdb::client::Expiry;
 use psdb::operations::{GroupSpec, QuerySpec, WriteSpec};
 
+#[cfg(test)]
+pub(crate) use front_ends::COMMANDS;
 pub(crate) use users::User;
 
 use crate::settings::Format;

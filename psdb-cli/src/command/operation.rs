@@ -1,7 +1,6 @@
 //! Which operation each command is, and what follows from that.
 
 use psdb::operations::{Edit, Effect, Operation};
-use psdb::protocol::{Need, Role};
 
 use super::{Backup, Command, Constraint, Index, Lock, MemberChange, User};
 
@@ -68,15 +67,21 @@ impl Command {
 
     /// Whether the command changes data or settings of the cluster.
     pub(crate) fn is_write(&self) -> bool {
-        self.operation().is_some_and(|operation| operation.effect() != Effect::Reads)
+        // The audit log counts `abort` as a write, but it changes nothing that is stored.
+        self.operation().is_some_and(|it| it.effect() != Effect::Reads && it != Operation::Abort)
     }
 
     /// Whether the command changes documents in a way that can be a part of a transaction.
     pub(crate) fn writes_documents(&self) -> bool {
-        self.operation().is_some_and(|operation| {
-            let needs_write = matches!(operation.need(""), Need::Database(Role::Write, _));
-            needs_write && operation.effect() == Effect::Writes && operation != Operation::Import
-        })
+        matches!(
+            self,
+            Command::Insert { .. }
+                | Command::InsertAll { .. }
+                | Command::UpsertBy { .. }
+                | Command::WriteOne { .. }
+                | Command::WriteFirst { .. }
+                | Command::WriteAll { .. }
+        )
     }
 
     /// Whether the command creates or deletes a database. Completion then needs the new names.

@@ -59,8 +59,13 @@ pub(super) fn export(
     let mut source = Source::open(directory)?;
     let database = source.choose(output, database)?;
 
-    if file == "-" {
-        let mut writer = DocumentWriter::new(output.raw(), &options).map_err(to_failure)?;
+    let mut terminal = crate::output::terminal_at(file);
+    if file == "-" || terminal.is_some() {
+        let out: &mut (dyn std::io::Write + Send) = match &mut terminal {
+            Some(terminal) => terminal,
+            None => output.raw(),
+        };
+        let mut writer = DocumentWriter::new(out, &options).map_err(to_failure)?;
         let read = source.write(database, &mut |json| writer.put(json).map_err(to_failure));
         let summary = writer.finish().map_err(to_failure);
         source.list_unless_found(output, database);

@@ -16,6 +16,8 @@ use psdb::files::columns::Fields;
 
 /// A column whose values are cut has at least this width.
 const NARROWEST_COLUMN: usize = 12;
+/// A longer name is cut if there is no room for it.
+const WIDEST_HEAD: usize = 60;
 /// The frame takes three columns of the screen for each column of the table, and one at the end.
 const FRAME: usize = 3;
 /// So many characters at the end of a generated id are shown. Its beginning is only the time.
@@ -97,7 +99,7 @@ fn share_width(columns: &mut Vec<Column<'_>>, width: usize) {
     let mut free = width.saturating_sub(1);
     let mut shown = 0;
     for column in columns.iter_mut() {
-        column.width = column.widest.min(column.head.width().max(NARROWEST_COLUMN));
+        column.width = column.widest.min(column.head.width().clamp(NARROWEST_COLUMN, WIDEST_HEAD));
         if shown > 0 && column.width + FRAME > free {
             break;
         }

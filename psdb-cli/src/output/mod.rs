@@ -36,6 +36,7 @@ use std::time::Instant;
 pub(crate) use json::Json;
 pub(crate) use layout::Colors;
 pub(crate) use screen::{DEFAULT_PAGER, Screen, Size};
+pub(crate) use stdout::terminal_at;
 
 use crate::failure::Failure;
 use crate::settings::{Format, Settings};

@@ -7,6 +7,9 @@ pub(crate) use psdb::counted;
 pub(crate) use psdb::duration::{AGE_UNITS, age};
 use unicode_width::UnicodeWidthStr as _;
 
+/// A cell with more characters does not widen its column. It moves only the rest of its own row.
+const WIDEST_COLUMN: usize = 120;
+
 /// Formats rows under a header line. Columns have two spaces between them, and numbers are aligned
 /// to the right.
 pub(crate) fn table(head: &[&str], rows: &[Vec<String>]) -> String {
@@ -17,8 +20,9 @@ pub(crate) fn table(head: &[&str], rows: &[Vec<String>]) -> String {
     let widths: Vec<usize> = columns
         .clone()
         .map(|column| {
-            let widest = rows.iter().map(|row| cell(row, column).chars().count()).max();
-            widest.unwrap_or(0).max(head[column].chars().count())
+            let lengths = rows.iter().map(|row| cell(row, column).chars().count());
+            let lengths = lengths.chain([head[column].chars().count()]);
+            lengths.filter(|length| *length <= WIDEST_COLUMN).max().unwrap_or(0)
         })
         .collect();
     let align_right: Vec<bool> = columns
@@ -134,6 +138,14 @@ mod tests {
             "worker    status   docs\nworker-1  alive       5\nw         dead    12345"
         );
         assert_eq!(table(&["a", "b"], &[]), "a  b");
+    }
+
+    #[test]
+    fn a_very_long_cell_does_not_widen_its_column() {
+        let long = "k".repeat(70_000);
+        let rows = [vec![long.clone(), "x".into()], vec!["ab".into(), "y".into()]];
+        assert_eq!(table(&["a", "b"], &rows), format!("a   b\n{long}  x\nab  y"));
+        assert_eq!(table(&[&long, "b"], &rows[1..]), format!("{long}  b\nab  y"));
     }
 
     #[test]

@@ -4,7 +4,9 @@
 //! Therefore the first write after it fails, which ends the command. On a terminal each line is
 //! written at once, since lines that wait in a buffer would still appear.
 
-use std::io::{self, BufWriter, IsTerminal, Write};
+use std::fs::{self, File};
+use std::io::{self, BufWriter, IsTerminal, LineWriter, Write};
+use std::os::unix::fs::FileTypeExt as _;
 
 use super::controls::Escaping;
 use crate::shell::interrupt;
@@ -17,6 +19,17 @@ pub(super) fn open() -> Box<dyn Write + Send> {
     } else {
         Box::new(Interruptible(BufWriter::new(stdout)))
     }
+}
+
+/// Opens `path` if it is a terminal, such as `/dev/tty`. It gets no control characters either.
+pub(crate) fn terminal_at(path: &str) -> Option<impl Write + Send + use<>> {
+    if path == "-" {
+        return None;
+    }
+    // A named pipe would end for its reader when it is closed here.
+    fs::metadata(path).ok().filter(|metadata| metadata.file_type().is_char_device())?;
+    let terminal = File::options().write(true).open(path).ok().filter(File::is_terminal)?;
+    Some(Escaping::new(Interruptible(LineWriter::new(terminal))))
 }
 
 /// Standard output for lines with colours. It is written line by line.

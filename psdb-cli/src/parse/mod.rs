@@ -77,7 +77,15 @@ pub(crate) fn check_path(path: &str) -> Parsed<()> {
     Ok(())
 }
 
-/// The first word of a line. An answer uses it as the name of a command that cannot be parsed.
+/// The name that the answer has if the command with these words fails.
+pub(crate) fn command_name<'a>(mut words: impl Iterator<Item = &'a str>) -> &'a str {
+    match words.next().unwrap_or("") {
+        "stale" => words.nth(1).filter(|it| help::STALE_COMMANDS.contains(it)).unwrap_or("stale"),
+        first => first,
+    }
+}
+
+/// The first word of a line.
 pub(crate) fn first_word(text: &str) -> &str {
     text.split_ascii_whitespace().next().unwrap_or("")
 }

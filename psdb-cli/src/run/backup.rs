@@ -4,7 +4,7 @@
 
 use std::fs;
 use std::future::IntoFuture;
-use std::io::ErrorKind;
+use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -36,6 +36,11 @@ impl Runner {
     }
 
     async fn write_backup(&mut self, directory: &str) -> Done {
+        // An empty backup would pass for a good one until the day when it is needed.
+        if let Some(missing) = self.connection.missing_directory() {
+            let error = io::Error::new(ErrorKind::NotFound, "the data directory does not exist");
+            return Err(Failure::file("back up", &missing.display().to_string(), error));
+        }
         let (report, progress) = watch::channel(BackupProgress::default());
         let backup = self.client().backup_to(absolute(directory)?);
         let backup = backup.on_progress(move |now| {
@@ -93,7 +98,7 @@ impl Runner {
         databases: Vec<String>,
     ) -> Done {
         let (report, progress) = watch::channel(BackupProgress::default());
-        let restore = self.client().restore_from(absolute(directory)?).databases(databases);
+        let restore = self.client().restore_from(readable(directory)?).databases(databases);
         let mut restore = restore.on_progress(move |now| {
             report.send_replace(now);
         });
@@ -166,7 +171,7 @@ impl Runner {
 /// Restores a backup for trial. It needs no open database.
 pub(crate) async fn verify(output: &mut Output, trial: &Verify) -> Done {
     let (report, progress) = watch::channel(BackupProgress::default());
-    let verification = Cluster::verify_backup(absolute(&trial.directory)?);
+    let verification = Cluster::verify_backup(readable(&trial.directory)?);
     let mut verification = verification.on_progress(move |now| {
         report.send_replace(now);
     });
@@ -266,6 +271,12 @@ async fn show<T>(
 /// The path from the root, so that it does not depend on the directory of this process.
 fn absolute(directory: &str) -> std::result::Result<PathBuf, Failure> {
     std::path::absolute(directory).map_err(|error| Failure::file("find", directory, error))
+}
+
+/// As [`absolute`], for a directory that has to be there.
+fn readable(directory: &str) -> std::result::Result<PathBuf, Failure> {
+    fs::read_dir(directory).map_err(|error| Failure::file("read", directory, error))?;
+    absolute(directory)
 }
 
 /// Checks that a directory does not exist yet or is empty, since it is deleted at the end.

@@ -11,6 +11,7 @@ use crate::output::simple::plural;
 impl Runner {
     pub(super) async fn insert(&mut self, document: &str) -> Done {
         let inserted = self.documents()?.insert(document).await?;
+        self.transactions.remember(&inserted.id);
         let id = inserted.id.as_str();
         let fields = vec![("id", Json::text(id)), ("version", inserted.version.into())];
         self.output.answer("insert", &format!("Created document with ID: {}", one_line(id)), fields)
@@ -21,8 +22,15 @@ impl Runner {
         let Value::Array(values) = Value::from_json(array)? else {
             return Err(Failure::usage("'insert_all' needs a JSON array of documents"));
         };
+        if let Some(position) = values.iter().position(|it| !matches!(it, Value::Object(_))) {
+            let reason = format!("element {} of the array is no object, in braces", position + 1);
+            return Err(Error::InvalidDocument { reason }.into());
+        }
         let texts: Vec<_> = values.iter().map(|value| value.to_json().into()).collect();
         let inserted = documents.insert_all_or_none(texts.as_slice()).await?;
+        for document in &inserted {
+            self.transactions.remember(&document.id);
+        }
 
         let text = format!("Created {}", plural(inserted.len() as u64, "documents"));
         let ids = inserted.iter().map(|document| Json::text(document.id.as_str())).collect();
@@ -49,11 +57,26 @@ impl Runner {
     }
 
     pub(super) async fn upsert_by(&mut self, index: &str, document: &str) -> Done {
-        let stored = self.documents()?.upsert_by(index, document).await?;
+        let documents = self.documents()?;
+        // A transaction raises a version only once, so there the version 1 does not mean "new".
+        let is_missing = match self.transaction_state().and_then(|_| id_in(document)) {
+            Some(id) => Some(documents.get(&id).await?.value.is_none()),
+            None => None,
+        };
+        let stored = documents.upsert_by(index, document).await?;
+        let is_new_id = self.transactions.remember(&stored.id);
+
         let (id, version) = (stored.id.as_str(), stored.version);
-        let verb = if version == 1 { "Created" } else { "Updated" };
+        let verb =
+            if version == 1 && is_missing.unwrap_or(is_new_id) { "Created" } else { "Updated" };
         let text = format!("{verb} document {} (version {version})", one_line(id));
         let fields = vec![("id", Json::text(id)), ("version", version.into())];
         self.output.answer("upsert_by", &text, fields)
     }
+}
+
+/// The `_id` of a document, if it has one.
+fn id_in(document: &str) -> Option<DocumentId> {
+    let document: serde_json::Value = serde_json::from_str(document).ok()?;
+    Some(document.get("_id")?.as_str()?.into())
 }

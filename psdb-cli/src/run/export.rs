@@ -10,8 +10,8 @@ use super::suggestions::Doubt;
 use super::{Done, Runner};
 use crate::command::Export;
 use crate::failure::Failure;
-use crate::output::Json;
 use crate::output::simple::counted;
+use crate::output::{Json, terminal_at};
 use crate::settings::Format;
 use crate::termination;
 
@@ -57,10 +57,17 @@ impl Runner {
         // The option before the command does not choose the form.
         let has_rows = matches!(options.format_for(file), Ok(Form::Csv | Form::Tsv));
         options.for_spreadsheets |= self.output.for_spreadsheets && has_rows;
+        let terminal = terminal_at(file);
+        if terminal.is_some() {
+            let form = options.format_for(file).map_err(|error| Failure::of_file(file, error))?;
+            options.format = Some(form);
+        }
 
         let export = files::Export::of(&documents).query(query).options(options);
         let output = &mut self.output;
-        let summary = if file != "-" {
+        let summary = if let Some(terminal) = terminal {
+            export.to_writer(terminal).await
+        } else if file != "-" {
             termination::watch_signals();
             let show = |progress| match progress {
                 ExportProgress::Surveyed(read) => {

@@ -18,6 +18,7 @@ mod constraints;
 mod databases;
 mod describe;
 mod dev;
+mod directory;
 mod documents;
 mod export;
 mod import;
@@ -149,26 +150,6 @@ impl Runner {
                 Err(if is_write { failure.of_write() } else { failure })
             }
         }
-    }
-
-    /// Creates a missing data directory if the command needs it, or else says once that it is
-    /// missing.
-    async fn open_directory(&mut self, command: &Command) -> Done {
-        // A transaction belongs to the cluster on which it began.
-        if self.transaction_state().is_none() {
-            self.connection.open_directory(command.changes_an_empty_cluster()).await?;
-        }
-        if let Some(directory) = self.connection.missing_directory()
-            && command.operation().is_some()
-            && !std::mem::replace(&mut self.knows_of_missing_directory, true)
-        {
-            self.output.note(&format!(
-                "note: the directory {} does not exist, so it has no databases; 'create NAME' \
-                 creates it",
-                directory.display()
-            ));
-        }
-        Ok(())
     }
 
     async fn dispatch(&mut self, command: Command) -> Result<Flow, Failure> {

@@ -171,7 +171,7 @@ impl Runner {
     }
 
     /// The documents outside of any transaction, where a read causes no conflict.
-    fn committed_documents(&self) -> Option<Documents> {
+    pub(super) fn committed_documents(&self) -> Option<Documents> {
         Some(Documents::new(&self.client(), self.database.as_ref()?))
     }
 }

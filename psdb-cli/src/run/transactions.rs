@@ -6,7 +6,9 @@
 //! Invariant: a transaction that has failed stays in its place until `commit`, `abort` or `begin`.
 //! Otherwise the commands that were written for it would be applied one by one.
 
-use psdb::{Client, Error, Transaction};
+use std::collections::HashSet;
+
+use psdb::{Client, DocumentId, Error, Transaction};
 
 use super::{Done, Runner};
 use crate::command::{Backup, Command};
@@ -27,6 +29,8 @@ pub(super) struct Transactions {
 struct Open {
     kind: Kind,
     client: Client,
+    /// The ids of the documents that it has inserted. They keep the version 1 when they change.
+    inserted: HashSet<DocumentId>,
 }
 
 enum Kind {
@@ -44,6 +48,11 @@ impl Transactions {
     /// The client of the open one.
     pub(super) fn client(&self) -> Option<&Client> {
         self.open.as_ref().map(|open| &open.client)
+    }
+
+    /// Notes that the open one has inserted a document. Returns whether it did not know the id.
+    pub(super) fn remember(&mut self, id: &DocumentId) -> bool {
+        self.open.as_mut().is_none_or(|open| open.inserted.insert(id.clone()))
     }
 }
 
@@ -66,7 +75,7 @@ impl Runner {
             Command::Begin | Command::BeginReadOnly { .. } if !has_ended => {
                 "a transaction is open already"
             }
-            Command::Commit | Command::Abort => return Ok(()),
+            Command::Commit => return Ok(()),
             Command::Stale(..) => "a transaction reads one moment, so it has no stale reads",
             _ if command.writes_documents() => match kind {
                 Kind::Writing { .. } => return Ok(()),
@@ -199,12 +208,13 @@ impl Runner {
     fn open_transaction(&mut self, transaction: Transaction) {
         let client = transaction.client();
         let kind = Kind::Writing { transaction, has_failed: false };
-        self.transactions.open = Some(Open { kind, client });
+        self.transactions.open = Some(Open { kind, client, inserted: HashSet::new() });
     }
 
     async fn open_snapshot(&mut self, databases: Vec<String>, kind: Kind) -> Done {
         let snapshot = self.client().snapshot(databases).await?;
-        self.transactions.open = Some(Open { kind, client: snapshot.client() });
+        let client = snapshot.client();
+        self.transactions.open = Some(Open { kind, client, inserted: HashSet::new() });
         Ok(())
     }
 

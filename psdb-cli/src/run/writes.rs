@@ -5,6 +5,7 @@
 //! documents.
 
 use psdb::operations::{ChangedMany, Edit, Patch, QuerySpec, Returned, WriteSpec};
+use psdb::protocol::SkippedDocuments;
 use psdb::{DocumentId, Value};
 
 use super::queries::skipped_fields;
@@ -13,6 +14,7 @@ use super::{Done, Runner};
 use crate::output::Json;
 use crate::output::controls::one_line;
 use crate::output::simple::counted;
+use crate::settings::Format;
 
 impl Runner {
     pub(super) async fn write_one(&mut self, id: &DocumentId, spec: WriteSpec) -> Done {
@@ -28,6 +30,9 @@ impl Runner {
         let may_create = spec.upsert
             && (self.transaction_state().is_none() || documents.get(id).await?.value.is_none());
         let (receipt, document) = documents.write_one(id, spec).await?;
+        if may_create {
+            self.transactions.remember(id);
+        }
 
         let mut fields = vec![("id", Json::text(id.as_str()))];
         let text = if is_deletion {
@@ -55,14 +60,31 @@ impl Runner {
     /// It is no failure if nothing matches: a program that waits for jobs meets that all the time.
     pub(super) async fn write_first(&mut self, query: QuerySpec, spec: WriteSpec) -> Done {
         let command = if spec.edit == Edit::Delete { "find_and_delete" } else { "find_and_update" };
-        let document = self.documents()?.write_first(query, spec).await?;
-        let is_found = document.is_some();
-        self.output.document(command, document.map(|it| it.to_json()), Vec::new())?;
-        if !is_found {
-            self.note_beside_json("note: no document matches");
-            self.note_unknown_field(Doubt::NoResult).await;
+        let document = self.documents()?.write_first(query.clone(), spec).await?;
+        if let Some(document) = document {
+            return self.output.document(command, Some(document.to_json()), Vec::new());
         }
+
+        let skipped = self.skipped_by_claim(query).await;
+        self.output.document(command, None, skipped.iter().flat_map(skipped_fields).collect())?;
+        self.note_beside_json("note: no document matches");
+        let skipped = skipped.unwrap_or_default();
+        self.note_skipped(&skipped);
+        self.note_unknown_field(Doubt::after(0, &skipped)).await;
         Ok(())
+    }
+
+    /// Asks on which documents the lambdas of a claim raise, since its own answer does not say it.
+    /// Returns `None` if that read fails, or if its answer would not be shown.
+    async fn skipped_by_claim(&self, query: QuerySpec) -> Option<SkippedDocuments> {
+        if self.output.is_quiet() && self.output.format() != Format::Json {
+            return None;
+        }
+        // Inside a transaction, a read that fails could abort it.
+        let documents = self.committed_documents()?;
+        let mut rows = documents.find(QuerySpec { limit: Some(1), ..query }).await.ok()?;
+        while rows.next().await.ok()?.is_some() {}
+        Some(rows.skipped())
     }
 
     pub(super) async fn write_all(&mut self, query: QuerySpec, spec: WriteSpec) -> Done {

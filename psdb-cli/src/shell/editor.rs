@@ -3,6 +3,7 @@
 //! **See also:** [`complete`](super::complete), which completes words.
 
 use std::borrow::Cow;
+use std::cell::Cell;
 use std::fmt::Write as _;
 
 use psdb::operations::Description;
@@ -27,12 +28,15 @@ pub(crate) struct EditorHelper {
     pub(super) databases: Vec<String>,
     /// The fields of some documents of the current database.
     pub(super) fields: Description,
+    /// Whether the line has any text. After Ctrl-C the line editor does not return the line.
+    pub(super) has_text: Cell<bool>,
 }
 
 impl EditorHelper {
     pub(super) fn new(dev: bool, color: bool) -> EditorHelper {
         let colors = if color { Colors::ANSI } else { Colors::NONE };
-        EditorHelper { dev, colors, databases: Vec::new(), fields: Description::new(VALUES) }
+        let fields = Description::new(VALUES);
+        EditorHelper { dev, colors, databases: Vec::new(), fields, has_text: Cell::new(false) }
     }
 }
 
@@ -105,6 +109,8 @@ impl Hinter for EditorHelper {
 
     /// In a new line of an open command, says how it ends.
     fn hint(&self, line: &str, pos: usize, _: &Context<'_>) -> Option<Note> {
+        // The line editor asks for a hint after each change of the line.
+        self.has_text.set(!line.is_empty());
         let earlier = line.strip_suffix('\n').filter(|_| pos == line.len())?;
         let is_open = statement::split(earlier).last().is_some_and(|last| statement::is_open(last));
         let text = if statement::has_document(earlier) {

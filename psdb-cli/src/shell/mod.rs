@@ -3,16 +3,14 @@
 //! It reads commands with a line editor, which has a history, completion, colours, and documents
 //! and lambdas of several lines. Lines that are typed while a command runs are the next commands.
 //! After a failure it goes on with the next command. Ctrl-C clears the line or ends the command
-//! that runs. Ctrl-C twice in a row at the prompt exits with code 130, Ctrl-D exits with code 0.
-//!
-//! The history is in the file that `PSDB_HISTORY` names, by default in `~/.psdb_history`. Each
-//! command is appended before it runs, so shells that run at the same time all keep theirs.
+//! that runs. Ctrl-C twice at an empty prompt exits with code 130, Ctrl-D exits with code 0.
 //!
 //! The shell has the same commands as a script.
 
 mod complete;
 pub(super) mod confirm;
 mod editor;
+mod history;
 pub(super) mod interrupt;
 pub(super) mod lambda_fields;
 mod pieces;
@@ -48,6 +46,8 @@ pub(crate) struct Shell<'a> {
     editor: Editor<EditorHelper, FileHistory>,
     /// The file of the history; `None` keeps no history.
     history: Option<PathBuf>,
+    /// Whether the user was told that the history could not be saved.
+    knows_of_lost_history: bool,
     dev: bool,
     /// The option `--yes`: never ask for confirmation.
     yes: bool,
@@ -77,16 +77,16 @@ impl<'a> Shell<'a> {
         let color = runner.output.screen().is_some_and(|screen| screen.has_color());
         editor.set_helper(Some(EditorHelper::new(dev, color)));
 
-        let history = history_file();
+        let history = history::file();
         if let Some(path) = &history {
-            // There is no file at the first start, and the shell works without a history.
-            let _ = editor.load_history(path);
+            history::load(editor.history_mut(), path);
         }
 
         Ok(Shell {
             runner,
             editor,
             history,
+            knows_of_lost_history: false,
             dev,
             yes,
             fields_are_old: true,
@@ -102,7 +102,7 @@ impl<'a> Shell<'a> {
         ));
         self.refresh_names().await;
 
-        // Whether the last input was Ctrl-C.
+        // Whether the last input was Ctrl-C at an empty prompt.
         let mut interrupted = false;
         let exit = loop {
             self.refresh_fields().await;
@@ -114,6 +114,7 @@ impl<'a> Shell<'a> {
                         break Exit::DONE;
                     }
                 }
+                Err(ReadlineError::Interrupted) if self.had_text() => interrupted = false,
                 Err(ReadlineError::Interrupted) if interrupted => break Exit::INTERRUPTED,
                 Err(ReadlineError::Interrupted) => {
                     interrupted = true;
@@ -137,14 +138,12 @@ impl<'a> Shell<'a> {
     /// Runs all commands of one input. A pasted text may have several.
     async fn run_text(&mut self, text: &str) -> Flow {
         for command in statement::split(text) {
-            // The shell works even if the command does not get into the history.
-            let _ = self.editor.add_history_entry(&command);
-            self.append_history();
+            self.add_to_history(&command);
             match self.run_command(&command).await {
                 Ok(Flow::Continue) => {}
                 Ok(Flow::Leave) => return Flow::Leave,
                 Err(failure) => {
-                    let name = parse::first_word(&command);
+                    let name = parse::command_name(command.split_ascii_whitespace());
                     self.runner.output.failure(name, None, &failure);
                     self.runner.after_failure(&failure, false);
                     if matches!(failure, Failure::OutputClosed) {
@@ -221,21 +220,27 @@ impl<'a> Shell<'a> {
         self.fields_are_old = false;
     }
 
-    fn append_history(&mut self) {
+    /// The shell works even if the command does not get into the history.
+    fn add_to_history(&mut self, command: &str) {
+        if history::may_have_password(command) {
+            return;
+        }
+        let _ = self.editor.add_history_entry(command);
         if let Some(path) = &self.history
-            && let Err(error) = self.editor.append_history(path)
+            && let Err(error) = history::append(self.editor.history_mut(), path)
+            && !std::mem::replace(&mut self.knows_of_lost_history, true)
         {
-            self.runner.output.detail(&format!("could not save the history: {error}"));
+            let path = path.display();
+            self.runner
+                .output
+                .note(&format!("note: could not save the history in {path}: {error}"));
         }
     }
-}
 
-fn history_file() -> Option<PathBuf> {
-    if let Some(path) = std::env::var_os("PSDB_HISTORY") {
-        return (!path.is_empty()).then(|| PathBuf::from(path));
+    /// Whether the line that was edited last had any text.
+    fn had_text(&self) -> bool {
+        self.editor.helper().is_some_and(|helper| helper.has_text.take())
     }
-    let home = std::env::var_os("HOME").filter(|home| !home.is_empty())?;
-    Some(PathBuf::from(home).join(".psdb_history"))
 }
 
 fn terminal_failure(error: &ReadlineError) -> Failure {

@@ -19,6 +19,7 @@ mod indexes;
 mod lambdas;
 mod locks;
 mod members;
+mod missing_directory;
 mod offline;
 mod prepared;
 mod released;

@@ -72,3 +72,31 @@ fn a_query_can_write_a_file() {
     let lines = titles.map(|title| format!("{{\"t\": \"{title}\"}}\n"));
     assert_eq!(read("old.ndjson"), lines.concat());
 }
+
+/// Fields whose names look alike are told apart, and a long name is no problem.
+#[test]
+fn describe_shows_odd_names() {
+    let describe = |format: &str, documents: &str| {
+        let script = format!("create c\nuse c\ninsert_all [{documents}]\nstale 5s describe");
+        let ran = run(&["-o", format], script);
+        assert_eq!(ran.code, 0, "{}", ran.err);
+        ran
+    };
+    let odd = r#"{"o": {"k": 1}, "o.k": "s", "": {"a": 1}, "l": [1], "l[]": 1}"#;
+    for format in ["simple", "table"] {
+        let out = describe(format, odd).out;
+        let names = out.lines().skip(5).take(8).filter_map(|line| line.split(' ').next());
+        let names = names.collect::<Vec<_>>().join(" ");
+        assert_eq!(names, r#"o o.k "o.k" "" "".a l l[] "l[]""#, "{out}");
+    }
+    let json = &describe("json", odd).objects()[3];
+    let field =
+        |at: usize| format!("{} {}", json["fields"][at]["field"], json["fields"][at]["path"]);
+    assert_eq!([field(2), field(3)], [r#""o.k" ["o","k"]"#, r#""o.k" ["o.k"]"#]);
+    assert!(json["age_millis"].is_u64(), "{json}");
+
+    let long: Vec<_> = (0..17).map(|n| format!(r#"{{"{n}{}": 1}}"#, "k".repeat(65_536))).collect();
+    let cut = describe("simple", &long.join(","));
+    assert!(cut.err.contains("at most 1 MiB"), "{}", cut.err);
+    assert!(cut.out.lines().any(|line| line.starts_with("_id") && line.len() < 200));
+}

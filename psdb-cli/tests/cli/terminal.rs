@@ -236,6 +236,8 @@ fn control_characters_never_reach_the_terminal() {
     check(&insert);
     check(&insert);
     check("export - --format csv");
+    check("export /dev/stdout --format csv");
+    check("query 'lambda d: True' into /dev/tty");
     for format in ["simple", "table", "csv", "json", "ndjson"] {
         terminal.run(&format!("set output {format}"));
         for command in ["readall", "describe", "group lambda d: d['_id']", "count lambda d: d['x']"]
@@ -298,6 +300,51 @@ fn two_shells_keep_both_histories() {
     assert_eq!((one.end(), other.end()), (Some(0), Some(0)));
     let history = std::fs::read_to_string(&file).expect("it was written");
     assert!(history.ends_with("create a\ncreate b\ncreate c\n"), "{history}");
+}
+
+/// Bytes that are no text lose no line of the history, and a password is never in it.
+#[test]
+fn the_history_has_all_lines_and_no_password() {
+    let folder = tempfile::tempdir().expect("a directory for the test");
+    let file = folder.path().join("history");
+    std::fs::write(&file, b"#V2\nread \xff\nversion\n").expect("it can be written");
+    let mut terminal = Terminal::start(80, &[], &[("PSDB_HISTORY", file.to_str().expect("UTF-8"))]);
+    terminal.until("psdb> ");
+    assert!(terminal.run("\u{1b}[A").contains(env!("CARGO_PKG_VERSION")), "the last line");
+    for line in ["user create bob hunter2", "usr create bob password=hunter2", "user list"] {
+        terminal.run(line);
+    }
+    let damaged = [std::fs::read(&file).expect("it is there"), b"\xfe\n".to_vec()].concat();
+    std::fs::write(&file, damaged).expect("it can be written");
+    terminal.run("cuont");
+    assert_eq!(terminal.end(), Some(0));
+    let history = std::fs::read_to_string(&file).expect("it is text");
+    assert_eq!(history, "#V2\nread \u{fffd}\nversion\nuser list\n\u{fffd}\ncuont\n");
+}
+
+#[test]
+fn ctrl_c_exits_only_at_an_empty_prompt() {
+    let mut terminal = Terminal::start(80, &[], &[]);
+    terminal.until("psdb> ");
+    for typed in ["abc", "x", "", "y", ""] {
+        terminal.press(&format!("{typed}\u{3}"));
+        terminal.until("\n");
+        terminal.until("psdb> ");
+    }
+    terminal.press("\u{3}");
+    terminal.until("\n");
+    assert_eq!(terminal.end(), Some(130));
+}
+
+#[test]
+fn a_long_name_does_not_widen_a_table() {
+    let mut terminal = Terminal::start(80, &["-o", "table"], &[("PSDB_PAGER", "off")]);
+    terminal.until("psdb> ");
+    for line in ["create c", "use c", "insert {}"] {
+        terminal.run(line);
+    }
+    let table = terminal.run("query 'lambda d: True' select 'lambda d: {\"k\" * 70000: 1}'");
+    assert!(table.contains("kk…") && table.lines().all(|line| line.chars().count() <= 80));
 }
 
 /// A long answer goes to the pager, and the shell goes on when the person ends it.

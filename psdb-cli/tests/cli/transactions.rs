@@ -130,7 +130,7 @@ fn the_prompt_shows_a_transaction_that_survives_mistakes() {
     assert!(terminal.run("insert {\"_id\": \"b\"}").contains("exists"));
     assert!(terminal.run("clear").contains("cannot be a part"), "and there is no question");
     terminal.press("abo\u{3}");
-    terminal.until("Ctrl-C again");
+    terminal.until("\n");
     terminal.until("psdb bank (transaction)> ");
     assert_eq!(terminal.run("commit"), "Transaction committed");
 

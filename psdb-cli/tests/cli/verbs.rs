@@ -200,3 +200,60 @@ fn an_interrupt_stops_the_query_on_the_shards() {
     assert_eq!(ran.code, 130, "{}{}", ran.out, ran.err);
     assert!(interrupted.elapsed() < Duration::from_secs(8), "{:?}", interrupted.elapsed());
 }
+
+/// A claim whose lambda raises does not look like an empty queue.
+#[test]
+fn a_claim_says_what_it_has_skipped() {
+    let jobs = "create jobs\nuse jobs\ninsert {\"_id\": \"a\", \"state\": 1}\n";
+    for claim in [
+        "find_and_delete lambda d: d['stat'] == 1",
+        "find_and_update 'lambda d: True' {} sort 'lambda d: d[\"stat\"]'",
+    ] {
+        let answer = &run(&["-o", "json"], format!("{jobs}{claim}")).objects()[3];
+        assert_eq!(
+            (&answer["document"], &answer["skipped"]),
+            (&Value::Null, &json!(1)),
+            "{answer}"
+        );
+        let ran = run(&[], format!("{jobs}{claim}"));
+        let is_told =
+            ran.err.contains("skipped 1 document") && ran.err.contains("there is 'state'");
+        assert!(ran.code == 0 && is_told, "{claim}: {}", ran.err);
+    }
+    let empty = run(&["-o", "json"], format!("{jobs}find_and_delete lambda d: d['state'] == 2"));
+    assert_eq!(empty.objects()[3]["skipped"], 0);
+}
+
+/// In a transaction a document keeps the version 1 when it changes.
+#[test]
+fn an_upsert_in_a_transaction_says_what_it_did() {
+    let script = r#"create c
+use c
+index create k unique
+begin
+insert {"k": 1}
+insert_all [{"k": 2}]
+update u {"k": 3} upsert=true
+upsert_by k {"k": 1}
+upsert_by k {"k": 2}
+upsert_by k {"k": 3}
+upsert_by k {"k": 4}
+upsert_by k {"k": 4}
+upsert_by k {"_id": "u", "k": 3}
+delete_many lambda d: d["k"] == 3
+upsert_by k {"_id": "u", "k": 3}
+commit"#;
+    let ran = run(&["-o", "simple"], script);
+    let verbs: Vec<_> = ran.out.lines().skip(7).filter_map(|line| line.split(' ').next()).collect();
+    let expected = "Updated Updated Updated Created Updated Updated Deleted Created Transaction";
+    assert_eq!(verbs.join(" "), expected, "{ran:?}");
+}
+
+#[test]
+fn a_failure_names_its_command_and_its_element() {
+    let script = "create c\nuse c\nstale 5s read a\nstale 5s clear\ninsert_all [{}, 3]";
+    let answers = run(&["-o", "json", "--keep-going"], script).objects();
+    assert_eq!((&answers[2]["command"], &answers[3]["command"]), (&json!("read"), &json!("stale")));
+    assert!(answers[4]["error"]["message"].to_string().contains("element 2 "), "{}", answers[4]);
+    assert_eq!(run(&["-o", "json", "stale", "5s", "count"], "").objects()[0]["command"], "count");
+}

@@ -1,6 +1,7 @@
 //! Proves what each command answers in each format, and that failures have their documented exit
 //! codes.
 
+mod accepted;
 mod expiry;
 mod files;
 mod indexes;

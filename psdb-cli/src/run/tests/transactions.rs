@@ -11,7 +11,7 @@ use crate::parse;
 use crate::run::Runner;
 
 /// A person at a shell.
-pub(super) struct Session(Runner, Captured);
+pub(super) struct Session(pub(super) Runner, Captured);
 
 impl Session {
     pub(super) fn new(client: Client) -> Session {

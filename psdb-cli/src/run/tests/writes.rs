@@ -20,7 +20,10 @@ async fn jobs_are_claimed_in_order_until_none_is_left() {
     let [new, old, none, stored] = &answers(&stage, &script).await[..] else { panic!("4 answers") };
     assert_eq!((&new["document"]["_id"], &new["document"]["by"]), (&json!("b"), &json!("me")));
     assert_eq!((&old["document"]["x"], &old["document"]["by"]), (&json!(1), &Value::Null));
-    assert_eq!(none, &json!({"ok": true, "command": "find_and_update", "document": null}));
+    assert_eq!(
+        none,
+        &json!({"ok": true, "command": "find_and_update", "skipped": 0, "document": null})
+    );
     assert_eq!((&stored["document"]["x"], &stored["document"]["by"]), (&Value::Null, &json!("me")));
 
     let empty = stage.run_as("ndjson", claim).await;

@@ -1,0 +1,110 @@
+//! Decides when a data directory that does not exist is created.
+//!
+//! A command that could store something is first tried on an empty cluster in memory, until it
+//! ends or has created a database. If it fails before that, it creates no directory.
+
+use std::io;
+use std::time::Duration;
+
+use psdb::Client;
+use psdb::files::Form;
+
+use super::{Done, Runner};
+use crate::command::{Command, Import, MemberChange};
+use crate::connection::Connection;
+use crate::failure::Failure;
+use crate::output::Output;
+use crate::settings::{Format, Settings};
+
+/// How often a trial is asked whether it has created a database.
+const POLL_INTERVAL: Duration = Duration::from_millis(10);
+
+impl Runner {
+    /// Creates a missing data directory if the command needs it, or else says once that it is
+    /// missing.
+    ///
+    /// # Errors
+    ///
+    /// The failure of the command in its trial, or of opening the directory.
+    pub(super) async fn open_directory(&mut self, command: &Command) -> Done {
+        let mut tried = Ok(());
+        // A transaction belongs to the cluster on which it began.
+        if self.transaction_state().is_none() {
+            self.connection.open_directory(false).await?;
+            if let Some(settings) = self.connection.postponed()
+                && command.changes_an_empty_cluster()
+            {
+                if self.can_try(command) {
+                    tried = Box::pin(self.try_in_memory(settings, command.clone())).await;
+                }
+                self.connection.open_directory(tried.is_ok()).await?;
+            }
+        }
+
+        let Some(directory) = self.connection.missing_directory() else { return Ok(()) };
+        if command.operation().is_some()
+            && !std::mem::replace(&mut self.knows_of_missing_directory, true)
+        {
+            self.output.note(&format!(
+                "note: the directory {} does not exist, so it has no databases; 'create NAME' \
+                 creates it",
+                directory.display()
+            ));
+        }
+        // The report of the trial is not shown. The command fails again, and writes it.
+        tried.or_else(|it| if matches!(it, Failure::Reported(_)) { Ok(()) } else { Err(it) })
+    }
+
+    /// Whether a trial of the command has no effect outside of its own cluster.
+    fn can_try(&self, command: &Command) -> bool {
+        match command {
+            // A pipe can be read only once. An import into a missing database fails before that.
+            Command::Import(_) if self.database.is_some() => true,
+            Command::Import(Import { file, options, .. }) if file == "-" => {
+                self.stdin_taken || options.format != Some(Form::Bson)
+            }
+            Command::Import(Import { file, .. }) => {
+                std::fs::metadata(file).map_or(true, |it| it.is_file() || it.is_dir())
+            }
+            Command::Member(MemberChange::AddMaster { .. }) => false,
+            Command::Member(_) | Command::Fault(_) => self.connection.dev_cluster().is_none(),
+            _ => true,
+        }
+    }
+
+    /// Returns the failure of the command, if it has stored nothing until then.
+    async fn try_in_memory(&self, settings: &Settings, mut command: Command) -> Done {
+        if let Command::Import(import) = &mut command {
+            // Sorting would read the whole file.
+            import.options.sort = false;
+        }
+        let mut output = Output::new(settings, Box::new(io::sink()), Box::new(io::sink()));
+        // This format never writes to the screen.
+        output.set_format(Format::Json);
+        let connection = Connection::in_memory(settings).await?;
+        let client = connection.client().clone();
+        let mut runner = Runner::new(connection, output, self.database.clone(), self.stdin_taken);
+
+        let has_stored = async {
+            while !has_databases(&client).await {
+                tokio::time::sleep(POLL_INTERVAL).await;
+            }
+        };
+        let ended = tokio::select! {
+            ended = runner.dispatch(command) => ended.map(drop),
+            () = has_stored => Ok(()),
+        };
+        let tried = match ended {
+            Err(Failure::Interrupted) => ended,
+            Err(_) if !has_databases(&client).await => ended,
+            _ => Ok(()),
+        };
+        // Nothing of this cluster is needed any more.
+        let _ = runner.connection.close().await;
+        tried
+    }
+}
+
+async fn has_databases(client: &Client) -> bool {
+    client.list_databases().await.is_ok_and(|databases| !databases.is_empty())
+}
