@@ -40,6 +40,8 @@ pub(super) struct Dialect {
     pub(super) is_all_quoted: bool,
     /// Whether no cell is empty without quotes, so that `""` is an empty cell.
     pub(super) quotes_empty_cells: bool,
+    /// Whether the header begins with the name of the second column, as R writes tables.
+    pub(super) lacks_first_name: bool,
 }
 
 /// The first lines of a file.
@@ -215,7 +217,7 @@ impl Sample {
             (Header::Detected, Some(first)) if is_export => Header::Line(first.line),
             (header, _) => header,
         };
-        let start = find_start(&sample, header);
+        let mut start = find_start(&sample, header);
         let (line, width) = start.as_ref().map_or((0, 0), |start| (start.line, start.width));
         let table = || sample.iter().filter(|row| row.line >= line);
         let points = table().map(|row| match row.cells.len() {
@@ -232,9 +234,27 @@ impl Sample {
 
         let is_all_quoted = bare_value < line;
         let quotes_empty_cells = is_all_quoted && bare_empty < line;
-        let dialect = Dialect { syntax, start, is_all_quoted, quotes_empty_cells };
+        // Below a single name, a comma is more often part of the values.
+        let lacks_first_name = header == Header::Detected
+            && (width > 1 || delimiter != b',')
+            && have_one_more(table().skip(1), width);
+        if lacks_first_name && let Some(start) = &mut start {
+            start.notes.push(format!(
+                "the rows have one more value than line {line} has names, so the first column is \
+                 named column_1, as in tables of R; if another name is missing, the names are \
+                 wrong: add it to the file; --header-line {line} rejects such rows"
+            ));
+        }
+        let dialect =
+            Dialect { syntax, start, is_all_quoted, quotes_empty_cells, lacks_first_name };
         Ok(Trial { dialect, fit, leftovers, width })
     }
+}
+
+/// Whether all rows have one more cell than `names`, and not only a delimiter at their end.
+fn have_one_more<'a>(mut rows: impl Iterator<Item = &'a SampleRow> + Clone, names: usize) -> bool {
+    rows.clone().all(|row| row.cells.len() == names + 1)
+        && rows.any(|row| !row.cells[names].is_empty())
 }
 
 /// The delimiter that a first line such as `sep=;` names.

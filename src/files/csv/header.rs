@@ -15,7 +15,7 @@ use std::collections::HashSet;
 
 use super::notes::shown;
 use super::options::Header;
-use super::values::{NullWords, boolean};
+use super::values::{Marks, NullWords, boolean};
 
 /// How many rows [`find_start`] should get.
 pub(crate) const SAMPLE_ROWS: usize = 500;
@@ -50,6 +50,8 @@ enum Shape {
     Empty,
     Word,
     Number,
+    /// A number with a unit, such as `$5`.
+    Amount,
     /// A date or a time of day.
     Date,
     Boolean,
@@ -128,10 +130,17 @@ impl SampleRow {
         self.cells.iter().find(|cell| !cell.is_empty()).map_or("", String::as_str)
     }
 
-    /// Whether it has only words and years.
+    /// Whether it has only words, years and amounts such as `25%`.
     fn has_names(&self) -> bool {
-        let is_name = |cell: &String| shape(cell) == Shape::Word || year(cell).is_some();
+        let is_name = |cell: &String| {
+            matches!(shape(cell), Shape::Word | Shape::Amount) || year(cell).is_some()
+        };
         self.cells.iter().all(|cell| cell.is_empty() || is_name(cell))
+    }
+
+    /// Whether it has the cells of `other`. In joined files, a byte order mark precedes a header.
+    fn repeats(&self, other: &SampleRow) -> bool {
+        self.cells.iter().map(|cell| cell.trim_start_matches('\u{feff}')).eq(&other.cells)
     }
 
     /// Whether one of its cells is above a column of another kind, as a word is above numbers.
@@ -192,25 +201,36 @@ fn titles(rows: &[&SampleRow]) -> usize {
 /// Whether `row` names the columns of the rows below it.
 fn is_header(row: &SampleRow, below: &[&SampleRow], notes: &mut Vec<String>) -> bool {
     let line = row.line;
-    let doubt = |cell: &str| {
+    let doubt = |(column, cell): (usize, &str)| {
+        let cell =
+            if cell.is_empty() { format!("its empty cell {}", column + 1) } else { shown(cell) };
         format!(
-            "line {line} is read as the header, although {} looks like a value; --no-header reads \
-             it as a row",
-            shown(cell)
+            "line {line} is read as the header, although {cell} looks like a value; --no-header \
+             reads it as a row"
         )
     };
     let cells = || row.cells.iter().map(String::as_str).enumerate();
     let values: Vec<(usize, &str)> =
         cells().filter(|(_, cell)| !matches!(shape(cell), Shape::Empty | Shape::Word)).collect();
 
+    // A cell that is not like its column, and could still be a value of it. The index of a data
+    // frame has no name.
+    let is_odd_value = |(column, cell): &(usize, &str)| {
+        matches!(shape(cell), Shape::Empty | Shape::Amount)
+            && (*column > 0 || !cell.is_empty())
+            && column_shape(below, *column).is_some_and(|of| of != Shape::Word)
+    };
+    let stands_out = row.stands_out(below);
+    let odd_value = if stands_out { None } else { cells().find(is_odd_value) };
+
     let Some(&(_, value)) = values.first() else {
         // Among words, only a name that occurs again in its column is suspicious.
         let is_repeated = |(column, cell): &(usize, &str)| {
             let has_it = |other: &&SampleRow| other.cell(*column) == *cell;
-            !cell.is_empty() && below.iter().any(|other| has_it(other) && other.cells != row.cells)
+            !cell.is_empty() && below.iter().any(|other| has_it(other) && !other.repeats(row))
         };
-        if !row.stands_out(below) {
-            notes.extend(cells().find(is_repeated).map(|(_, cell)| doubt(cell)));
+        if !stands_out {
+            notes.extend(odd_value.or_else(|| cells().find(is_repeated)).map(doubt));
         }
         return true;
     };
@@ -219,17 +239,18 @@ fn is_header(row: &SampleRow, below: &[&SampleRow], notes: &mut Vec<String>) -> 
     }
 
     let is_like_column = |(column, cell): &(usize, &str)| {
-        column_shape(below, *column).is_none_or(|of| of == shape(cell))
+        let own = shape(cell);
+        column_shape(below, *column).map_or(own != Shape::Amount, |of| of == own)
     };
     let is_lone_year = |(column, cell): &(usize, &str)| {
         year(cell).is_some() && !below.iter().any(|other| year(other.cell(*column)).is_some())
     };
-    if row.stands_out(below)
+    if stands_out
         || !values.iter().any(is_like_column)
         || values.iter().all(is_lone_year)
         || are_positions(row, &values)
     {
-        notes.extend(values.iter().find(|it| is_like_column(it)).map(|(_, cell)| doubt(cell)));
+        notes.extend(values.iter().copied().find(is_like_column).or(odd_value).map(doubt));
         return true;
     }
 
@@ -274,7 +295,7 @@ fn column_shape(rows: &[&SampleRow], column: usize) -> Option<Shape> {
         10 * shapes.iter().filter(|shape| *shape == usual).count() >= 9 * shapes.len()
     };
     Some(
-        [Shape::Number, Shape::Date, Shape::Boolean]
+        [Shape::Number, Shape::Amount, Shape::Date, Shape::Boolean]
             .into_iter()
             .find(is_usual)
             .unwrap_or(Shape::Word),
@@ -297,6 +318,8 @@ fn shape(cell: &str) -> Shape {
         Shape::Date
     } else if text.starts_with(b"-") && is_made_of(b"-.,' ") {
         Shape::Number
+    } else if Marks::DETECTED.is_amount(text) {
+        Shape::Amount
     } else {
         Shape::Word
     }

@@ -84,6 +84,8 @@ struct Column {
     decimal: Option<u8>,
     /// Whether the next ambiguous number gets a note.
     is_doubtful: bool,
+    /// Whether the next number that can also be a list, such as `255,192,203`, gets a note.
+    tells_marks: bool,
 }
 
 /// How the values of all columns are read.
@@ -95,6 +97,8 @@ struct Rules {
     /// As in [`Dialect`].
     is_all_quoted: bool,
     quotes_empty_cells: bool,
+    /// Whether the header has no name for the first column. R writes the names of rows there.
+    has_row_names: bool,
 }
 
 /// The result of a first look at a file.
@@ -169,6 +173,7 @@ impl Table {
             null_words: NullWords::of(options),
             is_all_quoted: dialect.is_all_quoted,
             quotes_empty_cells: dialect.quotes_empty_cells,
+            has_row_names: dialect.lacks_first_name,
         };
         Table {
             syntax: dialect.syntax,
@@ -189,7 +194,8 @@ impl Table {
         has_mark: bool,
         remarks: &Remarks,
     ) -> Result<Vec<String>, String> {
-        if !has_mark && dialect::is_exported(row, self.syntax.delimiter) {
+        let is_export = !has_mark && dialect::is_exported(row, self.syntax.delimiter);
+        if is_export {
             self.is_exported = !options.changes_values();
             self.has_json_strings = row.cells().next().is_some_and(|cell| cell.is_quoted);
             self.syntax.is_strict = true;
@@ -206,14 +212,13 @@ impl Table {
             remarks.add("the names keep their apostrophes; --quote \"'\" reads them as quotes");
         }
 
-        let mut names = Vec::with_capacity(row.len());
+        let mut names = if self.rules.has_row_names { vec![None] } else { Vec::new() };
         for cell in row.cells() {
             let text = if self.is_exported { cell.text } else { cell.trimmed() };
             let name = std::str::from_utf8(text).map_err(|_| "a name is not UTF-8")?;
-            let is_empty_name =
-                cell.is_quoted && (self.is_exported || !self.rules.quotes_empty_cells);
-            names.push((!name.is_empty() || is_empty_name).then_some(name));
+            names.push((!name.is_empty() || (is_export && cell.is_quoted)).then_some(name));
         }
+        self.rules.has_row_names = names.first() == Some(&None);
         header::column_names(names.into_iter())
     }
 
@@ -281,9 +286,9 @@ pub(super) fn given_types(
 
 fn columns(names: Vec<String>, options: &CsvOptions) -> Result<Vec<Column>, String> {
     let kinds = given_types(&names, options)?;
-    let column = |(name, kind): (String, _)| {
+    let column = |(name, kind): (String, Option<ColumnType>)| {
         let key = format!("{}:", serde_json::Value::from(name.as_str()));
-        Column { name, key, kind, decimal: None, is_doubtful: true }
+        Column { name, key, kind, decimal: None, is_doubtful: true, tells_marks: kind.is_none() }
     };
     Ok(names.into_iter().zip(kinds).map(column).collect())
 }

@@ -12,6 +12,7 @@ const NOTED_COLUMNS: usize = 5;
 pub(crate) enum Topic {
     StaysText,
     Ambiguous,
+    Marks,
     NullWord,
     Rounded,
     ShortRow,
@@ -45,6 +46,7 @@ impl Notes {
                 Some("more columns with numbers stay text; --dry-run shows all types")
             }
             Topic::Ambiguous => Some("more columns have such ambiguous numbers"),
+            Topic::Marks => Some("more columns with such marks are read as numbers"),
             Topic::MixedCells => Some("more columns have mixed types; --dry-run shows them"),
             _ => None,
         };

@@ -29,10 +29,7 @@ pub(super) fn document(
         }
         json.extend_from_slice(column.key.as_bytes());
         let is_there = match (*is_exported, column.kind) {
-            (true, Some(ColumnType::Text)) => {
-                write_text(cell.text, json);
-                !cell.text.is_empty()
-            }
+            (true, Some(ColumnType::Text)) => write_exported_id(cell, *has_json_strings, json),
             (true, _) => write_exported(cell, *has_json_strings, json),
             (false, _) => Field { column, rules, notes, line: row.line }.write(cell, json)?,
         };
@@ -70,7 +67,7 @@ fn check_row(table: &mut Table, row: &Row) -> Result<(), Error> {
         table.notes.add(Topic::StrayQuote, || {
             format!(
                 "column {}: the quote in {} in line {line} is read as text; --quote none reads all \
-                 quotes so, --quote '\"' none",
+                 quotes as text, and --quote '\"' allows no stray quotes",
                 shown(&column.name),
                 shown(cell.text)
             )
@@ -105,6 +102,15 @@ fn write_exported(cell: Cell<'_>, has_json_strings: bool, json: &mut Vec<u8>) ->
         write_text(text, json);
     }
     true
+}
+
+/// Writes the `_id` of a file that PSDB exported, which is a string whatever it looks like.
+fn write_exported_id(cell: Cell<'_>, has_json_strings: bool, json: &mut Vec<u8>) -> bool {
+    if cell.text.starts_with(b"\"") {
+        return write_exported(cell, has_json_strings, json);
+    }
+    write_text(cell.text, json);
+    !cell.text.is_empty()
 }
 
 /// The place of one value in a file of another program.
@@ -192,6 +198,7 @@ impl Field<'_> {
                 number = marks.read(text, mark).unwrap_or(number);
             }
             if std::mem::take(&mut column.is_doubtful) {
+                column.tells_marks = false;
                 let (option, other) = if number.is_integer() {
                     ("--decimal", "a fraction")
                 } else {
@@ -199,8 +206,8 @@ impl Field<'_> {
                 };
                 self.notes.add(Topic::Ambiguous, || {
                     format!(
-                        "column {}: {} in line {line} is ambiguous, and is read as {}; {option} {} \
-                         reads it as {other}",
+                        "column {0}: {1} in line {line} is ambiguous, and is read as {2}; {option} \
+                         {3} reads it as {other}, and --text {0} keeps it as text",
                         shown(&column.name),
                         shown(text),
                         number.to_json(),
@@ -208,6 +215,20 @@ impl Field<'_> {
                     )
                 });
             }
+        }
+        if column.tells_marks
+            && let Some(advice) = marks.guess(&number, self.rules.delimiter)
+        {
+            column.tells_marks = false;
+            self.notes.add(Topic::Marks, || {
+                format!(
+                    "column {0}: {1} in line {line} is read as the number {2}; --text {0} keeps it \
+                     as text, and {advice}",
+                    shown(&column.name),
+                    shown(text),
+                    escaped(number.to_json())
+                )
+            });
         }
         if number.is_rounded() {
             self.notes.add(Topic::Rounded, || {

@@ -1,7 +1,8 @@
 //! Cuts CSV into rows and cells (RFC 4180).
 //!
 //! A line ends with `\n`, `\r\n`, `\r` or `\r\r\n`. A cell may have quotes around it, and spaces
-//! around the quotes. Inside quotes everything is text, and `""` is one quote.
+//! around the quotes. Inside quotes everything is text, and `""` is one quote. A Ctrl-Z at the end
+//! of the text is not part of it.
 //!
 //! People also write quotes that are text. Unless the syntax is strict, these are read as text:
 //!
@@ -17,7 +18,7 @@
 
 use std::io;
 
-use memchr::{memchr, memchr_iter, memchr2};
+use memchr::{memchr, memchr_iter, memchr2, memmem};
 
 use crate::files::document_reader::MAX_LINE_BYTES;
 use crate::files::window::Window;
@@ -25,6 +26,8 @@ use crate::files::window::Window;
 /// A quoted cell with this many lines that all look like rows is two quotes that do not belong
 /// together.
 const SWALLOWED_LINES: usize = 10;
+/// Programs from DOS end a file with this byte.
+const CTRL_Z: u8 = 0x1a;
 
 /// The characters that structure a file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -165,11 +168,13 @@ impl Rows {
 
     /// The next row, also an empty one; `None` at the end.
     pub(super) fn next_row(&mut self) -> io::Result<Option<Result<&Row, Mistake>>> {
-        if self.window.peek()?.is_none() {
-            return Ok(None);
-        }
         loop {
+            // A Ctrl-Z counts as soon as a byte follows it.
             let bytes = self.window.bytes();
+            let bytes = bytes.strip_suffix(&[CTRL_Z]).unwrap_or(bytes);
+            if bytes.is_empty() && self.window.is_at_end() {
+                return Ok(None);
+            }
             let is_all = self.window.is_at_end() || bytes.len() > MAX_LINE_BYTES;
             match parse(bytes, is_all, self.syntax, self.width, &mut self.row) {
                 Parsed::Row { bytes, lines } => {
@@ -195,11 +200,14 @@ impl Rows {
                     let column = self.row.stray_quote.unwrap_or(self.row.len()) + 1;
                     let line = self.line + lines;
                     self.line = line + u64::from(end.is_some());
+                    let advice = if memmem::find(&rest[..length], b"\\\"").is_some() {
+                        "the cause is a backslash before a quote, as MySQL writes it: replace \\\" \
+                         by \"\" in the file"
+                    } else {
+                        "--quote none reads quotes as text"
+                    };
                     self.window.consume(quote + length);
-                    let reason = format!(
-                        "the quote that opens value {column} {reason}; --quote none reads quotes \
-                         as text"
-                    );
+                    let reason = format!("the quote that opens value {column} {reason}; {advice}");
                     return Ok(Some(Err(Mistake { line, reason })));
                 }
             }
@@ -447,12 +455,15 @@ mod tests {
             let expected =
                 expected.map(|(line, row)| (line, row.iter().map(ToString::to_string).collect()));
             assert_eq!(read(&text, b','), expected, "{end:?}");
-            assert_eq!(read(&(text + end), b','), expected, "{end:?}");
+            for last in [end, "\x1a", &format!("{end}\x1a")] {
+                assert_eq!(read(&format!("{text}{last}"), b','), expected, "{last:?}");
+            }
         }
         let text = "\"two\nlines\"; \"spaces\" ;5\"\n\"\"\n";
         let row = |cells: &[&str]| cells.iter().map(ToString::to_string).collect::<Vec<_>>();
         let expected = [(1, row(&["<two\nlines>", "<spaces>", "5\""])), (3, row(&["<>"]))];
         assert_eq!(read(text, b';'), expected);
+        assert_eq!(read("\x1a,\"\x1a\"\x1a", b','), [(1, row(&["\x1a", "<\x1a>"]))]);
     }
 
     #[test]

@@ -12,11 +12,14 @@
 //! | comma | 12.345 | 1234 |
 //! | semicolon | text | 1.234 |
 //! | others | 12.345 | text |
+//!
+//! A value such as `2,3` is as often a list, so it does not make 12345 of `12.345` in another
+//! column. Between commas, a column with decimal commas stays text, and `1,234` stays text with it.
 
 use super::collisions::{Decimals, REMEMBERED_NUMBERS};
 use super::notes::{Notes, Topic, escaped, shown};
 use super::rows::{Cell, Row};
-use super::values::{NullWords, Spelling, boolean, other_mark};
+use super::values::{NullWords, Spelling, boolean, is_infinity, looks_missing, other_mark};
 use super::{Column, Rules};
 
 /// A column is text, and no longer looked at, when its words outnumber its numbers by this many.
@@ -66,7 +69,11 @@ struct Evidence {
     numbers: u64,
     booleans: u64,
     words: u64,
+    /// How many of the words are infinity.
+    infinities: u64,
     has_integers: bool,
+    /// Whether a value that needs its decimal mark is longer than `2,3`.
+    has_long_decimals: bool,
     /// The first value that keeps the column text.
     odd: Option<(Example, Odd)>,
     null_word: Option<Example>,
@@ -89,12 +96,14 @@ struct Example {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Odd {
     Word,
+    Infinity,
     Amount,
     Unusual,
     Code,
     Quoted,
     Collision,
     OtherMark,
+    NotGivenMark,
     Ambiguous(u8),
 }
 
@@ -118,9 +127,11 @@ impl Survey {
 
     /// Sets the type and the decimal mark of each column.
     pub(super) fn decide(&self, columns: &mut [Column], rules: &Rules, notes: &mut Notes) {
-        let is_shown = |mark: u8| {
-            self.columns.iter().any(|column| column.odd.is_none() && column.decimal() == Some(mark))
+        let showing = |mark: u8| {
+            let columns = self.columns.iter();
+            columns.filter(move |column| column.odd.is_none() && column.decimal() == Some(mark))
         };
+        let is_shown = |mark: u8| showing(mark).next().is_some();
         // Between commas, `"1,2"` is more often a list than a number.
         let is_comma_shown = is_shown(b',') && rules.delimiter != b',';
         let of_file = match (is_shown(b'.'), is_comma_shown) {
@@ -131,21 +142,30 @@ impl Survey {
         let usual = if is_comma_shown && rules.delimiter == b';' { b',' } else { b'.' };
         let allowed = rules.marks.decimal.or(of_file).unwrap_or(usual);
 
-        for (column, evidence) in columns.iter_mut().zip(&self.columns) {
-            column.decimal = evidence.decimal().or(of_file);
-            column.is_doubtful = evidence.is_doubtful(of_file, rules.delimiter);
+        let is_weak = of_file == Some(b',') && !showing(b',').any(|it| it.has_long_decimals);
+        let undecided = match rules.delimiter {
+            b',' => is_shown(b',').then_some(b','),
+            b';' => Some(b'.'),
+            _ => Some(b','),
+        };
+
+        for (at, (column, evidence)) in columns.iter_mut().zip(&self.columns).enumerate() {
+            let of_others = of_file.filter(|_| !is_weak || !evidence.has_ambiguous(b'.'));
+            column.decimal = evidence.decimal().or(of_others);
+            column.is_doubtful = evidence.is_doubtful(of_others, rules.delimiter);
             if column.kind.is_some() {
                 continue;
             }
 
-            let odd = evidence.first_odd(allowed, column.decimal, rules.delimiter);
+            let odd = evidence.first_odd(allowed, undecided.filter(|_| column.decimal.is_none()));
             column.kind = Some(match (evidence.numbers, evidence.booleans, evidence.words) {
                 (0, 1.., 0) => ColumnType::Boolean,
                 (1.., _, _) if odd.is_none() => ColumnType::Number,
                 _ => ColumnType::Text,
             });
             if let Some((example, odd)) = odd {
-                if evidence.numbers >= evidence.words + evidence.booleans {
+                let is_row_name = at == 0 && rules.has_row_names && odd == Odd::Quoted;
+                if evidence.is_mostly_numbers() && !is_row_name {
                     let note = || evidence.stays_text(&column.name, example, odd, rules);
                     notes.add(Topic::StaysText, note);
                 }
@@ -190,6 +210,7 @@ impl Evidence {
                     number = rules.marks.read(text, mark).unwrap_or(number);
                 } else if let Some(mark) = number.decimal {
                     self.needs[slot(mark)].get_or_insert_with(example);
+                    self.has_long_decimals |= text.len() > "2,3".len();
                 }
                 self.has_integers |= number.is_integer();
 
@@ -202,18 +223,29 @@ impl Evidence {
                     collides.then_some(Odd::Collision)
                 }
             }
+            None if is_infinity(text) => Some(Odd::Infinity),
+            None if rules.marks.has_others(text) => Some(Odd::NotGivenMark),
             None if rules.marks.is_amount(text) => Some(Odd::Amount),
             None => Some(Odd::Word),
         };
 
+        self.infinities += u64::from(odd == Some(Odd::Infinity));
         match odd {
-            Some(Odd::Word | Odd::Code) => self.words += 1,
+            Some(Odd::Word | Odd::Infinity | Odd::Code) => self.words += 1,
             _ => self.numbers += 1,
         }
         if let Some(odd) = odd {
             self.odd.get_or_insert_with(|| (example(), odd));
             self.is_settled = self.words > self.numbers + SETTLED_WORDS;
         }
+    }
+
+    fn is_mostly_numbers(&self) -> bool {
+        self.numbers > 0 && self.numbers + self.infinities >= self.words + self.booleans
+    }
+
+    fn has_ambiguous(&self, mark: u8) -> bool {
+        self.ambiguous[slot(mark)].is_some()
     }
 
     /// The decimal mark that the values of the column show.
@@ -227,34 +259,24 @@ impl Evidence {
 
     /// Whether the reading of an ambiguous value is a guess that the user should know.
     fn is_doubtful(&self, of_file: Option<u8>, delimiter: u8) -> bool {
-        let has = |mark: u8| self.ambiguous[slot(mark)].is_some();
+        // `12.345` is suspicious beside a value such as `987`.
         match (self.decimal(), of_file) {
             (Some(_), _) => false,
-            (None, Some(decimal)) => has(other_mark(decimal)),
-            // Between commas, `12.345` is suspicious only beside a value such as `987`.
-            (None, None) => has(b',') || delimiter != b',' || self.has_integers,
+            (None, Some(decimal)) => self.has_ambiguous(other_mark(decimal)) || self.has_integers,
+            (None, None) => self.has_ambiguous(b',') || delimiter != b',' || self.has_integers,
         }
     }
 
     /// The value that keeps the column text. `allowed` is the decimal mark that values may need,
-    /// and `decimal` the one that is known for this column.
-    fn first_odd(
-        &self,
-        allowed: u8,
-        decimal: Option<u8>,
-        delimiter: u8,
-    ) -> Option<(&Example, Odd)> {
+    /// and `undecided` the mark that is not guessed in ambiguous values.
+    fn first_odd(&self, allowed: u8, undecided: Option<u8>) -> Option<(&Example, Odd)> {
         if let Some((example, odd)) = &self.odd {
             return Some((example, *odd));
         }
         if let Some(example) = &self.needs[slot(other_mark(allowed))] {
             return Some((example, Odd::OtherMark));
         }
-        let mark = match (decimal, delimiter) {
-            (Some(_), _) | (None, b',') => return None,
-            (None, b';') => b'.',
-            (None, _) => b',',
-        };
+        let mark = undecided?;
         self.ambiguous[slot(mark)].as_ref().map(|example| (example, Odd::Ambiguous(mark)))
     }
 
@@ -262,8 +284,12 @@ impl Evidence {
         let Example { line, text } = example;
         let name = escaped(name);
         let as_number = |why: &str| format!("{why}; --types '{name}=number' reads numbers");
+        let as_text = |why: &str| format!("{why}; --text '{name}' confirms that it is text");
         let why = match odd {
-            Odd::Word => {
+            Odd::Word if text.trim_start_matches('\u{feff}') == name => {
+                "repeats the header; remove that line from the file".to_owned()
+            }
+            Odd::Word if looks_missing(text) => {
                 // The option replaces the null words, so the advice repeats those in use.
                 let others = match (&rules.null_words, &self.null_word) {
                     (NullWords::Given(words), _) if !words.is_empty() => {
@@ -274,6 +300,9 @@ impl Evidence {
                 };
                 format!("is not a number; --null '{others}{text}' reads it as null")
             }
+            Odd::Word => as_text("is not a number"),
+            Odd::Infinity => as_text("is infinite, and a document has only finite numbers"),
+            Odd::NotGivenMark => as_text("has other marks than --decimal or --thousands allows"),
             Odd::Amount => format!(
                 "has a unit or a sign that is not read; remove it for numbers, or confirm with \
                  --text '{name}'"

@@ -39,6 +39,36 @@ impl NullWords {
     }
 }
 
+/// Whether a text looks like a word for a missing value, so that `--null` would lose nothing.
+pub(super) fn looks_missing(text: &str) -> bool {
+    const WORDS: [&str; 13] = [
+        "na",
+        "nan",
+        "nd",
+        "ka",
+        "null",
+        "nil",
+        "none",
+        "missing",
+        "unknown",
+        "empty",
+        "nodata",
+        "notavailable",
+        "undefined",
+    ];
+    let is_filler = |c: char| "-–—.?_*/\\<>()#! ".contains(c);
+    let word = text.replace(is_filler, "").to_ascii_lowercase();
+    // The errors of spreadsheets are like `#DIV/0!` and `#NAME?`.
+    let is_error = text.starts_with('#') && text.ends_with(['!', '?']) && !text.contains(',');
+    word.is_empty() || is_error || WORDS.contains(&word.as_str())
+}
+
+/// Whether a text is infinity, as R, Python and JavaScript write it.
+pub(super) fn is_infinity(text: &[u8]) -> bool {
+    let word = text.strip_prefix(b"-").or_else(|| text.strip_prefix(b"+")).unwrap_or(text);
+    word.eq_ignore_ascii_case(b"inf") || word.eq_ignore_ascii_case(b"infinity")
+}
+
 /// Reads `true` and `false` in any letter case.
 pub(super) fn boolean(text: &[u8]) -> Option<bool> {
     let is_true = text.eq_ignore_ascii_case(b"true");
@@ -62,6 +92,9 @@ pub(crate) struct Marks {
 }
 
 impl Marks {
+    /// The user says nothing.
+    pub(super) const DETECTED: Marks = Marks { decimal: None, thousands: Mark::Detected };
+
     pub(crate) fn of(options: &CsvOptions) -> Marks {
         let decimal = match (options.decimal, options.thousands) {
             (Some(','), _) | (None, Mark::Char('.')) => Some(b','),
@@ -92,6 +125,26 @@ impl Marks {
             (1, 0) => Some(other_mark(decimal)),
             _ => None,
         }
+    }
+
+    /// If a guess about its marks made this a number and not a list: what an option does about it.
+    pub(super) fn guess(self, number: &Number<'_>, delimiter: u8) -> Option<&'static str> {
+        let has_decimal_comma = number.has_decimal_mark && number.decimal == Some(b',');
+        if number.groups > 0 && self.thousands == Mark::Detected {
+            Some("--thousands none removes no thousands marks in any column")
+        } else if has_decimal_comma && self.decimal.is_none() && delimiter != b';' {
+            Some("--decimal ',' confirms the decimal comma")
+        } else {
+            None
+        }
+    }
+
+    /// Whether a text that these marks do not read is a number with other marks.
+    pub(super) fn has_others(self, text: &[u8]) -> bool {
+        let thousands = if self.thousands == Mark::None { Mark::None } else { Mark::Detected };
+        let others = Marks { decimal: None, thousands };
+        (self.decimal.is_some() || self.thousands != thousands)
+            && others.read(text, b'.').is_some_and(|number| number.spelling != Spelling::Code)
     }
 
     /// Whether a text is a number with something around it: `$5`, `5%`, `5 kg`, `(5)` or `5-`.

@@ -55,13 +55,9 @@ fn plain_numbers_are_numbers_without_a_note() {
         (&["0.10000000000000001", "999.739990"], ',', json!([0.1, 999.739_99])),
         (&["1.5e-07", "1e+05", "2.5E3"], ',', json!([1.5e-7, 1e5, 2500.0])),
         (&["18446744073709551615", "-9223372036854775808"], ',', json!([u64::MAX, i64::MIN])),
-        (&["12,345", "1,203,417", "987"], ',', json!([12_345, 1_203_417, 987])),
-        (&["1,234", "1,234.50"], '\t', json!([1234, 1234.5])),
         (&["1.234", "2.345"], ',', json!([1.234, 2.345])),
-        (&["12,50", "1.234,5", "1.000"], ';', json!([12.5, 1234.5, 1000])),
+        (&["12,50", "1234,5", "1000"], ';', json!([12.5, 1234.5, 1000])),
         (&["12.345", "0.125"], ';', json!([12.345, 0.125])),
-        (&["1\u{a0}234", "1 234,5", "1'000"], ';', json!([1234, 1234.5, 1000])),
-        (&["1,100", "1.1"], '|', json!([1100, 1.1])),
         (&["True", "FALSE", "null"], ',', json!([true, false, null])),
     ] {
         assert_eq!(
@@ -69,6 +65,82 @@ fn plain_numbers_are_numbers_without_a_note() {
             (expected, vec![]),
             "{cells:?}"
         );
+    }
+}
+
+#[test]
+fn a_number_that_can_be_a_list_is_told_once() {
+    let usual = CsvOptions::default;
+    for (cells, delimiter, expected, option) in [
+        (&["12,345", "1,203,417", "987"][..], ',', json!([12_345, 1_203_417, 987]), "--thousands"),
+        (&["1,234", "1,234.50"], '\t', json!([1234, 1234.5]), "--thousands none"),
+        (&["1.234,5", "12,50", "1.000"], ';', json!([1234.5, 12.5, 1000]), "--thousands none"),
+        (&["1\u{a0}234", "1 234,5", "1'000"], ';', json!([1234, 1234.5, 1000]), "--thousands none"),
+        (&["1,100", "1.1"], '|', json!([1100, 1.1]), "--thousands none"),
+        (&["4,6", "5,8", "9"], '\t', json!([4.6, 5.8, 9]), "--decimal ','"),
+    ] {
+        let (values, notes) = column(cells, delimiter, &usual());
+        assert_eq!(values, expected);
+        assert_notes(cells[0], &notes, &[&format!("'{}' in line 2 is read as the", cells[0])]);
+        assert!(notes[0].contains("--text 'x'") && notes[0].contains(option), "{notes:?}");
+        assert_eq!(column(cells, delimiter, &as_number()), (expected, vec![]));
+    }
+
+    let lists = ["10,200,250", "20,100,150"];
+    let none = CsvOptions { thousands: Mark::None, ..usual() };
+    assert_eq!(column(&lists, ',', &none), (json!(lists), vec![]));
+    let comma = CsvOptions { thousands: Mark::Char(','), ..usual() };
+    assert_eq!(column(&lists, ',', &comma), (json!([10_200_250, 20_100_150]), vec![]));
+    let comma = CsvOptions { decimal: Some(','), ..usual() };
+    assert_eq!(column(&["4,6"], '\t', &comma), (json!([4.6]), vec![]));
+}
+
+#[test]
+fn null_is_advised_only_for_words_for_missing_values() {
+    let advises = |odd: &str| {
+        let (_, notes) = column(&["1", odd, "2"], ';', &CsvOptions::default());
+        assert_notes(odd, &notes, &["stays text"]);
+        notes[0].contains("--null")
+    };
+    for word in ["-", "?", "...", "n. a.", "Missing", "no data", "#DIV/0!", "(null)"] {
+        assert!(advises(word), "{word}");
+    }
+    for value in ["Y", "N", "12abc", "true", "4 ,", ",", "n,a", "#12", "Inf", "about 5"] {
+        assert!(!advises(value), "{value}");
+    }
+
+    let expected = json!([{"m": "1", "n": "2"}, {"m": "\u{feff}m", "n": "n"}]);
+    check("m,n\n1,2\n\u{feff}m,n\n", &expected, &["repeats the header"; 2]);
+}
+
+#[test]
+fn files_of_r_have_a_first_column_of_row_names() {
+    let expected =
+        json!([{"column_1": "1", "a": "u", "b": 5}, {"column_1": "2", "a": "v", "b": 6}]);
+    let rows = "\"1\",\"u\",5\n\"2\",\"v\",6\n";
+    check(&format!("\"\",\"a\",\"b\"\n{rows}"), &expected, &[]);
+    let short = format!("\"a\",\"b\"\n{rows}");
+    for delimiter in [",", "\t", ";"] {
+        check(&short.replace(',', delimiter), &expected, &["one more value than line 1"]);
+    }
+
+    let given = CsvOptions { header: Header::Line(1), ..CsvOptions::default() };
+    assert!(read(&short, &given).0[0].is_string());
+    for text in ["a,b\n1,2,3\n4,5\n", "price\n1,5\n2,5\n"] {
+        assert!(read(text, &CsvOptions::default()).0[0].is_string(), "{text}");
+    }
+    check("a,b\n1,2,\n", &json!([{"a": 1, "b": 2}]), &[]);
+
+    let notes = |cells: &[&str]| column(cells, ',', &CsvOptions::default()).1;
+    assert_notes("", &notes(&["0.5", "Inf", "-Inf"]), &["'Inf' in line 3 is infinite"]);
+    assert_notes("", &notes(&["INF", "INF"]), &[]);
+}
+
+#[test]
+fn a_backslash_before_a_quote_is_named_as_the_cause() {
+    for (cell, is_named) in [(r#""a \"b\" c""#, true), (r#""5\"""#, true), (r#""a\b"#, false)] {
+        let (rows, _) = read(&format!("n,t\n1,{cell}\n2,x\n"), &CsvOptions::default());
+        assert_eq!(rows[0].as_str().map(|error| error.contains("backslash")), Some(is_named));
     }
 }
 
@@ -142,7 +214,15 @@ fn an_ambiguous_number_is_told_and_can_be_overruled() {
     }
 
     // Another column shows the decimal mark.
-    check("a;b\n1,5;1.234\n", &json!([{"a": 1.5, "b": 1234}]), &["is read as 1234; --decimal '.'"]);
+    check("a;b\n1,25;1.234\n", &json!([{"a": 1.25, "b": 1234}]), &["as 1234; --decimal '.'"]);
+    check("a;b\n1,5;1.234\n", &json!([{"a": 1.5, "b": "1.234"}]), &["is ambiguous"]);
+    let expected = json!([{"a": 1.5, "b": 1.234}, {"a": 2, "b": 900}]);
+    check("a,b\n1.5,1.234\n2,900\n", &expected, &["'1.234' in line 2 is ambiguous"]);
+    check("a;b\n1,5;1,234\n2;900\n", &expected, &["'1,234' in line 2 is ambiguous"]);
+    let expected = json!([{"a": "1,5", "b": "1,234"}]);
+    check("a,b\n\"1,5\",\"1,234\"\n", &expected, &["another decimal mark", "is ambiguous"]);
+    let points = CsvOptions { thousands: Mark::Char('.'), ..CsvOptions::default() };
+    check_with(&points, "a;b\n1.5;1.234\n", &json!([{"a": "1.5", "b": 1234}]), &["other marks"]);
     check("a;b\n1.5;1.234\n", &json!([{"a": 1.5, "b": 1.234}]), &[]);
     check("a\tb\n1.5\t1,2\n", &json!([{"a": 1.5, "b": "1,2"}]), &["another decimal mark"]);
 }
@@ -240,6 +320,12 @@ fn the_first_row_is_the_header_unless_it_has_values() {
         ("#,name\n1,Anna\n", "#", &[]),
         ("# of items,name\n1,Anna\n", "# of items", &[]),
         ("Anna,Rome\nBob,Rome\n", "Rome", &["'Rome' looks like a value"]),
+        ("Anna,NaN\nBob,5\n", "NaN", &["'NaN' looks like a value"]),
+        ("Anna,\nBob,5\n", "Anna", &["empty cell 2 looks like a value"]),
+        ("Anna,€4\nBob,5\n", "€4", &["'€4' looks like a value"]),
+        ("Anna,4%\nBob,5%\n", "column_2", &["no header", "has a unit"]),
+        ("mean,25%,NA,\n1,2,3,4\n", "25%", &[]),
+        (",a\n0,y\n1,w\n", "a", &[]),
         ("1,2,3\n4,5,6\n", "column_3", &["no header: '1' in line 1"]),
         ("Anna,1984,2020\nBob,1990,2021\n", "column_3", &["--header-line 1"]),
         ("2024-03-01,Rent\n2024-03-02,Pay\n", "column_2", &["no header"]),

@@ -233,6 +233,24 @@ fn an_export_comes_back_unchanged() {
 }
 
 #[test]
+fn ids_that_look_like_json_and_an_empty_name_come_back() {
+    let names = ["_id", "", "_version", "_created_at", "_updated_at"].map(String::from);
+    for style in [Style::Plain, Style::JsonStrings] {
+        for id in ["[1,2]", "{\"y\": 1}", "\"q\"", "\"[1]\"", "\"open", "[x", "7", "null"] {
+            let mut row = json!({"_id": id, "": 1, "_version": 1});
+            row["_created_at"] = "2026-11-22T08:15:30.250Z".into();
+            row["_updated_at"] = row["_created_at"].clone();
+            let mut text = Vec::new();
+            let mut csv = CsvWriter::new(names.to_vec(), ',', style);
+            csv.write_names(&mut text).expect("memory");
+            csv.write_record(&mut text, row.as_object().expect("an object")).expect("memory");
+            let text = String::from_utf8(text).expect("text");
+            assert_eq!(documents(&text), [json!({"_id": id, "": 1})], "{text}");
+        }
+    }
+}
+
+#[test]
 fn an_export_of_the_first_release_is_read_by_its_rules() {
     let text = "_id,n,l,s,_version,_created_at,_updated_at\n\
                 a,1.50,\"[1, 2]\",TRUE,1,2026-11-22T08:15:30.250Z,2026-11-22T08:15:30.250Z\n\
