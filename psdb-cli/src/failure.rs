@@ -85,6 +85,7 @@ impl Failure {
             FileError::Write(error) if file == "-" => error.into(),
             FileError::Write(error) => Failure::file("write", file, error),
             FileError::Database(error) | FileError::Document { error, .. } => error.into(),
+            FileError::Workbook(why) => Failure::usage(format!("could not read {file}: {why}")),
             FileError::Stopped => Failure::Interrupted,
             other => Failure::usage(other.to_string()),
         }

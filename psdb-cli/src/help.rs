@@ -180,7 +180,7 @@ With -v the number of stored documents is reported.
                                  all of them; needs the right 'admin'
   --sort                         sort by _id first: faster for a large file with random ids
   --skip N                       leave out the first N documents, to continue an import
-  --stop-on-error                stop at the first document that fails
+  --stop-on-error                stop after the first batch with a failure
   --dry-run                      store nothing, and show the fields and their types
 
   import films.ndjson

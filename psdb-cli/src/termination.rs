@@ -1,13 +1,51 @@
-//! Removes the unfinished files of exports when SIGTERM or SIGHUP ends the process.
+//! Removes the unfinished files of exports when SIGTERM or SIGHUP ends the process, and lets an
+//! import say what it has stored.
 
 use std::ffi::c_int;
 use std::fs;
 use std::sync::Once;
+use std::sync::atomic::{AtomicBool, AtomicI32, Ordering};
+use std::time::Duration;
 
 use psdb::files::remove_unfinished_and;
 use signal_hook::consts::{SIGHUP, SIGTERM};
 use signal_hook::iterator::Signals;
 use signal_hook::low_level::emulate_default_handler;
+use tokio::sync::Notify;
+
+/// The longest [`Delay`]. An import waits five seconds for its last batch.
+const MAX_DELAY: Duration = Duration::from_secs(8);
+
+/// The signal that has come, or 0.
+static RECEIVED: AtomicI32 = AtomicI32::new(0);
+static IS_DELAYED: AtomicBool = AtomicBool::new(false);
+static ASKED: Notify = Notify::const_new();
+
+/// While it exists, a signal only asks the command to end. The process ends when it is dropped.
+pub(crate) struct Delay(());
+
+impl Delay {
+    pub(crate) fn begin() -> Delay {
+        IS_DELAYED.store(true, Ordering::SeqCst);
+        watch_signals();
+        Delay(())
+    }
+
+    /// Returns after SIGTERM or SIGHUP.
+    pub(crate) async fn asked() {
+        ASKED.notified().await;
+    }
+}
+
+impl Drop for Delay {
+    fn drop(&mut self) {
+        IS_DELAYED.store(false, Ordering::SeqCst);
+        match RECEIVED.load(Ordering::SeqCst) {
+            0 => {}
+            signal => end(signal),
+        }
+    }
+}
 
 /// Starts a thread that waits for SIGTERM and SIGHUP. The thread of an export may be blocked.
 pub(crate) fn watch_signals() {
@@ -18,11 +56,20 @@ pub(crate) fn watch_signals() {
         let Ok(mut signals) = Signals::new(ending) else { return };
         std::thread::spawn(move || {
             for signal in signals.forever() {
-                // The parent sees the same end as without a handler.
-                remove_unfinished_and(|| drop(emulate_default_handler(signal)));
+                RECEIVED.store(signal, Ordering::SeqCst);
+                if IS_DELAYED.load(Ordering::SeqCst) {
+                    ASKED.notify_one();
+                    std::thread::sleep(MAX_DELAY);
+                }
+                end(signal);
             }
         });
     });
+}
+
+/// Ends the process. Its parent sees the same end as without a handler.
+fn end(signal: c_int) {
+    remove_unfinished_and(|| drop(emulate_default_handler(signal)));
 }
 
 /// Whether the process was started with `signal` ignored, as `nohup` does. A handler would undo

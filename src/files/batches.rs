@@ -232,6 +232,10 @@ fn read_all(
 ) -> io::Result<()> {
     let ImportOptions { skip: mut left_to_skip, sort, .. } = options;
     let (mut records, collections) = open(input, options, remarks)?;
+    if matches!(records, Records::Refused(_)) {
+        // The reason is no document that could be skipped.
+        left_to_skip = 0;
+    }
     if sort {
         let sender = sender.clone();
         let sorted = SortedDocuments::new(records, PART_BYTES, move || sender.is_closed());

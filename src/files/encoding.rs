@@ -4,7 +4,7 @@
 //! |---|---|
 //! | a byte order mark, which is dropped | UTF-8 or UTF-16 |
 //! | the name that the user gives | any [`TextEncoding`] |
-//! | a zero in every second byte | UTF-16 |
+//! | a zero in every second byte, or beside the line ends | UTF-16 |
 //! | each run of bytes that are not ASCII | UTF-8 if it is valid, else Windows-1252 |
 //!
 //! The last rule reads a file to which several programs have added lines.
@@ -32,6 +32,8 @@ const CP852: &str = "\
 
 /// The longest run of bytes that are not ASCII whose end is waited for.
 const RUN_BYTES: usize = 1 << 10;
+/// How many bytes at the start are searched for zeros.
+const SAMPLE_BYTES: usize = 4 << 10;
 
 /// An encoding that the user names.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -84,7 +86,7 @@ impl TextEncoding {
     }
 }
 
-/// The encoding that a byte order mark names, or UTF-16 if every second byte is zero.
+/// The encoding that a byte order mark names, or UTF-16 if the zeros show it.
 pub(super) fn by_mark_or_zeros(start: &[u8]) -> Option<&'static Encoding> {
     if let Some((encoding, _)) = Encoding::for_bom(start) {
         return Some(encoding);
@@ -99,8 +101,22 @@ pub(super) fn by_mark_or_zeros(start: &[u8]) -> Option<&'static Encoding> {
     } else if count >= 2 && zeros(0) >= most.min(count) {
         Some(UTF_16BE)
     } else {
-        None
+        by_line_ends(&start[..start.len().min(SAMPLE_BYTES)])
     }
+}
+
+/// Finds UTF-16 with few Latin letters. Its line ends have a zero, and begin at even positions.
+fn by_line_ends(start: &[u8]) -> Option<&'static Encoding> {
+    let count = |from: usize, pair: [u8; 2]| {
+        start.get(from..).unwrap_or_default().chunks_exact(2).filter(|it| **it == pair).count()
+    };
+    if memchr_iter(0, start).count() < 2 || count(0, [0, 0]) > 0 {
+        return None;
+    }
+    // The byte of a line end is also a half of some letters.
+    let bytes = memchr_iter(b'\n', start).count();
+    let mut orders = [(UTF_16LE, [b'\n', 0]), (UTF_16BE, [0, b'\n'])].into_iter();
+    orders.find(|(_, end)| 4 * count(0, *end) > bytes && count(1, *end) == 0).map(|found| found.0)
 }
 
 /// Reads text as UTF-8. The reader of documents reports damaged UTF-8, with its line.
@@ -144,6 +160,12 @@ impl Utf8 {
             }
             (_, named) => named,
         };
+        if encoding.is_none() && start.iter().take(SAMPLE_BYTES).any(|byte| *byte == 0) {
+            remarks.add(
+                "it has zero bytes, which are rare in text; if it is UTF-16, add --encoding \
+                 utf-16le or utf-16be",
+            );
+        }
         let state = match encoding {
             None => State::Unknown(Guesser { remarks: remarks.clone(), ..Guesser::default() }),
             Some(TextEncoding::Dos(characters)) => State::Dos(characters.chars().collect()),

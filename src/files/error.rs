@@ -20,6 +20,9 @@ pub enum FileError {
     /// The source cannot be read, is damaged, or has a format that is not read.
     #[error("could not read the file: {0}")]
     Read(io::Error),
+    /// A workbook is damaged or too large, or its sheet is missing or no table. The text says why.
+    #[error("{0}")]
+    Workbook(String),
     /// The target cannot be written. A file that existed is unchanged.
     #[error("could not write the file: {0}")]
     Write(io::Error),

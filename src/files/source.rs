@@ -266,6 +266,23 @@ mod tests {
     }
 
     #[test]
+    fn utf16_without_a_mark_and_latin_letters_is_found_by_its_line_ends() {
+        for text in ["名前,値\n太郎,一\n", "売上\r\n上田一郎\r\n", "Фамилия\tИмя\nИванов\tПётр"]
+        {
+            for order in [u16::to_le_bytes, u16::to_be_bytes] {
+                let (_, read, remarks) = read(&utf16(text, order), 100_000).expect("readable");
+                assert_eq!((String::from_utf8_lossy(&read), remarks), (text.into(), vec![]));
+            }
+        }
+        // Other text with zeros stays as it is, with a remark.
+        for text in ["name\nab\0\nabc\0\nab\0\n", "name\na\0b\n"] {
+            let (_, read, remarks) = read(text.as_bytes(), 100_000).expect("readable");
+            assert_eq!(read, text.as_bytes());
+            assert!(matches!(&remarks[..], [only] if only.contains("--encoding")), "{remarks:?}");
+        }
+    }
+
+    #[test]
     fn compressed_files_are_unpacked() {
         let mut gzip = flate2::write::GzEncoder::new(Vec::new(), flate2::Compression::fast());
         gzip.write_all(b"{\"a\": 1}\n").expect("memory");

@@ -195,7 +195,7 @@ fn an_import_that_stopped_can_be_continued() {
     assert_eq!(place.imported("FOLDER/x.ndjson", "--skip 2"), rest);
 }
 
-/// Ctrl-C says how many documents are stored.
+/// Ctrl-C and SIGTERM say how many documents are stored.
 #[cfg(unix)]
 #[test]
 fn ctrl_c_says_what_is_stored() {
@@ -216,6 +216,28 @@ fn ctrl_c_says_what_is_stored() {
         "{}",
         ran.err
     );
+
+    let mut import =
+        Conversation::start(&[&start[..], &["-v", "import", "-", "--skip", "7"]].concat());
+    for n in 0..1_007 {
+        import.send(&format!("{{\"n\": {n}}}"));
+    }
+    while import.error_line() != "imported 1000" {}
+    let (signal, err) = import.terminate();
+    assert_eq!(signal, Some(15));
+    assert!(err.contains("stored by this run. To go on: import - --skip 1007"), "{err}");
+}
+
+/// A batch is stored at once, so `--stop-on-error` reports all its failures and goes on behind it.
+#[test]
+fn the_advice_after_a_refused_document_stores_nothing_twice() {
+    let place = Place::new();
+    let file = place.write("x.ndjson", "{\"_id\": \"x\"}\n{}\n".repeat(3));
+    let err = place.run("import FOLDER/x.ndjson --stop-on-error").err;
+    assert!(err.contains("x.ndjson:3") && err.contains("x.ndjson:5"), "{err}");
+    let advice =
+        format!("leaves out 2 that failed. To go on: import {file} --skip 6 --stop-on-error");
+    assert!(err.contains(&advice), "{err}");
 }
 
 /// After ten failures of one kind the others are counted.

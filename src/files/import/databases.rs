@@ -2,6 +2,8 @@
 //!
 //! A dump of MongoDB can have several collections. Each becomes a database. An index on a path with
 //! dots becomes unique only at the end, because it would refuse documents that have an array there.
+//!
+//! Only what is missing is created, because creating needs more rights than writing.
 
 use super::ImportEvent;
 use super::report::Report;
@@ -92,17 +94,16 @@ impl<'a> Databases<'a> {
         }
         let database = match &collection.database {
             None => self.client.database(self.given.ok_or(FileError::NoDatabase)?),
-            Some(name) => match self.client.create_database(name).await {
-                Ok(_) | Err(Error::DatabaseExists { .. }) => self.client.database(name),
-                Err(error) => return Err(error.into()),
-            },
+            Some(name) => self.existing_or_new(name).await?,
         };
 
         for index in collection.indexes {
-            if index.is_unique && index.fields.iter().any(|field| field.contains('.')) {
-                self.later.push((database.clone(), index.clone()));
-            } else if index.is_unique {
-                make_unique(&database, &index, report).await?;
+            if index.is_unique && !is_unique_already(&database, &index).await? {
+                if index.fields.iter().any(|field| field.contains('.')) {
+                    self.later.push((database.clone(), index.clone()));
+                } else {
+                    make_unique(&database, &index, report).await?;
+                }
             }
             create_index(&database, &index, report).await?;
         }
@@ -111,6 +112,26 @@ impl<'a> Databases<'a> {
         }
         Ok(Some(database))
     }
+
+    async fn existing_or_new(&self, name: &str) -> Result<Database, Error> {
+        let found = match self.client.get_database(name).await {
+            Err(Error::DatabaseNotFound { .. }) => {
+                self.client.create_database(name).await.map(drop)
+            }
+            found => found.map(drop),
+        };
+        match found {
+            Ok(()) | Err(Error::DatabaseExists { .. }) => Ok(self.client.database(name)),
+            Err(error) => Err(error),
+        }
+    }
+}
+
+async fn is_unique_already(database: &Database, index: &Index) -> Result<bool, Error> {
+    let unique = database.constraints().await?.unique;
+    Ok(unique
+        .iter()
+        .any(|it| it.is_ready && it.fields == index.fields && it.condition == index.condition))
 }
 
 /// Creates an index of a dump as an ordinary one, unless its fields have an index.
@@ -124,6 +145,10 @@ async fn create_index(
         report.send(ImportEvent::Expiry { database, index, command });
     }
 
+    let existing = database.list_indexes().await?;
+    if existing.iter().any(|it| it.fields == index.fields) {
+        return Ok(());
+    }
     match database.create_index_on(&index.fields).name(&index.name).background().await {
         Ok(_) | Err(Error::IndexExists { .. }) => {}
         Err(error) if error.code() == Code::InvalidArgument => {

@@ -266,7 +266,7 @@ impl Reader {
         for text in self.remarks.take() {
             report.send(ImportEvent::Note { database: None, text });
         }
-        batch.transpose().map_err(FileError::Read)
+        batch.transpose().map_err(|error| error.downcast().unwrap_or_else(FileError::Read))
     }
 }
 

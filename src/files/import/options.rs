@@ -36,7 +36,7 @@ pub struct ImportOptions {
     /// Keep the versions and times that exported documents have.
     pub keep_metadata: bool,
     /// End at the first document that fails. If the database refused it, later documents of its
-    /// batch may be stored.
+    /// batch are stored, and [`resume`](super::ImportError::resume) begins behind them.
     pub stop_on_error: bool,
 }
 

@@ -112,6 +112,9 @@ pub struct ImportError {
     pub summary: Box<ImportSummary>,
     /// How many of the documents that `resume` does not skip may be stored already.
     pub uncertain: u64,
+    /// How many failed documents `resume` skips although they should have stopped the import,
+    /// because later documents of their batch are stored.
+    pub passed: u64,
     /// The options that import the rest of the same source. Uncertain documents with an `_id` are
     /// then no failures. Those without one may be stored twice.
     pub resume: Box<ImportOptions>,
@@ -132,6 +135,10 @@ impl ImportError {
         }
         let options = self.resume.to_arguments().join(" ");
         let advice = format!("; documents stored: {imported}; resume with the options [{options}]");
+        let advice = match self.passed {
+            0 => advice,
+            passed => format!("{advice}, which leave out {passed} that failed"),
+        };
         match uncertain {
             0 => advice,
             _ => format!("{advice}, which may find {uncertain} stored already"),
@@ -151,14 +158,24 @@ pub(super) struct Report<'a> {
     uncertain: u64,
     /// How many documents are sent, and have no result yet.
     under_way: u64,
-    /// Whether a document has ended the import.
+    /// As [`ImportError::passed`].
+    passed: u64,
+    /// Whether `done` is final, because the next run has to begin at a document that failed.
     has_ended: bool,
 }
 
 impl<'a> Report<'a> {
     pub(super) fn new(on_event: OnEvent<'a>) -> Report<'a> {
         let summary = ImportSummary::default();
-        Report { on_event, summary, done: 0, uncertain: 0, under_way: 0, has_ended: false }
+        Report {
+            on_event,
+            summary,
+            done: 0,
+            uncertain: 0,
+            under_way: 0,
+            passed: 0,
+            has_ended: false,
+        }
     }
 
     pub(super) fn send(&mut self, event: ImportEvent) {
@@ -201,9 +218,9 @@ impl<'a> Report<'a> {
         }
 
         let mut sent = 0;
+        let last_stored = results.iter().rposition(Result::is_ok);
         let last = batch.numbers.len();
         for (position, (line, result, was_sent)) in in_order(batch, results).enumerate() {
-            // After a fatal error, the next run begins at the document that had it.
             let has_ended = self.has_ended;
             match result {
                 Ok(stored) => {
@@ -216,9 +233,16 @@ impl<'a> Report<'a> {
                 }
                 Err(error) => {
                     self.uncertain += u64::from(error.outcome() == Outcome::Unknown);
-                    let is_fatal = !has_ended && (stop_on_error || !concerns_one_document(&error));
-                    if is_fatal {
+                    let is_alone = concerns_one_document(&error);
+                    let stops = !has_ended && (stop_on_error || !is_alone);
+                    if stops && is_alone && last_stored.is_some_and(|last| last >= sent) {
+                        // A run that began here would store the later documents again.
+                        self.passed += 1;
+                    } else if stops {
                         (self.done, self.has_ended) = (before + position as u64, true);
+                    }
+                    let is_fatal = stops && fatal.is_none();
+                    if is_fatal {
                         fatal = Some(FileError::Document { line, error: error.clone() });
                     }
                     let database = database.map(str::to_owned);
@@ -249,7 +273,7 @@ impl<'a> Report<'a> {
         ended: Result<(), FileError>,
         options: ImportOptions,
     ) -> Result<ImportSummary, ImportError> {
-        let Report { summary, done, uncertain, under_way, .. } = self;
+        let Report { summary, done, uncertain, under_way, passed, .. } = self;
         let uncertain = uncertain + under_way;
         let Err(cause) = ended else { return Ok(summary) };
 
@@ -258,7 +282,7 @@ impl<'a> Report<'a> {
         if uncertain > 0 && resume.on_conflict == OnConflict::Error && !resume.keep_metadata {
             resume.on_conflict = OnConflict::Skip;
         }
-        Err(ImportError { cause, summary: Box::new(summary), uncertain, resume })
+        Err(ImportError { cause, summary: Box::new(summary), uncertain, passed, resume })
     }
 }
 

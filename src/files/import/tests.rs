@@ -11,7 +11,7 @@ use psdb_core::protocol::Reply;
 use psdb_core::transport::{BoxFuture, Message, Transport, TransportError};
 
 use super::{Import, ImportEvent, ImportOptions, ImportSummary, OnConflict};
-use crate::files::{ColumnType, FileError};
+use crate::files::{ColumnType, FileError, Form};
 use crate::{Address, Client, Cluster, Error, Outcome};
 
 async fn cluster() -> (Cluster, Client) {
@@ -83,17 +83,35 @@ async fn the_last_document_with_an_id_wins() {
 }
 
 #[tokio::test]
-async fn a_refused_document_is_where_the_next_import_begins() {
-    let (_cluster, client) = cluster().await;
-    client.database("d").insert_json(r#"{"_id": "1200"}"#).await.expect("is new");
-    let text = numbered(2_500);
-    let options = ImportOptions { skip: 100, stop_on_error: true, ..ImportOptions::default() };
-    let error = of(&text).options(options).run(&client, Some("d")).await.expect_err("it stops");
-    assert!(matches!(error.cause, FileError::Document { line: 1_201, .. }), "{error}");
-    assert_eq!((error.resume.skip, error.uncertain), (1_200, 899));
+async fn the_next_import_begins_behind_the_last_stored_document() {
+    // The first batch ends with 1099, and the second with 2099. Only these lines have ids.
+    for (taken, skip, passed) in
+        [(&[1_200, 1_300][..], 2_100, 2), (&[1_200, 2_098, 2_099], 2_098, 1), (&[2_099], 2_099, 0)]
+    {
+        let (_cluster, client) = cluster().await;
+        client.database("d").insert_json(r#"{"_id": "k0"}"#).await.expect("is new");
+        let text = lines(2_500, |n| taken.contains(&n).then_some(0));
+        let options = ImportOptions { skip: 100, stop_on_error: true, ..ImportOptions::default() };
+        let error = of(&text).options(options).run(&client, Some("d")).await.expect_err("it stops");
+        let first = taken[0] as u64 + 1;
+        assert!(
+            matches!(error.cause, FileError::Document { line, .. } if line == first),
+            "{error}"
+        );
+        assert_eq!((error.resume.skip, error.passed, error.uncertain), (skip, passed, 0));
+        assert_eq!(error.resume.on_conflict, OnConflict::Error);
 
-    let rest = of(&text).options(*error.resume).run(&client, Some("d")).await.expect("the rest");
-    assert_eq!((counts(&rest), count(&client).await), ([400, 0, 900, 0], 2_400));
+        let corrected = of(&lines(2_500, |_| None)).options(*error.resume);
+        corrected.run(&client, Some("d")).await.expect("the rest");
+        assert_eq!(count(&client).await, 1 + 2_400 - passed);
+    }
+}
+
+#[tokio::test]
+async fn the_refusal_of_a_whole_file_is_not_skipped() {
+    let options = ImportOptions { skip: 1, format: Some(Form::Csv), ..ImportOptions::default() };
+    let summary = of("a,a\n1,2\n3,4\n").options(options).dry_run().await.expect("it ends");
+    assert_eq!(summary.failed, 1);
 }
 
 /// Delivers all messages. While `is_broken` is set, each reply says that the outcome is unknown.

@@ -329,13 +329,26 @@ impl JsonDocuments {
             if matches!(kind, Some(ValueRef::Str("FeatureCollection"))) {
                 self.remarks
                     .add("it is GeoJSON, and one document; --features imports each feature");
-            } else if self.state == State::Values && !matches!(document, Ok((Some(_), _))) {
-                self.wrapped = path::of_wrapper(&self.window.bytes()[..length]);
+            } else if !matches!(document, Ok((Some(_), _))) {
+                self.look_for_wrapper(length);
             }
         }
         let line = self.line;
         self.consume(length);
         Record::new(line, document)
+    }
+
+    /// Prepares the hint at `--path`, if the first document only wraps an array.
+    fn look_for_wrapper(&mut self, length: usize) {
+        let text = &self.window.bytes()[..length];
+        match (self.state, path::of_wrapper(text)) {
+            (State::Elements { is_at_path: true }, _) | (_, None) => {}
+            (_, Some(path)) if path::is_page(text) => self.remarks.add(format!(
+                "each page of results is one document; --path '{path}' imports each element of \
+                 that array"
+            )),
+            (state, path) => self.wrapped = path.filter(|_| state == State::Values),
+        }
     }
 
     fn consume(&mut self, length: usize) {

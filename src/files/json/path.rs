@@ -1,7 +1,8 @@
 //! Finds the documents in the answer of a service, such as `{"data": {"items": [...]}}`.
 //!
 //! A path has the names of the fields that lead to the array, with dots between them. Arrays on the
-//! way are entered, and a file may have several answers, so all pages of a result are read.
+//! way are entered, and a file may have several answers, so all pages of a result are read. Each
+//! element of such an array is an answer too. An answer without the array is an error.
 //!
 //! Invariant: what is not on the path is skipped without being kept in memory.
 
@@ -27,6 +28,23 @@ const USUAL_NAMES: [&str; 12] = [
     "rows",
     "value",
 ];
+/// The names of fields that lead to other pages of a result, in small letters and without signs.
+const PAGING_NAMES: [&str; 14] = [
+    "hasmore",
+    "next",
+    "nextcursor",
+    "nextpage",
+    "nextpagetoken",
+    "nexttoken",
+    "odatanextlink",
+    "page",
+    "pagenumber",
+    "pagesize",
+    "pagination",
+    "paging",
+    "perpage",
+    "totalpages",
+];
 /// How many other arrays an error names.
 const LISTED_ARRAYS: usize = 5;
 
@@ -39,7 +57,7 @@ pub(super) struct Search {
     levels: Vec<(u8, usize)>,
     /// The line where the current answer begins; `None` before the first.
     line: Option<u64>,
-    /// Whether the current answer has the array.
+    /// Whether the current answer has the array, or has an array of other answers.
     is_found: bool,
     /// Other arrays that it has.
     others: Vec<String>,
@@ -50,6 +68,20 @@ impl Search {
     pub(super) fn new(path: &str) -> Search {
         let path = path.strip_prefix("$.").or_else(|| path.strip_prefix('.')).unwrap_or(path);
         Search { path: path.replace("[]", "").replace("[*]", ""), ..Search::default() }
+    }
+
+    fn begin_answer(&mut self, line: u64) {
+        (self.line, self.is_found) = (Some(line), false);
+        self.others.clear();
+    }
+
+    /// Goes on after a value. Returns an error if it was an answer without the array.
+    fn end_value(&mut self) -> Option<Record> {
+        let is_answer = !matches!(self.levels.last(), Some((b'}', _)));
+        if !is_answer || std::mem::replace(&mut self.is_found, true) {
+            return None;
+        }
+        Some(Record::new(self.line?, Err(invalid(self.not_found()))))
     }
 
     fn not_found(&self) -> String {
@@ -69,9 +101,7 @@ impl JsonDocuments {
             match (self.search.levels.last().copied(), self.skip_spaces()?) {
                 (None, None) if self.search.line.is_some() => self.state = State::End,
                 (None, Some(b'{' | b'[')) => {
-                    self.search.line = Some(self.line);
-                    self.search.is_found = false;
-                    self.search.others.clear();
+                    self.search.begin_answer(self.line);
                     self.enter(0)?;
                 }
                 (None, _) if self.search.line.is_none() => {
@@ -82,12 +112,18 @@ impl JsonDocuments {
                 (Some((closing, _)), Some(next)) if next == closing => {
                     self.window.consume(1);
                     self.search.levels.pop();
-                    if self.search.levels.is_empty() && !self.search.is_found {
-                        let line = self.search.line.unwrap_or(self.line);
-                        return Ok(Some(Record::new(line, Err(invalid(self.search.not_found())))));
+                    if let Some(refused) = self.search.end_value() {
+                        return Ok(Some(refused));
                     }
                 }
-                (Some((b']', matched)), Some(next)) if next != b'}' => self.enter(matched)?,
+                (Some((b']', matched)), Some(next)) if next != b'}' => {
+                    self.search.begin_answer(self.line);
+                    let depth = self.search.levels.len();
+                    self.enter(matched)?;
+                    if self.search.levels.len() == depth {
+                        return Ok(self.search.end_value());
+                    }
+                }
                 (Some((b'}', matched)), Some(b'"')) => match self.field_name()? {
                     Some(name) => self.follow(matched, &name)?,
                     None => return Ok(Some(self.not_json())),
@@ -124,7 +160,10 @@ impl JsonDocuments {
                 self.state = State::Elements { is_at_path: true };
                 Ok(())
             }
-            Some(rest) if rest.starts_with('.') => self.enter(matched + name.len() + 1),
+            Some(rest) if rest.starts_with('.') => {
+                *is_found |= is_array;
+                self.enter(matched + name.len() + 1)
+            }
             _ => {
                 let other = is_array.then(|| escaped(format!("{}{name}", &path[..matched])));
                 let has_room = others.len() < LISTED_ARRAYS;
@@ -169,32 +208,47 @@ pub(super) fn of_wrapper(text: &[u8]) -> Option<String> {
     let mut names = Vec::new();
     let mut object = text.trim_ascii_start();
     while names.len() < 4 {
-        let (name, value) = largest_field(object)?;
-        let is_usual = USUAL_NAMES.contains(&name.to_ascii_lowercase().as_str());
+        let nested = fields(object).filter(|(_, value)| matches!(value.first(), Some(b'{' | b'[')));
+        let (name, value) = nested
+            .max_by_key(|(name, value)| (is_usual(name) && has_objects(value), value.len()))?;
+        let is_likely = is_usual(&name) || value.len() * 5 >= text.len() * 4;
         names.push(name);
-        if let Some(elements) = value.strip_prefix(b"[") {
-            let has_objects = elements.trim_ascii_start().starts_with(b"{");
-            let is_most = value.len() * 5 >= text.len() * 4;
-            return (has_objects && (is_usual || is_most)).then(|| escaped(names.join(".")));
+        if value.starts_with(b"[") {
+            return (has_objects(value) && is_likely).then(|| escaped(names.join(".")));
         }
         object = value;
     }
     None
 }
 
-/// The name and the text of the largest object or array in an object.
-fn largest_field(object: &[u8]) -> Option<(String, &[u8])> {
-    let mut rest = object.strip_prefix(b"{")?;
-    let fields = std::iter::from_fn(|| {
+/// Whether an object has a field that the pages of a result have.
+pub(super) fn is_page(text: &[u8]) -> bool {
+    fields(text.trim_ascii_start()).any(|(mut name, _)| {
+        name.retain(|c| c.is_ascii_alphabetic());
+        PAGING_NAMES.contains(&name.to_ascii_lowercase().as_str())
+    })
+}
+
+fn is_usual(name: &str) -> bool {
+    USUAL_NAMES.contains(&name.to_ascii_lowercase().as_str())
+}
+
+/// Whether a value is an array that begins with an object.
+fn has_objects(value: &[u8]) -> bool {
+    value.strip_prefix(b"[").is_some_and(|elements| elements.trim_ascii_start().starts_with(b"{"))
+}
+
+/// The name and the text of each field of an object.
+fn fields(object: &[u8]) -> impl Iterator<Item = (String, &[u8])> {
+    let mut rest = object.strip_prefix(b"{").unwrap_or_default();
+    std::iter::from_fn(move || {
         let field = rest.trim_ascii_start();
         let (name, length) = string_at_start(field)?;
         let value = field[length..].trim_ascii_start().strip_prefix(b":")?.trim_ascii_start();
         let end = Brackets::default().end_of_element(value).unwrap_or(value.len());
         rest = value[end..].strip_prefix(b",").unwrap_or_default();
         Some((name, &value[..end]))
-    });
-    let nested = fields.filter(|(_, value)| matches!(value.first(), Some(b'{' | b'[')));
-    nested.max_by_key(|(_, value)| value.len())
+    })
 }
 
 /// The string with which `text` begins, and its length there.

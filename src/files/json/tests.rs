@@ -158,7 +158,7 @@ fn a_path_leads_to_the_documents_of_all_answers() {
         (r#"{"b": [{}], "a" : {"a": 1, "\u0062": [{"n": 1}, {"n": 2}]}}"#, "a.b"),
         (r#"{"a": {"c": 1}, "a.b": [{"n": 1}, {"n": 2}]}"#, "a.b"),
         ("{\"a\": [{\"n\": 1}]}\n{\"a\": []}\n{\"a\": [{\"n\": 2}]}\n", ".a[]"),
-        (r#"[{"a": [{"b": [{"n": 1}]}, 7]}, {"a": {"b": [{"n": 2}]}}]"#, "$.a[*].b"),
+        (r#"[{"a": [{"b": [{"n": 1}]}]}, {"a": []}, {"a": {"b": [{"n": 2}]}}]"#, "$.a[*].b"),
     ] {
         for step in [1, 3, usize::MAX] {
             let read = read_with(text, step, Some(path));
@@ -177,12 +177,29 @@ fn a_path_leads_to_the_documents_of_all_answers() {
 }
 
 #[test]
+fn an_answer_without_the_array_is_an_error_in_an_array_too() {
+    let answers = [r#"{"a": [{}]}"#, r#"{"error": 1}"#, r#"{"b": [{}]}"#, r#"{"a": {"n": 1}}"#];
+    let as_lines = read_with(&answers.join("\n"), 3, Some("a"));
+    let failed: Vec<_> = as_lines.iter().filter(|read| read.1.is_err()).map(|it| it.0).collect();
+    assert_eq!(failed, [2, 3, 4]);
+
+    let list = answers.join(",\n");
+    assert_eq!(read_with(&format!("[{list}]"), 3, Some("a")), as_lines);
+    let inner = read_with(&format!("{{\"p\": [{list},\nnull], \"q\": {{}}}}"), 3, Some("p.a"));
+    let lines: Vec<_> = inner.iter().map(|(line, read)| (*line, read.is_ok())).collect();
+    assert_eq!(lines, [(1, true), (2, false), (3, false), (4, false), (5, false)]);
+}
+
+#[test]
 fn a_file_that_only_wraps_an_array_gets_a_hint() {
     let many = |count: usize| vec![format!("{{\"s\": \"{}\"}}", "x".repeat(999)); count].join(",");
     for (text, path) in [
         (r#"{"total": 2, "next": "/?page=2", "items": [{"a": 1}]}"#.to_owned(), Some("items")),
         (format!("{{\n\"n\": {{\"films\": [\n{}]}}}}\n", many(2)), Some("n.films")),
         (format!("{{\"films\": [{}]}}", many(MAX_LINE_BYTES / 900)), Some("films")),
+        (r#"{"schema": {"fields": [{"name": "a"}]}, "data": [{"a": 1}]}"#.to_owned(), Some("data")),
+        ("{\"page\": 1, \"items\": [{\"a\": 1}]}\n".repeat(2), Some("items")),
+        (r#"[{"has_more": true, "data": [{}]}, {"data": [{}]}]"#.to_owned(), Some("data")),
         (r#"{"name": "Anna", "pets": [{"name": "Rex"}]}"#.to_owned(), None),
         (r#"{"_id": "order", "items": [{"a": 1}]}"#.to_owned(), None),
         (r#"{"items": [1, 2, 3]}"#.to_owned(), None),

@@ -36,13 +36,15 @@ pub(super) fn check(mut file: impl Read + Seek, max_held: u64) -> io::Result<()>
 
     let has = |name| zip.index_for_name(name).is_some();
     if has("xl/workbook.bin") {
-        return Err(refusal("it is a binary workbook (xlsb); save it as .xlsx and import that"));
+        return Err(other_form("it is a binary workbook (xlsb); save it as .xlsx and import that"));
     }
     if has("word/document.xml") || has("ppt/presentation.xml") {
-        return Err(refusal("it is a file of Word or PowerPoint; copy its table into a workbook"));
+        return Err(other_form(
+            "it is a file of Word or PowerPoint; copy its table into a workbook",
+        ));
     }
     if !has("[Content_Types].xml") && !has("xl/workbook.xml") {
-        return Err(refusal("it is a zip archive; unpack it and import the files"));
+        return Err(other_form("it is a zip archive; unpack it and import the files"));
     }
 
     let mut room = SMALL_BYTES.max(size.saturating_mul(MAX_RATIO));
@@ -177,4 +179,9 @@ impl<F: Seek> Seek for Limited<'_, F> {
     fn seek(&mut self, position: SeekFrom) -> io::Result<u64> {
         self.file.seek(position)
     }
+}
+
+/// The error of a zip archive that is no such workbook, as for all forms that are not read.
+fn other_form(reason: &str) -> io::Error {
+    io::Error::new(io::ErrorKind::InvalidData, reason)
 }

@@ -8,18 +8,47 @@ use crate::files::extended_json::time;
 const DAY_MILLIS: i64 = 86_400_000;
 
 /// The text for a number of days: `2024-02-29T12:30:00`, or `12:30:00` for less than a day. `None`
-/// if it is outside the calendar.
+/// if the calendar does not have it.
 pub(super) fn moment(days: f64, is_1904: bool) -> Option<String> {
-    let millis = millis(days).filter(|millis| *millis >= 0)?;
+    let millis = millis(days).filter(|millis| *millis > 0)?;
     // Excel counts 29 February 1900, which did not exist.
     let days_to_1970 = match millis / DAY_MILLIS {
         _ if is_1904 => 24_107,
         ..60 => 25_568,
+        60 => return None,
         _ => 25_569,
     };
     let Value::String(text) = time(millis - days_to_1970 * DAY_MILLIS) else { return None };
     let text = text.trim_end_matches('Z').trim_end_matches(".000");
     Some(if millis < DAY_MILLIS { text.split_once('T')?.1 } else { text }.to_owned())
+}
+
+/// The text for days that are shown without a date: `12:30:00`, and also `30:00:00`.
+pub(super) fn clock(days: f64) -> Option<String> {
+    let millis = millis(days)?;
+    let (sign, millis) = (if millis < 0 { "-" } else { "" }, millis.abs());
+    let (hours, minutes, seconds) = (millis / 3_600_000, millis / 60_000 % 60, millis / 1_000 % 60);
+    let text = format!("{sign}{hours:02}:{minutes:02}:{seconds:02}.{:03}", millis % 1_000);
+    Some(text.trim_end_matches(".000").to_owned())
+}
+
+/// Whether a number format shows a time and no date, as `h:mm` and `mm:ss.0` do.
+pub(super) fn is_clock_format(format: &str) -> bool {
+    let format = format.to_ascii_lowercase().replace("am/pm", "").replace("a/p", "");
+    let mut signs = format.chars();
+    let mut has_time = false;
+    while let Some(sign) = signs.next() {
+        match sign {
+            ';' => break,
+            '"' => _ = signs.find(|next| *next == '"'),
+            '[' => _ = signs.find(|next| *next == ']'),
+            '\\' | '_' | '*' => _ = signs.next(),
+            'h' | 's' => has_time = true,
+            'a' | 'b' | 'd' | 'e' | 'g' | 'y' => return false,
+            _ => {}
+        }
+    }
+    has_time && !format.contains("mmm")
 }
 
 /// The text for a duration of some days, such as `PT36H30M0S`.
@@ -59,7 +88,7 @@ fn millis(days: f64) -> Option<i64> {
 mod tests {
     //! Proves both systems of dates at their ends. The values are those of ECMA-376, 18.17.4.
 
-    use super::{duration, moment};
+    use super::{clock, duration, is_clock_format, moment};
 
     #[test]
     fn days_become_text() {
@@ -74,11 +103,24 @@ mod tests {
             (0.5, true, Some("12:00:00")),
             (2_958_466.0, false, None),
             (-1.0, false, None),
+            (0.0, false, None),
+            (60.5, false, None),
             (f64::NAN, false, None),
         ] {
             assert_eq!(moment(days, is_1904).as_deref(), text, "{days}");
         }
         assert_eq!(duration(1.5 + 90.25 / 86_400.0).as_deref(), Some("PT36H1M30.25S"));
         assert_eq!(duration(-0.25).as_deref(), Some("-PT6H0M0S"));
+        assert_eq!(clock(-1.5 - 90.25 / 86_400.0).as_deref(), Some("-36:01:30.250"));
+    }
+
+    #[test]
+    fn a_clock_has_no_part_of_a_date() {
+        for format in ["h:mm", "mm:ss.0", "[$-de-DE]H:MM AM/PM;@", r#"h "days" mm\d"#] {
+            assert!(is_clock_format(format), "{format}");
+        }
+        for format in ["m/d/yy h:mm", "mmm h", "mm", "General", r#"0 "h""#] {
+            assert!(!is_clock_format(format), "{format}");
+        }
     }
 }

@@ -22,6 +22,7 @@ use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
 
 use tempfile::SpooledTempFile;
 
+use super::FileError;
 use super::csv::CsvOptions;
 use super::document::Converter;
 use super::document_reader::Record;
@@ -142,7 +143,7 @@ fn is_zip(file: &mut File) -> io::Result<bool> {
 }
 
 fn refusal(reason: impl Into<String>) -> io::Error {
-    io::Error::new(io::ErrorKind::InvalidData, reason.into())
+    io::Error::new(io::ErrorKind::InvalidData, FileError::Workbook(reason.into()))
 }
 
 fn damaged(error: impl Display) -> io::Error {

@@ -70,6 +70,8 @@ pub(super) struct Sheet<F> {
     name: String,
     /// The last line of the cells that are merged downwards, by their first line and column.
     merged: HashMap<(u64, usize), u64>,
+    /// For a column with dates or times, whether all of them are shown without a date.
+    clocks: HashMap<u32, bool>,
 }
 
 impl<F: Read + Seek> Sheet<F> {
@@ -77,7 +79,8 @@ impl<F: Read + Seek> Sheet<F> {
     pub(super) fn open(file: F, wanted: Option<&str>, remarks: &Remarks) -> io::Result<Sheet<F>> {
         let workbook = Xlsx::new(file).map_err(damaged)?;
         let all = workbook.sheets_metadata().to_vec();
-        let mut sheet = Sheet { workbook, name: String::new(), merged: HashMap::new() };
+        let (merged, clocks) = (HashMap::new(), HashMap::new());
+        let mut sheet = Sheet { workbook, name: String::new(), merged, clocks };
         match wanted {
             Some(wanted) => sheet.name = named(&all, wanted)?,
             None => sheet.choose(&all, remarks)?,
@@ -88,7 +91,28 @@ impl<F: Read + Seek> Sheet<F> {
             let first = (u64::from(range.start.0) + 1, range.start.1 as usize);
             sheet.merged.insert(first, u64::from(range.end.0) + 1);
         }
+        sheet.find_clocks()?;
         Ok(sheet)
+    }
+
+    /// Fills `clocks`. It reads the sheet once more, because calamine returns either the style of a
+    /// cell or its formula.
+    fn find_clocks(&mut self) -> io::Result<()> {
+        let mut cells = self.workbook.worksheet_cells_reader(&self.name).map_err(damaged)?;
+        let formats = cells.styles().iter().map(|style| style.number_format.as_ref());
+        let are_clocks: Vec<bool> = formats
+            .map(|format| format.is_some_and(|it| dates::is_clock_format(&it.format_code)))
+            .collect();
+        if !are_clocks.contains(&true) {
+            return Ok(());
+        }
+        while let Some((cell, style)) = cells.next_cell_with_style_id().map_err(damaged)? {
+            let column = cell.get_position().1.min(COLUMNS);
+            if matches!(cell.get_value(), DataRef::DateTime(time) if time.is_datetime()) {
+                *self.clocks.entry(column).or_insert(true) &= are_clocks.get(style) == Some(&true);
+            }
+        }
+        Ok(())
     }
 
     fn choose(&mut self, all: &[calamine::Sheet], remarks: &Remarks) -> io::Result<()> {
@@ -138,7 +162,10 @@ impl<F: Read + Seek> Sheet<F> {
 
         let mut row = Row::default();
         while let Some(read) = cells.next_cell_with_formula_metadata().map_err(damaged)? {
-            let Some(cell) = cell(read.value, read.formula.is_some(), is_1904) else { continue };
+            let is_clock = self.clocks.get(&read.pos.1) == Some(&true);
+            let Some(cell) = cell(read.value, read.formula.is_some(), is_1904, is_clock) else {
+                continue;
+            };
             if read.pos.1 >= COLUMNS {
                 return Err(damaged("a row has too many cells"));
             }
@@ -155,7 +182,7 @@ impl<F: Read + Seek> Sheet<F> {
 }
 
 /// The value of a cell; `None` if it is empty.
-fn cell(value: DataRef<'_>, has_formula: bool, is_1904: bool) -> Option<Cell> {
+fn cell(value: DataRef<'_>, has_formula: bool, is_1904: bool, is_clock: bool) -> Option<Cell> {
     let text = |text: &str| (!text.trim().is_empty()).then(|| Cell::Text(text.trim().to_owned()));
     match value {
         DataRef::Empty => has_formula.then_some(Cell::NoValue),
@@ -168,6 +195,8 @@ fn cell(value: DataRef<'_>, has_formula: bool, is_1904: bool) -> Option<Cell> {
             let days = time.as_f64();
             let text = if time.is_duration() {
                 dates::duration(days)
+            } else if is_clock {
+                dates::clock(days)
             } else {
                 dates::moment(days, is_1904)
             };

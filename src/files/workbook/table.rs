@@ -24,6 +24,8 @@ const SAMPLE_CHARS: usize = 100;
 /// Up to here, a number of a workbook can be each integer.
 const MAX_INTEGER: f64 = (1_u64 << 53) as f64;
 const MIDNIGHT: &str = "T00:00:00";
+/// What the values other than text can be. Booleans count as numbers.
+const SORTS: [&str; 4] = ["numbers", "times", "durations", "dates"];
 
 /// The columns of a sheet, and how to read them.
 pub(super) struct Table {
@@ -43,6 +45,8 @@ struct Column {
     /// Its texts other than null words, and its numbers, booleans and times.
     texts: Tally,
     others: Tally,
+    /// The latter for each of [`SORTS`].
+    sorts: [Tally; SORTS.len()],
     /// The texts that look like numbers, and whether one would change as a number, as `02134`.
     numerals: Tally,
     has_codes: bool,
@@ -102,7 +106,9 @@ impl Table {
         let kinds = given_types(&names, options).map_err(refusal)?;
         for (column, (name, kind)) in table.columns.iter_mut().zip(names.into_iter().zip(kinds)) {
             (column.name, column.kind) = (name, kind);
-            if let (None, Some(note)) = (kind, column.note(table.marks)) {
+            if let (None, Some(note)) =
+                (kind, column.note(table.marks).or_else(|| column.note_on_sorts()))
+            {
                 table.notes.add(Topic::MixedCells, || note);
             }
         }
@@ -133,7 +139,10 @@ impl Table {
                         column.dates.add(row, at);
                     }
                 }
-                Cell::Number(_) | Cell::Boolean(_) | Cell::Time(_) => column.others.add(row, at),
+                Cell::Number(_) | Cell::Boolean(_) | Cell::Time(_) => {
+                    column.others.add(row, at);
+                    column.sorts[sort(cell)].add(row, at);
+                }
             }
             if let Cell::Time(time) = cell {
                 column.has_times |= time.as_bytes().get(10) == Some(&b'T')
@@ -286,6 +295,18 @@ impl Column {
         };
         Some(format!("column '{name}' {what}, first '{text}' in {place}; {advice}"))
     }
+
+    /// The note about a column that mixes dates, times, durations and numbers.
+    fn note_on_sorts(&self) -> Option<String> {
+        let found = || self.sorts.iter().zip(SORTS).filter(|(tally, _)| tally.count > 0);
+        let (_, usual) = found().max_by_key(|(tally, _)| tally.count)?;
+        let (Tally { text, place, .. }, odd) = found().find(|(_, sort)| *sort != usual)?;
+        let name = escaped(&self.name);
+        Some(format!(
+            "column '{name}' has {odd} among its {usual}, first '{text}' in {place}; correct the \
+             workbook, or confirm with --text '{name}'"
+        ))
+    }
 }
 
 /// The first rows as text, without the columns that are empty in all of them.
@@ -314,6 +335,16 @@ fn is_null_word(words: &NullWords, cell: &Cell) -> bool {
         (Cell::Text(text), _) => words.has(text.as_bytes()),
         (_, NullWords::Given(_)) => words.has(text(cell, false).as_bytes()),
         (_, NullWords::Usual) => false,
+    }
+}
+
+/// The position in [`SORTS`] of a cell that is not text.
+fn sort(cell: &Cell) -> usize {
+    match cell {
+        Cell::Time(text) if text.contains('P') => 2,
+        Cell::Time(text) if text.as_bytes().get(4) == Some(&b'-') => 3,
+        Cell::Time(_) => 1,
+        _ => 0,
     }
 }
 

@@ -11,6 +11,7 @@ use super::{SheetReader, check};
 use crate::files::csv::{ColumnType, CsvOptions, Header};
 use crate::files::document::Converter;
 use crate::files::source::Remarks;
+use crate::files::{FileError, Import};
 
 const RELATIONS: &str = "http://schemas.openxmlformats.org/officeDocument/2006/relationships";
 /// Style 1 is a date, 2 a date with a time, 3 a time, and 4 a duration.
@@ -123,6 +124,32 @@ fn each_cell_keeps_its_type() {
 }
 
 #[test]
+fn a_column_keeps_one_kind_of_time_or_has_a_note() {
+    let hours =
+        ["00:00:00", "06:00:00", "24:00:00", "30:00:00"].map(|h| format!(r#"{{"a": "{h}"}}"#));
+    let hours = hours.each_ref().map(String::as_str);
+    assert_read(cells("a\n0@3\n0.25@3\n1@3\n1.25@3"), CsvOptions::default(), &hours, &[]);
+
+    let day = r#"{"a": "2024-02-29"}"#;
+    for (cell, value, sort) in [
+        ("0@1", "0", "numbers"),
+        ("-5@1", "-5", "numbers"),
+        ("60@1", "60", "numbers"),
+        ("0.5@3", "\"12:00:00\"", "times"),
+    ] {
+        let (odd, note) = (format!("{{\"a\": {value}}}"), format!("{sort} among its dates"));
+        let xml = cells(&format!("a\n45351@1\n{cell}"));
+        assert_read(xml, CsvOptions::default(), &[day, &odd], &[&note]);
+    }
+}
+
+#[test]
+fn a_whole_number_is_an_integer_while_it_is_exact() {
+    let documents = [r#"{"a": 9007199254740992}"#, r#"{"a": 1e16}"#];
+    assert_read(cells("a\n9007199254740992\n1e16"), CsvOptions::default(), &documents, &[]);
+}
+
+#[test]
 fn odd_cells_are_told_and_options_overrule() {
     let xml = cells(
         "a|b|c\n1|1|<c><f>A2</f><v/></c>\n'2|<c t=\"e\"><f>1/0</f><v>#DIV/0!</v></c>\nN/A|-99\n4",
@@ -182,6 +209,15 @@ fn the_header_is_found_as_in_csv() {
         let error = read_with(&one_sheet(cells(rows)), None, with(header)).expect_err(reason);
         assert!(error.contains(reason), "{error}");
     }
+}
+
+#[tokio::test]
+async fn a_sheet_that_is_no_table_is_not_an_error_of_reading() {
+    let cause = async |bytes| {
+        Import::from_reader(Cursor::new(bytes)).dry_run().await.expect_err("refused").cause
+    };
+    assert!(matches!(cause(one_sheet(cells("a|a\n1|2"))).await, FileError::Workbook(_)));
+    assert!(matches!(cause(zip(&[("a.csv".into(), String::new())])).await, FileError::Read(_)));
 }
 
 #[test]

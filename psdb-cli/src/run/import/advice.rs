@@ -4,12 +4,22 @@ use std::borrow::Cow;
 
 use psdb::files::{ImportError, ImportOptions, OnConflict};
 
+use crate::command::Import;
+
 /// The text for the user. It ends with the command, so that the command can be copied.
-pub(super) fn how_to_go_on(file: &str, error: &ImportError) -> String {
-    let ImportError { summary, uncertain, resume, .. } = error;
+pub(super) fn how_to_go_on(import: &Import, error: &ImportError) -> String {
+    let ImportError { summary, uncertain, passed, resume, .. } = error;
     let stored = match summary.imported() {
         1 => "1 document is stored".to_owned(),
         imported => format!("{imported} documents are stored"),
+    };
+    let run = if import.options.skip > 0 { " by this run" } else { "" };
+    let later = match passed {
+        0 => String::new(),
+        _ => format!(
+            ", including those that follow the failure in its batch. The next import leaves out \
+             {passed} that failed"
+        ),
     };
     let maybe = match (uncertain, resume.on_conflict) {
         (0, _) => String::new(),
@@ -21,7 +31,7 @@ pub(super) fn how_to_go_on(file: &str, error: &ImportError) -> String {
     };
     // A corrected document may have another place in the sorted order.
     let condition = if resume.sort { ", if the file is unchanged" } else { "" };
-    format!("{stored}{maybe}. To go on{condition}: {}", command(file, resume))
+    format!("{stored}{run}{later}{maybe}. To go on{condition}: {}", command(&import.file, resume))
 }
 
 fn command(file: &str, options: &ImportOptions) -> String {

@@ -1,7 +1,7 @@
 //! `import`: stores the documents of a file, and reports what happens.
 //!
 //! With `-v` it prints `imported N` when the first N documents that did not fail are durable. When
-//! an import ends early, also after Ctrl-C, it says how many are stored, and prints the command
+//! an import ends early, also after a signal, it says how many are stored, and prints the command
 //! that stores the rest.
 //!
 //! **See also:** [`psdb::files::Import`], which does the work.
@@ -16,6 +16,7 @@ use super::{Done, Runner};
 use crate::command::Import;
 use crate::failure::Failure;
 use crate::shell::interrupt::OwnEnd;
+use crate::termination::Delay;
 use report::Report;
 
 impl Runner {
@@ -30,11 +31,17 @@ impl Runner {
 
         let mut report = Report::new(import, &mut self.output, self.location.as_deref());
         let source = source.on_event(|event| report.show(event));
+        let _until_answered = (!dry_run).then(Delay::begin);
         let ended = if *dry_run {
             source.dry_run().await
         } else {
             let end = OwnEnd::begin();
-            let source = source.stop_when(async move { end.asked().await });
+            let source = source.stop_when(async move {
+                tokio::select! {
+                    () = end.asked() => {}
+                    () = Delay::asked() => {}
+                }
+            });
             source.run(&client, self.database.as_deref()).await
         };
 

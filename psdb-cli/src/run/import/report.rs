@@ -82,7 +82,9 @@ impl<'a> Report<'a> {
         let failure = Failure::from(error).of_write();
 
         // An error that stops the import is the same for all its documents, so it is reported once.
-        if !self.is_stopped && self.is_shown(&failure, line) {
+        // With `--stop-on-error`, the other documents of the batch fail for reasons of their own.
+        let is_repeated = self.is_stopped && !self.import.options.stop_on_error;
+        if !is_repeated && self.is_shown(&failure, line) {
             let within = database.as_ref().map(|name| format!(": {name}")).unwrap_or_default();
             self.output.error_text(Some(&format!("{}{within}:{line}", self.import.file)), &failure);
         }
@@ -141,11 +143,11 @@ impl<'a> Report<'a> {
         let file = &self.import.file;
         let has_begun = error.resume.skip > self.import.options.skip || error.uncertain > 0;
         let is_interrupted = matches!(error.cause, FileError::Stopped);
-        let advice = (has_begun || is_interrupted).then(|| how_to_go_on(file, &error));
+        let advice = (has_begun || is_interrupted).then(|| how_to_go_on(self.import, &error));
         let answered = match error.cause {
             FileError::Document { .. } => self.summarize(&error.summary),
             // The documents before the error are imported, and the answer has their number.
-            cause @ FileError::Read(_) => {
+            cause @ (FileError::Read(_) | FileError::Workbook(_)) => {
                 let failure = Failure::of_file(file, cause);
                 self.output.error_text(None, &failure);
                 (self.decisive, self.is_stopped) = (Some(failure), true);

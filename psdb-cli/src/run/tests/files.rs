@@ -1,7 +1,7 @@
 //! Proves that an import reports exactly the lines that failed, and that an export is complete.
 
 use psdb::Outcome;
-use psdb::protocol::ShardRequest;
+use psdb::protocol::{MasterRequest, ShardRequest};
 
 use super::stage::{Stage, unavailable};
 use super::{A, B};
@@ -76,6 +76,30 @@ async fn an_import_reports_each_acknowledged_batch_and_stops_without_a_leader() 
         bad.err
     );
     assert!(bad.err.contains("a write may have been applied"), "{}", bad.err);
+}
+
+#[tokio::test]
+async fn a_dump_creates_only_what_is_missing() {
+    let dump = tempfile::tempdir().expect("a temporary directory");
+    let indexes = r#"{"indexes": [
+        {"name": "a_1", "key": {"a": 1}},
+        {"name": "b_1", "key": {"b.c": 1, "d": -1}, "unique": true},
+        {"name": "e_1", "key": {"e": 1}, "unique": true, "partialFilterExpression": {"f": 1}}]}"#;
+    std::fs::write(dump.path().join("pets.metadata.json"), indexes).expect("writable");
+    std::fs::write(dump.path().join("pets.bson"), b"\x05\0\0\0\0").expect("writable");
+    let import = format!("import {}", dump.path().display());
+    let stage = Stage::films().await;
+    assert_eq!(stage.run(&[], &import).await.exit, 0);
+
+    stage.on_master(|request| {
+        let creates = matches!(
+            request,
+            MasterRequest::CreateDatabase { .. } | MasterRequest::CreateIndex { .. }
+        );
+        creates.then(|| Err(unavailable(Outcome::NotApplied)))
+    });
+    let again = stage.run(&["-o", "simple"], &import).await;
+    assert_eq!((again.out.as_str(), again.exit), ("Imported 1 document\n", 0), "{}", again.err);
 }
 
 #[tokio::test]
