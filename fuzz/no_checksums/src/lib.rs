@@ -15,6 +15,10 @@ impl Hasher {
         Hasher
     }
 
+    pub fn new_with_initial_len(_checksum: u32, _bytes: u64) -> Hasher {
+        Hasher
+    }
+
     pub fn update(&mut self, _bytes: &[u8]) {}
 
     pub fn combine(&mut self, _other: &Hasher) {}

@@ -18,6 +18,7 @@ fn every_rust_block_of_the_manual_is_compiled() {
         include_str!("shop.rs"),
         include_str!("constraints.rs"),
         &read("src/lib.rs"),
+        &read("src/files/mod.rs"),
     ];
     let sources = sources.map(without_layout);
     let mut checked = 0;
