@@ -11,22 +11,32 @@
 //! the shell does: `--format csv` is [`ImportOptions::format`].
 //!
 //! ```
-//! use psdb::files::{Export, Import};
-//! use psdb::operations::Documents;
-//!
 //! # tokio::runtime::Runtime::new()?.block_on(async {
 //! # let folder = tempfile::tempdir()?;
-//! # let (csv, json) = (folder.path().join("films.csv"), folder.path().join("films.json.gz"));
-//! let cluster = psdb::Cluster::memory().await?;
-//! let client = cluster.client();
-//! client.create_database("films").await?;
+//! # std::env::set_current_dir(folder.path())?;
+//! # let cluster = psdb::Cluster::memory().await?;
+//! # let client = cluster.client();
+//! use psdb::files::{Export, Import, ImportEvent, ImportOptions, OnConflict};
+//! use psdb::operations::Documents;
 //!
-//! std::fs::write(&csv, "title,year\nAlien,1979\nBrazil,1985\n")?;
-//! let summary = Import::from_path(&csv).run(&client, Some("films")).await?;
-//! assert_eq!((summary.inserted, summary.failed), (2, 0));
+//! client.create_database("people").await?;
+//! std::fs::write("people.csv", "_id,name\n1,Ada\n2,Alan\n")?;
 //!
-//! let films = Documents::new(&client, "films");
-//! assert_eq!(Export::of(&films).to_path(&json).await?.written, 2);
+//! let mut options = ImportOptions::default();
+//! options.on_conflict = OnConflict::Replace;
+//! let summary = Import::from_path("people.csv")
+//!     .options(options)
+//!     .on_event(|event| match event {
+//!         ImportEvent::Failed(document) => eprintln!("line {}: {}", document.line, document.error),
+//!         ImportEvent::Note { text, .. } => eprintln!("{text}"),
+//!         _ => {}
+//!     })
+//!     .run(&client, Some("people"))
+//!     .await?;
+//! assert_eq!((summary.imported(), summary.failed), (2, 0));
+//!
+//! let people = Documents::new(&client, "people");
+//! assert_eq!(Export::of(&people).to_path("people.ndjson.gz").await?.written, 2);
 //! # Ok::<(), Box<dyn std::error::Error>>(())
 //! # })?;
 //! # Ok::<(), Box<dyn std::error::Error>>(())
