@@ -60,14 +60,18 @@ async fn run_until(disk: &SimDisk, workload: &[Vec<Wish>], n: u64, fault: Fault)
     Run { states, acknowledged, interrupted: disk.is_off() }
 }
 
-/// Finds the submission after which the model has the recovered state.
-fn recovered_submission(run: &Run, streams: &Streams, context: &str) -> usize {
-    let candidates = run.acknowledged..run.states.len();
-    let found = candidates.rev().find(|at| run.states[*at].streams == *streams);
-    found.unwrap_or_else(|| {
-        let at = run.acknowledged;
-        panic!("{context}: {at} acknowledged; recovered {streams:#?}, model {:#?}", run.states[at])
-    })
+/// The models that have the recovered streams. There can be several: a truncation of a stream
+/// without entries changes only the index of its next entry, which opening does not return.
+fn recovered_models(run: &Run, streams: &Streams, context: &str) -> Vec<Model> {
+    let at = run.acknowledged;
+    let mut found = run.states[at..].to_vec();
+    found.retain(|model| model.streams == *streams);
+    assert!(
+        !found.is_empty(),
+        "{context}: {at} acknowledged; recovered {streams:#?}, model {:#?}",
+        run.states[at]
+    );
+    found
 }
 
 /// One power loss, one recovery, one more write, one more power loss.
@@ -79,11 +83,19 @@ async fn check(workload: &[Vec<Wish>], after: &Wish, n: u64, fault: Fault, seed:
     disk.power_on();
 
     let (wal, streams) = open(&disk, SMALL).await.expect(&context);
-    let mut model = run.states[recovered_submission(&run, &streams, &context)].clone();
+    let mut models = recovered_models(&run, &streams, &context);
 
-    let record = model.realize(after);
-    model.apply(std::slice::from_ref(&record));
-    wal.write(vec![record]).await.expect(&context);
+    // The log is in the state of one of the models, and must accept the write of that one.
+    let model = loop {
+        let mut model = models.pop().unwrap();
+        let record = model.realize(after);
+        model.apply(std::slice::from_ref(&record));
+        match wal.write(vec![record]).await {
+            Ok(()) => break model,
+            Err(StorageError::Refused { .. }) if !models.is_empty() => {}
+            Err(error) => panic!("{context}: {error:?}"),
+        }
+    };
     drop(wal);
 
     disk.power_loss(seed.wrapping_add(1));
