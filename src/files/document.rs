@@ -3,7 +3,7 @@
 //! | in the file | here |
 //! |---|---|
 //! | an `_id` that is a number or an object | its JSON text: `7` becomes `"7"` |
-//! | `_version`, `_created_at` and `_updated_at` as PSDB writes them | set anew, or kept |
+//! | `_version`, `_created_at` and `_updated_at` as PSDB writes them | new values, or kept |
 //! | any other field with one of these names | renamed: `original_created_at` |
 //! | [Extended JSON](super::extended_json) of MongoDB | plain JSON |
 //! | [`NaN` and `Infinity`](super::non_finite) | null |
@@ -107,8 +107,8 @@ impl Converter {
             return body.split_id();
         }
         if has_metadata(document) {
-            let remark = "_version, _created_at and _updated_at look like those of PSDB, and are \
-                          set anew; --keep-metadata keeps them in documents with an _id";
+            let remark = "_version, _created_at and _updated_at look like those of PSDB, and get \
+                          new values; --keep-metadata keeps them in documents with an _id";
             self.tell("metadata", || Some(remark.to_owned()));
             return body.split_id();
         }

@@ -39,7 +39,7 @@ pub struct WriteSpec {
     pub edit: Edit,
     /// The paths of the fields that an update removes.
     pub unset: Vec<String>,
-    /// Whether the document is inserted if there is none with the id.
+    /// Whether the document is inserted if its id does not exist.
     pub upsert: bool,
     /// The version that the document must have.
     pub if_version: Option<u64>,

@@ -20,7 +20,7 @@ const NARROWEST_COLUMN: usize = 12;
 const WIDEST_HEAD: usize = 60;
 /// The frame takes three columns of the screen for each column of the table, and one at the end.
 const FRAME: usize = 3;
-/// So many characters at the end of a generated id are shown. Its beginning is only the time.
+/// How many characters at the end of a generated id are shown. Its beginning is only the time.
 const ID_END: usize = 6;
 const METADATA: [&str; 3] = ["_version", "_created_at", "_updated_at"];
 

@@ -27,7 +27,7 @@ pub(super) fn file() -> Option<PathBuf> {
     (!is_no_file).then_some(path)
 }
 
-/// Reads the file. There is none at the first start, and the shell works without a history.
+/// Reads the file. It is missing at the first start, and the shell works without a history.
 pub(super) fn load(history: &mut FileHistory, path: &Path) {
     let _ = repair(path);
     let _ = history.load(path);

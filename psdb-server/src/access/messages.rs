@@ -10,6 +10,7 @@
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
+use std::time::Duration;
 
 use bytes::Bytes;
 use psdb::env::lock::{Mutex, rank};
@@ -20,6 +21,7 @@ use psdb::protocol::{
 };
 use psdb::transport::{Message, Service};
 use psdb::{DatabaseId, Error};
+use tokio::time::timeout;
 
 use super::audit::{self, AuditMode, Record};
 use super::bearer::key_of_user;
@@ -27,6 +29,9 @@ use super::{Access, Bearer, check_with, named};
 
 /// How many queries are remembered. It is more than a worker runs at the same time.
 const MAX_QUERIES: usize = 65_536;
+/// How long a request waits for the masters to name its database for the audit log. Shards work
+/// without the masters, so the line then has only the number.
+const NAME_TIMEOUT: Duration = Duration::from_millis(250);
 
 /// The databases of the queries that clients have begun at this node.
 #[derive(Default)]
@@ -215,7 +220,7 @@ impl Access {
                 let request = set_owner(request, &mut message.body, &rules, user);
                 let database = describe(&request, &mut record);
                 if let Some(database) = database.filter(|_| record.mode <= self.audit)
-                    && let Ok(Some(name)) = self.name_of(database).await
+                    && let Ok(Ok(Some(name))) = timeout(NAME_TIMEOUT, self.name_of(database)).await
                 {
                     record.action = format!("{} '{name}'", record.action);
                 }

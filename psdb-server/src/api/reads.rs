@@ -14,7 +14,7 @@ use psdb::{Error, Result};
 use super::parameters;
 use super::streams::{Batches, Messages, Results};
 
-/// Reads a document by its id. The answer is empty if there is none.
+/// Reads a document by its id. The answer is empty if the document does not exist.
 pub(super) async fn get(
     documents: Documents,
     request: v1::GetDocumentRequest,
@@ -34,7 +34,7 @@ pub(super) async fn get_existing(
     if found.document.is_empty() { Err(Error::DocumentNotFound { id }) } else { Ok(found) }
 }
 
-/// Reads a document by a value of a unique index. The answer is empty if there is none.
+/// Reads a document by a value of a unique index. The answer is empty if no document has it.
 pub(super) async fn get_by(
     documents: Documents,
     request: v1::GetDocumentByIndexRequest,

@@ -83,7 +83,7 @@ impl CsvOptions {
             ));
         }
         if self.header == Header::Line(0) {
-            return Err("'--header-line' counts from 1; '--no-header' says there is none".into());
+            return Err("'--header-line' counts from 1; without a header, use '--no-header'".into());
         }
 
         if let Some(c) = self.decimal.filter(|c| !matches!(c, '.' | ',')) {

@@ -216,6 +216,7 @@ impl Field<'_> {
                 });
             }
         }
+
         if column.tells_marks
             && let Some(advice) = marks.guess(&number, self.rules.delimiter)
         {
@@ -230,6 +231,7 @@ impl Field<'_> {
                 )
             });
         }
+
         if number.is_rounded() {
             self.notes.add(Topic::Rounded, || {
                 format!(

@@ -9,6 +9,8 @@ use crate::files::document::NewDocument;
 const TYPES: [&str; 7] = ["text", "integer", "number", "boolean", "null", "array", "object"];
 /// The largest number of fields that are counted.
 const MAX_FIELDS: usize = 1_000;
+/// The most bytes in the names of these fields.
+const MAX_NAME_BYTES: usize = 1 << 20;
 
 /// A field of the documents of a source.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -34,6 +36,7 @@ pub(super) struct FieldSurvey {
     /// The fields in the order in which they first appear, with a number for each of [`TYPES`].
     fields: Vec<(String, [u64; TYPES.len()])>,
     positions: HashMap<String, usize>,
+    name_bytes: usize,
 }
 
 impl FieldSurvey {
@@ -61,7 +64,9 @@ impl FieldSurvey {
         let position = match self.positions.get(name) {
             Some(position) => *position,
             None if self.fields.len() == MAX_FIELDS => return,
+            None if self.name_bytes + name.len() > MAX_NAME_BYTES => return,
             None => {
+                self.name_bytes += name.len();
                 self.fields.push((name.to_owned(), [0; TYPES.len()]));
                 self.positions.insert(name.to_owned(), self.fields.len() - 1);
                 self.fields.len() - 1
@@ -76,5 +81,25 @@ impl FieldSurvey {
             FieldTypes { name, types }
         };
         self.fields.into_iter().map(field).collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    //! Proves that long names do not fill the memory.
+
+    use super::*;
+    use crate::Limits;
+
+    #[test]
+    fn names_are_limited_by_their_bytes() {
+        let mut survey = FieldSurvey::default();
+        for number in 0..20 {
+            let json = format!(r#"{{"{}{number}": 1, "n": 1}}"#, "x".repeat(100_000));
+            let body = EncodedDocument::from_json(json.as_bytes(), &Limits::DEFAULT);
+            survey.add(&(None, body.expect("it is valid")));
+        }
+        let fields = survey.fields();
+        assert_eq!((fields.len(), fields[1].name.as_str(), fields[1].documents()), (11, "n", 20));
     }
 }

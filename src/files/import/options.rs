@@ -115,6 +115,7 @@ impl ImportOptions {
             ("--thousands", mark(thousands)),
             ("--null", null_words.as_ref().map(|words| words.join(","))),
         ];
+
         let flags = [
             ("--no-header", &(*header == Header::None)),
             ("--features", features),
@@ -135,6 +136,8 @@ impl ImportOptions {
     pub(super) fn checked(&self, path: Option<&Path>) -> Result<ImportOptions, FileError> {
         let refuse = |reason: &str| Err(FileError::Options(reason.to_owned()));
         let format = self.format.or_else(|| Form::of(&path?.to_string_lossy()));
+
+        // Options that do not fit the format.
         let is_table = matches!(format, Some(Form::Csv | Form::Tsv | Form::Xlsx));
         if !is_table && self.sheet.is_none() && self.csv != CsvOptions::default() {
             let given = ImportOptions { csv: self.csv.clone(), ..ImportOptions::default() };
@@ -152,6 +155,8 @@ impl ImportOptions {
                 "'--format tsv' means tabs; use --format csv with another '--delimiter'",
             );
         }
+
+        // Options that contradict each other, or are wrong by themselves.
         if self.keep_metadata && self.on_conflict != OnConflict::Error {
             return refuse(
                 "'--keep-metadata' never changes a stored document, so it cannot be combined with \

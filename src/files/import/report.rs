@@ -75,7 +75,8 @@ pub struct ImportSummary {
     pub collections: usize,
     /// The database of each collection that is not left out. A dry run has none.
     pub databases: Vec<String>,
-    /// After a dry run, the first 1,000 fields at the top level, in the order in which they appear.
+    /// After a dry run, the fields at the top level, in the order in which they appear: at most
+    /// 1,000, with 1 MiB of names.
     pub fields: Vec<FieldTypes>,
 }
 

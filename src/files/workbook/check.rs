@@ -124,6 +124,7 @@ impl Held {
                 Ok(Event::Eof) | Err(_) => return Ok(()),
                 Ok(_) => {}
             }
+
             if self.bytes + self.copies * 2 * self.longest > self.max {
                 let limit = self.max >> 20;
                 return Err(too_much(&format!(
@@ -160,7 +161,7 @@ fn too_much(reason: &str) -> io::Error {
     refusal(format!("{reason}; save the sheet as 'CSV UTF-8' and import that"))
 }
 
-/// A file of which only so many bytes may be read.
+/// A file with a limit on the bytes that are read from it.
 struct Limited<'a, F> {
     file: F,
     left: &'a Cell<u64>,

@@ -144,6 +144,8 @@ impl Table {
                     column.sorts[sort(cell)].add(row, at);
                 }
             }
+
+            // One date with a time of day gives all dates of the column a time.
             if let Cell::Time(time) = cell {
                 column.has_times |= time.as_bytes().get(10) == Some(&b'T')
                     && !time.starts_with(['P', '-'])
