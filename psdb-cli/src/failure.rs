@@ -12,9 +12,9 @@
 use std::io;
 
 use psdb::files::FileError;
-use psdb::query::Program;
+use psdb::query::Lambda;
 use psdb::query::expr::Expr;
-use psdb::{DocumentId, Error, Outcome, Value};
+use psdb::{DocumentId, Error, Outcome, Timestamp, Value};
 
 use crate::exit::Exit;
 use crate::output::Json;
@@ -112,7 +112,8 @@ impl Failure {
         if let Failure::Database { error: Error::InvalidQuery { .. }, lambda, hint, .. } = &mut self
         {
             // The column is that of one lambda, which is the first that is not valid.
-            let wrong = lambdas.iter().find(|text| Program::compile(text).is_err());
+            let is_wrong = |text: &&String| Lambda::from(*text).compile_at(Timestamp(0)).is_err();
+            let wrong = lambdas.iter().find(is_wrong);
             *lambda = wrong.or(lambdas.first().filter(|_| lambdas.len() == 1)).cloned();
             if wrong.is_some_and(|text| ends_with_options(text)) {
                 *hint = Some("put the lambda in quotes when something follows it");

@@ -114,6 +114,12 @@ impl Client {
         Client { router: Arc::new(self.router.keeping(owner)), ..self.clone() }
     }
 
+    /// The time of this client's clock, for which `now` stands in a lambda.
+    #[cfg_attr(not(psdb_internals), doc(hidden))]
+    pub fn now(&self) -> crate::types::Timestamp {
+        self.router.env().now()
+    }
+
     fn in_scope(&self, scope: Scope) -> Client {
         Client { router: self.router.clone(), scope, ..*self }
     }

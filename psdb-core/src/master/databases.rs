@@ -40,6 +40,9 @@ impl Core {
         if is_about_constraints(&command) {
             self.require(Feature::Constraints, timeout).await?;
         }
+        if needs_functions(&command) {
+            self.require(Feature::Functions, timeout).await?;
+        }
         let id = ScopedId::new(id, owner, None);
         let database = self.propose_definition(id, &command, timeout).await?;
         match command {
@@ -193,6 +196,17 @@ fn is_about_constraints(command: &Command) -> bool {
             indexes.iter().any(IndexDefinition::is_constraint)
         }
         command => matches!(command, Command::Redefine { .. }),
+    }
+}
+
+/// Whether a command adds an index that workers of earlier releases would compute differently.
+fn needs_functions(command: &Command) -> bool {
+    match command {
+        Command::CreateDatabase { indexes, .. } => {
+            indexes.iter().any(IndexDefinition::needs_functions)
+        }
+        Command::CreateIndex { index, .. } => index.needs_functions(),
+        _ => false,
     }
 }
 

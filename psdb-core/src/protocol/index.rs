@@ -96,6 +96,12 @@ impl IndexDefinition {
         self.key_fields().iter().any(|field| FieldPath::needs_new_nodes(field))
     }
 
+    /// Returns whether one of its lambdas may have other results below level 4.
+    pub(crate) fn needs_functions(&self) -> bool {
+        let mut lambdas = self.key_fields().iter().filter_map(|field| FieldPath::lambda_in(field));
+        lambdas.any(index_lambda::needs_functions)
+    }
+
     /// Returns the definition with its fields as users write them, and without marks.
     pub(crate) fn shown(self) -> IndexDefinition {
         let fields = self.key_fields().iter().map(|field| FieldPath::shown(field)).collect();

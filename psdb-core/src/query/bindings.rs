@@ -6,7 +6,9 @@
 //! worker   BoundPrograms ── compile ─► programs
 //! ```
 //! A lambda has parameters of its own ([`Lambda::bind`]), and shares those of its request.
+//! The time of the request, for which `now` stands, is a hidden parameter that they share.
 
+use std::borrow::Cow;
 use std::fmt;
 use std::sync::Arc;
 
@@ -14,9 +16,10 @@ use serde::{Deserialize, Serialize};
 
 use super::lambda::{Named, in_order};
 use super::syntax::bind::Room;
+use super::syntax::now::{self, NOW};
 use super::template::are_identical;
 use super::{Lambda, Parameters, Program, Programs};
-use crate::types::{Result, Value};
+use crate::types::{Result, Timestamp, Value};
 
 /// What a lambda is for. A request has at most one lambda for each purpose.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -61,8 +64,9 @@ impl Arguments {
         &self,
         programs: &Programs,
         texts: ByPurpose<Option<&str>>,
+        now: Timestamp,
     ) -> Result<Bindings> {
-        Ok(Bindings::of(&self.compile(programs, texts)?))
+        Ok(Bindings::of(&self.compile(programs, texts, now)?))
     }
 
     /// Compiles the lambdas of the request.
@@ -75,9 +79,10 @@ impl Arguments {
         &self,
         programs: &Programs,
         texts: ByPurpose<Option<&str>>,
+        now: Timestamp,
     ) -> Result<ByPurpose<Option<Program>>> {
         let lambdas = std::array::from_fn(|at| texts[at].map(|text| (text, &self.own[at])));
-        compile(programs, lambdas, &self.shared)
+        compile(programs, lambdas, &self.shared, now)
     }
 }
 
@@ -86,7 +91,12 @@ pub(super) fn compile(
     programs: &Programs,
     lambdas: ByPurpose<Option<(&str, &Parameters)>>,
     shared: &Parameters,
+    now: Timestamp,
 ) -> Result<ByPurpose<Option<Program>>> {
+    let mut shared = Cow::Borrowed(shared);
+    if lambdas.iter().flatten().any(|(text, _)| now::may_be_in(text)) {
+        shared.to_mut().set_now(now);
+    }
     let misspelt = || {
         let texts: Vec<_> = lambdas.into_iter().flatten().map(|(text, _)| text).collect();
         shared.check_used_by(&texts).err()
@@ -134,6 +144,22 @@ impl Bindings {
     /// About how many bytes the values have.
     pub(crate) fn size_bytes(&self) -> usize {
         self.0.iter().map(|values| size_bytes(values)).sum()
+    }
+
+    /// The values that the caller has set. They are the same when it repeats the request.
+    pub(crate) fn without_now(&self) -> Cow<'_, Bindings> {
+        let mut set = Cow::Borrowed(self);
+        if self.uses_now() {
+            for values in &mut set.to_mut().0 {
+                values.retain(|(name, _)| name != NOW);
+            }
+        }
+        set
+    }
+
+    /// Whether a lambda uses the present time.
+    pub(crate) fn uses_now(&self) -> bool {
+        self.0.iter().flatten().any(|(name, _)| name == NOW)
     }
 
     /// The values of one lambda.

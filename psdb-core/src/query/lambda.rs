@@ -17,11 +17,13 @@ use std::fmt;
 
 use serde::{Serialize, Serializer};
 
-use super::Programs;
 use super::bindings::{size_bytes, used_by};
 use super::syntax::bind::{Copies, Room, bind};
+use super::syntax::now::NOW;
+use super::syntax::slots::Slots;
 use super::syntax::{parser, printer};
-use crate::types::{Error, Result, Value};
+use super::{Program, Programs};
+use crate::types::{Error, Result, Timestamp, Value};
 
 /// The name of the newtype as which lambdas serialize. No Rust type can have this name, and JSON
 /// does not show it.
@@ -83,6 +85,18 @@ impl Lambda {
         &self.text
     }
 
+    /// Compiles the lambda with its values, for a caller that runs it itself at the time `now`.
+    ///
+    /// # Errors
+    ///
+    /// [`Error::InvalidQuery`], and [`Error::InvalidRequest`] as for [`Lambda::to_text`].
+    #[cfg_attr(not(psdb_internals), doc(hidden))]
+    pub fn compile_at(&self, now: Timestamp) -> Result<Program> {
+        let mut shared = Parameters::default();
+        shared.set_now(now);
+        Programs::default().bind(&self.text, self.parameters.values()?, &shared.values)
+    }
+
     pub(crate) fn into_text(self) -> String {
         self.text
     }
@@ -142,6 +156,14 @@ impl Parameters {
         self.set_converted(name, Value::from_serialize(value));
     }
 
+    /// Sets the time for which `now` stands in all lambdas of a request, unless it is set. No
+    /// lambda has to use it.
+    pub(crate) fn set_now(&mut self, now: Timestamp) {
+        if !self.has(NOW) {
+            self.set_converted(NOW, Ok(Value::String(now.to_string())));
+        }
+    }
+
     fn set_converted(&mut self, name: &str, value: Result<Value>) {
         match (value, self.values.binary_search_by(|(known, _)| known.as_str().cmp(name))) {
             (Ok(value), Ok(at)) => self.values[at].1 = value,
@@ -178,8 +200,13 @@ impl Parameters {
     /// is not JSON.
     #[cfg_attr(not(psdb_internals), doc(hidden))]
     pub fn bind_to(&self, text: &str) -> Result<Lambda> {
-        let program = Programs::default().bind(text, &[], self.values()?)?;
-        Ok(Lambda::with_values(text, used_by(Some(&program))))
+        // The request that runs the lambda sets the time.
+        let mut at_any_time = self.clone();
+        at_any_time.set_now(Timestamp::default());
+        let program = Programs::default().bind(text, &[], at_any_time.values()?)?;
+        let mut used = used_by(Some(&program));
+        used.retain(|(name, _)| name != NOW);
+        Ok(Lambda::with_values(text, used))
     }
 
     /// The names with their values, in the order of the names; an error if one is not JSON.
@@ -217,7 +244,7 @@ impl Parameters {
 
     /// Returns an error for the first parameter that is not used: its name is probably misspelt.
     pub(super) fn check_used(&self, is_used: impl Fn(&str) -> bool) -> Result<()> {
-        let unused = self.values.iter().find(|(name, _)| !is_used(name));
+        let unused = self.values.iter().find(|(name, _)| name != NOW && !is_used(name));
         unused.map_or(Ok(()), |(name, _)| Err(Parameters::unused(name)))
     }
 
@@ -229,7 +256,7 @@ impl Parameters {
     fn names_in(&self, lambda: &str) -> Option<Copies> {
         let (parameter, body) = parser::parse(lambda).ok()?;
         let any = |name: &str| self.has(name).then_some(&Value::Null);
-        bind(&parameter, body, &any, Room::Values).ok().map(|(_, used)| used)
+        bind(&parameter, body, (&any, &Slots::default()), Room::Values).ok().map(|(_, used)| used)
     }
 
     /// The error for a parameter that no lambda uses.
@@ -253,7 +280,8 @@ pub(super) fn in_order(mut values: Vec<Named>) -> Vec<Named> {
 /// The text of a lambda with values as constants, and the names that it uses.
 fn print_with(lambda: &str, values: &[Named]) -> Result<(String, Copies)> {
     let (parameter, body) = parser::parse(lambda)?;
-    let (body, used) = bind(&parameter, body, &|name| value_in(values, name), Room::Text)?;
+    let value = |name: &str| value_in(values, name);
+    let (body, used) = bind(&parameter, body, (&value, &Slots::default()), Room::Text)?;
     Ok((printer::print_lambda(&parameter, &body), used))
 }
 

@@ -41,9 +41,9 @@ impl Predicate {
     pub(crate) fn checked(text: &str) -> Result<String> {
         check_length(text)?;
         let program = Program::compile(text)?;
-        if let Some(column) = refused_word(&lexer::tokens(text)?) {
+        if let Some((column, word)) = refused_word(&lexer::tokens(text)?) {
             let hint = Some("use the methods of strings, or store the result in a field");
-            return Err(invalid("a rule or a condition cannot use 're' or powers", column, hint));
+            return Err(invalid(format!("a rule or a condition cannot use {word}"), column, hint));
         }
         check_length(program.text())?;
         Ok(program.text().to_owned())

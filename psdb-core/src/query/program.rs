@@ -109,8 +109,17 @@ impl Compiled {
         let none = Slots::default();
         let slots = tree.as_ref().map_or(&none, |tree| tree.slots());
         let (code, folded_bytes) = compiler::compile(parameter, slots, body)?;
+        Ok(Compiled::of(code, folded_bytes, tree, is_open))
+    }
+
+    pub(super) fn of(
+        code: Code,
+        folded_bytes: usize,
+        tree: Option<Arc<Tree>>,
+        is_open: bool,
+    ) -> Arc<Compiled> {
         let shortcut = Shortcut::of(&code);
-        Ok(Arc::new(Compiled {
+        Arc::new(Compiled {
             fields: shortcut::fields_read(shortcut.as_ref(), &code),
             path: shortcut::path(&code),
             code,
@@ -121,7 +130,7 @@ impl Compiled {
             shape: OnceLock::new(),
             field: OnceLock::new(),
             indexed: Mutex::default(),
-        }))
+        })
     }
 
     pub(super) fn folded_bytes(&self) -> usize {

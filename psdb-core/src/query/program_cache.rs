@@ -16,6 +16,7 @@ use super::Program;
 use super::expr::Expr;
 use super::lambda::{Named, Parameters, in_order, value_in};
 use super::syntax::literals;
+use super::syntax::now::NOW;
 use super::template::Template;
 use crate::env::lock::{Mutex, rank};
 use crate::sorted::SortedMap;
@@ -111,6 +112,9 @@ impl Programs {
         let mut values = Vec::with_capacity(own.len() + shared.len() + constants.len());
         values.extend(parameters.clone().enumerate().map(value).chain(constants));
         template.program(values).map_err(|error| {
+            if parameters.clone().next().is_some() && parameters.clone().all(|it| it.0 == NOW) {
+                return error;
+            }
             // The column of a mistake is its place in the text that has the values as constants.
             let filled = Parameters::fill_with(text, &in_order(parameters.cloned().collect()));
             let is_whole = |text: &String| Expr::parse(text).is_ok();

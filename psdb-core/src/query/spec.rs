@@ -5,7 +5,7 @@
 
 use super::bindings::{ByPurpose, compile};
 use super::{Lambda, Parameters, Program, Programs};
-use crate::types::Result;
+use crate::types::{Result, Timestamp};
 
 /// Which documents a query returns, in which order and in which form. The default is all documents
 /// in the order of their ids.
@@ -31,10 +31,14 @@ pub struct QuerySpec {
 
 impl QuerySpec {
     /// Compiles the lambdas, with the values of their parameters.
-    pub(crate) fn compile(&self, programs: &Programs) -> Result<ByPurpose<Option<Program>>> {
+    pub(crate) fn compile(
+        &self,
+        programs: &Programs,
+        now: Timestamp,
+    ) -> Result<ByPurpose<Option<Program>>> {
         let lambdas = [&self.filter, &self.sort, &self.select]
             .map(|lambda| lambda.as_ref().map(|it| (it.text.as_str(), &it.parameters)));
-        compile(programs, lambdas, &self.parameters)
+        compile(programs, lambdas, &self.parameters, now)
     }
 
     /// About how many bytes the values of the parameters have.

@@ -68,7 +68,7 @@ impl Template {
             slots.push(name);
         }
         let any = |name: &str| slots.of(name).map(|_| &Value::Null);
-        let (_, found) = bind(&parameter, body.clone(), &any, Room::Values)?;
+        let (_, found) = bind(&parameter, body.clone(), (&any, &slots), Room::Values)?;
         let uses = slots.names().iter().map(|name| found.get(name).copied().unwrap_or(0)).collect();
 
         (0..constants).for_each(|n| slots.push(literals::name(n)));
@@ -169,7 +169,7 @@ impl Tree {
             let slot = self.slots.of(name)?;
             is_constant(slot).then(|| &values[slot])
         };
-        Ok(bind(&self.parameter, self.body.clone(), &value, room)?.0)
+        Ok(bind(&self.parameter, self.body.clone(), (&value, &self.slots), room)?.0)
     }
 
     /// The bytes of all values. Returns an error if they exceed the limit. An open value counts for

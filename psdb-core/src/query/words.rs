@@ -11,7 +11,7 @@ pub fn methods() -> impl Iterator<Item = &'static str> {
 
 /// The names of all functions, and of the types that can be called, such as `len` and `int`.
 pub fn functions() -> impl Iterator<Item = &'static str> {
-    let is_callable = |name: &&str| !matches!(*name, "NoneType" | "object" | "datetime");
+    let is_callable = |name: &&str| !matches!(*name, "NoneType" | "object");
     let types = Type::NAMED.iter().map(|(name, _)| *name).filter(is_callable);
     Builtin::ALL.iter().map(|function| function.name()).chain(types)
 }

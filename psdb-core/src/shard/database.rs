@@ -15,7 +15,7 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 use super::entry_changes::EntryChanges;
-use super::index::{Coverage, Index, StoredIndex, hash_definition};
+use super::index::{Coverage, HAS_FUNCTIONS, Index, StoredIndex, hash_definition};
 use super::persistence::{StoredDatabase, documents_tree};
 use super::rules::{self, Rule};
 use super::unique::UniqueKey;
@@ -24,7 +24,7 @@ use crate::codec::document::EncodedDocument;
 use crate::protocol::{IndexDefinition, ShardStats};
 use crate::raft::StateError;
 use crate::storage::{Snapshot, Store};
-use crate::types::{DatabaseId, DocumentId, Result};
+use crate::types::{DatabaseId, DocumentId, Feature, Result};
 
 /// The last clearing of a database.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -91,7 +91,11 @@ pub(super) struct Database {
 
 impl Database {
     /// An empty database. The error says what is wrong with the definitions of its indexes.
-    pub(super) fn new(id: DatabaseId, definitions: Vec<IndexDefinition>) -> Result<Database> {
+    pub(super) fn new(
+        id: DatabaseId,
+        definitions: Vec<IndexDefinition>,
+        level: u32,
+    ) -> Result<Database> {
         IndexDefinition::check_all(&definitions)?;
         let (rules, definitions) = rules::split(definitions);
         let mut database = Database {
@@ -107,16 +111,20 @@ impl Database {
         };
 
         for definition in definitions {
-            let index = database.new_index(definition, Coverage::Ready);
+            let index = database.new_index(definition, level);
             database.indexes.push(index);
         }
         Ok(database)
     }
 
     /// A new index without entries, with a tree of its own.
-    pub(super) fn new_index(&mut self, definition: IndexDefinition, coverage: Coverage) -> Index {
+    pub(super) fn new_index(&mut self, definition: IndexDefinition, level: u32) -> Index {
         self.next_index += 1;
-        Index::new(self.id, self.next_index, definition, coverage)
+        let has_functions = Feature::Functions.exists_at(level) && definition.needs_functions();
+        let number = self.next_index | if has_functions { HAS_FUNCTIONS } else { 0 };
+        let is_empty = self.totals.documents == 0;
+        let coverage = if is_empty { Coverage::Ready } else { Coverage::Building { up_to: None } };
+        Index::new(self.id, number, definition, coverage)
     }
 
     /// The database from its stored form. The error says what is wrong with it.

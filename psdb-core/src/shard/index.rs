@@ -12,6 +12,10 @@
 //! Documents behind it get their entries when the building reaches them. So the entries depend only
 //! on the documents and on `up_to`, not on the order of events, and are equal on all replicas.
 //!
+//! An index is *outdated* if it began below level 4 and its lambda may have other results now. It
+//! keeps the earlier results, as replicas of earlier releases do, but serves no query. At level 4
+//! it is built again.
+//!
 //! Invariant: the tree has exactly the entries of the documents that are covered, except those that
 //! still wait in sorted runs (`runs`).
 //!
@@ -34,6 +38,10 @@ use crate::query::{index_lambda, time_field};
 use crate::sorted::Sort as _;
 use crate::storage::{Snapshot, StorageError, Store};
 use crate::types::{DatabaseId, DocumentId, FieldPath, PlantedBug, is_planted};
+
+/// The bit in the number of an index that says that it is not outdated, although its lambda needs
+/// level 4.
+pub(super) const HAS_FUNCTIONS: u64 = 1 << 62;
 
 /// The documents that an index covers, which means that it has their entries.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -109,6 +117,7 @@ pub(super) struct Index {
     pub(super) definition: Arc<IndexDefinition>,
     pub(super) fields: Arc<IndexedFields>,
     pub(super) coverage: Coverage,
+    pub(super) is_outdated: bool,
     /// How many documents it covers.
     pub(super) documents: u64,
     /// How many of its entries have a value that was too long and was cut.
@@ -127,23 +136,32 @@ impl Index {
         definition: IndexDefinition,
         coverage: Coverage,
     ) -> Index {
+        let is_outdated = number & HAS_FUNCTIONS == 0 && definition.needs_functions();
+        let compile =
+            if is_outdated { index_lambda::compile_earlier } else { index_lambda::compile };
         let fields = match definition.expiry() {
             Some((path, _)) => {
                 IndexedFields::computed(path, time_field::compile(FieldPath::new(path)))
             }
             None => IndexedFields::new(definition.key_fields().iter().map(String::as_str))
-                .with_lambdas(index_lambda::compile),
+                .with_lambdas(compile),
         };
         Index {
             number,
             definition: Arc::new(definition),
             fields: Arc::new(fields),
             coverage,
+            is_outdated,
             documents: 0,
             cuts: 0,
             entries: 0,
             tree: index_tree(database, number),
         }
+    }
+
+    /// Whether it has the present results for all documents.
+    pub(super) fn is_ready(&self) -> bool {
+        self.coverage == Coverage::Ready && !self.is_outdated
     }
 
     /// Resets the index to one without entries. The caller removes its tree.

@@ -31,7 +31,7 @@ use crate::codec::entry::id_in;
 use crate::protocol::{IndexDefinition, IndexState, IndexStatus};
 use crate::raft::StateError;
 use crate::storage::{Snapshot, Store};
-use crate::types::{DocumentId, Error, IndexName};
+use crate::types::{DocumentId, Error, Feature, IndexName};
 
 type Result<T, E = Error> = std::result::Result<T, E>;
 
@@ -50,6 +50,7 @@ impl Database {
         trees: &mut Store,
         version: u64,
         definitions: Vec<IndexDefinition>,
+        level: u32,
     ) -> Result<Result<()>, StateError> {
         if let Err(error) = IndexDefinition::check_all(&definitions) {
             return Ok(Err(error));
@@ -68,8 +69,7 @@ impl Database {
             let same = known.iter().position(|index| index.definition.ordinary() == ordinary);
             let index = match same {
                 Some(at) => Index { definition: Arc::new(definition), ..known.swap_remove(at) },
-                None if self.totals.documents == 0 => self.new_index(definition, Coverage::Ready),
-                None => self.new_index(definition, Coverage::Building { up_to: None }),
+                None => self.new_index(definition, level),
             };
             self.indexes.push(index);
         }
@@ -82,17 +82,26 @@ impl Database {
     }
 
     /// Adds the entries of the next documents to an index, if it is built exactly up to `after`.
-    /// `has_runs` says whether all replicas know sorted runs.
+    /// An outdated index begins again instead, once the group has the level for that.
     pub(super) fn fill_index(
         &mut self,
         trees: &mut Store,
         name: &IndexName,
         after: Option<&DocumentId>,
         max_documents: u32,
-        has_runs: bool,
+        level: u32,
     ) -> Result<(), StateError> {
-        let named = |index: &&mut Index| index.definition.name == *name;
-        let Some(index) = self.indexes.iter_mut().find(named) else { return Ok(()) };
+        let named = |index: &Index| index.definition.name == *name;
+        let Some(at) = self.indexes.iter().position(named) else { return Ok(()) };
+        if self.indexes[at].is_outdated && Feature::Functions.exists_at(level) {
+            self.indexes[at].drop_trees(trees)?;
+            let definition = IndexDefinition::clone(&self.indexes[at].definition);
+            self.indexes[at] = self.new_index(definition, level);
+            return Ok(());
+        }
+
+        let index = &mut self.indexes[at];
+        let has_runs = Feature::SortedRuns.exists_at(level);
         if index.coverage.last_id() != after {
             return Ok(());
         }
@@ -183,10 +192,7 @@ impl Database {
         let status = |index: &Index| IndexStatus {
             name: index.definition.name.clone(),
             fields: index.definition.fields.clone(),
-            state: match index.coverage {
-                Coverage::Ready => IndexState::Ready,
-                _ => IndexState::Building,
-            },
+            state: if index.is_ready() { IndexState::Ready } else { IndexState::Building },
             entries: index.entries,
             documents_done: index.documents,
             documents,
@@ -203,8 +209,12 @@ impl Database {
     }
 
     /// The first incomplete index, with the id up to which it is built.
-    pub(super) fn index_to_build(&self) -> Option<(IndexName, Option<DocumentId>)> {
-        let index = self.indexes.iter().find(|index| index.coverage != Coverage::Ready)?;
+    pub(super) fn index_to_build(&self, level: u32) -> Option<(IndexName, Option<DocumentId>)> {
+        let is_due = |index: &&Index| {
+            index.coverage != Coverage::Ready
+                || index.is_outdated && Feature::Functions.exists_at(level)
+        };
+        let index = self.indexes.iter().find(is_due)?;
         Some((index.definition.name.clone(), index.coverage.last_id().cloned()))
     }
 }

@@ -78,7 +78,7 @@ use crate::protocol::{
 use crate::raft::{Position, StateError, StateMachine};
 use crate::sorted::SortedSet;
 use crate::storage::{BPlusTree, Snapshot, Store};
-use crate::types::{DatabaseId, Error, Feature, Result, Timestamp};
+use crate::types::{DatabaseId, Error, Result, Timestamp};
 
 use closed_databases::ClosedIds;
 use database::Database;
@@ -163,7 +163,7 @@ impl Shard {
     /// `max_documents` documents; `None` if all indexes are complete.
     pub fn next_build(&self, max_documents: u32) -> Option<Command> {
         self.databases.iter().find_map(|(id, database)| {
-            let (index, after) = database.index_to_build()?;
+            let (index, after) = database.index_to_build(self.level)?;
             Some(Command::FillIndex { database: *id, index, after, max_documents })
         })
     }
@@ -227,7 +227,7 @@ impl Shard {
         if self.closed.contains(id) {
             return Response::Refused(Error::DatabaseGone { database: id });
         }
-        match Database::new(id, indexes) {
+        match Database::new(id, indexes, self.level) {
             Ok(database) => {
                 self.changed.insert(id);
                 self.databases.insert(id, Arc::new(database));
@@ -267,8 +267,9 @@ impl Shard {
         version: u64,
         definitions: Vec<IndexDefinition>,
     ) -> Result<Response, StateError> {
+        let level = self.level;
         self.change(id, |database| {
-            Ok(match database.set_indexes(trees, version, definitions)? {
+            Ok(match database.set_indexes(trees, version, definitions, level)? {
                 Ok(()) => Response::Changed { removed: 0 },
                 Err(error) => Response::Refused(error),
             })
@@ -445,9 +446,9 @@ impl StateMachine for Shard {
                 self.expire(trees, position, (database, now), documents)
             }
             Command::FillIndex { database, index, after, max_documents } => {
-                let has_runs = Feature::SortedRuns.exists_at(self.level);
+                let level = self.level;
                 self.change(database, |database| {
-                    database.fill_index(trees, &index, after.as_ref(), max_documents, has_runs)?;
+                    database.fill_index(trees, &index, after.as_ref(), max_documents, level)?;
                     Ok(Response::Changed { removed: 0 })
                 })
             }

@@ -206,7 +206,7 @@ impl Shard {
         }
         if let Some(claims) = self.databases.remove(&id) {
             claims.drop_trees(trees)?;
-        } else if let Ok(claims) = Database::new(id, Vec::new()) {
+        } else if let Ok(claims) = Database::new(id, Vec::new(), self.level) {
             self.databases.insert(id, Arc::new(claims));
         }
         self.changed.insert(id);

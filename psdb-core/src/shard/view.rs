@@ -19,7 +19,7 @@ use super::closed_databases::ClosedIds;
 use super::database::{Database, Totals};
 use super::document_scan::visit_documents;
 use super::id_index;
-use super::index::{Coverage, Index};
+use super::index::Index;
 use super::transactions::{Known, Recent, Record, Records, known_name};
 use super::{Shard, UniqueKey};
 use crate::codec::document::{EncodedDocument, ObjectRef};
@@ -439,7 +439,7 @@ impl Source for DatabaseView {
         let index = |index: &Index| SourceIndex {
             name: index.definition.name.clone(),
             fields: Arc::clone(&index.fields),
-            complete: index.coverage == Coverage::Ready,
+            complete: index.is_ready(),
             cut: index.cuts > 0,
         };
         let own = &self.0.database.indexes;

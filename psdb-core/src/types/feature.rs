@@ -32,6 +32,8 @@ pub(crate) enum Feature {
     Transactions,
     /// Unique indexes, expiry and rules.
     Constraints,
+    /// The lambdas of indexes compute with times, and have `math`.
+    Functions,
 }
 
 impl Feature {
@@ -48,7 +50,8 @@ impl Feature {
             | Feature::Bindings
             | Feature::Lookups
             | Feature::Transactions
-            | Feature::Constraints => 4,
+            | Feature::Constraints
+            | Feature::Functions => 4,
         }
     }
 
@@ -71,6 +74,7 @@ impl Feature {
             Feature::Lookups => "reading from several shards in one request",
             Feature::Transactions => "a transaction or a snapshot",
             Feature::Constraints => "a unique index, expiry or a rule",
+            Feature::Functions => "an index on a lambda that computes with times or uses math",
         }
     }
 }

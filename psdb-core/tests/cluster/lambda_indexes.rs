@@ -53,11 +53,16 @@ async fn conditions_on_the_same_expression_use_the_index() {
     let time = |text| format!("datetime.fromisoformat('2024-03-{text}')");
     let at = "datetime.fromisoformat(e['at'])";
     let lower = "lambda d: d['name'].lower()";
-    let cases: [(&[&str], String); 11] = [
+    let day = format!("{AT}.date()");
+    let shifted = format!("lambda e: ({at} + timedelta(hours=9)).weekday()");
+    let cases: [(&[&str], String); 14] = [
         (&[AT], format!("{} <= {at} < {}", time("03T01:00+01:00"), time("05T00:00Z"))),
         (&[AT], format!("{at} == {}", time("01T05:30:00.000+05:30"))),
         (&[AT], format!("{at} > {}", time("24"))),
         (&["kind", AT], format!("e['kind'] == 1 and {at} > {}", time("20T00:00Z"))),
+        (&[AT], format!("{at} > datetime(2024, 3, 20, tzinfo=timezone.utc) + timedelta(hours=5)")),
+        (&[&day], format!("{at}.date() >= date(2024, 3, 31) - timedelta(weeks=1)")),
+        (&[&shifted], format!("({at} + timedelta(hours=9)).weekday() == 6")),
         (&[lower], "e['name'].lower() in ('ada 1', 'bob 2')".into()),
         (&[lower, "kind"], "e['name'].lower().startswith('bob 1') and e['kind'] > 1".into()),
         (&["lambda d: d['name'].split()"], "'17' in e['name'].split()".into()),

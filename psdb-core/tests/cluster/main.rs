@@ -34,6 +34,7 @@ mod long_queries;
 mod lookups;
 mod masters;
 mod newer_formats;
+mod now;
 mod offline;
 mod opening;
 mod outcomes;

@@ -36,6 +36,8 @@ async fn use_every_feature(cluster: &Cluster) {
     client.create_database("quoted").index("\"zip.code\"").await.expect("all nodes know quotes");
     let computed = new.create_index("lambda d: d['n'] + 1").background();
     computed.await.expect("all nodes know lambdas");
+    let rounded = new.create_index("lambda d: math.floor(d['n'])").background();
+    rounded.await.expect("all nodes know math");
     let taken = cluster.env().instant().elapsed_since(began);
     assert!(taken < Duration::from_millis(500), "a request has waited: {taken:?}");
 }

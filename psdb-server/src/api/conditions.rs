@@ -28,7 +28,7 @@ pub(super) async fn breach(client: &Client, condition: &v1::Condition) -> Result
 async fn by_id(client: &Client, condition: &v1::Condition, id: DocumentId) -> Result<Found> {
     // A mistake in the lambda is reported also when there is no document.
     let compile = |filter: &String| {
-        Program::compile(&parameters::bound(filter, &condition.parameters)?.to_text()?)
+        parameters::bound(filter, &condition.parameters)?.compile_at(client.now())
     };
     let filter = condition.filter.as_ref().map(compile).transpose()?;
 

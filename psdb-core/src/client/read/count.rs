@@ -64,7 +64,8 @@ impl Database {
         let mut arguments = Arguments::default();
         let filter = filter.map(|filter| arguments.take(Purpose::Filter, filter));
         let texts = [filter.as_deref(), None, None];
-        let lambdas = arguments.compile(self.router().programs(), texts)?;
+        let lambdas =
+            arguments.compile(self.router().programs(), texts, self.router().env().now())?;
 
         if Brief::allows(texts, arguments.size_bytes()) {
             let mut sum = Count::none();

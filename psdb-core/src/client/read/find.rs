@@ -244,7 +244,8 @@ impl Find<Document> {
     }
 
     pub(crate) fn compile(&self) -> Result<ByPurpose<Option<Program>>> {
-        self.spec.compile(self.database.router().programs())
+        let router = self.database.router();
+        self.spec.compile(router.programs(), router.env().now())
     }
 
     /// Starts the query and returns its rows, from the one behind `after`. With `keeps_bytes` the

@@ -108,7 +108,8 @@ impl GroupBy {
         let GroupBy { database, grouping, max_age, arguments } = self;
         let GroupQuery { filter, key, aggregate, .. } = &grouping;
         let texts = [filter.as_deref(), Some(key.as_str()), aggregate.lambda()];
-        let bindings = arguments.check(database.router().programs(), texts)?;
+        let bindings =
+            arguments.check(database.router().programs(), texts, database.router().env().now())?;
 
         database.check_unwritten("`group` or `distinct`")?;
 

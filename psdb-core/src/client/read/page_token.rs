@@ -2,9 +2,9 @@
 //! cluster can make them.
 //!
 //! A token holds the last result of the page before (its sort key and `_id`), the database, a hash
-//! of the query, how many results are left, and when it expires. It is signed with the cluster's
-//! key ([`PageKey`]). No node keeps any state for it, so it is still valid when the node that made
-//! it is gone.
+//! of the query, how many results are left, the value of `now`, and when it expires. It is signed
+//! with the cluster's key ([`PageKey`]). No node keeps any state for it, so it is still valid when
+//! the node that made it is gone.
 //!
 //! Invariants:
 //! 1. A token is accepted only with the query it was made for, and before it expires.
@@ -38,6 +38,10 @@ pub(crate) struct PageToken {
     pub(crate) after: After,
     /// How many results may follow; `None` for no limit.
     pub(crate) left: Option<u64>,
+    /// The time of the first page, if the query uses `now`. Only then it follows the other fields,
+    /// so that earlier releases read all other tokens.
+    #[serde(skip)]
+    pub(crate) now: Option<Timestamp>,
 }
 
 /// A hash of all parts of a query that change its results.
@@ -52,6 +56,7 @@ pub(crate) fn fingerprint(
     };
     // Release 0.1.1 has the values in the texts, and its tokens have to stay valid.
     let mut filled = query.clone();
+    let bindings = &*bindings.without_now();
     match bindings.put_into(filled.lambdas_mut()) {
         Ok(()) => HashVersion::V1.hash(&[b"page/", &encoded(&filled)]),
         Err(_too_large) => {
@@ -67,7 +72,10 @@ fn refused(reason: impl Into<String>) -> Error {
 impl PageToken {
     /// Signs the token and returns it as text.
     pub(crate) fn seal(&self, key: &PageKey) -> Result<String> {
-        let text = key.seal(&frame::encode(self));
+        let text = key.seal(&match self.now {
+            Some(now) => frame::encode(&(self, now.0)),
+            None => frame::encode(self),
+        });
         if text.len() > TOKEN_BYTES {
             let limit = format!(
                 "the sort key of document '{}' makes a page token of {} bytes, the limit is \
@@ -95,7 +103,10 @@ impl PageToken {
         }
 
         let payload = key.open(text);
-        let token = payload.and_then(|bytes| frame::decode::<PageToken>(&bytes).ok());
+        let token = payload.and_then(|bytes| match frame::decode::<(PageToken, u64)>(&bytes) {
+            Ok((token, now)) => Some(PageToken { now: Some(Timestamp(now)), ..token }),
+            Err(_) => frame::decode(&bytes).ok(),
+        });
         let token = token
             .ok_or_else(|| refused("it is none of this cluster's, or was changed on its way"))?;
 
@@ -132,6 +143,7 @@ mod tests {
             query: 7,
             after: After { key: Some(Value::Float(1.5)), id: "a".into() },
             left: Some(4),
+            now: None,
         }
     }
 

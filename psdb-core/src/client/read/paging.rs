@@ -165,9 +165,14 @@ fn read_items(
         let QuerySpec { skip, limit, .. } = find.spec;
         let query = fingerprint(&Query::of(find.spec.clone()), &bindings, skip, limit);
         let (mut after, mut left) = (None, limit);
+        let mut now = bindings.uses_now().then(|| router.env().now());
         if let Some(text) = &token {
             let token = PageToken::open(text, &key, router.env().now(), database, query)?;
             (after, find.spec.skip, left) = (Some(token.after), 0, token.left);
+            now = token.now;
+        }
+        if let Some(now) = now {
+            find.spec.parameters.set_now(now);
         }
 
         // Request one more result, to know whether there is a next page.
@@ -186,7 +191,7 @@ fn read_items(
         let next_token = match last.filter(|_| more && left != Some(0)) {
             Some(after) => {
                 let expires_at = Timestamp(router.env().now().0 + LIFETIME.as_millis() as u64);
-                Some(PageToken { expires_at, database, query, after, left }.seal(&key)?)
+                Some(PageToken { expires_at, database, query, after, left, now }.seal(&key)?)
             }
             None => None,
         };

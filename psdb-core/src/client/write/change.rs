@@ -63,8 +63,9 @@ impl Database {
     ) -> Result<Changed> {
         validate_document_id(id.as_str())?;
         let router = self.router();
-        let call = self
-            .begin_call(&|content| content.bytes(&frame::encode(&(change, conditions, bindings))));
+        let call = self.begin_call(&|content| {
+            content.bytes(&frame::encode(&(change, conditions, bindings.without_now())));
+        });
         let changed = self.write_routed(call, |route| async move {
             let place @ (shard, _) = (shard_of(&route, id)?, route.info.id);
             if needs_commits {

@@ -247,7 +247,11 @@ impl FindOneAnd {
             let edit = edit?;
             let key = order.as_ref().map(|order| order.key.as_str());
             let texts = [Some(filter.as_str()), key, edit.lambda().map(String::as_str)];
-            let bindings = &arguments.check(database.router().programs(), texts)?;
+            let bindings = &arguments.check(
+                database.router().programs(),
+                texts,
+                database.router().env().now(),
+            )?;
 
             let (database, filter, order, edit) = (&database, &filter, &order, &edit);
             let change = |deny_full_scan| {
@@ -257,7 +261,7 @@ impl FindOneAnd {
                 DocumentChange { target, edit, if_version: None, upsert: false, returned }
             };
 
-            let asked = (filter, order, edit, returned, bindings);
+            let asked = (filter, order, edit, returned, bindings.without_now());
             let call = database.begin_call(&|content| content.bytes(&frame::encode(&asked)));
             let claimed = database.write_routed(call, |route| async move {
                 let change = change(route.info.deny_full_scan);

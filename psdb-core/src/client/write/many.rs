@@ -192,7 +192,7 @@ fn change_many(
         let router = database.router();
         let filter = arguments.take(Purpose::Filter, filter);
         let texts = [Some(filter.as_str()), None, edit.lambda().map(String::as_str)];
-        let bindings = &arguments.check(router.programs(), texts)?;
+        let bindings = &arguments.check(router.programs(), texts, router.env().now())?;
         database.check_name()?;
         if let Some(transaction) = database.transaction() {
             let editing = Editing::of_many(edit, bindings.clone());
@@ -201,8 +201,8 @@ fn change_many(
             return Box::pin(transaction.change_many(&database, &filter, editing)).await;
         }
 
-        let call = database
-            .begin_call(&|content| content.bytes(&frame::encode(&(&filter, &edit, bindings))));
+        let asked = (&filter, &edit, bindings.without_now());
+        let call = database.begin_call(&|content| content.bytes(&frame::encode(&asked)));
         let route = router.fresh_route(database.name(), call.deadline).await;
         route.map_err(|error| call.unsent(error))?;
 

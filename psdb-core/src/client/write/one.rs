@@ -198,7 +198,8 @@ impl WriteOne {
             if is_lambda || self.upsert || !self.unset.is_empty() {
                 return Ok(self.compute(Returned::Nothing).await?.1.updated);
             }
-            self.arguments.check(self.database.router().programs(), [None; 3])?;
+            let router = self.database.router();
+            self.arguments.check(router.programs(), [None; 3], router.env().now())?;
 
             let id = self.id.clone();
             let mut required = self.required;
@@ -244,7 +245,9 @@ impl WriteOne {
             let target = Target::Id(id.clone());
             let if_version = required.version;
             let change = DocumentChange { target, edit, if_version, upsert, returned };
-            let bindings = arguments.check(database.router().programs(), change.lambdas())?;
+            let router = database.router();
+            let bindings =
+                arguments.check(router.programs(), change.lambdas(), router.env().now())?;
             let conditions = (&required.conditions(&id)[..], required.needs_commits);
             let changed = database.change_by_id(&id, (&change, &bindings), conditions).await?;
             Ok((database, changed))

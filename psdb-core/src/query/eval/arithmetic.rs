@@ -1,12 +1,14 @@
 //! Operators on objects of any type.
 //!
-//! **Not supported:** `%` on strings, unions of types, arithmetic with times.
+//! **Not supported:** `%` on strings, unions of types.
 //!
 //! **See also:** [`super::number`] for operators on numbers, [`super::object::compare`] for
 //! comparisons.
 
 use std::rc::Rc;
 
+use super::datetime::calls::TIME_BYTES;
+use super::datetime::time::{self, delta_object, length_of};
 use super::exception::{Eval, refused, type_error};
 use super::object::compare::{set_contains, set_like};
 use super::object::integer::{Integer, from_big, work};
@@ -27,6 +29,9 @@ pub(super) fn unary<'a>(operator: Unary, value: &Object<'a>) -> Eval<Object<'a>>
         (Unary::Positive, _) => "+",
         (Unary::Invert | Unary::Not, _) => "~",
     };
+    if let Some(length) = length_of(value).filter(|_| operator != Unary::Invert) {
+        return delta_object(if operator == Unary::Negative { -length } else { length });
+    }
     let Some(integer) = Integer::of(value) else {
         let name = value.type_name();
         return Err(type_error(format!("bad operand type for unary {symbol}: '{name}'")));
@@ -110,12 +115,19 @@ impl<'a> Context<'a> {
             {
                 return Err(refused("unions of types are not supported; use a tuple"));
             }
-            (Binary::Subtract | Binary::Add, Object::DateTime(_)) => {
-                return Err(refused("arithmetic with times is not supported; compare them"));
+            (Binary::Subtract | Binary::Add, Object::Time(_)) if self.meter.has_earlier_times() => {
+                return Err(refused("arithmetic with times is not supported"));
             }
             _ => {}
         }
 
+        if let Some(time) = time::binary(operator, a, b) {
+            // Multiplying and dividing compute with large integers.
+            let is_sum = matches!(operator, Binary::Add | Binary::Subtract);
+            self.meter.charge(if is_sum { 4 } else { 64 })?;
+            self.meter.allocate(TIME_BYTES)?;
+            return time;
+        }
         if let Some(set) = self.set_operator(operator, a, b)? {
             return Ok(set);
         }

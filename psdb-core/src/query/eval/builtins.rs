@@ -4,10 +4,10 @@
 //! types, such as `int("7")`.
 
 use super::arguments::{Given, index_of};
-use super::datetime::DateTime;
-use super::exception::{Eval, type_error, value_error};
+use super::datetime::time::{delta_object, length_of};
+use super::exception::{Eval, type_error};
 use super::object::integer::{Integer, from_big};
-use super::object::repr::{quote, unordered};
+use super::object::repr::unordered;
 use super::object::{Builtin, Object, Type};
 use super::{Context, format, number};
 use crate::query::syntax::ast::Binary;
@@ -41,26 +41,9 @@ impl<'a> Context<'a> {
                     (object.unwrap_or(Object::None), kinds.unwrap_or(Object::None));
                 self.is_instance(&object, &kinds).map(Object::Bool)
             }
-            Builtin::ReSearch | Builtin::ReMatch | Builtin::ReFullMatch => {
-                self.regular_expression(builtin, given)
-            }
-            Builtin::FromIsoFormat => {
-                let argument = given.one("datetime.fromisoformat")?;
-                let Object::Str(text) = &argument else {
-                    return Err(type_error("fromisoformat: argument must be str"));
-                };
-                self.meter.sweep(text.len())?;
-                let Some(time) = DateTime::parse(text) else {
-                    let mut message = "Invalid isoformat string: ".to_owned();
-                    quote(text, &mut message, self.meter)?;
-                    return Err(value_error(message));
-                };
-
-                match time.out_of_range() {
-                    None => Ok(Object::DateTime(time.into())),
-                    Some(message) => Err(value_error(message)),
-                }
-            }
+            _ if builtin.name().starts_with("re.") => self.regular_expression(builtin, given),
+            _ if builtin.name().starts_with("math.") => self.math(builtin, given),
+            _ => self.time_function(builtin, given),
         }
     }
 
@@ -131,6 +114,9 @@ impl<'a> Context<'a> {
 fn absolute<'a>(value: &Object<'a>) -> Eval<Object<'a>> {
     if let Object::Float(value) = value {
         return Ok(Object::Float(value.abs()));
+    }
+    if let Some(length) = length_of(value) {
+        return delta_object(length.abs());
     }
     match Integer::of(value) {
         Some(integer) if integer.is_negative() => from_big(-integer.big().into_owned()),

@@ -82,7 +82,7 @@ impl<'a> Context<'a> {
 
     pub(super) fn method_call(&mut self, call: &'a MethodCall, env: &Env<'a>) -> Eval<Object<'a>> {
         let receiver = self.eval(&call.receiver, env)?;
-        match call.method.filter(|method| method.belongs_to(receiver.kind())) {
+        match call.method.filter(|method| self.has_method(receiver.kind(), *method)) {
             Some(method) => {
                 let given = self.given(&call.arguments, env)?;
                 self.method(&receiver, method, given)
@@ -90,7 +90,9 @@ impl<'a> Context<'a> {
             None => {
                 // On a dict `.name` reads a field. If there is no such field and another type has a
                 // method with this name, the error is about a missing method.
-                let meant = call.method.is_some() && receiver.kind() == Type::Dict;
+                let is_later = |it: Method| it.is_of_times() && self.meter.has_earlier_times();
+                let meant =
+                    call.method.is_some_and(|it| !is_later(it)) && receiver.kind() == Type::Dict;
                 let name = Object::Str(Text::Borrowed(&call.name));
                 if meant && !self.contains(&receiver, &name)? {
                     return Err(self.no_attribute(&receiver, &call.name));

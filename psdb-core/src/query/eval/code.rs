@@ -8,6 +8,7 @@
 use num_bigint::BigInt;
 
 use super::constants::Constants;
+use super::datetime::time::Time;
 use super::object::{Builtin, Method, Type};
 use crate::codec::Place;
 use crate::query::syntax::ast::{Binary, Comparator, Made, Unary};
@@ -21,6 +22,8 @@ pub(crate) enum Code {
     Big(BigInt),
     Float(f64),
     Str(Box<str>),
+    /// A time that was computed from constants.
+    Time(Box<Time>),
     /// The value of a parameter, by its slot. It is a scalar.
     Parameter(usize),
     /// The document itself.
@@ -223,6 +226,18 @@ impl Code {
                 | Code::Float(_)
                 | Code::Str(_)
         )
+    }
+
+    /// The text in `datetime.fromisoformat("...")`.
+    pub(crate) fn time_text(&self) -> Option<&str> {
+        let Code::Call(call) = self else { return None };
+        match (&call.function, &*call.arguments.by_position) {
+            (
+                Code::Builtin(Builtin::FromIsoFormat),
+                [Element { spread: false, code: Code::Str(text) }],
+            ) if call.arguments.by_name.is_empty() => Some(text),
+            _ => None,
+        }
     }
 
     /// Whether this is a constant that has a hash: a scalar, or a tuple of such constants.

@@ -47,6 +47,8 @@ pub struct Meter {
     cancelled: Option<Arc<AtomicBool>>,
     /// The cores among which a scan may be divided.
     cores: Cores,
+    /// Whether times can only be compared and read, as in the indexes of levels below 4.
+    has_earlier_times: bool,
 }
 
 impl Default for Meter {
@@ -68,6 +70,7 @@ impl Meter {
             max_documents: u64::MAX,
             cancelled,
             cores: Cores::ONE,
+            has_earlier_times: false,
         }
     }
 
@@ -75,6 +78,16 @@ impl Meter {
     #[must_use]
     pub(crate) fn with_cores(self, cores: Cores) -> Meter {
         Meter { cores, ..self }
+    }
+
+    /// Says whether times can only be compared and read, as in the indexes of levels below 4.
+    #[must_use]
+    pub(crate) fn with_earlier_times(self, has_earlier_times: bool) -> Meter {
+        Meter { has_earlier_times, ..self }
+    }
+
+    pub(crate) fn has_earlier_times(&self) -> bool {
+        self.has_earlier_times
     }
 
     pub(crate) fn cores(&self) -> Cores {

@@ -8,8 +8,9 @@
 //! - `display`: lists, sets, dicts and comprehensions. `iterate`: iterators.
 //! - `call`: calls. `arguments`: which parameter receives which argument.
 //! - `builtins`, `construct`, `methods`: built-in functions, calls of types, methods.
-//! - `sorted`, `sort`: `sorted()`, `min()` and `max()`. `regex`, `pattern`: regular expressions.
-//! - `format`: f-strings, `str.format`, rounding.
+//! - `sorted`, `sort`: `sorted()`, `min()` and `max()`.
+//! - `regex`, `regex_syntax`, `pattern`: regular expressions.
+//! - `math`: the module of this name. `format`: f-strings, `str.format`, rounding.
 //! - `constants`: lookups among constants. `shortcut`: common predicates that need no evaluation.
 //! - `meter`: the limits of steps and memory. `exception`: why an evaluation has no value.
 //!
@@ -33,12 +34,14 @@ mod display;
 pub(super) mod exception;
 mod format;
 mod iterate;
+mod math;
 pub(super) mod meter;
 mod methods;
 mod number;
 pub(super) mod object;
 mod pattern;
 mod regex;
+mod regex_syntax;
 pub(super) mod shortcut;
 mod sort;
 mod sorted;
@@ -72,6 +75,8 @@ pub(super) struct Context<'a> {
     /// Frames that may be part of a reference cycle. They are emptied at the end, since such a
     /// cycle would never be freed.
     captured: Vec<Weak<Frame<'a>>>,
+    /// The tuples that `isocalendar()` has returned. Unlike others, they have attributes.
+    weeks: Vec<Rc<Vec<Object<'a>>>>,
 }
 
 /// Evaluates `code` on `document` and returns what `take` makes of the value.
@@ -81,7 +86,8 @@ pub(super) fn evaluate<'a, T>(
     meter: &'a Meter,
     take: impl FnOnce(Object<'a>) -> Eval<T>,
 ) -> Eval<T> {
-    let mut context = Context { document, values, meter, depth: 0, captured: Vec::new() };
+    let (captured, weeks) = (Vec::new(), Vec::new());
+    let mut context = Context { document, values, meter, depth: 0, captured, weeks };
     let value = context.eval(code, &None).and_then(take);
     for frame in context.captured {
         if let Some(frame) = frame.upgrade() {
@@ -93,7 +99,7 @@ pub(super) fn evaluate<'a, T>(
 }
 
 /// Computes `code`, which reads no document, and returns its value as a constant. Returns `None` if
-/// it raises an exception, or if the value is large or not a scalar.
+/// it raises an exception, or if the value is large, or neither a scalar nor a time.
 pub(super) fn constant(code: &Code) -> Option<Code> {
     const MAX_TEXT_BYTES: usize = 4_096;
     // The budget is small: a lambda may contain thousands of constants, and compiling cannot be
@@ -107,6 +113,7 @@ pub(super) fn constant(code: &Code) -> Option<Code> {
             Object::Int(value) => Some(Code::Int(value)),
             Object::Big(value) => Some(Code::Big((*value).clone())),
             Object::Float(value) => Some(Code::Float(value)),
+            Object::Time(time) => Some(Code::Time(Box::new((*time).clone()))),
             Object::Str(text) if text.len() <= MAX_TEXT_BYTES => Some(Code::Str((*text).into())),
             _ => None,
         })
@@ -124,6 +131,7 @@ impl<'a> Context<'a> {
             Code::Float(value) => Object::Float(*value),
             Code::Str(text) => Object::Str(Text::Borrowed(text)),
             Code::Big(value) => Object::Big(Rc::new(value.clone())),
+            Code::Time(time) => (**time).clone().into(),
             Code::Parameter(slot) => scalar(&self.values[*slot]),
             Code::Document => Object::Fields(self.document),
             Code::Builtin(builtin) => Object::Builtin(*builtin),

@@ -1,28 +1,34 @@
-//! `re.search`, `re.match` and `re.fullmatch`. Their time grows linearly with the text.
+//! Python's module `re`. The time of one search grows linearly with the text.
 //!
 //! Only patterns that mean the same to Python and to the regex crate are accepted. Patterns that
 //! are too large when compiled are refused. A search cannot be interrupted, so [`super::pattern`]
 //! estimates its cost in the worst case, and a search that could take too long is refused.
 //!
-//! **Not supported:** look-around, backreferences, possessive repetition, flags, `findall`, `sub`,
-//! the positions of groups.
+//! **Not supported:** look-around, backreferences, possessive repetition, the positions of groups.
 
 use std::rc::Rc;
 
 use regex::{Regex, RegexBuilder};
 
 use super::Context;
-use super::arguments::Given;
+use super::arguments::{Given, index_of};
 use super::exception::{Eval, raised, refused, type_error};
+use super::meter::Meter;
 use super::object::integer::Integer;
 use super::object::{Builtin, Object, RegexMatch, Text};
 use super::pattern::Effort;
+use super::regex_syntax::{Pattern, Piece, check_supported, replacement};
 
 /// The largest compiled pattern, in bytes.
 const MAX_PATTERN_BYTES: usize = 1 << 20;
 /// The most groups of a pattern. The regex crate keeps the bounds of all groups for each place of
 /// the pattern.
 const MAX_GROUPS: u64 = 100;
+/// The steps for each of several matches, besides those for its text.
+const MATCH_STEPS: u64 = 16;
+
+/// The bounds of each group of a match, in bytes. Group 0 is the match.
+type Groups = Vec<Option<(usize, usize)>>;
 
 thread_local! {
     /// The patterns that this thread compiled last. A query uses few patterns, and each of them on
@@ -33,6 +39,9 @@ thread_local! {
 
 /// A compiled pattern. It is shared and not cloned, since a clone would build its automaton again.
 struct Compiled {
+    /// As it was written.
+    pattern: String,
+    /// As the regex crate has read it.
     text: String,
     regex: Regex,
     effort: Effort,
@@ -48,7 +57,12 @@ impl<'a> Context<'a> {
         given: Given<'a>,
     ) -> Eval<Object<'a>> {
         let name = builtin.name().trim_start_matches("re.");
-        let [pattern, text] = given.named(name, ["pattern", "string"], 2)?;
+        let [pattern, with, text, count, flags] = if builtin == Builtin::ReSub {
+            given.named(name, ["pattern", "repl", "string", "count", "flags"], 3)?
+        } else {
+            let [pattern, text, flags] = given.named(name, ["pattern", "string", "flags"], 2)?;
+            [pattern, None, text, None, flags]
+        };
         let (pattern, text) = match (pattern, text) {
             (Some(Object::Str(pattern)), Some(Object::Str(text))) => (pattern, text),
             (Some(Object::Str(_)), Some(other)) => {
@@ -62,37 +76,87 @@ impl<'a> Context<'a> {
 
         self.meter.charge(pattern.len() as u64 / 4)?;
 
-        // `match` and `fullmatch` have anchors.
-        let whole = match builtin {
-            Builtin::ReMatch => format!(r"\A(?:{})", &*pattern),
-            Builtin::ReFullMatch => format!(r"\A(?:{})\z", &*pattern),
-            _ => pattern.to_string(),
-        };
-        let (whole, ends) = translated(&whole);
+        let flags = flags.as_ref().map_or(Ok(0), index_of)?;
+        let pattern = Pattern::new(&pattern, flags.into())?;
+        let (whole, ends) = pattern.translated(match builtin {
+            Builtin::ReMatch => [r"\A(?:", ")"],
+            Builtin::ReFullMatch => [r"\A(?:", r")\z"],
+            _ => ["", ""],
+        })?;
         if ends && text.ends_with('\n') {
             let message = "'$' is not supported in a text that ends with a newline; strip() it";
             return Err(refused(message));
         }
 
-        let compiled = self.compiled(&pattern, whole)?;
-        let regex = &compiled.regex;
+        let compiled = self.compiled(pattern.body, whole)?;
+        let meter = self.meter;
+        if let Some(with) = with {
+            let count = count.as_ref().map_or(Ok(0), index_of)?;
+            let most = if count == 0 { usize::MAX } else { usize::try_from(count).unwrap_or(0) };
+            let matches = search_all((&pattern, &compiled), &text, most, meter)?;
+            return self.replaced(&compiled, &text, &matches, &with).map(Object::str);
+        }
+        if builtin == Builtin::ReFindAll {
+            let matches = search_all((&pattern, &compiled), &text, usize::MAX, meter)?;
+            return listed(&matches, &text, meter);
+        }
+        let groups = search(&compiled, &text, 0, meter)?;
+        groups.map_or(Ok(Object::None), |groups| found(&compiled, &text, &groups, meter))
+    }
 
-        let Some(steps) = compiled.effort.steps(text.len()) else {
-            return Err(refused(format!(
-                "matching {:?} in a text of {} bytes might take too long; cut the text or simplify the \
-                 pattern",
-                &*pattern,
-                text.len()
-            )));
+    /// The result of `re.sub`. `with` is a text, or a function of a match.
+    fn replaced(
+        &mut self,
+        compiled: &Compiled,
+        text: &str,
+        matches: &[Groups],
+        with: &Object<'a>,
+    ) -> Eval<String> {
+        let meter = self.meter;
+        let group = |name: &str| {
+            let named = || compiled.regex.capture_names().position(|other| other == Some(name));
+            name.parse().ok().filter(|at| *at < compiled.regex.captures_len()).or_else(named)
+        };
+        let pieces = match with {
+            Object::Str(with) => {
+                meter.allocate(32 * with.len() as u64)?;
+                Some(replacement(with, &group)?)
+            }
+            Object::Function(_) | Object::Builtin(_) | Object::Type(_) | Object::Method(_) => None,
+            other => {
+                let kind = other.type_name();
+                return Err(type_error(format!("re.sub() needs a text or a function, not {kind}")));
+            }
         };
 
-        self.meter.charge(steps)?;
-        let Some(captures) = regex.captures(&text) else { return Ok(Object::None) };
-        self.meter.allocate(text.len() as u64 + 64)?;
-
-        let groups = captures.iter().map(|group| group.map(|g| (g.start(), g.end()))).collect();
-        let names = regex.capture_names().map(|name| name.map(str::to_owned)).collect();
-        Ok(Object::Match(Rc::new(RegexMatch { text: (*text).into(), groups, names })))
+        let (mut out, mut copied) = (String::new(), 0);
+        let mut append = |part: &str| {
+            meter.step()?;
+            meter.allocate(2 * part.len() as u64).map(|()| out.push_str(part))
+        };
+        for groups in matches {
+            let (start, end) = groups[0].unwrap_or_default();
+            append(&text[copied..start])?;
+            copied = end;
+            for piece in pieces.iter().flatten() {
+                append(match piece {
+                    Piece::Text(plain) => plain,
+                    Piece::Group(at) => groups[*at].map_or("", |(start, end)| &text[start..end]),
+                })?;
+            }
+            if pieces.is_none() {
+                match self.call(with, vec![found(compiled, text, groups, meter)?])? {
+                    Object::Str(part) => append(&part)?,
+                    Object::None => {}
+                    other => {
+                        let kind = other.type_name();
+                        return Err(type_error(format!("expected str instance, {kind} found")));
+                    }
+                }
+            }
+        }
+        append(&text[copied..])?;
+        Ok(out)
     }
 
     /// Returns the compiled form of `whole`, which is `pattern` with its anchors.
@@ -120,7 +184,8 @@ impl<'a> Context<'a> {
             refused(format!("the pattern {pattern:?} is not supported: {last}"))
         })?;
 
-        let compiled = Rc::new(Compiled { text: whole, regex, effort });
+        let compiled =
+            Rc::new(Compiled { pattern: pattern.to_owned(), text: whole, regex, effort });
         if compiled.effort.needs_little_memory() {
             COMPILED.with_borrow_mut(|all| {
                 if all.len() == MAX_KEPT_PATTERNS {
@@ -150,68 +215,72 @@ impl<'a> Context<'a> {
     }
 }
 
-/// Refuses patterns that Python and the regex crate read differently.
-fn check_supported(pattern: &str) -> Eval<()> {
-    let refuse = |what: &str| Err(refused(format!("the pattern {pattern:?}: {what}")));
-    let chars: Vec<char> = pattern.chars().collect();
-    let mut at = 0;
-    let mut in_class = false;
-
-    while at < chars.len() {
-        match (chars[at], chars.get(at + 1).copied()) {
-            ('\\', Some(c)) => {
-                let shared = "dDwWsSbBAnrtfv";
-                if c.is_ascii_alphanumeric() && !shared.contains(c) {
-                    return refuse(&format!("\\{c} is not supported"));
-                }
-                at += 1;
-            }
-            ('[', _) if in_class => return refuse("'[' inside of brackets must be escaped"),
-            ('[', _) => in_class = true,
-            (']', _) => in_class = false,
-            ('&' | '~' | '-', Some(next)) if in_class && next == chars[at] => {
-                return refuse("set operations are not supported");
-            }
-            ('(', Some('?')) if !in_class => {
-                let rest: String = chars[at + 2..].iter().take(2).collect();
-                let group = rest.starts_with(':') || rest.starts_with("P<");
-                if !group {
-                    return refuse("of groups with ? only (?: and (?P< are supported");
-                }
-            }
-            ('*' | '+' | '?' | '}', Some('+')) if !in_class => {
-                return refuse("possessive repetition is not supported");
-            }
-            _ => {}
-        }
-        at += 1;
-    }
-    Ok(())
+/// The match whose groups have these bounds in `text`.
+fn found<'a>(compiled: &Compiled, text: &str, groups: &Groups, meter: &Meter) -> Eval<Object<'a>> {
+    let (start, end) = groups[0].unwrap_or_default();
+    meter.allocate((end - start + 64 * groups.len()) as u64)?;
+    let groups = groups.iter().map(|it| it.map(|(a, b)| (a - start, b - start))).collect();
+    let names = compiled.regex.capture_names().map(|name| name.map(str::to_owned)).collect();
+    Ok(Object::Match(Rc::new(RegexMatch { text: text[start..end].into(), groups, names })))
 }
 
-/// Replaces `$` with `\z`, the end of the text. Returns whether there was a `$`.
-///
-/// In Python `$` also matches before a newline at the end of the text. The regex crate has nothing
-/// for that, so the caller refuses such texts.
-fn translated(pattern: &str) -> (String, bool) {
-    let mut out = String::with_capacity(pattern.len() + 8);
-    let mut escaped = false;
-    let mut in_class = false;
-    let mut ends = false;
-    for c in pattern.chars() {
-        match c {
-            _ if escaped => escaped = false,
-            '\\' => escaped = true,
-            '[' => in_class = true,
-            ']' => in_class = false,
-            '$' if !in_class => {
-                ends = true;
-                out.push_str(r"\z");
-                continue;
+/// The first match from the byte `from` on.
+fn search(compiled: &Compiled, text: &str, from: usize, meter: &Meter) -> Eval<Option<Groups>> {
+    // Even for a match at its beginning, a search may read the whole text.
+    let Some(steps) = compiled.effort.steps(text.len() - from) else {
+        return Err(refused(format!(
+            "matching {:?} in a text of {} bytes might take too long; cut the text or simplify the \
+             pattern",
+            compiled.pattern,
+            text.len()
+        )));
+    };
+    meter.charge(steps)?;
+    let captures = compiled.regex.captures_at(text, from);
+    Ok(captures.map(|it| it.iter().map(|group| group.map(|g| (g.start(), g.end()))).collect()))
+}
+
+/// The first `most` matches that do not overlap.
+fn search_all(
+    (pattern, compiled): (&Pattern<'_>, &Compiled),
+    text: &str,
+    most: usize,
+    meter: &Meter,
+) -> Eval<Vec<Groups>> {
+    let may_prefer_nothing = pattern.may_prefer_nothing();
+    let (mut all, mut from) = (Vec::new(), 0);
+    while all.len() < most
+        && let Some(groups) = search(compiled, text, from, meter)?
+    {
+        meter.charge(MATCH_STEPS)?;
+        meter.allocate(64 * groups.len() as u64)?;
+        let (start, end) = groups[0].unwrap_or_default();
+        all.push(groups);
+        from = end;
+        if start == end {
+            let Some(next) = text[end..].chars().next() else { break };
+            // Python would now look for a longer match at the same place.
+            if may_prefer_nothing && all.len() < most {
+                return Err(refused(format!(
+                    "the pattern {:?}: empty matches with '|' or lazy repetition are not supported",
+                    compiled.pattern
+                )));
             }
-            _ => {}
+            from += next.len_utf8();
         }
-        out.push(c);
     }
-    (out, ends)
+    Ok(all)
+}
+
+/// The result of `re.findall`: for each match its text, its only group, or a tuple of its groups.
+fn listed<'a>(matches: &[Groups], text: &Text<'a>, meter: &Meter) -> Eval<Object<'a>> {
+    let part = |group: &Option<(usize, usize)>| {
+        let (start, end) = group.unwrap_or_default();
+        text.part(&text[start..end], meter).map(Object::Str)
+    };
+    let item = |groups: &Groups| match &groups[..] {
+        [only] | [_, only] => part(only),
+        all => all[1..].iter().map(part).collect::<Eval<_>>().map(Object::tuple),
+    };
+    matches.iter().map(item).collect::<Eval<_>>().map(Object::list)
 }

@@ -89,7 +89,7 @@ impl<'a> Context<'a> {
     }
 
     /// Whether the elements have the same order, no matter in which order they come. This holds if
-    /// all are numbers except NaN, all strings, all times with an offset, or all times without.
+    /// all are numbers except NaN, all strings, or all times that can be compared.
     #[allow(clippy::unused_self)] // called like the other methods of an evaluation
     pub(super) fn safely_ordered(&self, items: &[Object<'a>]) -> bool {
         let number = |item: &Object<'a>| match item {
@@ -98,14 +98,12 @@ impl<'a> Context<'a> {
             _ => false,
         };
         let string = |item: &Object<'a>| matches!(item, Object::Str(_));
-        let time = |has_offset: bool| {
-            move |item: &Object<'a>| match item {
-                Object::DateTime(time) => time.has_offset() == has_offset,
-                _ => false,
-            }
+        let first = items.first().and_then(Object::time);
+        let time = |item: &Object<'a>| {
+            first.zip(item.time()).is_some_and(|(a, b)| a.order(Comparator::Less, b).is_ok())
         };
         let all = |kind: &dyn Fn(&Object<'a>) -> bool| items.iter().all(kind);
-        all(&number) || all(&string) || all(&time(true)) || all(&time(false))
+        all(&number) || all(&string) || all(&time)
     }
 
     /// `sorted`.

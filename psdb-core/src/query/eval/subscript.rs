@@ -6,7 +6,7 @@ use super::code::Code;
 use super::exception::{Eval, EvalError, raised, refused, type_error, value_error};
 use super::object::compare::{elements_equal, lookup, set_contains, set_like};
 use super::object::integer::Integer;
-use super::object::{Method, Object, Range, Text, Type, repr};
+use super::object::{Builtin, Method, Object, Range, Text, Type, repr};
 use super::{Context, Env};
 
 /// Attributes of Python's types that PSDB does not support.
@@ -216,28 +216,35 @@ impl<'a> Context<'a> {
     /// `target.name`, without a call.
     pub(super) fn attribute(&mut self, target: &Object<'a>, name: &'a str) -> Eval<Object<'a>> {
         let method = Method::named(name);
-        if let Some(method) = method.filter(|method| method.belongs_to(target.kind())) {
+        if let Some(method) = method.filter(|method| self.has_method(target.kind(), *method)) {
             return Ok(Object::Method((target.clone(), method).into()));
         }
         match target {
             // The only place where `.` differs from Python: it reads a field of a dict.
             Object::Fields(_) | Object::Dict(_) => self.field(target, name),
-            Object::Type(kind) => match method.filter(|method| method.belongs_to(*kind)) {
+            Object::Type(kind) => match method.filter(|method| self.has_method(*kind, *method)) {
                 Some(method) => Ok(Object::Unbound(*kind, method)),
                 None => Err(self.no_attribute(target, name)),
             },
-            Object::DateTime(time) => match time.part(name) {
-                Some(part) => Ok(Object::Int(i128::from(part))),
-                None => Err(self.no_attribute(target, name)),
-            },
+            Object::Time(time) => time
+                .attribute(name)
+                .filter(|_| name != "tzinfo" || !self.meter.has_earlier_times())
+                .ok_or_else(|| self.no_attribute(target, name)),
+            Object::Tuple(tuple) => {
+                self.part_of_week(tuple, name)?.ok_or_else(|| self.no_attribute(target, name))
+            }
             _ => Err(self.no_attribute(target, name)),
         }
     }
 
-    #[allow(clippy::unused_self)] // called like the other methods of an evaluation
     pub(super) fn no_attribute(&self, target: &Object<'a>, name: &str) -> EvalError {
         let kind = target.type_name();
-        if UNSUPPORTED_ATTRIBUTES.contains(&name) {
+        let is_of_time = target.time().is_some()
+            && !self.meter.has_earlier_times()
+            && (["min", "max", "resolution", "fold"].contains(&name)
+                || Builtin::named(&format!("datetime.{name}")).is_some()
+                || target.kind() == Type::TimeZone && name == "utcoffset");
+        if is_of_time || UNSUPPORTED_ATTRIBUTES.contains(&name) {
             return refused(format!("attribute '{name}' of {kind} is not supported"));
         }
         if let Object::Type(kind) = target {

@@ -28,8 +28,9 @@ use super::field::{Field, Indexed, Missing};
 use super::spans::Spans;
 use crate::query::eval::code::{Code, Container, Element};
 use crate::query::eval::datetime::DateTime;
+use crate::query::eval::datetime::time::Time;
 use crate::query::eval::object::repr::quoted;
-use crate::query::eval::object::{Builtin, Method, float};
+use crate::query::eval::object::{Method, float};
 use crate::query::syntax::ast::{Comparator, Unary};
 use crate::types::{FieldPath, Value};
 
@@ -344,10 +345,9 @@ fn comparison(
 
     let test = Test::Compares(comparator);
     let text = format!("{} {} {}", field.path, comparator.symbol(), python_text(other));
-    match time_text(other) {
-        Some(time) if field.path.lambda().is_some() => {
-            let time = DateTime::parse(time).filter(|time| time.out_of_range().is_none())?;
-            Some(Shape::Known(field.tested(test, &Value::String(time.key()), text.into())))
+    match time_key(other) {
+        Some(key) if field.path.lambda().is_some() => {
+            Some(Shape::Known(field.tested(test, &Value::String(key), text.into())))
         }
         _ => Shape::tested(field, test, other, text),
     }
@@ -403,15 +403,18 @@ fn has_key(value: &Value) -> bool {
     }
 }
 
-/// The text in `datetime.fromisoformat("...")`.
-fn time_text(code: &Code) -> Option<&str> {
-    let Code::Call(call) = code else { return None };
-    match (&call.function, &*call.arguments.by_position) {
-        (
-            Code::Builtin(Builtin::FromIsoFormat),
-            [Element { spread: false, code: Code::Str(text) }],
-        ) => Some(text),
-        _ => None,
+/// What the index of a lambda has for a constant time or date.
+fn time_key(code: &Code) -> Option<String> {
+    match code {
+        Code::Time(time) => match &**time {
+            Time::DateTime(time) => Some(time.key()),
+            Time::Date(_) => Some(time.text()),
+            Time::Delta(_) | Time::Zone(_) => None,
+        },
+        _ => {
+            let time = DateTime::parse(code.time_text()?)?;
+            time.out_of_range().is_none().then(|| time.key())
+        }
     }
 }
 
@@ -446,6 +449,7 @@ fn python_text(code: &Code) -> String {
         Code::Parameter(_) => "?".into(),
         Code::List(items) => format!("[{}]", listed(items)),
         Code::Tuple(items) => format!("({})", listed(items)),
-        _ => time_text(code).unwrap_or("None").into(),
+        Code::Time(time) => time.text(),
+        _ => code.time_text().unwrap_or("None").into(),
     }
 }

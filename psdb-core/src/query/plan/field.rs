@@ -87,7 +87,10 @@ fn read_path<'c>(code: &'c Code, names: &mut Vec<&'c str>) -> Option<Missing> {
             // A method is not a field. Numbers and strings have methods of their own.
             let is_method = match **target {
                 Code::Document => Method::named(name).is_some_and(|m| m.belongs_to(Type::Dict)),
-                _ => Method::named(name).is_some() || BUILTIN_ATTRIBUTES.contains(&&**name),
+                _ => {
+                    Method::named(name).is_some_and(|m| !m.is_of_times())
+                        || BUILTIN_ATTRIBUTES.contains(&&**name)
+                }
             };
             if is_method {
                 return None;

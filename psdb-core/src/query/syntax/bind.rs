@@ -7,6 +7,8 @@
 //! A field of an f-string cannot contain every text, because Python allows no backslash there. So
 //! `f"{name!r}"` becomes `(lambda name: f"{name!r}")(value)`.
 //!
+//! `now` and `datetime.now()` stand for the value of a hidden parameter ([`now`]).
+//!
 //! Invariants:
 //! 1. A value is a constant in the new tree. It never becomes a name or an operator.
 //! 2. A value is measured before each copy. All copies together fit into their [`Room`].
@@ -17,6 +19,8 @@ use super::ast::{
     Argument, Clause, Comprehension, Conditional, Kind, Node, Parameter, Part, Target,
 };
 use super::lexer::invalid;
+use super::now::{self, NOW};
+use super::slots::Slots;
 use crate::query::limits::{LIST_TEXT_BYTES, PARAMETER_BYTES, VALUE_BYTES};
 use crate::types::{Error, Result, Value};
 
@@ -65,7 +69,8 @@ impl Room {
 }
 
 /// Puts `values` in place of their names in the body of a lambda whose parameter is `parameter`.
-/// Returns the new body, and the names that occur, with the number of copies of each value.
+/// Those of `slots` without a value stay in the body. Returns the new body, and the names that
+/// occur, with the number of copies of each value.
 ///
 /// # Errors
 ///
@@ -73,11 +78,12 @@ impl Room {
 pub(crate) fn bind(
     parameter: &str,
     body: Node,
-    values: &Lookup<'_>,
+    (values, slots): (&Lookup<'_>, &Slots),
     room: Room,
 ) -> Result<(Node, Copies)> {
     let mut binder = Binder {
         values,
+        slots,
         hidden: vec![parameter.to_owned()],
         used: BTreeSet::new(),
         copies: Copies::new(),
@@ -95,6 +101,7 @@ pub(crate) fn bind(
 
 struct Binder<'l, 'v> {
     values: &'l Lookup<'v>,
+    slots: &'l Slots,
     /// The variables that the current node can see.
     hidden: Vec<String>,
     /// The names that were found.
@@ -127,6 +134,9 @@ impl<'v> Binder<'_, 'v> {
     fn kind(&mut self, kind: Kind) -> Kind {
         match kind {
             Kind::Constant(_) => kind,
+            Kind::Name(name) if name == "now" && self.is_free(&name) => {
+                self.present_time().map_or(Kind::Name(name), |time| time.kind)
+            }
             Kind::Name(name) => match self.constant_for(&name) {
                 Some(constant) => constant.kind,
                 None => Kind::Name(name),
@@ -156,7 +166,8 @@ impl<'v> Binder<'_, 'v> {
                 let function = self.boxed(function);
                 let argument =
                     |Argument { name, value }| Argument { name, value: self.node(value) };
-                Kind::Call(function, arguments.into_iter().map(argument).collect())
+                let arguments = arguments.into_iter().map(argument).collect();
+                self.call(function, arguments)
             }
             Kind::Unary(operator, operand) => Kind::Unary(operator, self.boxed(operand)),
             Kind::Binary(operator, left, right) => {
@@ -177,6 +188,49 @@ impl<'v> Binder<'_, 'v> {
             }
             Kind::Lambda(parameters, body) => self.lambda(parameters, *body),
         }
+    }
+
+    /// Whether a name is neither a variable nor a parameter.
+    fn is_free(&self, name: &str) -> bool {
+        !self.hidden.iter().any(|hidden| hidden == name)
+            && (self.values)(name).is_none()
+            && self.slots.of(name).is_none()
+    }
+
+    /// The present time as a constant, if there is one.
+    fn present_time(&mut self) -> Option<Node> {
+        let text = (self.values)(NOW).filter(|_| self.is_free("datetime"))?;
+        // It has no escapes, so it may be in a field of an f-string.
+        let was_searching = std::mem::replace(&mut self.is_searching, false);
+        let fits = self.reserve(NOW, text);
+        self.is_searching = was_searching;
+        fits.then(|| now::read(Node::of_value(text)))
+    }
+
+    /// A call, with the present time in it if it is one such as `datetime.now()`.
+    fn call(&mut self, function: Box<Node>, mut arguments: Vec<Argument>) -> Kind {
+        if let Kind::Attribute(target, name) = &function.kind
+            && let Some(of_timestamp) = now::of_timestamp(name)
+            && let Some(kind) = self.type_of_time(target)
+            && (kind == "datetime" || name == "today")
+            && (name == "now" || arguments.is_empty())
+            && let Some(time) = self.present_time()
+        {
+            let value = now::call(time, "timestamp", Vec::new());
+            arguments.insert(0, Argument { name: None, value });
+            return now::call((**target).clone(), of_timestamp, arguments).kind;
+        }
+        Kind::Call(function, arguments)
+    }
+
+    /// Returns `datetime` or `date` if `node` names this type.
+    fn type_of_time<'n>(&self, node: &'n Node) -> Option<&'n str> {
+        let name = match &node.kind {
+            Kind::Name(name) if self.is_free(name) => name,
+            Kind::Attribute(module, name) if self.type_of_time(module) == Some("datetime") => name,
+            _ => return None,
+        };
+        (name == "datetime" || name == "date").then_some(name)
     }
 
     /// The value for a name, unless a variable hides it.
@@ -262,15 +316,16 @@ impl<'v> Binder<'_, 'v> {
     }
 
     fn fstring(&mut self, parts: Vec<Part>) -> Kind {
-        let parts: Vec<Part> = parts.into_iter().map(|part| self.plain_field(part)).collect();
+        let mut parts: Vec<Part> = parts.into_iter().map(|part| self.plain_field(part)).collect();
 
         // The names that are left become parameters of a lambda around the f-string.
         let outer_used = std::mem::take(&mut self.used);
         let was_searching = std::mem::replace(&mut self.is_searching, true);
-        self.find_in_parts(&parts);
+        self.find_in_parts(&mut parts);
         self.is_searching = was_searching;
         let names = std::mem::replace(&mut self.used, outer_used);
-        if names.is_empty() {
+        if names.is_empty() || was_searching {
+            self.used.extend(names);
             return Kind::FString(parts);
         }
 
@@ -284,11 +339,11 @@ impl<'v> Binder<'_, 'v> {
         Kind::Call(Box::new(lambda), arguments)
     }
 
-    /// Finds the names in an f-string that stand for values.
-    fn find_in_parts(&mut self, parts: &[Part]) {
+    /// Finds the names in an f-string that stand for values, and puts the present time into it.
+    fn find_in_parts(&mut self, parts: &mut [Part]) {
         for part in parts {
             if let Part::Field { value, spec, .. } = part {
-                self.node(value.clone());
+                *value = self.node(value.clone());
                 self.find_in_parts(spec);
             }
         }

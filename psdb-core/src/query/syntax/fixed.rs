@@ -4,13 +4,19 @@
 //! d["age"] > n      open: the code is the same for all numbers and texts
 //! d[name]           fixed: a text makes this a field, which an index may have
 //! d["age"] > n + 1  fixed: the compiler computes the sum
+//! timedelta(n)      fixed: the compiler computes it
 //! d["id"] in ids    fixed: the compiler builds a hash table
 //! ```
 //! Invariant: putting a constant in place of an open parameter changes nothing else in the code,
 //! and causes no other error. A parameter that is fixed without need costs only time.
 
 use super::ast::{Comparator, Kind, Node};
+use super::now::NOW;
 use super::slots::Slots;
+
+/// The names with which a call begins that the compiler may compute.
+const COMPUTED: [&str; 9] =
+    ["now", "datetime", "date", "timedelta", "timezone", "math", "int", "str", "round"];
 
 /// Returns for each slot whether it is fixed in `body`, which is not changed.
 pub(crate) fn fixed(body: &mut Node, slots: &Slots) -> Vec<bool> {
@@ -19,6 +25,9 @@ pub(crate) fn fixed(body: &mut Node, slots: &Slots) -> Vec<bool> {
         finder.fix(body);
     }
     finder.search(body);
+    if let Some(slot) = slots.of(NOW) {
+        finder.fixed[slot] = true;
+    }
     finder.fixed
 }
 
@@ -29,8 +38,10 @@ struct Finder<'n> {
 
 impl Finder<'_> {
     fn search(&mut self, node: &mut Node) {
-        let is_operation =
-            matches!(node.kind, Kind::Unary(..) | Kind::Binary(..) | Kind::Compare(..));
+        let is_operation = matches!(
+            node.kind,
+            Kind::Unary(..) | Kind::Binary(..) | Kind::Compare(..) | Kind::Call(..)
+        );
         if matches!(node.kind, Kind::FString(_)) || is_operation && self.is_constant(node) {
             return self.fix(node);
         }
@@ -101,8 +112,12 @@ impl Finder<'_> {
     fn is_constant(&self, node: &mut Node) -> bool {
         match node.kind {
             Kind::Constant(_) => true,
-            Kind::Name(_) => self.slot_of(node).is_some(),
-            Kind::Unary(..)
+            Kind::Name(ref name) => self.slot_of(node).is_some() || COMPUTED.contains(&&**name),
+            // The compiler calls only the methods of times, and no parameter is one.
+            Kind::Attribute(ref target, _) if self.slot_of(target).is_some() => false,
+            Kind::Attribute(..)
+            | Kind::Call(..)
+            | Kind::Unary(..)
             | Kind::Binary(..)
             | Kind::Compare(..)
             | Kind::List(_)

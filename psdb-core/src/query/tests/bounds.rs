@@ -22,7 +22,7 @@ fn compile(body: &str) -> Program {
 }
 
 /// Expressions, each with the fewest steps that it must use up.
-const WORK: [(&str, u64); 56] = [
+const WORK: [(&str, u64); 64] = [
     // Texts: characters that are read one by one, bytes that are searched, results.
     ("('a' * 100000).strip('a')", 100_000),
     ("('b' * 100000).lstrip('c' * 100000 + 'b')", 100_000),
@@ -57,7 +57,16 @@ const WORK: [(&str, u64); 56] = [
     // Regular expressions: length of the pattern times bytes of the text.
     ("re.search('(?:a?b?c?){300}$', 'a' * 1000 + 'd')", 90_000),
     ("[re.search('(a|b){' + str(n) + '}', 'a') for n in range(100, 200)]", 1_000_000),
+    ("re.findall('a', 'a' * 5000)", 1_000_000),
+    ("re.sub('a', r'\\g<0>' * 1000, 'a' * 100)", 100_000),
+    // Times.
+    ("date.min.strftime('%c' * 10000)", 300_000),
+    ("datetime.strptime('a' * 100000, 'a' * 100000)", 100_000),
+    ("[timedelta(1) / (n + 0.5) for n in range(1000)]", 50_000),
     // Numbers.
+    ("math.fsum([0.1] * 100000)", 200_000),
+    ("math.dist([1] * 50000, [2] * 50000)", 200_000),
+    ("math.gcd(*[3 ** 2500, 2 ** 4000 - 1] * 10)", 100_000),
     ("int('0' * 100000)", 100_000),
     ("float('0' * 100000)", 100_000),
     ("[(3 + i % 5) ** 1000 for i in range(50)]", 50_000),

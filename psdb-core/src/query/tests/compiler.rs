@@ -52,6 +52,7 @@ fn shown(code: &Code) -> String {
         Code::Float(value) => format!("{value:?}"),
         Code::Str(text) => format!("{text:?}"),
         Code::Parameter(slot) => format!("parameter {slot}"),
+        Code::Time(time) => time.repr(),
         Code::Document => "doc".into(),
         Code::Variable { depth, slot, .. } => format!("{}${slot}", "^".repeat(*depth)),
         Code::Builtin(builtin) => builtin.name().into(),

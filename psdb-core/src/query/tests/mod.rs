@@ -3,6 +3,7 @@
 mod bounds;
 mod compiler;
 mod language;
+mod now;
 mod parameters;
 mod plan;
 mod property;

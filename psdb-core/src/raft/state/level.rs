@@ -20,7 +20,7 @@
 //! | 1 | documents get the leader's time without correction; sessions are kept for an hour; leases of locks are measured in elapsed time; definitions of indexes may have names in quotes, and lambdas |
 //! | 2 | the metadata may have users |
 //! | 3 | a new index of more than one batch is built from sorted runs |
-//! | 4 | a request id belongs to its user and database; tokens are limited for each user; PSDB may have databases of its own; writes are commits |
+//! | 4 | a request id belongs to its user and database; tokens are limited for each user; PSDB may have databases of its own; writes are commits; the lambdas of indexes compute with times, and indexes whose results may change are built again |
 //!
 //! Invariant: the level of a group never falls.
 //!

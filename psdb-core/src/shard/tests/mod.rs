@@ -3,6 +3,7 @@
 mod constraints;
 mod counting;
 mod model;
+mod outdated;
 mod parallel;
 mod runs;
 mod scripts;

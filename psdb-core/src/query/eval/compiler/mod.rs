@@ -7,6 +7,7 @@
 //!
 //! Errors that depend on values are found later, by the evaluation ([`eval`]).
 
+mod modules;
 mod names;
 
 use num_traits::ToPrimitive;
@@ -27,8 +28,14 @@ use crate::types::Result;
 /// Compiles the body of a lambda whose document is called `parameter`. `slots` are the names of its
 /// parameters. Also returns how many bytes of texts were computed from constants.
 pub(crate) fn compile(parameter: &str, slots: &Slots, body: &Node) -> Result<(Code, usize)> {
-    let mut compiler = Compiler { parameter, slots, scopes: Vec::new(), folded_bytes: 0 };
+    let mut compiler = Compiler::new(parameter, slots, true);
     Ok((compiler.node(body)?, compiler.folded_bytes))
+}
+
+/// As [`compile`], but calls with constants stay in the code. So they take the steps that they take
+/// in every release.
+pub(crate) fn compile_for_index(parameter: &str, body: &Node) -> Result<Code> {
+    Compiler::new(parameter, &Slots::default(), false).node(body)
 }
 
 /// Compiles nodes and keeps track of the variables that they can see.
@@ -41,6 +48,10 @@ struct Compiler<'t> {
     scopes: Vec<Scope>,
     /// The bytes of the texts that were computed from constants.
     folded_bytes: usize,
+    /// Whether the functions of `datetime` and `math` are called here if they have constants.
+    folds_calls: bool,
+    /// How many expressions of these modules were constants.
+    known: usize,
 }
 
 /// The variables of one lambda or comprehension.
@@ -55,7 +66,11 @@ struct Scope {
 
 type Nodes<'n> = &'n [Node];
 
-impl Compiler<'_> {
+impl<'t> Compiler<'t> {
+    fn new(parameter: &'t str, slots: &'t Slots, folds_calls: bool) -> Compiler<'t> {
+        Compiler { parameter, slots, scopes: Vec::new(), folded_bytes: 0, folds_calls, known: 0 }
+    }
+
     fn boxed(&mut self, node: &Node) -> Result<Box<Code>> {
         Ok(Box::new(self.node(node)?))
     }
@@ -80,6 +95,7 @@ impl Compiler<'_> {
     }
 
     fn node(&mut self, node: &Node) -> Result<Code> {
+        let known = self.known;
         let code = match &node.kind {
             Kind::Constant(literal) => constant(literal),
             Kind::Name(name) => self.name(name, node.column)?,
@@ -121,7 +137,7 @@ impl Compiler<'_> {
             ])),
             Kind::Lambda(parameters, body) => self.lambda(parameters, body)?,
         };
-        Ok(code)
+        Ok(self.fold_call(code, self.known > known))
     }
 
     /// Computes an operation on constants once, at compile time. An operation that raises an
@@ -135,10 +151,11 @@ impl Compiler<'_> {
             }
             _ => false,
         };
-        if !constants {
-            return code;
-        }
+        if constants { self.computed(code) } else { code }
+    }
 
+    /// The value of code that reads nothing, or the code if its value cannot be a constant.
+    fn computed(&mut self, code: Code) -> Code {
         let Some(constant) = eval::constant(&code) else { return code };
         if let Code::Str(text) = &constant {
             self.folded_bytes += text.len();
@@ -195,6 +212,7 @@ impl Compiler<'_> {
             if matches!(comparator, Comparator::Is | Comparator::IsNot) {
                 self.check_identity(sides[at], node, node.column)?;
             }
+            self.check_not_a_field(sides[at], node)?;
         }
 
         let first = self.boxed(first)?;
@@ -382,17 +400,10 @@ impl Compiler<'_> {
 
     fn attribute(&mut self, target: &Node, name: &str, column: u32) -> Result<Code> {
         if let Some(module) = self.module_name(target) {
-            let full = format!("{module}.{name}");
-            if let Some(builtin) = Builtin::named(&full) {
-                return Ok(Code::Builtin(builtin));
-            }
-            let hint = Some("re has search, match and fullmatch; datetime has fromisoformat");
-            return Err(invalid(format!("'{full}' is not supported"), column, hint));
+            return modules::member(module, name, column);
         }
 
-        if let Some(kind) = self.named_type(target)
-            && kind != Type::DateTime
-        {
+        if let Some(kind) = self.named_type(target) {
             let method = Method::named(name).filter(|method| method.belongs_to(kind));
             if method.is_none() {
                 let message = format!("'{}.{name}' is not supported", kind.name());
@@ -401,16 +412,6 @@ impl Compiler<'_> {
         }
 
         Ok(Code::Attribute(self.boxed(target)?, name.into()))
-    }
-
-    /// Returns `re` or `datetime` if `node` is that name and no variable has it.
-    fn module_name<'n>(&self, node: &'n Node) -> Option<&'n str> {
-        match &node.kind {
-            Kind::Name(name) if !self.is_bound(name) => {
-                ["re", "datetime"].contains(&name.as_str()).then_some(name)
-            }
-            _ => None,
-        }
     }
 
     fn named_type(&self, node: &Node) -> Option<Type> {
@@ -444,6 +445,7 @@ impl Compiler<'_> {
         }
         match Builtin::named(name) {
             Some(builtin) => Ok(Code::Builtin(builtin)),
+            None if name == "now" => Err(modules::no_present_time(name, column)),
             None => Err(names::unknown_name(name, self.parameter, column)),
         }
     }

@@ -2,7 +2,7 @@
 //!
 //! **See also:** [`crate::query::eval::object::types`] for built-in functions and methods.
 
-use crate::query::eval::object::Type;
+use crate::query::eval::object::{Builtin, Type};
 use crate::query::syntax::lexer::invalid;
 use crate::types::Error;
 
@@ -14,11 +14,10 @@ pub(super) fn type_named(name: &str) -> Option<Type> {
 
 /// Methods of Python's types that PSDB does not support. They are refused by name: on a dict, such
 /// a call would read a field instead, which differs from Python.
-const PYTHON_METHODS: [&str; 72] = [
+const PYTHON_METHODS: [&str; 63] = [
     "add",
     "append",
     "as_integer_ratio",
-    "astimezone",
     "bit_count",
     "bit_length",
     "center",
@@ -27,7 +26,6 @@ const PYTHON_METHODS: [&str; 72] = [
     "conjugate",
     "copy",
     "ctime",
-    "date",
     "difference_update",
     "discard",
     "dst",
@@ -50,8 +48,6 @@ const PYTHON_METHODS: [&str; 72] = [
     "isdecimal",
     "isidentifier",
     "isnumeric",
-    "isocalendar",
-    "isoweekday",
     "isprintable",
     "istitle",
     "ljust",
@@ -68,23 +64,18 @@ const PYTHON_METHODS: [&str; 72] = [
     "sort",
     "span",
     "start",
-    "strftime",
     "strptime",
     "swapcase",
     "symmetric_difference_update",
     "throw",
     "time",
-    "timestamp",
     "timetuple",
     "timetz",
     "to_bytes",
-    "toordinal",
     "translate",
     "tzname",
     "update",
-    "utcoffset",
     "utctimetuple",
-    "weekday",
     "combine",
     "today",
 ];
@@ -113,11 +104,20 @@ pub(super) fn unknown_name(name: &str, parameter: &str, column: u32) -> Error {
         "true" => "write True".to_owned(),
         "false" => "write False".to_owned(),
         "null" | "none" | "nil" | "undefined" => "write None".to_owned(),
+        "ZoneInfo" | "zoneinfo" | "pytz" | "dateutil" | "gettz" => {
+            let hint = "write an offset, such as timezone.utc or timezone(timedelta(hours=-5))";
+            return invalid("named time zones are not supported", column, Some(hint));
+        }
+        "math" | "re" => format!("{name} is a module; write the name of a function after it"),
+        "UTC" => "write timezone.utc".to_owned(),
+        _ if Builtin::named(&format!("math.{name}")).is_some() => {
+            format!("write math.{name} for the function, or {parameter}[\"{name}\"] for a field")
+        }
         "eval" | "exec" | "compile" | "open" | "input" | "print" | "getattr" | "setattr"
         | "globals" | "locals" | "vars" | "breakpoint" => "a lambda only computes".to_owned(),
         "frozenset" | "next" | "iter" | "repr" | "ascii" | "format" | "chr" | "ord" | "hash"
-        | "id" | "hex" | "oct" | "bin" | "divmod" | "pow" | "slice" | "bytes" | "complex"
-        | "callable" | "hasattr" | "dir" | "super" => {
+        | "id" | "hex" | "oct" | "bin" | "divmod" | "slice" | "bytes" | "complex" | "callable"
+        | "hasattr" | "dir" | "super" => {
             "PSDB does not have this function; docs/query-language.md lists what there is"
                 .to_owned()
         }

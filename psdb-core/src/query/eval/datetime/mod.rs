@@ -1,18 +1,27 @@
-//! Points in time, read from ISO 8601 text with `datetime.fromisoformat`.
+//! Python's module `datetime`, and points in time.
 //!
 //! As in Python, a time with an offset and a time without are never equal and have no order. But
 //! sorting documents needs an order of all values, and results travel as JSON, which has no times.
 //! So [`DateTime::key`] converts a time to a text that sorts as the times do.
 //!
-//! - `reader`: reads the text. `calendar`: converts days to numbers and back.
+//! - `time`: all types of the module, and their operators. `calls`: its functions and methods.
+//! - `reader`: reads ISO 8601. `strptime`, `strftime`: read and write by a format.
+//! - `calendar`: converts days to numbers and back.
 //!
-//! **Not supported:** arithmetic, the present time, names of time zones.
+//! **Not supported:** names of time zones, the type `time`.
+//!
+//! **See also:** `syntax::now` for the present time.
 
 mod calendar;
+pub(super) mod calls;
 mod reader;
+pub(super) mod strftime;
+mod strptime;
+pub(crate) mod time;
 
-use std::cmp::Ordering;
 use std::fmt::Write as _;
+
+use super::exception::{Eval, raised, value_error};
 
 // In microseconds.
 const SECOND: i64 = 1_000_000;
@@ -40,15 +49,64 @@ impl DateTime {
         reader::read(text)
     }
 
+    /// The beginning of the day with this number, without an offset. Its year may be out of range.
+    fn at_day(number: i64) -> DateTime {
+        let [year, month, day] = calendar::day(number);
+        DateTime { year, month, day, hour: 0, minute: 0, second: 0, microsecond: 0, offset: None }
+    }
+
+    /// The beginning of the same day, without an offset.
+    fn date(&self) -> DateTime {
+        DateTime::at_day(self.day_number())
+    }
+
+    fn day_number(&self) -> i64 {
+        calendar::number([self.year, self.month, self.day])
+    }
+
+    /// From 0 for Monday.
+    fn weekday(&self) -> i64 {
+        (self.day_number() + 2).rem_euclid(7)
+    }
+
+    /// The year and the week of ISO 8601. A week belongs to the year of its Thursday.
+    fn iso_week(&self) -> (i64, i64) {
+        let thursday = self.day_number() - self.weekday() + 3;
+        let [year, ..] = calendar::day(thursday);
+        (year, (thursday - calendar::number([year, 1, 1])) / 7 + 1)
+    }
+
+    /// The time that is this much later, with the same offset.
+    fn plus(&self, microseconds: i128) -> Eval<DateTime> {
+        let moment = i128::from(self.moment() + self.offset.unwrap_or(0)) + microseconds;
+        let rest = moment.rem_euclid(DAY.into()) as i64;
+        let time = DateTime {
+            hour: rest / HOUR,
+            minute: rest / (60 * SECOND) % 60,
+            second: rest / SECOND % 60,
+            microsecond: rest % SECOND,
+            offset: self.offset,
+            ..DateTime::at_day(moment.div_euclid(DAY.into()) as i64)
+        };
+        if !(1..=9_999).contains(&time.year) {
+            return Err(raised("OverflowError", "date value out of range"));
+        }
+        Ok(time)
+    }
+
+    /// The same time as a local time. CPython looks for a change of the clocks on the day before.
+    fn local(self) -> Eval<DateTime> {
+        if [self.year, self.month, self.day] == [1, 1, 1] {
+            return Err(value_error("year 0 is out of range"));
+        }
+        Ok(self)
+    }
+
     /// The error of CPython for the first part that is out of range, or `None` if all are valid.
     pub(crate) fn out_of_range(&self) -> Option<String> {
         let wrong = match self {
             _ if self.offset.is_some_and(|east| east.abs() >= DAY) => {
-                return Some(format!(
-                    "offset must be a timedelta strictly between -timedelta(hours=24) and \
-                     timedelta(hours=24), not {}.",
-                    delta(self.offset.unwrap_or(0))
-                ));
+                return offset_out_of_range(self.offset?.into());
             }
             _ if !(1..=9_999).contains(&self.year) => {
                 return Some(format!("year {} is out of range", self.year));
@@ -57,21 +115,22 @@ impl DateTime {
             _ if self.day < 1 || self.day > calendar::days_in(self.year, self.month) => {
                 "day is out of range for month"
             }
-            _ if self.hour > 23 => "hour must be in 0..23",
-            _ if self.minute > 59 => "minute must be in 0..59",
-            _ if self.second > 59 => "second must be in 0..59",
+            _ if !(0..24).contains(&self.hour) => "hour must be in 0..23",
+            _ if !(0..60).contains(&self.minute) => "minute must be in 0..59",
+            _ if !(0..60).contains(&self.second) => "second must be in 0..59",
+            _ if !(0..SECOND).contains(&self.microsecond) => "microsecond must be in 0..999999",
             _ => return None,
         };
         Some(wrong.to_owned())
     }
 
-    pub(crate) fn has_offset(&self) -> bool {
+    fn has_offset(&self) -> bool {
         self.offset.is_some()
     }
 
     /// Microseconds since 1 March of the year 0, in UTC if there is an offset.
     fn moment(&self) -> i64 {
-        let day = calendar::number([self.year, self.month, self.day]);
+        let day = self.day_number();
         let seconds = 3_600 * self.hour + 60 * self.minute + self.second;
         DAY * day + SECOND * seconds + self.microsecond - self.offset.unwrap_or(0)
     }
@@ -80,16 +139,6 @@ impl DateTime {
     pub(crate) fn millis_since_1970(&self) -> u64 {
         let microseconds = self.moment() - DAY * calendar::number([1_970, 1, 1]);
         u64::try_from(microseconds).unwrap_or(0).div_ceil(1_000)
-    }
-
-    /// The order in time. `None` if only one of the two has an offset.
-    pub(crate) fn compare(&self, other: &DateTime) -> Option<Ordering> {
-        (self.has_offset() == other.has_offset()).then(|| self.moment().cmp(&other.moment()))
-    }
-
-    /// A value for hashing, which is the same for equal times.
-    pub(crate) fn hash_key(&self) -> (bool, i64) {
-        (self.has_offset(), self.moment())
     }
 
     /// A text by which times are sorted. Two keys are equal only if the times are equal, and keys
@@ -116,25 +165,15 @@ impl DateTime {
 
     /// The ISO 8601 text.
     pub(crate) fn isoformat(&self) -> String {
-        let mut text = format!(
-            "{:04}-{:02}-{:02}T{:02}:{:02}:{:02}",
-            self.year, self.month, self.day, self.hour, self.minute, self.second
-        );
-        if self.microsecond != 0 {
-            let _ = write!(text, ".{:06}", self.microsecond);
-        }
-        if let Some(offset) = self.offset {
-            let sign = if offset < 0 { '-' } else { '+' };
-            let east = offset.abs();
-            let _ = write!(text, "{sign}{:02}:{:02}", east / HOUR, east / (60 * SECOND) % 60);
-            if east % (60 * SECOND) != 0 {
-                let _ = write!(text, ":{:02}", east / SECOND % 60);
-            }
-            if east % SECOND != 0 {
-                let _ = write!(text, ".{:06}", east % SECOND);
-            }
-        }
-        text
+        self.written("T", if self.microsecond == 0 { 8 } else { 15 })
+    }
+
+    /// The ISO 8601 text, with this many characters of `12:30:15.250000`.
+    fn written(&self, separator: &str, clock_chars: usize) -> String {
+        let DateTime { year, month, day, hour, minute, second, microsecond, offset } = self;
+        let clock = format!("{hour:02}:{minute:02}:{second:02}.{microsecond:06}");
+        let offset = offset.map(|east| offset_text(east, ":")).unwrap_or_default();
+        format!("{year:04}-{month:02}-{day:02}{separator}{clock:.clock_chars$}{offset}")
     }
 
     /// Python's `repr`, which is a call of the constructor.
@@ -147,12 +186,8 @@ impl DateTime {
         if self.microsecond != 0 {
             let _ = write!(text, ", {}", self.microsecond);
         }
-        match self.offset {
-            None => {}
-            Some(0) => text.push_str(", tzinfo=datetime.timezone.utc"),
-            Some(east) => {
-                let _ = write!(text, ", tzinfo=datetime.timezone({})", delta(east));
-            }
+        if let Some(east) = self.offset {
+            let _ = write!(text, ", tzinfo={}", time::Time::Zone(east).repr());
         }
         text + ")"
     }
@@ -172,11 +207,36 @@ impl DateTime {
     }
 }
 
+/// An offset such as `+01:00`, with seconds and microseconds if it has them.
+fn offset_text(offset: i64, colon: &str) -> String {
+    let sign = if offset < 0 { '-' } else { '+' };
+    let east = offset.abs();
+    let mut text = format!("{sign}{:02}{colon}{:02}", east / HOUR, east / (60 * SECOND) % 60);
+    if east % (60 * SECOND) != 0 {
+        let _ = write!(text, "{colon}{:02}", east / SECOND % 60);
+    }
+    if east % SECOND != 0 {
+        let _ = write!(text, ".{:06}", east % SECOND);
+    }
+    text
+}
+
+/// The error of CPython for an offset of a day or more.
+fn offset_out_of_range(east: i128) -> Option<String> {
+    (east.abs() >= DAY.into()).then(|| {
+        format!(
+            "offset must be a timedelta strictly between -timedelta(hours=24) and \
+             timedelta(hours=24), not {}.",
+            delta(east)
+        )
+    })
+}
+
 /// Python's `repr` of a `timedelta`.
-fn delta(microseconds: i64) -> String {
-    let rest = microseconds.rem_euclid(DAY);
+fn delta(microseconds: i128) -> String {
+    let rest = microseconds.rem_euclid(DAY.into()) as i64;
     let parts = [
-        ("days", microseconds.div_euclid(DAY)),
+        ("days", microseconds.div_euclid(DAY.into()) as i64),
         ("seconds", rest / SECOND),
         ("microseconds", rest % SECOND),
     ];
@@ -226,7 +286,8 @@ mod tests {
     proptest! {
         #[test]
         fn keys_order_as_times(a in times(), b in times()) {
-            if let Some(order) = a.compare(&b) {
+            if a.has_offset() == b.has_offset() {
+                let order = a.moment().cmp(&b.moment());
                 prop_assert_eq!(a.key().cmp(&b.key()), order, "{} and {}", a.key(), b.key());
             } else {
                 prop_assert_ne!(a.key(), b.key());

@@ -49,13 +49,13 @@ impl Reader<'_> {
     }
 
     /// Reads year, month and day.
-    fn date(&mut self) -> Option<[i64; 3]> {
+    fn date(&mut self, has_weekday: &dyn Fn(&Self, bool) -> bool) -> Option<[i64; 3]> {
         let year = self.number(4)?;
         let has_dashes = self.skip(b'-').is_some();
         if self.skip(b'W').is_some() {
             let week = self.number(2)?;
             let mut weekday = 1;
-            if self.has_weekday(has_dashes) {
+            if has_weekday(self, has_dashes) {
                 if has_dashes {
                     self.skip(b'-')?;
                 }
@@ -125,10 +125,18 @@ impl Reader<'_> {
     }
 }
 
+/// Reads the text of a date. As in CPython, what follows it is ignored if the text has the length
+/// of a date.
+pub(super) fn read_date(text: &str) -> Option<DateTime> {
+    let mut reader = Reader { rest: text.as_bytes() };
+    let [year, month, day] = reader.date(&|reader, _| !reader.rest.is_empty())?;
+    matches!(text.len(), 7 | 8 | 10).then(|| DateTime { year, month, day, ..DateTime::at_day(0) })
+}
+
 /// Reads a text. Returns `None` if it is not a time. The parts may be out of range.
 pub(super) fn read(text: &str) -> Option<DateTime> {
     let mut reader = Reader { rest: text.as_bytes() };
-    let [year, month, day] = reader.date()?;
+    let [year, month, day] = reader.date(&Reader::has_weekday)?;
     let mut time =
         DateTime { year, month, day, hour: 0, minute: 0, second: 0, microsecond: 0, offset: None };
     if reader.rest.is_empty() {

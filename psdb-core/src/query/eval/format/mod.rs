@@ -3,7 +3,7 @@
 //! - here: f-strings, and formatting a value by its type. `spec`: reading a format.
 //! - `numeric`: numbers. `template`: `str.format`. `rounding`: `round()`.
 //!
-//! **Not supported:** formats of times (`strftime`), and `%` on strings.
+//! **Not supported:** `%` on strings.
 
 mod numeric;
 pub(super) mod rounding;
@@ -11,6 +11,8 @@ mod spec;
 pub(super) mod template;
 
 use super::code::Part;
+use super::datetime::strftime;
+use super::datetime::time::Time;
 use super::exception::{Eval, refused, type_error, value_error};
 use super::object::integer::{Integer, work};
 use super::object::{Object, repr};
@@ -75,15 +77,20 @@ impl<'a> Context<'a> {
                 self.make_room(&spec, 400)?;
                 numeric::float(*number, &spec, "float")
             }
-            Object::DateTime(_) => Err(refused("formats of times are not supported")),
-            _ => match Integer::of(value) {
-                Some(integer) => {
+            Object::Time(_) if self.meter.has_earlier_times() => {
+                Err(refused("formats of times are not supported"))
+            }
+            _ => match (Integer::of(value), value.time()) {
+                (_, Some(Time::DateTime(time) | Time::Date(time))) => {
+                    strftime::write(time, spec, self.meter)
+                }
+                (Some(integer), _) => {
                     let spec = Spec::read(spec, "int")?;
                     self.make_room(&spec, 2_000)?;
                     self.meter.charge(work(integer.bits(), integer.bits()))?;
                     numeric::integer(&integer, &spec, name)
                 }
-                None => Err(type_error(format!(
+                _ => Err(type_error(format!(
                     "unsupported format string passed to {name}.__format__"
                 ))),
             },

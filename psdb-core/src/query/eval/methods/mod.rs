@@ -16,10 +16,16 @@ use super::arguments::{Given, index_of};
 use super::exception::{Eval, type_error, value_error};
 use super::object::compare::{elements_equal, set_contains, subset};
 use super::object::integer::Integer;
-use super::object::{Dict, Method, Object, Shows, View};
+use super::object::{Dict, Method, Object, Shows, Type, View};
 use crate::query::syntax::ast::Binary;
 
 impl<'a> Context<'a> {
+    /// Whether objects of type `kind` have this method.
+    pub(super) fn has_method(&self, kind: Type, method: Method) -> bool {
+        let is_later = || kind.is_time() && method != Method::IsoFormat;
+        method.belongs_to(kind) && !(self.meter.has_earlier_times() && is_later())
+    }
+
     /// Calls a method that belongs to the receiver's type.
     pub(super) fn method(
         &mut self,
@@ -61,7 +67,7 @@ impl<'a> Context<'a> {
                 let [group] = given.up_to("group", 0)?;
                 self.group(receiver, &group.unwrap_or(Object::Int(0)))
             }
-            (Object::DateTime(time), _) => Ok(Object::str(time.isoformat())),
+            (Object::Time(time), _) => self.time_method(time, method, given),
             _ => self.set_method(receiver, method, given),
         }
     }

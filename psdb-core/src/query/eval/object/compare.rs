@@ -96,7 +96,7 @@ pub(in crate::query) fn equal<'a>(a: &Object<'a>, b: &Object<'a>, meter: &Meter)
             && (a.is_empty() || a.start == b.start && (a.len() == 1 || a.step == b.step))),
         (Object::Type(a), Object::Type(b)) => Ok(a == b),
         (Object::Builtin(a), Object::Builtin(b)) => Ok(a == b),
-        (Object::DateTime(a), Object::DateTime(b)) => Ok(a.compare(b) == Some(Ordering::Equal)),
+        (Object::Time(a), Object::Time(b)) => Ok(a.key() == b.key()),
         (Object::Function(a), Object::Function(b)) => Ok(Rc::ptr_eq(a, b)),
         (Object::Iterator(a), Object::Iterator(b)) => Ok(Rc::ptr_eq(a, b)),
         (Object::Unbound(a, x), Object::Unbound(b, y)) => Ok(a == b && x == y),
@@ -331,15 +331,7 @@ fn order<'a>(
         }
         (Object::List(_) | Object::Array(_), Object::List(_) | Object::Array(_))
         | (Object::Tuple(_), Object::Tuple(_)) => compare_sequences(a, b, comparator, meter),
-        (Object::DateTime(a), Object::DateTime(b)) => match a.compare(b) {
-            Some(order) => Ok(Some(order)),
-            None => Err(type_error("can't compare offset-naive and offset-aware datetimes")),
-        },
-        (Object::DateTime(_), b) => Err(type_error(format!(
-            "'{}' not supported between instances of 'datetime.datetime' and '{}'",
-            comparator.symbol(),
-            b.type_name()
-        ))),
+        (Object::Time(a), Object::Time(b)) => a.order(comparator, b).map(Some),
         _ => Err(type_error(format!(
             "'{}' not supported between instances of '{}' and '{}'",
             comparator.symbol(),

@@ -52,7 +52,7 @@ fn feed(object: &Object<'_>, hasher: &mut DefaultHasher, meter: &Meter) -> Eval<
         }
         Object::Type(kind) => kind.name().hash(hasher),
         Object::Builtin(builtin) => builtin.name().hash(hasher),
-        Object::DateTime(time) => time.hash_key().hash(hasher),
+        Object::Time(time) => time.key().hash(hasher),
         Object::Function(_)
         | Object::Iterator(_)
         | Object::Method(_)

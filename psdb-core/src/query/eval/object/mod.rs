@@ -48,7 +48,7 @@ pub(super) use range::Range;
 pub(super) use text::Text;
 pub(in crate::query) use types::{Builtin, Method, Type};
 
-use super::datetime::DateTime;
+use super::datetime::time::{self, Time};
 
 /// A value of Python.
 #[derive(Clone, Debug)]
@@ -80,7 +80,7 @@ pub(crate) enum Object<'a> {
     Method(Rc<(Object<'a>, Method)>),
     /// A method of a type, such as `str.lower`.
     Unbound(Type, Method),
-    DateTime(Rc<DateTime>),
+    Time(Rc<Time>),
     Match(Rc<RegexMatch>),
 }
 
@@ -102,7 +102,7 @@ pub(crate) enum Shows {
 /// A match of a regular expression.
 #[derive(Debug)]
 pub(crate) struct RegexMatch {
-    /// The whole text that was searched.
+    /// The text that has matched.
     pub(crate) text: Box<str>,
     /// The first byte of each group in `text`, and the byte after its last. Group 0 is the match.
     pub(crate) groups: Vec<Option<(usize, usize)>>,
@@ -163,8 +163,16 @@ impl<'a> Object<'a> {
             Object::Type(_) => Type::Type,
             Object::Builtin(_) | Object::Method(_) => Type::Builtin,
             Object::Unbound(..) => Type::MethodDescriptor,
-            Object::DateTime(_) => Type::DateTime,
+            Object::Time(time) => time.kind(),
             Object::Match(_) => Type::Match,
+        }
+    }
+
+    /// The value, if it is one of the module `datetime`.
+    pub(crate) fn time(&self) -> Option<&Time> {
+        match self {
+            Object::Time(time) => Some(time),
+            _ => None,
         }
     }
 
@@ -182,6 +190,7 @@ impl<'a> Object<'a> {
             Object::Int(value) => *value != 0,
             Object::Float(value) => *value != 0.0,
             Object::Str(text) => !text.is_empty(),
+            Object::Time(time) => !matches!(**time, Time::Delta(0)),
             _ => self.len().is_none_or(|len| len > 0),
         }
     }
@@ -219,7 +228,7 @@ impl<'a> Object<'a> {
     }
 
     /// Converts this object to JSON, for results and for sort keys. Tuples become arrays, times
-    /// become text.
+    /// and dates become text, and a `timedelta` becomes its seconds.
     ///
     /// # Errors
     ///
@@ -281,10 +290,18 @@ impl<'a> Object<'a> {
                     self.type_name()
                 )));
             }
-            Object::DateTime(time) => {
-                noting.time();
-                Value::String(time.isoformat())
-            }
+            Object::Time(time) => match &**time {
+                Time::DateTime(time) => {
+                    noting.time();
+                    Value::String(time.isoformat())
+                }
+                Time::Date(_) => {
+                    noting.string();
+                    Value::String(time.text())
+                }
+                Time::Delta(length) => Value::Float(time::seconds(*length)?),
+                Time::Zone(_) => return Err(unfit()),
+            },
             _ => return Err(unfit()),
         })
     }

@@ -6,7 +6,6 @@
 use std::fmt::Write as _;
 
 use super::integer::work;
-use super::types::Type;
 use super::{Object, Shows, Text, float, unicode};
 use crate::query::eval::exception::{Eval, refused};
 use crate::query::eval::meter::Meter;
@@ -15,7 +14,7 @@ use crate::query::eval::meter::Meter;
 pub(in crate::query) fn str<'a>(object: &Object<'a>, meter: &Meter) -> Eval<Text<'a>> {
     match object {
         Object::Str(text) => Ok(text.clone()),
-        Object::DateTime(time) => Ok(Text::Owned(time.isoformat().replacen('T', " ", 1).into())),
+        Object::Time(time) => Ok(Text::Owned(time.text().into())),
         _ => Ok(Text::Owned(repr(object, meter)?.into())),
     }
 }
@@ -72,14 +71,13 @@ fn write(object: &Object<'_>, out: &mut String, meter: &Meter) -> Eval<()> {
             let items = super::compare::view_items(view, meter)?;
             write_items(items.into_iter(), open, "])", out, meter)?;
         }
-        Object::Type(Type::DateTime) => out.push_str("<class 'datetime.datetime'>"),
         Object::Type(kind) => {
             let _ = write!(out, "<class '{}'>", kind.name());
         }
         Object::Builtin(builtin) if !builtin.name().contains('.') => {
             let _ = write!(out, "<built-in function {}>", builtin.name());
         }
-        Object::DateTime(time) => out.push_str(&time.repr()),
+        Object::Time(time) => out.push_str(&time.repr()),
         _ => {
             let name = object.type_name();
             return Err(refused(format!("the text of a {name} is not defined")));

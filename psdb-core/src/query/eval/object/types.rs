@@ -29,6 +29,9 @@ pub(in crate::query) enum Type {
     Reversed,
     ListReversed,
     DateTime,
+    Date,
+    TimeDelta,
+    TimeZone,
     Match,
     Object,
     Other(&'static str),
@@ -36,7 +39,7 @@ pub(in crate::query) enum Type {
 
 impl Type {
     /// The types that have a name in the language.
-    pub(in crate::query) const NAMED: [(&'static str, Type); 18] = [
+    pub(in crate::query) const NAMED: [(&'static str, Type); 21] = [
         ("bool", Type::Bool),
         ("int", Type::Int),
         ("float", Type::Float),
@@ -53,6 +56,9 @@ impl Type {
         ("enumerate", Type::Enumerate),
         ("reversed", Type::Reversed),
         ("datetime", Type::DateTime),
+        ("date", Type::Date),
+        ("timedelta", Type::TimeDelta),
+        ("timezone", Type::TimeZone),
         ("object", Type::Object),
         ("NoneType", Type::NoneType),
     ];
@@ -70,6 +76,9 @@ impl Type {
             Type::ListReversed => "list_reverseiterator",
             Type::Match => "re.Match",
             Type::DateTime => "datetime.datetime",
+            Type::Date => "datetime.date",
+            Type::TimeDelta => "datetime.timedelta",
+            Type::TimeZone => "datetime.timezone",
             Type::Other(name) => name,
             named => {
                 let found = Type::NAMED.iter().find(|(_, other)| *other == named);
@@ -81,7 +90,16 @@ impl Type {
     /// Whether objects of this type are also instances of `other`. For example, a `bool` is an
     /// `int`.
     pub(in crate::query) fn is(self, other: Type) -> bool {
-        self == other || other == Type::Object || (self == Type::Bool && other == Type::Int)
+        self == other
+            || matches!(
+                (self, other),
+                (_, Type::Object) | (Type::Bool, Type::Int) | (Type::DateTime, Type::Date)
+            )
+    }
+
+    /// Whether it is a type of the module `datetime`.
+    pub(in crate::query) fn is_time(self) -> bool {
+        matches!(self, Type::DateTime | Type::Date | Type::TimeDelta | Type::TimeZone)
     }
 }
 
@@ -120,7 +138,27 @@ named! {
         Len = "len", Min = "min", Max = "max", Sum = "sum", Any = "any", All = "all",
         Abs = "abs", Round = "round", Sorted = "sorted", IsInstance = "isinstance",
         ReSearch = "re.search", ReMatch = "re.match", ReFullMatch = "re.fullmatch",
-        FromIsoFormat = "datetime.fromisoformat",
+        ReFindAll = "re.findall", ReSub = "re.sub",
+        FromIsoFormat = "datetime.fromisoformat", FromTimestamp = "datetime.fromtimestamp",
+        UtcFromTimestamp = "datetime.utcfromtimestamp", StrPTime = "datetime.strptime",
+        DateFromIsoFormat = "date.fromisoformat", DateFromTimestamp = "date.fromtimestamp",
+        Floor = "math.floor", Ceil = "math.ceil", Trunc = "math.trunc", FAbs = "math.fabs",
+        CopySign = "math.copysign", FMod = "math.fmod", FSum = "math.fsum", Gcd = "math.gcd",
+        Lcm = "math.lcm", IsNan = "math.isnan", IsInf = "math.isinf", IsFinite = "math.isfinite",
+        IsClose = "math.isclose", Sqrt = "math.sqrt", Hypot = "math.hypot", Dist = "math.dist",
+        Radians = "math.radians", Degrees = "math.degrees", Pow = "math.pow", Exp = "math.exp",
+        Log = "math.log", Log2 = "math.log2", Log10 = "math.log10", Log1p = "math.log1p",
+        Sin = "math.sin", Cos = "math.cos", Tan = "math.tan", Asin = "math.asin",
+        Acos = "math.acos", Atan = "math.atan", Atan2 = "math.atan2", Tanh = "math.tanh",
+    }
+}
+
+impl Builtin {
+    /// Whether the last digits of its results depend on the system's library.
+    pub(in crate::query) fn depends_on_machine(self) -> bool {
+        use Builtin::{Acos, Asin, Atan, Atan2, Cos, Exp, Log, Log1p, Log2, Log10, Pow, Sin};
+        matches!(self, Pow | Exp | Log | Log2 | Log10 | Log1p | Sin | Cos | Builtin::Tan)
+            || matches!(self, Asin | Acos | Atan | Atan2 | Builtin::Tanh)
     }
 }
 
@@ -140,6 +178,9 @@ named! {
         SymmetricDifference = "symmetric_difference", IsSubset = "issubset",
         IsSuperset = "issuperset", IsDisjoint = "isdisjoint",
         Group = "group", IsoFormat = "isoformat",
+        Weekday = "weekday", IsoWeekday = "isoweekday", IsoCalendar = "isocalendar",
+        ToOrdinal = "toordinal", StrFTime = "strftime", Date = "date", Timestamp = "timestamp",
+        AsTimeZone = "astimezone", UtcOffset = "utcoffset", TotalSeconds = "total_seconds",
     }
 }
 
@@ -159,8 +200,26 @@ impl Method {
             | Method::IsSuperset => of == Type::Set,
             Method::IsDisjoint => matches!(of, Type::Set | Type::Keys | Type::Items),
             Method::Group => of == Type::Match,
-            Method::IsoFormat => of == Type::DateTime,
+            Method::Replace => matches!(of, Type::Str | Type::DateTime | Type::Date),
+            Method::IsoFormat
+            | Method::Weekday
+            | Method::IsoWeekday
+            | Method::IsoCalendar
+            | Method::ToOrdinal
+            | Method::StrFTime => matches!(of, Type::DateTime | Type::Date),
+            Method::Date | Method::Timestamp | Method::AsTimeZone | Method::UtcOffset => {
+                of == Type::DateTime
+            }
+            Method::TotalSeconds => of == Type::TimeDelta,
             _ => of == Type::Str,
         }
+    }
+
+    /// Whether it is one of the methods of times that came with level 4. No value of a document
+    /// has them.
+    pub(in crate::query) fn is_of_times(self) -> bool {
+        let has = |of| self.belongs_to(of);
+        (has(Type::DateTime) || has(Type::TimeDelta))
+            && !matches!(self, Method::IsoFormat | Method::Replace)
     }
 }

@@ -88,7 +88,7 @@ impl Parser<'_> {
         };
 
         let hint = match name.as_str() {
-            "import" | "from" => "nothing can be imported; re and datetime are there",
+            "import" | "from" => "nothing can be imported; re, math and datetime are there",
             "def" | "class" | "return" | "while" | "for" | "try" | "with" => {
                 "a lambda is one expression; a comprehension can loop"
             }
