@@ -156,6 +156,7 @@ fn read_items(
 
         let bindings = Bindings::of(&find.compile()?);
         let router = find.database.router().clone();
+        let mut now = bindings.uses_now().then(|| router.env().now());
         let deadline = router.deadline(find.database.timeout());
         let key = router.page_key(deadline).await?;
         let name = find.database.name().to_owned();
@@ -165,7 +166,6 @@ fn read_items(
         let QuerySpec { skip, limit, .. } = find.spec;
         let query = fingerprint(&Query::of(find.spec.clone()), &bindings, skip, limit);
         let (mut after, mut left) = (None, limit);
-        let mut now = bindings.uses_now().then(|| router.env().now());
         if let Some(text) = &token {
             let token = PageToken::open(text, &key, router.env().now(), database, query)?;
             (after, find.spec.skip, left) = (Some(token.after), 0, token.left);
