@@ -34,6 +34,7 @@
 mod describe;
 mod groups;
 mod insert;
+mod legacy_groups;
 mod read;
 #[cfg(test)]
 mod tests;
@@ -50,7 +51,7 @@ pub use insert::IdempotencyKey;
 #[doc(inline)]
 pub use psdb_core::protocol::{Effect, LimitClass, Operation, Returned};
 #[doc(no_inline)]
-pub use psdb_core::query::QuerySpec;
+pub use psdb_core::query::{QuerySpec, pipeline::PipelineSpec};
 pub use read::{Row, Rows};
 pub use write::{ChangedMany, Edit, Patch, WriteSpec};
 

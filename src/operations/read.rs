@@ -1,9 +1,12 @@
-//! Reads of documents: by id, by a unique value, and by a query.
+//! Reads of documents: by id, by a unique value, by a query, and by a pipeline.
 
 use std::time::Duration;
 
-use psdb_core::client::{Count, Cursor, ResultPage, Search, SelectedCursor, Stale};
+use psdb_core::client::{
+    Count, Cursor, Pipeline, PipelineCursor, ResultPage, Search, SelectedCursor, Stale,
+};
 use psdb_core::protocol::SkippedDocuments;
+use psdb_core::query::pipeline::PipelineSpec;
 use psdb_core::query::{Lambda, Parameters, PlanTree, QuerySpec};
 use psdb_core::{Document, DocumentId, Result, Value};
 
@@ -14,7 +17,7 @@ use super::{Documents, Reading, refused};
 pub enum Row {
     /// A document.
     Document(Document),
-    /// The value of `select` for a document.
+    /// The value of `select` for a document, or a result of a pipeline.
     Value(Value),
 }
 
@@ -24,6 +27,7 @@ pub struct Rows(Source);
 enum Source {
     Documents(Cursor<Document>),
     Values(SelectedCursor),
+    Pipeline(PipelineCursor),
 }
 
 impl Documents {
@@ -79,6 +83,17 @@ impl Documents {
         }
     }
 
+    /// Starts a pipeline. One that inserts its results has done so when this returns.
+    pub async fn pipeline(&self, spec: PipelineSpec) -> Result<Rows> {
+        Ok(Rows(Source::Pipeline(self.steps(spec).await?)))
+    }
+
+    /// The plan of a pipeline. With `analyze` it runs without inserting, and the plan has its
+    /// measurements.
+    pub async fn explain_pipeline(&self, spec: PipelineSpec, analyze: bool) -> Result<PlanTree> {
+        if analyze { self.steps(spec).analyze().await } else { self.steps(spec).explain().await }
+    }
+
     /// Counts the documents that the filter of `spec` matches. It may have no other options.
     pub async fn count(&self, spec: QuerySpec) -> Result<Stale<Count>> {
         let (filter, parameters) = only_filter("a count", spec)?;
@@ -91,6 +106,11 @@ impl Documents {
             (None, Some(filter)) => self.database.count(filter).await.map(fresh),
             (None, None) => self.database.count_all().await.map(fresh),
         }
+    }
+
+    pub(super) fn steps(&self, spec: PipelineSpec) -> Pipeline {
+        let all = self.stale().map_or_else(|| self.database.pipeline(), |stale| stale.pipeline());
+        all.described_by(spec)
     }
 
     fn search(&self, spec: QuerySpec) -> Search {
@@ -115,6 +135,7 @@ impl Rows {
         Ok(match &mut self.0 {
             Source::Documents(cursor) => cursor.next().await.transpose()?.map(Row::Document),
             Source::Values(cursor) => cursor.next().await.transpose()?.map(Row::Value),
+            Source::Pipeline(cursor) => cursor.next().await.transpose()?.map(Row::Value),
         })
     }
 
@@ -123,6 +144,7 @@ impl Rows {
         match &self.0 {
             Source::Documents(cursor) => cursor.skipped(),
             Source::Values(cursor) => cursor.skipped(),
+            Source::Pipeline(cursor) => cursor.skipped(),
         }
     }
 
@@ -131,6 +153,7 @@ impl Rows {
         match &self.0 {
             Source::Documents(cursor) => cursor.age(),
             Source::Values(cursor) => cursor.age(),
+            Source::Pipeline(cursor) => cursor.age(),
         }
     }
 }

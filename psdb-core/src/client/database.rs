@@ -84,6 +84,23 @@ impl Database {
         Client { router: self.router.clone(), timeout, named, user: None, scope: Scope::Plain }
     }
 
+    /// Another database with the same settings, in the same scope.
+    pub(super) fn sibling(&self, name: &str) -> Database {
+        Database { name: Arc::from(name), is_own: false, ..self.clone() }
+    }
+
+    /// Refuses a request that needs a feature which not all nodes know yet.
+    pub(super) async fn require_of_all_nodes(&self, feature: Feature) -> Result<()> {
+        let (router, deadline) = (&self.router, self.router.deadline(self.timeout));
+        if router.any_group_has(feature) {
+            return Ok(());
+        }
+        // A shard is asked, since queries work without the masters.
+        let route = router.route(self.name(), deadline).await?;
+        let Some(shard) = route.info.shards.first() else { return Ok(()) };
+        router.require(*shard, feature, deadline).await
+    }
+
     /// The same database, as one that PSDB keeps for itself.
     pub(super) fn into_own(self) -> Database {
         Database { is_own: true, ..self }
@@ -515,7 +532,7 @@ impl<T: FromDocument> Database<T> {
     ///
     /// [`Error::DatabaseNotFound`], [`Error::Unavailable`].
     pub async fn stats(&self) -> Result<ShardStats> {
-        self.untyped().sum_stats().await
+        self.untyped().sum_stats(None).await
     }
 
     /// Changes the top-level fields of a document; the other fields stay. The patch is a value with
@@ -650,11 +667,12 @@ impl Database {
     }
 
     #[inline(never)]
-    fn sum_stats(&self) -> BoxFuture<'_, Result<ShardStats>> {
+    pub(super) fn sum_stats(&self, max_age: Option<Duration>) -> BoxFuture<'_, Result<ShardStats>> {
         Box::pin(async move {
             self.check_unwritten("`stats`")?;
             let mut sum = ShardStats::default();
-            let asked = self.ask_all(None, None, |info| ShardRequest::Stats { database: info.id });
+            let asked =
+                self.ask_all(max_age, None, |info| ShardRequest::Stats { database: info.id });
             for ShardAnswer { shard, response, .. } in asked.await? {
                 let ShardResponse::Stats(stats) = response else {
                     return Err(Error::unexpected_response(&format!("shard {shard}")));

@@ -72,7 +72,7 @@ impl Client {
     }
 
     #[inline(never)]
-    fn snapshot_of(&self, names: Vec<String>) -> BoxFuture<'_, Result<Snapshot>> {
+    pub(super) fn snapshot_of(&self, names: Vec<String>) -> BoxFuture<'_, Result<Snapshot>> {
         Box::pin(async move {
             let (router, deadline) = (&self.router, self.router.deadline(self.timeout));
             self.scope.check_alone("taking a snapshot")?;

@@ -11,7 +11,7 @@ use tokio::sync::{Mutex, watch};
 use super::node::{ClusterSettings, Node, NodeRole};
 use super::{Cluster, Inner, REPLACE_AFTER, Roster};
 use crate::client::{Client, ClientOptions};
-use crate::env::{Env, SimDisk, random};
+use crate::env::{Env, SimDisk, SpillLimits, random};
 use crate::raft::{NEWEST_LEVEL, RaftConfig};
 use crate::sorted::{Gather as _, SortedMap};
 use crate::storage::PageCache;
@@ -54,6 +54,7 @@ pub struct ClusterBuilder {
     place: Option<(Env, Roster)>,
     /// How long a message takes at most while there is no fault.
     latency: Duration,
+    spill_limits: Option<SpillLimits>,
 }
 
 impl Default for ClusterBuilder {
@@ -71,6 +72,7 @@ impl Default for ClusterBuilder {
             cache_bytes: None,
             place: None,
             latency: Duration::ZERO,
+            spill_limits: None,
         }
     }
 }
@@ -102,6 +104,12 @@ impl ClusterBuilder {
     /// Sets the number of shards; 16 by default.
     pub fn shards(mut self, shards: u32) -> Self {
         self.shards = shards;
+        self
+    }
+
+    /// How much memory and disk the sorts and groups of queries may use.
+    pub fn spill_limits(mut self, limits: SpillLimits) -> Self {
+        self.spill_limits = Some(limits);
         self
     }
 
@@ -173,6 +181,7 @@ impl ClusterBuilder {
         Box::pin(async move {
             self.check()?;
             let env = self.env();
+            self.spill_limits.iter().for_each(|limits| env.set_spill_limits(*limits));
             let settings = self.settings(&env);
             let network = Network::with_latency(env.clone(), self.latency);
 
@@ -258,6 +267,9 @@ pub(super) fn assemble(
     nodes: SortedMap<String, Node>,
 ) -> Cluster {
     let masters: Vec<Address> = settings.masters.values().cloned().collect();
+    if !settings.simulated_disks {
+        env.spill_into(&settings.root);
+    }
     let transport = network.transport(Address::from("client"));
     let client = Client::new(env.clone(), transport, masters.clone(), ClientOptions::default());
     Cluster(Arc::new(Inner { env, network, client, masters, settings, nodes: Mutex::new(nodes) }))

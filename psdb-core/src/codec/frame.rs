@@ -113,13 +113,25 @@ pub(crate) fn encode_sized<T: Serialize>(version: u8, value: &T, size_bytes: usi
 fn write<T: Serialize>(version: u8, value: &T, bytes: &mut Vec<u8>) {
     bytes.extend_from_slice(&[0; HEADER_BYTES - 1]);
     bytes.push(version);
-    bincode::serde::encode_into_std_write(value, bytes, configuration())
-        .expect("PSDB's own types serialize into memory");
+    append_bare(value, bytes);
 
     let length = u32::try_from(bytes.len() - 8).expect("a frame stays below 4 GiB");
     let crc = crc32fast::hash(&bytes[8..]);
     bytes[..4].copy_from_slice(&length.to_le_bytes());
     bytes[4..8].copy_from_slice(&crc.to_le_bytes());
+}
+
+/// Appends the payload of a frame alone, for bytes that have a checksum around them already.
+pub(crate) fn append_bare<T: Serialize>(value: &T, bytes: &mut Vec<u8>) {
+    bincode::serde::encode_into_std_write(value, bytes, configuration())
+        .expect("PSDB's own types serialize into memory");
+}
+
+/// Decodes what [`append_bare`] has written, and returns the bytes after it too.
+pub(crate) fn read_bare<T: DeserializeOwned>(bytes: &[u8]) -> Option<(T, &[u8])> {
+    let limited = configuration().with_limit::<DECODED_BYTES>();
+    let (value, read) = bincode::serde::decode_from_slice(bytes, limited).ok()?;
+    Some((value, &bytes[read..]))
 }
 
 /// Decodes `bytes`, which must be exactly one frame.

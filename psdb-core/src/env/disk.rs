@@ -59,6 +59,14 @@ pub struct Space {
     pub free_bytes: u64,
 }
 
+impl Space {
+    /// The room that stays free for work that must never stop: 256 MiB, or a sixteenth of a small
+    /// disk.
+    pub(crate) fn reserve_bytes(self) -> u64 {
+        (self.total_bytes / 16).min(256 << 20)
+    }
+}
+
 /// Whether an error means that there is no room: the disk is full, or this user's quota is used up.
 pub fn is_full(error: &io::Error) -> bool {
     matches!(error.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded)

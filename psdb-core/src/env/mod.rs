@@ -8,6 +8,7 @@
 //! Env -- clock        wall time (Timestamp) and monotonic time (Instant)
 //!     -- random       one generator, also for document ids (UUIDv7)
 //!     -- disk         trait Disk: RealDisk or SimDisk; one for each node, see Env::with_disk
+//!     -- scratch      temporary files on that disk, for queries that spill
 //!     -- system       the calls that differ between Linux, macOS and Windows
 //!     -- task         tasks, and blocking work on other threads; `stop` ends tasks cleanly
 //!     -- cores        spare threads for the parts of a scan
@@ -55,6 +56,7 @@ mod cores;
 mod instant;
 pub(crate) mod lending;
 pub(crate) mod request;
+mod scratch;
 mod stop;
 mod system;
 mod trace;
@@ -74,6 +76,8 @@ use futures_util::future::BoxFuture;
 
 pub(crate) use cores::Cores;
 pub use instant::Elapsed;
+pub use scratch::SpillLimits;
+pub(crate) use scratch::TemporaryFile;
 pub use sim_disk::{Fault, SimDisk};
 pub use task::{Task, TaskError};
 pub use wait::{Wait, each};
@@ -92,6 +96,7 @@ pub use stop::Stop;
 use crate::types::{DocumentId, Timestamp};
 use clock::Clock;
 use random::SharedRandom;
+use scratch::{Scratch, SharedLimits};
 use task::{Packed, PackedWork};
 use trace::Trace;
 use uuid::UuidSource;
@@ -128,6 +133,8 @@ pub struct Env {
     ahead_millis: Arc<AtomicU64>,
     /// The measured difference to the clocks of other nodes.
     difference: Difference,
+    /// The temporary files of this node.
+    scratch: Arc<Scratch>,
 }
 
 /// Shared by all clones of an `Env`.
@@ -138,6 +145,7 @@ struct Shared {
     trace: Trace,
     /// Whether `blocking` runs its closure on the calling thread.
     blocks_inline: bool,
+    spill_limits: SharedLimits,
 }
 
 impl Env {
@@ -175,12 +183,14 @@ impl Env {
 
     fn assemble(clock: Clock, random: SharedRandom, trace: Trace, blocks_inline: bool) -> Env {
         let ids = UuidSource::default();
+        let spill_limits = SharedLimits::new(blocks_inline);
         Env {
-            shared: Arc::new(Shared { clock, random, ids, trace, blocks_inline }),
+            shared: Arc::new(Shared { clock, random, ids, trace, blocks_inline, spill_limits }),
             disk: Arc::new(SimDisk::volatile()),
             work: Work::default(),
             ahead_millis: Arc::default(),
             difference: Difference::default(),
+            scratch: Arc::default(),
         }
     }
 
@@ -192,8 +202,8 @@ impl Env {
     #[cfg_attr(not(psdb_internals), doc(hidden))]
     pub fn with_disk(&self, disk: Arc<dyn Disk>) -> Env {
         let shared = self.shared.clone();
-        let ahead_millis = Arc::default();
-        Env { shared, disk, work: Work::default(), ahead_millis, difference: Difference::default() }
+        let (work, ahead_millis, difference, scratch) = Default::default();
+        Env { shared, disk, work, ahead_millis, difference, scratch }
     }
 
     /// The disk of this `Env`.

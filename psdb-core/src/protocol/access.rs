@@ -518,7 +518,9 @@ impl ShardRequest {
             }
             // The worker only reads, and only from this database, whatever the lookups say.
             ShardRequest::Lookups(lookups) => (Operation::Query, &lookups.database),
-            ShardRequest::Group { database, .. } => (Operation::Group, database),
+            ShardRequest::Group { database, .. } | ShardRequest::Pipeline { database, .. } => {
+                (Operation::Group, database)
+            }
             ShardRequest::Count { database, .. } => (Operation::Count, database),
             ShardRequest::Explain { database, .. } => (Operation::Explain, database),
             ShardRequest::Stats { database } => (Operation::GetDatabase, database),

@@ -53,9 +53,9 @@ pub use owner::{Ownable, RequestOwner, UserKey};
 pub use release::NodeRelease;
 pub use saved_users::{SavedToken, SavedUser, SavedUsers};
 pub use shard::{
-    After, Among, GroupPage, GroupQuery, IndexState, IndexStatus, Order, Page, Query, Row,
-    Selection, ShardRequest, ShardResponse, ShardStats, SkippedDocuments, WriteOp, WriteReceipt,
-    Written,
+    After, Among, GroupPage, GroupQuery, IndexState, IndexStatus, Order, Page, Query, RecordPage,
+    Row, Selection, ShardRequest, ShardResponse, ShardStats, SkippedDocuments, WriteOp,
+    WriteReceipt, Written,
 };
 pub(crate) use transaction::key_of;
 pub use transaction::{

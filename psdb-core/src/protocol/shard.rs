@@ -28,6 +28,7 @@ use super::{
     DocumentChange, IndexDefinition, LookedUp, Lookups, RequestOwner, TransactionRequest,
     TransactionResponse, Work,
 };
+use crate::query::pipeline::{Report, ShardPart};
 use crate::query::{
     Aggregate, Asked, Bindings, Brief, ByPurpose, Groups, Lambda, PlanTree, Program, QuerySpec,
     Skipped,
@@ -169,9 +170,9 @@ pub enum ShardRequest {
         /// How old the answer may be.
         max_age: Duration,
         /// The read: [`ShardRequest::Get`], [`ShardRequest::Count`], [`ShardRequest::Stats`],
-        /// [`ShardRequest::Query`] or [`ShardRequest::Group`]. [`ShardRequest::ReadIndex`] is
-        /// answered only when no member of the group can have the first release, which would refuse
-        /// it here.
+        /// [`ShardRequest::Query`], [`ShardRequest::Pipeline`] or [`ShardRequest::Group`].
+        /// [`ShardRequest::ReadIndex`] is answered only when no member of the group can have the
+        /// first release, which would refuse it here.
         #[serde(deserialize_with = "crate::types::nested")]
         request: Box<ShardRequest>,
     },
@@ -269,6 +270,18 @@ pub enum ShardRequest {
         /// The question.
         request: ConstraintRequest,
     },
+    /// Starts the first steps of a pipeline. The results are linearizable at its start. From level
+    /// 4 on it takes the place of [`ShardRequest::Group`].
+    Pipeline {
+        /// The database.
+        database: DatabaseId,
+        /// A random number with which the pipeline can be stopped.
+        handle: u64,
+        /// The steps, with the values of their parameters.
+        part: Box<ShardPart>,
+        /// Whether to return only how the documents would be found.
+        explain: bool,
+    },
 }
 
 impl ShardRequest {
@@ -277,6 +290,7 @@ impl ShardRequest {
         match self {
             ShardRequest::Query { database, handle, .. }
             | ShardRequest::Group { database, handle, .. }
+            | ShardRequest::Pipeline { database, handle, .. }
             | ShardRequest::Select { database, handle, .. }
             | ShardRequest::Count { database, handle, .. }
             | ShardRequest::Explain { database, handle, .. } => Some((*database, *handle)),
@@ -332,7 +346,9 @@ impl ShardRequest {
     /// Returns the database, if this is a query that may be short enough for a lookup.
     pub(crate) fn lookup_database(&self) -> Option<DatabaseId> {
         match self {
-            ShardRequest::Group { .. } | ShardRequest::Explain { .. } => None,
+            ShardRequest::Group { .. }
+            | ShardRequest::Pipeline { .. }
+            | ShardRequest::Explain { .. } => None,
             ShardRequest::Bound { request, .. } => request.lookup_database(),
             request => request.query().map(|(database, _)| database),
         }
@@ -349,6 +365,7 @@ impl ShardRequest {
             }
             ShardRequest::Owned { request, .. } => request.size_bytes(),
             ShardRequest::Bound { bindings, .. } => bindings.size_bytes(),
+            ShardRequest::Pipeline { part, .. } => part.size_bytes(),
             ShardRequest::Transaction(request) => match &**request {
                 TransactionRequest::Prepare { part, .. } => part.size_bytes(),
                 _ => 0,
@@ -646,6 +663,17 @@ pub struct GroupPage {
     pub skipped: SkippedDocuments,
 }
 
+/// A part of what a shard computes for a pipeline.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub struct RecordPage {
+    /// The next results or parts of groups, in the order of their keys.
+    pub records: Bytes,
+    /// The cursor for the next page; `None` if this is the last page.
+    pub cursor: Option<u64>,
+    /// What the steps have counted up to this page.
+    pub report: Report,
+}
+
 /// Documents that match a lambda, by id and version.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Selection {
@@ -775,6 +803,8 @@ pub enum ShardResponse {
     Transaction(TransactionResponse),
     /// The answer to [`ShardRequest::Constraint`].
     Constraint(ConstraintResponse),
+    /// A part of the answer to [`ShardRequest::Pipeline`].
+    Records(Box<RecordPage>),
 }
 
 impl ShardResponse {

@@ -102,6 +102,10 @@ impl Reads {
             ShardRequest::Group { database, grouping, .. } => {
                 (database, grouping.filter.as_ref(), grouping.strict)
             }
+            ShardRequest::Pipeline { database, part, explain: false, .. } => {
+                let ([filter, _], bindings, strict) = part.reads();
+                return Some(Reads::of_filter(*database, filter, &bindings, strict));
+            }
             ShardRequest::Count { database, filter, .. } => (database, filter.as_ref(), false),
             ShardRequest::Select { database, filter, .. } => (database, Some(filter), false),
             ShardRequest::Stats { database } => (database, None, false),

@@ -132,6 +132,10 @@ impl fmt::Debug for Bindings {
 }
 
 impl Bindings {
+    pub(super) fn new(values: ByPurpose<Vec<Named>>) -> Bindings {
+        Bindings(values)
+    }
+
     /// The parameters that these programs use.
     pub(crate) fn of(programs: &ByPurpose<Option<Program>>) -> Bindings {
         Bindings(programs.each_ref().map(|program| used_by(program.as_ref())))
@@ -200,6 +204,11 @@ impl BoundPrograms {
     pub(crate) fn new(programs: &Programs, bindings: Bindings) -> BoundPrograms {
         let bindings = (!bindings.is_empty()).then(|| Arc::new(bindings));
         BoundPrograms { programs: programs.clone(), bindings }
+    }
+
+    /// The same cache with other values.
+    pub(crate) fn with(&self, bindings: Bindings) -> BoundPrograms {
+        BoundPrograms::new(&self.programs, bindings)
     }
 
     /// The values of the request.

@@ -16,7 +16,7 @@
 //! Invariants:
 //! 1. No text and no document makes this code panic, run without end, or use all memory (`limits`).
 //! 2. A plan yields every document for which the filter is true.
-//! 3. This module uses no clock and no randomness, and knows nothing about storage.
+//! 3. Lambdas use no clock and no randomness, and this module knows nothing about storage.
 //!
 //! **See also:** `client`, which merges the results of several shards.
 
@@ -30,12 +30,14 @@ mod lambda;
 mod limits;
 mod patch;
 mod pending;
+pub mod pipeline;
 mod plan;
 mod predicate;
 mod program;
 mod program_cache;
 mod source;
 mod spec;
+pub(crate) mod spill;
 mod syntax;
 mod template;
 #[cfg(test)]
@@ -72,6 +74,7 @@ pub use execute::executor::{Counted, Execution, Found, Results, Skipped, count, 
 #[cfg_attr(not(psdb_internals), doc(hidden))]
 pub(crate) use execute::selection::candidates;
 pub use execute::selection::{Among, Selection, select};
+pub(crate) use explain::analyze_spilling;
 #[cfg_attr(not(psdb_internals), doc(hidden))]
 pub use explain::{Asked, analyze, explain};
 pub use lambda::Parameters;

@@ -24,6 +24,11 @@ impl PendingDocuments {
         self.0.get(id)?.as_ref()
     }
 
+    /// The ids of the documents that have a pending change, in order.
+    pub(crate) fn ids(&self) -> Vec<DocumentId> {
+        self.0.keys().cloned().collect()
+    }
+
     /// How many documents have a pending change.
     pub(crate) fn len(&self) -> usize {
         self.0.len()

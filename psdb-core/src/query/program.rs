@@ -26,7 +26,7 @@ use super::source::SourceIndex;
 use super::syntax::slots::Slots;
 use super::syntax::{ast, parser, printer};
 use super::template::Tree;
-use crate::codec::{EncodedDocument, ObjectRef, touch_fields};
+use crate::codec::{EncodedDocument, ObjectRef, ValueRef, touch_fields};
 use crate::env::lock::{Mutex, rank};
 use crate::types::{Result, Value};
 
@@ -86,6 +86,14 @@ pub(super) struct Compiled {
     path: Option<Box<[FieldName]>>,
     /// The indexes of the last plan that had lambdas, and these lambdas.
     indexed: Mutex<Option<CachedLambdas>, rank::IndexedLambdas>,
+}
+
+/// The value of a lambda.
+pub(super) enum Computed<'d> {
+    /// Its argument, or a part of it.
+    Part(ValueRef<'d>),
+    /// A value that it has made, and which texts in it are times.
+    New(Value, Times),
 }
 
 /// Indexes, and the access paths through them.
@@ -362,7 +370,12 @@ impl Program {
         meter: &Meter,
     ) -> Result<bool, EvalError> {
         let truth = |value: Object<'_>| Ok(value.truthy());
-        eval::evaluate((self.code(), self.values()), document.into(), meter, truth)
+        eval::evaluate(
+            (self.code(), self.values()),
+            ValueRef::Object(document.into()),
+            meter,
+            truth,
+        )
     }
 
     #[cfg(test)]
@@ -399,23 +412,62 @@ impl Program {
         document: impl Into<ObjectRef<'d>>,
         meter: &Meter,
     ) -> Result<(Value, Times), EvalError> {
-        let document = document.into();
-        meter.next_document();
-        meter.charge(steps_to_read(document))?;
+        match self.compute(ValueRef::Object(document.into()), meter)? {
+            Computed::Part(value) => Ok((Object::of(value).to_value(meter)?, Times::default())),
+            Computed::New(value, times) => Ok((value, times)),
+        }
+    }
 
+    /// The value of the lambda on any value. A part of that is not copied.
+    #[inline]
+    pub(super) fn compute<'d>(
+        &self,
+        argument: ValueRef<'d>,
+        meter: &Meter,
+    ) -> Result<Computed<'d>, EvalError> {
+        meter.next_document();
         // A lambda that only reads a field needs no evaluation.
-        if let Some(path) = &self.0.compiled.path
+        if let (ValueRef::Object(document), Some(path)) = (argument, &self.0.compiled.path)
             && let Some(value) = shortcut::value_at(document, path)
         {
-            meter.charge(path.len() as u64)?;
-            return Ok((Object::of(value).to_value(meter)?, Times::default()));
+            meter.charge(steps_to_read(document) + path.len() as u64)?;
+            return Ok(Computed::Part(value));
         }
+        self.evaluated(argument, meter)
+    }
 
-        eval::evaluate((self.code(), self.values()), document, meter, |value| {
+    #[inline(never)]
+    fn evaluated<'d>(
+        &self,
+        argument: ValueRef<'d>,
+        meter: &Meter,
+    ) -> Result<Computed<'d>, EvalError> {
+        if let ValueRef::Object(document) = argument {
+            meter.charge(steps_to_read(document))?;
+        }
+        if matches!(self.code(), Code::Document) {
+            return meter.step().map(|()| Computed::Part(argument));
+        }
+        eval::evaluate((self.code(), self.values()), argument, meter, |value| {
             let mut noting = Noting::default();
             let value = value.to_noted_value(meter, &mut noting)?;
-            Ok((value, noting.done()))
+            Ok(Computed::New(value, noting.done()))
         })
+    }
+
+    /// As [`Program::matches_within`], on any value.
+    #[inline]
+    pub(super) fn is_true(&self, argument: ValueRef<'_>, meter: &Meter) -> Result<bool, EvalError> {
+        if let ValueRef::Object(document) = argument {
+            return self.matches_within(document, meter);
+        }
+        meter.next_document();
+        eval::evaluate((self.code(), self.values()), argument, meter, |value| Ok(value.truthy()))
+    }
+
+    /// Some of the top-level fields that the lambda reads.
+    pub(super) fn fields(&self) -> impl Iterator<Item = &str> {
+        self.0.compiled.fields.iter().map(|field| &*field.name)
     }
 }
 

@@ -148,6 +148,7 @@ impl Directory {
             }
         };
 
+        env.spill_into(path);
         Ok(Directory {
             env: env.clone(),
             path: path.to_owned(),

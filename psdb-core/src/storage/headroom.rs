@@ -25,26 +25,16 @@ use super::StorageError;
 use crate::env::lock::{Mutex, rank};
 use crate::env::{Disk, Env, Instant};
 
-/// The largest reserve.
-const MAX_RESERVE_BYTES: u64 = 256 << 20;
-/// The reserve of a small disk: a sixteenth of it.
-const RESERVE_DIVISOR: u64 = 16;
 /// How long an answer of the system is used.
 const MAX_ANSWER_AGE: Duration = Duration::from_millis(50);
 /// An answer is used until an eighth of the reserve is used up.
 const REUSE_DIVISOR: u64 = 8;
 
-/// The reserve of a disk of this size.
-fn reserve_bytes(total_bytes: u64) -> u64 {
-    MAX_RESERVE_BYTES.min(total_bytes / RESERVE_DIVISOR)
-}
-
 /// Whether the disk of `dir` would have no more free space than its reserve after `bytes` more were
 /// written, according to the system. Then optional files are not written.
 pub(super) fn is_scarce(disk: &dyn Disk, dir: &Path, bytes: u64) -> bool {
-    disk.space(dir).is_ok_and(|space| {
-        space.free_bytes.saturating_sub(bytes) <= reserve_bytes(space.total_bytes)
-    })
+    disk.space(dir)
+        .is_ok_and(|space| space.free_bytes.saturating_sub(bytes) <= space.reserve_bytes())
 }
 
 /// An answer of the system, and when it was given.
@@ -139,7 +129,7 @@ impl Headroom {
         let space = space
             .map_err(|error| StorageError::io("measure the free space of", &self.dir, error))?;
 
-        let reserve_bytes = reserve_bytes(space.total_bytes);
+        let reserve_bytes = space.reserve_bytes();
         let path = self.dir.clone();
         let free_bytes = space.free_bytes.saturating_sub(claimed);
         let is_full = free_bytes <= reserve_bytes;

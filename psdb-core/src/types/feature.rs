@@ -34,6 +34,8 @@ pub(crate) enum Feature {
     Constraints,
     /// The lambdas of indexes compute with times, and have `math`.
     Functions,
+    /// Shards run the first steps of pipelines.
+    Pipelines,
 }
 
 impl Feature {
@@ -51,7 +53,8 @@ impl Feature {
             | Feature::Lookups
             | Feature::Transactions
             | Feature::Constraints
-            | Feature::Functions => 4,
+            | Feature::Functions
+            | Feature::Pipelines => 4,
         }
     }
 
@@ -72,6 +75,7 @@ impl Feature {
             Feature::Bindings => "a lambda whose parameters do not fit into its text",
             Feature::Commits => "a write with a condition on more than the version",
             Feature::Lookups => "reading from several shards in one request",
+            Feature::Pipelines => "a pipeline",
             Feature::Transactions => "a transaction or a snapshot",
             Feature::Constraints => "a unique index, expiry or a rule",
             Feature::Functions => "an index on a lambda that computes with times or uses math",

@@ -35,6 +35,7 @@ use super::long_poll::PendingAnswer;
 use super::query_bounds::QueryBounds;
 use crate::env::lock::{Mutex, rank};
 use crate::env::{Env, Instant};
+use crate::query::pipeline::PartRun;
 use crate::query::{Execution, Groups, GroupsInOrder, Skipped};
 use crate::shard::DatabaseView;
 use crate::types::{Address, Error, NO_ROOM, Result, ShardId};
@@ -55,6 +56,7 @@ const LAG_STEP: Duration = Duration::from_millis(10);
 pub(super) enum Work {
     /// The query, and the most bytes of results that it keeps.
     Query(Box<Execution<DatabaseView>>, u64),
+    Pipeline(Box<PartRun<DatabaseView>>),
     Groups(Groups, Skipped),
     /// The documents of a backup that are not sent yet.
     Backup(Box<SnapshotScan>),
@@ -335,6 +337,7 @@ impl Work {
     fn bytes(&self) -> u64 {
         match self {
             Work::Query(_, bytes) => *bytes,
+            Work::Pipeline(run) => run.kept_bytes(),
             Work::Groups(groups, _) => groups.bytes(),
             // They keep only their snapshots.
             Work::Backup(_) | Work::GroupsInOrder(_) => 0,

@@ -21,9 +21,10 @@ use super::service::Answer;
 use super::settle::reads_of;
 use super::slow_queries::Described;
 use crate::protocol::{
-    Among, GroupPage, GroupQuery, Page, Query, Row, Selection, ShardRequest, ShardResponse,
-    SkippedDocuments,
+    Among, GroupPage, GroupQuery, Page, Query, RecordPage, Row, Selection, ShardRequest,
+    ShardResponse, SkippedDocuments,
 };
+use crate::query::pipeline::PartRun;
 use crate::query::{
     self, Asked, BoundPrograms, Brief, Counted, Execution, Found, Grouping, GroupsInOrder, Meter,
     PlanTree, Program, Purpose, Results, Skipped,
@@ -95,6 +96,7 @@ impl Core {
                 Work::Query(execution, bytes) => {
                     core.page(running, move || Ok((execution, Some(bytes)))).await
                 }
+                Work::Pipeline(run) => core.records(running, move || Ok(run)).await,
                 Work::Groups(groups, skipped) => core.groups(running, groups, skipped),
                 Work::Backup(scan) => core.blocks(running, scan, known).await,
                 Work::GroupsInOrder(groups) => core.groups_in_order(running, groups).await,
@@ -182,7 +184,7 @@ impl Core {
         request: ShardRequest,
         programs: BoundPrograms,
     ) -> Answer<ShardResponse> {
-        let meter = self.meter(&running);
+        let (meter, env) = (self.meter(&running), self.env.clone());
         match request {
             ShardRequest::Query { query, .. } => {
                 let begin = move || {
@@ -192,9 +194,19 @@ impl Core {
                         asked.allowed(&view)?;
                     }
                     let after = query.after.map(|after| (after.key, after.id));
-                    Ok((Box::new(Execution::of(view, &asked).after(after).metered(meter())), None))
+                    let execution = Execution::of(view, &asked).after(after).spilling(&env);
+                    Ok((Box::new(execution.metered(meter())), None))
                 };
                 self.page(running, begin).await
+            }
+            ShardRequest::Pipeline { part, explain, .. } => {
+                let programs = self.programs.clone();
+                if explain {
+                    let tree = self.run(&running, move || part.explain(&view, &programs)).await?;
+                    return Ok(ShardResponse::Explained(tree));
+                }
+                let begin = move || part.begin(view, (&programs, &env), &meter).map(Box::new);
+                self.records(running, begin).await
             }
             ShardRequest::Group { grouping, .. } => {
                 let work = move || group(view, grouping, &programs, &meter);
@@ -276,6 +288,21 @@ impl Core {
         Ok(ShardResponse::Page(page(results, cursor)))
     }
 
+    /// Computes the next page of the pipeline that `run` returns, and keeps that if there are more.
+    async fn records(
+        &self,
+        running: Running,
+        run: impl FnOnce() -> Result<Box<PartRun<DatabaseView>>> + Send + 'static,
+    ) -> Answer<ShardResponse> {
+        let work = move || run().and_then(|mut run| Ok((run.next_page()?.rest(), run)));
+        let (records, run) = self.run(&running, work).await?;
+
+        let report = run.report().clone();
+        let rest = Some(run).filter(|run| !run.is_finished());
+        let cursor = rest.map(|run| self.cursors.keep(running, Work::Pipeline(run))).transpose()?;
+        Ok(ShardResponse::Records(Box::new(RecordPage { records, cursor, report })))
+    }
+
     /// Returns the next page of groups and keeps the rest.
     fn groups(
         &self,
@@ -318,7 +345,7 @@ impl Core {
         (asked, programs): (Query, BoundPrograms),
         analyze: bool,
     ) -> Result<PlanTree> {
-        let stop = running.stop();
+        let (stop, env) = (running.stop(), self.env.clone());
         let begun = self.env.instant();
         let work = move || {
             let lambdas = programs.compile_all(asked.lambdas())?;
@@ -329,7 +356,7 @@ impl Core {
             if asked.deny_full_scan {
                 query.allowed(&view)?;
             }
-            query::analyze(view, &query, Some(stop))
+            query::analyze_spilling(view, &query, Some(stop), Some(&env))
         };
 
         let tree = self.run(running, work).await?;
@@ -344,7 +371,7 @@ impl Core {
     }
 }
 
-/// Groups the documents of a snapshot.
+/// Groups the documents of a snapshot, for a client that does not send pipelines.
 fn group(
     view: DatabaseView,
     asked: GroupQuery,

@@ -176,6 +176,7 @@ impl Core {
             }
             ShardRequest::Query { .. }
             | ShardRequest::Group { .. }
+            | ShardRequest::Pipeline { .. }
             | ShardRequest::Select { .. }
             | ShardRequest::Explain { .. }
             | ShardRequest::Count { .. }
@@ -240,6 +241,7 @@ impl Core {
         let (response, age) = match request {
             request @ (ShardRequest::Query { .. }
             | ShardRequest::Group { .. }
+            | ShardRequest::Pipeline { .. }
             | ShardRequest::Count { .. }
             | ShardRequest::Bound { .. }) => {
                 self.stale_query(shard, replica, request, max_age, timeout).await?

@@ -54,7 +54,14 @@ impl Described {
         let (_, handle) = request.query()?;
         let filtered =
             |filter: &Option<String>| Query { filter: filter.clone(), ..Query::default() };
+        let mut programs = programs.clone();
         let query = match request {
+            ShardRequest::Pipeline { part, explain: false, .. } => {
+                let (texts, bindings, _) = part.reads();
+                let [filter, select] = texts.map(|text| text.map(str::to_owned));
+                programs = programs.with(bindings);
+                Query { filter, select, ..Query::default() }
+            }
             ShardRequest::Query { query, .. } => query.clone(),
             ShardRequest::Group { grouping, .. } => {
                 Query { select: Some(grouping.key.clone()), ..filtered(&grouping.filter) }
@@ -67,7 +74,7 @@ impl Described {
         };
         let is_group = matches!(request, ShardRequest::Group { .. });
         let selecting = if is_group { Purpose::Key } else { Purpose::Result };
-        Some(Described { handle, query, programs: programs.clone(), selecting })
+        Some(Described { handle, query, programs, selecting })
     }
 
     /// Describes the search of a change of many documents.

@@ -215,8 +215,6 @@ async fn limits_and_strictness_are_errors() {
         mixed.count(endless).await.map(|_| ()),
         mixed.find(endless).await.map(|_| ()),
         mixed.update_many(endless, &json!({"a": 1})).await.map(|_| ()),
-        mixed.distinct("lambda d: [d['_id'] * 200000]").await.map(|_| ()),
-        mixed.find_all().sort("lambda d: d['_id'] * 300000").await.map(|_| ()),
         mixed.find_all().sort("lambda d: float('nan')").await.map(|_| ()),
         mixed.find_all().select("lambda d: {d['_id']}").await.map(|_| ()),
         mixed.group("lambda d: 1e999", Aggregate::Count).await.map(|_| ()),

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use psdb_core::client::NamedRequest;
-use psdb_core::{Cluster, Document, Error};
+use psdb_core::{Cluster, Document, Error, Value};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
@@ -301,5 +301,29 @@ async fn an_order_and_its_stock_change_together() -> Result<(), Error> {
         println!("{:?}", client.transaction_outcome(name).await?); // Committed or Aborted
     }
     assert_eq!(client.transaction_outcome(name).await?, TransactionOutcome::Committed);
+    Ok(())
+}
+
+/// The example of the page on pipelines returns what the shell prints above it.
+#[tokio::test]
+#[allow(clippy::items_after_statements, reason = "the manual imports where it explains")]
+async fn the_pipeline_of_its_page_runs() -> Result<(), Error> {
+    let cluster = Cluster::memory().await?;
+    let films = cluster.client().create_database("films").await?;
+    for film in read("examples/films.ndjson").lines() {
+        films.insert_json(film).await?;
+    }
+
+    use psdb_core::query::pipeline::{SortKey, Summary};
+
+    let by_director = Summary::by("director", "lambda d: d['director']")
+        .count("count")
+        .min("first", "lambda d: d['year']");
+    let most = [SortKey::descending("lambda d: d['count']")];
+    let results = films.pipeline().group(by_director).sort(most).limit(2).await?;
+    let results: Vec<Value> = results.try_collect().await?;
+
+    let lines: Vec<_> = results.iter().map(Value::to_json).collect();
+    assert!(read("docs/pipelines.md").contains(&format!("limit 2\n{}\n```", lines.join("\n"))));
     Ok(())
 }

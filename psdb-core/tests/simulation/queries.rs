@@ -1,13 +1,15 @@
 //! Compares queries through indexes with scans. Clients write random documents, and create and drop
 //! indexes, while others compare queries on documents that no client changes. In the end, queries
-//! on all documents are compared.
+//! on all documents are compared. Each question has a pipeline too, which spills in half of the
+//! seeds.
 
 use std::time::Duration;
 
 use psdb_core::client::Group;
-use psdb_core::env::Task;
+use psdb_core::env::{SpillLimits, Task};
 use psdb_core::protocol::IndexState;
-use psdb_core::{Database, Document, DocumentId, Error, Outcome, Result};
+use psdb_core::query::pipeline::{Join, SortKey, Summary};
+use psdb_core::{Database, Document, DocumentId, Error, Outcome, Result, Value};
 use serde_json::json;
 
 use crate::Setting;
@@ -46,6 +48,7 @@ struct Answer {
     found: Vec<(DocumentId, u64)>,
     count: u64,
     distinct: Vec<Group>,
+    summary: Vec<Value>,
 }
 
 impl Question {
@@ -86,7 +89,25 @@ impl Question {
         let found: Vec<Document> = find.await?.try_collect().await?;
         let groups = database.distinct(lambda(self.distinct)).filter(filter.clone()).await?;
 
+        // The other side of the join is a document that no client changes.
+        let twin = Join::new("notes", "lambda d: d['_id'] if 'still' in d else None").left();
+        let summary = Summary::by("key", lambda(self.distinct))
+            .count("count")
+            .median("median", "lambda d: len(d['notes'])")
+            .count_distinct("tags", "lambda d: d['tags']")
+            .collect("ids", "lambda d: d['notes']['_id']");
+        let pipeline = database.pipeline().filter(filter.clone());
+        let pipeline = match self.order {
+            Some((key, descending)) => {
+                pipeline.sort([SortKey { key: lambda(key).into(), descending }])
+            }
+            None => pipeline,
+        };
+        let pipeline = pipeline.join(twin).unnest_as("lambda d: [0, 1]", "copy").group(summary);
+        let summary = pipeline.sort([SortKey::descending("lambda d: d['count']")]).limit(5).await?;
+
         Ok(Answer {
+            summary: summary.try_collect().await?,
             found: found.iter().map(|found| (found.id().clone(), found.version())).collect(),
             count: database.count(filter).await?.count,
             distinct: groups.try_collect().await?,
@@ -158,6 +179,7 @@ async fn write(database: &Database, draw: &Draw) -> Result<()> {
 fn is_expected(error: &Error) -> bool {
     // A new cluster refuses an index on a lambda until all nodes have reported their release.
     matches!(error, Error::DiskFull { .. } | Error::NotReady { .. })
+        || matches!(error, Error::QueryLimit { limit } if limit.contains("cannot spill"))
         || error.is_not_found()
         || error.is_conflict()
         || error.is_retryable()
@@ -170,6 +192,10 @@ pub(crate) async fn start(setting: &Setting) -> Vec<Task<()>> {
     let database = setting.cluster.client().create_database("notes").index("k").shards(2).await;
     let database = database.expect("creates");
     let draw = Draw(setting.world.clone());
+    if draw.below(2) == 0 {
+        let limits = SpillLimits { memory_bytes: 4 << 10, ..SpillLimits::default() };
+        setting.cluster.env().set_spill_limits(limits);
+    }
     let still = (0..60).map(|n| {
         let mut document = draw.fields();
         document["_id"] = json!(format!("still-{n:03}"));

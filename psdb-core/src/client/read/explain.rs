@@ -44,7 +44,7 @@ fn merge(query: &Query) -> PlanTree {
 }
 
 /// One branch for all shards with the same steps, ordered by the first shard of each branch.
-fn branches(parts: Vec<(ShardId, PlanTree)>) -> Vec<PlanTree> {
+pub(crate) fn branches(parts: Vec<(ShardId, PlanTree)>) -> Vec<PlanTree> {
     let mut branches: Vec<(Vec<ShardId>, PlanTree)> = Vec::new();
     for (shard, tree) in parts {
         let is_measured = tree.find("analyzed").is_some();

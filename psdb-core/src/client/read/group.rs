@@ -1,41 +1,35 @@
 //! Groups of documents, and the distinct values of a lambda.
 //!
-//! Every shard groups its own documents and returns its groups page by page, sorted by key. The
-//! cursor holds one page of each shard. It joins the groups with the smallest key of all shards and
-//! returns the result. So it never holds all groups in memory, however many there are.
-//!
-//! Invariant: each group is returned once, and it is complete. An error of any shard ends the
-//! cursor.
-//!
-//! **Not supported:** groups that take more than 64 MiB on one shard, if no index has their order
-//! ([`crate::Error::QueryLimit`]).
+//! Such a request is a pipeline with one group step. While a node of 0.1.1 is in the cluster, it
+//! takes the path of that release (`legacy_groups`).
 
 use std::future::{Future, IntoFuture};
 use std::pin::Pin;
-use std::sync::Arc;
 use std::time::Duration;
 
 use serde::Serialize;
 
-use super::cursor::merge_skipped;
-use super::scatter::ShardAnswer;
+use super::legacy_groups::LegacyGroups;
 use crate::client::database::Database;
-use crate::client::route::query_handle::QueryHandle;
-use crate::client::route::router::Router;
-use crate::protocol::{GroupPage, GroupQuery, ShardRequest, ShardResponse, SkippedDocuments};
-use crate::query::{Aggregate, Arguments, Groups, Lambda, Purpose};
-use crate::types::{Address, Error, Result, ShardId, Value};
+use crate::client::pipeline::{Request, Results};
+use crate::protocol::SkippedDocuments;
+use crate::query::pipeline::{PipelineSpec, Step, Summary};
+use crate::query::{Aggregate, Lambda, Parameters};
+use crate::transport::BoxFuture;
+use crate::types::{Error, Result, Value};
 
 /// A request for groups that has not started yet. Set its options, then await it for a
 /// [`GroupCursor`].
 #[must_use = "groups are made when this is awaited"]
 pub struct GroupBy {
-    database: Database,
-    grouping: GroupQuery,
+    pub(super) database: Database,
+    pub(super) filter: Option<Lambda>,
+    pub(super) key: Lambda,
+    pub(super) aggregate: Aggregate,
+    pub(super) strict: bool,
+    pub(super) parameters: Parameters,
     /// How old the groups may be; `None` for a read from the leaders.
-    max_age: Option<Duration>,
-    /// The values of the lambdas' parameters.
-    arguments: Arguments,
+    pub(super) max_age: Option<Duration>,
 }
 
 /// One group.
@@ -50,33 +44,17 @@ pub struct Group {
 
 /// Groups sorted by their keys: null, numbers, strings, arrays, objects. Dropping the cursor stops
 /// the query.
-pub struct GroupCursor {
-    router: Arc<Router>,
-    timeout: Duration,
-    /// `None` when the query is over.
-    handle: Option<QueryHandle>,
-    aggregate: Aggregate,
-    age: Duration,
-    parts: Vec<ShardGroups>,
-}
+pub struct GroupCursor(Source);
 
-/// The rest of one shard's groups.
-struct ShardGroups {
-    shard: ShardId,
-    /// The replica that has the next pages.
-    at: Address,
-    groups: Groups,
-    cursor: Option<u64>,
-    skipped: SkippedDocuments,
+enum Source {
+    Pipeline(Results),
+    Legacy(LegacyGroups),
 }
 
 impl GroupBy {
     pub(crate) fn new(database: Database, key: Lambda, aggregate: Aggregate) -> GroupBy {
-        let mut arguments = Arguments::default();
-        let key = arguments.take(Purpose::Key, key);
-        let grouping =
-            GroupQuery { filter: None, key, aggregate, strict: false, deny_full_scan: false };
-        GroupBy { database, grouping, max_age: None, arguments }
+        let parameters = Parameters::default();
+        GroupBy { database, filter: None, key, aggregate, strict: false, parameters, max_age: None }
     }
 
     /// The same groups from any replica whose state is at most `max_age` old.
@@ -86,51 +64,41 @@ impl GroupBy {
 
     /// Groups only the documents that this lambda matches.
     pub fn filter(mut self, filter: impl Into<Lambda>) -> Self {
-        self.grouping.filter = Some(self.arguments.take(Purpose::Filter, filter.into()));
+        self.filter = Some(filter.into());
         self
     }
 
     /// Sets the value of a name in the lambdas of this query, as [`crate::client::Find::bind`]
     /// does.
     pub fn bind<S: Serialize + ?Sized>(mut self, name: &str, value: &S) -> Self {
-        self.arguments.shared.set(name, value);
+        self.parameters.set(name, value);
         self
     }
 
     /// Fails the query with [`crate::Error::LambdaRaised`] when a lambda raises an error on a
     /// document, instead of skipping the document.
     pub fn strict(mut self) -> Self {
-        self.grouping.strict = true;
+        self.strict = true;
         self
     }
 
-    async fn run(self) -> Result<GroupCursor> {
-        let GroupBy { database, grouping, max_age, arguments } = self;
-        let GroupQuery { filter, key, aggregate, .. } = &grouping;
-        let texts = [filter.as_deref(), Some(key.as_str()), aggregate.lambda()];
-        let bindings =
-            arguments.check(database.router().programs(), texts, database.router().env().now())?;
+    #[inline(never)]
+    fn run(self) -> BoxFuture<'static, Result<GroupCursor>> {
+        Box::pin(async move {
+            Ok(GroupCursor(match self.as_pipeline().run().await {
+                Err(Error::NotReady { .. }) => Source::Legacy(LegacyGroups::ask(&self).await?),
+                results => Source::Pipeline(results?),
+            }))
+        })
+    }
 
-        database.check_unwritten("`group` or `distinct`")?;
-
-        let router = database.router().clone();
-        let timeout = database.timeout();
-        let handle = QueryHandle::new(router.clone(), timeout);
-        let asked = database.ask_all(max_age, Some(&handle), |info| {
-            let grouping = GroupQuery { deny_full_scan: info.deny_full_scan, ..grouping.clone() };
-            ShardRequest::Group { database: info.id, handle: handle.number(), grouping }
-                .bound(&bindings)
-        });
-
-        let mut parts = Vec::new();
-        let mut age = Duration::ZERO;
-        for ShardAnswer { shard, response, age: old, at } in asked.await? {
-            age = age.max(old);
-            parts.push(ShardGroups::of(shard, at, response, &handle)?);
-        }
-        let handle = Some(handle);
-        let aggregate = grouping.aggregate;
-        Ok(GroupCursor { router, timeout, handle, aggregate, age, parts })
+    fn as_pipeline(&self) -> Request {
+        let summary =
+            Summary::of_aggregates(self.key.clone(), std::slice::from_ref(&self.aggregate));
+        let filter = self.filter.clone().map(Step::Filter);
+        let steps = filter.into_iter().chain([Step::Group(summary)]).collect();
+        let spec = PipelineSpec { steps, strict: self.strict, parameters: self.parameters.clone() };
+        Request { database: self.database.clone(), spec, max_age: self.max_age }
     }
 }
 
@@ -139,7 +107,7 @@ impl IntoFuture for GroupBy {
     type IntoFuture = Pin<Box<dyn Future<Output = Self::Output> + Send>>;
 
     fn into_future(self) -> Self::IntoFuture {
-        Box::pin(self.run())
+        self.run()
     }
 }
 
@@ -153,11 +121,16 @@ impl GroupCursor {
     /// further groups was restarted, [`crate::Error::Unavailable`] with the shard that did not
     /// answer.
     pub async fn next(&mut self) -> Option<Result<Group>> {
-        let next = self.advance().await;
-        if !matches!(next, Ok(Some(_))) {
-            self.handle = None;
-        }
-        next.transpose()
+        let group = match &mut self.0 {
+            Source::Legacy(groups) => return groups.next().await.transpose(),
+            Source::Pipeline(results) => results.next().await.transpose()?,
+        };
+        Some(group.and_then(|group| {
+            let fields = if let Value::Object(fields) = group { fields } else { Vec::new() };
+            let [(_, key), (_, value)] =
+                fields.try_into().map_err(|_| Error::unexpected_response("a shard"))?;
+            Ok(Group { key, value })
+        }))
     }
 
     /// All groups that are left.
@@ -176,46 +149,17 @@ impl GroupCursor {
     /// How old the groups may have been when the query began. Zero, except with
     /// [`Database::stale_ok`].
     pub fn age(&self) -> Duration {
-        self.age
+        match &self.0 {
+            Source::Pipeline(results) => results.age,
+            Source::Legacy(groups) => groups.age,
+        }
     }
 
     /// Documents on which a lambda raised an error; they are in no group.
     pub fn skipped(&self) -> SkippedDocuments {
-        merge_skipped(self.parts.iter().map(|part| part.skipped.clone()))
-    }
-
-    async fn advance(&mut self) -> Result<Option<Group>> {
-        let Some(handle) = &self.handle else { return Ok(None) };
-        for part in &mut self.parts {
-            while part.groups.is_empty()
-                && let Some(cursor) = part.cursor
-            {
-                let deadline = self.router.deadline(self.timeout);
-                let next = (handle.number(), cursor);
-                let more = self.router.ask_next_page(part.shard, &part.at, next, deadline).await?;
-                *part = ShardGroups::of(part.shard, part.at.clone(), more, handle)?;
-            }
+        match &self.0 {
+            Source::Pipeline(results) => results.skipped(),
+            Source::Legacy(groups) => groups.skipped(),
         }
-
-        let parts = self.parts.iter_mut().map(|part| &mut part.groups);
-        let smallest = Groups::pop_smallest(parts, &self.aggregate)?;
-        Ok(smallest.map(|(key, value)| Group { key, value }))
-    }
-}
-
-impl ShardGroups {
-    fn of(
-        shard: ShardId,
-        at: Address,
-        response: ShardResponse,
-        handle: &QueryHandle,
-    ) -> Result<ShardGroups> {
-        let ShardResponse::Groups(GroupPage { groups, cursor, skipped }) = response else {
-            return Err(Error::unexpected_response(&format!("shard {shard}")));
-        };
-        if cursor.is_none() {
-            handle.ended(shard);
-        }
-        Ok(ShardGroups { shard, at, groups, cursor, skipped })
     }
 }

@@ -10,6 +10,7 @@ use bytes::Bytes;
 use super::count::Count;
 use super::find::Find;
 use super::group::GroupBy;
+use crate::client::Pipeline;
 use crate::client::database::{Database, shard_of};
 use crate::client::document::{Document, FromDocument};
 use crate::protocol::{ShardRequest, ShardResponse};
@@ -83,6 +84,11 @@ impl<T: FromDocument> StaleReads<T> {
     /// old the groups may be.
     pub fn group(&self, key: impl Into<Lambda>, aggregate: Aggregate) -> GroupBy {
         self.database.group(key, aggregate).with_max_age(self.max_age)
+    }
+
+    /// Starts a pipeline as [`Database::pipeline`] does. Its joins read stale documents too.
+    pub fn pipeline(&self) -> Pipeline {
+        self.database.pipeline().with_max_age(self.max_age)
     }
 
     /// The distinct values that a lambda returned, as [`Database::distinct`] does.

@@ -78,7 +78,8 @@ impl RouterCore {
         Ok(self.any_group_has(feature) || self.supported_recently(group, feature, deadline).await?)
     }
 
-    fn any_group_has(&self, feature: Feature) -> bool {
+    /// Whether a group is known to have a feature. No node is asked.
+    pub(crate) fn any_group_has(&self, feature: Feature) -> bool {
         self.levels.0.lock().values().any(|(level, _)| feature.exists_at(*level))
     }
 
@@ -155,7 +156,7 @@ impl RouterCore {
     }
 }
 
-fn not_ready(feature: Feature) -> Error {
+pub(crate) fn not_ready(feature: Feature) -> Error {
     let reason = "it needs release 0.1.2 on all nodes; 'status' shows their releases".into();
     Error::NotReady { what: feature.what().into(), reason }
 }

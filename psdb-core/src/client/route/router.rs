@@ -159,13 +159,18 @@ impl RouterCore {
         &self.env
     }
 
+    /// Whether all nodes are in this process, so that their answers need no check.
+    pub(crate) fn is_within_process(&self) -> bool {
+        self.caller.transport().is_within_process()
+    }
+
     /// Decodes a document that a shard has sent.
     ///
     /// # Errors
     ///
     /// [`Error::InvalidDocument`] when the bytes are not a document.
     pub(crate) fn received(&self, document: Bytes) -> Result<EncodedDocument> {
-        if self.caller.transport().is_within_process() {
+        if self.is_within_process() {
             return Ok(EncodedDocument::from_verified(document));
         }
         EncodedDocument::from_bytes(document)

@@ -237,6 +237,21 @@ impl Builder {
         Ok(Bytes::from(std::mem::take(&mut self.bytes)))
     }
 
+    /// As [`Builder::finish`], but the builder keeps its memory, for [`Builder::restart`].
+    pub(crate) fn root(&mut self) -> Result<ObjectRef<'_>, DuplicateName> {
+        assert!(self.outer.is_empty(), "{} containers were left open", self.outer.len());
+        self.finish_object(self.open)?;
+        Ok(ObjectRef { body: &self.bytes[1..] })
+    }
+
+    /// Drops what was written, and begins another document.
+    pub(crate) fn restart(&mut self) {
+        self.bytes.truncate(1);
+        self.open = OpenContainer { body: 1, first_offset: 0 };
+        self.outer.clear();
+        self.offsets.clear();
+    }
+
     /// Copies the fields at these positions of another object, names included.
     pub(crate) fn copy_fields(&mut self, object: ObjectRef<'_>, fields: Range<usize>) {
         // The entries follow one another up to the end of the body.

@@ -264,7 +264,7 @@ impl<'a> ObjectRef<'a> {
     }
 
     /// The index of the field called `name`.
-    pub(super) fn index_of(&self, name: &str) -> Option<usize> {
+    pub(crate) fn index_of(&self, name: &str) -> Option<usize> {
         self.find(name).map(|(index, _)| index)
     }
 

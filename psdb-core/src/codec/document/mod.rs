@@ -130,8 +130,7 @@ impl EncodedDocument {
 
     /// Checks bytes from outside as [`EncodedDocument::from_bytes`] does, without taking them.
     pub(crate) fn check(bytes: &[u8]) -> Result<()> {
-        validate::check(bytes)
-            .map_err(|reason| invalid(format!("its encoding is damaged: {reason}")))
+        validate::check(bytes).map_err(damaged)
     }
 
     /// Takes bytes that this process has checked, or that were checked when they were stored and
@@ -196,6 +195,13 @@ impl EncodedDocument {
     }
 }
 
+impl ObjectRef<'_> {
+    /// Checks the body of an object from outside.
+    pub(crate) fn check(body: &[u8]) -> Result<()> {
+        validate::check_object(body, 0).map_err(damaged)
+    }
+}
+
 impl Value {
     /// Makes a value of any serde type, in the way in which documents store it.
     ///
@@ -230,6 +236,10 @@ impl Value {
 fn finish(mut builder: Builder) -> Result<EncodedDocument> {
     let bytes = builder.finish().map_err(|DuplicateName(name)| invalid(duplicate(&name)))?;
     Ok(EncodedDocument(bytes))
+}
+
+fn damaged(reason: &str) -> Error {
+    invalid(format!("its encoding is damaged: {reason}"))
 }
 
 fn invalid(reason: impl Into<String>) -> Error {

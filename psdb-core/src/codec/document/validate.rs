@@ -68,7 +68,7 @@ fn check_array(body: &[u8], depth: usize) -> Check<()> {
     if at == body.len() { Ok(()) } else { Err("bytes of an array belong to no element") }
 }
 
-fn check_object(body: &[u8], depth: usize) -> Check<()> {
+pub(super) fn check_object(body: &[u8], depth: usize) -> Check<()> {
     let ordered = |count| if count > SORTED_ABOVE { count } else { 0 };
     let (table, mut at) = table(body, ordered)?;
 

@@ -20,7 +20,7 @@ use super::meter::Meter;
 use super::object::compare::elements_equal;
 use super::object::{Object, hash::hash};
 use super::{Context, evaluate};
-use crate::codec::ObjectRef;
+use crate::codec::{ObjectRef, ValueRef};
 
 /// The most constants that are compared one after another.
 const MAX_SCANNED: usize = 8;
@@ -70,7 +70,8 @@ impl Table {
     fn new(values: &[Code]) -> Eval<Table> {
         let meter = Meter::default();
         let document = ObjectRef { body: &[0; 4] };
-        let objects = values.iter().map(|code| evaluate((code, &[]), document, &meter, Ok));
+        let objects =
+            values.iter().map(|code| evaluate((code, &[]), ValueRef::Object(document), &meter, Ok));
         let objects = objects.collect::<Eval<Vec<Object<'_>>>>()?;
 
         let mut hashes = Vec::with_capacity(objects.len());

@@ -188,6 +188,13 @@ impl Meter {
         self.charge(count.div_ceil(COUNTED_ENTRIES)).map_err(ended)
     }
 
+    /// Charges the steps for copying `bytes` between two lambdas.
+    #[inline]
+    pub(crate) fn copied(&self, bytes: usize) -> Result<(), Error> {
+        self.next_document();
+        self.charge(1 + (bytes as u64 / 64).min(DOCUMENT_FUEL / 2)).map_err(ended)
+    }
+
     /// As [`Meter::keep`], but returns an error if the query then keeps more than it may.
     pub(crate) fn hold(&self, bytes: u64) -> Result<(), Error> {
         self.keep(bytes);

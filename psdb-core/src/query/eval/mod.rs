@@ -52,7 +52,7 @@ use std::rc::{Rc, Weak};
 
 use super::limits::EVALUATION_DEPTH;
 use super::syntax::ast::Comparator;
-use crate::codec::ObjectRef;
+use crate::codec::{ObjectRef, ValueRef};
 use crate::types::Value;
 use code::{Choice, Code, Container, Lambda, Otherwise};
 use constants::Constants;
@@ -66,7 +66,8 @@ type Env<'a> = Option<Rc<Frame<'a>>>;
 
 /// One evaluation of a lambda on one document.
 pub(super) struct Context<'a> {
-    document: ObjectRef<'a>,
+    /// The argument of the lambda: a document, or any result of a pipeline.
+    document: ValueRef<'a>,
     /// The values of the parameters, by slot.
     values: &'a [Value],
     meter: &'a Meter,
@@ -82,7 +83,7 @@ pub(super) struct Context<'a> {
 /// Evaluates `code` on `document` and returns what `take` makes of the value.
 pub(super) fn evaluate<'a, T>(
     (code, values): (&'a Code, &'a [Value]),
-    document: ObjectRef<'a>,
+    document: ValueRef<'a>,
     meter: &'a Meter,
     take: impl FnOnce(Object<'a>) -> Eval<T>,
 ) -> Eval<T> {
@@ -105,7 +106,7 @@ pub(super) fn constant(code: &Code) -> Option<Code> {
     // The budget is small: a lambda may contain thousands of constants, and compiling cannot be
     // cancelled.
     let meter = Meter::default().with_memory(16 * MAX_TEXT_BYTES as u64);
-    let document = ObjectRef { body: &[0; 4] };
+    let document = ValueRef::Object(ObjectRef { body: &[0; 4] });
     let scalar = |value: Object<'_>| {
         Ok(match value {
             Object::None => Some(Code::None),
@@ -133,7 +134,7 @@ impl<'a> Context<'a> {
             Code::Big(value) => Object::Big(Rc::new(value.clone())),
             Code::Time(time) => (**time).clone().into(),
             Code::Parameter(slot) => scalar(&self.values[*slot]),
-            Code::Document => Object::Fields(self.document),
+            Code::Document => Object::of(self.document),
             Code::Builtin(builtin) => Object::Builtin(*builtin),
             Code::Type(kind) => Object::Type(*kind),
             Code::Variable { depth, slot, name } => variable(env, *depth, *slot, name)?,

@@ -113,7 +113,7 @@ pub(crate) fn groups<S: Source>(
 }
 
 /// Whether the first entries have few different values.
-fn has_few_values<S: Source>(source: &S, ranges: &IndexRanges) -> Result<bool> {
+pub(crate) fn has_few_values<S: Source>(source: &S, ranges: &IndexRanges) -> Result<bool> {
     let mut different = 0;
     let mut seen = 0;
     let mut last = Vec::new();

@@ -14,7 +14,7 @@ use crate::query::Meter;
 use crate::query::plan::ranges::KeyRange;
 use crate::query::plan::{Access, ChosenPlan, Plan};
 use crate::query::source::{Direction, Documents, Entry, Source};
-use crate::types::{DocumentId, Result};
+use crate::types::{DocumentId, Error, Result};
 
 /// How many bytes an id takes in memory besides its text.
 const ID_OVERHEAD: u64 = 40;
@@ -98,9 +98,14 @@ pub(crate) fn documents<'a, S: Source>(
             let of_range = |range: &KeyRange| source.index_ids(&ranges.name, range.bounds());
             Box::new(ranges.ranges.iter().flat_map(of_range).filter_map(fetched))
         }
-        Plan::Find(access) => {
-            Box::new(ids(source, access, meter)?.into_iter().map(Ok).filter_map(fetched))
-        }
+        Plan::Find(access) => match ids(source, access, meter) {
+            // There are too many ids to keep in memory. A scan has their documents too.
+            Err(Error::QueryLimit { .. }) if meter.may_scan() => {
+                meter.set_kept(0);
+                source.documents(None)
+            }
+            ids => Box::new(ids?.into_iter().map(Ok).filter_map(fetched)),
+        },
         // A plan in index order never has ranges of array elements. If it had, a scan would still
         // be correct.
         Plan::Scan | Plan::InOrder { .. } => source.documents(None),

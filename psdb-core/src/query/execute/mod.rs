@@ -12,4 +12,5 @@ pub(super) mod parallel;
 pub(super) mod prefetch;
 pub(super) mod resume;
 pub(super) mod selection;
+mod spilled;
 pub(super) mod top_k;

@@ -2,7 +2,7 @@
 //!
 //! Invariants:
 //! 1. Results with equal keys are in `_id` order, in ascending and in descending queries.
-//! 2. The kept results take at most [`RESULT_BYTES`]. A query that needs more is refused.
+//! 2. The kept results take at most [`RESULT_BYTES`]. A query that needs more has to spill.
 //! 3. If K is larger than [`MAX_SHARED_RESULTS`], the kept documents are copied and share no page
 //!    with the source. Otherwise each of them could keep a whole page in memory.
 //!

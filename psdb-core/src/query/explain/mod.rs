@@ -23,6 +23,7 @@ use super::plan::{ChosenPlan, Plan};
 use super::source::{Direction, Documents, Estimate, Ids, LookAtEntry, Source, SourceIndex};
 use super::{Meter, PlanTree, Program};
 use crate::codec::EncodedDocument;
+use crate::env::Env;
 use crate::types::{DocumentId, IndexName, Result, Value, counted};
 use remaining_filter::residual;
 
@@ -76,6 +77,16 @@ pub fn analyze<S: Source>(
     query: &Asked<'_>,
     cancelled: Option<Arc<AtomicBool>>,
 ) -> Result<PlanTree> {
+    analyze_spilling(source, query, cancelled, None)
+}
+
+/// As [`analyze`]. A sort may spill into the temporary files of `env`.
+pub(crate) fn analyze_spilling<S: Source>(
+    source: S,
+    query: &Asked<'_>,
+    cancelled: Option<Arc<AtomicBool>>,
+    env: Option<&Env>,
+) -> Result<PlanTree> {
     let query = &query.with_constants();
     let mut chosen = choose(&source, query.plan_request())?;
 
@@ -83,6 +94,9 @@ pub fn analyze<S: Source>(
     let read = ReadCounters::default();
     let counting = CountingSource { source, read: read.clone() };
     let mut execution = Execution::of(counting, query);
+    if let Some(env) = env {
+        execution = execution.spilling(env);
+    }
     if let Some(cancelled) = cancelled {
         execution = execution.metered(Meter::new(Some(cancelled)));
     }

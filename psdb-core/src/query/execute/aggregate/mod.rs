@@ -1,5 +1,5 @@
 //! Groups of documents and the value computed for each: `group LAMBDA sum LAMBDA`,
-//! `distinct LAMBDA`.
+//! `distinct LAMBDA`, as release 0.1.1 requests them. Later clients send a `pipeline` instead.
 //!
 //! Every shard builds [`Groups`] from its documents. The client merges them and computes the final
 //! values. Two keys are one group if they are equal in Python: `1`, `1.0` and `True`, or one time

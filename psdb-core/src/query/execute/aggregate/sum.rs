@@ -35,7 +35,7 @@ impl Sum {
     }
 
     /// Adds `value` to the expansion.
-    fn add_float(&mut self, value: f64) {
+    pub(crate) fn add_float(&mut self, value: f64) {
         self.is_float = true;
         if !value.is_finite() {
             self.special += value;
@@ -44,10 +44,11 @@ impl Sum {
 
         // Add the value to each float in turn. `low` is the exact rounding error of each addition.
         let mut carried = value;
-        let mut kept = Vec::with_capacity(self.floats.len() + 1);
-        for part in &self.floats {
+        let mut kept = 0;
+        for at in 0..self.floats.len() {
+            let part = self.floats[at];
             let (large, small) =
-                if carried.abs() < part.abs() { (*part, carried) } else { (carried, *part) };
+                if carried.abs() < part.abs() { (part, carried) } else { (carried, part) };
             let high = large + small;
             if !high.is_finite() {
                 self.special += high;
@@ -56,21 +57,49 @@ impl Sum {
             }
             let low = small - (high - large);
             if low != 0.0 {
-                kept.push(low);
+                self.floats[kept] = low;
+                kept += 1;
             }
             carried = high;
         }
 
-        kept.push(carried);
-        self.floats = kept;
+        self.floats.truncate(kept);
+        self.floats.push(carried);
+    }
+
+    #[inline]
+    pub(crate) fn add_int(&mut self, value: i128) {
+        match self.integers.checked_add(value) {
+            Some(integers) => self.integers = integers,
+            None => self.add_float(value as f64),
+        }
+    }
+
+    /// Adds the exact product of two floats.
+    pub(crate) fn add_product(&mut self, a: f64, b: f64) {
+        let rounded = a * b;
+        self.add_float(rounded);
+        let error = a.mul_add(b, -rounded);
+        if error != 0.0 && rounded.is_finite() {
+            self.add_float(error);
+        }
+    }
+
+    /// The standard deviation of a sample of `count` floats, from their sum and that of their
+    /// squares. The difference of the two is exact, so values that are close lose no digits.
+    pub(crate) fn deviation([sum, squares]: &[Sum; 2], count: u64) -> f64 {
+        let count = count as f64;
+        let mut spread = Sum { special: squares.special, ..Sum::default() };
+        squares.floats.iter().for_each(|part| spread.add_product(*part, count));
+        for a in &sum.floats {
+            sum.floats.iter().for_each(|b| spread.add_product(-a, *b));
+        }
+        (spread.float() / (count * (count - 1.0))).abs().sqrt()
     }
 
     /// Adds another sum.
     pub fn join(&mut self, other: &Sum) {
-        match self.integers.checked_add(other.integers) {
-            Some(integers) => self.integers = integers,
-            None => self.add_float(other.integers as f64),
-        }
+        self.add_int(other.integers);
         other.floats.iter().for_each(|part| self.add_float(*part));
         self.special += other.special;
         self.is_float |= other.is_float;

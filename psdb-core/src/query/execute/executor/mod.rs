@@ -6,6 +6,7 @@
 //! order, index       reads in the order of the index until there are enough (`index_order_scan`)
 //! order, too large   reads in the order of an index, page by page (`ordered_ids`)
 //! order              finds every match with its key; sorts them, or keeps the first K (`top_k`)
+//! order, many        finds every match, and sorts them on disk if necessary (`spilled`)
 //! count              uses the keys alone where they are certain (`index_only`)
 //! ```
 //! A long scan uses several cores (`parallel`).
@@ -37,17 +38,23 @@ use super::ordered_ids::{NextDocuments, OrderedIds};
 use super::parallel::{Sifted, fold};
 use super::prefetch::{AtHand, DOCUMENTS_AT_ONCE, Prefetch};
 use super::resume::PageStart;
+use super::spilled::{self, SpilledResults};
 use super::top_k::{RankedResult, TopK};
 use crate::codec::{EncodedDocument, ObjectRef, Place, ValueRef};
+use crate::env::Env;
 use crate::query::plan::planner::{PlanRequest, choose, in_order_of_index};
 use crate::query::plan::ranges::IndexRanges;
 use crate::query::plan::{ChosenPlan, Plan};
 use crate::query::source::Source;
+use crate::query::spill::{Runs, Sorter};
 use crate::query::{Asked, EvalError, Meter, Program};
 use crate::types::{DocumentId, Error, Result, Value};
 
 /// About how many bytes a waiting result takes besides its values.
 const RESULT_OVERHEAD: u64 = 96;
+
+/// A sort for more results than these expects to spill.
+const MAX_TOP_RESULTS: u64 = 1_000;
 
 /// The documents on which a lambda raised, and which therefore do not match.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -105,6 +112,8 @@ pub struct Execution<S: Source> {
     state: State,
     /// The plan that took the place of the chosen one, whose results needed too much memory.
     second_plan: Option<Plan>,
+    /// Has the temporary files. Without it, a sort that outgrows its memory is refused.
+    env: Option<Env>,
 }
 
 enum State {
@@ -121,6 +130,8 @@ enum State {
     /// These results come next, then the documents with these ids. Both are in the order of the
     /// query.
     InOrder(VecDeque<Found>, OrderedIds),
+    /// As `Ready`, but the results may be on disk.
+    Spilled(Box<SpilledResults>),
 }
 
 /// The id of a stored document. Every source yields documents that have one.
@@ -267,7 +278,17 @@ impl<S: Source> Execution<S> {
         let lambdas = Lambdas { filter, order, select: None };
         let after = None;
         let second_plan = None;
-        Execution { source, lambdas, after, remaining, skipped, meter, state, second_plan }
+        Execution {
+            source,
+            lambdas,
+            after,
+            remaining,
+            skipped,
+            meter,
+            state,
+            second_plan,
+            env: None,
+        }
     }
 
     /// The query that `asked` describes.
@@ -305,6 +326,13 @@ impl<S: Source> Execution<S> {
         self
     }
 
+    /// Lets a sort spill into the temporary files of `env`.
+    #[must_use]
+    pub(crate) fn spilling(mut self, env: &Env) -> Self {
+        self.env = self.lambdas.order.is_some().then(|| env.clone());
+        self
+    }
+
     /// The next results: at most `max_documents`. The page also ends when its results have
     /// `max_bytes` or more.
     ///
@@ -331,6 +359,19 @@ impl<S: Source> Execution<S> {
             State::InOrder(ready, ids) => {
                 self.next_in_order(ready, ids, max_documents, max_bytes)?
             }
+            State::Spilled(mut results) => {
+                let (mut found, mut bytes) = (Vec::new(), 0);
+                while found.len() < max_documents
+                    && bytes < max_bytes
+                    && let Some(next) = results.next()?
+                {
+                    bytes += next.page_size();
+                    found.push(next);
+                }
+                let finished = results.is_finished();
+                self.state = State::Spilled(results);
+                (found, finished)
+            }
             State::NotStarted => unreachable!("a query begins before its first page"),
         };
 
@@ -344,6 +385,7 @@ impl<S: Source> Execution<S> {
             State::Sifted(sifted) => sifted.ids.len() as u64 * RESULT_OVERHEAD,
             State::Ids(ids) => ids.len() as u64 * RESULT_OVERHEAD,
             State::Ready(ready) => ready.iter().map(Found::kept_size).sum(),
+            State::Spilled(results) => results.held_bytes(),
             State::InOrder(ready, ids) => {
                 ids.bytes() + ready.iter().map(Found::kept_size).sum::<u64>()
             }
@@ -372,20 +414,22 @@ impl<S: Source> Execution<S> {
 
     /// Chooses a plan, and does the work that is necessary before the first result is known. If the
     /// results would need too much memory, and an index has their order, they are read in that
-    /// order instead.
+    /// order instead. Without such an index they spill.
     fn begin(&mut self) -> Result<State> {
         let chosen = choose(&self.source, self.plan_request())?;
         self.meter.expect(chosen.documents)?;
 
+        let is_top_k = self.remaining <= MAX_TOP_RESULTS;
         let refused = match self.begin_plan(chosen) {
             Err(Error::QueryLimit { limit }) => Error::QueryLimit { limit },
             begun => return begun,
         };
-        let Some(plan) = in_order_of_index(&self.source, self.plan_request())? else {
-            return Err(refused);
-        };
 
         self.skipped = Skipped::new(self.skipped.strict);
+        let Some(plan) = in_order_of_index(&self.source, self.plan_request())? else {
+            let Some(env) = self.env.clone().filter(|_| is_top_k) else { return Err(refused) };
+            return self.sort_all(&choose(&self.source, self.plan_request())?, &env);
+        };
         let state = self.in_order_of_index(&plan);
         self.second_plan = Some(plan);
         state.ok_or(refused)
@@ -416,8 +460,40 @@ impl<S: Source> Execution<S> {
             (Plan::InOrder { ranges, fixed, descending }, Some(_)) => {
                 self.first_in_index_order(ranges, *fixed, *descending).map(State::Ready)
             }
-            _ => self.first_by_key(&chosen).map(State::Ready),
+            _ => match self.env.clone().filter(|_| self.remaining > MAX_TOP_RESULTS) {
+                Some(env) => self.sort_all(&chosen, &env),
+                None => self.first_by_key(&chosen).map(State::Ready),
+            },
         }
+    }
+
+    /// Sorts the results among all documents that the plan yields, however many they are.
+    fn sort_all(&mut self, chosen: &ChosenPlan, env: &Env) -> Result<State> {
+        let (lambdas, strict) = (&self.lambdas, self.skipped.strict);
+        let (limit, descending) = (Some(self.remaining), lambdas.is_descending());
+        let after = self.after.as_ref();
+        let after = after.map(|(key, id)| spilled::place(key.as_ref(), descending, id.as_str()));
+
+        let begin = || (Sorter::new(env, limit), Skipped::new(strict));
+        let plan = (chosen, lambdas.filter.as_ref());
+        let parts =
+            fold(&self.source, plan, &self.meter, begin, |(all, skipped), document, meter| {
+                meter.set_kept(0);
+                let Some(values) = lambdas.values(document, skipped, meter)? else { return Ok(()) };
+                let place = spilled::place(values.0.as_ref(), descending, id_of(document));
+                if after.as_ref().is_some_and(|after| place <= *after) || !all.wants(&place) {
+                    return Ok(());
+                }
+                spilled::push(all, &place, &values, document)
+            })?;
+
+        let mut runs = Runs::new(env);
+        for (sorter, skipped) in parts {
+            self.skipped.join(skipped);
+            runs.join(sorter.finish()?);
+        }
+        let (sorted, _) = runs.merge(limit, &self.meter)?;
+        Ok(State::Spilled(Box::new(SpilledResults::new(sorted))))
     }
 
     /// Begins to read in the order of an index. `None` for other plans.

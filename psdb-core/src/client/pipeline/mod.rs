@@ -1,0 +1,206 @@
+//! A pipeline with its steps, before it runs.
+//!
+//! - `prepare`: checks it, and decides how each join finds its documents. `explain`: shows that.
+//! - `shards`: merges what the shards return. `stages`: the steps that run in the client.
+//! - `cursor`: the results. `insert`: writes them to a database.
+//!
+//! **See also:** `query::pipeline`, which has the steps themselves.
+
+mod cursor;
+mod explain;
+mod insert;
+mod prepare;
+mod shards;
+mod stages;
+
+use std::future::{Future, IntoFuture};
+use std::pin::Pin;
+use std::time::Duration;
+
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+
+pub use cursor::PipelineCursor;
+pub(super) use cursor::Results;
+pub(super) use prepare::Request;
+
+use super::database::Database;
+use crate::query::pipeline::{Join, PipelineSpec, SortKey, Step, Summary};
+use crate::query::{Lambda, PlanTree};
+use crate::types::{Result, Value};
+
+/// A pipeline that has not started yet. Add its steps, then await it for a [`PipelineCursor`].
+///
+/// Each step gets the results of the one before. Its errors name it by its number, from 1.
+#[must_use = "a pipeline runs when this is awaited"]
+pub struct Pipeline<V = Value> {
+    request: Request,
+    /// Converts a result into the type of the caller.
+    read: fn(Value) -> Result<V>,
+}
+
+impl<T> Database<T> {
+    /// Starts a pipeline, whose first step gets all documents in the order of their ids.
+    ///
+    /// # Examples
+    ///
+    /// ```
+    /// use psdb_core::Cluster;
+    /// use psdb_core::query::pipeline::{SortKey, Summary};
+    /// use serde_json::json;
+    ///
+    /// # tokio::runtime::Runtime::new()?.block_on(async {
+    /// let cluster = Cluster::memory().await?;
+    /// let films = cluster.client().create_database("films").await?;
+    /// films.insert_many([json!({"genres": ["war", "drama"]}), json!({"genres": ["war"]})]).await?;
+    ///
+    /// let genres = films
+    ///     .pipeline()
+    ///     .unnest("lambda d: d['genres']")
+    ///     .group(Summary::by("genre", "lambda genre: genre").count("films"))
+    ///     .sort([SortKey::descending("lambda d: d['films']")])
+    ///     .select("lambda d: [d['genre'], d['films']]")
+    ///     .typed::<(String, u32)>();
+    /// let genres: Vec<_> = genres.await?.try_collect().await?;
+    /// assert_eq!(genres, [("war".to_owned(), 2), ("drama".to_owned(), 1)]);
+    /// # Ok::<(), psdb_core::Error>(())
+    /// # })?;
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
+    pub fn pipeline(&self) -> Pipeline {
+        let (database, spec) = (self.untyped(), PipelineSpec::default());
+        Pipeline { request: Request { database, spec, max_age: None }, read: Ok }
+    }
+}
+
+impl<V> Pipeline<V> {
+    /// The same pipeline on any replica whose state is at most `max_age` old.
+    pub(super) fn with_max_age(mut self, max_age: Duration) -> Self {
+        self.request.max_age = Some(max_age);
+        self
+    }
+
+    /// Replaces its steps, its parameters and its strictness with those of `spec`.
+    pub fn described_by(mut self, spec: PipelineSpec) -> Self {
+        self.request.spec = spec;
+        self
+    }
+
+    /// Adds any step.
+    pub fn step(mut self, step: Step) -> Self {
+        self.request.spec.steps.push(step);
+        self
+    }
+
+    /// Keeps the results for which the lambda is true.
+    pub fn filter(self, filter: impl Into<Lambda>) -> Self {
+        self.step(Step::Filter(filter.into()))
+    }
+
+    /// Replaces each result with the value of the lambda, any JSON value.
+    pub fn select(self, value: impl Into<Lambda>) -> Self {
+        self.step(Step::Select(value.into()))
+    }
+
+    /// Sets the field `name` of each result to the value of the lambda.
+    pub fn set(self, name: &str, value: impl Into<Lambda>) -> Self {
+        self.step(Step::Set { name: name.to_owned(), value: value.into() })
+    }
+
+    /// Replaces each result with the elements of the list that the lambda returns.
+    pub fn unnest(self, list: impl Into<Lambda>) -> Self {
+        self.step(Step::Unnest { list: list.into(), name: None })
+    }
+
+    /// Repeats each result for each element of a list, with the element in the field `name`.
+    pub fn unnest_as(self, list: impl Into<Lambda>, name: &str) -> Self {
+        self.step(Step::Unnest { list: list.into(), name: Some(name.to_owned()) })
+    }
+
+    /// Repeats each result for each matching document of another database.
+    pub fn join(self, join: Join) -> Self {
+        self.step(Step::Join(join))
+    }
+
+    /// Replaces the results with one for each group, in the order of the keys.
+    pub fn group(self, summary: Summary) -> Self {
+        self.step(Step::Group(summary))
+    }
+
+    /// Sorts by the first key, then by the next. Equal results keep their order.
+    pub fn sort(self, keys: impl Into<Vec<SortKey>>) -> Self {
+        self.step(Step::Sort(keys.into()))
+    }
+
+    /// Leaves out this number of results.
+    pub fn skip(self, results: u64) -> Self {
+        self.step(Step::Skip(results))
+    }
+
+    /// Keeps at most this number of results.
+    pub fn limit(self, results: u64) -> Self {
+        self.step(Step::Limit(results))
+    }
+
+    /// Chooses `size` results at random. The same seed chooses the same from the same documents.
+    pub fn sample(self, size: u64, seed: Option<u64>) -> Self {
+        self.step(Step::Sample { size, seed })
+    }
+
+    /// Inserts the results into a database that exists, as the last step. The only result is then
+    /// `{"inserted": N}`.
+    ///
+    /// If a result is refused after others were inserted, the error is
+    /// [`crate::Error::PartlyDone`]. In a transaction, that ends the transaction instead.
+    pub fn insert_into(self, database: &str) -> Self {
+        self.step(Step::InsertInto(database.to_owned()))
+    }
+
+    /// Sets the value of a name in all its lambdas, as [`super::Find::bind`] does.
+    pub fn bind<S: Serialize + ?Sized>(mut self, name: &str, value: &S) -> Self {
+        self.request.spec.parameters.set(name, value);
+        self
+    }
+
+    /// Fails with [`crate::Error::LambdaRaised`] when a lambda raises an exception, instead of
+    /// skipping the result.
+    pub fn strict(mut self) -> Self {
+        self.request.spec.strict = true;
+        self
+    }
+
+    /// Returns the results as a type of yours: any serde type.
+    pub fn typed<U: DeserializeOwned>(self) -> Pipeline<U> {
+        Pipeline { request: self.request, read: Value::into_typed }
+    }
+
+    /// Returns its plan without running it: which step runs where, and which indexes are used.
+    ///
+    /// # Errors
+    ///
+    /// [`crate::Error::InvalidQuery`] and [`crate::Error::InvalidRequest`] for a step,
+    /// [`crate::Error::DatabaseNotFound`], [`crate::Error::Unavailable`].
+    pub async fn explain(self) -> Result<PlanTree> {
+        self.request.explain(false).await
+    }
+
+    /// Runs it, and returns its plan with the number of results of each step, the bytes that were
+    /// spilled to disk, and the time. It inserts nothing.
+    ///
+    /// # Errors
+    ///
+    /// As [`Pipeline::explain`], and as for running it.
+    pub async fn analyze(self) -> Result<PlanTree> {
+        self.request.explain(true).await
+    }
+}
+
+impl<V: 'static> IntoFuture for Pipeline<V> {
+    type Output = Result<PipelineCursor<V>>;
+    type IntoFuture = Pin<Box<dyn Future<Output = Self::Output> + Send>>;
+
+    fn into_future(self) -> Self::IntoFuture {
+        let Pipeline { request, read } = self;
+        Box::pin(async move { Ok(PipelineCursor::new(request.run().await?, read)) })
+    }
+}

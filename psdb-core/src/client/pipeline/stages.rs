@@ -1,0 +1,192 @@
+//! The stages of a pipeline in the client. Each takes pages of records from the one before.
+//!
+//! Lambdas and temporary files are used on a blocking thread only.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use super::prepare::{Reader, next_document};
+use crate::env::{Env, Instant, timeout_at};
+use crate::query::Meter;
+use crate::query::pipeline::{Grouping, Label, Progress, Reducer, Report, Runner, Segment};
+use crate::query::spill::Records;
+use crate::transport::BoxFuture;
+use crate::types::{Error, Outcome, Result, Value};
+
+/// When a page has to be ready, and how long its caller has waited by then.
+pub(super) type Deadline = (Instant, Duration);
+
+/// A source of sorted records.
+pub(super) trait Stage: Send {
+    /// The next records, which may be none; `None` after the last.
+    fn next(&mut self, deadline: Deadline) -> BoxFuture<'_, Result<Option<Records>>>;
+
+    /// The counts of this stage and of those before it.
+    fn report(&self) -> Report;
+}
+
+/// Stops the work of its meters when it is dropped.
+#[derive(Default)]
+pub(super) struct Cancel(Arc<AtomicBool>);
+
+/// Skips, limits and counts the results of a step.
+pub(super) struct Window {
+    /// `None` when no more is needed.
+    input: Option<Box<dyn Stage>>,
+    step: u8,
+    skip: u64,
+    left: u64,
+    /// Its own counts, and those of an input that was dropped.
+    report: Report,
+}
+
+/// Finishes groups.
+pub(super) struct Reducing {
+    input: Box<dyn Stage>,
+    /// `None` after the last group.
+    reducer: Option<Reducer>,
+}
+
+/// Runs a segment.
+pub(super) struct Computing {
+    input: Box<dyn Stage>,
+    source: Reader,
+    /// `None` while it computes.
+    runner: Option<Box<Runner>>,
+    _cancel: Cancel,
+}
+
+/// Runs `work` on a blocking thread. It goes on after the deadline, until it is cancelled.
+pub(super) async fn compute<T: Send + 'static>(
+    env: &Env,
+    (deadline, after): Deadline,
+    work: impl FnOnce() -> T + Send + 'static,
+) -> Result<T> {
+    Env::cooperate().await;
+    let is_late = env.instant() >= deadline;
+    let done = if is_late { None } else { timeout_at(deadline, env.blocking(work)).await.ok() };
+    let (what, outcome) = ("the steps of the pipeline", Outcome::NotApplied);
+    done.ok_or_else(|| Error::DeadlineExceeded { what: what.to_owned(), after, outcome })
+}
+
+impl Cancel {
+    /// Returns a function that makes the full budgets of a query.
+    pub(super) fn meters(&self) -> impl Fn() -> Meter + Send + use<> {
+        let flag = self.0.clone();
+        move || Meter::new(Some(flag.clone()))
+    }
+}
+
+impl Drop for Cancel {
+    fn drop(&mut self) {
+        self.0.store(true, Ordering::Relaxed);
+    }
+}
+
+impl Window {
+    pub(super) fn new(input: Box<dyn Stage>, step: u8, skip: u64, limit: u64) -> Window {
+        Window { input: Some(input), step, skip, left: limit, report: Report::default() }
+    }
+}
+
+impl Stage for Window {
+    fn next(&mut self, deadline: Deadline) -> BoxFuture<'_, Result<Option<Records>>> {
+        Box::pin(async move {
+            let Some(input) = self.input.as_mut().filter(|_| self.left > 0) else {
+                return Ok(None);
+            };
+            let Some(mut page) = input.next(deadline).await? else { return Ok(None) };
+            self.skip -= page.take_first(self.skip).1;
+            let (page, count) = page.take_first(self.left);
+            self.left -= count;
+            self.report.count(self.step, count);
+
+            // Stop the steps before this one, although later ones may still take long.
+            if self.left == 0 {
+                (self.report, self.input) = (self.report(), None);
+            }
+            Ok(Some(page))
+        })
+    }
+
+    fn report(&self) -> Report {
+        let mut report = self.input.as_ref().map(|input| input.report()).unwrap_or_default();
+        report.add_later(&self.report);
+        report
+    }
+}
+
+impl Reducing {
+    pub(super) fn new(input: Box<dyn Stage>, label: Label, grouping: Grouping) -> Reducing {
+        Reducing { input, reducer: Some(Reducer::new(label, grouping)) }
+    }
+}
+
+impl Stage for Reducing {
+    fn next(&mut self, deadline: Deadline) -> BoxFuture<'_, Result<Option<Records>>> {
+        Box::pin(async move {
+            let Some(reducer) = &mut self.reducer else { return Ok(None) };
+            Env::cooperate().await;
+            let records = self.input.next(deadline).await?;
+            let is_last = records.is_none();
+            let groups = reducer.reduce(records)?;
+            if is_last {
+                self.reducer = None;
+            }
+            Ok(Some(groups))
+        })
+    }
+
+    fn report(&self) -> Report {
+        self.input.report()
+    }
+}
+
+impl Computing {
+    pub(super) fn new(input: Box<dyn Stage>, source: &Reader, segment: Segment) -> Computing {
+        let cancel = Cancel::default();
+        let runner = Runner::new(segment, source.database.router().env(), cancel.meters()());
+        Computing { input, source: source.clone(), runner: Some(Box::new(runner)), _cancel: cancel }
+    }
+}
+
+impl Stage for Computing {
+    fn next(&mut self, deadline: Deadline) -> BoxFuture<'_, Result<Option<Records>>> {
+        Box::pin(async move {
+            let env = self.source.database.router().env();
+            while let Some(mut runner) = self.runner.take() {
+                let (progress, runner) =
+                    compute(env, deadline, move || (runner.advance(), runner)).await?;
+                let runner = self.runner.insert(runner);
+                match progress? {
+                    Progress::Output(page) => return Ok(Some(page)),
+                    Progress::Finished => break,
+                    Progress::NeedsInput => runner.feed(self.input.next(deadline).await?),
+                    Progress::NeedsMatches(keys) => look_up(&self.source, runner, keys).await?,
+                }
+            }
+            Ok(None)
+        })
+    }
+
+    fn report(&self) -> Report {
+        let mut report = self.input.report();
+        self.runner.iter().for_each(|runner| report.add_later(runner.report()));
+        report
+    }
+}
+
+/// Gives a join the documents that have these keys.
+async fn look_up(source: &Reader, runner: &mut Runner, keys: Vec<Value>) -> Result<()> {
+    let count = keys.len();
+    let Some((label, database, filter)) = runner.lookup_of(keys) else { return Ok(()) };
+    let found = async {
+        let mut matches = source.sibling(&database).find(Some(filter)).await?;
+        while let Some(document) = next_document(&mut matches).await?
+            && runner.add_match(document, count)?
+        {}
+        Ok(())
+    };
+    found.await.map_err(|error| label.name(error))
+}

@@ -1,0 +1,357 @@
+//! Adds rows to their groups, and turns the groups into records.
+
+use std::collections::HashMap;
+
+use super::{Best, Extreme, HEAD, Head, Partial, State, ordered};
+use crate::codec::{ValueRef, frame};
+use crate::query::pipeline::job::{Flow, Place, Stop, present};
+use crate::query::pipeline::row::Row;
+use crate::query::pipeline::segment::{Grouping, Kind, Measure};
+use crate::query::program::Computed;
+use crate::query::spill::Sorter;
+use crate::query::{Meter, PyError, value_size};
+use crate::types::{Result, Value};
+
+/// About how many bytes a group takes besides its values and aggregates.
+const GROUP_BYTES: usize = 192;
+/// About how many bytes an aggregate of a group takes besides its values.
+const PARTIAL_BYTES: usize = 160;
+/// About how many bytes a kept value takes besides its own.
+const ITEM_BYTES: usize = 64;
+
+/// The groups that are in memory.
+pub(in crate::query::pipeline) struct Grouper {
+    memory_bytes: usize,
+    bytes: usize,
+    /// The position of each group among the heads, by its keys.
+    positions: HashMap<Box<[u8]>, usize>,
+    heads: Vec<Head>,
+    /// The keys of the row, and behind them those of an item.
+    key: Vec<u8>,
+}
+
+/// One row for one aggregate.
+struct Adding<'a> {
+    measure: &'a Measure,
+    row: Row<'a>,
+    place: Place<'a>,
+    keeps_nulls: bool,
+    meter: &'a Meter,
+}
+
+/// A value for a sum.
+#[derive(Clone, Copy)]
+enum Number {
+    Int(i128),
+    Float(f64),
+}
+
+impl Grouper {
+    pub(in crate::query::pipeline) fn new(memory_bytes: usize) -> Grouper {
+        Grouper {
+            memory_bytes,
+            bytes: 0,
+            positions: HashMap::new(),
+            heads: Vec::new(),
+            key: Vec::new(),
+        }
+    }
+
+    /// Adds a row. With a `count` it stands for as many. An exception of
+    /// an aggregate is returned after the others have their values.
+    #[inline]
+    pub(in crate::query::pipeline) fn add(
+        &mut self,
+        grouping: &Grouping,
+        (place, row, count): (Place<'_>, Row<'_>, Option<u64>),
+        sorter: &mut Sorter,
+        meter: &Meter,
+    ) -> Flow {
+        self.key.clear();
+        for (_, call) in &grouping.keys {
+            call.on(row.value, meter)?.write_key(&mut self.key);
+        }
+        meter.copied(self.key.len())?;
+        let known = match grouping.keys.len() {
+            0 => (!self.heads.is_empty()).then_some(0),
+            _ => self.positions.get(self.key.as_slice()).copied(),
+        };
+        let position = match known {
+            Some(position) if place.is_in_order => position,
+            known => self.begin(grouping, (place, row), known, meter)?,
+        };
+
+        let (keys_bytes, keeps_nulls) = (self.key.len(), grouping.keeps_nulls);
+        let mut raised = None;
+        let partials = self.heads[position].partials.iter_mut();
+        for ((measure, partial), number) in grouping.measures.iter().zip(partials).zip(1..) {
+            if measure.kind == Kind::Count {
+                partial.count += count.unwrap_or(1);
+                continue;
+            }
+            self.key.truncate(keys_bytes);
+            self.key.push(number);
+            match (Adding { measure, row, place, keeps_nulls, meter }).add(
+                partial,
+                &mut self.key,
+                sorter,
+            ) {
+                Ok(bytes) => self.bytes = self.bytes.saturating_add_signed(bytes),
+                Err(Stop::Raised(exception)) => raised = raised.or(Some(exception)),
+                failed => return failed.map(drop),
+            }
+        }
+
+        if self.bytes > self.memory_bytes {
+            self.flush(sorter)?;
+        }
+        raised.map_or(Ok(()), |raised| Err(Stop::Raised(raised)))
+    }
+
+    /// Makes a row the first of its group, unless the group is `known` and has an earlier one.
+    /// Returns the position of the group.
+    #[inline(never)]
+    fn begin(
+        &mut self,
+        grouping: &Grouping,
+        (place, row): (Place<'_>, Row<'_>),
+        known: Option<usize>,
+        meter: &Meter,
+    ) -> Flow<usize> {
+        let mut first = Vec::new();
+        place.write(&mut first);
+        if let Some(position) = known.filter(|position| self.heads[*position].first < first) {
+            return Ok(position);
+        }
+
+        // A row for which every aggregate raises is in no such group.
+        if grouping.keeps_nulls {
+            let check = |measure| Adding { measure, row, place, keeps_nulls: true, meter }.check();
+            let checks = grouping.measures.iter().map(check);
+            checks.reduce(|a, b| a.or_else(|raised| b.or(Err(raised)))).transpose()?;
+        }
+
+        let keys =
+            grouping.keys.iter().map(|(_, call)| Ok(call.on(row.value, meter)?.into_value()));
+        let keys: Vec<Value> = keys.collect::<Flow<_>>()?;
+        if let Some(position) = known {
+            let head = &mut self.heads[position];
+            (head.first, head.keys) = (first, keys);
+            return Ok(position);
+        }
+
+        let partials: Vec<_> = grouping.measures.iter().map(|it| Partial::new(it.kind)).collect();
+        self.bytes += GROUP_BYTES + PARTIAL_BYTES * partials.len() + first.len() + self.key.len();
+        self.bytes += keys.iter().map(value_size).sum::<u64>() as usize;
+        self.positions.insert(self.key.as_slice().into(), self.heads.len());
+        self.heads.push(Head { first, keys, partials });
+        Ok(self.heads.len() - 1)
+    }
+
+    /// Turns all groups into records.
+    #[inline(never)]
+    pub(in crate::query::pipeline) fn flush(&mut self, sorter: &mut Sorter) -> Result<()> {
+        let mut keys = vec![Box::default(); self.heads.len()];
+        for (key, position) in self.positions.drain() {
+            keys[position] = key;
+        }
+        self.bytes = 0;
+
+        let mut value = Vec::new();
+        for (keys, head) in keys.into_iter().zip(self.heads.drain(..)) {
+            let mut push = |number: u8, item: &[u8], value: &[u8]| {
+                self.key.clear();
+                self.key.extend_from_slice(&keys);
+                self.key.push(number);
+                self.key.extend_from_slice(item);
+                sorter.push(&self.key, &[value])
+            };
+            value.clear();
+            frame::append_bare(&head, &mut value);
+            push(HEAD, &[], &value)?;
+
+            for (partial, number) in head.partials.into_iter().zip(1..) {
+                match partial.state {
+                    State::Numbers(mut numbers) => {
+                        numbers.sort_unstable();
+                        for same in numbers.chunk_by(u64::eq) {
+                            push(
+                                number,
+                                &same[0].to_be_bytes(),
+                                &(same.len() as u32).to_le_bytes(),
+                            )?;
+                        }
+                    }
+                    State::Distinct(values) => {
+                        values.iter().try_for_each(|value| push(number, value, &[]))?;
+                    }
+                    State::Top(best) => {
+                        best.rows.iter().try_for_each(|(key, value)| push(number, key, value))?;
+                    }
+                    _ => {}
+                }
+            }
+        }
+        Ok(())
+    }
+}
+
+impl<'a> Adding<'a> {
+    /// The value for the aggregate; `None` if it is left out.
+    #[inline]
+    fn value(&self) -> Flow<Option<Computed<'a>>> {
+        let Some(call) = &self.measure.value else {
+            return Ok(Some(Computed::Part(self.row.value)));
+        };
+        let value = call.on(self.row.value, self.meter);
+        if self.keeps_nulls { Ok(Some(value?)) } else { present(value) }
+    }
+
+    /// Returns the exception that adding the row would raise.
+    fn check(&self) -> Flow {
+        match (self.value()?, self.measure.kind) {
+            (Some(value), Kind::Sum | Kind::Average) => number(value).map(drop),
+            _ => Ok(()),
+        }
+    }
+
+    /// Adds the row. `key` has the beginning of the aggregate's records. Returns by how many bytes
+    /// the aggregate has grown.
+    #[inline]
+    fn add(&self, partial: &mut Partial, key: &mut Vec<u8>, sorter: &mut Sorter) -> Flow<isize> {
+        let (kind, start) = (self.measure.kind, key.len());
+        if let (Kind::Top(size), State::Top(best)) = (kind, &mut partial.state) {
+            return self.add_to_top(best, size, key, start);
+        }
+
+        let Some(value) = self.value()? else { return Ok(0) };
+        let mut grown = 0;
+        match &mut partial.state {
+            State::Sum(sum) => match number(value)? {
+                Number::Int(number) => sum.add_int(number),
+                Number::Float(number) => sum.add_float(number),
+            },
+            State::Moments(sums) => {
+                let number = number(value)?.float();
+                sums[0].add_float(number);
+                sums[1].add_product(number, number);
+            }
+            State::Numbers(numbers) => {
+                numbers.push(ordered(number(value)?.float()));
+                grown = 2 * size_of::<u64>();
+            }
+            State::Extreme(best) => {
+                value.write_key(key);
+                let rank = best.as_ref().map(|best| best.rank(&key[start..], kind));
+                let is_time = matches!(&value, Computed::New(_, times) if !times.is_empty());
+                let may_win = is_time || !self.place.is_in_order;
+                if rank.is_none_or(|rank| rank.is_lt() || rank.is_eq() && may_win) {
+                    let size = |best: &Option<Box<Extreme>>| {
+                        best.as_ref().map_or(0, |it| it.key.len() + value_size(&it.value) as usize)
+                    };
+                    let (before, mut place) = (size(best), Vec::new());
+                    self.place.write(&mut place);
+                    let key = key[start..].to_vec();
+                    Box::new(Extreme { key, value: value.into_value(), place }).compete(best, kind);
+                    partial.count += 1;
+                    return Ok(size(best) as isize - before as isize);
+                }
+            }
+            State::Distinct(values) => {
+                value.write_key(key);
+                if !values.contains(&key[start..]) {
+                    values.insert(key[start..].into());
+                    grown = ITEM_BYTES + key.len() - start;
+                }
+            }
+            State::Nothing if kind == Kind::Collect => {
+                self.place.write(key);
+                sorter.push(key, &[&encoded(value)])?;
+            }
+            State::Nothing | State::Top(_) => {}
+        }
+        partial.count += 1;
+        Ok(grown as isize)
+    }
+
+    fn add_to_top(
+        &self,
+        best: &mut Best,
+        size: u64,
+        key: &mut Vec<u8>,
+        start: usize,
+    ) -> Flow<isize> {
+        for (at, sort) in self.measure.by.iter().enumerate() {
+            let value = sort.call.on(self.row.value, self.meter);
+            let Some(value) = (if at == 0 { present(value)? } else { Some(value?) }) else {
+                return Ok(0);
+            };
+            sort.write(&value, key);
+        }
+        // Computed for every row, so that the exceptions do not depend on the order of the rows.
+        let Some(value) = self.value()? else { return Ok(0) };
+        let is_wanted =
+            |key: &[u8]| best.bound.as_deref().is_none_or(|bound| &key[start..] < bound);
+        if !is_wanted(key) {
+            return Ok(0);
+        }
+        self.place.write(key);
+        if !is_wanted(key) {
+            return Ok(0);
+        }
+
+        let bytes =
+            |(key, value): &(Vec<u8>, Vec<u8>)| (ITEM_BYTES + key.len() + value.len()) as isize;
+        let row = (key[start..].to_vec(), encoded(value));
+        let mut grown = bytes(&row);
+        best.rows.push(row);
+        if best.rows.len() as u64 / 2 >= size {
+            best.rows.sort_unstable();
+            grown -= best.rows.drain(size as usize..).map(|row| bytes(&row)).sum::<isize>();
+            best.bound = Some(best.rows.last().map(|(key, _)| key.clone()).unwrap_or_default());
+        }
+        Ok(grown)
+    }
+}
+
+impl Number {
+    fn float(self) -> f64 {
+        match self {
+            Number::Int(number) => number as f64,
+            Number::Float(number) => number,
+        }
+    }
+}
+
+#[inline]
+fn number(value: Computed<'_>) -> Flow<Number> {
+    Ok(match value {
+        Computed::Part(ValueRef::Int(number)) | Computed::New(Value::Int(number), _) => {
+            Number::Int(number)
+        }
+        Computed::Part(ValueRef::Float(number)) | Computed::New(Value::Float(number), _) => {
+            Number::Float(number)
+        }
+        Computed::Part(ValueRef::Bool(truth)) | Computed::New(Value::Bool(truth), _) => {
+            Number::Int(truth.into())
+        }
+        other => return Err(no_number(&other)),
+    })
+}
+
+#[cold]
+fn no_number(value: &Computed<'_>) -> Stop {
+    let name = match value {
+        Computed::Part(value) => Row::of(*value).type_name(),
+        Computed::New(value, times) if times.are_all(value) => "datetime.datetime",
+        Computed::New(value, _) => value.type_name(),
+    };
+    let message = format!("unsupported operand type(s) for +: 'int' and '{name}'");
+    Stop::Raised(PyError { kind: "TypeError", message })
+}
+
+fn encoded(value: Computed<'_>) -> Vec<u8> {
+    let mut bytes = Vec::new();
+    frame::append_bare(&value.into_value(), &mut bytes);
+    bytes
+}

@@ -1,0 +1,290 @@
+//! A segment: compiled steps that run together, on a shard or in the client.
+//!
+//! Its steps each work on one result at a time. Its end decides the order in which the results
+//! leave it. Serializing leaves out the programs, and [`Segment::compile`] makes them again.
+
+use std::fmt;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use serde::{Deserialize, Serialize};
+
+use super::join::Table;
+use super::plan::{MAX_AGGREGATES, MAX_LAMBDAS, MAX_STEPS};
+use crate::codec::{EncodedDocument, ValueRef};
+use crate::query::lambda::Named;
+use crate::query::program::Computed;
+use crate::query::spill::key;
+use crate::query::{EvalError, Meter, Program, Programs};
+use crate::types::{CANCELLED, Error, Result};
+
+/// Steps that run together.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub(crate) struct Segment {
+    pub(crate) steps: Vec<(Label, Action)>,
+    pub(crate) end: (Label, End),
+    /// How many of the first results the following steps need.
+    pub(crate) limit: Option<u64>,
+    pub(super) strict: bool,
+}
+
+/// Names a step in errors and in counts.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub(crate) struct Label {
+    /// Its position, from 1.
+    pub(crate) number: u8,
+    /// The beginning of its messages, such as `step 2 (sort): `.
+    pub(crate) prefix: String,
+}
+
+/// A step on single results.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub(crate) enum Action {
+    Filter(Call),
+    Select(Call),
+    Set(String, Call),
+    Unnest(Option<String>, Call),
+    Join(Box<Joining>),
+}
+
+/// What happens to the results of a segment.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub(crate) enum End {
+    /// They keep their order.
+    Pass,
+    Sort(Vec<Key>),
+    /// They are sorted by a hash of their places, with this seed.
+    Shuffle(u64),
+    Group(Grouping),
+}
+
+/// A join.
+#[derive(Clone, Serialize, Deserialize)]
+pub(crate) struct Joining {
+    pub(crate) database: String,
+    /// The field of the other documents, as the user wrote it.
+    pub(crate) path: String,
+    pub(super) key: Call,
+    /// Reads that field.
+    pub(super) field: Call,
+    pub(super) name: String,
+    pub(super) left: bool,
+    /// How many documents the other database has.
+    pub(crate) others: u64,
+    /// Whether it cannot run on the shards.
+    pub(crate) is_in_client: bool,
+    /// Whether the table gets only the documents that the next results need.
+    pub(crate) looks_up: bool,
+    /// The other documents, if they are sent to the shards.
+    pub(crate) documents: Vec<Bytes>,
+    #[serde(skip)]
+    pub(crate) table: Arc<Table>,
+}
+
+/// A key to sort by.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub(crate) struct Key {
+    pub(super) call: Call,
+    pub(super) descending: bool,
+}
+
+/// The keys and the aggregates of a group step.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub(crate) struct Grouping {
+    pub(super) keys: Vec<(String, Call)>,
+    pub(super) measures: Vec<Measure>,
+    /// See [`super::Summary::of_aggregates`].
+    pub(super) keeps_nulls: bool,
+}
+
+/// An aggregate.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub(super) struct Measure {
+    pub(super) name: String,
+    pub(super) kind: Kind,
+    /// The lambda of its values. Without one, the values are the results themselves.
+    pub(super) value: Option<Call>,
+    /// The order of [`Kind::Top`].
+    pub(super) by: Vec<Key>,
+}
+
+/// The function of an aggregate.
+#[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
+pub(super) enum Kind {
+    Count,
+    CountValues,
+    CountDistinct,
+    Sum,
+    Average,
+    Min,
+    Max,
+    Percentile(f64),
+    Stddev,
+    Collect,
+    Top(u64),
+}
+
+/// A lambda with the values of its parameters.
+#[derive(Clone, Serialize, Deserialize)]
+pub(crate) struct Call {
+    pub(super) text: String,
+    pub(super) values: Vec<Named>,
+    #[serde(skip)]
+    pub(super) program: Option<Program>,
+}
+
+impl Segment {
+    /// Compiles a segment that has come in a message.
+    pub(super) fn compile(&mut self, programs: &Programs, meter: &Meter) -> Result<()> {
+        let measures = if let End::Group(group) = &self.end.1 { group.measures.len() } else { 0 };
+        let steps = self.steps.len();
+        let calls = self.calls();
+        if steps > MAX_STEPS || measures > MAX_AGGREGATES || calls.len() > MAX_LAMBDAS {
+            return Err(Error::InvalidRequest { reason: "the pipeline is too long".into() });
+        }
+        for call in calls {
+            // Compiling cannot be cancelled, so look at the flag in between.
+            meter.copied(1 << 20)?;
+            call.program = Some(programs.bind(&call.text, &call.values, &[])?);
+        }
+
+        for (_, action) in &mut self.steps {
+            let Action::Join(join) = action else { continue };
+            let mut table = Table::default();
+            for document in std::mem::take(&mut join.documents) {
+                table.add(join, EncodedDocument::from_bytes(document)?)?;
+            }
+            join.table = Arc::new(table);
+        }
+        Ok(())
+    }
+
+    /// All its lambdas, in the order of their steps.
+    pub(super) fn calls(&mut self) -> Vec<&mut Call> {
+        let mut calls = Vec::new();
+        for (_, action) in &mut self.steps {
+            match action {
+                Action::Filter(call)
+                | Action::Select(call)
+                | Action::Set(_, call)
+                | Action::Unnest(_, call) => calls.push(call),
+                Action::Join(join) => calls.extend([&mut join.key, &mut join.field]),
+            }
+        }
+        match &mut self.end.1 {
+            End::Pass | End::Shuffle(_) => {}
+            End::Sort(keys) => calls.extend(keys.iter_mut().map(|key| &mut key.call)),
+            End::Group(group) => {
+                calls.extend(group.keys.iter_mut().map(|(_, call)| call));
+                for Measure { value, by, .. } in &mut group.measures {
+                    calls.extend(value.iter_mut().chain(by.iter_mut().map(|key| &mut key.call)));
+                }
+            }
+        }
+        calls
+    }
+
+    /// Its first step, if that is a filter.
+    pub(super) fn filter(&self) -> Option<&Call> {
+        if let Some((_, Action::Filter(call))) = self.steps.first() { Some(call) } else { None }
+    }
+
+    /// The first lambda that gets the documents which the filter has kept.
+    pub(super) fn first_after_filter(&self) -> Option<&Call> {
+        match (self.steps.get(usize::from(self.filter().is_some())), &self.end.1) {
+            (Some((_, action)), _) => Some(action.call()),
+            (None, End::Pass | End::Shuffle(_)) => None,
+            (None, End::Sort(keys)) => keys.first().map(|key| &key.call),
+            (None, End::Group(group)) => {
+                let values = group.measures.iter().filter_map(|measure| {
+                    measure.by.first().map(|key| &key.call).or(measure.value.as_ref())
+                });
+                group.keys.iter().map(|(_, call)| call).chain(values).next()
+            }
+        }
+    }
+}
+
+impl Action {
+    /// The lambda that gets each result.
+    pub(super) fn call(&self) -> &Call {
+        match self {
+            Action::Filter(call)
+            | Action::Select(call)
+            | Action::Set(_, call)
+            | Action::Unnest(_, call) => call,
+            Action::Join(join) => &join.key,
+        }
+    }
+}
+
+impl Label {
+    /// Puts the name of the step in front of the text of an error that has no step yet.
+    pub(crate) fn name(&self, mut error: Error) -> Error {
+        if let Error::QueryLimit { limit: text }
+        | Error::InvalidRequest { reason: text }
+        | Error::InvalidDocument { reason: text }
+        | Error::InvalidQuery { message: text, .. }
+        | Error::LambdaRaised { raised: text, .. } = &mut error
+            && text != CANCELLED
+            && !text.starts_with("step ")
+        {
+            text.insert_str(0, &self.prefix);
+        }
+        error
+    }
+}
+
+impl Call {
+    pub(super) fn program(&self) -> &Program {
+        self.program.as_ref().expect("a segment is compiled before it runs")
+    }
+
+    #[inline]
+    pub(super) fn on<'r>(
+        &self,
+        row: ValueRef<'r>,
+        meter: &Meter,
+    ) -> Result<Computed<'r>, EvalError> {
+        self.program().compute(row, meter)
+    }
+}
+
+impl Key {
+    /// Appends the bytes that sort a value of this key.
+    #[inline]
+    pub(super) fn write(&self, value: &Computed<'_>, out: &mut Vec<u8>) {
+        let start = out.len();
+        value.write_key(out);
+        if self.descending {
+            key::invert(&mut out[start..]);
+        }
+    }
+}
+
+impl PartialEq for Call {
+    fn eq(&self, other: &Call) -> bool {
+        self.text == other.text && self.values == other.values
+    }
+}
+
+impl fmt::Debug for Call {
+    /// Shows the text only. The values may be secrets of a user.
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.text.fmt(f)
+    }
+}
+
+impl PartialEq for Joining {
+    fn eq(&self, other: &Joining) -> bool {
+        (&self.key, &self.field, &self.name, self.left, &self.documents)
+            == (&other.key, &other.field, &other.name, other.left, &other.documents)
+    }
+}
+
+impl fmt::Debug for Joining {
+    /// Shows no documents.
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Joining").field("database", &self.database).finish_non_exhaustive()
+    }
+}

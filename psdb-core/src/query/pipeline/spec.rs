@@ -1,0 +1,288 @@
+//! The description of a pipeline. Every front end makes one, and the client runs it.
+
+use crate::query::{Aggregate, Lambda, Parameters};
+
+/// The steps of a pipeline, and its options.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct PipelineSpec {
+    /// The steps, in the order in which they run. Without any, the results are all documents.
+    pub steps: Vec<Step>,
+    /// Whether the pipeline fails when a lambda raises an exception.
+    pub strict: bool,
+    /// The values of names in all lambdas. Each must be used by one of them.
+    pub parameters: Parameters,
+}
+
+/// One step. Its lambdas get each result of the step before.
+#[derive(Clone, Debug, PartialEq)]
+#[non_exhaustive]
+pub enum Step {
+    /// Keeps the results for which the lambda is true.
+    Filter(Lambda),
+    /// Replaces each result with the value of the lambda.
+    Select(Lambda),
+    /// Sets a field of each result.
+    Set {
+        /// The name of the field.
+        name: String,
+        /// The lambda that computes its value.
+        value: Lambda,
+    },
+    /// Returns one result for each element of a list.
+    Unnest {
+        /// The lambda that returns the list.
+        list: Lambda,
+        /// The field that gets the element. Without it, the element is the result.
+        name: Option<String>,
+    },
+    /// Returns one result for each matching document of another database.
+    Join(Join),
+    /// Returns one result for each group, in the order of the keys.
+    Group(Summary),
+    /// Sorts by the first key, then by the next. Equal results keep their order.
+    Sort(Vec<SortKey>),
+    /// Leaves out this number of results at the beginning.
+    Skip(u64),
+    /// Keeps at most this number of results.
+    Limit(u64),
+    /// Chooses results at random.
+    Sample {
+        /// How many.
+        size: u64,
+        /// The same seed chooses the same results from the same documents. Without one, each run
+        /// has another seed.
+        seed: Option<u64>,
+    },
+    /// Inserts the results into this database, and returns `{"inserted": N}`. It has to be the last
+    /// step.
+    InsertInto(String),
+}
+
+/// A key to sort by, with its direction.
+#[derive(Clone, Debug, PartialEq)]
+pub struct SortKey {
+    /// The lambda that computes the key.
+    pub key: Lambda,
+    /// Whether the largest key comes first.
+    pub descending: bool,
+}
+
+/// Which documents of another database belong to a result.
+#[derive(Clone, Debug, PartialEq)]
+#[non_exhaustive]
+#[must_use = "a join does nothing until it is a step of a pipeline"]
+pub struct Join {
+    /// The other database.
+    pub database: String,
+    /// The lambda that computes the key of a result.
+    pub key: Lambda,
+    /// The field of the other documents that has to equal the key, written as for an index.
+    pub field: String,
+    /// The field of the result that gets the other document.
+    pub name: String,
+    /// Whether a result without a match is kept, with null in that field.
+    pub left: bool,
+}
+
+/// The keys of groups, and what is computed for each group. Both are fields of the results.
+#[derive(Clone, Debug, Default, PartialEq)]
+#[non_exhaustive]
+#[must_use = "a summary does nothing until it is a step of a pipeline"]
+pub struct Summary {
+    /// The name and the lambda of each key. Without any, all results are one group.
+    pub keys: Vec<(String, Lambda)>,
+    /// The name and the function of each aggregate.
+    pub aggregates: Vec<(String, Function)>,
+    /// Whether the aggregates have the meaning of [`Aggregate`].
+    pub(crate) keeps_nulls: bool,
+}
+
+/// An aggregate function. Those with a lambda leave out nulls and missing fields.
+#[derive(Clone, Debug, PartialEq)]
+#[non_exhaustive]
+pub enum Function {
+    /// How many results there are.
+    Count,
+    /// How many values there are.
+    CountValues(Lambda),
+    /// How many different values there are.
+    CountDistinct(Lambda),
+    /// The exact sum; 0 without values.
+    Sum(Lambda),
+    /// The mean, a float.
+    Average(Lambda),
+    /// The first value in the sort order.
+    Min(Lambda),
+    /// The last value in the sort order.
+    Max(Lambda),
+    /// A percentile from 0 to 100, interpolated between the two nearest values. The median is 50.
+    Percentile(f64, Lambda),
+    /// The standard deviation of a sample.
+    Stddev(Lambda),
+    /// A list of all values, in the order of the results.
+    Collect(Lambda),
+    /// A list of the first results in an order.
+    Top {
+        /// The length of the list, at most.
+        size: u64,
+        /// The order.
+        by: Vec<SortKey>,
+        /// The lambda whose value is listed instead of each result.
+        of: Option<Lambda>,
+    },
+}
+
+impl PipelineSpec {
+    /// The other databases that the pipeline reads.
+    pub fn joined(&self) -> impl Iterator<Item = &str> {
+        self.steps.iter().filter_map(|step| match step {
+            Step::Join(join) => Some(join.database.as_str()),
+            _ => None,
+        })
+    }
+
+    /// The database that gets the results, if there is one.
+    pub fn target(&self) -> Option<&str> {
+        self.steps.iter().find_map(|step| match step {
+            Step::InsertInto(database) => Some(database.as_str()),
+            _ => None,
+        })
+    }
+}
+
+impl SortKey {
+    /// The smallest key comes first.
+    pub fn ascending(key: impl Into<Lambda>) -> SortKey {
+        SortKey { key: key.into(), descending: false }
+    }
+
+    /// The largest key comes first.
+    pub fn descending(key: impl Into<Lambda>) -> SortKey {
+        SortKey { key: key.into(), descending: true }
+    }
+}
+
+impl Join {
+    /// An inner join with the document of `database` whose `_id` is the value of `key`. It becomes
+    /// the field that has the name of the database.
+    pub fn new(database: &str, key: impl Into<Lambda>) -> Join {
+        let (database, name) = (database.to_owned(), database.to_owned());
+        Join { database, key: key.into(), field: "_id".to_owned(), name, left: false }
+    }
+
+    /// Compares the key with this field of the other documents, instead of `_id`.
+    pub fn field(self, field: &str) -> Join {
+        Join { field: field.to_owned(), ..self }
+    }
+
+    /// Puts the other document into the field `name`.
+    pub fn named(self, name: &str) -> Join {
+        Join { name: name.to_owned(), ..self }
+    }
+
+    /// Keeps the results without a match.
+    pub fn left(self) -> Join {
+        Join { left: true, ..self }
+    }
+}
+
+impl Summary {
+    /// One group of all results.
+    pub fn all() -> Summary {
+        Summary::default()
+    }
+
+    /// One group for each value of `key`.
+    pub fn by(name: &str, key: impl Into<Lambda>) -> Summary {
+        Summary::all().and_by(name, key)
+    }
+
+    /// Adds a further key.
+    pub fn and_by(mut self, name: &str, key: impl Into<Lambda>) -> Summary {
+        self.keys.push((name.to_owned(), key.into()));
+        self
+    }
+
+    /// Adds an aggregate.
+    pub fn with(mut self, name: &str, function: Function) -> Summary {
+        self.aggregates.push((name.to_owned(), function));
+        self
+    }
+
+    /// Adds [`Function::Count`].
+    pub fn count(self, name: &str) -> Summary {
+        self.with(name, Function::Count)
+    }
+
+    /// Adds [`Function::CountValues`].
+    pub fn count_values(self, name: &str, value: impl Into<Lambda>) -> Summary {
+        self.with(name, Function::CountValues(value.into()))
+    }
+
+    /// Adds [`Function::CountDistinct`].
+    pub fn count_distinct(self, name: &str, value: impl Into<Lambda>) -> Summary {
+        self.with(name, Function::CountDistinct(value.into()))
+    }
+
+    /// Adds [`Function::Sum`].
+    pub fn sum(self, name: &str, value: impl Into<Lambda>) -> Summary {
+        self.with(name, Function::Sum(value.into()))
+    }
+
+    /// Adds [`Function::Average`].
+    pub fn average(self, name: &str, value: impl Into<Lambda>) -> Summary {
+        self.with(name, Function::Average(value.into()))
+    }
+
+    /// Adds [`Function::Min`].
+    pub fn min(self, name: &str, value: impl Into<Lambda>) -> Summary {
+        self.with(name, Function::Min(value.into()))
+    }
+
+    /// Adds [`Function::Max`].
+    pub fn max(self, name: &str, value: impl Into<Lambda>) -> Summary {
+        self.with(name, Function::Max(value.into()))
+    }
+
+    /// Adds the percentile 50.
+    pub fn median(self, name: &str, value: impl Into<Lambda>) -> Summary {
+        self.percentile(name, 50.0, value)
+    }
+
+    /// Adds [`Function::Percentile`].
+    pub fn percentile(self, name: &str, percent: f64, value: impl Into<Lambda>) -> Summary {
+        self.with(name, Function::Percentile(percent, value.into()))
+    }
+
+    /// Adds [`Function::Stddev`].
+    pub fn stddev(self, name: &str, value: impl Into<Lambda>) -> Summary {
+        self.with(name, Function::Stddev(value.into()))
+    }
+
+    /// Adds [`Function::Collect`].
+    pub fn collect(self, name: &str, value: impl Into<Lambda>) -> Summary {
+        self.with(name, Function::Collect(value.into()))
+    }
+
+    /// Adds [`Function::Top`] of whole results.
+    pub fn top(self, name: &str, size: u64, by: impl Into<Vec<SortKey>>) -> Summary {
+        self.with(name, Function::Top { size, by: by.into(), of: None })
+    }
+
+    /// The groups of `Database::group`, with the fields `key`, `0`, `1` and so on. Nulls are values
+    /// there, and a missing field is an exception. An aggregate without values has no field, and a
+    /// document without any value is in no group.
+    #[cfg_attr(not(psdb_internals), doc(hidden))]
+    pub fn of_aggregates(key: Lambda, aggregates: &[Aggregate]) -> Summary {
+        let function = |aggregate: &Aggregate| match aggregate {
+            Aggregate::Count => Function::Count,
+            Aggregate::Sum(value) => Function::Sum(value.into()),
+            Aggregate::Average(value) => Function::Average(value.into()),
+            Aggregate::Min(value) => Function::Min(value.into()),
+            Aggregate::Max(value) => Function::Max(value.into()),
+            Aggregate::Collect(value) => Function::Collect(value.into()),
+        };
+        let named = aggregates.iter().enumerate().map(|(at, it)| (at.to_string(), function(it)));
+        Summary { aggregates: named.collect(), keeps_nulls: true, ..Summary::by("key", key) }
+    }
+}
