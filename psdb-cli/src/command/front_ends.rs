@@ -133,6 +133,8 @@ fn in_rust(operation: Operation) -> Cell {
         O::Count => call!(|db: &Database| db.count(L)),
         O::Group => call!(|db: &Database, aggregate: _| db.group(L, aggregate)),
         O::Distinct => call!(|db: &Database| db.distinct(L)),
+        O::Pipeline => call!(|db: &Database| db.pipeline()),
+        O::PipelineInto => call!(|db: &Database| db.pipeline().insert_into(NAME)),
         O::Explain => call!(|db: &Database| db.explain(L)),
         O::Describe => {
             call!(|documents: &Documents, progress: _| documents.describe(10, 3, progress))
@@ -214,6 +216,7 @@ fn in_grpc(operation: Operation) -> Cell {
     match operation {
         _ if !methods.is_empty() => Ok(methods),
         O::BeginReadOnly => fields!(BeginTransactionRequest.read_only),
+        O::PipelineInto => in_grpc(O::Pipeline),
         O::Route => Err("any node answers"),
         O::Import | O::Export | O::Backup | O::BackupUsers | O::Restore | O::RestoreUsers => {
             Err(NO_PATHS)

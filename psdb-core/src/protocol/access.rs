@@ -518,9 +518,9 @@ impl ShardRequest {
             }
             // The worker only reads, and only from this database, whatever the lookups say.
             ShardRequest::Lookups(lookups) => (Operation::Query, &lookups.database),
-            ShardRequest::Group { database, .. } | ShardRequest::Pipeline { database, .. } => {
-                (Operation::Group, database)
-            }
+            ShardRequest::Group { database, .. } => (Operation::Group, database),
+            // The documents of a join are a part of the request, so the worker reads no others.
+            ShardRequest::Pipeline { database, .. } => (Operation::Pipeline, database),
             ShardRequest::Count { database, .. } => (Operation::Count, database),
             ShardRequest::Explain { database, .. } => (Operation::Explain, database),
             ShardRequest::Stats { database } => (Operation::GetDatabase, database),

@@ -103,7 +103,11 @@ operations! {
     Group: Read, Query, Reads;
     /// Lists the distinct results of a lambda.
     Distinct: Read, Query, Reads;
-    /// Shows the plan of a query.
+    /// Runs a pipeline. Each database that it joins is a subject too.
+    Pipeline: Read, Query, Reads;
+    /// Inserts the results of a pipeline. Its subject is the database that gets them.
+    PipelineInto: Write, Query, Writes;
+    /// Shows the plan of a query or a pipeline.
     Explain: Read, Query, Reads;
     /// Lists the fields that documents have.
     Describe: Read, Query, Reads;
