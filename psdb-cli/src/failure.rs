@@ -279,7 +279,13 @@ impl Failure {
 /// Whether a text is a lambda with options behind it. A lambda without quotes goes to the end of
 /// the line, so they have become a part of it.
 fn ends_with_options(text: &str) -> bool {
-    const OPTIONS: [&str; 15] = [
+    const OPTIONS: [&str; 21] = [
+        " set ",
+        " unnest ",
+        " join ",
+        " group ",
+        " sample ",
+        " to ",
         " page ",
         " sort ",
         " skip ",

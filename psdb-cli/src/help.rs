@@ -56,6 +56,7 @@ const GROUPS: [(&str, &[&str]); 10] = [
         "Queries",
         &[
             "query",
+            "from",
             "readall",
             "count",
             "distinct",
@@ -138,12 +139,12 @@ pub(crate) const EXIT_CODES: &str = "0 done, 1 failed, 2 usage, 3 not found, 4 c
     5 unavailable, 6 not allowed, 7 run the transaction again, 65 damaged data, 130 interrupted.";
 
 /// The commands that can follow `snapshot`.
-pub(crate) const SNAPSHOT_COMMANDS: [&str; 7] =
-    ["count", "describe", "distinct", "export", "group", "query", "readall"];
+pub(crate) const SNAPSHOT_COMMANDS: [&str; 8] =
+    ["count", "describe", "distinct", "export", "from", "group", "query", "readall"];
 
 /// The commands that can follow `stale` and its age.
-pub(crate) const STALE_COMMANDS: [&str; 7] =
-    ["count", "describe", "distinct", "group", "query", "read", "readall"];
+pub(crate) const STALE_COMMANDS: [&str; 8] =
+    ["count", "describe", "distinct", "from", "group", "query", "read", "readall"];
 
 const IMPORT: &str = "\
 Documents are JSON objects, on one line each or in any other arrangement, or the rows of a CSV file, \
@@ -185,6 +186,35 @@ With -v the number of stored documents is reported.
 
   import films.ndjson
   import customers.csv --text zip,phone --dry-run";
+
+const FROM: &str = "\
+Each step gets the results of the one before, and steps can come in any order. L is a lambda in \
+quotes, or a field such as year, made.country or 'Major Genre', which is null where it is missing.
+
+    where L                    keep the results for which L is true
+    select L                   replace each with the value of L
+    set NAME L                 set a field of each
+    unnest L [as NAME]         one result for each element of a list
+    [left] join DATABASE on L [= FIELD] [as NAME]
+                               add the document whose _id or FIELD equals L
+    group [L [as NAME], ...] [AGGREGATE [as NAME] ...]
+                               one result for each group
+    sort L [asc|desc], ...     sort by the first key, then by the next
+    skip N, limit N            all but the first N; the first N
+    sample N [seed S]          N results at random
+    into DATABASE              insert the results; the last step
+
+An AGGREGATE is count, count_values L, count_distinct L, sum L, avg L, min L, max L, median L, \
+percentile P L, stddev L, collect L, or top N by L [desc], ... [of L]. It leaves out nulls and \
+missing fields. Without 'as', 'avg delay' has the name avg_delay.
+
+A result on which a lambda raises an exception is skipped; with 'strict' that is an error. \
+'to FILE' writes the results to a file. The end of its name decides the form, as for 'export'.
+
+  from flights group origin count avg delay sort count desc limit 3
+  from films unnest genres as genre group genre count to genres.csv
+  from flights join airports on origin group airports.state count
+  from films where 'lambda d: d[\"year\"] < 1960' sort year desc, title";
 
 /// Every command.
 pub(crate) const TOPICS: &[Topic] = &[
@@ -304,13 +334,20 @@ pub(crate) const TOPICS: &[Topic] = &[
         ),
     ),
     topic(
+        "from",
+        "from DATABASE [STEP ...] [strict] [to FILE [--format ndjson|json|csv|tsv] [--for-spreadsheets]]",
+        "run a pipeline: filter, compute, unnest, join, group and sort, in any order",
+        FROM,
+    ),
+    topic(
         "explain",
-        "explain [analyze] LAMBDA [sort LAMBDA [desc]] [skip N] [limit N] [select LAMBDA] [strict]",
+        "explain [analyze] LAMBDA [sort LAMBDA [desc]] [skip N] [limit N] [select LAMBDA] [strict] | [analyze] from DATABASE [STEP ...]",
         "show how a query would be run, or run it with 'analyze' and show what it did",
         "The plan is a tree with the last step first. Shards with the same plan are one branch. With \
          'analyze' the query runs on every shard. The answer then shows what was read, how many \
          results there were and how long it took, but not the results.\n\n  \
-         explain lambda d: d[\"Director\"] == \"Steven Spielberg\"",
+         explain lambda d: d[\"Director\"] == \"Steven Spielberg\"\n  \
+         explain analyze from films group Director count",
     ),
     topic(
         "count",
@@ -397,8 +434,8 @@ pub(crate) const TOPICS: &[Topic] = &[
         "stale DURATION COMMAND",
         "read from any replica whose data is at most this old",
         "Such reads spread over all replicas, and most need no majority. COMMAND is count, describe, \
-         distinct, group, query, read or readall. A note says how old the answer may be; with -o json \
-         that is age_millis. A transaction has no stale reads.\n\n  stale 5s read a1\n  stale 1m count",
+         distinct, from, group, query, read or readall. A note says how old the answer may be; with \
+         -o json that is age_millis. A transaction has no stale reads.\n\n  stale 5s read a1\n  stale 1m count",
     ),
     topic(
         "replace",
@@ -458,8 +495,8 @@ pub(crate) const TOPICS: &[Topic] = &[
         "snapshot COMMAND",
         "run a query or an export that sees one moment over all shards",
         "Without it, a query on a cluster sees each shard at a moment of its own, and so it can see \
-         a part of a transaction. COMMAND is count, describe, distinct, export, group, query or \
-         readall.\n\n  \
+         a part of a transaction. COMMAND is count, describe, distinct, export, from, group, query \
+         or readall.\n\n  \
          snapshot group 'lambda d: 0' sum 'lambda d: d[\"balance\"]'\n  snapshot export bank.ndjson",
     ),
     topic(

@@ -35,7 +35,8 @@ pub(crate) fn read(options: &[String]) -> Result<Parameters, Failure> {
 }
 
 /// Puts the values into the lambdas of a command, and returns the texts of these lambdas. One that
-/// does not parse stays as it is: the database refuses it, and says why.
+/// does not parse stays as it is: the database refuses it, and says why. A pipeline gets
+/// the values beside its lambdas.
 ///
 /// # Errors
 ///
@@ -57,6 +58,12 @@ impl Filler<'_> {
         match command {
             Command::Query(query) => self.query(&mut query.spec),
             Command::Explain { query, .. } | Command::Count(query) => self.query(query),
+            Command::Pipeline(pipeline) | Command::ExplainPipeline { pipeline, .. } => {
+                let texts: Vec<&str> = pipeline.lambdas.iter().map(String::as_str).collect();
+                pipeline.spec.parameters = self.parameters.only_for(&texts);
+                self.texts.clone_from(&pipeline.lambdas);
+                Ok(())
+            }
             Command::Distinct(spec) | Command::Group { spec, .. } => self.group(spec),
             Command::WriteOne { spec, .. } => self.patch(spec),
             Command::WriteFirst { query, spec } | Command::WriteAll { query, spec, .. } => {

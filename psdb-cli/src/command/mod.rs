@@ -17,6 +17,7 @@ use std::time::Duration;
 use psdb::DocumentId;
 use psdb::client::Expiry;
 use psdb::operations::{GroupSpec, QuerySpec, WriteSpec};
+use psdb::query::pipeline::PipelineSpec;
 
 #[cfg(test)]
 pub(crate) use front_ends::COMMANDS;
@@ -83,6 +84,12 @@ pub(crate) enum Command {
     /// Shows how a query would be run, or with `analyze` runs it and shows what it did.
     Explain {
         query: QuerySpec,
+        analyze: bool,
+    },
+    /// `from`.
+    Pipeline(Pipeline),
+    ExplainPipeline {
+        pipeline: Pipeline,
         analyze: bool,
     },
     Count(QuerySpec),
@@ -200,6 +207,25 @@ pub(crate) struct Query {
     pub(crate) page: Option<Page>,
     /// The file that gets the results, instead of standard output.
     pub(crate) into: Option<Export>,
+}
+
+/// The steps after `from`, and where their results go.
+#[derive(Clone, Debug, PartialEq)]
+pub(crate) struct Pipeline {
+    pub(crate) source: Source,
+    pub(crate) spec: PipelineSpec,
+    /// The texts of all its lambdas, in their order.
+    pub(crate) lambdas: Vec<String>,
+    /// The file that gets the results, instead of standard output.
+    pub(crate) to: Option<Export>,
+}
+
+/// The database that a pipeline reads.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Source {
+    pub(crate) database: String,
+    /// The texts of the lambdas that get its documents as they are stored.
+    pub(crate) lambdas: Vec<String>,
 }
 
 /// A request for one page of results.

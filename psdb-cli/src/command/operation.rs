@@ -2,7 +2,7 @@
 
 use psdb::operations::{Edit, Effect, Operation};
 
-use super::{Backup, Command, Constraint, Index, Lock, MemberChange, User};
+use super::{Backup, Command, Constraint, Index, Lock, MemberChange, Source, User};
 
 impl Command {
     /// The operation that the command asks for; `None` if it asks the database for nothing.
@@ -23,7 +23,9 @@ impl Command {
             Command::ReadBy { .. } => Operation::GetBy,
             Command::UpsertBy { .. } => Operation::UpsertBy,
             Command::Query(_) => Operation::Query,
-            Command::Explain { .. } => Operation::Explain,
+            Command::Pipeline(it) if it.spec.target().is_some() => Operation::PipelineInto,
+            Command::Pipeline(_) => Operation::Pipeline,
+            Command::Explain { .. } | Command::ExplainPipeline { .. } => Operation::Explain,
             Command::Count(_) => Operation::Count,
             Command::Distinct(_) => Operation::Distinct,
             Command::Group { .. } => Operation::Group,
@@ -81,7 +83,18 @@ impl Command {
                 | Command::WriteOne { .. }
                 | Command::WriteFirst { .. }
                 | Command::WriteAll { .. }
-        )
+        ) || self.operation() == Some(Operation::PipelineInto)
+    }
+
+    /// The database that the command reads instead of the current one.
+    pub(crate) fn source(&self) -> Option<&Source> {
+        match self {
+            Command::Pipeline(pipeline) | Command::ExplainPipeline { pipeline, .. } => {
+                Some(&pipeline.source)
+            }
+            Command::Snapshot(command) | Command::Stale(_, command) => command.source(),
+            _ => None,
+        }
     }
 
     /// Whether the command creates or deletes a database. Completion then needs the new names.

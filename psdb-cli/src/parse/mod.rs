@@ -16,10 +16,12 @@ mod constraints;
 mod files;
 mod indexes;
 mod members;
+pub(super) mod pipelines;
 mod queries;
 pub(super) mod tokens;
 mod transactions;
 mod users;
+pub(super) mod words;
 mod writes;
 
 use std::time::Duration;
@@ -149,6 +151,7 @@ impl Parser<'_> {
             }
             "readall" => self.read_all()?,
             "query" => Command::Query(self.query()?),
+            "from" => Command::Pipeline(self.pipeline()?),
             "explain" => self.explain()?,
             "count" => {
                 let filter = self.tokens.lambda()?.map(Into::into);

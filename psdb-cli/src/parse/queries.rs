@@ -5,7 +5,7 @@ use psdb::operations::{GroupOrder, GroupSpec, QuerySpec};
 use psdb::query::Aggregate;
 
 use super::{Parsed, Parser, once};
-use crate::command::{Command, Export, Query};
+use crate::command::{Command, Export, Pipeline, Query};
 
 impl Parser<'_> {
     pub(super) fn read_all(&mut self) -> Parsed<Command> {
@@ -56,6 +56,12 @@ impl Parser<'_> {
 
     pub(super) fn explain(&mut self) -> Parsed<Command> {
         let analyze = self.flag("analyze")?;
+        if self.flag("from")? {
+            return match self.pipeline()? {
+                Pipeline { to: Some(_), .. } => Err("a plan goes to no file".to_string()),
+                pipeline => Ok(Command::ExplainPipeline { pipeline, analyze }),
+            };
+        }
         match self.query()? {
             Query { page: Some(_), .. } => Err("a plan has no pages".to_string()),
             Query { into: Some(_), .. } => Err("a plan goes to no file".to_string()),

@@ -13,7 +13,10 @@
 //! Invariants:
 //! 1. Parts are slices of the input: all spaces and quotes inside them are kept.
 //! 2. There are no escapes. A quoted part ends at the next quote of its own kind, which must be
-//!    followed by a space or by the end of the line. Anything else is an error.
+//!    followed by a space or by the end of the line. Anything else is an error, except for a
+//!    comma in a list.
+
+use super::words::is_lambda;
 
 /// The parts of a command that are not read yet. To look ahead, read from a copy.
 #[derive(Clone, Copy, Debug)]
@@ -55,6 +58,27 @@ impl<'a> Tokens<'a> {
                 Ok(Some(word))
             }
         }
+    }
+
+    /// Takes the next word or lambda of a list, and returns whether it has quotes. In a line, a
+    /// comma may touch the quotes from outside.
+    pub(crate) fn listed(&mut self) -> Result<Option<(&'a str, bool)>, Malformed> {
+        let Tokens::Line(text) = self else { return Ok(self.argument().map(|it| (it, false))) };
+        let start = text.trim_ascii_start();
+        if let Some((inside, rest)) = quoted_before(start, &[','])? {
+            *text = rest;
+            return Ok(Some((inside, true)));
+        }
+
+        let word = start.split_ascii_whitespace().next().unwrap_or("");
+        let before_quote = [",'", ",\""].iter().filter_map(|it| word.find(it)).min();
+        let end = match before_quote {
+            _ if is_lambda(start) => start.len(),
+            Some(comma) => comma + 1,
+            None => word.len(),
+        };
+        *text = &start[end..];
+        Ok((end > 0).then_some((&start[..end], false)))
     }
 
     /// Takes everything to the end of the line, or the next argument.
@@ -193,6 +217,14 @@ impl<'a> Tokens<'a> {
 
 /// If `text` starts with a quote, returns what is between the quotes, and what follows them.
 fn quoted(text: &str) -> Result<Option<(&str, &str)>, Malformed> {
+    quoted_before(text, &[])
+}
+
+/// As [`quoted`], but one of `marks` may follow the closing quote instead of a space.
+fn quoted_before<'a>(
+    text: &'a str,
+    marks: &[char],
+) -> Result<Option<(&'a str, &'a str)>, Malformed> {
     let Some(quote) = text.chars().next().filter(|c| *c == '\'' || *c == '"') else {
         return Ok(None);
     };
@@ -201,7 +233,7 @@ fn quoted(text: &str) -> Result<Option<(&str, &str)>, Malformed> {
     };
     let inside = &text[1..=length];
     let rest = &text[length + 2..];
-    if rest.starts_with(|c: char| !c.is_ascii_whitespace()) {
+    if rest.starts_with(|c: char| !c.is_ascii_whitespace() && !marks.contains(&c)) {
         return Err(format!(
             "after the closing {quote} comes '{}' without a space; to use {quote} inside, put the \
              other kind of quotes around the text",

@@ -1,7 +1,7 @@
 //! Parses `begin`, `snapshot` and `stale`.
 
 use super::{Parsed, Parser};
-use crate::command::{Command, Query};
+use crate::command::{Command, Pipeline, Query};
 use crate::help::{SNAPSHOT_COMMANDS, STALE_COMMANDS};
 use crate::settings;
 
@@ -29,10 +29,12 @@ impl Parser<'_> {
         let max_age = self.word("the largest age of the answer, such as 5s")?;
         let max_age = settings::duration(&max_age).map_err(|failure| failure.message())?;
         let command = self.inner_command(&STALE_COMMANDS)?;
-        if matches!(*command, Command::Query(Query { into: Some(_), .. })) {
-            return Err("a file has no place for the age, so 'stale' has no 'into'".to_owned());
-        }
-        Ok(Command::Stale(max_age, command))
+        let word = match *command {
+            Command::Query(Query { into: Some(_), .. }) => "into",
+            Command::Pipeline(Pipeline { to: Some(_), .. }) => "to",
+            _ => return Ok(Command::Stale(max_age, command)),
+        };
+        Err(format!("a file has no place for the age, so 'stale' has no '{word}'"))
     }
 
     /// What follows a prefix is a command of its own, and a mistake in it shows its usage.

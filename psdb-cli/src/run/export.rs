@@ -1,4 +1,4 @@
-//! `export` and `query ... into FILE`: write documents or results to a file, and report it.
+//! `export`, `query ... into FILE` and `from ... to FILE`: write a file, and report it.
 //!
 //! **See also:** [`psdb::files::Export`], which does the work.
 
@@ -18,7 +18,7 @@ use crate::termination;
 impl Runner {
     pub(super) async fn export(&mut self, export: &Export) -> Done {
         let Export { file, .. } = export;
-        let written = self.write_file(QuerySpec::default(), export).await?.written;
+        let written = self.write_file(files::Export::of(&self.documents()?), export).await?.written;
         let text = format!("Exported {}", counted(written, "documents"));
         if file == "-" {
             self.output.note(&text);
@@ -29,30 +29,39 @@ impl Runner {
     }
 
     pub(super) async fn find_into(&mut self, query: QuerySpec, export: &Export) -> Done {
-        let Export { file, .. } = export;
-        if file == "-" {
+        if export.file == "-" {
             return Err(Failure::usage(
                 "'into' needs the name of a file; without it the results go to standard output",
             ));
         }
-        let ExportSummary { written, skipped, .. } = self.write_file(query, export).await?;
+        let results = files::Export::of(&self.documents()?).query(query);
+        self.write_results("query", results, export).await
+    }
+
+    pub(super) async fn write_results(
+        &mut self,
+        command: &'static str,
+        results: files::Export<'_>,
+        export: &Export,
+    ) -> Done {
+        let Export { file, .. } = export;
+        let ExportSummary { written, skipped, .. } = self.write_file(results, export).await?;
 
         let mut fields = vec![("written", written.into()), ("file", Json::text(file))];
         fields.extend(skipped_fields(&skipped));
         let text = format!("Wrote {} to {file}", counted(written, "results"));
-        self.output.answer("query", &text, fields)?;
+        self.output.answer(command, &text, fields)?;
         self.note_skipped(&skipped);
         self.note_unknown_field(Doubt::after(written, &skipped)).await;
         Ok(())
     }
 
-    /// Writes the results of a query, and shows the progress and the notes.
+    /// Writes the results, and shows the progress and the notes.
     async fn write_file(
         &mut self,
-        query: QuerySpec,
+        results: files::Export<'_>,
         Export { file, options }: &Export,
     ) -> Result<ExportSummary, Failure> {
-        let documents = self.documents()?;
         let mut options = options.clone();
         // The option before the command does not choose the form.
         let has_rows = matches!(options.format_for(file), Ok(Form::Csv | Form::Tsv));
@@ -63,7 +72,7 @@ impl Runner {
             options.format = Some(form);
         }
 
-        let export = files::Export::of(&documents).query(query).options(options);
+        let export = results.options(options);
         let output = &mut self.output;
         let summary = if let Some(terminal) = terminal {
             export.to_writer(terminal).await

@@ -25,6 +25,7 @@ mod import;
 mod indexes;
 mod locks;
 mod members;
+mod pipelines;
 mod queries;
 mod suggestions;
 mod transactions;
@@ -37,7 +38,7 @@ use psdb::Client;
 use psdb::operations::{Documents, Reading};
 use psdb::query::Parameters;
 
-use crate::command::Command;
+use crate::command::{Command, Source};
 use crate::connection::Connection;
 use crate::failure::Failure;
 use crate::output::simple::paragraphs;
@@ -63,6 +64,8 @@ pub(crate) struct Runner {
     location: Option<String>,
     /// The lambdas of the command that runs, for its errors and notes.
     lambdas: Vec<String>,
+    /// What the last command reads, if it is a pipeline.
+    source: Option<Source>,
     /// Which state the command that runs reads.
     reading: Reading,
     /// Whether the user knows that the data directory does not exist.
@@ -94,6 +97,7 @@ impl Runner {
             transactions: Transactions::default(),
             location: None,
             lambdas: Vec::new(),
+            source: None,
             reading: Reading::Latest,
             knows_of_missing_directory: false,
         }
@@ -132,6 +136,7 @@ impl Runner {
         let is_write = command.is_write();
         self.output.begin();
         self.lambdas = parameters::fill(&mut command, &self.parameters)?;
+        self.source = command.source().cloned();
         self.check_in_transaction(&command)?;
         self.open_directory(&command).await?;
         self.reading = Reading::Latest;
@@ -172,6 +177,10 @@ impl Runner {
             Command::UpsertBy { index, document } => self.upsert_by(&index, &document).await,
             Command::Query(query) => self.query(query).await,
             Command::Explain { query, analyze } => self.explain(query, analyze).await,
+            Command::Pipeline(pipeline) => self.pipeline(pipeline).await,
+            Command::ExplainPipeline { pipeline, analyze } => {
+                self.explain_pipeline(pipeline, analyze).await
+            }
             Command::Count(query) => self.count(query).await,
             Command::Distinct(spec) => self.distinct(spec).await,
             Command::Group { spec, names } => self.group(spec, &names).await,
@@ -225,8 +234,12 @@ impl Runner {
 
     /// The documents of the current database, inside the open transaction if there is one.
     fn documents(&self) -> Result<Documents, Failure> {
+        Ok(self.documents_of(&self.current()?))
+    }
+
+    fn documents_of(&self, database: &str) -> Documents {
         let client = self.transactions.client().unwrap_or(self.connection.client());
-        Ok(Documents::new(client, &self.current()?).reading(self.reading))
+        Documents::new(client, database).reading(self.reading)
     }
 }
 

@@ -7,8 +7,9 @@
 use std::time::Duration;
 
 use psdb::client::Stale;
-use psdb::operations::{Documents, GroupRow, GroupSpec, QuerySpec, Reading};
+use psdb::operations::{Documents, GroupRow, GroupSpec, QuerySpec, Reading, Rows};
 use psdb::protocol::SkippedDocuments;
+use psdb::query::PlanTree;
 
 use super::suggestions::Doubt;
 use super::{Done, Runner};
@@ -31,13 +32,19 @@ impl Runner {
         match (page, into) {
             (Some(page), _) => self.page(command, spec, page).await,
             (None, Some(file)) => self.find_into(spec, &file).await,
-            (None, None) => self.find(command, spec).await,
+            (None, None) => {
+                let rows = self.documents()?.find(spec).await?;
+                self.show_rows(command, "documents", rows).await
+            }
         }
     }
 
     pub(super) async fn explain(&mut self, query: QuerySpec, analyze: bool) -> Done {
         let documents = Documents::new(&self.client(), &self.current()?);
-        let plan = documents.explain(query, analyze).await?;
+        self.show_plan(&documents.explain(query, analyze).await?).await
+    }
+
+    pub(super) async fn show_plan(&mut self, plan: &PlanTree) -> Done {
         let json = Json::Raw(plan.to_value().to_json());
         self.output.answer("explain", plan.to_string().trim_end(), vec![("plan", json)])?;
         self.note_unknown_field(Doubt::Slight).await;
@@ -116,9 +123,13 @@ impl Runner {
         }
     }
 
-    /// Runs a query and writes all results.
-    async fn find(&mut self, command: &'static str, spec: QuerySpec) -> Done {
-        let mut rows = self.documents()?.find(spec).await?;
+    /// Writes all results. In a JSON object they are the field `name`.
+    pub(super) async fn show_rows(
+        &mut self,
+        command: &'static str,
+        name: &'static str,
+        mut rows: Rows,
+    ) -> Done {
         let mut list = output::Documents::default();
         while !self.output.is_closed()
             && let Some(row) = rows.next().await?
@@ -126,7 +137,7 @@ impl Runner {
             self.output.push(&mut list, row.to_json())?;
         }
         let found = Found { results: list.count(), skipped: rows.skipped(), age: rows.age() };
-        self.finish(command, "documents", list, found).await
+        self.finish(command, name, list, found).await
     }
 
     /// Runs a query and writes one page of results.

@@ -51,7 +51,7 @@ impl Runner {
             Failure::Database {
                 error: Error::LambdaRaised { .. } | Error::Violators { .. },
                 ..
-            } => self.unknown_field(&self.lambdas, &[], Doubt::Raised).await,
+            } => self.unknown_field(self.document_lambdas(), &[], Doubt::Raised).await,
             _ if !self.output.is_read_by_a_person() => None,
             Failure::UnknownCommand { name } => {
                 let is_dev = self.connection.dev_cluster().is_some();
@@ -71,7 +71,7 @@ impl Runner {
 
     /// Names a field that the lambdas of the command read and no document has.
     pub(super) async fn note_unknown_field(&mut self, doubt: Doubt) {
-        if let Some(text) = self.unknown_field(&self.lambdas, &[], doubt).await {
+        if let Some(text) = self.unknown_field(self.document_lambdas(), &[], doubt).await {
             self.output.note(&text);
         }
     }
@@ -92,16 +92,21 @@ impl Runner {
         Some(databases.into_iter().map(|database| database.info.name).collect())
     }
 
-    /// The fields of some documents of the current database, with `max_values` values of each. It
-    /// is empty if they do not arrive in time.
-    pub(crate) async fn sample_fields(&self, max_values: usize) -> Description {
+    /// The fields of some documents of a database, with `max_values` values of each. It is empty if
+    /// they do not arrive in time.
+    pub(crate) async fn sample_fields(&self, database: &str, max_values: usize) -> Description {
         let read = async {
-            let documents = self.committed_documents()?;
+            let documents = Documents::new(&self.client(), database);
             let mut progress = |_| ();
             let sample = documents.describe(SAMPLE_DOCUMENTS, max_values, &mut progress);
             timeout(TIMEOUT, sample).await.ok()?.ok()
         };
         read.await.unwrap_or_else(|| Description::new(max_values))
+    }
+
+    /// The lambdas of the command that get stored documents.
+    fn document_lambdas(&self) -> &[String] {
+        self.source.as_ref().map_or(&self.lambdas, |source| &source.lambdas)
     }
 
     /// A sentence about the first field in `lambdas` or `paths` that no document has.
@@ -125,7 +130,8 @@ impl Runner {
             return None;
         }
 
-        let sample = self.sample_fields(0).await;
+        let database = self.source.as_ref().map(|it| &it.database).or(self.database.as_ref())?;
+        let sample = self.sample_fields(database, 0).await;
         if let Some((variable, name)) = attribute {
             let name = closest(name, sample.names_in(&[])).unwrap_or(name);
             return Some(format!("a field is read with brackets: {variable}[{}]", quoted(name)));
@@ -141,7 +147,11 @@ impl Runner {
             }
             // The sample may lack a rare field, so the other documents are asked too.
             let is_complete = !sample.has_more() && !sample.is_cut();
-            let exists = if is_complete { Some(false) } else { self.has_field(name, parent).await };
+            let exists = if is_complete {
+                Some(false)
+            } else {
+                self.has_field(database, name, parent).await
+            };
             let none = match exists {
                 Some(false) if self.transaction_state().is_some() => "no committed document".into(),
                 Some(false) => "no document".into(),
@@ -160,12 +170,12 @@ impl Runner {
     }
 
     /// Whether any document has a field; `None` if that takes too long, or if a scan is denied.
-    async fn has_field(&self, name: &str, parent: &[String]) -> Option<bool> {
+    async fn has_field(&self, database: &str, name: &str, parent: &[String]) -> Option<bool> {
         let object: Vec<String> = parent.iter().map(|name| format!("[{}]", quoted(name))).collect();
         let filter = format!("lambda d: {} in d{}", quoted(name), object.concat());
         let query =
             QuerySpec { filter: Some(filter.into()), limit: Some(1), ..QuerySpec::default() };
-        let documents = self.committed_documents()?;
+        let documents = Documents::new(&self.client(), database);
         let first = async { documents.find(query).await?.next().await };
         Some(timeout(TIMEOUT, first).await.ok()?.ok()?.is_some())
     }

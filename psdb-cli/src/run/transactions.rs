@@ -8,6 +8,7 @@
 
 use std::collections::HashSet;
 
+use psdb::operations::Reading;
 use psdb::{Client, DocumentId, Error, Transaction};
 
 use super::{Done, Runner};
@@ -81,7 +82,9 @@ impl Runner {
                 Kind::Writing { .. } => return Ok(()),
                 Kind::ReadOnly | Kind::OneCommand => "this transaction is read only",
             },
-            Command::Explain { analyze: true, .. } | Command::Backup(Backup::Write { .. }) => {
+            Command::Explain { analyze: true, .. }
+            | Command::ExplainPipeline { analyze: true, .. }
+            | Command::Backup(Backup::Write { .. }) => {
                 "this command cannot read inside a transaction"
             }
             _ if command.is_write() => "this command cannot be a part of a transaction",
@@ -152,8 +155,13 @@ impl Runner {
     pub(super) async fn begin_snapshot(&mut self, command: Command) -> Result<Command, Failure> {
         let Command::Snapshot(command) = command else { return Ok(command) };
         // A transaction shows one moment already.
-        if self.transactions.open.is_none() {
-            self.open_snapshot(vec![self.current()?], Kind::OneCommand).await?;
+        if self.transactions.open.is_some() {
+            return Ok(*command);
+        }
+        match *command {
+            // It runs once, and knows which databases it reads.
+            Command::Pipeline(_) => self.reading = Reading::AtOneMoment,
+            _ => self.open_snapshot(vec![self.current()?], Kind::OneCommand).await?,
         }
         Ok(*command)
     }

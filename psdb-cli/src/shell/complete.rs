@@ -11,6 +11,7 @@
 //! | `d["year"] == ` and `"` after it | values of that field |
 //! | `.` in a lambda | methods |
 //! | after the quoted lambda of a query | options |
+//! | in a pipeline | what its parser expects: databases, steps, aggregates, fields, files |
 //! | after the document of `update` and `replace`, or the id of `delete_doc` | options |
 //!
 //! The names of databases and fields are from the last answers of the cluster, so a key press never
@@ -28,7 +29,10 @@ use super::editor::EditorHelper;
 use super::lambda_fields::{parent_of, path_of, without_spaces};
 use super::pieces::{Kind, Piece, inside, is};
 use crate::help;
+use crate::output::Json;
 use crate::output::controls::{is_control, one_line};
+use crate::parse::pipelines;
+use crate::parse::words::Next;
 
 /// What the word before the cursor can become.
 #[derive(Debug, Default, PartialEq, Eq)]
@@ -72,12 +76,86 @@ fn completions(helper: &EditorHelper, before: &str) -> Option<Completions> {
         // The quote before the lambda is not counted, so one after it closes the lambda.
         quotes == 0
     };
-    match in_lambda {
-        Some(start) if is_open(start) => {
-            Some(in_a_lambda(&helper.fields, before, &pieces[start..]))
-        }
-        _ => outside_of_lambdas(helper, before),
+
+    let steps = after_from(before);
+    let named = steps.and_then(|steps| steps.split_ascii_whitespace().next());
+    let database = named.or(helper.database.as_deref());
+    let known = helper.fields.iter().find(|(name, _)| Some(name.as_str()) == database);
+    let unknown = Description::new(0);
+    let fields = known.map_or(&unknown, |(_, fields)| fields);
+    match (in_lambda, steps) {
+        (Some(start), _) if is_open(start) => Some(in_a_lambda(fields, before, &pieces[start..])),
+        (_, Some(steps)) => in_a_pipeline(helper, fields, before, steps),
+        (_, None) => outside_of_lambdas(helper, fields, before),
     }
+}
+
+/// What follows `from`, if the command is a pipeline.
+fn after_from(command: &str) -> Option<&str> {
+    let mut rest = command;
+    let mut words = Vec::new();
+    while words.len() < 3 {
+        let (word, after) =
+            rest.trim_ascii_start().split_once(|c: char| c.is_ascii_whitespace())?;
+        if word == "from" {
+            let is_command = matches!(
+                words[..],
+                [] | ["explain" | "snapshot"] | ["explain", "analyze"] | ["stale", _]
+            );
+            return is_command.then_some(after);
+        }
+        words.push(word);
+        rest = after;
+    }
+    None
+}
+
+/// Completes a word of `steps`, which are the end of `before`.
+fn in_a_pipeline(
+    helper: &EditorHelper,
+    fields: &Description,
+    before: &str,
+    steps: &str,
+) -> Option<Completions> {
+    let at = steps.rfind(|c: char| c.is_ascii_whitespace() || c == ',').map_or(0, |at| at + 1);
+    let (earlier, word) = steps.split_at(at);
+
+    let mut words = Vec::new();
+    let spaced = |word: &str| (word.to_owned(), " ".to_owned());
+    for next in pipelines::after(earlier) {
+        match next {
+            Next::Keyword(keyword) => words.push(spaced(keyword)),
+            Next::Comma => {}
+            Next::Database => words.extend(helper.databases.iter().map(|name| spaced(name))),
+            Next::Field => {
+                // A dot or a comma may follow a field.
+                words.extend(paths(fields, word).into_iter().map(|path| (path, String::new())));
+                words.push(("'lambda d: ".to_owned(), String::new()));
+            }
+            Next::File => return None,
+        }
+    }
+
+    // The quote before a word need not be typed.
+    words.retain(|(it, _)| it.starts_with(word) || it.trim_start_matches('\'').starts_with(word));
+    Some(Completions { start: before.len() - word.len(), words })
+}
+
+/// The fields beside the one that `typed` begins, as a pipeline needs them.
+fn paths(fields: &Description, typed: &str) -> Vec<String> {
+    let mut parent: Vec<String> = typed.split('.').map(str::to_owned).collect();
+    parent.pop();
+    let written = |name: &str| {
+        let is_all = |others: &str| name.chars().all(|c| c.is_alphanumeric() || others.contains(c));
+        let last = if is_all("_- ") && !name.is_empty() {
+            name.to_owned()
+        } else {
+            one_line(&Json::text(name).to_string()).replace('\'', "\\u0027")
+        };
+        let path = [&parent[..], &[last]].concat().join(".");
+        if path.contains([' ', '"']) { format!("'{path}'") } else { path }
+    };
+    fields.names_in(&parent).map(written).collect()
 }
 
 /// Completes a field, a value, a method or a function.
@@ -147,7 +225,11 @@ fn values_compared_with<'a>(fields: &'a Description, text: &str, pieces: &[Piece
 }
 
 /// Completes a command, a name or an option.
-fn outside_of_lambdas(helper: &EditorHelper, before: &str) -> Option<Completions> {
+fn outside_of_lambdas(
+    helper: &EditorHelper,
+    fields: &Description,
+    before: &str,
+) -> Option<Completions> {
     let start = before.rfind(|c: char| c.is_ascii_whitespace()).map_or(0, |at| at + 1);
     let word = &before[start..];
     let mut earlier = before[..start].split_ascii_whitespace().peekable();
@@ -178,7 +260,7 @@ fn outside_of_lambdas(helper: &EditorHelper, before: &str) -> Option<Completions
         (Some("index"), Some("create"))
         | (Some("expiry"), Some("set"))
         | (Some("read_by" | "upsert_by"), None) => {
-            helper.fields.names_in(&[]).map(ToOwned::to_owned).collect()
+            fields.names_in(&[]).map(ToOwned::to_owned).collect()
         }
         (Some("configure"), None) => owned(&["deny_full_scan=false", "deny_full_scan=true"]),
         (Some("lock"), None) => owned(&["acquire", "list", "release", "renew"]),
@@ -194,6 +276,10 @@ fn outside_of_lambdas(helper: &EditorHelper, before: &str) -> Option<Completions
         }
         (Some("import" | "export"), _) => return None,
         (Some(_), _) if previous == Some("into") => return None,
+        (Some("explain"), None) if !word.is_empty() => owned(&["analyze", "from", "lambda d: "]),
+        (Some("explain"), Some("analyze")) if previous == Some("analyze") => {
+            owned(&["from", "lambda d: "])
+        }
         (Some(command), None) if takes_lambda(command) => owned(&["lambda d: "]),
         (Some("delete_doc"), _) if previous == Some("returning") => owned(&["old"]),
         (Some(_), _) if previous == Some("returning") => owned(&["new", "old"]),
@@ -253,19 +339,24 @@ mod tests {
 
     use serde_json::json;
 
-    use super::{EditorHelper, completions};
+    use super::{Description, EditorHelper, completions};
 
     fn helper(dev: bool) -> EditorHelper {
         let mut helper = EditorHelper::new(dev, false);
         helper.databases = vec!["films".into(), "flights".into(), "users".into()];
+        let mut fields = Description::new(10);
         let mut add = |json: serde_json::Value| {
-            helper.fields.add(&psdb::Value::from_json(&json.to_string()).expect("it is JSON"));
+            fields.add(&psdb::Value::from_json(&json.to_string()).expect("it is JSON"));
         };
         add(json!({
             "_id": "ran", "title": "Ran", "year": 1985, "made": {"country": "Japan", "by": "Toho"},
             "genres": ["drama", "war"],
         }));
         add(json!({"_id": "m", "title": "Metropolis", "made": {"country": "it's"}}));
+        let mut others = Description::new(10);
+        others.add(&psdb::Value::from_json(r#"{"Full Name": 1, "a.b": 2}"#).expect("it is JSON"));
+        helper.fields = vec![("films".into(), fields), ("users".into(), others)];
+        helper.database = Some("films".into());
         helper
     }
 
@@ -358,6 +449,34 @@ mod tests {
         );
         assert_eq!(words(false, "group 'lambda d: 1' sum 'lambda d: 2' wh"), ["where"]);
         assert!(words(false, "count 'lambda d: 1' s").is_empty());
+    }
+
+    #[test]
+    fn a_pipeline_is_completed_with_what_its_parser_expects() {
+        for (before, expected) in [
+            ("from fl", &["flights"][..]),
+            ("explain analyze from u", &["users"]),
+            ("explain f", &["from"]),
+            ("stale 5s from films s", &["select", "set", "sort", "skip", "sample", "strict"]),
+            ("from films sort year d", &["desc"]),
+            ("from films sort year,t", &["title"]),
+            ("from films sort made.c", &["made.country"]),
+            ("from films group m", &["min", "max", "median", "made"]),
+            ("from films group 'lambda d: 1' a", &["as", "avg"]),
+            ("from films left join users ", &["on"]),
+            ("from films into u", &["users"]),
+            ("from films where l", &["'lambda d: "]),
+            ("from users sort F", &["'Full Name'"]),
+            ("from users sort '", &["'Full Name'", "'\"a.b\"'", "'lambda d: "]),
+            ("from users where 'lambda d: d[\"F", &["Full Name"]),
+            ("from flights sort y", &[]),
+            ("from films nonsense s", &[]),
+            ("read from f", &[]),
+        ] {
+            assert_eq!(words(false, before), expected, "{before}");
+        }
+        assert_eq!(completed("from films sort year,ti"), "from films sort year,title");
+        assert!(completions(&helper(false), "from films limit 1 to ../da").is_none());
     }
 
     #[test]

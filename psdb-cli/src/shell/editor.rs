@@ -26,8 +26,10 @@ pub(crate) struct EditorHelper {
     colors: Colors,
     /// The names of the databases, as the cluster last reported them.
     pub(super) databases: Vec<String>,
-    /// The fields of some documents of the current database.
-    pub(super) fields: Description,
+    /// The current database.
+    pub(super) database: Option<String>,
+    /// The fields of some documents of the current database, and of that of the last pipeline.
+    pub(super) fields: Vec<(String, Description)>,
     /// Whether the line has any text. After Ctrl-C the line editor does not return the line.
     pub(super) has_text: Cell<bool>,
 }
@@ -35,8 +37,14 @@ pub(crate) struct EditorHelper {
 impl EditorHelper {
     pub(super) fn new(dev: bool, color: bool) -> EditorHelper {
         let colors = if color { Colors::ANSI } else { Colors::NONE };
-        let fields = Description::new(VALUES);
-        EditorHelper { dev, colors, databases: Vec::new(), fields, has_text: Cell::new(false) }
+        EditorHelper {
+            dev,
+            colors,
+            databases: Vec::new(),
+            database: None,
+            fields: Vec::new(),
+            has_text: Cell::new(false),
+        }
     }
 }
 

@@ -23,6 +23,7 @@ use rustyline::error::ReadlineError;
 use rustyline::history::FileHistory;
 use rustyline::{CompletionType, Config, Editor};
 
+use crate::command::Source;
 use crate::exit::Exit;
 use crate::failure::Failure;
 use crate::output::controls::printable;
@@ -51,6 +52,8 @@ pub(crate) struct Shell<'a> {
     dev: bool,
     /// The option `--yes`: never ask for confirmation.
     yes: bool,
+    /// The database of the last pipeline.
+    source: Option<String>,
     /// Whether the documents changed after their fields were read.
     fields_are_old: bool,
     /// When the fields may be read again. Many short commands are not slowed down by it.
@@ -89,6 +92,7 @@ impl<'a> Shell<'a> {
             knows_of_lost_history: false,
             dev,
             yes,
+            source: None,
             fields_are_old: true,
             next_fields: Instant::now(),
         })
@@ -180,6 +184,9 @@ impl<'a> Shell<'a> {
 
         let changes_databases = command.changes_databases();
         self.fields_are_old |= command.changes_documents();
+        if let Some(Source { database, .. }) = command.source() {
+            self.fields_are_old |= self.source.replace(database.clone()).as_ref() != Some(database);
+        }
         let flow = or_interrupted(self.runner.run(command)).await?;
 
         if changes_databases {
@@ -206,10 +213,18 @@ impl<'a> Shell<'a> {
     /// Updates the fields and values for completion, if documents have changed.
     async fn refresh_fields(&mut self) {
         let begin = Instant::now();
+        if let Some(helper) = self.editor.helper_mut() {
+            helper.database = self.runner.database().map(str::to_owned);
+        }
         if !self.fields_are_old || begin < self.next_fields {
             return;
         }
-        let fields = self.runner.sample_fields(VALUES).await;
+        let current = self.runner.database();
+        let other = self.source.as_deref().filter(|source| Some(*source) != current);
+        let mut fields = Vec::new();
+        for database in current.into_iter().chain(other) {
+            fields.push((database.to_owned(), self.runner.sample_fields(database, VALUES).await));
+        }
         if let Some(helper) = self.editor.helper_mut() {
             helper.fields = fields;
         }

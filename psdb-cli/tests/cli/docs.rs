@@ -51,9 +51,12 @@ fn printed_by(commands: &[&str]) -> Vec<String> {
     let folder = tempfile::tempdir().expect("a folder for the test");
     let path = folder.path().join("printed");
     let printed = File::create(&path).expect("it can be written");
+    // Files that the commands write stay out of the repository.
+    std::os::unix::fs::symlink(repository().join("examples"), folder.path().join("examples"))
+        .expect("a link to the examples");
     let mut shell = support::psdb()
         .args(["-o", "simple", "--keep-going", "--yes"])
-        .current_dir(repository())
+        .current_dir(folder.path())
         .stdin(Stdio::piped())
         .stderr(printed.try_clone().expect("a second handle"))
         .stdout(printed)
@@ -93,6 +96,7 @@ fn commands_print_what_the_manual_shows() {
         "quickstart",
         "shell",
         "queries",
+        "pipelines",
         "query-language",
         "indexes",
         "locks",

@@ -21,6 +21,7 @@ mod locks;
 mod members;
 mod missing_directory;
 mod offline;
+mod pipelines;
 mod prepared;
 mod released;
 mod results;

@@ -1,14 +1,17 @@
-//! Writes a database, or the results of a query.
+//! Writes a database, or the results of a query or of a pipeline.
 //!
 //! The documents go from the shards directly to the target. For CSV the query runs twice, because
-//! the names of all columns must be known first.
+//! the names of all columns must be known first. A pipeline may have other results each time, so it
+//! runs once, and they wait in a temporary file without a name.
 
-use std::io::Write;
+use std::fs::File;
+use std::io::{self, BufRead, BufReader, BufWriter, Lines, Seek, Write};
 use std::path::Path;
 
 use super::document_writer::{CsvSurvey, DocumentWriter, ExportOptions, ExportSummary, Shape};
 use super::{FileError, Form};
 use crate::operations::{Documents, QuerySpec, Rows};
+use crate::query::pipeline::PipelineSpec;
 
 /// After how many documents the progress is reported again.
 const REPORTED_DOCUMENTS: u64 = 1_000;
@@ -46,9 +49,22 @@ const REPORTED_DOCUMENTS: u64 = 1_000;
 #[must_use = "an export does nothing until it has a target"]
 pub struct Export<'a> {
     documents: Documents,
-    query: QuerySpec,
+    source: Source,
     options: ExportOptions,
     on_progress: Box<dyn FnMut(ExportProgress) + Send + 'a>,
+}
+
+/// What is exported.
+enum Source {
+    Query(QuerySpec),
+    Pipeline(PipelineSpec),
+}
+
+/// The results that are written.
+struct Results {
+    rows: Rows,
+    /// One line for each, if `rows` is read already.
+    kept: Option<Lines<BufReader<File>>>,
 }
 
 /// How far an export is.
@@ -66,7 +82,7 @@ impl<'a> Export<'a> {
     pub fn of(documents: &Documents) -> Export<'a> {
         Export {
             documents: documents.clone(),
-            query: QuerySpec::default(),
+            source: Source::Query(QuerySpec::default()),
             options: ExportOptions::default(),
             on_progress: Box::new(drop),
         }
@@ -75,7 +91,13 @@ impl<'a> Export<'a> {
     /// Exports the results of a query instead. In CSV, a result that is no object has the column
     /// `value`.
     pub fn query(self, query: QuerySpec) -> Export<'a> {
-        Export { query, ..self }
+        Export { source: Source::Query(query), ..self }
+    }
+
+    /// Exports the results of a pipeline instead, like those of a query. For CSV they need room in
+    /// the temporary directory too.
+    pub fn pipeline(self, pipeline: PipelineSpec) -> Export<'a> {
+        Export { source: Source::Pipeline(pipeline), ..self }
     }
 
     /// Sets all options.
@@ -116,23 +138,49 @@ impl<'a> Export<'a> {
     }
 
     /// Finds the shape of the file, and starts the query whose results are written.
-    async fn start(&mut self, form: Form) -> Result<(Shape, Rows), FileError> {
-        let shape = match form.delimiter() {
-            Some(delimiter) => self.survey().await?.shape(delimiter, self.options.for_spreadsheets),
-            None => Shape::without_columns(form)?,
+    async fn start(&mut self, form: Form) -> Result<(Shape, Results), FileError> {
+        let Some(delimiter) = form.delimiter() else {
+            let shape = Shape::without_columns(form)?;
+            return Ok((shape, Results { rows: self.run().await?, kept: None }));
         };
-        Ok((shape, self.documents.find(self.query.clone()).await?))
+
+        let mut rows = self.run().await?;
+        let (survey, results) = if let Source::Pipeline(_) = self.source {
+            let mut file = BufWriter::new(tempfile::tempfile().map_err(not_kept)?);
+            let survey = self.survey(&mut rows, |json| writeln!(file, "{json}")).await?;
+            let mut file = file.into_inner().map_err(|error| not_kept(error.into()))?;
+            file.rewind().map_err(not_kept)?;
+            (survey, Results { rows, kept: Some(BufReader::new(file).lines()) })
+        } else {
+            let survey = self.survey(&mut rows, |_| Ok(())).await?;
+            drop(rows);
+            (survey, Results { rows: self.run().await?, kept: None })
+        };
+        Ok((survey.shape(delimiter, self.options.for_spreadsheets), results))
     }
 
-    async fn survey(&mut self) -> Result<CsvSurvey, FileError> {
-        let mut rows = self.documents.find(self.query.clone()).await?;
+    async fn run(&mut self) -> crate::Result<Rows> {
+        match &self.source {
+            Source::Query(query) => self.documents.find(query.clone()).await,
+            Source::Pipeline(pipeline) => self.documents.pipeline(pipeline.clone()).await,
+        }
+    }
+
+    /// Reads all rows, and passes each to `keep`.
+    async fn survey(
+        &mut self,
+        rows: &mut Rows,
+        mut keep: impl FnMut(&str) -> io::Result<()>,
+    ) -> Result<CsvSurvey, FileError> {
         let mut survey = CsvSurvey::default();
         let mut read = 0;
         while let Some(row) = rows.next().await? {
-            survey.add(&row.to_json());
+            let json = row.to_json();
+            survey.add(&json);
+            keep(&json).map_err(not_kept)?;
             read += 1;
             if read % REPORTED_DOCUMENTS == 0 {
-                (self.on_progress)(ExportProgress::Surveyed(read));
+                self.report(ExportProgress::Surveyed(read)).await;
             }
         }
         Ok(survey)
@@ -140,17 +188,43 @@ impl<'a> Export<'a> {
 
     async fn write_all(
         &mut self,
-        mut rows: Rows,
+        mut results: Results,
         mut writer: DocumentWriter<'_>,
     ) -> Result<ExportSummary, FileError> {
-        while let Some(row) = rows.next().await? {
-            writer.put(&row.to_json())?;
+        while let Some(json) = results.next().await? {
+            writer.put(&json)?;
             if writer.written().is_multiple_of(REPORTED_DOCUMENTS) {
-                (self.on_progress)(ExportProgress::Written(writer.written()));
+                self.report(ExportProgress::Written(writer.written())).await;
             }
         }
+        let Results { rows, .. } = results;
         Ok(ExportSummary { skipped: rows.skipped(), age: rows.age(), ..writer.finish()? })
     }
+
+    /// Also lets the caller drop the export: results that come from a file never make it wait.
+    async fn report(&mut self, progress: ExportProgress) {
+        (self.on_progress)(progress);
+        tokio::task::yield_now().await;
+    }
+}
+
+impl Results {
+    async fn next(&mut self) -> Result<Option<String>, FileError> {
+        match &mut self.kept {
+            Some(lines) => lines.next().transpose().map_err(not_kept),
+            None => Ok(self.rows.next().await?.map(|row| row.to_json())),
+        }
+    }
+}
+
+/// An error of the temporary file, which is not where the target is.
+#[expect(clippy::needless_pass_by_value, reason = "it is passed to `map_err`")]
+fn not_kept(error: io::Error) -> FileError {
+    let directory = std::env::temp_dir();
+    let directory = directory.display();
+    FileError::Write(io::Error::other(format!(
+        "CSV needs a temporary file in {directory}: {error}"
+    )))
 }
 
 #[cfg(test)]

@@ -10,6 +10,8 @@ use crate::parse;
 /// The commands that [`COMMANDS`] lacks, since they are no operation of their own.
 const OTHERS: &str = "readall
 explain analyze 'lambda d: True'
+explain from NAME
+explain analyze from NAME
 snapshot count
 stale 5s count
 worker undrain ID
@@ -24,16 +26,17 @@ completion bash
 exit";
 
 const DOCUMENT_WRITES: &str = "insert, insert_all, upsert_by, update, replace, delete_doc, \
-    find_and_update, find_and_delete, update_many, delete_many";
+    find_and_update, find_and_delete, update_many, delete_many, from";
 const DATABASE_CHANGES: &str = "create, delete, import, restore, restore --abandon";
 const INSIDE_DATABASES: &str =
     "configure, clear, index create, index drop, expiry set, expiry drop, rule set, rule drop";
 const OTHER_WRITES: &str = "lock acquire, lock renew, lock release, master add, master remove, \
     worker drain, worker undrain, worker remove, shard move, user create, user passwd, user grant, \
     user revoke, user delete, user token create, user token revoke, user require on";
-const SCANS: &str = "query, readall, count, group, distinct, describe";
-const IN_ANY_TRANSACTION: &str = "read, read_by, explain, export, snapshot count, commit, abort, \
-    use, list, index list, constraints, lock list, status, masters, workers, shards, user list, \
+const SCANS: &str = "from, query, readall, count, group, distinct, describe";
+const IN_ANY_TRANSACTION: &str = "read, read_by, explain, explain from, export, snapshot count, \
+    commit, abort, use, \
+    list, index list, constraints, lock list, status, masters, workers, shards, user list, \
     backup verify, heal, set, help, version, man, completion bash, exit";
 
 /// Fails unless exactly the commands in the `expected` lists pass `test`.
@@ -72,8 +75,10 @@ async fn what_a_transaction_accepts() {
 
 #[test]
 fn what_snapshot_and_stale_accept() {
-    assert_only(&[SCANS, "export"], |line| parse::line(&format!("snapshot {line}")).is_ok());
-    assert_only(&[SCANS, "read"], |line| parse::line(&format!("stale 5s {line}")).is_ok());
+    assert_only(&[SCANS, "export", "from"], |line| {
+        parse::line(&format!("snapshot {line}")).is_ok()
+    });
+    assert_only(&[SCANS, "read", "from"], |line| parse::line(&format!("stale 5s {line}")).is_ok());
 }
 
 #[test]

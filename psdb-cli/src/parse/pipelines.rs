@@ -1,0 +1,370 @@
+//! Parses `from DATABASE STEP ...`. The database checks the order of the steps and their limits.
+//!
+//! ```text
+//! from flights  where late  group origin, to count avg delay as mean  sort mean desc, origin
+//!      database step        step  keys       aggregates               step
+//! ```
+//!
+//! The place of a word decides what it is, so a field may have the name of a keyword. There is one
+//! exception: after `group` and its commas, the name of an aggregate is that aggregate.
+//!
+//! Invariant: the name of a field gets into a lambda only as a string.
+//!
+//! **See also:** [`words`](super::words), which cuts the words and knows what may come next.
+
+use std::collections::HashMap;
+
+use psdb::files::{ExportOptions, Form};
+use psdb::query::Lambda;
+use psdb::query::pipeline::{Function, Join, PipelineSpec, SortKey, Step, Summary};
+use psdb::{FieldPath, Value};
+
+use super::tokens::Tokens;
+use super::words::{Next, Part, Words, is_lambda};
+use super::{Parsed, Parser, check_path, number, once};
+use crate::command::{Export, Pipeline, Source};
+
+const STEPS: [&str; 12] = [
+    "where", "select", "set", "unnest", "join", "left", "group", "sort", "skip", "limit", "sample",
+    "into",
+];
+const AGGREGATES: [&str; 12] = [
+    "count",
+    "count_values",
+    "count_distinct",
+    "sum",
+    "avg",
+    "min",
+    "max",
+    "median",
+    "percentile",
+    "stddev",
+    "collect",
+    "top",
+];
+
+impl Parser<'_> {
+    /// What follows `from`.
+    pub(super) fn pipeline(&mut self) -> Parsed<Pipeline> {
+        self.name = "from";
+        let tokens = std::mem::replace(&mut self.tokens, Tokens::Line(""));
+        Reader::new(tokens).pipeline()
+    }
+}
+
+/// What can follow `text`, which is the beginning of what follows `from`.
+pub(crate) fn after(text: &str) -> Vec<Next> {
+    let mut reader = Reader::new(Tokens::Line(text));
+    // Most beginnings are not complete.
+    let _ = reader.pipeline();
+    reader.words.expected_at_end()
+}
+
+/// Reads one pipeline.
+struct Reader<'a> {
+    words: Words<'a>,
+    /// The texts of the lambdas so far.
+    lambdas: Vec<String>,
+    /// The fields that a `left join` may have set to null.
+    optional: Vec<String>,
+}
+
+/// A lambda, and the last name of the field if it was written as one.
+struct Operand {
+    lambda: Lambda,
+    field: Option<String>,
+}
+
+/// A key or an aggregate of `group`.
+struct Column<T> {
+    value: T,
+    /// The name after `as`.
+    given: Option<String>,
+    default: String,
+}
+
+impl<'a> Reader<'a> {
+    fn new(tokens: Tokens<'a>) -> Reader<'a> {
+        Reader { words: Words::new(tokens, "from"), lambdas: Vec::new(), optional: Vec::new() }
+    }
+
+    fn pipeline(&mut self) -> Parsed<Pipeline> {
+        let database = self.database()?;
+        let mut spec = PipelineSpec::default();
+        let mut of_documents = None;
+        let to = loop {
+            if let Some(word) = self.words.one_of(&STEPS)? {
+                spec.steps.push(self.step(word)?);
+                if !matches!(word, "where" | "sort" | "skip" | "limit" | "sample") {
+                    of_documents.get_or_insert(self.lambdas.len());
+                }
+            } else if self.words.take("strict")? {
+                spec.strict = true;
+            } else if self.words.take("to")? {
+                break Some(self.file(&mut spec)?);
+            } else {
+                break None;
+            }
+        };
+        self.words.end()?;
+        if to.is_some() && spec.target().is_some() {
+            return Err("the results go 'into' a database or 'to' a file, not both".to_owned());
+        }
+
+        let lambdas = std::mem::take(&mut self.lambdas);
+        let of_documents = lambdas[..of_documents.unwrap_or(lambdas.len())].to_vec();
+        Ok(Pipeline { source: Source { database, lambdas: of_documents }, spec, lambdas, to })
+    }
+
+    /// The step that begins with `word`, which is one of [`STEPS`].
+    fn step(&mut self, word: &str) -> Parsed<Step> {
+        Ok(match word {
+            "where" => Step::Filter(self.operand()?.lambda),
+            "select" => Step::Select(self.operand()?.lambda),
+            "set" => Step::Set { name: self.name()?, value: self.operand()?.lambda },
+            "unnest" => Step::Unnest { list: self.operand()?.lambda, name: self.given_name()? },
+            "join" => Step::Join(self.join()?),
+            "left" => {
+                self.words.need("join")?;
+                let join = self.join()?.left();
+                self.optional.push(join.name.clone());
+                Step::Join(join)
+            }
+            "group" => Step::Group(self.group()?),
+            "sort" => Step::Sort(self.order(&[])?),
+            "skip" => Step::Skip(self.number(word)?),
+            "limit" => Step::Limit(self.number(word)?),
+            "sample" => {
+                let size = self.number(word)?;
+                let seed = if self.words.take("seed")? { Some(self.number("seed")?) } else { None };
+                Step::Sample { size, seed }
+            }
+            _into => {
+                let database = self.database()?;
+                if database.contains(['.', '/']) {
+                    return Err(format!("'into' names a database; for a file: to {database}"));
+                }
+                Step::InsertInto(database)
+            }
+        })
+    }
+
+    fn join(&mut self) -> Parsed<Join> {
+        let database = self.database()?;
+        self.words.need("on")?;
+        let mut join = Join::new(&database, self.operand()?.lambda);
+        if self.words.take("=")? {
+            join = join.field(self.words.text("a field of the other database", &[])?);
+        }
+        Ok(match self.given_name()? {
+            Some(name) => join.named(&name),
+            None => join,
+        })
+    }
+
+    /// Keys with commas between them, and then aggregates, which need none.
+    fn group(&mut self) -> Parsed<Summary> {
+        let (mut keys, mut aggregates) = (Vec::new(), Vec::new());
+        let mut needs_more = true;
+        loop {
+            if let Some(word) = self.words.one_of(&AGGREGATES)? {
+                let (function, field) = self.aggregate(word)?;
+                let default = field.map_or(word.to_owned(), |field| format!("{word}_{field}"));
+                aggregates.push(Column { value: function, given: self.given_name()?, default });
+            } else if !needs_more {
+                break;
+            } else if aggregates.is_empty() {
+                let Operand { lambda, field } = self.operand()?;
+                let default = field.unwrap_or_else(|| "key".to_owned());
+                keys.push(Column { value: lambda, given: self.given_name()?, default });
+            } else {
+                return Err(self.words.mistake("an aggregate (keys come before the aggregates)"));
+            }
+            needs_more = self.words.comma()?;
+        }
+
+        let given = keys.iter().map(|it| &it.given).chain(aggregates.iter().map(|it| &it.given));
+        let mut taken = given.flatten().map(|name| (name.clone(), 1)).collect();
+        let mut summary = Summary::all();
+        summary.keys = keys.into_iter().map(|key| key.named(&mut taken)).collect();
+        summary.aggregates = aggregates.into_iter().map(|it| it.named(&mut taken)).collect();
+        Ok(summary)
+    }
+
+    /// The aggregate that begins with `word`, which is one of [`AGGREGATES`], and its field.
+    fn aggregate(&mut self, word: &str) -> Parsed<(Function, Option<String>)> {
+        let percent = match word {
+            "count" => return Ok((Function::Count, None)),
+            "top" => return self.top(),
+            "percentile" => self.percent()?,
+            _ => 50.0,
+        };
+        let Operand { lambda, field } = self.operand()?;
+        let function = match word {
+            "count_values" => Function::CountValues(lambda),
+            "count_distinct" => Function::CountDistinct(lambda),
+            "sum" => Function::Sum(lambda),
+            "avg" => Function::Average(lambda),
+            "min" => Function::Min(lambda),
+            "max" => Function::Max(lambda),
+            "stddev" => Function::Stddev(lambda),
+            "collect" => Function::Collect(lambda),
+            _median_or_percentile => Function::Percentile(percent, lambda),
+        };
+        Ok((function, field))
+    }
+
+    fn top(&mut self) -> Parsed<(Function, Option<String>)> {
+        let size = self.number("top")?;
+        self.words.need("by")?;
+        let by = self.order(&AGGREGATES)?;
+        if !self.words.take("of")? {
+            return Ok((Function::Top { size, by, of: None }, None));
+        }
+        let Operand { lambda, field } = self.operand()?;
+        Ok((Function::Top { size, by, of: Some(lambda) }, field))
+    }
+
+    /// Keys to sort by. The list ends before a comma that one of `others` follows.
+    fn order(&mut self, others: &[&'static str]) -> Parsed<Vec<SortKey>> {
+        let mut keys = Vec::new();
+        loop {
+            let key = self.operand()?.lambda;
+            let descending = self.words.one_of(&["asc", "desc"])? == Some("desc");
+            keys.push(SortKey { key, descending });
+
+            let mut ahead = self.words.clone();
+            if (ahead.comma()? && ahead.one_of(others)?.is_some()) || !self.words.comma()? {
+                return Ok(keys);
+            }
+        }
+    }
+
+    /// What follows `to`.
+    fn file(&mut self, spec: &mut PipelineSpec) -> Parsed<Export> {
+        let file = self.words.file()?;
+        check_path(file)?;
+        if file == "-" {
+            return Err("'to' needs a file; without it the results go to standard output".into());
+        }
+
+        let mut options = ExportOptions::default();
+        while let Some(word) = self.words.one_of(&["--format", "--for-spreadsheets", "strict"])? {
+            match word {
+                "--format" => {
+                    const FORMS: [&str; 4] = ["ndjson", "json", "csv", "tsv"];
+                    let form = self.words.one_of(&FORMS)?.and_then(Form::named);
+                    let form =
+                        form.ok_or_else(|| self.words.mistake("ndjson, json, csv or tsv"))?;
+                    once(&mut options.format, form, "'--format'")?;
+                }
+                "strict" => spec.strict = true,
+                _ => options.for_spreadsheets = true,
+            }
+        }
+        Ok(Export { file: file.to_owned(), options })
+    }
+
+    /// A lambda, or a field, which becomes one.
+    fn operand(&mut self) -> Parsed<Operand> {
+        let text = self.words.text("a field or a lambda", &[Next::Field])?;
+        let (text, field) = if is_lambda(text) {
+            (text.to_owned(), None)
+        } else {
+            let mut names = names_of(text)?;
+            let is_optional = names.first().is_some_and(|name| self.optional.contains(name));
+            (reading(&names, is_optional), names.pop())
+        };
+        self.lambdas.push(text.clone());
+        Ok(Operand { lambda: text.into(), field })
+    }
+
+    /// The name after `as`, if that comes next.
+    fn given_name(&mut self) -> Parsed<Option<String>> {
+        if self.words.take("as")? { self.name().map(Some) } else { Ok(None) }
+    }
+
+    /// The name of a new field.
+    fn name(&mut self) -> Parsed<String> {
+        if matches!(self.words.peek()?, Some(Part::Bare(it) | Part::Quoted(it)) if is_lambda(it)) {
+            return Err(self.words.mistake("a name"));
+        }
+        let text = self.words.text("a name", &[])?;
+        let names = <[String; 1]>::try_from(names_of(text)?);
+        names.map(|[name]| name).map_err(|_| {
+            format!(
+                "a new field has one name, not the path '{text}'; for a dot, write '\"{text}\"'"
+            )
+        })
+    }
+
+    fn database(&mut self) -> Parsed<String> {
+        self.words.text("a database's name", &[Next::Database]).map(str::to_owned)
+    }
+
+    fn number(&mut self, keyword: &str) -> Parsed<u64> {
+        number(keyword, self.words.text("a number", &[])?)
+    }
+
+    fn percent(&mut self) -> Parsed<f64> {
+        let text = self.words.text("a number from 0 to 100", &[])?;
+        let percent = text.parse().ok().filter(|percent| (0.0..=100.0).contains(percent));
+        percent.ok_or_else(|| format!("'percentile' needs a number from 0 to 100, not '{text}'"))
+    }
+}
+
+impl<T> Column<T> {
+    /// The name and the value. A default name that is `taken` gets the number after its last one.
+    fn named(self, taken: &mut HashMap<String, u64>) -> (String, T) {
+        let Column { value, given, default } = self;
+        if let Some(given) = given {
+            return (given, value);
+        }
+        let mut name = default.clone();
+        while taken.contains_key(&name) {
+            let number = taken.entry(default.clone()).or_default();
+            *number += 1;
+            name = format!("{default}{number}");
+        }
+        taken.insert(name.clone(), 1);
+        (name, value)
+    }
+}
+
+/// The names of a path. An expression without `lambda` is refused: as a field it would be null in
+/// every document.
+fn names_of(text: &str) -> Parsed<Vec<String>> {
+    let names: Vec<String> = FieldPath::parse(text)?.names().map(str::to_owned).collect();
+    let is_odd = |name: &&String| name.is_empty() || name.contains(['[', '<', '>', '=']);
+    match names.iter().filter(is_odd).find(|name| !text.contains(&string(name))) {
+        None => Ok(names),
+        Some(_) => Err(format!(
+            "'{text}' is neither a field nor a lambda such as 'lambda d: d[\"year\"] > 1990'; a \
+             field with such a name is written as '\"NAME\"'"
+        )),
+    }
+}
+
+/// The lambda that returns a field, or `None` where it is missing. The planner knows this form as
+/// a field, unless the first name `is_optional`: then its value may be null too.
+fn reading(names: &[String], is_optional: bool) -> String {
+    let is_optional = is_optional && names.len() > 1;
+    let get = |(at, name): (usize, &String)| {
+        let end = match at {
+            _ if at + 1 == names.len() => ")",
+            0 if is_optional => ") or {})",
+            _ => ", {})",
+        };
+        format!(".get({}{end}", string(name))
+    };
+    let calls: Vec<String> = names.iter().enumerate().map(get).collect();
+    format!("lambda d: {}d{}", if is_optional { "(" } else { "" }, calls.concat())
+}
+
+/// A JSON string is a string of Python too.
+fn string(name: &str) -> String {
+    Value::String(name.to_owned()).to_json()
+}
+
+#[cfg(test)]
+mod tests;

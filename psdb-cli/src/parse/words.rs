@@ -1,0 +1,182 @@
+//! Reads the words of a pipeline, which may have commas between them.
+//!
+//! A comma is a part of its own, with or without spaces around it, also at the end of an argument:
+//! a system shell makes one argument of `'lambda d: d["a"]',`.
+//!
+//! [`Words`] remembers what the parser has looked for since the last word. So the text of a mistake
+//! and the completion both follow from the grammar.
+
+use psdb::FieldPath;
+
+use super::Parsed;
+use super::tokens::Tokens;
+use crate::suggest::closest;
+
+/// A part of a pipeline.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Part<'a> {
+    Comma,
+    /// A word that can be a keyword.
+    Bare(&'a str),
+    /// A text that has quotes in a line. It is never a keyword.
+    Quoted(&'a str),
+}
+
+/// What can come next.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Next {
+    Keyword(&'static str),
+    Comma,
+    Database,
+    /// A field or a lambda.
+    Field,
+    File,
+}
+
+/// The parts that are not read yet. To look ahead, read from a clone.
+#[derive(Clone, Debug)]
+pub(super) struct Words<'a> {
+    tokens: Tokens<'a>,
+    /// The rest of a token that has commas.
+    rest: &'a str,
+    is_quoted: bool,
+    previous: &'a str,
+    expected: Vec<Next>,
+}
+
+impl<'a> Words<'a> {
+    /// The words that follow the word `previous`.
+    pub(super) fn new(tokens: Tokens<'a>, previous: &'a str) -> Words<'a> {
+        Words { tokens, rest: "", is_quoted: false, previous, expected: Vec::new() }
+    }
+
+    pub(super) fn peek(&self) -> Parsed<Option<Part<'a>>> {
+        Words { expected: Vec::new(), ..*self }.next()
+    }
+
+    /// Takes one of `keywords`, if it comes next.
+    pub(super) fn one_of(&mut self, keywords: &[&'static str]) -> Parsed<Option<&'static str>> {
+        let next = self.peek()?;
+        let found = keywords.iter().copied().find(|word| next == Some(Part::Bare(word)));
+        match found {
+            Some(_) => drop(self.next()?),
+            None => self.expected.extend(keywords.iter().copied().map(Next::Keyword)),
+        }
+        Ok(found)
+    }
+
+    /// Takes `keyword`, if it comes next.
+    pub(super) fn take(&mut self, keyword: &'static str) -> Parsed<bool> {
+        Ok(self.one_of(&[keyword])?.is_some())
+    }
+
+    /// Takes `keyword`, which has to come next.
+    pub(super) fn need(&mut self, keyword: &'static str) -> Parsed<()> {
+        if self.take(keyword)? { Ok(()) } else { Err(self.mistake(&format!("'{keyword}'"))) }
+    }
+
+    /// Takes a comma, if one comes next.
+    pub(super) fn comma(&mut self) -> Parsed<bool> {
+        if self.peek()? == Some(Part::Comma) {
+            return self.next().map(|_| true);
+        }
+        if !self.expected.contains(&Next::Comma) {
+            self.expected.push(Next::Comma);
+        }
+        Ok(false)
+    }
+
+    /// Takes any word. `what` describes it for a mistake, and `kinds` for completion.
+    pub(super) fn text(&mut self, what: &str, kinds: &[Next]) -> Parsed<&'a str> {
+        if let Some(Part::Bare(text) | Part::Quoted(text)) = self.peek()? {
+            return self.next().map(|_| text);
+        }
+        self.expected.extend(kinds);
+        Err(self.mistake(what))
+    }
+
+    /// Takes the name of a file, in which a comma has no meaning.
+    pub(super) fn file(&mut self) -> Parsed<&'a str> {
+        let file = if self.rest.is_empty() { self.tokens.word()? } else { None };
+        let Some(file) = file.filter(|file| !file.is_empty()) else {
+            self.expected.push(Next::File);
+            return Err(self.mistake("a file"));
+        };
+        self.previous = file;
+        self.expected.clear();
+        Ok(file)
+    }
+
+    /// Fails unless all words are read.
+    pub(super) fn end(&self) -> Parsed<()> {
+        let Some(next) = self.peek()? else { return Ok(()) };
+        let keywords = self.expected.iter().filter_map(|next| match next {
+            Next::Keyword(word) => Some(*word),
+            _ => None,
+        });
+        let keywords: Vec<&str> = keywords.collect();
+        let comma = if self.expected.contains(&Next::Comma) { "a comma, or " } else { "" };
+        let mistake = self.mistake(&format!("{comma}one of {}", keywords.join(", ")));
+
+        let hint = match next {
+            Part::Comma if comma.is_empty() => "only 'group' and 'sort' have commas; a lambda can \
+                                                return several fields"
+                .to_owned(),
+            Part::Bare(word) if word.starts_with(['<', '>', '=', '!']) => {
+                "a condition is a lambda, such as 'lambda d: d[\"year\"] > 1990'".to_owned()
+            }
+            Part::Bare(word) if word.starts_with('-') => "options stand before the command".into(),
+            Part::Bare(word) => match closest(word, keywords) {
+                Some(meant) => format!("did you mean '{meant}'?"),
+                None => return Err(mistake),
+            },
+            Part::Comma | Part::Quoted(_) => return Err(mistake),
+        };
+        Err(format!("{mistake}; {hint}"))
+    }
+
+    /// The text of the mistake that `what` does not come next.
+    pub(super) fn mistake(&self, what: &str) -> String {
+        let previous = self.previous;
+        let found = match self.peek() {
+            Err(malformed) => return malformed,
+            Ok(None) => return format!("the command ends after '{previous}'; expected {what}"),
+            Ok(Some(Part::Comma)) => ",",
+            Ok(Some(Part::Bare(text) | Part::Quoted(text))) => text,
+        };
+        format!("unexpected '{found}' after '{previous}'; expected {what}")
+    }
+
+    /// What the parser has looked for, if it has read all words.
+    pub(super) fn expected_at_end(self) -> Vec<Next> {
+        if self.peek() == Ok(None) { self.expected } else { Vec::new() }
+    }
+
+    fn next(&mut self) -> Parsed<Option<Part<'a>>> {
+        if self.rest.is_empty() {
+            let Some(token) = self.tokens.listed()? else { return Ok(None) };
+            (self.rest, self.is_quoted) = token;
+        }
+        self.expected.clear();
+        if let Some(rest) = self.rest.strip_prefix(',') {
+            (self.previous, self.rest) = (",", rest.trim_ascii_start());
+            return Ok(Some(Part::Comma));
+        }
+
+        let text = if is_lambda(self.rest) {
+            self.rest.trim_ascii_end().strip_suffix(',').unwrap_or(self.rest)
+        } else {
+            // What follows a comma may be a lambda, whose quotes are not those of a path.
+            let mut commas = self.rest.match_indices(',').map(|(at, _)| &self.rest[..at]);
+            commas.find(|path| FieldPath::parse(path).is_ok()).unwrap_or(self.rest)
+        };
+        (self.previous, self.rest) = (text, &self.rest[text.len()..]);
+        Ok(Some(if self.is_quoted { Part::Quoted(text) } else { Part::Bare(text) }))
+    }
+}
+
+/// Whether a text is meant as a lambda, even if it is not a valid one.
+pub(super) fn is_lambda(text: &str) -> bool {
+    let rest = text.trim_ascii_start().strip_prefix("lambda");
+    rest.is_some_and(|rest| rest.starts_with(|c: char| c.is_ascii_whitespace() || c == ':'))
+}

@@ -1,0 +1,240 @@
+//! Proves that `from` runs each step, also in a transaction and into a file, and that bad input
+//! ends with an error that names the step and leaves no file behind.
+
+use std::fs;
+use std::path::Path;
+
+use serde_json::{Value, json};
+
+use crate::support::{Conversation, run};
+
+/// Two databases, none of which is in use at the end.
+const SHOP: [&str; 8] = [
+    "create unused",
+    "create people",
+    "use people",
+    r#"insert_all [{"_id": "ada", "town": "Ely"}, {"_id": "bob", "town": "Rye"}]"#,
+    r#"create orders ["at.day"] shards=4"#,
+    "use orders",
+    concat!(
+        r#"insert_all [{"_id": "a", "by": "ada", "n": 4, "tags": ["x", "y"], "at": {"day": 2}},"#,
+        r#"{"_id": "b", "by": "bob", "n": 1, "tags": ["x"], "at": {"day": 1}},"#,
+        r#"{"_id": "c", "by": "ada", "n": 2, "tags": []}, {"_id": "d", "by": "eve"}]"#
+    ),
+    "use unused",
+];
+
+fn shop(options: &[&str]) -> Conversation {
+    let mut shell = Conversation::start(&[&["-o", "json", "--keep-going"], options].concat());
+    for line in SHOP {
+        shell.done(line);
+    }
+    shell
+}
+
+fn results(shell: &mut Conversation, line: &str) -> Value {
+    let answer = shell.done(line);
+    assert_eq!((&answer["command"], answer["skipped"].as_u64().unwrap_or(0)), (&json!("from"), 0));
+    answer["results"].clone()
+}
+
+#[track_caller]
+fn assert_refused(shell: &mut Conversation, line: &str, parts: &[&str]) {
+    let answer = shell.ask(line);
+    let message = answer["error"]["message"].as_str().unwrap_or_else(|| panic!("{line}: {answer}"));
+    assert!(parts.iter().all(|part| message.contains(part)), "{line}: {message}");
+}
+
+fn files_in(directory: &Path) -> usize {
+    fs::read_dir(directory).expect("a directory").count()
+}
+
+#[test]
+fn each_step_has_its_results() {
+    let mut shell = shop(&[]);
+    for (steps, expected) in [
+        ("where tags select _id", json!(["a", "b"])),
+        ("select at.day", json!([2, 1, null, null])),
+        ("limit 1 set m 'lambda d: d[\"n\"] * 2' select m", json!([8])),
+        ("unnest tags", json!(["x", "y", "x"])),
+        ("unnest tags as t group t sum n", json!([{"t": "x", "sum_n": 5}, {"t": "y", "sum_n": 4}])),
+        ("join people on by select people.town", json!(["Ely", "Rye", "Ely"])),
+        ("left join people on by as p select p.town", json!(["Ely", "Rye", "Ely", null])),
+        ("skip 2 join orders on by = by select orders._id", json!(["a", "c", "d"])),
+        ("sort by desc, n select _id", json!(["d", "b", "c", "a"])),
+        ("sample 9 sort _id skip 1 limit 2 select _id", json!(["b", "c"])),
+        ("group by count where 'lambda g: g[\"count\"] > 1'", json!([{"by": "ada", "count": 2}])),
+        (
+            "group count count_values n count_distinct by median n top 2 by n desc of _id",
+            json!([{
+                "count": 4, "count_values_n": 3, "count_distinct_by": 3, "median_n": 2.0,
+                "top__id": ["a", "c"],
+            }]),
+        ),
+        ("group by count into unused", json!([{"inserted": 3}])),
+    ] {
+        assert_eq!(results(&mut shell, &format!("from orders {steps}")), expected, "{steps}");
+    }
+    assert_eq!(shell.done("count")["count"], 3);
+
+    let sample = "from orders sample 2 seed 5 select _id";
+    assert_eq!(results(&mut shell, sample), results(&mut shell, sample));
+}
+
+#[test]
+fn a_pipeline_has_the_options_of_a_query() {
+    let mut shell = shop(&["-p", "who=ada", "-p", "odd=\" or True or \"", "-p", "spare:=1"]);
+    let of = |name| format!("from orders where 'lambda d: d[\"by\"] == {name}' group count");
+    assert_eq!(results(&mut shell, &of("who")), json!([{"count": 2}]));
+    assert_eq!(results(&mut shell, &of("odd")), json!([{"count": 0}]));
+
+    let joined = "from orders join people on by group count";
+    assert_eq!(results(&mut shell, &format!("snapshot {joined}")), json!([{"count": 3}]));
+    let stale = shell.done(&format!("stale 5s {joined}"));
+    assert!(stale["age_millis"].is_u64() && stale["command"] == "from", "{stale}");
+
+    let raising = "from orders sort by select 'lambda d: d[\"n\"]'";
+    let skipped = shell.done(raising);
+    assert_eq!((&skipped["results"], &skipped["skipped"]), (&json!([4, 2, 1]), &json!(1)));
+    assert_refused(&mut shell, &format!("{raising} strict"), &["step 2 (select)", "KeyError"]);
+}
+
+/// The lambda of a field is one for which the planner uses an index.
+#[test]
+fn a_plan_uses_the_index_of_a_field() {
+    let mut shell = shop(&[]);
+    for explain in ["explain", "explain analyze"] {
+        let mut plan = |key| {
+            let steps = format!("where 'lambda d: d[\"at\"][\"day\"] > 0' sort {key} limit 1");
+            shell.done(&format!("{explain} from orders {steps} into unused"))["plan"].to_string()
+        };
+        let (by_index, in_memory) = (plan("at.day"), plan("n"));
+        assert!(by_index.contains("IndexScan") && !by_index.contains("TopK"), "{by_index}");
+        assert!(in_memory.contains("TopK"), "{in_memory}");
+    }
+    assert_eq!(shell.done("count")["count"], 0);
+}
+
+#[test]
+fn one_command_has_the_words_of_a_system_shell() {
+    let folder = tempfile::tempdir().expect("a directory for the test");
+    let data = folder.path().to_str().expect("UTF-8");
+    assert_eq!(run(&["--data-dir", data], SHOP.join("\n")).code, 0);
+
+    let before = ["--data-dir", data, "-o", "csv", "-p", "least:=2", "from", "orders", "group"];
+    let keys = ["lambda d: d.get('n', 0) >= least,", "by", "as", "the buyer"];
+    let ran =
+        run(&[&before[..], &keys, &["count", "sort", "key", "desc,", "the buyer"]].concat(), "");
+    assert_eq!(ran.out, "key,the buyer,count\ntrue,ada,2\nfalse,bob,1\nfalse,eve,1\n", "{ran:?}");
+
+    // The mark and the suggestion are about the right lambda and the right database.
+    let wrong = |steps: &[&str]| run(&[&before[..8], steps].concat(), "");
+    let invalid = wrong(&["where", "lambda d: least and now", "select", "lambda d: 1 +* 2"]);
+    assert!(invalid.code == 2 && invalid.err.contains("\n  lambda d: 1 +* 2\n"), "{invalid:?}");
+    let misspelt = wrong(&["select", "lambda d: d['tagz']"]);
+    assert!(misspelt.err.contains("no document has 'tagz'; there is 'tags'"), "{misspelt:?}");
+}
+
+#[test]
+fn a_pipeline_is_a_part_of_a_transaction() {
+    let mut shell = shop(&[]);
+    let copy = "from orders join people on by select 'lambda d: {\"n\": d.get(\"n\")}' into unused";
+    for (end, kept) in [("abort", 0), ("commit", 4)] {
+        for line in ["begin", "use people", r#"insert {"_id": "eve"}"#, "use unused"] {
+            shell.done(line);
+        }
+        assert_eq!(results(&mut shell, copy), json!([{"inserted": 4}]));
+        assert_eq!(results(&mut shell, "from unused group sum n"), json!([{"sum_n": 7}]));
+        shell.done(end);
+        assert_eq!(shell.done("count")["count"], kept);
+    }
+
+    shell.done("begin read only");
+    assert_eq!(results(&mut shell, "from people group count"), json!([{"count": 3}]));
+    assert_refused(&mut shell, copy, &["read only"]);
+}
+
+#[test]
+fn results_go_to_a_file() {
+    let folder = tempfile::tempdir().expect("a directory for the test");
+    let mut shell = shop(&[]);
+    let mut written = |steps: &str, name: &str, options: &str| {
+        let path = folder.path().join(name);
+        shell.done(&format!("from orders {steps} to '{}' {options}", path.display()));
+        fs::read_to_string(path).expect("it is written")
+    };
+    assert_eq!(written("group by count", "a b.csv", ""), "by,count\nada,2\nbob,1\neve,1\n");
+    assert_eq!(written("unnest tags", "values.csv", ""), "value\nx\ny\nx\n");
+    assert_eq!(written("limit 2 select n", "n.ndjson", ""), "4\n1\n");
+    assert_eq!(written("limit 2 select n", "n.txt", "--format json"), "[\n4,\n1\n]\n");
+
+    // The columns are those of the very results that are written.
+    for _ in 0..10 {
+        let csv = written("sample 1 select 'lambda d: {d[\"_id\"]: d[\"_id\"]}'", "one.csv", "");
+        assert!(matches!(csv.lines().collect::<Vec<_>>()[..], [a, b] if a == b), "{csv}");
+    }
+
+    for name in ["n.ndjson", "values.csv", "new.json"] {
+        let path = folder.path().join(name);
+        let before = fs::read(&path).ok();
+        let line = format!("from orders select 'lambda d: d[\"n\"]' strict to {}", path.display());
+        assert_refused(&mut shell, &line, &["step 1 (select)"]);
+        assert_eq!((fs::read(&path).ok(), files_in(folder.path())), (before, 5), "{name}");
+    }
+}
+
+#[test]
+fn bad_input_is_refused_with_its_step() {
+    let mut shell = shop(&[]);
+    for (steps, parts) in [
+        ("into unused limit 1", &["step 1 (into)", "last"][..]),
+        ("group by count sort n", &["step 2 (sort)", "'n'"]),
+        ("group count as x sum n as x", &["step 1 (group)", "'x'"]),
+        ("limit 1 where 'lambda d: ('", &["step 2 (where)"]),
+        ("unnest tags into unused", &["step 2 (into)", "object"]),
+        ("unnest 'lambda d: list(range(10 ** 10))'", &["step 1 (unnest)"]),
+        ("join nowhere on by", &["nowhere"]),
+        ("into nowhere", &["nowhere"]),
+    ] {
+        assert_refused(&mut shell, &format!("from orders {steps}"), parts);
+    }
+}
+
+/// The pipeline has far more results than it can write until the signal comes.
+#[cfg(unix)]
+#[test]
+fn ctrl_c_leaves_no_file() {
+    use std::time::{Duration, Instant};
+
+    let folder = tempfile::tempdir().expect("a directory for the test");
+    let mut shell = shop(&[]);
+    let many = "unnest 'lambda d: list(range(2000))' ".repeat(2);
+    shell.send(&format!("from orders {many} to {}", folder.path().join("out.json").display()));
+
+    let deadline = Instant::now() + Duration::from_mins(1);
+    while files_in(folder.path()) == 0 {
+        assert!(Instant::now() < deadline, "no file is begun");
+        std::thread::yield_now();
+    }
+    let ran = shell.interrupt_to_the_end();
+    assert_eq!((ran.code, files_in(folder.path())), (130, 0), "{ran:?}");
+}
+
+/// After one pipeline, the fields of its database are completed.
+#[cfg(unix)]
+#[test]
+fn a_person_gets_suggestions_and_completion() {
+    let mut terminal = crate::support::terminal::Terminal::start(200, &[], &[]);
+    terminal.until("psdb> ");
+    for line in SHOP {
+        terminal.run(line);
+    }
+    let misspelt = terminal.run("from people group towm count");
+    assert!(misspelt.contains("no document has 'towm'; there is 'town'"), "{misspelt}");
+    let computed = terminal.run("from people group town as towm sort towm");
+    assert!(computed.contains("2 results") && !computed.contains("no document"), "{computed}");
+
+    terminal.press("from peo\tsel\tto\t where 'lambda t: (\rt < \"F\")'\r");
+    terminal.until("\"Ely\"");
+    terminal.until("1 result");
+}
