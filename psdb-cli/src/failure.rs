@@ -12,9 +12,9 @@
 use std::io;
 
 use psdb::files::FileError;
-use psdb::query::Lambda;
+use psdb::query::Parameters;
 use psdb::query::expr::Expr;
-use psdb::{DocumentId, Error, Outcome, Timestamp, Value};
+use psdb::{DocumentId, Error, Outcome, Value};
 
 use crate::exit::Exit;
 use crate::output::Json;
@@ -108,12 +108,11 @@ impl Failure {
     }
 
     /// The same failure, with the lambda that it is about and a hint, if it is about one of these.
-    pub(crate) fn about_lambdas(mut self, lambdas: &[String]) -> Failure {
+    pub(crate) fn about_lambdas(mut self, lambdas: &[String], parameters: &Parameters) -> Failure {
         if let Failure::Database { error: Error::InvalidQuery { .. }, lambda, hint, .. } = &mut self
         {
             // The column is that of one lambda, which is the first that is not valid.
-            let is_wrong = |text: &&String| Lambda::from(*text).compile_at(Timestamp(0)).is_err();
-            let wrong = lambdas.iter().find(is_wrong);
+            let wrong = lambdas.iter().find(|text| parameters.bind_to(text).is_err());
             *lambda = wrong.or(lambdas.first().filter(|_| lambdas.len() == 1)).cloned();
             if wrong.is_some_and(|text| ends_with_options(text)) {
                 *hint = Some("put the lambda in quotes when something follows it");

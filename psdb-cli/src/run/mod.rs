@@ -151,7 +151,7 @@ impl Runner {
             Ok(flow) => Ok(flow),
             Err(failure) => {
                 self.suggest_names(&failure).await;
-                let failure = failure.about_lambdas(&self.lambdas);
+                let failure = failure.about_lambdas(&self.lambdas, &self.parameters);
                 Err(if is_write { failure.of_write() } else { failure })
             }
         }

@@ -109,8 +109,8 @@ fn a_plan_uses_the_index_of_a_field() {
             shell.done(&format!("{explain} from orders {steps} into unused"))["plan"].to_string()
         };
         let (by_index, in_memory) = (plan("at.day"), plan("n"));
-        assert!(by_index.contains("IndexScan") && !by_index.contains("TopK"), "{by_index}");
-        assert!(in_memory.contains("TopK"), "{in_memory}");
+        assert!(by_index.contains("in its order"), "{by_index}");
+        assert!(!in_memory.contains("in its order"), "{in_memory}");
     }
     assert_eq!(shell.done("count")["count"], 0);
 }
