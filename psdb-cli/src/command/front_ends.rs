@@ -34,6 +34,8 @@ query 'lambda d: True'
 count
 group 'lambda d: 1'
 distinct 'lambda d: 1'
+from NAME
+from NAME into OTHER
 explain 'lambda d: True'
 describe
 begin
@@ -229,6 +231,7 @@ fn in_shell(operation: Operation) -> Cell {
     use Operation as O;
     let command = COMMANDS.lines().find(|line| operation_of(line) == operation);
     match (command, operation) {
+        (Some(line), O::PipelineInto) => Ok(line.to_owned()),
         (Some(line), _) => {
             let is_word = |word: &&str| word.chars().all(|c| c.is_ascii_lowercase() || c == '_');
             Ok(line.split(' ').take_while(is_word).collect::<Vec<_>>().join(" "))

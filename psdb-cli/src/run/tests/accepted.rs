@@ -35,9 +35,8 @@ const OTHER_WRITES: &str = "lock acquire, lock renew, lock release, master add, 
     user revoke, user delete, user token create, user token revoke, user require on";
 const SCANS: &str = "from, query, readall, count, group, distinct, describe";
 const IN_ANY_TRANSACTION: &str = "read, read_by, explain, explain from, export, snapshot count, \
-    commit, abort, use, \
-    list, index list, constraints, lock list, status, masters, workers, shards, user list, \
-    backup verify, heal, set, help, version, man, completion bash, exit";
+    commit, abort, use, list, index list, constraints, lock list, status, masters, workers, \
+    shards, user list, backup verify, heal, set, help, version, man, completion bash, exit";
 
 /// Fails unless exactly the commands in the `expected` lists pass `test`.
 #[track_caller]
