@@ -14,7 +14,7 @@ const SHOP: [&str; 8] = [
     "create people",
     "use people",
     r#"insert_all [{"_id": "ada", "town": "Ely"}, {"_id": "bob", "town": "Rye"}]"#,
-    r#"create orders ["at.day"] shards=4"#,
+    r#"create orders ["n"] shards=4"#,
     "use orders",
     concat!(
         r#"insert_all [{"_id": "a", "by": "ada", "n": 4, "tags": ["x", "y"], "at": {"day": 2}},"#,
@@ -103,14 +103,14 @@ fn a_pipeline_has_the_options_of_a_query() {
 #[test]
 fn a_plan_uses_the_index_of_a_field() {
     let mut shell = shop(&[]);
+    shell.done("from people unnest 'lambda d: [{\"n\": n} for n in range(100)]' into orders");
     for explain in ["explain", "explain analyze"] {
-        let mut plan = |key| {
-            let steps = format!("where 'lambda d: d[\"at\"][\"day\"] > 0' sort {key} limit 1");
-            shell.done(&format!("{explain} from orders {steps} into unused"))["plan"].to_string()
+        let mut uses_index = |key| {
+            let answer =
+                shell.done(&format!("{explain} from orders sort {key} limit 1 into unused"));
+            answer["plan"].to_string().contains("index n, in its order")
         };
-        let (by_index, in_memory) = (plan("at.day"), plan("n"));
-        assert!(by_index.contains("in its order"), "{by_index}");
-        assert!(!in_memory.contains("in its order"), "{in_memory}");
+        assert_eq!((uses_index("n"), uses_index("by")), (true, false), "{explain}");
     }
     assert_eq!(shell.done("count")["count"], 0);
 }
@@ -187,10 +187,10 @@ fn results_go_to_a_file() {
 fn bad_input_is_refused_with_its_step() {
     let mut shell = shop(&[]);
     for (steps, parts) in [
-        ("into unused limit 1", &["step 1 (into)", "last"][..]),
+        ("into unused limit 1", &["step 2 (limit)", "follow 'into'"][..]),
         ("group by count sort n", &["step 2 (sort)", "'n'"]),
         ("group count as x sum n as x", &["step 1 (group)", "'x'"]),
-        ("limit 1 where 'lambda d: ('", &["step 2 (where)"]),
+        ("limit 1 select 'lambda d: ('", &["step 2 (select)"]),
         ("unnest tags into unused", &["step 2 (into)", "object"]),
         ("unnest 'lambda d: list(range(10 ** 10))'", &["step 1 (unnest)"]),
         ("join nowhere on by", &["nowhere"]),
@@ -198,6 +198,9 @@ fn bad_input_is_refused_with_its_step() {
     ] {
         assert_refused(&mut shell, &format!("from orders {steps}"), parts);
     }
+
+    shell.done("from people unnest 'lambda d: [{\"k\": 1}] * 600' into unused");
+    assert_refused(&mut shell, "from unused join unused on k = k group count", &["step 1 (join)"]);
 }
 
 /// The pipeline has far more results than it can write until the signal comes.
@@ -208,7 +211,7 @@ fn ctrl_c_leaves_no_file() {
 
     let folder = tempfile::tempdir().expect("a directory for the test");
     let mut shell = shop(&[]);
-    let many = "unnest 'lambda d: list(range(2000))' ".repeat(2);
+    let many = "unnest 'lambda d: list(range(3000))' skip 1 ".repeat(2);
     shell.send(&format!("from orders {many} to {}", folder.path().join("out.json").display()));
 
     let deadline = Instant::now() + Duration::from_mins(1);
@@ -224,7 +227,7 @@ fn ctrl_c_leaves_no_file() {
 #[cfg(unix)]
 #[test]
 fn a_person_gets_suggestions_and_completion() {
-    let mut terminal = crate::support::terminal::Terminal::start(200, &[], &[]);
+    let mut terminal = crate::support::terminal::Terminal::start(400, &[], &[]);
     terminal.until("psdb> ");
     for line in SHOP {
         terminal.run(line);
