@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use prost::Message as _;
 
 const PUBLIC: &[&str] =
-    &["types", "database", "document", "transaction", "cluster", "lock", "access"];
+    &["types", "database", "document", "pipeline", "transaction", "cluster", "lock", "access"];
 
 fn main() -> Result<(), Box<dyn std::error::Error>> {
     println!("cargo::rerun-if-changed=proto");

@@ -13,7 +13,7 @@
     clippy::unwrap_used
 )]
 
-/// `psdb.v1`: databases, documents, transactions, the cluster, locks.
+/// `psdb.v1`: databases, documents, pipelines, transactions, the cluster, locks.
 pub mod v1 {
     tonic::include_proto!("psdb.v1");
 

@@ -126,6 +126,12 @@ pub(crate) struct Values {
     /// The size of the page cache in bytes; a quarter of the memory that the process may use.
     #[arg(long, value_name = "BYTES", env = "PSDB_CACHE_BYTES")]
     pub(crate) cache_bytes: Option<u64>,
+    /// The memory of each sort or group, beyond which it spills to disk; 16 MiB.
+    #[arg(long, value_name = "BYTES", env = "PSDB_SPILL_AFTER_BYTES")]
+    pub(crate) spill_after_bytes: Option<u64>,
+    /// The most disk space for all that the queries of this node spill; 64 GiB.
+    #[arg(long, value_name = "BYTES", env = "PSDB_SPILL_DISK_BYTES")]
+    pub(crate) spill_disk_bytes: Option<u64>,
     /// How many shards a new cluster gets; this cannot change later (master, dev); 16.
     #[arg(long, value_name = "N")]
     pub(crate) shards: Option<u32>,
@@ -206,6 +212,8 @@ impl Values {
             workers: self.workers.or(file.workers),
             data_dir: self.data_dir.or(file.data_dir),
             cache_bytes: self.cache_bytes.or(file.cache_bytes),
+            spill_after_bytes: self.spill_after_bytes.or(file.spill_after_bytes),
+            spill_disk_bytes: self.spill_disk_bytes.or(file.spill_disk_bytes),
             shards: self.shards.or(file.shards),
             replicas: self.replicas.or(file.replicas),
             replace_after: self.replace_after.or(file.replace_after),

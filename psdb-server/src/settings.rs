@@ -9,6 +9,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use psdb::client::parse_url;
+use psdb::env::SpillLimits;
 use psdb::protocol::WorkerTraits;
 use psdb::{Address, duration, validate_database_name};
 
@@ -70,6 +71,7 @@ pub(crate) struct Settings {
     pub(crate) data_dir: Option<PathBuf>,
     /// The size of the page cache; `None` for a quarter of the memory.
     pub(crate) cache_bytes: Option<u64>,
+    pub(crate) spill: SpillLimits,
     /// `None` without TLS.
     pub(crate) tls: Option<TlsSettings>,
     pub(crate) protection: Protection,
@@ -223,9 +225,22 @@ fn protection(values: &Values) -> Protection {
     }
 }
 
+fn spill(values: &Values) -> SpillLimits {
+    let mut usual = SpillLimits::default();
+    // Without a directory the files are in memory.
+    if values.data_dir.is_none() {
+        usual.disk_bytes = 1 << 30;
+    }
+    SpillLimits {
+        memory_bytes: values.spill_after_bytes.unwrap_or(usual.memory_bytes),
+        disk_bytes: values.spill_disk_bytes.unwrap_or(usual.disk_bytes),
+    }
+}
+
 /// The settings of a single node.
 fn node(role: Role, values: Values) -> Result<Settings, Failure> {
     let protection = protection(&values);
+    let spill = spill(&values);
     let tls = tls(&values, true)?;
     let node_id = required(values.node_id, "--node-id")?;
     validate_database_name(&node_id).map_err(|_| {
@@ -242,6 +257,7 @@ fn node(role: Role, values: Values) -> Result<Settings, Failure> {
         metrics_listen: values.metrics_listen,
         data_dir: Some(required(values.data_dir, "--data-dir")?),
         cache_bytes: values.cache_bytes,
+        spill,
         tls,
         protection,
         log_format: values.log_format.unwrap_or_default(),
@@ -301,6 +317,7 @@ fn replace_after(values: &Values) -> Result<Duration, Failure> {
 
 fn dev(values: Values) -> Result<Settings, Failure> {
     let protection = protection(&values);
+    let spill = spill(&values);
     let tls = tls(&values, false)?;
     let replace_after = replace_after(&values)?;
 
@@ -323,6 +340,7 @@ fn dev(values: Values) -> Result<Settings, Failure> {
         metrics_listen: values.metrics_listen,
         data_dir: values.data_dir,
         cache_bytes: values.cache_bytes,
+        spill,
         tls,
         protection,
         log_format: values.log_format.unwrap_or_default(),

@@ -99,6 +99,10 @@ methods! {
         ImportDocuments: InsertMany;
         ExplainQuery: Explain;
     }
+    PipelineService {
+        RunPipeline: Pipeline = RunPipelineRequest(on database in transaction);
+        ExplainPipeline: Explain;
+    }
     TransactionService {
         GetTransactionOutcome: GetOutcome = GetTransactionOutcomeRequest();
         ExecuteBatch: Batch;

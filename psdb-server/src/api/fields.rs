@@ -17,7 +17,7 @@ use psdb::{Code, Error, FieldPath, Limits};
 use tonic::{Response, Status};
 
 use super::parameters::{self, Texts};
-use super::reads;
+use super::{reads, steps};
 
 /// The fields that may be wrong in a request for documents.
 #[derive(Default)]
@@ -31,6 +31,8 @@ pub(super) struct Fields {
     patch: Option<&'static str>,
     /// Whether the id of the document is a part of `document`.
     has_id_in_document: bool,
+    /// Whether the request is a pipeline, whose errors name their step.
+    has_steps: bool,
     /// The first option that is wrong by itself, in the order in which the service checks them.
     wrong_option: Option<String>,
 }
@@ -50,8 +52,17 @@ impl Fields {
     }
 
     pub(super) fn of_explain(request: &v1::ExplainQueryRequest) -> Fields {
-        let query = request.query.as_ref().map(Fields::of_query).unwrap_or_default();
-        Fields { prefix: "query.", ..query }
+        request.query.as_ref().map(Fields::of_query).unwrap_or_default().inside("query.")
+    }
+
+    pub(super) fn of_pipeline(request: &v1::RunPipelineRequest) -> Fields {
+        Fields { has_steps: true, ..Fields::with_parameters(&request.parameters) }
+            .reading(request.at_one_moment, request.max_age_millis)
+    }
+
+    /// The same fields as parts of a message whose path is `prefix`.
+    pub(super) fn inside(self, prefix: &'static str) -> Fields {
+        Fields { prefix, ..self }
     }
 
     pub(super) fn of_count(request: &v1::CountDocumentsRequest) -> Fields {
@@ -140,7 +151,10 @@ impl Fields {
 
     /// Turns an error of the request into a status.
     pub(super) fn status(&self, error: &Error) -> Status {
-        let field = self.wrong(error).map(|field| format!("{}{field}", self.prefix));
+        let step = steps::position_in(error).filter(|_| self.has_steps);
+        let step = step.map(|position| format!("steps[{position}]"));
+        let field = step.as_deref().or_else(|| self.wrong(error));
+        let field = field.map(|field| format!("{}{field}", self.prefix));
         status::from_error_in(error, field.as_deref())
     }
 

@@ -29,7 +29,7 @@ use tonic_health::pb::{HealthCheckRequest, HealthCheckResponse};
 
 use super::{
     AccessServiceServer, Api, ClusterServiceServer, DatabaseServiceServer, DocumentServiceServer,
-    LockServiceServer, TransactionServiceServer,
+    LockServiceServer, PipelineServiceServer, TransactionServiceServer,
 };
 use crate::guard::time_left;
 use crate::signals::stopped;
@@ -37,10 +37,11 @@ use crate::signals::stopped;
 /// The name that asks whether the node can accept writes.
 const READY: &str = "ready";
 /// The services that are available as long as the node serves requests.
-const SERVICES: [&str; 6] = [
+const SERVICES: [&str; 7] = [
     AccessServiceServer::<Api>::NAME,
     DatabaseServiceServer::<Api>::NAME,
     DocumentServiceServer::<Api>::NAME,
+    PipelineServiceServer::<Api>::NAME,
     TransactionServiceServer::<Api>::NAME,
     ClusterServiceServer::<Api>::NAME,
     LockServiceServer::<Api>::NAME,

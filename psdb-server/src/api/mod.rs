@@ -26,8 +26,10 @@ mod locks;
 mod open_transactions;
 mod parameters;
 mod permit;
+mod pipelines;
 mod reads;
 mod scope;
+mod steps;
 mod streams;
 mod transactions;
 
@@ -40,6 +42,7 @@ use psdb::proto::v1::cluster_service_server::ClusterServiceServer;
 use psdb::proto::v1::database_service_server::DatabaseServiceServer;
 use psdb::proto::v1::document_service_server::DocumentServiceServer;
 use psdb::proto::v1::lock_service_server::LockServiceServer;
+use psdb::proto::v1::pipeline_service_server::PipelineServiceServer;
 use psdb::proto::v1::transaction_service_server::TransactionServiceServer;
 use psdb::protocol::UserKey;
 use psdb::wire::{document, status};
@@ -61,6 +64,9 @@ const MAX_TIMEOUT: Duration = Duration::from_hours(365 * 24);
 const MESSAGE_LIMIT_BYTES: usize = 17 << 20;
 /// The largest message about documents: the longest text of one, and 1 MiB for the rest.
 const DOCUMENT_MESSAGE_BYTES: usize = Limits::TEXT_BYTES + (1 << 20);
+/// The largest pipeline: its parameters, and 1 MiB for its steps, which take much more memory when
+/// they are decoded.
+const PIPELINE_MESSAGE_BYTES: usize = parameters::JSON_BYTES + (1 << 20);
 
 /// The answer to a request.
 type Answer<T> = Result<Response<T>, Status>;
@@ -112,6 +118,10 @@ impl Api {
 
     pub(crate) fn document_service(&self) -> DocumentServiceServer<Api> {
         DocumentServiceServer::new(self.clone()).max_decoding_message_size(DOCUMENT_MESSAGE_BYTES)
+    }
+
+    pub(crate) fn pipeline_service(&self) -> PipelineServiceServer<Api> {
+        PipelineServiceServer::new(self.clone()).max_decoding_message_size(PIPELINE_MESSAGE_BYTES)
     }
 
     pub(crate) fn transaction_service(&self) -> TransactionServiceServer<Api> {

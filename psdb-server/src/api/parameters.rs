@@ -8,7 +8,7 @@ use psdb::{Error, Value};
 
 /// The most bytes of JSON in all parameters of a request. A decoded value takes many times as much
 /// memory.
-const JSON_BYTES: usize = 4 << 20;
+pub(super) const JSON_BYTES: usize = 4 << 20;
 
 /// The parameters in a request.
 pub(super) type Texts = HashMap<String, Bytes>;

@@ -27,7 +27,7 @@ pub(super) struct Permit {
     slot: Arc<Slot>,
 }
 
-/// The rights that a transaction needs: a role for each of its databases.
+/// The rights that a transaction or a stream needs: a role for each of its databases.
 #[derive(Default)]
 pub(super) struct Needs {
     roles: BTreeMap<String, Role>,
@@ -50,6 +50,11 @@ impl Needs {
     /// About how much memory they have.
     pub(super) fn size_bytes(&self) -> usize {
         self.bytes
+    }
+
+    /// What they are needed for, for the audit log.
+    pub(super) fn action(&self) -> String {
+        self.iter().map(|need| need.action()).collect::<Vec<_>>().join(", ")
     }
 
     fn iter(&self) -> impl Iterator<Item = Need<'_>> {
@@ -106,8 +111,7 @@ impl Permit {
     /// Describes a request for several databases, and does the same as [`Permit::admit`].
     pub(super) async fn admit_all(&self, needs: &Needs) -> psdb::Result<Option<UserKey>> {
         let effect = if needs.writes { Effect::Writes } else { Effect::Reads };
-        let actions: Vec<String> = needs.iter().map(|need| need.action()).collect();
-        self.describe_as(effect, actions.join(", ")).await;
+        self.describe_as(effect, needs.action()).await;
         self.checker().await?(needs)?;
         self.admit(Need::User).await
     }
@@ -125,19 +129,18 @@ impl Permit {
         self.access.may_see(&self.bearer, need).await
     }
 
-    /// Ends the stream of an operation when its user has lost the right for it.
+    /// Ends a stream when its user has lost one of the rights for it.
     pub(super) fn guard<T: Send + 'static>(
         self,
-        operation: Operation,
-        database: String,
+        needs: Needs,
         messages: Messages<T>,
     ) -> Messages<T> {
-        let begin = Some((self, database, messages));
+        let begin = Some((self, needs, messages));
         Box::pin(unfold(begin, move |state| async move {
-            let (permit, database, mut messages) = state?;
+            let (permit, needs, mut messages) = state?;
             let message = messages.next().await?;
-            match permit.access.check(&permit.bearer, operation.need(&database)).await {
-                Ok(()) => Some((message, Some((permit, database, messages)))),
+            match permit.checker().await.and_then(|check| check(&needs)) {
+                Ok(()) => Some((message, Some((permit, needs, messages)))),
                 Err(refusal) => Some((Err(failed(refusal)), None)),
             }
         }))

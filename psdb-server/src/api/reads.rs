@@ -230,7 +230,7 @@ fn query_of(
 }
 
 /// An age in whole milliseconds, rounded up.
-fn millis(age: Duration) -> u64 {
+pub(super) fn millis(age: Duration) -> u64 {
     u64::try_from(age.as_micros().div_ceil(1_000)).unwrap_or(u64::MAX)
 }
 
@@ -238,7 +238,8 @@ fn refused(reason: &str) -> Error {
     Error::InvalidRequest { reason: reason.into() }
 }
 
-fn sized(json: String) -> (Bytes, usize) {
+/// An item of a stream, with its size.
+pub(super) fn sized(json: String) -> (Bytes, usize) {
     let bytes = json.len();
     (json.into(), bytes)
 }

@@ -15,7 +15,7 @@ use tonic::{Request, Status};
 
 use super::fields::Fields;
 use super::open_transactions::Call;
-use super::permit::Permit;
+use super::permit::{Needs, Permit};
 use super::streams::Messages;
 use super::{Answer, Api, failed};
 
@@ -77,10 +77,10 @@ impl Api {
         F: Future<Output = Result<Messages<T>>>,
     {
         let permit = self.permit(&request);
-        let Target { operation, subject, .. } = request.get_ref().target();
-        let database = subject.to_owned();
+        let mut needs = Needs::default();
+        needs.add(request.get_ref().target());
         let answer = self.answer(request, fields, call).await?;
-        Ok(answer.map(|messages| permit.guard(operation, database, messages)))
+        Ok(answer.map(|messages| permit.guard(needs, messages)))
     }
 
     /// The scope of a request, if its user may send it. Describes it for the audit log.

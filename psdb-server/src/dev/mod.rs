@@ -35,7 +35,7 @@ pub(crate) async fn run(settings: &Settings) -> Result<(), Failure> {
     let address = settings.advertise.clone().map_or_else(|| serve::bound(&clients), Ok)?;
 
     let mut cluster = Cluster::builder().masters(masters).workers(workers).shards(shards);
-    cluster = cluster.replicas(replicas).replace_after(replace_after);
+    cluster = cluster.replicas(replicas).replace_after(replace_after).spill_limits(settings.spill);
     if let Some(bytes) = settings.cache_bytes {
         cluster = cluster.cache_bytes(bytes);
     }

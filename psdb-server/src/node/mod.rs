@@ -150,6 +150,7 @@ impl Node {
         tls: Option<&Tls>,
     ) -> Result<Node, Failure> {
         let env = Env::real();
+        env.set_spill_limits(settings.spill);
         let path = settings.data_dir.as_deref().unwrap_or(Path::new("."));
         let directory = Directory::open(&env, path, &settings.node_id).await?;
         let cache = PageCache::for_process(&env, settings.cache_bytes);

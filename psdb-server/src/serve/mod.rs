@@ -211,6 +211,7 @@ fn public_routes(services: &Services, under_way: &UnderWay) -> Routes {
     routes
         .add_service(api.database_service())
         .add_service(api.document_service())
+        .add_service(api.pipeline_service())
         .add_service(api.transaction_service())
         .add_service(api.cluster_service())
         .add_service(api.lock_service())

@@ -67,6 +67,7 @@ fn a_role_warns_of_the_settings_of_other_roles() {
             "--peers" => Some("n1=127.0.0.1:1,n2=127.0.0.1:2"),
             "--masters" if role == "dev" => Some("1"),
             "--workers" | "--capacity" | "--shards" | "--replicas" | "--cache-bytes" => Some("1"),
+            "--spill-after-bytes" | "--spill-disk-bytes" => Some("1000000"),
             "--replace-after" | "--slow-query" => Some("1s"),
             "--tls" | "--users" => Some("optional"),
             "--audit" => Some("all"),

@@ -10,6 +10,7 @@
 //! - `health` proves that a node reports whether it serves, and whether it can take writes.
 //! - `querying` proves that programs without our client can make every kind of query.
 //! - `indexing` proves the same of indexes, policies and pages.
+//! - `pipelines` proves the same of pipelines, and that they need the rights for all databases.
 //! - `transactions` proves the same of transactions, and that each has one user and one outcome.
 //! - `constraints` proves the same of unique indexes, expiry and rules.
 //! - `encryption` proves that connections use TLS, and that each refusal says what to do.
@@ -70,6 +71,7 @@ mod metrics;
 mod options;
 mod outcomes;
 mod partition;
+mod pipelines;
 mod program;
 mod python;
 mod querying;

@@ -42,6 +42,7 @@ fn calls() -> BTreeMap<&'static str, Vec<u8>> {
     let films = || "films".to_owned();
     let nobody = || "nobody".to_owned();
     let explained = v1::QueryDocumentsRequest { database: films(), ..Default::default() };
+    let pipeline = v1::RunPipelineRequest { database: films(), ..Default::default() };
     let index = || Some(v1::IndexFields { fields: vec!["year".into()] });
     // The database is the first field of many requests.
     let only_database = || v1::ListIndexesRequest { database: films() }.encode_to_vec();
@@ -237,6 +238,12 @@ fn calls() -> BTreeMap<&'static str, Vec<u8>> {
         ("DatabaseService/ListConstraints", only_database()),
         ("DocumentService/GetDocumentByIndex", only_database()),
         ("DocumentService/UpsertDocumentByIndex", only_database()),
+        // `pipelines` proves which rights the other databases of a pipeline need.
+        ("PipelineService/RunPipeline", only_database()),
+        (
+            "PipelineService/ExplainPipeline",
+            v1::ExplainPipelineRequest { pipeline: Some(pipeline), analyze: false }.encode_to_vec(),
+        ),
         // A transaction needs the rights of its steps: `transactions` proves that.
         ("TransactionService/ExecuteBatch", Vec::new()),
         ("TransactionService/BeginTransaction", Vec::new()),
@@ -446,6 +453,11 @@ fn shard_messages(database: DatabaseId) -> Vec<(ShardRequest, &'static str)> {
     let filter = || "lambda d: True".to_owned();
     let deny_full_scan = false;
     let all = Among::After(None);
+    // A part of a pipeline has no public fields. This one has no steps.
+    let end = serde_json::json!([{"number": 0, "prefix": ""}, "Pass"]);
+    let segment = serde_json::json!({"steps": [], "end": end, "strict": false});
+    let part = serde_json::json!({"segment": segment, "hidden": [], "deny_full_scan": false});
+    let part = serde_json::from_value(part).expect("these are its fields");
     let change = DocumentChange {
         target: Target::Id(DocumentId::from("a")),
         edit: Edit::Delete,
@@ -505,6 +517,8 @@ fn shard_messages(database: DatabaseId) -> Vec<(ShardRequest, &'static str)> {
         (ShardRequest::NextBlocks { handle: 6, cursor: 1, known: Vec::new() }, ""),
         (ShardRequest::Change { request: request_id(), database, change }, "write admin"),
         (ShardRequest::Lookups(Lookups { database, shards: vec![], lookups: vec![] }), readers),
+        (ShardRequest::Pipeline { database, handle: 7, part, explain: false }, readers),
+        (ShardRequest::NextPage { handle: 7, cursor: 1 }, readers),
         (ShardRequest::TakeOver.with_owner(RequestOwner::default()), ""),
     ]
 }
