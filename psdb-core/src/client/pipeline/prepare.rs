@@ -2,12 +2,10 @@
 //!
 //! A join gets the other documents in one of three ways:
 //!
-//! ```text
-//! the other database is small, and the join runs on the shards   they are sent with the request
-//! `_id` or an index has the field                                the client looks them up in
-//! batches otherwise                                                      the client holds all in
-//! memory
-//! ```
+//! - They are sent to the shards, if they are few and the steps before run there.
+//! - Otherwise the client looks them up in batches, if `_id` or an index has the field.
+//! - Otherwise the client holds them all in memory.
+//!
 //! Looking up is preferred to sending if a filter leaves fewer documents than would be sent.
 
 use std::sync::Arc;

@@ -4,7 +4,7 @@
 //! describe its steps.
 //!
 //! ```text
-//! PipelineSpec ─► plan ─► segment | segment | ...     a segment: steps on single results, then an end
+//! PipelineSpec ─► plan ─► segment | segment | ...
 //!                            │         └─ in the client (runner)
 //!                            └─ on every shard (part) ─► pages of records ─► merged by the client
 //! ```

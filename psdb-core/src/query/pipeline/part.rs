@@ -1,10 +1,9 @@
 //! The part of a pipeline that runs on a shard.
 //!
-//! ```text
-//! the documents come in the order of the results   a query reads them, and results leave page by
-//! page groups that an index can count                   the keys of the index are read otherwise
-//! all documents pass first, on several cores
-//! ```
+//! - If the documents come in the order of the results, these leave page by page.
+//! - If an index can count the groups, only its keys are read.
+//! - Otherwise all documents pass first, on several cores.
+//!
 //! In all three cases the planner of queries chooses how the documents are found.
 
 use std::collections::VecDeque;
@@ -29,6 +28,10 @@ use crate::types::{DocumentId, Result, Value};
 /// The most documents that are read from a query at once.
 const READ_DOCUMENTS: usize = 1_000;
 
+/// The most records of a page. A cursor expires if its reader needs too long for one page of each
+/// shard.
+const PAGE_RECORDS: u64 = 2_000;
+
 /// The first steps of a pipeline, as each shard gets them.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct ShardPart {
@@ -46,6 +49,8 @@ pub(crate) struct PartRun<S: Source> {
     /// The query for further documents, if the results leave page by page.
     stream: Option<Stream<S>>,
     output: Sorted,
+    /// The next records of the output.
+    ready: Records,
 }
 
 /// Documents that come in the order of the results.
@@ -134,7 +139,14 @@ impl ShardPart {
             let runs = self.read_all(&source, &mut job, env, &own_meter)?;
             (None, job.merge(&self.segment, (runs, self.segment.limit), &own_meter)?)
         };
-        Ok(PartRun { segment: self.segment, job, meter: own_meter, stream, output })
+        Ok(PartRun {
+            segment: self.segment,
+            job,
+            meter: own_meter,
+            stream,
+            output,
+            ready: Records::default(),
+        })
     }
 
     /// The query for the documents. It has as much of the segment as a query can do.
@@ -211,6 +223,13 @@ impl ShardPart {
 impl<S: Source> PartRun<S> {
     /// The next records. There is at least one, unless the part is finished. This blocks.
     pub(crate) fn next_page(&mut self) -> Result<Records> {
+        if self.ready.is_empty() {
+            self.ready = self.compute()?;
+        }
+        Ok(self.ready.take_first(PAGE_RECORDS).0)
+    }
+
+    fn compute(&mut self) -> Result<Records> {
         let PartRun { segment, job, meter, .. } = self;
         while self.output.is_finished()
             && let Some(stream) = &mut self.stream
@@ -231,7 +250,7 @@ impl<S: Source> PartRun<S> {
     }
 
     pub(crate) fn is_finished(&self) -> bool {
-        self.stream.is_none() && self.output.is_finished()
+        self.stream.is_none() && self.output.is_finished() && self.ready.is_empty()
     }
 
     pub(crate) fn report(&self) -> &Report {
@@ -247,7 +266,7 @@ impl<S: Source> PartRun<S> {
             super::Action::Join(join) => join.table.bytes() as u64,
             _ => 0,
         });
-        stream + self.output.held_bytes() + tables.sum::<u64>()
+        stream + self.output.held_bytes() + self.ready.rest().len() as u64 + tables.sum::<u64>()
     }
 }
 

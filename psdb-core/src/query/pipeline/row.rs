@@ -1,8 +1,9 @@
 //! A row: one result between two steps, and its form as the value of a record.
 //!
 //! ```text
-//! 0 | body of the object        1 | body of {"": value}        2 | a value with very large
-//! integers
+//! 0 | body of the object
+//! 1 | body of {"": value}, for any other value
+//! 2 | the value as in a message, if it has integers beyond 64 bits
 //! ```
 //! Lambdas read rows in the encoding of documents, so a document passes a step without a copy.
 

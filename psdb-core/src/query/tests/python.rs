@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 
 use super::parameters::Replaced;
-use crate::codec::EncodedDocument;
+use crate::codec::{EncodedDocument, ValueRef};
 use crate::query::eval::object::{Object, repr, unicode};
 use crate::query::{EvalError, Meter, Program, Programs, eval};
 use crate::types::Limits;
@@ -43,7 +43,12 @@ fn outcome(
     let program = program.map_err(|error| error.to_string())?;
     let meter = Meter::default();
     let run = |object: Object<'_>| represent(&object, &meter);
-    match eval::evaluate((program.code(), program.values()), document.root(), &meter, run) {
+    match eval::evaluate(
+        (program.code(), program.values()),
+        ValueRef::Object(document.root()),
+        &meter,
+        run,
+    ) {
         Ok(text) => Ok(text),
         Err(EvalError::Raised(raised)) => Ok(format!("!{raised}")),
         Err(EvalError::Limit(reason)) => Err(reason),
