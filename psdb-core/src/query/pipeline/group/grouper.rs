@@ -282,11 +282,10 @@ impl<'a> Adding<'a> {
         start: usize,
     ) -> Flow<isize> {
         for (at, sort) in self.measure.by.iter().enumerate() {
-            let value = sort.call.on(self.row.value, self.meter);
-            let Some(value) = (if at == 0 { present(value)? } else { Some(value?) }) else {
-                return Ok(0);
-            };
-            sort.write(&value, key);
+            match present(sort.call.on(self.row.value, self.meter))? {
+                None if at == 0 => return Ok(0),
+                value => sort.write(&value.unwrap_or(Computed::Part(ValueRef::Null)), key),
+            }
         }
         // Computed for every row, so that the exceptions do not depend on the order of the rows.
         let Some(value) = self.value()? else { return Ok(0) };
