@@ -43,6 +43,7 @@ mod page_files;
 mod pages;
 mod parameters;
 mod partitions;
+mod pipeline_model;
 mod pipelines;
 mod placement;
 mod power_loss;

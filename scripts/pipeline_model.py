@@ -1,0 +1,200 @@
+"""What docs/pipelines.md says that a pipeline returns, in plain Python.
+
+A step is a pair of its kind and its arguments, such as `("limit", [3])`. Each method of `Model` is
+one kind. Lambdas are texts, which CPython evaluates.
+
+Not modelled: `sample`, `into`, limits, times, and the order of objects with several fields.
+"""
+
+import functools
+import itertools
+import statistics
+from collections.abc import Callable, Iterator
+from fractions import Fraction
+from typing import Any
+
+Step = tuple[str, list[Any]]
+# A lambda, and whether its largest value comes first.
+SortKey = tuple[str, bool]
+
+
+@functools.cache
+def function(source: str) -> Callable[[Any], Any]:
+    compiled: Callable[[Any], Any] = eval(source)
+    return compiled
+
+
+def optional(source: str, result: Any) -> Any:
+    """The value of a lambda; null for a missing field."""
+    try:
+        return function(source)(result)
+    except KeyError:
+        return None
+
+
+def order(value: Any) -> tuple[Any, ...]:
+    """The place of a value: null, numbers, strings, arrays, objects. Equal values have equal ones."""
+    if value is None:
+        return (0,)
+    if isinstance(value, (bool, int, float)):
+        return (1, value)
+    if isinstance(value, str):
+        return (2, value)
+    if isinstance(value, list):
+        return (3, [order(element) for element in value])
+    return (4, sorted((name, order(inner)) for name, inner in value.items()))
+
+
+def in_order(pairs: list[tuple[list[Any], Any]], keys: list[SortKey]) -> list[Any]:
+    """Sorts pairs of the values of the keys and a result, and returns the results."""
+    for position, (_, descending) in reversed(list(enumerate(keys))):
+        pairs = sorted(pairs, key=lambda pair: order(pair[0][position]), reverse=descending)
+    return [result for _, result in pairs]
+
+
+def about(number: float) -> dict[str, float]:
+    """Marks a number whose last digits depend on how it is computed."""
+    return {"about": number}
+
+
+def exact_sum(numbers: list[Any]) -> int | float:
+    total = sum(map(Fraction, numbers))
+    return float(total) if any(isinstance(number, float) for number in numbers) else int(total)
+
+
+def percentile(numbers: list[Any], percent: float) -> float:
+    ordered = sorted(map(Fraction, numbers))
+    below, share = divmod(Fraction(percent) / 100 * (len(ordered) - 1), 1)
+    above = min(below + 1, len(ordered) - 1)
+    return float(ordered[below] + (ordered[above] - ordered[below]) * share)
+
+
+# What each aggregate makes of the values of a group, and of its further arguments.
+AGGREGATES: dict[str, Callable[..., Any]] = {
+    "count_values": len,
+    "count_distinct": lambda values: len(list(itertools.groupby(sorted(map(order, values))))),
+    "sum": exact_sum,
+    "avg": lambda values: float(exact_sum(values)) / len(values) if values else None,
+    "min": lambda values: min(values, key=order, default=None),
+    "max": lambda values: max(values, key=order, default=None),
+    "percentile": lambda values, percent: about(percentile(values, percent)) if values else None,
+    "stddev": lambda values: about(statistics.stdev(values)) if values[1:] else None,
+    "collect": list,
+}
+NUMERIC = {"sum", "avg", "percentile", "stddev"}
+
+
+class Model:
+    """The results of a pipeline, step by step."""
+
+    def __init__(self, databases: dict[str, list[Any]], source: str) -> None:
+        self.databases = {name: sorted(them, key=lambda d: d["_id"]) for name, them in databases.items()}
+        self.results = self.databases[source]
+        self.skipped = 0
+
+    def run(self, step: Step) -> None:
+        kind, arguments = step
+        self.results = getattr(self, kind)(*arguments)
+
+    def each(self, turn: Callable[[Any], list[Any]]) -> list[Any]:
+        """Turns each result into any number of new ones. An exception skips it."""
+        turned = []
+        for result in self.results:
+            try:
+                turned += turn(result)
+            except Exception:
+                self.skipped += 1
+        return turned
+
+    def where(self, condition: str) -> list[Any]:
+        return self.each(lambda result: [result] if function(condition)(result) else [])
+
+    def select(self, value: str) -> list[Any]:
+        return self.each(lambda result: [function(value)(result)])
+
+    def set(self, name: str, value: str) -> list[Any]:
+        return self.each(lambda result: [{**result, name: function(value)(result)}])
+
+    def unnest(self, source: str, name: str | None) -> list[Any]:
+        def turn(result: Any) -> list[Any]:
+            elements = optional(source, result)
+            if not isinstance(elements, list | None):
+                raise TypeError("it is no list")
+            return [element if name is None else {**result, name: element} for element in elements or []]
+
+        return self.each(turn)
+
+    def join(self, database: str, source: str, field: str, name: str, is_left: bool) -> list[Any]:
+        def turn(result: Any) -> list[Any]:
+            key = optional(source, result)
+            matches = [other for other in self.databases[database] if key is not None and other.get(field) == key]
+            return [{**result, name: other} for other in matches or [None] * is_left]
+
+        return self.each(turn)
+
+    def sort(self, keys: list[SortKey]) -> list[Any]:
+        return in_order(self.each(lambda result: [([function(key)(result) for key, _ in keys], result)]), keys)
+
+    def skip(self, count: int) -> list[Any]:
+        return self.results[count:]
+
+    def limit(self, count: int) -> list[Any]:
+        return self.results[:count]
+
+    def group(self, keys: list[tuple[str, str]], aggregates: list[list[Any]]) -> list[Any]:
+        keyed = self.each(lambda result: [({name: function(key)(result) for name, key in keys}, result)])
+
+        def place(pair: tuple[dict[str, Any], Any]) -> tuple[Any, ...]:
+            return order(list(pair[0].values()))
+
+        groups = [list(pairs) for _, pairs in itertools.groupby(sorted(keyed, key=place), key=place)]
+        summaries = []
+        for pairs in groups if keys else [keyed]:
+            members = Members([result for _, result in pairs])
+            computed = {name: members.aggregate(*arguments) for name, *arguments in aggregates}
+            summaries.append({**(pairs[0][0] if keys else {}), **computed})
+            self.skipped += len(members.raised)
+        return summaries
+
+
+class Members:
+    """The results in one group."""
+
+    def __init__(self, results: list[Any]) -> None:
+        self.results = results
+        # The positions of those on which any aggregate has raised.
+        self.raised: set[int] = set()
+
+    def aggregate(self, kind: str, *arguments: Any) -> Any:
+        if kind == "count":
+            return len(self.results)
+        if kind == "top":
+            return self.top(*arguments)
+        source, *others = arguments
+
+        def value_of(result: Any) -> Any:
+            value = optional(source, result)
+            if kind in NUMERIC and not isinstance(value, int | float | None):
+                raise TypeError("it is no number")
+            return value
+
+        return AGGREGATES[kind](list(self.values(value_of)), *others)
+
+    def top(self, size: int, keys: list[SortKey], of: str | None) -> list[Any]:
+        def pair_of(result: Any) -> Any:
+            if optional(keys[0][0], result) is None:
+                return None
+            values = [optional(key, result) for key, _ in keys]
+            listed = result if of is None else optional(of, result)
+            return None if of is not None and listed is None else (values, listed)
+
+        return in_order(list(self.values(pair_of)), keys)[:size]
+
+    def values(self, value_of: Callable[[Any], Any]) -> Iterator[Any]:
+        """The values that are not null."""
+        for position, result in enumerate(self.results):
+            try:
+                if (value := value_of(result)) is not None:
+                    yield value
+            except Exception:
+                self.raised.add(position)
