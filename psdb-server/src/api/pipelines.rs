@@ -53,8 +53,9 @@ impl Api {
         let others: Vec<_> =
             joined.chain(spec.target().map(|subject| Target { subject, ..into })).collect();
         let mut needs = Needs::default();
-        needs.add(source);
-        others.iter().for_each(|other| needs.add(*other));
+        for target in others.iter().chain([&source]) {
+            needs.add(*target);
+        }
         if operation == Operation::Explain {
             permit.describe_as(Effect::Reads, needs.action()).await;
         }

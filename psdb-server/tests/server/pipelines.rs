@@ -126,7 +126,9 @@ async fn read(
     let mut stream = api.run_pipeline(request).await?.into_inner();
     let (mut results, mut last) = (Vec::<Value>::new(), None);
     while let Some(message) = stream.message().await? {
-        results.extend(message.results.iter().map(|it| serde_json::from_slice(it).unwrap()));
+        for text in &message.results {
+            results.push(serde_json::from_slice(text).expect("it is JSON"));
+        }
         last = Some(message);
     }
     Ok((results.into(), last.expect("there is at least one")))
