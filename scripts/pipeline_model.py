@@ -126,6 +126,8 @@ class Model:
 
     def join(self, database: str, source: str, field: str, name: str, is_left: bool) -> list[Any]:
         def turn(result: Any) -> list[Any]:
+            if not isinstance(result, dict):
+                raise TypeError("it is no object")
             key = optional(source, result)
             matches = [other for other in self.databases[database] if key is not None and other.get(field) == key]
             return [{**result, name: other} for other in matches or [None] * is_left]
