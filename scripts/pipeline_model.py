@@ -118,9 +118,13 @@ class Model:
     def unnest(self, source: str, name: str | None) -> list[Any]:
         def turn(result: Any) -> list[Any]:
             elements = optional(source, result)
-            if not isinstance(elements, list | None):
+            if elements is None:
+                return []
+            if not isinstance(elements, list):
                 raise TypeError("it is no list")
-            return [element if name is None else {**result, name: element} for element in elements or []]
+            if name is not None and not isinstance(result, dict):
+                raise TypeError("it is no object")
+            return [element if name is None else {**result, name: element} for element in elements]
 
         return self.each(turn)
 
