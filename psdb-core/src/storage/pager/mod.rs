@@ -34,8 +34,8 @@ mod cache;
 use std::collections::HashMap;
 use std::io;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock};
 
 pub(crate) use at_once::without_waiting;
 use cache::Key;
@@ -85,6 +85,8 @@ pub(super) struct Pager {
     end: AtomicU64,
     /// The end of what was written since [`Pager::begin_cut`], in bytes.
     written_end: AtomicU64,
+    /// A bit for each page, for [`Pager::was_scanned`]. If the file has grown much, pages share one.
+    scanned: OnceLock<Box<[AtomicU64]>>,
     pages_read: AtomicU64,
     pages_written: AtomicU64,
 }
@@ -104,6 +106,7 @@ impl Pager {
             write_lock: Mutex::default(),
             end,
             written_end: AtomicU64::new(0),
+            scanned: OnceLock::new(),
             pages_read: AtomicU64::new(0),
             pages_written: AtomicU64::new(0),
         }
@@ -158,10 +161,30 @@ impl Pager {
         }
     }
 
-    /// Returns several pages. Their memory is loaded in parallel.
+    /// Returns several pages for a scan. Their memory is loaded in parallel.
+    ///
+    /// A page enters the cache when a second scan reads it. So a single scan drives no other pages
+    /// out, and takes no new memory, which would cost more time than reading the pages does.
     pub(super) fn get_all(&self, pointers: &[Pointer]) -> Result<Vec<Arc<Page>>, StorageError> {
+        let read = |pointer: Pointer| {
+            if self.was_scanned(pointer.id) {
+                self.load(pointer)
+            } else {
+                self.read(pointer).map(Arc::new)
+            }
+        };
         let found = self.cached(pointers).into_iter().zip(pointers);
-        found.map(|(page, pointer)| page.map_or_else(|| self.load(*pointer), Ok)).collect()
+        found.map(|(page, pointer)| page.map_or_else(|| read(*pointer), Ok)).collect()
+    }
+
+    /// Whether a scan has read this page without keeping it. Each call changes the answer.
+    fn was_scanned(&self, id: PageId) -> bool {
+        let words = self.scanned.get_or_init(|| {
+            let pages = self.end.load(Ordering::Relaxed) / PAGE_BYTES as u64;
+            (0..(pages / 32).clamp(64, 1 << 20)).map(|_| AtomicU64::new(0)).collect()
+        });
+        let bit = 1 << (id.0 % 64);
+        words[id.0 as usize / 64 % words.len()].fetch_xor(bit, Ordering::Relaxed) & bit != 0
     }
 
     /// As [`Pager::get_all`], with `None` for each page that is not in the cache.

@@ -153,3 +153,21 @@ fn closing_makes_both_superblocks_say_the_same() {
     let (store, opened) = open(&disk).unwrap();
     assert_eq!((&opened.note[..], &store.older_note()[..]), (&b"end"[..], &b"end"[..]));
 }
+
+#[test]
+fn leaves_enter_the_cache_with_their_second_scan() {
+    let disk = disk();
+    let (mut store, _) = open(&disk).unwrap();
+    for key in 0..1_000_u32 {
+        store.insert(b"t", &key.to_be_bytes(), &[7; 1_000]).unwrap();
+    }
+    store.close(b"").unwrap();
+
+    let (store, _) = Store::open(&disk, path(), PageCache::new(16 << 20)).unwrap();
+    let reads = [(); 3].map(|()| {
+        let before = store.stats().pages_read;
+        assert_eq!(values(&store.snapshot(), b"t", None).len(), 1_000);
+        store.stats().pages_read - before
+    });
+    assert!(reads[0] > 100 && reads[1] > 100 && reads[2] == 0, "{reads:?}");
+}
