@@ -426,14 +426,19 @@ impl Program {
         meter: &Meter,
     ) -> Result<Computed<'d>, EvalError> {
         meter.next_document();
-        // A lambda that only reads a field needs no evaluation.
-        if let (ValueRef::Object(document), Some(path)) = (argument, &self.0.compiled.path)
-            && let Some(value) = shortcut::value_at(document, path)
-        {
-            meter.charge(steps_to_read(document) + path.len() as u64)?;
-            return Ok(Computed::Part(value));
+        if let ValueRef::Object(document) = argument {
+            meter.charge(1 + steps_to_read(document))?;
         }
-        self.evaluated(argument, meter)
+        self.part_of(argument)
+            .map_or_else(|| self.evaluated(argument, meter), |it| Ok(Computed::Part(it)))
+    }
+
+    /// The field that the lambda reads, if it does nothing else and the field exists. That needs no
+    /// evaluation, and charges no steps.
+    #[inline]
+    pub(super) fn part_of<'d>(&self, argument: ValueRef<'d>) -> Option<ValueRef<'d>> {
+        let ValueRef::Object(document) = argument else { return None };
+        shortcut::value_at(document, self.0.compiled.path.as_deref()?)
     }
 
     #[inline(never)]
@@ -442,9 +447,6 @@ impl Program {
         argument: ValueRef<'d>,
         meter: &Meter,
     ) -> Result<Computed<'d>, EvalError> {
-        if let ValueRef::Object(document) = argument {
-            meter.charge(steps_to_read(document))?;
-        }
         if matches!(self.code(), Code::Document) {
             return meter.step().map(|()| Computed::Part(argument));
         }

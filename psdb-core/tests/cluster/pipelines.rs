@@ -43,7 +43,10 @@ async fn bad_input_is_an_error_that_names_the_step() {
         (all().filter("lambda d: d['n'] > lest").bind("least", &1), "the parameter 'least'"),
         ((0..65).fold(all(), |pipeline, _| pipeline.skip(0)), "65 steps, the limit is 64"),
         ((0..13).fold(all(), deep), "step 13 (select): a result nests more than 127 levels"),
-        (all().group(counted()).select("lambda d: 1 / d['k']").strict(), "step 2 (select): Zero"),
+        (
+            all().group(counted()).select("lambda d: 1 / d['k']").strict(),
+            "by zero in step 2 (select)",
+        ),
         (all().select(N).insert_into("numbers"), "step 2 (into): a value of the type int is not"),
         (all().insert_into("nowhere"), "nowhere"),
         (
@@ -72,7 +75,7 @@ async fn a_skipped_result_is_named_with_its_step() {
     ] {
         let mut cursor = pipeline.await.expect("starts");
         while cursor.next().await.transpose().expect("reads").is_some() {}
-        let raised = "step 2 (select): ZeroDivisionError: division by zero".to_owned();
+        let raised = "ZeroDivisionError: division by zero in step 2 (select)".to_owned();
         let skipped = cursor.skipped();
         assert_eq!((skipped.count, skipped.first), (count, Some((first.into(), raised))));
     }

@@ -86,8 +86,9 @@ async fn it_shows_its_own_writes_and_others_see_none_before_the_commit() {
     assert_eq!(ids(own.find("lambda d: d['n'] == 100").skip(1).limit(2)).await, "a5 a6");
     assert_eq!(own.count("lambda d: d['n'] == 100").await.unwrap().count, 5);
     assert_eq!(own.count_all().await.unwrap().count, 8);
-    let grouped = own.group("lambda d: d['n']", Aggregate::Count).await;
-    assert!(matches!(grouped, Err(Error::InvalidRequest { .. })));
+    let grouped = own.group("lambda d: d['n']", Aggregate::Count).await.unwrap();
+    let grouped: Vec<_> = grouped.try_collect().await.unwrap();
+    assert!(grouped.iter().any(|group| group.key == 100.into() && group.value == 5.into()));
     assert_eq!(balances(&plain).await, [100; 9]);
 
     let shown = ids(own.find_all()).await;

@@ -255,7 +255,7 @@ async fn options_are_those_of_queries() {
         assert_eq!(results, json!([12, 11]));
         let skipped = last.skipped.expect("each message has it");
         assert_eq!((skipped.count, skipped.first_id.as_str()), (1, "c"));
-        assert_eq!(skipped.first_error, "step 2 (select): KeyError: 'tags'");
+        assert_eq!(skipped.first_error, "KeyError: 'tags' in step 2 (select)");
         assert!(last.age_millis <= max_age_millis, "{}", last.age_millis);
     }
 

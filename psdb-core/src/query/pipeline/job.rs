@@ -12,6 +12,7 @@ use super::segment::{Action, Call, End, Joining, Label, Segment};
 use crate::codec::document::Builder;
 use crate::codec::{ObjectRef, ValueRef};
 use crate::env::Env;
+use crate::query::eval::code::FieldName;
 use crate::query::program::Computed;
 use crate::query::spill::{Runs, Sorted, Sorter, key};
 use crate::query::{EvalError, Meter, PyError, id_of};
@@ -42,6 +43,8 @@ struct StepState {
     builder: Builder,
     /// Has the value that the step has computed last.
     computed: Builder,
+    /// The only fields of its results that later steps read, if that is known.
+    needed: Option<Vec<FieldName>>,
     /// How many results a join may still return, beyond those that any join may.
     credit: i64,
 }
@@ -88,7 +91,12 @@ struct Pass<'p> {
 
 impl Job {
     pub(super) fn new(segment: &Segment, env: &Env) -> Job {
-        let state = |_| StepState { builder: Builder::new(), computed: Builder::new(), credit: 0 };
+        let state = |position| StepState {
+            builder: Builder::new(),
+            computed: Builder::new(),
+            needed: segment.fields_read_after(position),
+            credit: 0,
+        };
         let shared = Shared {
             report: Report::default(),
             is_in_order: true,
@@ -99,7 +107,7 @@ impl Job {
             grouper: Grouper::new(env.sort_memory_bytes()),
             sorter: Sorter::new(env, segment.limit),
         };
-        let steps = segment.steps.iter().map(state).collect();
+        let steps = (0..segment.steps.len()).map(state).collect();
         Job { env: env.clone(), steps, shared, left: segment.limit }
     }
 
@@ -221,7 +229,7 @@ impl Pass<'_> {
         match outcome {
             Ok(()) => Ok(()),
             Err(Stop::Raised(raised)) => self.skip(label, row, &raised, 1),
-            Err(Stop::Failed(error)) => Err(label.name(error)),
+            Err(Stop::Failed(error)) => Err(label.name(*error)),
         }
     }
 
@@ -245,7 +253,8 @@ impl Pass<'_> {
     ) -> Flow {
         let value = call.on(row.value, self.meter)?;
         let value = Row::computed(&value, &mut state.computed)?.value;
-        let object = with_field(row.fields()?, (name, value), &mut state.builder)?;
+        let object =
+            with_field(row.fields()?, (name, value), state.needed.as_deref(), &mut state.builder)?;
         self.meter.copied(object.body.len())?;
         Ok(next(self, Row::of(ValueRef::Object(object)))?)
     }
@@ -261,34 +270,33 @@ impl Pass<'_> {
         let list = Row::computed(&list, &mut state.computed)?;
         let ValueRef::Array(list) = list.value else {
             let message = format!("unnest needs a list, not '{}'", list.type_name());
-            return Err(Stop::Raised(PyError { kind: "TypeError", message }));
+            return Err(PyError { kind: "TypeError", message }.into());
         };
         let named = name.map(|name| row.fields().map(|fields| (name, fields))).transpose()?;
 
-        let copied = named.map_or(0, |(_, fields)| fields.body.len());
-        // The field that had the list may be the one that gets the elements.
-        let replaced = named.and_then(|(name, fields)| fields.get(name));
-        let copied = match replaced {
-            Some(ValueRef::Array(old)) => copied.saturating_sub(old.body.len()),
-            _ => copied,
+        // Each result has a copy of the row, without the field that gets the element.
+        let copied = match named.filter(|_| state.needed.is_none()) {
+            Some((name, fields)) => match fields.get(name) {
+                Some(ValueRef::Array(replaced)) => fields.body.len() - replaced.body.len(),
+                _ => fields.body.len(),
+            },
+            None => 0,
         };
         let (results, bytes) = &mut self.shared.unnested;
         *results += list.len();
-        *bytes = bytes.saturating_add(list.body.len() + copied.saturating_mul(list.len()));
+        *bytes =
+            bytes.saturating_add(copied.saturating_mul(list.len())).saturating_add(list.body.len());
         if *results > UNNESTED_RESULTS || *bytes > UNNESTED_BYTES {
-            let limit = format!(
-                "the lists of {} make more than {UNNESTED_RESULTS} results or {UNNESTED_BYTES} \
-                 bytes; shorten them, or select fewer fields before",
-                self.shown(row)
-            );
-            return Err(Error::QueryLimit { limit }.into());
+            return Err(self.exploded(row).into());
         }
 
         for (position, element) in (0..).zip(list.iter()) {
-            self.meter.copied(copied)?;
             let value = match named {
                 Some((name, fields)) => {
-                    ValueRef::Object(with_field(fields, (name, element), &mut state.builder)?)
+                    let needed = state.needed.as_deref();
+                    let object = with_field(fields, (name, element), needed, &mut state.builder)?;
+                    self.meter.copied(object.body.len())?;
+                    ValueRef::Object(object)
                 }
                 None => element,
             };
@@ -331,7 +339,12 @@ impl Pass<'_> {
         let others = matches.iter().map(|other| ValueRef::Object(other.root())).chain(none);
         let unnested = self.shared.unnested;
         for (position, other) in (0..).zip(others) {
-            let object = with_field(fields, (&join.name, other), &mut state.builder)?;
+            let object = with_field(
+                fields,
+                (&join.name, other),
+                state.needed.as_deref(),
+                &mut state.builder,
+            )?;
             self.meter.copied(object.body.len())?;
             self.shared.unnested = unnested;
             self.at(position, ValueRef::Object(object), next)?;
@@ -356,7 +369,7 @@ impl Pass<'_> {
             Err(Stop::Raised(raised)) => {
                 self.skip(&self.segment.end.0, row, &raised, count.unwrap_or(1))
             }
-            Err(Stop::Failed(error)) => Err(error),
+            Err(Stop::Failed(error)) => Err(*error),
         }
     }
 
@@ -373,8 +386,11 @@ impl Pass<'_> {
             End::Pass => self.meter.copied(0)?,
             End::Sort(keys) => {
                 for sort in keys {
-                    sort.write(&sort.call.on(row.value, self.meter)?, key);
+                    let start = key.len();
+                    sort.call.write_key(row.value, self.meter, key)?;
+                    sort.direct(&mut key[start..]);
                 }
+                self.meter.copied(key.len())?;
             }
             End::Shuffle(seed) => {
                 self.meter.copied(0)?;
@@ -407,7 +423,7 @@ impl Pass<'_> {
         };
         self.shared.report.skipped += count;
         if is_first || self.segment.strict {
-            let (id, raised) = (self.id(row), format!("{}{raised}", label.prefix));
+            let (id, raised) = (self.id(row), label.raised(raised));
             if self.segment.strict {
                 return Err(Error::LambdaRaised { id, raised });
             }
@@ -427,6 +443,16 @@ impl Pass<'_> {
         }
     }
 
+    #[cold]
+    fn exploded(&self, row: Row<'_>) -> Error {
+        let limit = format!(
+            "the lists of {} make more than {UNNESTED_RESULTS} results or {UNNESTED_BYTES} bytes; \
+             shorten them, or select fewer fields before",
+            self.shown(row)
+        );
+        Error::QueryLimit { limit }
+    }
+
     fn shown(&self, row: Row<'_>) -> String {
         format!("'{}'", self.id(row).as_str())
     }
@@ -438,32 +464,32 @@ type Next<'n, P> = dyn FnMut(&mut P, Row<'_>) -> Result<()> + 'n;
 /// The outcome of a step on one row.
 pub(super) type Flow<T = ()> = Result<T, Stop>;
 
-/// Why a step does not finish a row.
+/// Why a step does not finish a row. It is small, since every step returns it for every row.
 pub(super) enum Stop {
     /// The row is skipped.
-    Raised(PyError),
+    Raised(Box<PyError>),
     /// The pipeline ends.
-    Failed(Error),
+    Failed(Box<Error>),
 }
 
 impl From<EvalError> for Stop {
     fn from(error: EvalError) -> Stop {
         match error {
-            EvalError::Raised(raised) => Stop::Raised(raised),
-            EvalError::Limit(limit) => Stop::Failed(Error::QueryLimit { limit }),
+            EvalError::Raised(raised) => raised.into(),
+            EvalError::Limit(limit) => Error::QueryLimit { limit }.into(),
         }
     }
 }
 
 impl From<PyError> for Stop {
     fn from(raised: PyError) -> Stop {
-        Stop::Raised(raised)
+        Stop::Raised(Box::new(raised))
     }
 }
 
 impl From<Error> for Stop {
     fn from(error: Error) -> Stop {
-        Stop::Failed(error)
+        Stop::Failed(Box::new(error))
     }
 }
 

@@ -23,7 +23,7 @@ use crate::query::plan::planner::{PlanRequest, choose, index_on_key};
 use crate::query::plan::ranges::IndexRanges;
 use crate::query::spill::{PAGE_BYTES, Records, Runs, Sorted};
 use crate::query::{Asked, Bindings, Execution, Meter, PlanTree, Programs, Source, explain, id_of};
-use crate::types::{DocumentId, Result, Value};
+use crate::types::{DocumentId, Error, Result, Value};
 
 /// The most documents that are read from a query at once.
 const READ_DOCUMENTS: usize = 1_000;
@@ -282,14 +282,19 @@ impl<S: Source> Stream<S> {
 
         while self.waiting.is_empty() && !self.is_finished {
             let page = self.query.next_page(self.wanted.max(1), PAGE_BYTES);
-            let page = page.map_err(|error| label.name(error))?;
+            let page = page.map_err(|error| match error {
+                Error::LambdaRaised { id, raised } => {
+                    Error::LambdaRaised { id, raised: label.raised(&raised) }
+                }
+                error => label.name(error),
+            })?;
             self.wanted = READ_DOCUMENTS.min(2 * self.wanted + 1);
             report.skipped += page.skipped.count - self.skipped;
             self.skipped = page.skipped.count;
             if let Some((id, raised)) =
                 page.skipped.first.filter(|it| report.is_first(it.0.as_str()))
             {
-                report.first_skipped = Some((id, format!("{}{raised}", label.prefix)));
+                report.first_skipped = Some((id, label.raised(&raised)));
             }
             if segment.filter().is_some() {
                 report.count(segment.steps[0].0.number, page.found.len() as u64);

@@ -10,6 +10,7 @@
 use crate::codec::document::Builder;
 use crate::codec::{ObjectRef, ValueRef, frame};
 use crate::query::PyError;
+use crate::query::eval::code::FieldName;
 use crate::query::program::Computed;
 use crate::query::spill::{Records, append, key};
 use crate::types::{Error, Result, Value};
@@ -116,15 +117,30 @@ impl<'r> Row<'r> {
     }
 }
 
-/// An object with one field set. A new field is the last.
+/// An object with one field set. A new field is the last. If only some fields are `needed`, the
+/// others are left out.
 pub(super) fn with_field<'b>(
     object: ObjectRef<'_>,
     (name, value): (&str, ValueRef<'_>),
+    needed: Option<&[FieldName]>,
     builder: &'b mut Builder,
 ) -> Result<ObjectRef<'b>> {
+    builder.restart();
+    if let Some(needed) = needed {
+        for field in needed {
+            let is_set = *field.name == *name;
+            let value =
+                if is_set { Some(value) } else { object.get_near(&field.name, &field.place) };
+            if let Some(value) = value {
+                builder.name(&field.name);
+                builder.value_ref(value);
+            }
+        }
+        return finish(builder);
+    }
+
     let count = object.len();
     let at = object.index_of(name).unwrap_or(count);
-    builder.restart();
     builder.copy_fields(object, 0..at);
     builder.name(name);
     builder.value_ref(value);

@@ -20,6 +20,10 @@ const LOOKUP_KEYS: usize = 1_000;
 /// A lookup ends with the key with which it reaches this size.
 const LOOKUP_BYTES: u64 = 256 << 10;
 
+/// After these steps a runner returns between two rows. If it runs on its caller's thread, nothing
+/// else could stop it.
+const TURN_STEPS: u64 = 1_000_000;
+
 /// A segment that runs in the client.
 pub(crate) struct Runner {
     segment: Segment,
@@ -38,7 +42,7 @@ pub(crate) struct Runner {
 
 /// What a [`Runner`] has, or needs.
 pub(crate) enum Progress {
-    /// Its next records.
+    /// Its next records, which may be none.
     Output(Records),
     /// It needs [`Runner::feed`].
     NeedsInput,
@@ -75,6 +79,7 @@ impl Runner {
     /// Works until it has records, or needs something. This blocks.
     pub(crate) fn advance(&mut self) -> Result<Progress> {
         let streams = self.segment.end.1 == End::Pass;
+        let pause_at = self.meter.spent() + TURN_STEPS;
         loop {
             if !self.output.is_finished() {
                 let page = self.output.next_page();
@@ -85,6 +90,9 @@ impl Runner {
             }
 
             while !(self.input.is_empty() || streams && self.job.has_enough()) {
+                if self.meter.spent() >= pause_at {
+                    return Ok(Progress::Output(Records::default()));
+                }
                 if self.covered == 0
                     && let Some(keys) = self.unknown_keys()?
                 {

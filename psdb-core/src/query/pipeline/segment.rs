@@ -9,10 +9,13 @@ use std::sync::Arc;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
+use super::job::Flow;
 use super::join::Table;
 use super::plan::{MAX_AGGREGATES, MAX_LAMBDAS, MAX_STEPS};
 use crate::codec::{EncodedDocument, ValueRef};
+use crate::query::eval::code::FieldName;
 use crate::query::lambda::Named;
+use crate::query::plan::field::Missing;
 use crate::query::program::Computed;
 use crate::query::spill::key;
 use crate::query::{EvalError, Meter, Program, Programs};
@@ -184,6 +187,38 @@ impl Segment {
         calls
     }
 
+    /// The only fields of its rows that are read after the step at this position, if that is known.
+    pub(super) fn fields_read_after(&self, position: usize) -> Option<Vec<FieldName>> {
+        let later = self.steps[position + 1..].iter().map(|(_, action)| action);
+        let mut calls = Vec::new();
+        let mut is_replaced = false;
+        for action in later {
+            calls.push(action.call());
+            is_replaced = matches!(action, Action::Select(_) | Action::Unnest(None, _));
+            if is_replaced {
+                break;
+            }
+        }
+
+        if !is_replaced {
+            let End::Group(group) = &self.end.1 else { return None };
+            calls.extend(group.keys.iter().map(|(_, call)| call));
+            for measure in group.measures.iter().filter(|measure| measure.kind != Kind::Count) {
+                calls.push(measure.value.as_ref()?);
+                calls.extend(measure.by.iter().map(|key| &key.call));
+            }
+        }
+
+        let mut fields: Vec<FieldName> = Vec::new();
+        for call in calls {
+            let name = call.only_field()?;
+            if !fields.iter().any(|field| *field.name == *name) {
+                fields.push(FieldName::new(name.into()));
+            }
+        }
+        Some(fields)
+    }
+
     /// Its first step, if that is a filter.
     pub(super) fn filter(&self) -> Option<&Call> {
         if let Some((_, Action::Filter(call))) = self.steps.first() { Some(call) } else { None }
@@ -219,13 +254,20 @@ impl Action {
 }
 
 impl Label {
+    /// The text of an exception in this step. It begins with the class, as that of a query does.
+    pub(super) fn raised(&self, exception: &dyn fmt::Display) -> String {
+        match self.prefix.strip_suffix(": ") {
+            Some(step) => format!("{exception} in {step}"),
+            None => exception.to_string(),
+        }
+    }
+
     /// Puts the name of the step in front of the text of an error that has no step yet.
     pub(crate) fn name(&self, mut error: Error) -> Error {
         if let Error::QueryLimit { limit: text }
         | Error::InvalidRequest { reason: text }
         | Error::InvalidDocument { reason: text }
-        | Error::InvalidQuery { message: text, .. }
-        | Error::LambdaRaised { raised: text, .. } = &mut error
+        | Error::InvalidQuery { message: text, .. } = &mut error
             && text != CANCELLED
             && !text.starts_with("step ")
         {
@@ -248,16 +290,30 @@ impl Call {
     ) -> Result<Computed<'r>, EvalError> {
         self.program().compute(row, meter)
     }
+
+    /// Appends the bytes by which its value is sorted and grouped.
+    #[inline]
+    pub(super) fn write_key(&self, row: ValueRef<'_>, meter: &Meter, out: &mut Vec<u8>) -> Flow {
+        match self.program().part_of(row) {
+            Some(value) => key::of_ref(value, out),
+            None => self.on(row, meter)?.write_key(out),
+        }
+        Ok(())
+    }
+
+    /// The only top-level field that it reads, if that is known.
+    fn only_field(&self) -> Option<&str> {
+        let field = self.program().field().filter(|field| field.missing != Missing::Unknown)?;
+        field.path.names().next()
+    }
 }
 
 impl Key {
-    /// Appends the bytes that sort a value of this key.
+    /// Turns the bytes of a value into those that sort it in the direction of this key.
     #[inline]
-    pub(super) fn write(&self, value: &Computed<'_>, out: &mut Vec<u8>) {
-        let start = out.len();
-        value.write_key(out);
+    pub(super) fn direct(&self, bytes: &mut [u8]) {
         if self.descending {
-            key::invert(&mut out[start..]);
+            key::invert(bytes);
         }
     }
 }

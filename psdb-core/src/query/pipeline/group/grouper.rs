@@ -1,14 +1,16 @@
 //! Adds rows to their groups, and turns the groups into records.
 
+use std::cmp::Ordering;
 use std::collections::HashMap;
 
 use super::{Best, Extreme, HEAD, Head, Partial, State, ordered};
+use crate::codec::key::NULL;
 use crate::codec::{ValueRef, frame};
 use crate::query::pipeline::job::{Flow, Place, Stop, present};
 use crate::query::pipeline::row::Row;
 use crate::query::pipeline::segment::{Grouping, Kind, Measure};
 use crate::query::program::Computed;
-use crate::query::spill::Sorter;
+use crate::query::spill::{Sorter, key};
 use crate::query::{Meter, PyError, value_size};
 use crate::types::{Result, Value};
 
@@ -18,6 +20,11 @@ const GROUP_BYTES: usize = 192;
 const PARTIAL_BYTES: usize = 160;
 /// About how many bytes a kept value takes besides its own.
 const ITEM_BYTES: usize = 64;
+
+/// About how many bytes a number of a percentile takes, in a list that has grown.
+const NUMBER_BYTES: usize = 12;
+/// Adding a number takes as long as copying these bytes.
+const STEP_BYTES: usize = 64;
 
 /// The groups that are in memory.
 pub(in crate::query::pipeline) struct Grouper {
@@ -69,9 +76,9 @@ impl Grouper {
     ) -> Flow {
         self.key.clear();
         for (_, call) in &grouping.keys {
-            call.on(row.value, meter)?.write_key(&mut self.key);
+            call.write_key(row.value, meter, &mut self.key)?;
         }
-        meter.copied(self.key.len())?;
+        meter.copied(self.key.len() + STEP_BYTES * grouping.measures.len())?;
         let known = match grouping.keys.len() {
             0 => (!self.heads.is_empty()).then_some(0),
             _ => self.positions.get(self.key.as_slice()).copied(),
@@ -87,6 +94,13 @@ impl Grouper {
         for ((measure, partial), number) in grouping.measures.iter().zip(partials).zip(1..) {
             if measure.kind == Kind::Count {
                 partial.count += count.unwrap_or(1);
+                continue;
+            }
+            if let Some(field) =
+                measure.value.as_ref().and_then(|it| it.program().part_of(row.value))
+                && let Some(bytes) = add_field(partial, measure.kind, field)
+            {
+                self.bytes += bytes;
                 continue;
             }
             self.key.truncate(keys_bytes);
@@ -238,7 +252,7 @@ impl<'a> Adding<'a> {
             }
             State::Numbers(numbers) => {
                 numbers.push(ordered(number(value)?.float()));
-                grown = 2 * size_of::<u64>();
+                grown = NUMBER_BYTES;
             }
             State::Extreme(best) => {
                 value.write_key(key);
@@ -282,10 +296,17 @@ impl<'a> Adding<'a> {
         start: usize,
     ) -> Flow<isize> {
         for (at, sort) in self.measure.by.iter().enumerate() {
-            match present(sort.call.on(self.row.value, self.meter))? {
-                None if at == 0 => return Ok(0),
-                value => sort.write(&value.unwrap_or(Computed::Part(ValueRef::Null)), key),
+            let begin = key.len();
+            match sort.call.program().part_of(self.row.value) {
+                Some(field) => key::of_ref(field, key),
+                None => present(sort.call.on(self.row.value, self.meter))?
+                    .unwrap_or(Computed::Part(ValueRef::Null))
+                    .write_key(key),
             }
+            if at == 0 && key[begin..] == [NULL] {
+                return Ok(0);
+            }
+            sort.direct(&mut key[begin..]);
         }
         // Computed for every row, so that the exceptions do not depend on the order of the rows.
         let Some(value) = self.value()? else { return Ok(0) };
@@ -311,6 +332,33 @@ impl<'a> Adding<'a> {
         }
         Ok(grown)
     }
+}
+
+/// The common cases of [`Adding::add`], for a field with a number. Returns by how many bytes the
+/// aggregate has grown, or `None` for all other cases.
+#[inline]
+fn add_field(partial: &mut Partial, kind: Kind, field: ValueRef<'_>) -> Option<usize> {
+    let mut grown = 0;
+    match (&mut partial.state, field) {
+        (State::Sum(sum), ValueRef::Int(number)) => sum.add_int(number),
+        (State::Sum(sum), ValueRef::Float(number)) => sum.add_float(number),
+        (State::Numbers(numbers), ValueRef::Float(number)) => {
+            numbers.push(ordered(number));
+            grown = NUMBER_BYTES;
+        }
+        (State::Extreme(Some(best)), _) => {
+            let order = match (field, &best.value) {
+                (ValueRef::Int(number), Value::Int(best)) => number.cmp(best),
+                (ValueRef::Float(number), Value::Float(best)) => number.partial_cmp(best)?,
+                _ => return None,
+            };
+            let worse = if kind == Kind::Max { Ordering::Less } else { Ordering::Greater };
+            (order == worse).then_some(())?;
+        }
+        _ => return None,
+    }
+    partial.count += 1;
+    Some(grown)
 }
 
 impl Number {
@@ -346,7 +394,7 @@ fn no_number(value: &Computed<'_>) -> Stop {
         Computed::New(value, _) => value.type_name(),
     };
     let message = format!("unsupported operand type(s) for +: 'int' and '{name}'");
-    Stop::Raised(PyError { kind: "TypeError", message })
+    PyError { kind: "TypeError", message }.into()
 }
 
 fn encoded(value: Computed<'_>) -> Vec<u8> {
