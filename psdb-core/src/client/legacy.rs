@@ -206,6 +206,9 @@ pub(super) fn claim<'a>(claim: &'a Claim<'_>) -> BoxFuture<'a, Result<Option<Byt
     Box::pin(async move {
         let (router, info, call) = (claim.database.router(), &claim.route.info, claim.call);
 
+        let is_new = || claim.bindings.has_new_lambda(claim.change.lambdas());
+        let required = router.require_functions(is_new, &info.shards, call.deadline).await;
+        required.map_err(|error| call.unsent(error))?;
         let filled =
             claim.change.with_constants(claim.bindings).map_err(|error| call.unsent(error))?;
 

@@ -27,9 +27,9 @@ use super::program::Compiled;
 use super::syntax::ast::{Kind, Node};
 use super::syntax::bind::{Room, bind};
 use super::syntax::lexer::{self, invalid};
-use super::syntax::parser;
 use super::syntax::slots::Slots;
 use super::syntax::token::{Piece, Token, TokenKind};
+use super::syntax::{now, parser};
 use super::{EvalError, Meter, Program};
 use crate::codec::entry::Compute;
 use crate::codec::key::CUT_BYTES;
@@ -50,6 +50,18 @@ pub(crate) fn path(text: &str) -> Result<FieldPath> {
         return Err(invalid(format!("the lambda of an index cannot use {word}"), column, hint));
     }
     Ok(program.field().map_or_else(|| FieldPath::of_lambda(program.text()), |f| f.path.clone()))
+}
+
+/// Refuses the name of a field that is meant as a lambda: it is one that ignores its document, and
+/// has a parameter of one letter or uses the present time. `lambda max: nm` stays a name.
+pub(crate) fn check_name(written: &str) -> Result<()> {
+    let is_meant = |(parameter, _): (String, Node)| parameter.len() == 1 || now::may_be_in(written);
+    if FieldPath::is_lambda(written) || !parser::parse(written).is_ok_and(is_meant) {
+        return Ok(());
+    }
+    path(written)?;
+    let hint = Some("if this is the name of a field, put it in double quotes");
+    Err(invalid("the lambda of an index has to use its document", 1, hint))
 }
 
 /// Compiles a lambda that [`path`] has accepted.
@@ -76,7 +88,7 @@ pub(crate) fn needs_functions(text: &str) -> bool {
 
 /// False if an expression only compares, reads and returns the times of `datetime.fromisoformat`.
 /// `is_read` says whether nothing else happens to its own value.
-fn computes_with_times(node: &mut Node, is_read: bool) -> bool {
+pub(super) fn computes_with_times(node: &mut Node, is_read: bool) -> bool {
     let is_datetime = |node: &Node| matches!(&node.kind, Kind::Name(name) if name == "datetime");
     let are_read = match &mut node.kind {
         Kind::Name(name) => return name == "datetime",
@@ -88,7 +100,7 @@ fn computes_with_times(node: &mut Node, is_read: bool) -> bool {
             Kind::Attribute(target, name) if name == "isoformat" && arguments.is_empty() => {
                 return computes_with_times(target, true);
             }
-            Kind::Attribute(_, name) if Method::named(name).is_some_and(Method::is_of_times) => {
+            Kind::Attribute(_, name) if Method::named(name).is_some_and(Method::is_new) => {
                 return true;
             }
             _ => false,

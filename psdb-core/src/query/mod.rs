@@ -35,6 +35,7 @@ mod plan;
 mod predicate;
 mod program;
 mod program_cache;
+mod release;
 mod source;
 mod spec;
 pub(crate) mod spill;

@@ -42,7 +42,7 @@ impl Predicate {
         check_length(text)?;
         let program = Program::compile(text)?;
         if let Some((column, word)) = refused_word(&lexer::tokens(text)?) {
-            let hint = Some("use the methods of strings, or store the result in a field");
+            let hint = Some("compute the result before the write, and store it in a field");
             return Err(invalid(format!("a rule or a condition cannot use {word}"), column, hint));
         }
         check_length(program.text())?;

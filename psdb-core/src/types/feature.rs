@@ -32,7 +32,7 @@ pub(crate) enum Feature {
     Transactions,
     /// Unique indexes, expiry and rules.
     Constraints,
-    /// The lambdas of indexes compute with times, and have `math`.
+    /// Lambdas compute with times, and have `now`, `math` and more of `re`.
     Functions,
     /// Shards run the first steps of pipelines.
     Pipelines,
@@ -78,7 +78,9 @@ impl Feature {
             Feature::Pipelines => "a pipeline",
             Feature::Transactions => "a transaction or a snapshot",
             Feature::Constraints => "a unique index, expiry or a rule",
-            Feature::Functions => "an index on a lambda that computes with times or uses math",
+            Feature::Functions => {
+                "a lambda that computes with times, or uses now, math or more of re"
+            }
         }
     }
 }

@@ -112,3 +112,75 @@ async fn each_node_has_its_true_release_or_none() {
     })
     .await;
 }
+
+/// A network on which workers, as in release 0.1.1, know neither their level nor bound values.
+#[derive(Debug)]
+struct OldWorkers(Arc<dyn Transport>);
+
+impl Transport for OldWorkers {
+    fn call(
+        &self,
+        to: &Address,
+        mut message: Message,
+    ) -> BoxFuture<'_, Result<Bytes, TransportError>> {
+        let request = match frame::decode(&message.body) {
+            Ok(ShardRequest::Stale { request, .. }) => Some(*request),
+            other => other.ok(),
+        };
+        if !matches!(message.service, Service::Master)
+            && matches!(request, Some(ShardRequest::Level | ShardRequest::Bound { .. }))
+        {
+            message.body = frame::encode(&u32::MAX);
+        }
+        self.0.call(to, message)
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn new_lambdas_wait_for_the_end_of_an_upgrade() {
+    const OLD: &str = "lambda d: datetime.fromisoformat(d.at.replace('/', '-')).day == 3";
+    const NEW: &str = "lambda d: datetime.fromisoformat(d.at).replace(hour=0).day == 3";
+    const MINUTE: Duration = Duration::from_mins(1);
+    let cluster = three_and_three(1_027).start().await.expect("starts");
+    let events = cluster.client().create_database("events").shards(1).await.expect("creates");
+    let event = |n| json!({"_id": format!("e{n}"), "at": "2024-03-03"});
+    events.insert_all((0..9).map(event)).await.expect("inserts");
+    cluster.env().sleep(Duration::from_secs(1)).await;
+    let through = |transport: Arc<dyn Transport>| {
+        let masters = ["master-1", "master-2", "master-3"].map(Address::from).into();
+        let options = ClientOptions::default();
+        Client::new(cluster.env().clone(), transport, masters, options).database("events")
+    };
+
+    let events = through(Arc::new(OldWorkers(cluster.transport("early"))));
+    let patch = "lambda d: {'seen': now}";
+    let results = [
+        events.count(NEW).await.map(drop),
+        events.stale_ok(MINUTE).count(Some(NEW)).await.map(drop),
+        events.find(OLD).select("lambda d: math.pi").await.map(drop),
+        events.delete_many(NEW).await.map(drop),
+        events.update_many(OLD, patch).await.map(drop),
+        events.update_one(&"e1".into(), patch).await.map(drop),
+        events.find_one_and_update(OLD, patch).await.map(drop),
+    ];
+    for (at, result) in results.into_iter().enumerate() {
+        assert!(matches!(result, Err(Error::NotReady { .. })), "{at}: {result:?}");
+    }
+    events.stale_ok(MINUTE).count(Some(OLD)).await.expect("counts");
+    events.update_many(OLD, "lambda d: {'n': 1}").await.expect("updates");
+    let once = events.count("lambda d: d['_version'] == 2").await;
+    assert_eq!(once.expect("counts").count, 9);
+
+    // After the upgrade, a client that knows no level reads without a leader.
+    let events = through(cluster.transport("late"));
+    cluster.settle(MINUTE).await.expect("settles");
+    for _ in 0..20 {
+        events.stale_ok(MINUTE).get(&"e1".into()).await.expect("reads");
+    }
+    cluster.env().sleep(Duration::from_secs(1)).await;
+    cluster.crash("worker-1").await.expect("crashes");
+    cluster.crash("worker-2").await.expect("crashes");
+    for lambda in [OLD, NEW] {
+        events.stale_ok(MINUTE).count(Some(lambda)).await.expect(lambda);
+    }
+}

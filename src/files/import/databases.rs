@@ -149,7 +149,7 @@ async fn create_index(
     if existing.iter().any(|it| it.fields == index.fields) {
         return Ok(());
     }
-    match database.create_index_on(&index.fields).name(&index.name).background().await {
+    match database.create_index_on(&index.fields).exported().name(&index.name).background().await {
         Ok(_) | Err(Error::IndexExists { .. }) => {}
         Err(error) if error.code() == Code::InvalidArgument => {
             report.send(note(database, index, &format!("is left out: {error}")));
@@ -165,7 +165,7 @@ async fn make_unique(
     index: &Index,
     report: &mut Report<'_>,
 ) -> Result<(), Error> {
-    let mut request = database.create_index_on(&index.fields).unique().name(&index.name);
+    let mut request = database.create_index_on(&index.fields).exported().unique().name(&index.name);
     if let Some(condition) = &index.condition {
         request = request.only_if(condition.as_str());
     }

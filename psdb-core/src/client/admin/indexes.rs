@@ -18,7 +18,7 @@ use crate::client::document::{Document, FromDocument};
 use crate::protocol::{
     DatabaseInfo, IndexDefinition, IndexState, MasterRequest, MasterResponse, without_marks,
 };
-use crate::query::{Lambda, Predicate};
+use crate::query::{Lambda, Predicate, index_lambda};
 use crate::types::{Error, IndexName, Outcome, Result};
 
 /// The first pause before the shards are asked again whether an index is ready.
@@ -55,6 +55,7 @@ pub struct CreateIndex {
     name: Option<String>,
     background: bool,
     is_unique: bool,
+    is_exported: bool,
     condition: Option<Lambda>,
 }
 
@@ -99,7 +100,17 @@ impl CreateIndex {
         self
     }
 
+    /// Says that the fields are those of an export, where a name may look like a lambda.
+    #[cfg_attr(not(psdb_internals), doc(hidden))]
+    pub fn exported(mut self) -> Self {
+        self.is_exported = true;
+        self
+    }
+
     async fn run(self) -> Result<IndexInfo> {
+        if !self.is_exported {
+            self.fields.iter().try_for_each(|field| index_lambda::check_name(field))?;
+        }
         let index = if self.is_unique {
             IndexDefinition::for_constraint(self.name.as_deref(), &self.fields)?
         } else {
@@ -228,6 +239,7 @@ impl<T: FromDocument> Database<T> {
             name: None,
             background: false,
             is_unique: false,
+            is_exported: false,
             condition: None,
         }
     }

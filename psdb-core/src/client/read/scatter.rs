@@ -119,7 +119,8 @@ impl Database {
                         if reply.is_err() && is_planted(PlantedBug::QueryIncomplete) {
                             continue;
                         }
-                        let ReplicaAnswer { response, age, at } = reply?;
+                        let ReplicaAnswer { response, age, at } =
+                            reply.map_err(|error| router.refusal_of(&request, error))?;
                         answers.push(ShardAnswer { shard, response, age, at });
                     }
 

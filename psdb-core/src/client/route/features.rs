@@ -83,8 +83,36 @@ impl RouterCore {
         self.levels.0.lock().values().any(|(level, _)| feature.exists_at(*level))
     }
 
+    /// Refuses a request for these shards if not all nodes have [`Feature::Functions`] and one of
+    /// its lambdas needs them. `is_new` tells that, and is not called once a group has them.
+    pub(crate) async fn require_functions(
+        &self,
+        is_new: impl FnOnce() -> bool,
+        shards: &[ShardId],
+        deadline: Instant,
+    ) -> Result<()> {
+        let feature = Feature::Functions;
+        if !self.any_group_has(feature)
+            && is_new()
+            && let Some(shard) = shards.first()
+            && !self.supported_recently(GroupId::of_shard(*shard), feature, deadline).await?
+        {
+            return Err(not_ready(feature));
+        }
+        Ok(())
+    }
+
+    /// Returns the error for a worker's refusal of what [`RouterCore::understood`] has returned.
+    pub(crate) fn refusal_of(&self, request: &ShardRequest, error: Error) -> Error {
+        let feature = Feature::Functions;
+        let is_too_new =
+            means_older(&error) && !self.any_group_has(feature) && request.has_new_lambda();
+        if is_too_new { not_ready(feature) } else { error }
+    }
+
     /// Returns the form of a query that the workers of these shards understand: with the values of
-    /// its parameters as constants, unless they have [`Feature::Bindings`].
+    /// its parameters as constants, unless they have [`Feature::Bindings`]. No worker without
+    /// [`Feature::Functions`] runs a lambda that needs them.
     pub(crate) async fn understood(
         &self,
         request: ShardRequest,
@@ -92,6 +120,14 @@ impl RouterCore {
         is_stale: bool,
         deadline: Instant,
     ) -> Result<ShardRequest> {
+        if !is_stale {
+            self.require_functions(|| request.has_new_lambda(), shards, deadline).await?;
+        } else if !self.any_group_has(Feature::Functions) && request.has_new_lambda() {
+            // There may be no leader to tell the level. Only a new worker can decode this form.
+            let (bindings, request) = request.split_bindings();
+            return Ok(ShardRequest::Bound { bindings: bindings.into(), request: request.into() });
+        }
+
         let feature = Feature::Bindings;
         let (ShardRequest::Bound { .. }, Some(shard)) = (&request, shards.first()) else {
             return Ok(request);

@@ -79,6 +79,10 @@ impl Database {
                     return Changed::of(shard, committed);
                 }
             }
+            let is_new = || bindings.has_new_lambda(change.lambdas());
+            let required =
+                Box::pin(router.require_functions(is_new, &[shard], call.deadline)).await;
+            required.map_err(|error| call.unsent(error))?;
             let change = change.with_constants(bindings).map_err(|error| call.unsent(error))?;
             legacy::change(router, place, &change, call, 0).await
         });

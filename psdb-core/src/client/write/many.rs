@@ -210,6 +210,11 @@ fn change_many(
         let (filter, edit, handle) = (&filter, &edit, &handle);
         let change = |route: Arc<Route>| async move {
             router.check_key(&route, call).await?;
+            let texts = [Some(filter.as_str()), None, edit.lambda().map(String::as_str)];
+            let is_new = || bindings.has_new_lambda(texts);
+            let required =
+                router.require_functions(is_new, &route.info.shards, call.deadline).await;
+            required.map_err(|error| call.unsent(error))?;
             let step = ManyStep {
                 handle: handle.number(),
                 filter: filter.clone(),

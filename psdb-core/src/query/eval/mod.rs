@@ -41,7 +41,7 @@ mod number;
 pub(super) mod object;
 mod pattern;
 mod regex;
-mod regex_syntax;
+pub(super) mod regex_syntax;
 pub(super) mod shortcut;
 mod sort;
 mod sorted;

@@ -12,12 +12,12 @@ use regex::{Regex, RegexBuilder};
 
 use super::Context;
 use super::arguments::{Given, index_of};
-use super::exception::{Eval, raised, refused, type_error};
+use super::exception::{Eval, EvalError, raised, refused, type_error};
 use super::meter::Meter;
 use super::object::integer::Integer;
-use super::object::{Builtin, Object, RegexMatch, Text};
+use super::object::{Builtin, Method, Object, RegexMatch, Text};
 use super::pattern::Effort;
-use super::regex_syntax::{Pattern, Piece, check_supported, replacement};
+use super::regex_syntax::{Pattern, Piece, check_supported, repeats_nothing, replacement};
 
 /// The largest compiled pattern, in bytes.
 const MAX_PATTERN_BYTES: usize = 1 << 20;
@@ -45,6 +45,8 @@ struct Compiled {
     text: String,
     regex: Regex,
     effort: Effort,
+    /// How many of the first groups are certainly those of Python.
+    certain: usize,
 }
 
 /// How many compiled patterns are kept.
@@ -78,26 +80,31 @@ impl<'a> Context<'a> {
 
         let flags = flags.as_ref().map_or(Ok(0), index_of)?;
         let pattern = Pattern::new(&pattern, flags.into())?;
-        let (whole, ends) = pattern.translated(match builtin {
+        let anchors = match builtin {
             Builtin::ReMatch => [r"\A(?:", ")"],
             Builtin::ReFullMatch => [r"\A(?:", r")\z"],
             _ => ["", ""],
-        })?;
+        };
+        let (whole, ends) = pattern.translated(anchors, text.is_empty())?;
         if ends && text.ends_with('\n') {
             let message = "'$' is not supported in a text that ends with a newline; strip() it";
             return Err(refused(message));
         }
 
-        let compiled = self.compiled(pattern.body, whole)?;
+        let compiled = self.compiled(&pattern, whole)?;
         let meter = self.meter;
+        let all = |most| {
+            search_all((&pattern, &compiled), &text, most, meter)
+                .map_err(|it| with_advice(it, name))
+        };
         if let Some(with) = with {
             let count = count.as_ref().map_or(Ok(0), index_of)?;
             let most = if count == 0 { usize::MAX } else { usize::try_from(count).unwrap_or(0) };
-            let matches = search_all((&pattern, &compiled), &text, most, meter)?;
+            let matches = all(most)?;
             return self.replaced(&compiled, &text, &matches, &with).map(Object::str);
         }
         if builtin == Builtin::ReFindAll {
-            let matches = search_all((&pattern, &compiled), &text, usize::MAX, meter)?;
+            let matches = all(usize::MAX)?;
             return listed(&matches, &text, meter);
         }
         let groups = search(&compiled, &text, 0, meter)?;
@@ -160,7 +167,7 @@ impl<'a> Context<'a> {
     }
 
     /// Returns the compiled form of `whole`, which is `pattern` with its anchors.
-    fn compiled(&mut self, pattern: &str, whole: String) -> Eval<Rc<Compiled>> {
+    fn compiled(&mut self, pattern: &Pattern<'_>, whole: String) -> Eval<Rc<Compiled>> {
         let known = COMPILED.with_borrow(|compiled| {
             compiled.iter().find(|compiled| compiled.text == whole).cloned()
         });
@@ -169,7 +176,13 @@ impl<'a> Context<'a> {
         }
 
         self.meter.charge(100 * whole.len() as u64)?;
-        check_supported(pattern)?;
+        check_supported(pattern.body)?;
+        let certain = if repeats_nothing(pattern.body)? {
+            usize::from(!pattern.may_prefer_nothing())
+        } else {
+            usize::MAX
+        };
+        let pattern = pattern.body;
         let effort = Effort::of(pattern);
         if effort.groups > MAX_GROUPS {
             let message = format!("a pattern with more than {MAX_GROUPS} groups is not supported");
@@ -185,7 +198,7 @@ impl<'a> Context<'a> {
         })?;
 
         let compiled =
-            Rc::new(Compiled { pattern: pattern.to_owned(), text: whole, regex, effort });
+            Rc::new(Compiled { pattern: pattern.to_owned(), text: whole, regex, effort, certain });
         if compiled.effort.needs_little_memory() {
             COMPILED.with_borrow_mut(|all| {
                 if all.len() == MAX_KEPT_PATTERNS {
@@ -195,6 +208,35 @@ impl<'a> Context<'a> {
             });
         }
         Ok(compiled)
+    }
+
+    /// Calls `group` or `groups` of a match.
+    pub(super) fn match_method(
+        &self,
+        (receiver, found): (&Object<'a>, &RegexMatch),
+        method: Method,
+        given: Given<'a>,
+    ) -> Eval<Object<'a>> {
+        self.meter.allocate(32 * (found.groups.len() + given.by_position.len()) as u64)?;
+        if method == Method::Groups {
+            let [default] = given.named("groups", ["default"], 0)?;
+            let group =
+                |at: usize| match (self.group(receiver, &Object::Int(at as i128))?, &default) {
+                    (Object::None, Some(default)) => Ok(default.clone()),
+                    (group, _) => Ok(group),
+                };
+            return (1..found.groups.len()).map(group).collect::<Eval<_>>().map(Object::tuple);
+        }
+        given.no_names("group")?;
+        match &given.by_position[..] {
+            [] => self.group(receiver, &Object::Int(0)),
+            [only] => self.group(receiver, only),
+            all => all
+                .iter()
+                .map(|it| self.group(receiver, it))
+                .collect::<Eval<_>>()
+                .map(Object::tuple),
+        }
     }
 
     /// `match[group]`, by number or by name.
@@ -209,9 +251,35 @@ impl<'a> Context<'a> {
         let Some(group) = index.and_then(|index| found.groups.get(index)) else {
             return Err(raised("IndexError", "no such group"));
         };
+        if index >= Some(found.certain) {
+            return Err(uncertain());
+        }
         let Some((start, end)) = *group else { return Ok(Object::None) };
         self.meter.allocate((end - start) as u64)?;
         Ok(Object::Str(Text::Owned(found.text[start..end].into())))
+    }
+}
+
+/// The error for reading what a pattern has matched, if it [`repeats_nothing`].
+fn uncertain() -> EvalError {
+    refused(
+        "the groups of a pattern that repeats an empty match are not supported; write (a+)* for \
+         (a*)*",
+    )
+}
+
+/// Says what to do if `function` has used up the steps of a document.
+fn with_advice(error: EvalError, function: &str) -> EvalError {
+    match error {
+        EvalError::Limit(limit)
+            if limit.starts_with("one document") && limit.ends_with("steps") =>
+        {
+            EvalError::Limit(format!(
+                "{limit}: re.{function}() searches the rest of the text for each match; use \
+                 replace(), split() or count() of strings, or cut the text"
+            ))
+        }
+        other => other,
     }
 }
 
@@ -220,8 +288,9 @@ fn found<'a>(compiled: &Compiled, text: &str, groups: &Groups, meter: &Meter) ->
     let (start, end) = groups[0].unwrap_or_default();
     meter.allocate((end - start + 64 * groups.len()) as u64)?;
     let groups = groups.iter().map(|it| it.map(|(a, b)| (a - start, b - start))).collect();
+    let certain = compiled.certain;
     let names = compiled.regex.capture_names().map(|name| name.map(str::to_owned)).collect();
-    Ok(Object::Match(Rc::new(RegexMatch { text: text[start..end].into(), groups, names })))
+    Ok(Object::Match(Rc::new(RegexMatch { text: text[start..end].into(), groups, names, certain })))
 }
 
 /// The first match from the byte `from` on.
@@ -247,6 +316,9 @@ fn search_all(
     most: usize,
     meter: &Meter,
 ) -> Eval<Vec<Groups>> {
+    if compiled.certain < compiled.regex.captures_len() {
+        return Err(uncertain());
+    }
     let may_prefer_nothing = pattern.may_prefer_nothing();
     let (mut all, mut from) = (Vec::new(), 0);
     while all.len() < most

@@ -49,7 +49,11 @@ impl<'p> Pattern<'p> {
     /// The pattern for the regex crate, between two anchors. Also returns whether it has a `$` for
     /// the end of the text. In Python that also matches before a newline at the end. The regex
     /// crate has nothing for that, so the caller refuses such texts.
-    pub(super) fn translated(&self, [before, after]: [&str; 2]) -> Eval<(String, bool)> {
+    pub(super) fn translated(
+        &self,
+        [before, after]: [&str; 2],
+        is_text_empty: bool,
+    ) -> Eval<(String, bool)> {
         let ignores_case = self.flags.contains('i');
         let mut out = String::with_capacity(self.body.len() + 16);
         if !self.flags.is_empty() {
@@ -60,19 +64,17 @@ impl<'p> Pattern<'p> {
         let (mut ends, mut folded) = (false, 0);
         let mut rest = self.body;
         while let Some(c) = rest.chars().next() {
-            let len = match c {
-                '\\' => 1 + rest[1..].chars().next().map_or(0, char::len_utf8),
-                '[' => class_length(rest),
-                '(' if rest.starts_with("(?P<") => rest.find('>').unwrap_or(rest.len()),
-                _ => c.len_utf8(),
-            };
             let part;
-            (part, rest) = rest.split_at(len);
+            (part, rest) = rest.split_at(part_length(rest));
             match c {
                 '$' if !self.flags.contains('m') => {
                     ends = true;
                     out.push_str(r"\z");
                 }
+                // To the regex crate these are the bounds of a word.
+                '\\' if part == r"\<" || part == r"\>" => out.push_str(&part[1..]),
+                // In Python neither of the two matches in an empty text.
+                '\\' if part == r"\B" && is_text_empty => out.push_str(r"\b"),
                 '[' if ignores_case => {
                     folded += append_ignoring_case(part, &mut out);
                     if folded > MAX_FOLDED_CHARS {
@@ -92,6 +94,81 @@ impl<'p> Pattern<'p> {
     pub(super) fn may_prefer_nothing(&self) -> bool {
         ["|", "*?", "+?", "??", "}?"].iter().any(|it| self.body.contains(it))
     }
+}
+
+/// The length of the character, escape, class or opening of a group at the start of `rest`.
+fn part_length(rest: &str) -> usize {
+    match rest.chars().next() {
+        Some('\\') => 1 + rest[1..].chars().next().map_or(0, char::len_utf8),
+        Some('[') => class_length(rest),
+        Some('(') if rest.starts_with("(?P<") => rest.find('>').map_or(rest.len(), |at| at + 1),
+        Some('(') if rest.starts_with("(?:") => 3,
+        other => other.map_or(0, char::len_utf8),
+    }
+}
+
+/// Whether release 0.1.1 refuses a pattern that begins with this text, or reads it differently.
+pub(in crate::query) fn is_new(mut rest: &str) -> bool {
+    if Pattern::new(rest, 0).is_ok_and(|pattern| !pattern.flags.is_empty()) {
+        return true;
+    }
+    while !rest.is_empty() {
+        let part;
+        (part, rest) = rest.split_at(part_length(rest));
+        if [r"\<", r"\>", r"\B"].contains(&part) {
+            return true;
+        }
+    }
+    false
+}
+
+/// Whether a pattern repeats a group that can be empty. Python then matches the group once more
+/// than the regex crate does. Refuses the repetitions that only the regex crate has.
+pub(super) fn repeats_nothing(pattern: &str) -> Eval<bool> {
+    let refuse = |what: &str| refused(format!("the pattern {pattern:?} is not supported: {what}"));
+    // Whether these can be empty: an earlier alternative of the innermost group, this alternative
+    // without its last part, and that part if it can be repeated.
+    let (mut other, mut before, mut last) = (false, true, None);
+    let (mut outer, mut found, mut rest) = (Vec::new(), false, pattern);
+    while !rest.is_empty() {
+        let part;
+        (part, rest) = rest.split_at(part_length(rest));
+        if ["*", "+", "?", "{"].contains(&part) {
+            let mut is_optional = part != "+";
+            if part == "{" {
+                let counts;
+                (counts, rest) = rest.split_once('}').unwrap_or_default();
+                if counts.is_empty() || !counts.chars().all(|c| c.is_ascii_digit() || c == ',') {
+                    return Err(refuse(
+                        r"write a count as {1,2}, without spaces, and a brace as \{",
+                    ));
+                }
+                is_optional =
+                    counts.split(',').next().is_some_and(|it| it.trim_matches('0').is_empty());
+            }
+            let is_empty: bool = last.take().ok_or_else(|| refuse("nothing to repeat"))?;
+            found |= is_empty && part != "?";
+            before &= is_empty || is_optional;
+            rest = rest.strip_prefix('?').unwrap_or(rest);
+            continue;
+        }
+
+        before &= last.take().unwrap_or(true);
+        match part {
+            "^" | "$" | r"\A" | r"\b" | r"\B" => {}
+            "|" => (other, before) = (other || before, true),
+            ")" => {
+                last = Some(other || before);
+                (other, before) = outer.pop().ok_or_else(|| refuse("unopened group"))?;
+            }
+            _ if part.starts_with('(') => {
+                outer.push((other, before));
+                (other, before) = (false, true);
+            }
+            _ => last = Some(false),
+        }
+    }
+    Ok(found)
 }
 
 /// The length of the class in brackets at the start of `rest`, in bytes.

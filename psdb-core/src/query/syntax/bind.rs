@@ -163,7 +163,10 @@ impl<'v> Binder<'_, 'v> {
                 Kind::Slice(Box::new(parts.map(|part| part.map(|part| self.node(part)))))
             }
             Kind::Call(function, arguments) => {
-                let function = self.boxed(function);
+                // The compiler refuses `now()`.
+                let is_now =
+                    matches!(&function.kind, Kind::Name(it) if it == "now" && self.is_free(it));
+                let function = if is_now { function } else { self.boxed(function) };
                 let argument =
                     |Argument { name, value }| Argument { name, value: self.node(value) };
                 let arguments = arguments.into_iter().map(argument).collect();

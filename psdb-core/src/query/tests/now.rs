@@ -59,6 +59,12 @@ fn now_is_the_time_of_the_request() {
 }
 
 #[test]
+fn a_call_of_now_is_refused_before_the_query_runs() {
+    let refused = lambda("lambda d: d.t < now()").compile_at(NOON).expect_err("refused");
+    assert!(refused.to_string().contains("without parentheses"), "{refused}");
+}
+
+#[test]
 fn computed_times_are_constants_to_the_planner() {
     let condition = |body: &str| {
         let program = lambda(format!("lambda d: {body}")).compile_at(NOON).unwrap();
@@ -83,6 +89,8 @@ fn replicas_run_nothing_that_differs_between_them() {
     for (body, reason) in [
         ("d.t < now.timestamp()", "'now' cannot be used here"),
         ("d.t < str(date.today())", "'date.today' cannot be used here"),
+        ("d.t < now()", "not a function"),
+        ("[now for datetime in d.t]", "another name"),
         ("math.sin(d.t)", "cannot use 'math.sin'"),
         ("f'{(math).log(d.t)}'", "cannot use 'math.log'"),
         ("map(math.exp, d.t)", "cannot use 'math.exp'"),

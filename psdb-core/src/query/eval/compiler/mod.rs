@@ -345,6 +345,11 @@ impl<'t> Compiler<'t> {
     fn call(&mut self, function: &Node, given: &[ast::Argument], column: u32) -> Result<Code> {
         let arguments = self.arguments(given)?;
 
+        if matches!(&function.kind, Kind::Name(name) if name == "now" && !self.is_bound(name)) {
+            let hint = Some("write now without parentheses, or datetime.now()");
+            return Err(invalid("'now' is a time, not a function", function.column, hint));
+        }
+
         // A call of anything but an attribute, and calls such as `re.search()` or `str.lower()`.
         let Kind::Attribute(target, name) = &function.kind else {
             let function = self.node(function)?;
@@ -400,7 +405,7 @@ impl<'t> Compiler<'t> {
 
     fn attribute(&mut self, target: &Node, name: &str, column: u32) -> Result<Code> {
         if let Some(module) = self.module_name(target) {
-            return modules::member(module, name, column);
+            return modules::member(module, name, self.is_bound("datetime"), column);
         }
 
         if let Some(kind) = self.named_type(target) {
@@ -445,7 +450,9 @@ impl<'t> Compiler<'t> {
         }
         match Builtin::named(name) {
             Some(builtin) => Ok(Code::Builtin(builtin)),
-            None if name == "now" => Err(modules::no_present_time(name, column)),
+            None if name == "now" => {
+                Err(modules::no_present_time(name, self.is_bound("datetime"), column))
+            }
             None => Err(names::unknown_name(name, self.parameter, column)),
         }
     }

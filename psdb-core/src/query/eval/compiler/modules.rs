@@ -79,8 +79,8 @@ impl Compiler<'_> {
     }
 }
 
-/// The code of `module.name`.
-pub(super) fn member(module: &str, name: &str, column: u32) -> Result<Code> {
+/// The code of `module.name`. `is_hidden` says whether a variable is named `datetime`.
+pub(super) fn member(module: &str, name: &str, is_hidden: bool, column: u32) -> Result<Code> {
     let full = format!("{module}.{name}");
     let kind = names::type_named(name).filter(|kind| module == "datetime" && kind.is_time());
     let code = (Builtin::named(&full).map(Code::Builtin))
@@ -90,7 +90,7 @@ pub(super) fn member(module: &str, name: &str, column: u32) -> Result<Code> {
         .or(Time::named(&full).map(|time| Code::Time(Box::new(time))));
     code.ok_or_else(|| {
         if module.starts_with("date") && now::of_timestamp(name).is_some() {
-            return no_present_time(&full, column);
+            return no_present_time(&full, is_hidden, column);
         }
         let hint = Some("docs/query-language.md lists what re, math and datetime have");
         invalid(format!("'{full}' is not supported"), column, hint)
@@ -98,8 +98,11 @@ pub(super) fn member(module: &str, name: &str, column: u32) -> Result<Code> {
 }
 
 /// The error for `now` in a lambda that has no value for it.
-pub(super) fn no_present_time(name: &str, column: u32) -> Error {
-    let hint = "indexes and rules depend only on the document; a query can use now, unless it has \
-                a variable named datetime";
+pub(super) fn no_present_time(name: &str, is_hidden: bool, column: u32) -> Error {
+    let hint = if is_hidden {
+        "give the variable datetime another name"
+    } else {
+        "indexes and rules depend only on the document; compare with now in the query"
+    };
     invalid(format!("'{name}' cannot be used here"), column, Some(hint))
 }

@@ -14,7 +14,7 @@ pub(super) fn type_named(name: &str) -> Option<Type> {
 
 /// Methods of Python's types that PSDB does not support. They are refused by name: on a dict, such
 /// a call would read a field instead, which differs from Python.
-const PYTHON_METHODS: [&str; 63] = [
+const PYTHON_METHODS: [&str; 62] = [
     "add",
     "append",
     "as_integer_ratio",
@@ -39,7 +39,6 @@ const PYTHON_METHODS: [&str; 63] = [
     "fromhex",
     "fromkeys",
     "groupdict",
-    "groups",
     "hex",
     "insert",
     "intersection_update",

@@ -63,10 +63,7 @@ impl<'a> Context<'a> {
                 }
                 Ok(Object::Int(count))
             }
-            (Object::Match(_), _) => {
-                let [group] = given.up_to("group", 0)?;
-                self.group(receiver, &group.unwrap_or(Object::Int(0)))
-            }
+            (Object::Match(found), _) => self.match_method((receiver, found), method, given),
             (Object::Time(time), _) => self.time_method(time, method, given),
             _ => self.set_method(receiver, method, given),
         }

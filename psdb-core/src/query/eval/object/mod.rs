@@ -107,6 +107,8 @@ pub(crate) struct RegexMatch {
     /// The first byte of each group in `text`, and the byte after its last. Group 0 is the match.
     pub(crate) groups: Vec<Option<(usize, usize)>>,
     pub(crate) names: Vec<Option<String>>,
+    /// How many of the first groups are certainly those of Python.
+    pub(crate) certain: usize,
 }
 
 impl<'a> Object<'a> {

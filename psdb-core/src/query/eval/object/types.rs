@@ -177,7 +177,7 @@ named! {
         Union = "union", Intersection = "intersection", Difference = "difference",
         SymmetricDifference = "symmetric_difference", IsSubset = "issubset",
         IsSuperset = "issuperset", IsDisjoint = "isdisjoint",
-        Group = "group", IsoFormat = "isoformat",
+        Group = "group", Groups = "groups", IsoFormat = "isoformat",
         Weekday = "weekday", IsoWeekday = "isoweekday", IsoCalendar = "isocalendar",
         ToOrdinal = "toordinal", StrFTime = "strftime", Date = "date", Timestamp = "timestamp",
         AsTimeZone = "astimezone", UtcOffset = "utcoffset", TotalSeconds = "total_seconds",
@@ -199,7 +199,7 @@ impl Method {
             | Method::IsSubset
             | Method::IsSuperset => of == Type::Set,
             Method::IsDisjoint => matches!(of, Type::Set | Type::Keys | Type::Items),
-            Method::Group => of == Type::Match,
+            Method::Group | Method::Groups => of == Type::Match,
             Method::Replace => matches!(of, Type::Str | Type::DateTime | Type::Date),
             Method::IsoFormat
             | Method::Weekday
@@ -213,6 +213,11 @@ impl Method {
             Method::TotalSeconds => of == Type::TimeDelta,
             _ => of == Type::Str,
         }
+    }
+
+    /// Whether it came with level 4.
+    pub(in crate::query) fn is_new(self) -> bool {
+        self.is_of_times() || self == Method::Groups
     }
 
     /// Whether it is one of the methods of times that came with level 4. No value of a document
