@@ -96,6 +96,25 @@ async fn exact_values_stay_exact() {
 }
 
 #[tokio::test]
+async fn the_order_of_fields_does_not_make_keys_different() {
+    let cluster = Cluster::memory().await.expect("starts");
+    let pairs = cluster.client().create_database("pairs").await.expect("creates");
+    for json in
+        [r#"{"_id": "1", "k": [{"b": 2, "a": 1}]}"#, r#"{"k": [{"a": 1.0, "b": 2}], "_id": "2"}"#]
+    {
+        pairs.insert_json(json).await.expect("inserts");
+    }
+    pairs.create_index("k").await.expect("creates");
+    // After a skip, the client looks the keys up in the index.
+    for (key, all) in [(K, pairs.pipeline()), ("lambda d: d['k'] + []", pairs.pipeline().skip(0))] {
+        let joined = all.join(Join::new("pairs", key).field("k"));
+        let groups = joined.group(Summary::by("k", key).count("all").count_distinct("keys", key));
+        let expected = r#"[{"k": [{"b": 2, "a": 1}], "all": 4, "keys": 1}]"#;
+        assert_eq!(results(groups).await.as_deref(), Ok(expected));
+    }
+}
+
+#[tokio::test]
 async fn the_plan_shows_each_step_and_where_it_runs() {
     let cluster = Cluster::memory().await.expect("starts");
     let numbers = numbers(&cluster.client(), "numbers", 900, 0).await;

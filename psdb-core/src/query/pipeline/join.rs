@@ -2,6 +2,7 @@
 
 use std::collections::HashMap;
 
+use super::row::write_identity;
 use super::segment::Joining;
 use crate::codec::{EncodedDocument, ValueRef};
 use crate::query::program::Computed;
@@ -63,7 +64,7 @@ impl Table {
 #[inline]
 pub(super) fn write_key(value: &Computed<'_>, out: &mut Vec<u8>) {
     match value {
-        Computed::Part(value) => key::of_ref(*value, out),
-        Computed::New(value, _) => key::of_value(value, out),
+        Computed::Part(value) => write_identity(*value, out),
+        Computed::New(value, _) => key::of_equal(value, out),
     }
 }

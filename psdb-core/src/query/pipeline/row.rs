@@ -180,7 +180,16 @@ pub(crate) fn check_rows(mut records: Records) -> Result<()> {
 }
 
 impl Computed<'_> {
-    /// Appends the bytes by which it is sorted and grouped.
+    /// Appends bytes that are equal for values that are equal in Python.
+    #[inline]
+    pub(super) fn write_identity(&self, out: &mut Vec<u8>) {
+        match self {
+            Computed::Part(value) => write_identity(*value, out),
+            Computed::New(value, times) => key::of_equal(&times.key(value), out),
+        }
+    }
+
+    /// Appends the bytes by which it is sorted.
     #[inline]
     pub(super) fn write_key(&self, out: &mut Vec<u8>) {
         match self {
@@ -199,6 +208,15 @@ impl Computed<'_> {
             Computed::Part(value) => value.to_value(),
             Computed::New(value, _) => value,
         }
+    }
+}
+
+/// As [`Computed::write_identity`], for a part of a row.
+#[inline]
+pub(super) fn write_identity(value: ValueRef<'_>, out: &mut Vec<u8>) {
+    match value {
+        ValueRef::Array(_) | ValueRef::Object(_) => key::of_equal(&value.to_value(), out),
+        scalar => key::of_ref(scalar, out),
     }
 }
 

@@ -12,6 +12,7 @@ use serde::{Deserialize, Serialize};
 use super::job::Flow;
 use super::join::Table;
 use super::plan::{MAX_AGGREGATES, MAX_LAMBDAS, MAX_STEPS};
+use super::row::write_identity;
 use crate::codec::{EncodedDocument, ValueRef};
 use crate::query::eval::code::FieldName;
 use crate::query::lambda::Named;
@@ -291,7 +292,22 @@ impl Call {
         self.program().compute(row, meter)
     }
 
-    /// Appends the bytes by which its value is sorted and grouped.
+    /// Appends the bytes by which its value is grouped.
+    #[inline]
+    pub(super) fn write_identity(
+        &self,
+        row: ValueRef<'_>,
+        meter: &Meter,
+        out: &mut Vec<u8>,
+    ) -> Flow {
+        match self.program().part_of(row) {
+            Some(value) => write_identity(value, out),
+            None => self.on(row, meter)?.write_identity(out),
+        }
+        Ok(())
+    }
+
+    /// Appends the bytes by which its value is sorted.
     #[inline]
     pub(super) fn write_key(&self, row: ValueRef<'_>, meter: &Meter, out: &mut Vec<u8>) -> Flow {
         match self.program().part_of(row) {

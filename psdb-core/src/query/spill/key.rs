@@ -4,6 +4,7 @@
 //! is the beginning of another, so keys can follow each other, and inverted keys sort in reverse.
 
 use crate::codec::{ValueRef, key};
+use crate::sorted::Sort as _;
 use crate::types::Value;
 
 const UNCUT: usize = usize::MAX / 4;
@@ -16,19 +17,27 @@ pub(crate) fn of_ref(value: ValueRef<'_>, out: &mut Vec<u8>) {
 
 /// Appends the key of a computed value.
 pub(crate) fn of_value(value: &Value, out: &mut Vec<u8>) {
+    write(value, false, out);
+}
+
+fn write(value: &Value, sorts_fields: bool, out: &mut Vec<u8>) {
     match value {
         Value::Array(values) => {
             out.push(key::ARRAY);
             for value in values {
-                of_value(value, out);
+                write(value, sorts_fields, out);
             }
             out.push(0);
         }
         Value::Object(fields) => {
             out.push(key::OBJECT);
+            let mut fields: Vec<_> = fields.iter().collect();
+            if sorts_fields {
+                fields.sort_small_by(|a, b| a.0.cmp(&b.0));
+            }
             for (name, value) in fields {
                 of_ref(ValueRef::Str(name), out);
-                of_value(value, out);
+                write(value, sorts_fields, out);
             }
             out.push(0);
         }
@@ -41,6 +50,12 @@ pub(crate) fn of_value(value: &Value, out: &mut Vec<u8>) {
     {
         out.extend_from_slice(&(number.cast_unsigned() ^ (1 << 127)).to_be_bytes());
     }
+}
+
+/// As [`of_value`], with the fields of objects in the order of their names. So values that are equal
+/// in Python have equal keys.
+pub(crate) fn of_equal(value: &Value, out: &mut Vec<u8>) {
+    write(value, true, out);
 }
 
 /// Turns a key into one that sorts in reverse.

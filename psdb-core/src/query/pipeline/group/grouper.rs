@@ -76,7 +76,12 @@ impl Grouper {
     ) -> Flow {
         self.key.clear();
         for (_, call) in &grouping.keys {
-            call.write_key(row.value, meter, &mut self.key)?;
+            // `Database::group` promises the sort order, in which the order of fields counts.
+            if grouping.keeps_nulls {
+                call.write_key(row.value, meter, &mut self.key)?;
+            } else {
+                call.write_identity(row.value, meter, &mut self.key)?;
+            }
         }
         meter.copied(self.key.len() + STEP_BYTES * grouping.measures.len())?;
         let known = match grouping.keys.len() {
@@ -272,7 +277,7 @@ impl<'a> Adding<'a> {
                 }
             }
             State::Distinct(values) => {
-                value.write_key(key);
+                value.write_identity(key);
                 if !values.contains(&key[start..]) {
                     values.insert(key[start..].into());
                     grown = ITEM_BYTES + key.len() - start;
