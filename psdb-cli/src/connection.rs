@@ -4,12 +4,16 @@
 //! Until then an empty database in memory answers, so a mistyped path leaves nothing behind.
 
 use std::path::Path;
+use std::time::Duration;
 
 use psdb::env::{DiskStats, Env};
 use psdb::{Client, Cluster, ConnectOptions};
 
 use crate::failure::Failure;
 use crate::settings::{DevCluster, Location, Settings};
+
+/// How long the end waits for workers to hear that its queries have stopped.
+const STOP_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// A client, and its cluster if that runs in this process.
 pub(crate) struct Connection {
@@ -91,11 +95,16 @@ impl Connection {
         Some(cluster.env().disk().stats())
     }
 
-    /// Stops the cluster if it runs in this process. Acknowledged writes are durable already.
+    /// Stops the cluster if it runs in this process, or else the queries on it. Acknowledged writes
+    /// are durable already.
     pub(crate) async fn close(&self) -> psdb::Result<()> {
         match &self.cluster {
             Some(cluster) => cluster.close().await,
-            None => Ok(()),
+            None => {
+                let _expires =
+                    tokio::time::timeout(STOP_TIMEOUT, self.client.queries_stopped()).await;
+                Ok(())
+            }
         }
     }
 

@@ -162,6 +162,13 @@ impl Client {
     pub fn database(&self, name: &str) -> Database {
         Database::new(self, name)
     }
+
+    /// Waits until the shards know of the queries that were dropped. A process that ends without
+    /// this leaves their cursors and temporary files there, until they expire.
+    #[cfg_attr(not(psdb_internals), doc(hidden))]
+    pub async fn queries_stopped(&self) {
+        self.router.stopping.closed().await;
+    }
 }
 
 impl std::fmt::Debug for Client {

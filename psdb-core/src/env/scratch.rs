@@ -87,7 +87,8 @@ impl Env {
         let directory = own.cloned().unwrap_or_else(std::env::temp_dir);
         let path = directory.join(format!("psdb-spill-{:016x}", self.random_u64()));
         let create = || {
-            if own.is_none() && !self.disk.exists(&directory) {
+            // A disk in memory begins without directories.
+            if own.is_none() && self.blocks_inline() {
                 self.disk.create_dir_all(&directory)?;
             }
             let file = self.disk.open(&path, OpenMode::Create)?;
@@ -119,8 +120,8 @@ impl TemporaryFile {
         let taken = env.scratch.used_bytes.fetch_update(Ordering::Relaxed, Ordering::Relaxed, take);
         if taken.is_err() {
             let limit = format!(
-                "the queries that spill to disk would take more than {limit} bytes; narrow the \
-                 query or limit it"
+                "the queries that spill to disk would take more than {limit} bytes together \
+                 (--spill-disk-bytes); narrow the query, or try again when others have ended"
             );
             return Err(Error::QueryLimit { limit });
         }

@@ -188,19 +188,36 @@ async fn results_are_inserted_and_a_transaction_inserts_all_or_none() {
     let first = numbers.pipeline().limit(2).insert_into("copy");
     assert_eq!(results(first).await.as_deref(), Ok(r#"[{"inserted": 2}]"#));
 
+    // A refused insertion changes nothing, and the transaction goes on.
     let transaction = client.begin();
-    let error = results(numbers.within(&transaction).pipeline().insert_into("copy")).await;
+    let inside = numbers.within(&transaction);
+    let error = results(inside.pipeline().insert_into("copy")).await;
     assert!(matches!(error, Err(Error::DocumentExists { .. })), "{error:?}");
-    assert!(transaction.commit().await.is_err());
+    results(inside.pipeline().skip(2).insert_into("copy")).await.expect("inserts");
     assert_eq!(count().await, 2);
-
-    let error = results(numbers.pipeline().insert_into("copy")).await;
-    assert!(matches!(error, Err(Error::PartlyDone { changed: 7, .. })), "{error:?}");
+    transaction.commit().await.expect("commits");
 
     // It does not read what it inserts.
     let doubled = copy.pipeline().select("lambda d: {'n': d['n']}").insert_into("copy");
     assert_eq!(results(doubled).await.as_deref(), Ok(r#"[{"inserted": 9}]"#));
     assert_eq!(count().await, 18);
+}
+
+#[tokio::test]
+async fn after_a_refused_result_a_skip_continues() {
+    let cluster = Cluster::memory().await.expect("starts");
+    let numbers = numbers(&cluster.client(), "numbers", 2_500, 0).await;
+    let copy = cluster.client().create_database("copy").await.expect("creates");
+    copy.insert_one(&json!({"_id": "01010"})).await.expect("inserts");
+
+    let error = results(numbers.pipeline().insert_into("copy")).await;
+    let Err(Error::PartlyDone { changed, .. }) = error else { panic!("{error:?}") };
+    copy.delete_one(&"01010".into()).await.expect("deletes");
+    results(numbers.pipeline().skip(changed).insert_into("copy")).await.expect("inserts the rest");
+    assert_eq!(
+        results(copy.pipeline().select(N)).await,
+        results(numbers.pipeline().select(N)).await
+    );
 }
 
 #[tokio::test]

@@ -96,8 +96,8 @@ async fn the_limit_holds_and_a_dropped_cursor_frees_its_files() {
     cluster.env().set_spill_limits(SpillLimits { disk_bytes: 20 << 20, ..SMALL });
     for _ in 0..4 {
         drop(backwards(&numbers).await.expect("there is room"));
-        let is_idle = || async { cluster.queries("worker-1").await == Ok((0, 0)) };
-        eventually(&cluster, "the end of the query", is_idle).await;
+        cluster.client().queries_stopped().await;
+        assert_eq!(cluster.queries("worker-1").await.expect("runs").1, 0);
     }
 
     cluster.env().set_spill_limits(SpillLimits { disk_bytes: 1 << 20, ..SMALL });
@@ -116,10 +116,14 @@ async fn a_timeout_stops_the_steps_in_the_client_and_no_file_is_seen() {
     let before = files();
 
     // This would take minutes.
-    let hasty = cluster.client().with_timeout(Duration::from_secs(2)).database("numbers");
+    let hasty = cluster.client().with_timeout(Duration::from_secs(1)).database("numbers");
     let slow =
         hasty.pipeline().skip(0).set("x", "lambda d: 'x' * 20_000 + str(sum(range(d['n'] * 999)))");
     let error = results(slow.sort([SortKey::descending(N)])).await.expect_err("it takes too long");
+    assert!(matches!(error, psdb_core::Error::DeadlineExceeded { .. }), "{error}");
+
+    let nothing = hasty.pipeline().skip(0).filter("lambda d: sum(range(d['n'] * 999)) < 0");
+    let error = results(nothing).await.expect_err("it takes too long");
     assert!(matches!(error, psdb_core::Error::DeadlineExceeded { .. }), "{error}");
 
     eventually(&cluster, "the end of the sort", || async { cluster.env().spilled_bytes() == 0 })

@@ -34,7 +34,7 @@ type Pages = ResultStream<(Option<Records>, Report)>;
 pub(in crate::client) struct Results {
     /// `None` at the end. The lock is never taken; it makes the cursor `Sync`.
     pages: Option<Mutex<Pages>>,
-    pub(super) page: Records,
+    page: Records,
     pub(super) report: Report,
     pub(in crate::client) age: Duration,
 }
@@ -45,7 +45,14 @@ impl Results {
         let report = last.report();
         let pages = unfold(last, move |mut last| {
             let deadline = (env.instant() + timeout, timeout);
-            async move { Some((last.next(deadline).await.map(|it| (it, last.report())), last)) }
+            async move {
+                // A page without results gives the next one no more time.
+                let mut page = last.next(deadline).await;
+                while page.as_ref().is_ok_and(|page| page.as_ref().is_some_and(Records::is_empty)) {
+                    page = last.next(deadline).await;
+                }
+                Some((page.map(|page| (page, last.report())), last))
+            }
         });
         Results { pages: Some(Mutex::new(pages.boxed())), page: Records::default(), report, age }
     }

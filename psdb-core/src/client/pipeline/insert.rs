@@ -1,12 +1,21 @@
-//! Inserts the results of a pipeline into a database, one page at a time.
+//! Inserts the results of a pipeline into a database.
+//!
+//! Invariant: each batch is inserted as a whole or not at all, and after the one before. So what
+//! was inserted is always the first results, and a `skip` of their number continues there.
 
 use super::cursor::Results;
 use crate::client::database::Database;
 use crate::client::scope::Scope;
 use crate::client::write::insert::NewDocument;
 use crate::codec::{EncodedDocument, RESERVED_FIELDS};
-use crate::query::pipeline::{Label, records_of, value_of};
-use crate::types::{Error, Result, Value};
+use crate::query::pipeline::{Label, records_of};
+use crate::types::{Error, Limits, Outcome, Result, Value};
+
+/// The most documents and about the most bytes of a batch.
+const BATCH: (usize, usize) = (1_000, 1 << 20);
+/// A transaction inserts all results in one batch. This one is just too large for it.
+const TRANSACTION_BATCH: (usize, usize) =
+    (Limits::TRANSACTION_DOCUMENTS + 1, Limits::TRANSACTION_BYTES + 1);
 
 impl Database {
     /// Refuses a database that cannot get results, before any is computed.
@@ -27,40 +36,53 @@ impl Database {
     /// Inserts all results, and leaves their number as the only one.
     pub(super) async fn insert_results(&self, results: &mut Results, label: &Label) -> Result<()> {
         let mut inserted = 0;
-        let Err(error) = self.insert_pages(results, label, &mut inserted).await else {
+        let Err(error) = self.insert_batches(results, label, &mut inserted).await else {
             let count = Value::Object(vec![("inserted".to_owned(), inserted.into())]);
             results.end_with(records_of(&count)?);
             return Ok(());
         };
-        Err(match self.transaction() {
-            _ if inserted == 0 => error,
-            Some(transaction) => transaction.fail(error),
-            None => Error::PartlyDone { changed: inserted, cause: Box::new(error) },
-        })
+        if inserted == 0 {
+            return Err(error);
+        }
+
+        // The usual advice is to run the query again, which would insert the same results twice.
+        let cause = match error {
+            Error::CursorExpired { what } => Error::Unavailable {
+                what,
+                reason: format!(
+                    "it has lost the pipeline; to go on, put 'skip {inserted}' before 'into'"
+                ),
+                outcome: Outcome::NotApplied,
+            },
+            error => error,
+        };
+        Err(Error::PartlyDone { changed: inserted, cause: Box::new(cause) })
     }
 
-    async fn insert_pages(
+    async fn insert_batches(
         &self,
         results: &mut Results,
         label: &Label,
         inserted: &mut u64,
     ) -> Result<()> {
-        while results.turn_page().await? {
-            let mut documents = Vec::new();
-            while let Some(record) = results.page.take() {
-                documents.push(new_document(value_of(record.value)?).map_err(|it| label.name(it))?);
+        let (max_documents, max_bytes) =
+            if self.transaction().is_some() { TRANSACTION_BATCH } else { BATCH };
+        loop {
+            let (mut batch, mut bytes) = (Vec::new(), 0);
+            while batch.len() < max_documents
+                && bytes < max_bytes
+                && let Some(result) = results.next().await?
+            {
+                let document = new_document(result).map_err(|error| label.name(error))?;
+                bytes += document.bytes.len();
+                batch.push(document);
             }
-            if documents.is_empty() {
-                continue;
+            if batch.is_empty() {
+                return Ok(());
             }
-
-            let stored = self.store(documents).await?;
-            *inserted += stored.iter().filter(|stored| stored.is_ok()).count() as u64;
-            if let Some(error) = stored.into_iter().find_map(Result::err) {
-                return Err(label.name(error));
-            }
+            let stored = self.store_all_or_none(batch).await.map_err(|error| label.name(error))?;
+            *inserted += stored.len() as u64;
         }
-        Ok(())
     }
 }
 

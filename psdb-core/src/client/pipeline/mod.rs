@@ -150,8 +150,9 @@ impl<V> Pipeline<V> {
     /// Inserts the results into a database that exists, as the last step. The only result is then
     /// `{"inserted": N}`.
     ///
-    /// If a result is refused after others were inserted, the error is
-    /// [`crate::Error::PartlyDone`]. In a transaction, that ends the transaction instead.
+    /// They are inserted in batches, each as a whole or not at all. After the first batch an error
+    /// is [`crate::Error::PartlyDone`], with the number of the first results that were inserted. In
+    /// a transaction there is only one batch.
     pub fn insert_into(self, database: &str) -> Self {
         self.step(Step::InsertInto(database.to_owned()))
     }

@@ -88,7 +88,9 @@ impl Drop for QueryHandle {
             let router = self.router.clone();
             let timeout = self.timeout;
             let handle = self.number;
+            let under_way = router.stopping.subscribe();
             let stopping = async move {
+                let _under_way = under_way;
                 let request = ShardRequest::CloseCursor { handle };
                 let replicas = match answerer {
                     Responder::Leader => {

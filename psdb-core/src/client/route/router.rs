@@ -70,6 +70,8 @@ pub(crate) struct RouterCore {
     page_key: Mutex<Option<PageKey>, rank::PageKey>,
     programs: Programs,
     pub(crate) combiners: Combiners,
+    /// Each request that stops a query has a receiver of this, while it is under way.
+    pub(crate) stopping: tokio::sync::watch::Sender<()>,
 }
 
 /// How long one attempt may take. A large document needs time on a slow link, so only the caller's
@@ -147,6 +149,7 @@ impl RouterCore {
             levels: Levels::default(),
             page_key: Mutex::default(),
             programs: Programs::default(),
+            stopping: tokio::sync::watch::Sender::new(()),
         }
     }
 

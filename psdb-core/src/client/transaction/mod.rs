@@ -408,7 +408,7 @@ impl Transaction {
     }
 
     /// Ends the attempt with an error, and returns that.
-    pub(super) fn fail(&self, error: Error) -> Error {
+    fn fail(&self, error: Error) -> Error {
         self.end(End::Failed(error.clone()));
         error
     }
