@@ -18,6 +18,7 @@ mod indexes;
 mod members;
 pub(super) mod pipelines;
 mod queries;
+mod spellings;
 pub(super) mod tokens;
 mod transactions;
 mod users;

@@ -21,14 +21,14 @@ use psdb::{FieldPath, Value};
 
 use super::tokens::Tokens;
 use super::words::{Next, Part, Words, is_lambda};
-use super::{Parsed, Parser, check_path, number, once};
+use super::{Parsed, Parser, check_path, number, once, spellings};
 use crate::command::{Export, Pipeline, Source};
 
 const STEPS: [&str; 12] = [
     "where", "select", "set", "unnest", "join", "left", "group", "sort", "skip", "limit", "sample",
     "into",
 ];
-const AGGREGATES: [&str; 12] = [
+pub(super) const AGGREGATES: [&str; 12] = [
     "count",
     "count_values",
     "count_distinct",
@@ -42,6 +42,7 @@ const AGGREGATES: [&str; 12] = [
     "collect",
     "top",
 ];
+const ODD_NAME: &str = "a field with such a name is written as '\"NAME\"'";
 
 impl Parser<'_> {
     /// What follows `from`.
@@ -109,6 +110,15 @@ impl<'a> Reader<'a> {
         self.words.end()?;
         if to.is_some() && spec.target().is_some() {
             return Err("the results go 'into' a database or 'to' a file, not both".to_owned());
+        }
+        if let Some(Export { file, options }) = &to
+            && options.format.is_none()
+            && !file.contains(['.', '/'])
+        {
+            return Err(format!(
+                "'to' names a file, which needs an extension or '--format'; for a database: into \
+                 {file}"
+            ));
         }
 
         let lambdas = std::mem::take(&mut self.lambdas);
@@ -178,7 +188,9 @@ impl<'a> Reader<'a> {
                 let default = field.unwrap_or_else(|| "key".to_owned());
                 keys.push(Column { value: lambda, given: self.given_name()?, default });
             } else {
-                return Err(self.words.mistake("an aggregate (keys come before the aggregates)"));
+                return Err(self
+                    .words
+                    .unexpected("an aggregate (keys come before the aggregates)"));
             }
             needs_more = self.words.comma()?;
         }
@@ -267,10 +279,22 @@ impl<'a> Reader<'a> {
 
     /// A lambda, or a field, which becomes one.
     fn operand(&mut self) -> Parsed<Operand> {
+        if let Some(Part::Bare(word)) = self.words.peek()?
+            && let Some(hint) = spellings::of_field(word)
+        {
+            return Err(format!("'{word}' is not a field; {hint}; {ODD_NAME}"));
+        }
         let text = self.words.text("a field or a lambda", &[Next::Field])?;
         let (text, field) = if is_lambda(text) {
             (text.to_owned(), None)
         } else {
+            let path: Vec<String> = FieldPath::parse(text)?.names().map(str::to_owned).collect();
+            if let Some(lambda) = spellings::of_position(text, &path) {
+                return Err(format!(
+                    "an element of a list is read with a lambda: '{lambda}'; if '{text}' is a \
+                     field, write its names in double quotes, as in 'sales.\"2020\"'"
+                ));
+            }
             let mut names = names_of(text)?;
             let is_optional = names.first().is_some_and(|name| self.optional.contains(name));
             (reading(&names, is_optional), names.pop())
@@ -339,8 +363,8 @@ fn names_of(text: &str) -> Parsed<Vec<String>> {
     match names.iter().filter(is_odd).find(|name| !text.contains(&string(name))) {
         None => Ok(names),
         Some(_) => Err(format!(
-            "'{text}' is neither a field nor a lambda such as 'lambda d: d[\"year\"] > 1990'; a \
-             field with such a name is written as '\"NAME\"'"
+            "'{text}' is neither a field nor a lambda such as 'lambda d: d[\"year\"] > 1990'; \
+             {ODD_NAME}"
         )),
     }
 }
@@ -362,7 +386,7 @@ fn reading(names: &[String], is_optional: bool) -> String {
 }
 
 /// A JSON string is a string of Python too.
-fn string(name: &str) -> String {
+pub(super) fn string(name: &str) -> String {
     Value::String(name.to_owned()).to_json()
 }
 

@@ -8,8 +8,9 @@
 
 use psdb::FieldPath;
 
-use super::Parsed;
+use super::pipelines::AGGREGATES;
 use super::tokens::Tokens;
+use super::{Parsed, spellings};
 use crate::suggest::closest;
 
 /// A part of a pipeline.
@@ -41,13 +42,22 @@ pub(super) struct Words<'a> {
     rest: &'a str,
     is_quoted: bool,
     previous: &'a str,
+    /// Whether `previous` was read as a field, and has no quotes.
+    follows_field: bool,
     expected: Vec<Next>,
 }
 
 impl<'a> Words<'a> {
     /// The words that follow the word `previous`.
     pub(super) fn new(tokens: Tokens<'a>, previous: &'a str) -> Words<'a> {
-        Words { tokens, rest: "", is_quoted: false, previous, expected: Vec::new() }
+        Words {
+            tokens,
+            rest: "",
+            is_quoted: false,
+            previous,
+            follows_field: false,
+            expected: Vec::new(),
+        }
     }
 
     pub(super) fn peek(&self) -> Parsed<Option<Part<'a>>> {
@@ -89,7 +99,9 @@ impl<'a> Words<'a> {
     /// Takes any word. `what` describes it for a mistake, and `kinds` for completion.
     pub(super) fn text(&mut self, what: &str, kinds: &[Next]) -> Parsed<&'a str> {
         if let Some(Part::Bare(text) | Part::Quoted(text)) = self.peek()? {
-            return self.next().map(|_| text);
+            self.next()?;
+            self.follows_field = kinds == [Next::Field] && !self.is_quoted && !is_lambda(text);
+            return Ok(text);
         }
         self.expected.extend(kinds);
         Err(self.mistake(what))
@@ -110,11 +122,10 @@ impl<'a> Words<'a> {
     /// Fails unless all words are read.
     pub(super) fn end(&self) -> Parsed<()> {
         let Some(next) = self.peek()? else { return Ok(()) };
-        let keywords = self.expected.iter().filter_map(|next| match next {
-            Next::Keyword(word) => Some(*word),
-            _ => None,
-        });
-        let keywords: Vec<&str> = keywords.collect();
+        if let Some(mistake) = self.other_spelling() {
+            return Err(mistake);
+        }
+        let keywords = self.keywords();
         let comma = if self.expected.contains(&Next::Comma) { "a comma, or " } else { "" };
         let mistake = self.mistake(&format!("{comma}one of {}", keywords.join(", ")));
 
@@ -122,17 +133,67 @@ impl<'a> Words<'a> {
             Part::Comma if comma.is_empty() => "only 'group' and 'sort' have commas; a lambda can \
                                                 return several fields"
                 .to_owned(),
-            Part::Bare(word) if word.starts_with(['<', '>', '=', '!']) => {
+            Part::Bare(word) if word.starts_with(['<', '>', '=', '!']) || is_operator(word) => {
                 "a condition is a lambda, such as 'lambda d: d[\"year\"] > 1990'".to_owned()
             }
             Part::Bare(word) if word.starts_with('-') => "options stand before the command".into(),
             Part::Bare(word) => match closest(word, keywords) {
                 Some(meant) => format!("did you mean '{meant}'?"),
+                None if self.follows_field && !is_lambda(word) => {
+                    format!("a name with a space needs quotes: '{} {word}'", self.previous)
+                }
                 None => return Err(mistake),
             },
             Part::Comma | Part::Quoted(_) => return Err(mistake),
         };
         Err(format!("{mistake}; {hint}"))
+    }
+
+    /// Like [`Words::mistake`], but it knows the spellings of SQL.
+    pub(super) fn unexpected(&self, what: &str) -> String {
+        self.other_spelling().unwrap_or_else(|| self.mistake(what))
+    }
+
+    /// The text of the mistake, if the next word or the field before it is known from SQL.
+    fn other_spelling(&self) -> Option<String> {
+        let previous = self.previous;
+        let next = self.peek().ok()??;
+        let (Part::Bare(word) | Part::Quoted(word)) = next else { return None };
+        if self.follows_field
+            && let Some(hint) = spellings::of_keyword(previous)
+        {
+            return Some(format!("unexpected '{previous}' before '{word}'; {hint}"));
+        }
+
+        let is_in_group = self.expected.contains(&Next::Keyword("count"));
+        let is_bare = next == Part::Bare(word);
+        let known = spellings::of_keyword(word).or_else(|| spellings::of_call(word));
+        let hint = match known {
+            Some(hint) if is_bare => hint,
+            _ if is_bare && !is_in_group && AGGREGATES.contains(&word) => {
+                format!("an aggregate is a part of 'group': write 'group {word}'")
+            }
+            _ if is_in_group && previous == "count" && !self.is_like_keyword(word) => {
+                "'count' has no field: write 'group FIELD count' for each value, or \
+                 'count_values FIELD'"
+                    .to_owned()
+            }
+            _ => return None,
+        };
+        Some(format!("unexpected '{word}' after '{previous}'; {hint}"))
+    }
+
+    fn is_like_keyword(&self, word: &str) -> bool {
+        word.starts_with('-') || closest(word, self.keywords()).is_some()
+    }
+
+    /// The keywords that can come next.
+    fn keywords(&self) -> Vec<&'static str> {
+        let keywords = self.expected.iter().filter_map(|next| match next {
+            Next::Keyword(word) => Some(*word),
+            _ => None,
+        });
+        keywords.collect()
     }
 
     /// The text of the mistake that `what` does not come next.
@@ -158,6 +219,7 @@ impl<'a> Words<'a> {
             (self.rest, self.is_quoted) = token;
         }
         self.expected.clear();
+        self.follows_field = false;
         if let Some(rest) = self.rest.strip_prefix(',') {
             (self.previous, self.rest) = (",", rest.trim_ascii_start());
             return Ok(Some(Part::Comma));
@@ -173,6 +235,10 @@ impl<'a> Words<'a> {
         (self.previous, self.rest) = (text, &self.rest[text.len()..]);
         Ok(Some(if self.is_quoted { Part::Quoted(text) } else { Part::Bare(text) }))
     }
+}
+
+fn is_operator(word: &str) -> bool {
+    matches!(word, "and" | "or" | "not" | "is" | "in" | "like" | "between")
 }
 
 /// Whether a text is meant as a lambda, even if it is not a valid one.

@@ -2,7 +2,8 @@
 //!
 //! A suggestion needs questions to the database, each of which may take [`TIMEOUT`]. So a script
 //! is only told a similar field, after a lambda has raised an exception, and never in the format
-//! `json`.
+//! `json`. The exception is a pipeline, where a wrong name is silently null: a script is always
+//! told a similar field, from a sample alone. No question is a part of a transaction.
 
 use std::time::Duration;
 
@@ -15,7 +16,7 @@ use super::Runner;
 use crate::failure::Failure;
 use crate::output::controls::one_line;
 use crate::settings::Format;
-use crate::shell::lambda_fields::{attribute_read, fields_read};
+use crate::shell::lambda_fields::{attributes_read, fields_read};
 use crate::suggest::closest;
 
 /// How long to wait for an answer that is only a help.
@@ -117,11 +118,18 @@ impl Runner {
         doubt: Doubt,
     ) -> Option<String> {
         let is_told = doubt == Doubt::Raised && self.output.format() != Format::Json;
-        if self.output.is_quiet() || !(is_told || self.output.is_read_by_a_person()) {
+        let may_scan = is_told || self.output.is_read_by_a_person();
+        let is_pipeline = self.source.is_some();
+        if self.output.is_quiet() || !(may_scan || is_pipeline) {
             return None;
         }
-        let attribute = lambdas.iter().find_map(|lambda| attribute_read(lambda));
+        let mut attributes: Vec<_> = lambdas.iter().flat_map(|it| attributes_read(it)).collect();
         let mut read: Vec<Vec<String>> = lambdas.iter().flat_map(|it| fields_read(it)).collect();
+        // Any step of a pipeline may have raised, so `d.year` is doubted only if it is missing.
+        if is_pipeline {
+            read.extend(attributes.drain(..).map(|(_, name)| vec![name.to_owned()]));
+        }
+        let attribute = attributes.first().copied();
         for path in paths {
             let names: Vec<String> = FieldPath::new(path).names().map(str::to_owned).collect();
             read.extend((1..=names.len()).map(|length| names[..length].to_vec()));
@@ -149,8 +157,10 @@ impl Runner {
             let is_complete = !sample.has_more() && !sample.is_cut();
             let exists = if is_complete {
                 Some(false)
-            } else {
+            } else if may_scan {
                 self.has_field(database, name, parent).await
+            } else {
+                None
             };
             let none = match exists {
                 Some(false) if self.transaction_state().is_some() => "no committed document".into(),

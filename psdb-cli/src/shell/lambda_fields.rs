@@ -31,17 +31,18 @@ pub(crate) fn fields_read(lambda: &str) -> Vec<Vec<String>> {
     fields
 }
 
-/// The variable and the name of `d.title`, as other languages read a field.
-pub(crate) fn attribute_read(lambda: &str) -> Option<(&str, &str)> {
+/// The variable and the name of each `d.title`, as other languages read a field.
+pub(crate) fn attributes_read(lambda: &str) -> Vec<(&str, &str)> {
     let pieces = without_spaces(lambda);
-    (2..pieces.len()).find_map(|at| {
+    let attributes = (2..pieces.len()).filter_map(|at| {
         let (variable, name) = (&pieces[at - 2], &pieces[at]);
         let is_read = is_variable(lambda, &pieces[..at - 1])
             && is(lambda, &pieces[at - 1], ".")
             && name.kind == Kind::Name
             && pieces.get(at + 1).is_none_or(|next| !is(lambda, next, "("));
         is_read.then(|| (&lambda[variable.range.clone()], &lambda[name.range.clone()]))
-    })
+    });
+    attributes.collect()
 }
 
 /// The name that a string stands for; `None` if it has an escape that JSON does not have.

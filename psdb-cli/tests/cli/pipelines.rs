@@ -136,6 +136,26 @@ fn one_command_has_the_words_of_a_system_shell() {
 }
 
 #[test]
+fn a_script_is_told_a_similar_field() {
+    let notes = |lines: &[&str]| {
+        let ran = run(&[], [&SHOP[..], lines].concat().join("\n"));
+        assert_eq!(ran.code, 0, "{ran:?}");
+        ran.err
+    };
+    for line in ["from people group Town count", "from people select lambda d: d.Town"] {
+        assert!(notes(&[line]).contains("no document has 'Town'; there is 'town'"), "{line}");
+    }
+    let grow = "from people unnest 'lambda d: [{\"town\": 1}] * 200' into unused";
+    let sampled = notes(&[grow, "from unused group Town count"]);
+    assert!(sampled.contains("none of the first 200 documents has 'Town'"), "{sampled}");
+
+    let right = notes(&["from people group town count", "count lambda d: d.get('Town')"]);
+    assert!(!right.contains("there is"), "{right}");
+    let later = notes(&["from people set t 'lambda d: d.town' group 'lambda d: d.t.hour' count"]);
+    assert!(later.contains("skipped 2") && !later.contains("brackets"), "{later}");
+}
+
+#[test]
 fn a_pipeline_is_a_part_of_a_transaction() {
     let mut shell = shop(&[]);
     let copy = "from orders join people on by select 'lambda d: {\"n\": d.get(\"n\")}' into unused";

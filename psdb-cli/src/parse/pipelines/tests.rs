@@ -175,12 +175,59 @@ fn a_mistake_names_its_word_and_what_was_expected() {
         ("from db to f limit 1", &["'limit' after 'f'; expected one of --format"]),
         ("from db to f --format xlsx", &["'xlsx' after '--format'; expected ndjson"]),
         ("from db limit 1 -o json", &["options stand before the command"]),
-        ("explain from db to f", &["a plan goes to no file"]),
-        ("stale 5s from db to f", &["'stale' has no 'to'"]),
+        ("explain from db to f.csv", &["a plan goes to no file"]),
+        ("stale 5s from db to f.csv", &["'stale' has no 'to'"]),
     ] {
         let failure = parse::line(line).expect_err(line);
         let message = failure.message();
         assert!(parts.iter().all(|part| message.contains(part)), "{line}: {message}");
         assert!(failure.help().is_some_and(|usage| usage.contains("from DATABASE")), "{line}");
+    }
+}
+
+#[test]
+fn a_spelling_of_sql_is_refused_with_the_right_one() {
+    for (steps, hint) in [
+        ("group count(*)", "write 'count' in 'group'"),
+        ("group a COUNT(*)", "write 'count' in 'group'"),
+        ("group count, avg(x)", "write 'avg x' in 'group'"),
+        ("group count(x)", "write 'count_values x'"),
+        ("group count(distinct x)", "write 'count_distinct FIELD'"),
+        ("group lower(x)", "is called in a lambda"),
+        ("sort a, -Title limit 1", "write 'sort Title desc'"),
+        ("select *", "have all fields"),
+        ("group by x", "unexpected 'by' before 'x'; 'group' and 'sort' have no 'by'"),
+        ("order by x", "write 'sort FIELD'"),
+        ("group a count having x", "write 'where' after 'group'"),
+        ("count", "write 'group count'"),
+        ("group distinct x", "count_distinct FIELD"),
+        ("distinct x", "'group FIELD' returns the distinct values"),
+        ("group mean x", "write 'avg FIELD'"),
+        ("group a mean x", "write 'avg FIELD'"),
+        ("group count Director", "write 'group FIELD count'"),
+        ("group count limt 1", "did you mean 'limit'?"),
+        ("group Major Genre count", "needs quotes: 'Major Genre'"),
+        ("where a is null", "a condition is a lambda"),
+        ("group avg a.b[2]", r#"'lambda d: d["a"]["b"][2]'"#),
+        ("select a.2.b", r#"'lambda d: d["a"][2]["b"]'"#),
+        ("limit 2 to nets", "for a database: into nets"),
+    ] {
+        let failure = parse::line(&format!("from db {steps}")).expect_err(steps);
+        assert!(failure.message().contains(hint), "{steps}: {}", failure.message());
+    }
+    let words = ["from", "db", "group", "count(*)"].map(str::to_owned);
+    assert!(parse::arguments(&words).is_err());
+}
+
+#[test]
+fn a_name_that_looks_like_sql_can_be_written() {
+    assert_eq!(
+        names(r#"group 'avg(x)', '"-x"', a."2", 2020, by, mean"#),
+        "avg(x) -x 2 2020 by mean"
+    );
+    let words = ["from", "db", "sort", "Price (USD),", "\"count(*)\""].map(str::to_owned);
+    assert!(parse::arguments(&words).is_ok());
+    for file in ["./nets", "nets --format csv"] {
+        assert!(pipeline(&format!("to {file}")).to.is_some());
     }
 }
