@@ -52,8 +52,8 @@ fn write(value: &Value, sorts_fields: bool, out: &mut Vec<u8>) {
     }
 }
 
-/// As [`of_value`], with the fields of objects in the order of their names. So values that are equal
-/// in Python have equal keys.
+/// As [`of_value`], with the fields of objects in the order of their names. So values that are
+/// equal in Python have equal keys.
 pub(crate) fn of_equal(value: &Value, out: &mut Vec<u8>) {
     write(value, true, out);
 }

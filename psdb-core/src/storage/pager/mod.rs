@@ -85,7 +85,8 @@ pub(super) struct Pager {
     end: AtomicU64,
     /// The end of what was written since [`Pager::begin_cut`], in bytes.
     written_end: AtomicU64,
-    /// A bit for each page, for [`Pager::was_scanned`]. If the file has grown much, pages share one.
+    /// A bit for each page, for [`Pager::was_scanned`]. If the file has grown much, pages share
+    /// one.
     scanned: OnceLock<Box<[AtomicU64]>>,
     pages_read: AtomicU64,
     pages_written: AtomicU64,
