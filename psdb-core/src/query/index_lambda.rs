@@ -18,7 +18,6 @@
 //!
 //! **See also:** `plan::field`, which finds these lambdas in queries.
 
-use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
 
 use super::eval::compiler;
@@ -131,9 +130,8 @@ fn compiled(text: &str, is_earlier: bool) -> Compute {
     let parsed = parser::parse(text);
     let code = parsed.and_then(|(parameter, body)| compiler::compile_for_index(&parameter, &body));
     let program = code.map(|code| Program::new(Compiled::of(code, 0, None, false), Vec::new()));
-    // An evaluation changes nothing in its program, so a panic cannot damage it.
-    let program = AssertUnwindSafe(program.ok());
-    Compute(Arc::new(move |document| match &*program {
+    let program = program.ok();
+    Compute(Arc::new(move |document| match &program {
         Some(program) => compute(program, document, is_earlier),
         None => holding(unknown()),
     }))

@@ -7,7 +7,6 @@
 //! **See also:** `index_lambda` for these restrictions.
 
 use std::fmt;
-use std::panic::AssertUnwindSafe;
 
 use super::index_lambda::{STEPS, refused_word};
 use super::syntax::lexer::{self, invalid};
@@ -16,8 +15,7 @@ use crate::codec::EncodedDocument;
 use crate::types::{Error, Limits, PyError, Result};
 
 /// A compiled rule, condition or filter.
-// An evaluation changes nothing in its program, so a panic cannot damage it.
-pub(crate) struct Predicate(AssertUnwindSafe<Option<Program>>);
+pub(crate) struct Predicate(Option<Program>);
 
 /// What a predicate says about one document.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -51,7 +49,7 @@ impl Predicate {
 
     /// Compiles a lambda that [`Predicate::checked`] has accepted. Any other decides nothing.
     pub(crate) fn compile(text: &str) -> Predicate {
-        Predicate(AssertUnwindSafe(Program::compile(text).ok()))
+        Predicate(Program::compile(text).ok())
     }
 
     /// Compiles the filter of a query. One that breaks the restrictions decides nothing.
@@ -60,12 +58,12 @@ impl Predicate {
         // The content of a shared cache could change the number of steps.
         let programs = BoundPrograms::new(&Programs::default(), bindings.clone());
         let program = programs.compile(Purpose::Filter, text).ok().filter(|_| is_allowed);
-        Predicate(AssertUnwindSafe(program))
+        Predicate(program)
     }
 
     /// Runs the lambda on a document in its stored form.
     pub(crate) fn judge(&self, document: &EncodedDocument) -> Verdict {
-        let Some(program) = &*self.0 else {
+        let Some(program) = &self.0 else {
             return Verdict::Undecided("its lambda is not valid".into());
         };
         match program.matches_within(document, &Meter::default().with_document_fuel(STEPS)) {

@@ -9,6 +9,7 @@
 
 use std::borrow::Cow;
 use std::fmt;
+use std::panic::{RefUnwindSafe, UnwindSafe};
 use std::sync::{Arc, OnceLock, Weak};
 
 use super::eval::code::{Code, FieldName};
@@ -50,6 +51,11 @@ const MAX_CACHED_PATHS_BYTES: usize = 16 << 10;
 /// ```
 #[derive(Clone)]
 pub struct Program(Arc<Instance>);
+
+// An evaluation changes nothing in its program, so a panic cannot damage it. Public types that hold
+// a program stay usable in `catch_unwind`.
+impl UnwindSafe for Program {}
+impl RefUnwindSafe for Program {}
 
 /// A compiled lambda with values. What the planner needs is computed when it is first needed.
 struct Instance {
