@@ -23,7 +23,7 @@ impl Database {
         if let Scope::Snapshot(_) = self.scope() {
             self.check_alone("inserting results")?;
         }
-        if self.named().is_some() {
+        if self.named().is_some() && self.scope().stands_alone() {
             let reason = "a pipeline cannot have an idempotency key; use a transaction".into();
             return Err(Error::InvalidRequest { reason });
         }
