@@ -64,6 +64,8 @@ struct File {
     workers: Option<IgnoredAny>,
     data_dir: Option<IgnoredAny>,
     cache_bytes: Option<IgnoredAny>,
+    spill_after_bytes: Option<IgnoredAny>,
+    spill_disk_bytes: Option<IgnoredAny>,
     shards: Option<IgnoredAny>,
     replicas: Option<IgnoredAny>,
     replace_after: Option<IgnoredAny>,
