@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use psdb_core::client::NamedRequest;
-use psdb_core::{Cluster, Document, Error, Value};
+use psdb_core::{Cluster, Document, Error};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
@@ -314,6 +314,7 @@ async fn the_pipeline_of_its_page_runs() -> Result<(), Error> {
         films.insert_json(film).await?;
     }
 
+    use psdb_core::Value;
     use psdb_core::query::pipeline::{SortKey, Summary};
 
     let by_director = Summary::by("director", "lambda d: d['director']")

@@ -57,7 +57,10 @@ fn the_limits_in_the_manual_are_those_of_the_source() {
         ("integers", format!("{} bits", grouped(lambdas::INTEGER_BITS))),
         ("steps for one document", grouped(lambdas::DOCUMENT_FUEL)),
         ("steps for one query, on each shard", grouped(lambdas::QUERY_FUEL)),
-        ("memory for one query, on each shard", format!("{} MiB", lambdas::MEMORY_BYTES / MIB)),
+        (
+            "memory for one document, with the first 1,000 results of a sort",
+            format!("{} MiB", lambdas::MEMORY_BYTES / MIB),
+        ),
         (
             "text for one search, split, replacement or key of a dict",
             format!("{} MiB", lambdas::SWEPT_BYTES / MIB),
