@@ -258,7 +258,7 @@ pub fn reason(error: &Error) -> &'static str {
 
 /// The values of an error that programs can read without parsing its message. A list has at most
 /// `list_bytes`.
-fn numbers(error: &Error, list_bytes: usize) -> HashMap<String, String> {
+pub fn numbers(error: &Error, list_bytes: usize) -> HashMap<String, String> {
     let pairs: &[(&str, String)] = match error {
         Error::Unsettled { cause } => return numbers(cause, list_bytes),
         Error::InvalidQuery { column, .. } => &[("column", column.to_string())],

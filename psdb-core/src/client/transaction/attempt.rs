@@ -22,12 +22,13 @@ use crate::types::{Error, Result};
 const MAX_PAUSE: Duration = Duration::from_millis(100);
 
 /// The present attempt of a closure. Dropping it ends the transaction, unless it has succeeded.
-pub(crate) struct Attempt {
+#[derive(Debug)]
+pub struct Attempt {
     transaction: Transaction,
     kind: Kind,
 }
 
-#[derive(Clone, Copy, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Kind {
     Own,
     Part,
@@ -47,13 +48,13 @@ impl Attempt {
     }
 
     /// The transaction for the closure.
-    pub(crate) fn transaction(&self) -> Transaction {
+    pub fn transaction(&self) -> Transaction {
         Transaction(self.transaction.0.clone(), Handle::Closure)
     }
 
     /// Commits or aborts after a run of the closure: `Some(true)` if it has succeeded, `None` if
     /// its time was over. Returns whether its result counts. If not, this is the next attempt.
-    pub(crate) fn conclude(&mut self, is_ok: Option<bool>) -> BoxFuture<'_, Result<bool>> {
+    pub fn conclude(&mut self, is_ok: Option<bool>) -> BoxFuture<'_, Result<bool>> {
         self.conclude_noting(is_ok, Bytes::new())
     }
 

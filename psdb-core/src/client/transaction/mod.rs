@@ -35,9 +35,9 @@ use crate::env::lock::{Mutex, rank};
 use crate::env::{Instant, Wait as _};
 use crate::protocol::{Reads, TransactionRequest};
 use crate::types::{Error, Limits, Result, ShardId, TOO_LONG};
-use attempt::Attempt;
 use state::{End, State};
 
+pub use attempt::Attempt;
 pub(crate) use name::Name;
 pub use name::TransactionOutcome;
 pub(crate) use read::OwnWrites;
@@ -197,7 +197,9 @@ impl Client {
         transaction
     }
 
-    pub(super) fn first_attempt(&self) -> Result<Attempt> {
+    /// The first attempt of [`Client::transaction`], for a front end that runs the closure itself.
+    #[cfg_attr(not(psdb_internals), doc(hidden))]
+    pub fn first_attempt(&self) -> Result<Attempt> {
         match &self.scope {
             Scope::Transaction(outer) if self.named.is_none() => Ok(Attempt::inside(outer)),
             Scope::Transaction(_) => Err(Error::InvalidRequest {
