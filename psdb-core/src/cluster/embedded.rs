@@ -8,6 +8,7 @@
 
 use std::collections::BTreeMap;
 use std::path::Path;
+use std::sync::Arc;
 
 use tokio::sync::watch;
 
@@ -15,14 +16,15 @@ use super::Cluster;
 use super::REPLACE_AFTER;
 use super::builder::{READY_TIMEOUT, assemble};
 use super::node::{ClusterSettings, Node, NodeHandler, NodeRole};
+use crate::client::{Client, ClientOptions};
 use crate::env::Env;
 use crate::master::Master;
 use crate::raft::{Group, GroupStatus, NEWEST_LEVEL, RaftConfig, Role, StateMachine};
 use crate::sharding::EMBEDDED_SHARDS;
 use crate::sorted::SortedMap;
 use crate::storage::PageCache;
-use crate::transport::BoxFuture;
 use crate::transport::in_process::Network;
+use crate::transport::{BoxFuture, Transport};
 use crate::types::{Address, Result};
 use crate::worker::QueryBounds;
 
@@ -68,6 +70,20 @@ pub(super) fn start(
 }
 
 impl Cluster {
+    /// Returns a client of the embedded database in `path`, which it reaches through `transport`.
+    /// The client keeps `owner` alive, as does everything that it makes.
+    #[cfg_attr(not(psdb_internals), doc(hidden))]
+    pub fn embedded_client(
+        env: Env,
+        path: &Path,
+        transport: Arc<dyn Transport>,
+        options: ClientOptions,
+        owner: Arc<dyn Send + Sync>,
+    ) -> Client {
+        env.spill_into(path);
+        Client::new(env, transport, vec![Address::from(NODE_NAME)], options).keeping(owner)
+    }
+
     /// Waits until all replicas can answer, with all features of this release. The error says why
     /// one cannot.
     async fn wait_until_served(&self) -> Result<()> {

@@ -91,7 +91,8 @@ struct Inner {
 impl Cluster {
     /// Opens the embedded database in the directory `path`, or creates it there.
     ///
-    /// Every acknowledged write is durable. Only one process at a time can open it.
+    /// Every acknowledged write is durable. Only one process at a time can open it this way.
+    /// `open` of the crate `psdb` shares a directory among processes.
     ///
     /// # Errors
     ///

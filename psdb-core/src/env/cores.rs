@@ -13,10 +13,7 @@ use std::thread;
 const MAX_CORES: usize = 8;
 
 /// How many spare threads are free.
-static SPARE: LazyLock<AtomicUsize> = LazyLock::new(|| {
-    let cores = thread::available_parallelism().map_or(1, NonZero::get);
-    AtomicUsize::new(cores.min(MAX_CORES) - 1)
-});
+static SPARE: LazyLock<AtomicUsize> = LazyLock::new(|| AtomicUsize::new(spare_threads()));
 
 /// The cores that work may use.
 #[derive(Clone, Copy, Debug)]
@@ -35,6 +32,13 @@ impl Cores {
     /// Those of this process.
     pub(super) fn of_process() -> Cores {
         Cores(Some(&SPARE))
+    }
+
+    /// Frees the spare threads of this process, in a child that was forked while they were in use.
+    pub(super) fn free_all() {
+        if let Some(free) = LazyLock::get(&SPARE) {
+            free.store(spare_threads(), Ordering::Relaxed);
+        }
     }
 
     /// This number of cores, whatever the machine has.
@@ -91,4 +95,8 @@ impl Drop for Threads {
             free.fetch_add(self.spare, Ordering::Relaxed);
         }
     }
+}
+
+fn spare_threads() -> usize {
+    thread::available_parallelism().map_or(1, NonZero::get).min(MAX_CORES) - 1
 }

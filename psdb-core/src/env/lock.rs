@@ -12,7 +12,7 @@
 //!
 //! Debug builds check this each time a lock is taken, even if no other thread uses the lock. So a
 //! test finds a wrong order as soon as it runs through that code once. Release builds have the
-//! locks of `parking_lot` and nothing else.
+//! locks of `parking_lot`, and only count the threads that wait (`fork`).
 //!
 //! Debug builds also panic when a disk is used while the caller holds a lock, because every thread
 //! that needs this lock then waits for the disk. Locks that may be held during disk work are marked
@@ -39,6 +39,8 @@ use std::marker::PhantomData;
 use std::ops::{Deref, DerefMut};
 use std::panic::Location;
 use std::time::Duration;
+
+use super::fork::{acquire, unless_forking};
 
 /// Defines a type for every rank. The place of a rank is its position in the list.
 macro_rules! order_of_locks {
@@ -310,7 +312,7 @@ impl<T, R: Rank> Mutex<T, R> {
     #[track_caller]
     pub fn lock(&self) -> MutexGuard<'_, T, R> {
         let registration = Registration::new();
-        Guard { guard: self.lock.lock(), registration }
+        Guard { guard: acquire(|| self.lock.try_lock(), || self.lock.lock()), registration }
     }
 
     /// The value. No lock is taken, because the caller has the only reference.
@@ -355,7 +357,7 @@ impl<T, R: Rank> RwLock<T, R> {
     #[track_caller]
     pub fn read(&self) -> RwLockReadGuard<'_, T, R> {
         let registration = Registration::new();
-        Guard { guard: self.lock.read(), registration }
+        Guard { guard: acquire(|| self.lock.try_read(), || self.lock.read()), registration }
     }
 
     /// Waits until no other thread holds the lock, and takes it alone.
@@ -367,7 +369,7 @@ impl<T, R: Rank> RwLock<T, R> {
     #[track_caller]
     pub fn write(&self) -> RwLockWriteGuard<'_, T, R> {
         let registration = Registration::new();
-        Guard { guard: self.lock.write(), registration }
+        Guard { guard: acquire(|| self.lock.try_write(), || self.lock.write()), registration }
     }
 
     /// As [`RwLock::read`], but returns `None` instead of waiting.
@@ -391,7 +393,8 @@ impl<T, R: Rank> RwLock<T, R> {
     #[track_caller]
     pub fn try_read_for(&self, timeout: Duration) -> Option<RwLockReadGuard<'_, T, R>> {
         let registration = Registration::new();
-        self.lock.try_read_for(timeout).map(|guard| Guard { guard, registration })
+        let guard = acquire(|| self.lock.try_read().map(Some), || self.lock.try_read_for(timeout));
+        guard.map(|guard| Guard { guard, registration })
     }
 
     /// As [`RwLock::write`], but returns `None` after `timeout`.
@@ -403,7 +406,9 @@ impl<T, R: Rank> RwLock<T, R> {
     #[track_caller]
     pub fn try_write_for(&self, timeout: Duration) -> Option<RwLockWriteGuard<'_, T, R>> {
         let registration = Registration::new();
-        self.lock.try_write_for(timeout).map(|guard| Guard { guard, registration })
+        let guard =
+            acquire(|| self.lock.try_write().map(Some), || self.lock.try_write_for(timeout));
+        guard.map(|guard| Guard { guard, registration })
     }
 
     /// Takes several locks of one rank for reading, and returns each with its position in `all`.
@@ -422,7 +427,8 @@ impl<T, R: Rank> RwLock<T, R> {
         debug_assert!(places.is_sorted_by(|a, b| a < b), "{places:?} are not in their order");
         places.iter().map(|place| {
             let registration = Registration::beside_equal_rank();
-            (*place, Guard { guard: all[*place].lock.read(), registration })
+            let lock = &all[*place].lock;
+            (*place, Guard { guard: acquire(|| lock.try_read(), || lock.read()), registration })
         })
     }
 }
@@ -504,7 +510,7 @@ impl Condvar {
         if cfg!(debug_assertions) {
             panic_if_held(|held| held.place != R::PLACE, || format!("{} was waited on", R::NAME));
         }
-        self.0.wait_for(&mut guard.guard, timeout);
+        unless_forking(|| self.0.wait_for(&mut guard.guard, timeout));
     }
 }
 

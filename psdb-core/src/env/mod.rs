@@ -22,7 +22,7 @@
 //! ```
 //!
 //! `descriptors` sets how many files and connections may be open. `lock` has the locks of all
-//! modules, and the order in which they are taken.
+//! modules, and the order in which they are taken. `fork` keeps a forked child working.
 //!
 //! Invariants:
 //! 1. Every clone of an `Env`, and every `Env::with_disk` of it, shares clock, randomness, ids
@@ -39,6 +39,8 @@ pub mod clock;
 pub mod descriptors;
 #[cfg_attr(not(psdb_internals), doc(hidden))]
 pub mod disk;
+#[cfg_attr(not(psdb_internals), doc(hidden))]
+pub mod fork;
 #[cfg_attr(not(psdb_internals), doc(hidden))]
 pub mod lock;
 #[cfg_attr(not(psdb_internals), doc(hidden))]

@@ -19,6 +19,7 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 
 use super::disk::{Counters, Disk, DiskStats, File, OpenMode, Space};
+use super::fork::FileLock;
 use super::lock::before_io;
 use super::system::{self, retry};
 
@@ -106,17 +107,21 @@ impl Disk for RealDisk {
         before_io();
         let mut options = fs::OpenOptions::new();
         options.read(true).write(true).create(true).truncate(false);
-        let Some(file) = system::lock(path, &mut options)? else {
+        let lock = FileLock::take(|| {
+            let Some(file) = system::lock(path, &mut options)? else { return Ok(None) };
+
+            // The number only helps to find this process. So it does not matter if it is lost.
+            let number = std::process::id().to_string();
+            // Emptying the file first would free its block, which takes longer than a sync.
+            let written = write_at(&file, number.as_bytes(), 0);
+            let _unwritten = written.and_then(|()| file.set_len(number.len() as u64));
+            Ok(Some(file))
+        })?;
+        let Some(lock) = lock else {
             let owner = fs::read_to_string(path).unwrap_or_default();
             return Err(io::Error::new(io::ErrorKind::WouldBlock, owner));
         };
-
-        // The number only helps to find this process. So it does not matter if it is lost.
-        let number = std::process::id().to_string();
-        // Emptying the file first would free its block, which takes longer than a sync.
-        let written = write_at(&file, number.as_bytes(), 0);
-        let _unwritten = written.and_then(|()| file.set_len(number.len() as u64));
-        Ok(Box::new(file))
+        Ok(Box::new(lock))
     }
 
     fn space(&self, path: &Path) -> io::Result<Space> {

@@ -12,10 +12,21 @@ use std::sync::OnceLock;
 use futures_util::{Stream, StreamExt as _};
 use tokio::runtime::Runtime;
 
-static RUNTIME: OnceLock<Runtime> = OnceLock::new();
+use super::fork;
+
+static RUNTIMES: Runtimes = Runtimes { own: OnceLock::new(), of_child: OnceLock::new() };
+
+/// A runtime for each generation of forks, since a child does not have the threads of its parent.
+#[derive(Default)]
+struct Runtimes {
+    own: OnceLock<Runtime>,
+    of_child: OnceLock<Box<Runtimes>>,
+}
 
 fn runtime() -> &'static Runtime {
-    RUNTIME.get_or_init(|| Runtime::new().expect("the system can start threads"))
+    let runtimes = (0..fork::generation())
+        .fold(&RUNTIMES, |runtimes, _| runtimes.of_child.get_or_init(Box::default));
+    runtimes.own.get_or_init(|| Runtime::new().expect("the system can start threads"))
 }
 
 /// Waits for a request without async. It is implemented for everything that can be awaited.
