@@ -20,6 +20,7 @@
 //! | read and write | [`Client`], [`Database`], and the front page of [`psdb_core`] |
 //! | run requests that arrive as data; describe a database | [`operations`] |
 //! | import and export files | the module `files`, with the feature `files` |
+//! | open a directory that other processes use too | [`open`] |
 //! | embed a database, or start a cluster in a test | [`Cluster`] |
 //! | call the gRPC API directly | [`proto::v1`] |
 //!
@@ -37,6 +38,8 @@ pub mod duration;
 pub mod files;
 pub mod operations;
 pub mod proto;
+#[cfg(unix)]
+mod shared;
 #[cfg_attr(not(psdb_internals), doc(hidden))]
 pub mod tls;
 #[cfg_attr(not(psdb_internals), doc(hidden))]
@@ -50,6 +53,8 @@ pub use client::connect_with;
 pub use client::{ConnectOptions, Connector, connect};
 #[doc(no_inline)]
 pub use psdb_core::*;
+#[cfg(unix)]
+pub use shared::{OpenOptions, Shared, open, open_with};
 
 /// The README's examples are tests too.
 #[cfg(doctest)]

@@ -6,8 +6,8 @@
 use std::path::Path;
 use std::time::Duration;
 
-use psdb::env::{DiskStats, Env};
-use psdb::{Client, Cluster, ConnectOptions};
+use psdb::env::DiskStats;
+use psdb::{Client, Cluster, ConnectOptions, OpenOptions, Shared};
 
 use crate::failure::Failure;
 use crate::settings::{DevCluster, Location, Settings};
@@ -15,16 +15,25 @@ use crate::settings::{DevCluster, Location, Settings};
 /// How long the end waits for workers to hear that its queries have stopped.
 const STOP_TIMEOUT: Duration = Duration::from_millis(500);
 
-/// A client, and its cluster if that runs in this process.
+/// A client, and where its database is.
 pub(crate) struct Connection {
     client: Client,
-    cluster: Option<Cluster>,
-    /// Whether this is `psdb dev`, which can cause faults.
-    is_dev: bool,
-    /// Whether the cluster in this process keeps its data in files.
-    is_on_disk: bool,
+    host: Host,
     /// The settings, while their data directory does not exist.
     postponed: Option<Box<Settings>>,
+}
+
+/// What runs the database.
+enum Host {
+    Servers,
+    Memory(Cluster),
+    /// This process, or another one that has the directory open.
+    Directory(Shared),
+    /// The cluster of `psdb dev`, which can cause faults.
+    Dev {
+        cluster: Cluster,
+        is_on_disk: bool,
+    },
 }
 
 impl Connection {
@@ -32,7 +41,7 @@ impl Connection {
     ///
     /// # Errors
     ///
-    /// Errors of the database, such as a data directory that another process uses.
+    /// Errors of the database, such as a data directory that a server uses.
     pub(crate) async fn open(settings: &Settings) -> Result<Connection, Failure> {
         let directory = settings.location.directory();
         // A seed is refused together with a directory, and that must not wait for a write.
@@ -51,21 +60,21 @@ impl Connection {
 
     /// A connection that has only a client.
     pub(crate) fn of_client(client: Client) -> Connection {
-        Connection { client, cluster: None, is_dev: false, is_on_disk: false, postponed: None }
+        Connection { client, host: Host::Servers, postponed: None }
     }
 
     pub(crate) fn client(&self) -> &Client {
         &self.client
     }
 
-    /// Whether the nodes run in other processes.
+    /// Whether the nodes are servers.
     pub(crate) fn is_remote(&self) -> bool {
-        self.cluster.is_none()
+        matches!(self.host, Host::Servers)
     }
 
     /// The cluster of `psdb dev`.
     pub(crate) fn dev_cluster(&self) -> Option<&Cluster> {
-        self.cluster.as_ref().filter(|_| self.is_dev)
+        if let Host::Dev { cluster, .. } = &self.host { Some(cluster) } else { None }
     }
 
     /// The settings, while their data directory does not exist.
@@ -91,16 +100,20 @@ impl Connection {
 
     /// How often this process wrote to its disk; `None` if it keeps no data in files.
     pub(crate) fn disk_stats(&self) -> Option<DiskStats> {
-        let cluster = self.cluster.as_ref().filter(|_| self.is_on_disk)?;
-        Some(cluster.env().disk().stats())
+        match &self.host {
+            Host::Directory(shared) => Some(shared.disk_stats()),
+            Host::Dev { cluster, is_on_disk: true } => Some(cluster.env().disk().stats()),
+            Host::Servers | Host::Memory(_) | Host::Dev { .. } => None,
+        }
     }
 
     /// Stops the cluster if it runs in this process, or else the queries on it. Acknowledged writes
     /// are durable already.
     pub(crate) async fn close(&self) -> psdb::Result<()> {
-        match &self.cluster {
-            Some(cluster) => cluster.close().await,
-            None => {
+        match &self.host {
+            Host::Memory(cluster) | Host::Dev { cluster, .. } => cluster.close().await,
+            Host::Directory(shared) => shared.close().await,
+            Host::Servers => {
                 let _expires =
                     tokio::time::timeout(STOP_TIMEOUT, self.client.queries_stopped()).await;
                 Ok(())
@@ -116,22 +129,30 @@ impl Connection {
             // database with few shards still works.
             let _unraised = psdb::env::descriptors::raise_limit();
         }
-        let cluster = match (&settings.location, directory, settings.cache_bytes) {
-            (Location::Remote(addresses), ..) => return connect(settings, addresses).await,
-            (Location::Dev(dev), _, bytes) => start_cluster(dev, directory, bytes).await?,
-            (_, None, _) => Cluster::memory().await?,
-            (_, Some(path), None) => Cluster::open(path).await?,
-            (_, Some(path), Some(bytes)) => {
-                Cluster::open_with_cache(Env::real(), path, bytes).await?
+        let (client, host) = match (&settings.location, directory) {
+            (Location::Remote(addresses), _) => return connect(settings, addresses).await,
+            (Location::Dev(dev), _) => {
+                let cluster = start_cluster(dev, directory, settings.cache_bytes).await?;
+                (cluster.client(), Host::Dev { cluster, is_on_disk: directory.is_some() })
+            }
+            (_, None) => {
+                let cluster = Cluster::memory().await?;
+                (cluster.client(), Host::Memory(cluster))
+            }
+            (_, Some(path)) => {
+                let mut options =
+                    OpenOptions { cache_bytes: settings.cache_bytes, ..Default::default() };
+                options.client.timeout = settings.timeout.unwrap_or(options.client.timeout);
+                let shared = psdb::open_with(path, options).await?;
+                (shared.client(), Host::Directory(shared))
             }
         };
 
         let client = match settings.timeout {
-            Some(timeout) => cluster.client().with_timeout(timeout),
-            None => cluster.client(),
+            Some(timeout) => client.with_timeout(timeout),
+            None => client,
         };
-        let is_on_disk = directory.is_some();
-        Ok(Connection { client, cluster: Some(cluster), is_dev, is_on_disk, postponed: None })
+        Ok(Connection { client, host, postponed: None })
     }
 }
 

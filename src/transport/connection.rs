@@ -166,28 +166,7 @@ impl Connection {
     }
 
     async fn call_in_batch(&self, to: &Address, message: Message) -> Result<Bytes, TransportError> {
-        let not_sent =
-            |reason: &str| TransportError::NotSent { to: to.clone(), reason: reason.to_owned() };
-        let timeout = message.timeout;
-        let since = self.0.env.instant();
-        let mut call =
-            self.0.pending.wait().ok_or_else(|| not_sent("the connection has just ended"))?;
-        let outgoing = Outgoing { message: encode(call.id, to, message), since };
-        match self.0.env.timeout(timeout, self.0.queue.send(outgoing)).await {
-            Ok(Ok(())) => {}
-            Ok(Err(_closed)) => return Err(not_sent("the connection has just ended")),
-            Err(_elapsed) => return Err(not_sent("too many messages wait for this connection")),
-        }
-
-        let left = timeout.saturating_sub(self.0.env.instant().elapsed_since(since));
-        match self.0.env.timeout(left, &mut call.answer).await {
-            Ok(Ok(answer)) => into_result(to, answer),
-            Ok(Err(_ended)) => Err(no_reply(to, "the connection was lost")),
-            Err(_elapsed) if call.give_up() => {
-                Err(no_reply(to, &format!("{} ms have passed", timeout.as_millis())))
-            }
-            Err(_elapsed) => Err(not_sent("too many messages wait for this connection")),
-        }
+        call_in_batch(&self.0.env, &self.0.pending, &self.0.queue, to, message).await
     }
 
     async fn call_alone(&self, to: &Address, message: Message) -> Result<Bytes, TransportError> {
@@ -218,6 +197,37 @@ impl Connection {
             Ok(Err(status)) => Err(status.message().to_owned()),
             Err(_elapsed) => Err("it does not answer".into()),
         }
+    }
+}
+
+/// Puts a message into the queue of a connection, and waits for its reply.
+pub(crate) async fn call_in_batch(
+    env: &Env,
+    pending: &Pending,
+    queue: &mpsc::Sender<Outgoing>,
+    to: &Address,
+    message: Message,
+) -> Result<Bytes, TransportError> {
+    let not_sent =
+        |reason: &str| TransportError::NotSent { to: to.clone(), reason: reason.to_owned() };
+    let timeout = message.timeout;
+    let since = env.instant();
+    let mut call = pending.wait().ok_or_else(|| not_sent("the connection has just ended"))?;
+    let outgoing = Outgoing { message: encode(call.id, to, message), since };
+    match env.timeout(timeout, queue.send(outgoing)).await {
+        Ok(Ok(())) => {}
+        Ok(Err(_closed)) => return Err(not_sent("the connection has just ended")),
+        Err(_elapsed) => return Err(not_sent("too many messages wait for this connection")),
+    }
+
+    let left = timeout.saturating_sub(env.instant().elapsed_since(since));
+    match env.timeout(left, &mut call.answer).await {
+        Ok(Ok(answer)) => into_result(to, answer),
+        Ok(Err(_ended)) => Err(no_reply(to, "the connection was lost")),
+        Err(_elapsed) if call.give_up() => {
+            Err(no_reply(to, &format!("{} ms have passed", timeout.as_millis())))
+        }
+        Err(_elapsed) => Err(not_sent("too many messages wait for this connection")),
     }
 }
 

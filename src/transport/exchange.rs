@@ -91,7 +91,7 @@ pub fn wanted_in_batches<Q: Send, T: Send, B>(
 }
 
 /// A message in the queue of its connection.
-pub(super) struct Outgoing {
+pub(crate) struct Outgoing {
     pub(super) message: proto::Message,
     /// When it was put into the queue.
     pub(super) since: Instant,
@@ -99,7 +99,7 @@ pub(super) struct Outgoing {
 
 impl Outgoing {
     /// The message to send now, with the rest of its timeout; `None` if its caller has given up.
-    pub(super) fn into_message(self, pending: &Pending) -> Option<proto::Message> {
+    pub(crate) fn into_message(self, pending: &Pending) -> Option<proto::Message> {
         let Outgoing { mut message, since } = self;
         let waited = Instant::now().elapsed_since(since).as_millis();
         let waited = u32::try_from(waited).unwrap_or(u32::MAX);
@@ -131,7 +131,7 @@ impl Answer {
 
 /// The callers that wait for replies on one stream.
 #[derive(Debug, Default)]
-pub(super) struct Pending {
+pub(crate) struct Pending {
     last: AtomicU64,
     waiting: Mutex<Waiting, rank::WaitingCalls>,
 }
@@ -177,7 +177,7 @@ impl Pending {
         caller.map(|caller| caller.is_sent = true).is_some()
     }
 
-    pub(super) fn resolve(&self, reply: proto::Reply) {
+    pub(crate) fn resolve(&self, reply: proto::Reply) {
         let caller = self.waiting.lock().callers.remove(&reply.id);
         if let Some(caller) = caller {
             let _gave_up = caller.answered.send(Answer::of(reply.result));
@@ -185,7 +185,7 @@ impl Pending {
     }
 
     /// Ends the waiting of all callers, after the end of the stream.
-    pub(super) fn end(&self) {
+    pub(crate) fn end(&self) {
         let mut waiting = self.waiting.lock();
         waiting.ended = true;
         for caller in std::mem::take(&mut waiting.callers).into_values() {

@@ -35,5 +35,6 @@ pub use exchange::{LARGE_BYTES, MESSAGE_LIMIT_BYTES, QUEUE, in_batches, wanted_i
 pub use handshake::{Acquaintance, Hello, PROTOCOL, VERSION, check_protocol};
 pub use psdb_core::transport::*;
 
-pub(crate) use connection::Connection;
+pub(crate) use connection::{Connection, call_in_batch};
+pub(crate) use exchange::{Outgoing, Pending};
 pub(crate) use protection::DialFailure;

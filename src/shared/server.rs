@@ -1,0 +1,151 @@
+//! The owner's end of the socket: passes the messages of other processes to its cluster.
+//!
+//! Invariants:
+//! 1. Each connection has its own bounds. So a process that does not read delays only itself.
+//! 2. The requests of a connection stop when it ends, and all stop when the server is dropped.
+
+use std::convert::Infallible;
+use std::io;
+use std::sync::Arc;
+use std::time::Duration;
+
+use psdb_core::env::{sleep, timeout};
+use psdb_core::transport::{Message, Service, Transport};
+use psdb_core::{Address, GroupId};
+use tokio::net::{UnixListener, UnixStream};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, watch};
+use tokio::task::JoinSet;
+
+use super::frame::{self, Answer, Greeting, Reader, Writer};
+use super::place::{may_join, own_user};
+use crate::proto::internal::{self as proto, reply};
+use crate::transport::{PROTOCOL, VERSION};
+
+/// How often a process hears that the owner is still opening the database.
+const GREETING_INTERVAL: Duration = Duration::from_millis(250);
+/// The pause after a connection could not be accepted, usually for lack of descriptors.
+const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
+/// The most bytes of a connection's requests under way, and also of its replies that are not sent.
+const BUDGET_BYTES: usize = 128 << 20;
+/// As how many bytes a small request counts.
+const MIN_REQUEST_BYTES: usize = 8 << 10;
+
+/// The way to the cluster, once that is open.
+pub(super) type Target = watch::Receiver<Option<Arc<dyn Transport>>>;
+
+/// An answer that waits for the socket, with its share of both budgets.
+struct Unsent {
+    answer: Answer,
+    _shares: (OwnedSemaphorePermit, Option<OwnedSemaphorePermit>),
+}
+
+/// Serves the processes that connect.
+pub(super) async fn serve(listener: UnixListener, target: Target) -> Infallible {
+    let mut connections = JoinSet::new();
+    loop {
+        match listener.accept().await {
+            Ok((stream, _)) => drop(connections.spawn(serve_one(stream, target.clone()))),
+            Err(error) => {
+                tracing::debug!(%error, "a process could not be accepted");
+                sleep(ACCEPT_PAUSE).await;
+            }
+        }
+        while connections.try_join_next().is_some() {}
+    }
+}
+
+async fn serve_one(stream: UnixStream, mut target: Target) -> io::Result<()> {
+    let is_refused = !may_join(stream.peer_cred()?.uid(), own_user());
+    let (reader, mut writer) = frame::split(stream);
+
+    let cluster = loop {
+        let cluster = target.borrow_and_update().clone();
+        let is_ready = cluster.is_some();
+        let version = VERSION.to_owned();
+        writer.write(&Greeting { protocol: PROTOCOL, version, is_ready, is_refused }).await?;
+        writer.flush().await?;
+        if is_refused {
+            return Ok(());
+        }
+        if let Some(cluster) = cluster {
+            break cluster;
+        }
+        if let Ok(Err(_not_opened)) = timeout(GREETING_INTERVAL, target.changed()).await {
+            return Ok(());
+        }
+    };
+
+    // The budget of requests bounds this queue.
+    let (answers, unsent) = mpsc::unbounded_channel();
+    tokio::select! {
+        ended = send(unsent, writer) => ended,
+        ended = receive(reader, cluster, answers) => ended,
+    }
+}
+
+async fn receive(
+    mut reader: Reader,
+    cluster: Arc<dyn Transport>,
+    answers: mpsc::UnboundedSender<Unsent>,
+) -> io::Result<()> {
+    let [requests, replies] = [(); 2].map(|()| Arc::new(Semaphore::new(BUDGET_BYTES)));
+    let mut under_way = JoinSet::new();
+    loop {
+        let message: proto::Message = reader.read().await?;
+        let bytes = message.body.len().max(MIN_REQUEST_BYTES) as u32;
+        let share = requests.clone().acquire_many_owned(bytes).await.map_err(io::Error::other)?;
+
+        let (cluster, replies, answers) = (cluster.clone(), replies.clone(), answers.clone());
+        under_way.spawn(async move {
+            let id = message.id;
+            let (result, reply_share) = within_budget(handle(&*cluster, message).await, replies);
+            let reply = proto::Reply { id, result: Some(result) };
+            let answer = Answer { reply, finishes: cluster.finishes().unwrap_or(0) };
+            let _disconnected = answers.send(Unsent { answer, _shares: (share, reply_share) });
+        });
+        while under_way.try_join_next().is_some() {}
+    }
+}
+
+async fn handle(cluster: &dyn Transport, message: proto::Message) -> reply::Result {
+    let service = match message.service() {
+        proto::Service::Master => Service::Master,
+        proto::Service::Shard => Service::Shard,
+        _ => return reply::Result::Refused("the message is not a request of a client".into()),
+    };
+    let to = Address::from(message.to);
+    let timeout = Duration::from_millis(message.timeout_millis.into());
+    let message = Message { service, group: GroupId(message.group), timeout, body: message.body };
+    match cluster.call(&to, message).await {
+        Ok(body) => reply::Result::Body(body),
+        Err(psdb_core::transport::TransportError::NotSent { reason, .. }) => {
+            reply::Result::Refused(reason)
+        }
+        Err(error) => reply::Result::Failed(error.to_string()),
+    }
+}
+
+/// Drops a reply for which there is no room. Its client asks again, as after any lost reply.
+fn within_budget(
+    result: reply::Result,
+    budget: Arc<Semaphore>,
+) -> (reply::Result, Option<OwnedSemaphorePermit>) {
+    let reply::Result::Body(body) = &result else { return (result, None) };
+    if let Some(reason) = frame::excess(body) {
+        return (reply::Result::Failed(reason), None);
+    }
+    match budget.try_acquire_many_owned(body.len() as u32) {
+        Ok(share) => (result, Some(share)),
+        Err(_) => (reply::Result::Failed("too many replies wait for this process".into()), None),
+    }
+}
+
+async fn send(mut unsent: mpsc::UnboundedReceiver<Unsent>, mut writer: Writer) -> io::Result<()> {
+    while let Some(next) = unsent.recv().await {
+        writer.write(&next.answer).await?;
+        if unsent.is_empty() {
+            writer.flush().await?;
+        }
+    }
+    Ok(())
+}
