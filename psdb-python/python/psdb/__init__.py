@@ -1,0 +1,107 @@
+"""PSDB: a document database whose queries are real lambdas.
+
+    db = psdb.open("data")  # or psdb.memory(), psdb.connect("psdbs://...", token=...)
+    films = db.create("films", index=["year"], exist_ok=True)
+    films.insert({"title": "Alien", "year": 1979})
+    old = films.find(lambda f: f["year"] < 1980).to_list()
+
+`psdb.aio` has the same for `asyncio`. `docs/python.md` is the manual.
+"""
+
+import pkgutil
+
+from . import aggregates
+from ._arguments import Document
+from ._client import Client, Cluster
+from ._database import Database
+from ._errors import (
+    AlreadyExists,
+    Closed,
+    DataLoss,
+    DeadlineExceeded,
+    Error,
+    FailedPrecondition,
+    Internal,
+    InvalidArgument,
+    InvalidQuery,
+    InvalidValue,
+    LambdaRaised,
+    LockHeld,
+    NotFound,
+    PartlyDone,
+    PermissionDenied,
+    ResourceExhausted,
+    RuleViolated,
+    SkippedWarning,
+    TransactionConflict,
+    Unauthenticated,
+    Unavailable,
+    UniqueViolation,
+    VersionConflict,
+)
+from ._lock import Lock
+from ._native import VERSION
+from ._opening import Opener
+from ._pipeline import Pipeline, descending
+from ._reports import Plan
+from ._results import Page, Results
+from ._runner import wait
+from ._transaction import Snapshot, Transaction
+from ._users import Users
+
+__version__ = VERSION
+
+# Stubs for gRPC that a user has generated are in another directory, as `psdb/v1`.
+__path__ = pkgutil.extend_path(__path__, __name__)
+
+_opener = Opener(wait)
+open = _opener.open
+memory = _opener.memory
+connect = _opener.connect
+cluster = _opener.cluster
+verify_backup = _opener.verify_backup
+
+__all__ = [
+    "AlreadyExists",
+    "Client",
+    "Closed",
+    "Cluster",
+    "DataLoss",
+    "Database",
+    "DeadlineExceeded",
+    "Document",
+    "Error",
+    "FailedPrecondition",
+    "Internal",
+    "InvalidArgument",
+    "InvalidQuery",
+    "InvalidValue",
+    "LambdaRaised",
+    "Lock",
+    "LockHeld",
+    "NotFound",
+    "Page",
+    "PartlyDone",
+    "PermissionDenied",
+    "Pipeline",
+    "Plan",
+    "ResourceExhausted",
+    "Results",
+    "RuleViolated",
+    "SkippedWarning",
+    "Snapshot",
+    "Transaction",
+    "TransactionConflict",
+    "Unauthenticated",
+    "Unavailable",
+    "UniqueViolation",
+    "Users",
+    "VersionConflict",
+    "aggregates",
+    "cluster",
+    "connect",
+    "descending",
+    "memory",
+    "open",
+    "verify_backup",
+]

@@ -1,0 +1,420 @@
+"""`Database`: a named set of documents, with its indexes and constraints."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable, Mapping
+from datetime import datetime
+from typing import TYPE_CHECKING, Any, Generic, TypeVar, Unpack, overload
+
+from . import _native
+from ._arguments import (
+    Id,
+    Lambda,
+    Parameters,
+    Patch,
+    Path,
+    Returning,
+    Seconds,
+    change,
+    index_fields,
+    lasting,
+    query,
+    several,
+)
+from ._errors import InvalidValue
+from ._files import ExportFormat, ImportOptions, exported, import_options, imported
+from ._models import reader
+from ._pipeline import Pipeline
+from ._reports import Constraints, FieldInfo, ImportReport, IndexInfo, Plan
+from ._results import Page, Results
+from ._runner import Runner, same
+from ._warnings import Skipped, counted, warn_of_skipped
+
+if TYPE_CHECKING:
+    from ._transaction import Snapshot, Transaction
+
+T = TypeVar("T")
+V = TypeVar("V")
+
+
+class Database(Generic[T]):
+    """A named set of documents, which others call a collection. Threads can share it.
+
+    Documents are dicts, or instances of its model. A lambda is a real one, or its text with
+    `parameters`. Documents on which it raises are skipped with a `SkippedWarning`.
+    """
+
+    def __init__(self, run: Runner, client: _native.Client, name: str, model: type[T] | None):
+        self.name = name
+        self._run = run
+        self._client = client
+        self._model = model
+        self._documents = _native.Documents(client, name)
+        self._read: Callable[[Any], T] = same if model is None else reader(model)
+
+    def __repr__(self) -> str:
+        return f"<psdb.Database {self.name!r}>"
+
+    # Writes
+
+    def insert(self, document: T) -> str:
+        """Inserts a document, and returns its `_id`. One without an `_id` gets a new one."""
+        return self._run(self._documents.insert(document))
+
+    def insert_many(self, documents: Iterable[T], *, atomic: bool = False) -> list[str]:
+        """Inserts documents, and returns their ids.
+
+        Each succeeds or fails by itself; if some fail, `PartlyDone` has the result of each. With
+        `atomic`, all are inserted or none.
+        """
+        if isinstance(documents, Mapping):
+            raise InvalidValue("insert_many takes several documents; insert takes one")
+        return self._run(self._documents.insert_many(documents, atomic))
+
+    def update(
+        self,
+        id: Id,
+        patch: Patch[T] | None = None,
+        *,
+        unset: Iterable[str] = (),
+        upsert: bool = False,
+        if_version: int | None = None,
+        if_created_at: datetime | str | None = None,
+        returning: Returning = None,
+        parameters: Parameters = None,
+    ) -> T | None:
+        """Sets top-level fields, and removes those in `unset`.
+
+        A lambda computes the fields from the stored document, atomically. `upsert` inserts a
+        missing document. Returns the "old" or the "new" document if `returning` asks for it.
+        """
+        patch = {} if patch is None else patch
+        options = (unset, upsert, if_version, if_created_at, returning)
+        write, _ = change(self._model, "update", patch, parameters, *options)
+        return self._run(self._documents.write_one(id, write), self._one)
+
+    def replace(
+        self,
+        id: Id,
+        document: T | Callable[[T], Mapping[str, object]] | str,
+        *,
+        upsert: bool = False,
+        if_version: int | None = None,
+        if_created_at: datetime | str | None = None,
+        returning: Returning = None,
+        parameters: Parameters = None,
+    ) -> T | None:
+        """Replaces all fields. A document that has its `_version` must not have changed since."""
+        options = (upsert, if_version, if_created_at, returning)
+        write, _ = change(self._model, "replace", document, parameters, (), *options)
+        return self._run(self._documents.write_one(id, write), self._one)
+
+    def delete(
+        self,
+        id: Id,
+        *,
+        if_version: int | None = None,
+        if_created_at: datetime | str | None = None,
+        returning: Returning = None,
+    ) -> T | None:
+        """Deletes a document. Raises `NotFound` if there is none."""
+        options = (if_version, if_created_at, returning)
+        write, _ = change(self._model, "delete", None, None, (), False, *options)
+        return self._run(self._documents.write_one(id, write), self._one)
+
+    def upsert_by(self, index: str, fields: T | Mapping[str, object]) -> str:
+        """Updates the document with these values of a unique index, or inserts one. Returns its id."""
+        return self._run(self._documents.upsert_by(index, fields))
+
+    def find_and_update(
+        self,
+        filter: Lambda[T] | None,
+        patch: Patch[T],
+        *,
+        sort: Lambda[T] | None = None,
+        descending: bool = False,
+        unset: Iterable[str] = (),
+        returning: Returning = "new",
+        parameters: Parameters = None,
+    ) -> T | None:
+        """Updates the first document that matches, and returns it. No two callers get the same."""
+        write, taken = change(self._model, "update", patch, parameters, unset, returning=returning)
+        first = query(self._model, filter, None, sort, descending, taken=taken)
+        return self._run(self._documents.write_first(first, write), self._one)
+
+    def find_and_delete(
+        self,
+        filter: Lambda[T] | None,
+        *,
+        sort: Lambda[T] | None = None,
+        descending: bool = False,
+        parameters: Parameters = None,
+    ) -> T | None:
+        """Deletes the first document that matches, and returns it."""
+        first = query(self._model, filter, parameters, sort, descending)
+        write, _ = change(self._model, "delete")
+        return self._run(self._documents.write_first(first, write), self._one)
+
+    def update_many(
+        self, filter: Lambda[T], patch: Patch[T], *, parameters: Parameters = None
+    ) -> int:
+        """Updates all documents that match, one by one. Returns how many were changed."""
+        write, taken = change(self._model, "update", patch, parameters)
+        matching = query(self._model, _given(filter), None, taken=taken)
+        return self._run(self._documents.write_all(matching, write), counted)
+
+    def delete_many(self, filter: Lambda[T], *, parameters: Parameters = None) -> int:
+        """Deletes all documents that match, one by one. Returns how many were deleted."""
+        write, _ = change(self._model, "delete")
+        matching = query(self._model, _given(filter), parameters)
+        return self._run(self._documents.write_all(matching, write), counted)
+
+    def clear(self) -> int:
+        """Deletes all documents, and keeps the indexes. Returns how many there were."""
+        return self._run(self._definitions().clear(self.name))
+
+    # Reads
+
+    def get(self, id: Id) -> T | None:
+        """Returns the document with this `_id`, or None."""
+        return self._run(self._documents.get(id), self._one)
+
+    def get_many(self, ids: Iterable[Id]) -> list[T | None]:
+        """Returns a document or None for each id."""
+        call = self._documents.get_many(several(ids))
+        return self._run(call, lambda found: list(map(self._one, found)))
+
+    def get_by(self, index: str, value: object) -> T | None:
+        """Returns the document with this value of a unique index, or None."""
+        return self._run(self._documents.get_by(index, value), self._one)
+
+    @overload
+    def find(
+        self,
+        filter: Lambda[T] | None = None,
+        *,
+        sort: Lambda[T] | None = None,
+        descending: bool = False,
+        skip: int = 0,
+        limit: int | None = None,
+        select: None = None,
+        strict: bool = False,
+        parameters: Parameters = None,
+    ) -> Results[T]: ...
+    @overload
+    def find(
+        self,
+        filter: Lambda[T] | None = None,
+        *,
+        sort: Lambda[T] | None = None,
+        descending: bool = False,
+        skip: int = 0,
+        limit: int | None = None,
+        select: Lambda[T],
+        strict: bool = False,
+        parameters: Parameters = None,
+    ) -> Results[Any]: ...
+    def find(
+        self,
+        filter: Lambda[T] | None = None,
+        *,
+        sort: Lambda[T] | None = None,
+        descending: bool = False,
+        skip: int = 0,
+        limit: int | None = None,
+        select: Lambda[T] | None = None,
+        strict: bool = False,
+        parameters: Parameters = None,
+    ) -> Results[Any]:
+        """Returns the documents that match, in the order of `sort` or else of their ids.
+
+        `select` returns a value in place of each. Both take a lambda or the path of a field. With
+        `strict`, an exception in a lambda raises `LambdaRaised`.
+        """
+        spec = query(self._model, filter, parameters, sort, descending, skip, limit, select, strict)
+        return Results(self._run, self._documents.find(spec), same if select else self._read)
+
+    def find_one(
+        self,
+        filter: Lambda[T] | None = None,
+        *,
+        sort: Lambda[T] | None = None,
+        descending: bool = False,
+        strict: bool = False,
+        parameters: Parameters = None,
+    ) -> T | None:
+        """Returns the first document that matches, or None."""
+        spec = query(self._model, filter, parameters, sort, descending, 0, 1, None, strict)
+        return self._run(self._documents.find(spec), self._first)
+
+    def page(
+        self,
+        filter: Lambda[T] | None = None,
+        *,
+        size: int,
+        after: str | None = None,
+        sort: Lambda[T] | None = None,
+        descending: bool = False,
+        parameters: Parameters = None,
+    ) -> Page[T]:
+        """Returns up to `size` documents. Pass its `next` as `after` to get the following ones."""
+        spec = query(self._model, filter, parameters, sort, descending)
+        return self._run(self._documents.page(spec, size, after), self._page)
+
+    def count(self, filter: Lambda[T] | None = None, *, parameters: Parameters = None) -> int:
+        """Counts the documents that match, or all."""
+        return self._run(self._documents.count(query(self._model, filter, parameters)), counted)
+
+    def pipeline(self, *, strict: bool = False, parameters: Parameters = None) -> Pipeline[T]:
+        """Begins a pipeline over all documents, for groups, joins and lists."""
+        return Pipeline(self._run, (self._client, self.name, strict, parameters), self._model)
+
+    def explain(
+        self,
+        filter: Lambda[T] | None = None,
+        *,
+        sort: Lambda[T] | None = None,
+        descending: bool = False,
+        limit: int | None = None,
+        analyze: bool = False,
+        parameters: Parameters = None,
+    ) -> Plan:
+        """Shows how a query would run. With `analyze` it runs, and is measured."""
+        spec = query(self._model, filter, parameters, sort, descending, 0, limit)
+        return self._run(self._documents.explain(spec, analyze), Plan)
+
+    def describe(self, *, limit: int = 10_000, examples: int = 3) -> list[FieldInfo]:
+        """Lists the fields of the first `limit` documents."""
+        return self._run(self._documents.describe(limit, examples))
+
+    # The same database with other options
+
+    def within(self, scope: Transaction | Snapshot) -> Database[T]:
+        """Returns this database inside a transaction or a snapshot. This object stays outside."""
+        return self._with(self._client.within(scope._inside()))
+
+    def with_model(self, model: type[V]) -> Database[V]:
+        """Returns this database with a dataclass, `TypedDict` or pydantic model for documents."""
+        return Database(self._run, self._client, self.name, model)
+
+    def with_timeout(self, timeout: Seconds) -> Database[T]:
+        """Returns this database with another time limit for each request than 30 seconds."""
+        return self._with(self._client.with_timeout(timeout))
+
+    def with_key(
+        self, key: str, *, retry: bool = False, first_sent_ago: Seconds | None = None
+    ) -> Database[T]:
+        """Returns this database for one write with an idempotency key, which is applied once.
+
+        When you send it again, say so with `first_sent_ago`, or at least with `retry`.
+        """
+        return self._with(self._client.with_key(key, retry, first_sent_ago))
+
+    def stale_ok(self, max_age: Seconds) -> Database[T]:
+        """Returns this database, whose reads any replica may answer with data up to this old."""
+        return self._with(self._client.stale_ok(max_age))
+
+    def at_one_moment(self) -> Database[T]:
+        """Returns this database, whose queries show one moment over all shards of a cluster."""
+        return self._with(self._client.at_one_moment())
+
+    # Indexes and constraints
+
+    def create_index(
+        self,
+        *fields: Lambda[T],
+        name: str | None = None,
+        unique: bool = False,
+        only_if: Lambda[T] | None = None,
+        background: bool = False,
+    ) -> IndexInfo:
+        """Creates an index on fields or lambdas, and waits until it is ready unless `background`.
+
+        A unique index with `only_if` covers the documents for which that lambda is true.
+        """
+        keys = index_fields(fields, self._model)
+        condition = None if only_if is None else lasting(only_if, self._model)
+        definitions = self._definitions()
+        call = definitions.create_index(self.name, keys, name, unique, condition, background)
+        return self._run(call)
+
+    def indexes(self) -> list[IndexInfo]:
+        """Lists the indexes."""
+        return self._run(self._definitions().indexes(self.name))
+
+    def drop_index(self, name: str) -> None:
+        """Deletes an index."""
+        return self._run(self._definitions().drop_index(self.name, name))
+
+    def set_rule(self, name: str, rule: Lambda[T]) -> None:
+        """Refuses documents for which the lambda is not true. Its outside values are fixed now."""
+        return self._run(self._definitions().set_rule(self.name, name, lasting(rule, self._model)))
+
+    def drop_rule(self, name: str) -> None:
+        """Deletes a rule."""
+        return self._run(self._definitions().drop_rule(self.name, name))
+
+    def set_expiry(self, field: str, *, after: Seconds | None = None) -> None:
+        """Deletes each document at the time in its `field`, or this long after that time."""
+        return self._run(self._definitions().set_expiry(self.name, field, after))
+
+    def drop_expiry(self) -> None:
+        """Stops the expiry of documents."""
+        return self._run(self._definitions().drop_expiry(self.name))
+
+    def constraints(self) -> Constraints:
+        """Lists the unique indexes, the rules and the expiry."""
+        return self._run(self._definitions().constraints(self.name))
+
+    def deny_full_scan(self, deny: bool = True) -> None:
+        """Refuses queries that no index can answer, or allows them again."""
+        return self._run(self._definitions().deny_full_scan(self.name, deny))
+
+    # Files
+
+    def import_file(self, path: Path, **options: Unpack[ImportOptions]) -> ImportReport:
+        """Stores the documents of a JSON, NDJSON, CSV, Excel or BSON file.
+
+        A refused document does not end the import, and causes a `SkippedWarning`.
+        """
+        call = _native.Files(self._client).import_file(self.name, path, import_options(options))
+        return self._run(call, imported)
+
+    def export(
+        self, path: Path, *, format: ExportFormat | None = None, for_spreadsheets: bool = False
+    ) -> int:
+        """Writes all documents to a file, in the format of its extension. Returns their number.
+
+        `for_spreadsheets` keeps texts in a CSV file from being read as formulas.
+        """
+        call = _native.Files(self._client).export(self.name, None, path, format, for_spreadsheets)
+        return self._run(call, exported)
+
+    def _repr_html_(self) -> str | None:
+        return self.pipeline().limit(100)._repr_html_()
+
+    def _definitions(self) -> _native.Databases:
+        return _native.Databases(self._client)
+
+    def _with(self, client: _native.Client) -> Database[T]:
+        return Database(self._run, client, self.name, self._model)
+
+    def _one(self, document: object) -> T | None:
+        return None if document is None else self._read(document)
+
+    def _first(self, reply: tuple[list[Any], object, Skipped]) -> T | None:
+        warn_of_skipped(reply[2])
+        return self._read(reply[0][0]) if reply[0] else None
+
+    def _page(self, reply: tuple[list[Any], str | None, Skipped]) -> Page[T]:
+        page = Page(map(self._read, reply[0]))
+        page.next = reply[1]
+        warn_of_skipped(reply[2])
+        return page
+
+
+def _given(filter: Lambda[T] | None) -> Lambda[T]:
+    """A filter that is None by mistake must not change all documents."""
+    if filter is None:
+        raise TypeError("the filter is None; for all documents write 'lambda d: True'")
+    return filter

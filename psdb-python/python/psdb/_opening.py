@@ -1,0 +1,76 @@
+"""`Opener`: makes clients, for blocking code or for `asyncio`."""
+
+from __future__ import annotations
+
+import atexit
+import contextlib
+
+from . import _native
+from ._arguments import Path, Seconds
+from ._client import Client, Cluster
+from ._errors import Error, InvalidArgument
+from ._reports import VerifiedBackup
+from ._runner import Runner
+
+
+class Opener:
+    """Its methods are the functions of `psdb` and of `psdb.aio`."""
+
+    def __init__(self, run: Runner) -> None:
+        self._run = run
+
+    def open(self, path: Path, *, cache_bytes: int | None = None) -> Client:
+        """Opens the database in a directory, and creates it if necessary.
+
+        Several processes can open the same directory. The first runs the database, with a page
+        cache of `cache_bytes`. When it ends, another takes over.
+        """
+        return self._run(_native.open(path, cache_bytes), self._client)
+
+    def memory(self) -> Client:
+        """Returns a new, empty database that is gone when it is closed."""
+        return self._run(_native.memory(), self._client)
+
+    def connect(
+        self,
+        url: str,
+        *,
+        user: str | None = None,
+        password: str | None = None,
+        token: str | None = None,
+        authority: Path | None = None,
+        certificate: tuple[Path, Path] | None = None,
+        connect_timeout: Seconds = 4,
+    ) -> Client:
+        """Connects to a cluster at "psdb://host:port,host:port", or with TLS at "psdbs://...".
+
+        `authority` is a PEM file that replaces the authorities of the system. `certificate` has
+        the files of the client's certificate and of its key.
+        """
+        if (user is None) != (password is None):
+            raise InvalidArgument("give both a user and a password")
+        login = None if user is None or password is None else (user, password)
+        call = _native.connect(url, connect_timeout, authority, certificate, login, token)
+        return self._run(call, self._client)
+
+    def cluster(
+        self, *, masters: int = 3, workers: int = 3, shards: int = 4, replicas: int | None = None
+    ) -> Cluster:
+        """Starts a cluster in this process and in memory, for tests that cause faults."""
+        call = _native.cluster(masters, workers, shards, replicas)
+        return self._run(call, lambda client: Cluster(self._run, client))
+
+    def verify_backup(self, directory: Path) -> VerifiedBackup:
+        """Restores the newest backup of a directory into memory, to prove that it is whole."""
+        return self._run(_native.verify_backup(directory))
+
+    def _client(self, client: _native.Client) -> Client:
+        return Client(self._run, client)
+
+
+@atexit.register
+def _close_directories() -> None:
+    # Nothing would be lost without this, but the next start would take longer.
+    for call in _native.close_directories():
+        with contextlib.suppress(Error):
+            call.wait()

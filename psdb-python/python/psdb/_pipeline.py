@@ -1,0 +1,168 @@
+"""`Pipeline`: steps that filter, compute, join, group and sort the documents of a database."""
+
+from __future__ import annotations
+
+from collections.abc import AsyncIterator, Callable, Iterator
+from typing import Any, Generic, TypeVar
+
+from . import _native
+from ._arguments import Document, Lambda, Parameters, Path, Text, is_lambda, text, value
+from ._errors import InvalidQuery
+from ._files import ExportFormat, exported
+from ._models import reader
+from ._reports import Plan
+from ._results import Results
+from ._runner import Runner, same, wait
+from ._warnings import counted
+from .aggregates import Aggregate, Descending
+
+T = TypeVar("T")
+
+
+def descending(key: Lambda[Any]) -> Descending:
+    """A key of `Pipeline.sort` or `aggregates.top` whose largest values come first."""
+    return Descending(key)
+
+
+class Pipeline(Generic[T]):
+    """Steps in any order. Each method returns a longer pipeline; iterating runs it.
+
+    Where a step computes a value, it takes a lambda or the path of a field, such as "made.country".
+    """
+
+    def __init__(
+        self,
+        run: Runner,
+        source: tuple[_native.Client, str, bool, Parameters],
+        model: type | None,
+        steps: tuple[tuple[Any, ...], ...] = (),
+    ) -> None:
+        self._run = run
+        self._source = source
+        self._client, self._name, strict, self._parameters = source
+        self._model = model
+        self._steps = steps
+        self._spec = (steps, strict, self._parameters)
+
+    def filter(self, condition: Lambda[T]) -> Pipeline[T]:
+        """Keeps the results for which the lambda is true."""
+        return self._keeping("filter", text(condition, self._model, self._parameters))
+
+    def select(self, result: Lambda[T]) -> Pipeline[Any]:
+        """Replaces each result with a value."""
+        return self._changing("select", self._value(result))
+
+    def set(self, **fields: Lambda[T]) -> Pipeline[Document]:
+        """Adds fields to each result, one after the other."""
+        steps = (("set", name, self._value(field)) for name, field in fields.items())
+        return Pipeline(self._run, self._source, None, (*self._steps, *steps))
+
+    def unnest(self, items: Lambda[T], name: str | None = None) -> Pipeline[Any]:
+        """Returns each element of a list: by itself, or in the field `name` of its result."""
+        return self._changing("unnest", self._value(items), name)
+
+    def join(
+        self,
+        database: str,
+        on: Lambda[T],
+        *,
+        field: str = "_id",
+        name: str | None = None,
+        left: bool = False,
+    ) -> Pipeline[Document]:
+        """Adds each document of `database` whose `field` equals `on`, as the field `name`.
+
+        The name is that of the database by default. `left` keeps results without a match.
+        """
+        return self._changing("join", database, self._value(on), field, name or database, left)
+
+    def group(self, *fields: str, **computed: Lambda[T] | Aggregate) -> Pipeline[Document]:
+        """Returns one result for each group, with its keys and its aggregates.
+
+        The keys are `fields`, and the keywords that have a lambda or a field. The other keywords
+        have one of `psdb.aggregates`. Without a key there is one group.
+        """
+        if not all(isinstance(field, str) and not is_lambda(field) for field in fields):
+            raise InvalidQuery("a computed key or an aggregate needs a name: group(name=...)")
+        keys = [(field, self._value(field)) for field in fields]
+        aggregates = []
+        for name, item in computed.items():
+            if isinstance(item, Aggregate):
+                argument = None if item.value is None else self._value(item.value)
+                aggregates.append((name, item.function, argument, item.number, self._by(item.by)))
+            else:
+                keys.append((name, self._value(item)))
+        return self._changing("group", keys, aggregates)
+
+    def sort(self, *keys: Lambda[T] | Descending) -> Pipeline[T]:
+        """Sorts by the first key, then by the next. `psdb.descending(key)` reverses one."""
+        return self._keeping("sort", self._by(keys))
+
+    def skip(self, count: int) -> Pipeline[T]:
+        """Drops the first results."""
+        return self._keeping("skip", count)
+
+    def limit(self, count: int) -> Pipeline[T]:
+        """Keeps the first results."""
+        return self._keeping("limit", count)
+
+    def sample(self, count: int, *, seed: int | None = None) -> Pipeline[T]:
+        """Keeps results at random. The same seed chooses the same ones from the same documents."""
+        return self._keeping("sample", count, seed)
+
+    def results(self) -> Results[T]:
+        """Runs the pipeline."""
+        read: Callable[[Any], Any] = same if self._model is None else reader(self._model)
+        return Results(self._run, self._documents().pipeline(self._spec), read)
+
+    def to_list(self) -> list[T]:
+        """Runs the pipeline, and returns all results."""
+        return self.results().to_list()
+
+    def to_pandas(self) -> Any:
+        """Runs the pipeline, and returns all results as a `pandas.DataFrame`."""
+        return self.results().to_pandas()
+
+    def insert_into(self, database: str) -> int:
+        """Inserts the results into another database, in batches. Returns how many there were."""
+        call = self._documents().pipeline(self._changing("into", database)._spec)
+        return self._run(call, lambda reply: counted((reply[0][0]["inserted"], reply[2])))
+
+    def export(
+        self, path: Path, *, format: ExportFormat | None = None, for_spreadsheets: bool = False
+    ) -> int:
+        """Writes the results to a file, as `Database.export` does. Returns how many there were."""
+        files = _native.Files(self._client)
+        call = files.export(self._name, self._spec, path, format, for_spreadsheets)
+        return self._run(call, exported)
+
+    def explain(self, *, analyze: bool = False) -> Plan:
+        """Shows which step runs where. With `analyze` the pipeline runs, and is measured."""
+        return self._run(self._documents().explain_pipeline(self._spec, analyze), Plan)
+
+    def __iter__(self) -> Iterator[T]:
+        return iter(self.results())
+
+    def __aiter__(self) -> AsyncIterator[T]:
+        return aiter(self.results())
+
+    def _repr_html_(self) -> str | None:
+        return self.results()._repr_html_() if self._run is wait else None
+
+    def _documents(self) -> _native.Documents:
+        return _native.Documents(self._client, self._name)
+
+    def _value(self, key: Lambda[T]) -> Text:
+        return value(key, self._model, self._parameters)
+
+    def _by(self, keys: tuple[Lambda[T] | Descending, ...]) -> list[tuple[Text, bool]]:
+        return [
+            (self._value(key.key), True) if isinstance(key, Descending) else (self._value(key), False)
+            for key in keys
+        ]
+
+    def _keeping(self, *step: object) -> Pipeline[T]:
+        return Pipeline(self._run, self._source, self._model, (*self._steps, step))
+
+    def _changing(self, *step: object) -> Pipeline[Any]:
+        return Pipeline(self._run, self._source, None, (*self._steps, step))

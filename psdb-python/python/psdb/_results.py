@@ -1,0 +1,132 @@
+"""`Results`: an iterator over the results of a query, and `Page`: some of them."""
+
+from __future__ import annotations
+
+import importlib
+from collections import deque
+from collections.abc import Callable
+from typing import Any, Generic, Self, TypeVar
+
+from ._native import Call, Rows
+from ._runner import Runner, need_async, need_blocking, wait
+from ._warnings import Skipped, warn_of_skipped
+
+T = TypeVar("T")
+R = TypeVar("R")
+
+
+class Results(Generic[T]):
+    """The results of a query, in order. They are fetched while you iterate, and only once.
+
+    The query stops after its last result, at `close`, at the end of a `with` block, and when this
+    object is dropped.
+    """
+
+    __slots__ = ("_first", "_read", "_ready", "_rest", "_run", "_skipped")
+
+    def __init__(self, run: Runner, first: Call, read: Callable[[Any], T]) -> None:
+        self._run = run
+        self._read = read
+        self._first: Call | None = first
+        self._rest: Rows | None = None
+        self._ready: deque[Any] = deque()
+        self._skipped: Skipped = None
+        if run is wait:
+            self._take(first.wait())
+
+    @property
+    def skipped(self) -> int:
+        """On how many documents a lambda has raised an exception so far."""
+        return self._skipped[0] if self._skipped else 0
+
+    def to_list(self) -> list[T]:
+        """Returns the remaining results."""
+        return self._finish(lambda rows: list(map(self._read, rows)))
+
+    def to_pandas(self) -> Any:
+        """Returns the remaining results as a `pandas.DataFrame`, as they are stored."""
+        return self._finish(importlib.import_module("pandas").DataFrame)
+
+    def close(self) -> None:
+        """Stops the query, and drops the remaining results."""
+        self._first = self._rest = None
+        self._ready.clear()
+
+    def __iter__(self) -> Self:
+        need_blocking(self._run, "async for")
+        return self
+
+    def __next__(self) -> T:
+        while not self._ready:
+            if (call := self._next_call()) is None:
+                raise StopIteration
+            need_blocking(self._run, "await anext(...)")
+            self._take(call.wait())
+        return self._read(self._ready.popleft())
+
+    def __aiter__(self) -> Self:
+        need_async(self._run, "for")
+        return self
+
+    async def __anext__(self) -> T:
+        while not self._ready:
+            if (call := self._next_call()) is None:
+                raise StopAsyncIteration
+            await need_async(self._run, "next(...)")(call, self._take)
+        return self._read(self._ready.popleft())
+
+    def __enter__(self) -> Self:
+        return self
+
+    def __exit__(self, *exception: object) -> None:
+        self.close()
+
+    async def __aenter__(self) -> Self:
+        return self
+
+    async def __aexit__(self, *exception: object) -> None:
+        self.close()
+
+    def _repr_html_(self) -> str | None:
+        from ._table import ROWS, table
+
+        if self._run is not wait:
+            return None
+        while len(self._ready) <= ROWS and (call := self._next_call()):
+            self._take(call.wait())
+        return table(list(self._ready), self._rest is not None)
+
+    def _next_call(self) -> Call | None:
+        return self._first or (self._rest.fetch() if self._rest else None)
+
+    def _take(self, reply: tuple[list[Any], Any, Skipped]) -> None:
+        rows, more, self._skipped = reply
+        self._ready.extend(rows)
+        if self._first:
+            self._first, self._rest = None, more
+        if not more:
+            self._rest = None
+            warn_of_skipped(self._skipped)
+
+    def _finish(self, decode: Callable[[list[Any]], R]) -> R:
+        if self._run is not wait:
+            return self._finish_later(decode)  # type: ignore[return-value]
+        while call := self._next_call():
+            self._take(call.wait())
+        return self._emptied(decode)
+
+    async def _finish_later(self, decode: Callable[[list[Any]], R]) -> R:
+        while call := self._next_call():
+            await need_async(self._run, "")(call, self._take)
+        return self._emptied(decode)
+
+    def _emptied(self, decode: Callable[[list[Any]], R]) -> R:
+        rows = list(self._ready)
+        self._ready.clear()
+        return decode(rows)
+
+
+class Page(list[T]):
+    """Some results of a query. `next` is the token of the following page, or None at the end."""
+
+    next: str | None = None

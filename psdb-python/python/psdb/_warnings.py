@@ -1,0 +1,36 @@
+"""Warnings about documents that were left out. They point to the line of the caller."""
+
+import os
+import sys
+import warnings
+from types import FrameType
+
+from ._errors import SkippedWarning
+
+# How many documents were skipped, the id of the first, and its exception.
+Skipped = tuple[int, str, str] | None
+
+_PACKAGE = os.path.dirname(__file__) + os.sep
+
+
+def warn(message: str, category: type[Warning] = SkippedWarning) -> None:
+    """Warns at the first line outside this package."""
+    level = 1
+    frame: FrameType | None = sys._getframe()
+    while frame is not None and frame.f_code.co_filename.startswith(_PACKAGE):
+        level, frame = level + 1, frame.f_back
+    warnings.warn(message, category, stacklevel=level)
+
+
+def warn_of_skipped(skipped: Skipped) -> None:
+    """Warns if a lambda has raised an exception on documents."""
+    if skipped:
+        count, id, raised = skipped
+        documents = "1 document was" if count == 1 else f"{count} documents were"
+        warn(f"{documents} skipped; on {id!r} the lambda raised {raised}")
+
+
+def counted(reply: tuple[int, Skipped]) -> int:
+    """Decodes a count that comes with the skipped documents."""
+    warn_of_skipped(reply[1])
+    return reply[0]

@@ -1,0 +1,133 @@
+//! `Administration`: locks, the state of a cluster, and changes of its nodes.
+
+use psdb::client::Problem;
+use psdb::protocol::LockLease;
+use psdb::{Address, ShardId};
+use pyo3::prelude::*;
+use serde_json::json;
+
+use crate::call::{Answer, Call};
+use crate::client::Client;
+use crate::input::Seconds;
+use crate::reply::{Reply, data};
+
+#[pyclass(frozen, module = "psdb._native")]
+pub(crate) struct Administration(Client);
+
+#[pymethods]
+impl Administration {
+    #[new]
+    fn new(client: &Client) -> Administration {
+        Administration(client.clone())
+    }
+
+    fn acquire(
+        &self,
+        py: Python<'_>,
+        name: String,
+        ttl: Seconds,
+        wait: Seconds,
+        holder: Option<String>,
+    ) -> PyResult<Call> {
+        self.0.call(py, async move |client| {
+            let lock = client.lock(&name).ttl(ttl.0).wait(wait.0);
+            let guard = holder.into_iter().fold(lock, psdb::Lock::holder).acquire().await?;
+            lease(&LockLease { token: guard.token(), expires_at: guard.expires_at() })
+        })
+    }
+
+    fn renew(&self, py: Python<'_>, name: String, ttl: Seconds, token: u64) -> PyResult<Call> {
+        self.0.call(py, async move |it| lease(&it.lock(&name).ttl(ttl.0).renew(token).await?))
+    }
+
+    fn release(&self, py: Python<'_>, name: String, token: u64) -> PyResult<Call> {
+        self.0.call(py, async move |client| Ok(client.lock(&name).release(token).await?.into()))
+    }
+
+    fn locks(&self, py: Python<'_>) -> PyResult<Call> {
+        self.0.call(py, async move |client| {
+            let mut all = Vec::new();
+            for lock in client.locks().await? {
+                all.push(data!({
+                    "name": lock.name,
+                    "token": lock.token,
+                    "holder": lock.holder,
+                    "granted_at": lock.granted_at.to_string(),
+                    "expires_at": lock.expires_at.to_string(),
+                    "waiting": lock.waiting,
+                }));
+            }
+            Ok(Reply::List(all))
+        })
+    }
+
+    fn status(&self, py: Python<'_>) -> PyResult<Call> {
+        self.0.call(py, async move |client| {
+            let status = client.status().await?;
+            let said = |it: &Problem| json!({"problem": it.to_string(), "advice": it.advice()});
+            let masters = status.masters.iter().map(
+                |it| json!({"name": it.name, "address": it.address.as_str(), "leads": it.leads}),
+            );
+            let workers = status.workers.iter().map(|it| {
+                json!({
+                    "name": it.name,
+                    "address": it.address.as_str(),
+                    "status": it.status.as_str(),
+                    "draining": it.draining,
+                    "zone": it.zone,
+                    "shards": it.shards,
+                    "leaders": it.leaders,
+                    "documents": it.documents,
+                    "bytes": it.bytes,
+                })
+            });
+            let name = |address: &Address| {
+                let worker = status.workers.iter().find(|worker| worker.address == *address);
+                worker.map_or(address.as_str(), |worker| &worker.name).to_owned()
+            };
+            let shards = status.shards.iter().map(|it| {
+                json!({
+                    "id": it.shard.0,
+                    "leader": it.leader.as_ref().map(name),
+                    "replicas": it.replicas.iter().map(name).collect::<Vec<_>>(),
+                    "moving": it.moving.as_ref().map(|(from, to)| [name(from), name(to)]),
+                    "documents": it.documents,
+                    "bytes": it.bytes,
+                })
+            });
+            Ok(data!({
+                "healthy": status.is_healthy(),
+                "problems": status.problems.iter().map(said).collect::<Vec<_>>(),
+                "warnings": status.warnings.iter().map(said).collect::<Vec<_>>(),
+                "masters": masters.collect::<Vec<_>>(),
+                "workers": workers.collect::<Vec<_>>(),
+                "shards": shards.collect::<Vec<_>>(),
+            }))
+        })
+    }
+
+    fn add_master(&self, py: Python<'_>, name: String, address: String) -> PyResult<Call> {
+        self.0.call(py, async move |it| Ok(it.add_master(&name, address.into()).await?.into()))
+    }
+
+    fn remove_master(&self, py: Python<'_>, name: String) -> PyResult<Call> {
+        self.0.call(py, async move |client| Ok(client.remove_master(&name).await?.into()))
+    }
+
+    fn drain_worker(&self, py: Python<'_>, name: String, draining: bool) -> PyResult<Call> {
+        self.0.call(py, async move |client| Ok(client.drain_worker(&name, draining).await?.into()))
+    }
+
+    fn remove_worker(&self, py: Python<'_>, name: String) -> PyResult<Call> {
+        self.0.call(py, async move |client| Ok(client.remove_worker(&name).await?.into()))
+    }
+
+    fn move_shard(&self, py: Python<'_>, shard: u32, from: String, to: String) -> PyResult<Call> {
+        self.0.call(py, async move |it| Ok(it.move_shard(ShardId(shard), &from, &to).await?.into()))
+    }
+}
+
+/// The token, and the end of the lease in milliseconds since 1970.
+fn lease(lease: &LockLease) -> Answer {
+    Ok(data!([lease.token, lease.expires_at.as_millis()]))
+}

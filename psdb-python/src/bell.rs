@@ -1,0 +1,95 @@
+//! `Bell`: runs calls as tasks, and wakes an event loop when they have ended.
+//!
+//! A task puts its answer into a list and writes a byte to a socket, which the loop watches. So no
+//! task needs the GIL, and one wake-up serves all answers that are ready.
+
+use std::collections::HashMap;
+use std::io::{Read as _, Write as _};
+use std::os::fd::{AsRawFd as _, RawFd};
+use std::os::unix::net::UnixStream;
+use std::sync::Arc;
+
+use parking_lot::Mutex;
+use pyo3::prelude::*;
+use tokio::task::AbortHandle;
+
+use crate::call::{Answer, Call, returned};
+use crate::process::{Local, Process};
+
+/// The calls of one event loop, by the numbers that Python gives them.
+#[pyclass(frozen, module = "psdb._native")]
+pub(crate) struct Bell(Local<Arc<Shared>>);
+
+struct Shared {
+    reader: UnixStream,
+    writer: UnixStream,
+    running: Mutex<HashMap<u64, AbortHandle>>,
+    ended: Mutex<Vec<(u64, Answer)>>,
+}
+
+#[pymethods]
+impl Bell {
+    #[new]
+    fn new(py: Python<'_>) -> PyResult<Bell> {
+        let (reader, writer) = UnixStream::pair()?;
+        reader.set_nonblocking(true)?;
+        writer.set_nonblocking(true)?;
+        let shared = Shared { reader, writer, running: Mutex::default(), ended: Mutex::default() };
+        Ok(Bell(Process::current(py)?.local(Arc::new(shared))))
+    }
+
+    /// The descriptor that is readable when `ended` has something to return.
+    fn fileno(&self, py: Python<'_>) -> PyResult<RawFd> {
+        Ok(self.shared(py)?.reader.as_raw_fd())
+    }
+
+    fn start(&self, py: Python<'_>, number: u64, call: &Call) -> PyResult<()> {
+        let shared = self.shared(py)?;
+        let (process, work) = call.take(py)?;
+        let bell = shared.clone();
+        let task = process.runtime.spawn(async move { bell.ring(number, work.await) });
+        shared.running.lock().insert(number, task.abort_handle());
+        Ok(())
+    }
+
+    fn cancel(&self, number: u64) {
+        let task = self.0.here().and_then(|(_, shared)| shared.running.lock().remove(&number));
+        task.inspect(AbortHandle::abort);
+    }
+
+    /// The calls that have ended: each with its number, whether it has succeeded, and its result
+    /// or exception.
+    fn ended<'py>(&self, py: Python<'py>) -> PyResult<Vec<(u64, bool, Bound<'py, PyAny>)>> {
+        let shared = self.shared(py)?;
+        // Read first: a byte that is written afterwards may be for an answer that is not taken.
+        let _nothing_there = (&shared.reader).read(&mut [0; 64]);
+        let ended = std::mem::take(&mut *shared.ended.lock());
+
+        let converted = |(number, answer)| {
+            shared.running.lock().remove(&number);
+            match returned(py, answer) {
+                Ok(result) => (number, true, result),
+                Err(error) => (number, false, error.into_value(py).into_bound(py).into_any()),
+            }
+        };
+        Ok(ended.into_iter().map(converted).collect())
+    }
+}
+
+impl Bell {
+    fn shared(&self, py: Python<'_>) -> PyResult<&Arc<Shared>> {
+        Ok(self.0.get(py, "this event loop")?.1)
+    }
+}
+
+impl Shared {
+    fn ring(&self, number: u64, answer: Answer) {
+        let mut ended = self.ended.lock();
+        ended.push((number, answer));
+        let is_first = ended.len() == 1;
+        drop(ended);
+        if is_first {
+            let _readable_if_full = (&self.writer).write(&[0]);
+        }
+    }
+}

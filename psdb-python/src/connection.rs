@@ -1,0 +1,201 @@
+//! `Connection`: a directory, a database in memory or a cluster, from its opening to `close`.
+//!
+//! A child of `fork` opens a directory or a cluster again at its first request.
+
+use std::path::PathBuf;
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+
+use parking_lot::Mutex;
+use psdb::{Cluster, ConnectOptions, Connector, OpenOptions, Shared};
+use pyo3::prelude::*;
+
+use crate::call::Call;
+use crate::client::Client;
+use crate::failure::{self, OrRaise as _, refused};
+use crate::input::Seconds;
+use crate::process::{Local, Process};
+use crate::reply::Reply;
+
+/// The directories that may be open. It is locked only with the GIL.
+static DIRECTORIES: Mutex<Vec<Weak<Connection>>> = Mutex::new(Vec::new());
+
+pub(crate) struct Connection {
+    place: Place,
+    /// `None` when it is closed. It is locked only with the GIL, which a thread that forks has too.
+    opened: Mutex<Option<Local<Arc<Opened>>>>,
+}
+
+#[derive(Clone)]
+enum Place {
+    Directory { path: PathBuf, cache_bytes: Option<u64> },
+    Memory,
+    Nodes { masters: u32, workers: u32, shards: u32, replicas: Option<u32> },
+    Remote(Connector),
+}
+
+pub(crate) struct Opened {
+    pub(crate) client: psdb::Client,
+    pub(crate) host: Host,
+}
+
+/// What runs the database.
+pub(crate) enum Host {
+    Directory(Shared),
+    Here(Cluster),
+    Remote,
+}
+
+#[pyfunction]
+pub(crate) fn open(py: Python<'_>, path: PathBuf, cache_bytes: Option<u64>) -> PyResult<Call> {
+    Place::Directory { path: std::path::absolute(path)?, cache_bytes }.first_opening(py)
+}
+
+#[pyfunction]
+pub(crate) fn memory(py: Python<'_>) -> PyResult<Call> {
+    Place::Memory.first_opening(py)
+}
+
+#[pyfunction]
+pub(crate) fn cluster(
+    py: Python<'_>,
+    masters: u32,
+    workers: u32,
+    shards: u32,
+    replicas: Option<u32>,
+) -> PyResult<Call> {
+    Place::Nodes { masters, workers, shards, replicas }.first_opening(py)
+}
+
+#[pyfunction]
+pub(crate) fn connect(
+    py: Python<'_>,
+    url: &str,
+    connect_timeout: Seconds,
+    authority: Option<PathBuf>,
+    certificate: Option<(PathBuf, PathBuf)>,
+    user: Option<(String, String)>,
+    token: Option<String>,
+) -> PyResult<Call> {
+    let options = ConnectOptions { connect_timeout: connect_timeout.0, ..Default::default() };
+    let mut connector = Connector::new(url).options(options);
+    if let Some(file) = authority {
+        connector = connector.authority(std::path::absolute(file)?);
+    }
+    if let Some((cert, key)) = certificate {
+        connector = connector.certificate(std::path::absolute(cert)?, std::path::absolute(key)?);
+    }
+    connector = match (user, token) {
+        (Some(_), Some(_)) => return Err(refused("give a user or a token, not both")).or_raise(py),
+        (Some((name, password)), None) => connector.user(&name, &password),
+        (None, Some(token)) => connector.token(&token),
+        (None, None) => connector,
+    };
+    Place::Remote(connector).first_opening(py)
+}
+
+/// Returns the calls that close all directories, for the end of the interpreter.
+#[pyfunction]
+pub(crate) fn close_directories(py: Python<'_>) -> PyResult<Vec<Call>> {
+    let listed = std::mem::take(&mut *DIRECTORIES.lock());
+    listed.iter().filter_map(Weak::upgrade).map(|connection| connection.close(py)).collect()
+}
+
+impl Place {
+    fn first_opening(self, py: Python<'_>) -> PyResult<Call> {
+        let process = Process::current(py)?;
+        Ok(Call::new(process, async move {
+            let opened = process.local(Arc::new(self.clone().open().await?));
+            let connection = Connection { place: self, opened: Mutex::new(Some(opened)) };
+            Ok(Reply::Object(Box::new(move |py| {
+                Ok(Bound::new(py, Client::new(connection.listed()))?.into_any())
+            })))
+        }))
+    }
+
+    async fn open(self) -> psdb::Result<Opened> {
+        let here =
+            |cluster: Cluster| Opened { client: cluster.client(), host: Host::Here(cluster) };
+        Ok(match self {
+            Place::Directory { path, cache_bytes } => {
+                let options = OpenOptions { cache_bytes, ..OpenOptions::default() };
+                let shared = psdb::open_with(path, options).await?;
+                Opened { client: shared.client(), host: Host::Directory(shared) }
+            }
+            Place::Memory => here(Cluster::memory().await?),
+            Place::Nodes { masters, workers, shards, replicas } => {
+                let builder = Cluster::builder().masters(masters).workers(workers).shards(shards);
+                here(
+                    replicas
+                        .into_iter()
+                        .fold(builder, psdb::ClusterBuilder::replicas)
+                        .start()
+                        .await?,
+                )
+            }
+            Place::Remote(connector) => {
+                Opened { client: connector.connect().await?, host: Host::Remote }
+            }
+        })
+    }
+}
+
+impl Connection {
+    fn listed(self) -> Arc<Connection> {
+        let connection = Arc::new(self);
+        if let Place::Directory { .. } = connection.place {
+            let mut listed = DIRECTORIES.lock();
+            listed.retain(|other| other.strong_count() > 0);
+            listed.push(Arc::downgrade(&connection));
+        }
+        connection
+    }
+
+    /// What is open in this process.
+    pub(crate) fn opened(&self, py: Python<'_>) -> PyResult<(Process, Arc<Opened>)> {
+        if let Some(opened) = self.opened_here(py)? {
+            return Ok(opened);
+        }
+        if let Place::Memory | Place::Nodes { .. } = self.place {
+            let text = "a database in memory belongs to the process before fork; make a new one \
+                        here, or share a directory with psdb.open(path)";
+            return Err(failure::closed(py, text));
+        }
+
+        let process = Process::current(py)?;
+        let opened = crate::call::wait(py, process, Box::pin(self.place.clone().open()))?;
+        let opened = process.local(Arc::new(opened.or_raise(py)?));
+        // Another thread may have opened or closed it meanwhile.
+        if self.opened_here(py)?.is_none() {
+            *self.opened.lock() = Some(opened);
+        }
+        self.opened(py)
+    }
+
+    /// Refuses a closed connection. Returns `None` if only the parent process has it open.
+    pub(crate) fn opened_here(&self, py: Python<'_>) -> PyResult<Option<(Process, Arc<Opened>)>> {
+        let here = |it: &Local<Arc<Opened>>| it.here().map(|(process, it)| (process, it.clone()));
+        let opened = self.opened.lock().as_ref().map(here);
+        opened.ok_or_else(|| failure::closed(py, "the client is closed"))
+    }
+
+    pub(crate) fn close(&self, py: Python<'_>) -> PyResult<Call> {
+        /// How long the queries of this client get to stop on a cluster.
+        const STOP_QUERIES: Duration = Duration::from_secs(1);
+
+        let opened = self.opened.lock().take();
+        Ok(Call::new(Process::current(py)?, async move {
+            let Some((_, opened)) = opened.as_ref().and_then(Local::here) else {
+                return Ok(Reply::NONE);
+            };
+            let _too_late =
+                tokio::time::timeout(STOP_QUERIES, opened.client.queries_stopped()).await;
+            match &opened.host {
+                Host::Directory(shared) => shared.close().await?,
+                Host::Here(cluster) => cluster.close().await?,
+                Host::Remote => {}
+            }
+            Ok(Reply::NONE)
+        }))
+    }
+}

@@ -1,0 +1,190 @@
+//! `Databases`: creates, lists and deletes databases, and defines their indexes and constraints.
+
+use psdb::client::{Constraints, Expiry, IndexInfo};
+use psdb::protocol::IndexState;
+use psdb::query::Lambda;
+use pyo3::prelude::*;
+use serde_json::json;
+
+use crate::call::{Answer, Call};
+use crate::client::Client;
+use crate::input::Seconds;
+use crate::reply::{Reply, data};
+use crate::specs::Text;
+
+#[pyclass(frozen, module = "psdb._native")]
+pub(crate) struct Databases(Client);
+
+#[pymethods]
+impl Databases {
+    #[new]
+    fn new(client: &Client) -> Databases {
+        Databases(client.clone())
+    }
+
+    fn create(
+        &self,
+        py: Python<'_>,
+        name: String,
+        indexes: Vec<Vec<Text>>,
+        unique: Vec<Vec<Text>>,
+        shards: Option<u32>,
+        deny_full_scan: bool,
+        exist_ok: bool,
+    ) -> PyResult<Call> {
+        self.0.call(py, async move |client| {
+            let mut create =
+                if exist_ok { client.open_or_create(&name) } else { client.create_database(&name) };
+            for fields in indexes {
+                create = create.index_on(texts(fields)?);
+            }
+            for fields in unique {
+                create = create.unique_on(texts(fields)?);
+            }
+            if let Some(shards) = shards {
+                create = create.shards(shards);
+            }
+            if deny_full_scan { create.deny_full_scan() } else { create }.await?;
+            Ok(Reply::NONE)
+        })
+    }
+
+    fn list(&self, py: Python<'_>) -> PyResult<Call> {
+        self.0.call(py, async move |client| {
+            let mut all = Vec::new();
+            for database in client.list_databases().await? {
+                all.push(data!({
+                    "name": database.info.name,
+                    "shards": database.info.shards.len(),
+                    "documents": database.documents,
+                    "bytes": database.bytes,
+                    "deny_full_scan": database.info.deny_full_scan,
+                }));
+            }
+            Ok(Reply::List(all))
+        })
+    }
+
+    fn exists(&self, py: Python<'_>, name: String) -> PyResult<Call> {
+        self.0.call(py, async move |client| match client.get_database(&name).await {
+            Err(error) if !error.is_not_found() => Err(error.into()),
+            found => Ok(Reply::Value(found.is_ok().into())),
+        })
+    }
+
+    fn delete(&self, py: Python<'_>, name: String) -> PyResult<Call> {
+        self.0.call(py, async move |client| Ok(client.delete_database(&name).await?.into()))
+    }
+
+    fn clear(&self, py: Python<'_>, name: String) -> PyResult<Call> {
+        self.0.call(py, async move |client| Ok(client.clear_database(&name).await?.into()))
+    }
+
+    fn deny_full_scan(&self, py: Python<'_>, name: String, deny: bool) -> PyResult<Call> {
+        self.0
+            .call(py, async move |it| Ok(it.database(&name).set_deny_full_scan(deny).await?.into()))
+    }
+
+    fn create_index(
+        &self,
+        py: Python<'_>,
+        database: String,
+        fields: Vec<Text>,
+        name: Option<String>,
+        unique: bool,
+        only_if: Option<Text>,
+        background: bool,
+    ) -> PyResult<Call> {
+        self.0.call(py, async move |client| {
+            let mut create = client.database(&database).create_index_on(texts(fields)?);
+            if let Some(name) = name {
+                create = create.name(name);
+            }
+            if let Some(condition) = only_if {
+                create = create.only_if(condition.0);
+            }
+            if unique {
+                create = create.unique();
+            }
+            index(&if background { create.background() } else { create }.await?)
+        })
+    }
+
+    fn indexes(&self, py: Python<'_>, database: String) -> PyResult<Call> {
+        self.0.call(py, async move |client| {
+            let indexes = client.database(&database).list_indexes().await?;
+            indexes.iter().map(index).collect::<Result<_, _>>().map(Reply::List)
+        })
+    }
+
+    fn drop_index(&self, py: Python<'_>, database: String, name: String) -> PyResult<Call> {
+        self.0.call(py, async move |it| Ok(it.database(&database).drop_index(&name).await?.into()))
+    }
+
+    fn set_rule(
+        &self,
+        py: Python<'_>,
+        database: String,
+        name: String,
+        rule: Text,
+    ) -> PyResult<Call> {
+        self.0.call(py, async move |client| {
+            Ok(client.database(&database).set_rule(&name, rule.0).await?.into())
+        })
+    }
+
+    fn drop_rule(&self, py: Python<'_>, database: String, name: String) -> PyResult<Call> {
+        self.0.call(py, async move |it| Ok(it.database(&database).drop_rule(&name).await?.into()))
+    }
+
+    fn set_expiry(
+        &self,
+        py: Python<'_>,
+        database: String,
+        field: String,
+        after: Option<Seconds>,
+    ) -> PyResult<Call> {
+        let expiry = after.map_or_else(|| Expiry::at(&field), |age| Expiry::after(&field, age.0));
+        self.0.call(py, async move |it| Ok(it.database(&database).set_expiry(expiry).await?.into()))
+    }
+
+    fn drop_expiry(&self, py: Python<'_>, database: String) -> PyResult<Call> {
+        self.0.call(py, async move |it| Ok(it.database(&database).drop_expiry().await?.into()))
+    }
+
+    fn constraints(&self, py: Python<'_>, database: String) -> PyResult<Call> {
+        self.0.call(py, async move |it| constraints(&it.database(&database).constraints().await?))
+    }
+}
+
+/// The fields of an index. A lambda gets its values as constants.
+fn texts(fields: Vec<Text>) -> psdb::Result<Vec<String>> {
+    fields.iter().map(|field| Lambda::to_text(&field.0)).collect()
+}
+
+fn index(index: &IndexInfo) -> Answer {
+    Ok(data!({
+        "name": index.name.as_str(),
+        "fields": index.fields,
+        "ready": index.state == IndexState::Ready,
+        "entries": index.entries,
+    }))
+}
+
+fn constraints(all: &Constraints) -> Answer {
+    let unique = all.unique.iter().map(|it| {
+        let name = it.name.as_str();
+        json!({"name": name, "fields": it.fields, "only_if": it.condition, "ready": it.is_ready})
+    });
+    let rules = all.rules.iter();
+    let rules = rules.map(|it| json!({"name": it.name, "rule": it.lambda, "ready": it.is_ready}));
+    let expiry = all.expiry.as_ref().map(|it| {
+        let (field, after) = match &it.expiry {
+            Expiry::At { field } => (field, None),
+            Expiry::After { field, age } => (field, Some(age.as_secs_f64())),
+        };
+        json!({"field": field, "after": after, "backlog": it.backlog})
+    });
+    let (unique, rules): (Vec<_>, Vec<_>) = (unique.collect(), rules.collect());
+    Ok(data!({"unique": unique, "rules": rules, "expiry": expiry}))
+}

@@ -1,0 +1,203 @@
+//! `Documents`: reads and writes of the documents of one database.
+
+use bytes::Bytes;
+use psdb::client::Inserted;
+use psdb::query::PlanTree;
+use psdb::{Error, Value, operations};
+use pyo3::prelude::*;
+
+use crate::call::{Answer, Call};
+use crate::client::Client;
+use crate::failure::Failure;
+use crate::input::{Id, Json, Plain};
+use crate::process::Process;
+use crate::reply::{Reply, data};
+use crate::rows::Rows;
+use crate::specs::{Query, Steps, Write};
+
+#[pyclass(frozen, module = "psdb._native")]
+pub(crate) struct Documents {
+    client: Client,
+    name: String,
+}
+
+#[pymethods]
+impl Documents {
+    #[new]
+    fn new(client: &Client, name: String) -> Documents {
+        Documents { client: client.clone(), name }
+    }
+
+    fn insert(&self, py: Python<'_>, document: Json) -> PyResult<Call> {
+        self.call(py, async move |it| Ok(it.insert(&document.0).await?.id.as_str().into()))
+    }
+
+    fn insert_many(
+        &self,
+        py: Python<'_>,
+        documents: &Bound<'_, PyAny>,
+        atomic: bool,
+    ) -> PyResult<Call> {
+        let mut texts = Vec::new();
+        for (position, document) in documents.try_iter()?.enumerate() {
+            py.check_signals()?;
+            texts.push(Bytes::from(Json::read(&document?, Some(position))?.0));
+        }
+        self.call(py, async move |it| {
+            if atomic {
+                ids(it.insert_all_or_none(&texts).await?.into_iter().map(Ok).collect())
+            } else {
+                ids(it.insert_each(&texts).await?)
+            }
+        })
+    }
+
+    fn get(&self, py: Python<'_>, id: Id) -> PyResult<Call> {
+        self.call(py, async move |it| Ok(it.get(&id.0).await?.value.into()))
+    }
+
+    fn get_many(&self, py: Python<'_>, ids: Vec<Id>) -> PyResult<Call> {
+        let ids: Vec<_> = ids.into_iter().map(|id| id.0).collect();
+        self.call(py, async move |it| {
+            let documents = it.database().get_many(&ids).await?;
+            Ok(Reply::List(documents.into_iter().map(Reply::from).collect()))
+        })
+    }
+
+    fn get_by(&self, py: Python<'_>, index: String, value: Plain) -> PyResult<Call> {
+        self.call(py, async move |it| Ok(it.get_by(&index, &value.0).await?.into()))
+    }
+
+    fn upsert_by(&self, py: Python<'_>, index: String, fields: Json) -> PyResult<Call> {
+        self.call(py, async move |it| Ok(it.upsert_by(&index, &fields.0).await?.id.as_str().into()))
+    }
+
+    fn write_one(&self, py: Python<'_>, id: Id, write: Write) -> PyResult<Call> {
+        self.call(py, async move |it| Ok(it.write_one(&id.0, write.0).await?.1.into()))
+    }
+
+    fn write_first(&self, py: Python<'_>, query: Query, write: Write) -> PyResult<Call> {
+        self.call(py, async move |it| Ok(it.write_first(query.0, write.0).await?.into()))
+    }
+
+    /// Returns how many documents were changed, and the skipped ones.
+    fn write_all(&self, py: Python<'_>, query: Query, write: Write) -> PyResult<Call> {
+        self.call(py, async move |it| {
+            let done = it.write_all(query.0, write.0).await?;
+            Ok(Reply::List(vec![done.changed.into(), done.skipped.into()]))
+        })
+    }
+
+    /// Returns the count, and the skipped documents.
+    fn count(&self, py: Python<'_>, query: Query) -> PyResult<Call> {
+        self.call(py, async move |it| {
+            let counted = it.count(query.0).await?.value;
+            Ok(Reply::List(vec![counted.count.into(), counted.skipped.into()]))
+        })
+    }
+
+    fn find(&self, py: Python<'_>, query: Query) -> PyResult<Call> {
+        let ((process, it), client) = (self.documents(py)?, self.client.clone());
+        let work = async move { Rows::first(process, client, it.find(query.0).await?).await };
+        Ok(Call::new(process, work))
+    }
+
+    fn pipeline(&self, py: Python<'_>, steps: Steps) -> PyResult<Call> {
+        let ((process, it), client) = (self.documents(py)?, self.client.clone());
+        let work = async move { Rows::first(process, client, it.pipeline(steps.0).await?).await };
+        Ok(Call::new(process, work))
+    }
+
+    /// Returns the results, the token of the next page, and the skipped documents.
+    fn page(
+        &self,
+        py: Python<'_>,
+        query: Query,
+        size: u64,
+        token: Option<String>,
+    ) -> PyResult<Call> {
+        self.call(py, async move |it| {
+            let page = it.page(query.0, size, token).await?.value.map(Reply::from);
+            let token = page.next_token.as_deref().map_or(Reply::NONE, Reply::from);
+            Ok(Reply::List(vec![Reply::List(page.results), token, page.skipped.into()]))
+        })
+    }
+
+    fn explain(&self, py: Python<'_>, query: Query, analyze: bool) -> PyResult<Call> {
+        self.call(py, async move |it| Ok(plan(&it.explain(query.0, analyze).await?)))
+    }
+
+    fn explain_pipeline(&self, py: Python<'_>, steps: Steps, analyze: bool) -> PyResult<Call> {
+        self.call(py, async move |it| Ok(plan(&it.explain_pipeline(steps.0, analyze).await?)))
+    }
+
+    fn describe(&self, py: Python<'_>, limit: u64, examples: usize) -> PyResult<Call> {
+        self.call(py, async move |it| {
+            let described = it.describe(limit, examples, &mut |_| {}).await?;
+            let mut fields = Vec::new();
+            for field in described.fields() {
+                let examples = field.examples.iter().map(|json| example(json));
+                fields.push(data!({
+                    "name": field.name(),
+                    "documents": field.documents,
+                    "types": field.types(),
+                    "examples": examples.collect::<Vec<_>>(),
+                }));
+            }
+            Ok(Reply::List(fields))
+        })
+    }
+}
+
+impl Documents {
+    fn documents(&self, py: Python<'_>) -> PyResult<(Process, operations::Documents)> {
+        self.client.documents(py, &self.name)
+    }
+
+    fn call<F>(
+        &self,
+        py: Python<'_>,
+        work: impl FnOnce(operations::Documents) -> F,
+    ) -> PyResult<Call>
+    where
+        F: Future<Output = Answer> + Send + 'static,
+    {
+        let (process, documents) = self.documents(py)?;
+        Ok(Call::new(process, work(documents)))
+    }
+}
+
+/// The ids of inserted documents, or the first error with the result of each document.
+fn ids(results: Vec<psdb::Result<Inserted>>) -> Answer {
+    let changed = results.iter().filter(|result| result.is_ok()).count() as u64;
+    let first = results.iter().find_map(|result| result.as_ref().err()).cloned();
+    let each = |result: psdb::Result<Inserted>| match result {
+        Ok(inserted) => inserted.id.as_str().into(),
+        Err(error) => Reply::Exception(error.into()),
+    };
+    let results = Reply::List(results.into_iter().map(each).collect());
+    let error = match first {
+        None => return Ok(results),
+        Some(error) if changed == 0 => error,
+        Some(error) => Error::PartlyDone { changed, cause: Box::new(error) },
+    };
+    Err(Failure::from(error).with("results", results))
+}
+
+/// The text of a plan, and the same as data.
+fn plan(tree: &PlanTree) -> Reply {
+    fn step(tree: &PlanTree) -> Value {
+        Value::Object(vec![
+            ("step".into(), tree.step.as_str().into()),
+            ("text".into(), tree.text.as_str().into()),
+            ("facts".into(), Value::Object(tree.facts.clone())),
+            ("inputs".into(), Value::Array(tree.inputs.iter().map(step).collect())),
+        ])
+    }
+    Reply::List(vec![tree.to_string().as_str().into(), Reply::Value(step(tree))])
+}
+
+/// The value of an example. One that was cut stays a text.
+fn example(json: &str) -> Value {
+    serde_json::from_str(json).unwrap_or_else(|_| json.into())
+}

@@ -1,0 +1,253 @@
+//! `Files`: import, export, backup and restore.
+
+use std::path::PathBuf;
+
+use psdb::files::{
+    ColumnType, Export, ExportOptions, Form, Header, Import, ImportEvent, ImportOptions,
+    ImportSummary, Mark, OnConflict,
+};
+use psdb::{Cluster, Result};
+use pyo3::prelude::*;
+use serde_json::json;
+
+use crate::call::{Answer, Call};
+use crate::client::Client;
+use crate::failure::{Failure, OrRaise as _, refused};
+use crate::process::Process;
+use crate::reply::{Reply, data};
+use crate::specs::Steps;
+
+/// How many refused documents, and how many notes, the report of an import lists.
+const LISTED: usize = 100;
+
+#[pyclass(frozen, module = "psdb._native")]
+pub(crate) struct Files(Client);
+
+/// The options of an import. An empty `quote` or `thousands` says that there is none, and so does
+/// `header_line` 0.
+#[derive(FromPyObject)]
+#[pyo3(from_item_all)]
+struct Options {
+    format: Option<String>,
+    encoding: Option<String>,
+    on_conflict: String,
+    skip: u64,
+    sort: bool,
+    keep_metadata: bool,
+    stop_on_error: bool,
+    dry_run: bool,
+    json_path: Option<String>,
+    features: bool,
+    keep_extended_json: bool,
+    nan_as_text: bool,
+    sheet: Option<String>,
+    delimiter: Option<char>,
+    quote: Option<String>,
+    header_line: Option<u64>,
+    decimal: Option<char>,
+    thousands: Option<String>,
+    null: Option<Vec<String>>,
+    types: Vec<(String, String)>,
+}
+
+#[pymethods]
+impl Files {
+    #[new]
+    fn new(client: &Client) -> Files {
+        Files(client.clone())
+    }
+
+    fn import_file(
+        &self,
+        py: Python<'_>,
+        database: Option<String>,
+        path: PathBuf,
+        options: Options,
+    ) -> PyResult<Call> {
+        let is_dry = options.dry_run;
+        let import = Import::from_path(&path).options(options.checked().or_raise(py)?);
+        self.0.call(py, async move |client| {
+            let (mut errors, mut notes) = (Vec::new(), Vec::new());
+            let import = import.on_event(|event| match event {
+                ImportEvent::Failed(it) if errors.len() < LISTED => {
+                    errors.push(json!({"line": it.line, "message": it.error.to_string()}));
+                }
+                ImportEvent::Note { text, .. } if notes.len() < LISTED => notes.push(text),
+                ImportEvent::Expiry { database, index, command } => notes.push(format!(
+                    "the expiry of '{index}' in '{database}' is not set; in the shell: {command}"
+                )),
+                _ => {}
+            });
+            let ended = if is_dry {
+                import.dry_run().await
+            } else {
+                import.run(&client, database.as_deref()).await
+            };
+            let error = match ended {
+                Ok(summary) => return report(&summary, &errors, &notes),
+                Err(error) => error,
+            };
+
+            let done = report(&error.summary, &errors, &notes)?;
+            let changed = error.summary.imported();
+            let message = format!("{}: {}", path.display(), error.cause);
+            let failure = Failure::of_file(error.cause, message);
+            let failure =
+                if changed + error.uncertain > 0 { failure.after(changed) } else { failure };
+            Err(failure.with("report", done).with("skip", error.resume.skip.into()))
+        })
+    }
+
+    /// Returns how many results were written, the skipped documents, and notes.
+    fn export(
+        &self,
+        py: Python<'_>,
+        database: &str,
+        steps: Option<Steps>,
+        path: PathBuf,
+        format: Option<String>,
+        for_spreadsheets: bool,
+    ) -> PyResult<Call> {
+        let mut options = ExportOptions::default();
+        options.format = format.as_deref().map(form).transpose().or_raise(py)?;
+        options.for_spreadsheets = for_spreadsheets;
+        let (process, documents) = self.0.documents(py, database)?;
+        Ok(Call::new(process, async move {
+            let export = Export::of(&documents).options(options);
+            let export = steps.into_iter().fold(export, |export, steps| export.pipeline(steps.0));
+            let done = export.to_path(&path).await.map_err(|error| {
+                let message = format!("{}: {error}", path.display());
+                Failure::of_file(error, message)
+            })?;
+            Ok(Reply::List(vec![done.written.into(), done.skipped.into(), data!(done.notes)]))
+        }))
+    }
+
+    fn backup(&self, py: Python<'_>, directory: PathBuf) -> PyResult<Call> {
+        self.0.call(py, async move |client| {
+            let done = client.backup_to(directory).await?;
+            let damaged = done.damaged_files.iter().map(|path| path.display().to_string());
+            Ok(data!({
+                "number": done.number,
+                "partial": done.is_partial,
+                "databases": done.databases,
+                "users": done.users,
+                "documents": done.documents,
+                "bytes": done.bytes,
+                "written_bytes": done.written_bytes,
+                "damaged_files": damaged.collect::<Vec<_>>(),
+            }))
+        })
+    }
+
+    fn restore(
+        &self,
+        py: Python<'_>,
+        directory: PathBuf,
+        number: Option<u64>,
+        databases: Vec<String>,
+    ) -> PyResult<Call> {
+        self.0.call(py, async move |client| {
+            let restore = client.restore_from(directory).databases(databases);
+            let done = number.into_iter().fold(restore, psdb::client::Restore::number).await?;
+            Ok(data!({
+                "number": done.number,
+                "partial": done.is_partial,
+                "databases": done.databases,
+                "users": done.users,
+                "users_left_out": done.users_left_out.map(|why| why.to_string()),
+                "constraints_left_out": done.constraints_left_out,
+                "documents": done.documents,
+                "bytes": done.bytes,
+            }))
+        })
+    }
+
+    fn abandon_restore(&self, py: Python<'_>) -> PyResult<Call> {
+        self.0.call(py, async move |it| Ok(data!(it.abandon_restore().await?.unwrap_or_default())))
+    }
+}
+
+#[pyfunction]
+pub(crate) fn verify_backup(py: Python<'_>, directory: PathBuf) -> PyResult<Call> {
+    Ok(Call::new(Process::current(py)?, async move {
+        let done = Cluster::verify_backup(directory).await?;
+        let databases = done.databases.iter().map(|(name, count)| (name.clone(), json!(count)));
+        Ok(data!({
+            "number": done.number,
+            "partial": done.is_partial,
+            "began_at": done.began_at.to_string(),
+            "databases": databases.collect::<serde_json::Map<_, _>>(),
+            "bytes": done.bytes,
+        }))
+    }))
+}
+
+impl Options {
+    fn checked(self) -> Result<ImportOptions> {
+        let mut options = ImportOptions::default();
+        options.format = self.format.as_deref().map(form).transpose()?;
+        options.encoding = self.encoding;
+        options.on_conflict = OnConflict::named(&self.on_conflict)
+            .ok_or_else(|| refused("on_conflict is 'error', 'skip', 'replace' or 'merge'"))?;
+        options.skip = self.skip;
+        options.sort = self.sort;
+        options.keep_metadata = self.keep_metadata;
+        options.stop_on_error = self.stop_on_error;
+        options.path = self.json_path;
+        options.features = self.features;
+        options.keep_extended_json = self.keep_extended_json;
+        options.nan_as_text = self.nan_as_text;
+        options.sheet = self.sheet;
+
+        let csv = &mut options.csv;
+        csv.delimiter = self.delimiter;
+        csv.quote = mark("quote", self.quote)?;
+        csv.header = match self.header_line {
+            None => Header::Detected,
+            Some(0) => Header::None,
+            Some(line) => Header::Line(line),
+        };
+        csv.decimal = self.decimal;
+        csv.thousands = mark("thousands", self.thousands)?;
+        csv.null_words = self.null;
+        for (column, name) in self.types {
+            let kind = ColumnType::named(&name)
+                .ok_or_else(|| refused("a type is 'text', 'number', 'boolean' or 'json'"))?;
+            csv.types.push((column, kind));
+        }
+        Ok(options)
+    }
+}
+
+fn form(name: &str) -> Result<Form> {
+    Form::named(name).ok_or_else(|| refused(format!("there is no format '{name}'")))
+}
+
+fn mark(option: &str, text: Option<String>) -> Result<Mark> {
+    match text.as_deref() {
+        None => Ok(Mark::Detected),
+        Some("") => Ok(Mark::None),
+        Some(text) => text
+            .parse()
+            .map(Mark::Char)
+            .map_err(|_| refused(format!("{option} is one character, or '' for none"))),
+    }
+}
+
+fn report(summary: &ImportSummary, errors: &[serde_json::Value], notes: &[String]) -> Answer {
+    let fields = summary.fields.iter().map(|field| {
+        (field.name.clone(), json!(field.types.iter().map(|(name, _)| name).collect::<Vec<_>>()))
+    });
+    Ok(data!({
+        "read": summary.read,
+        "inserted": summary.inserted,
+        "changed": summary.changed,
+        "kept": summary.kept,
+        "failed": summary.failed,
+        "errors": errors,
+        "notes": notes,
+        "databases": summary.databases,
+        "fields": fields.collect::<serde_json::Map<_, _>>(),
+    }))
+}

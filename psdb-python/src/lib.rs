@@ -1,0 +1,61 @@
+//! `psdb._native`: the operations of PSDB for the Python package in `python/psdb`.
+//!
+//! ```text
+//! Python objects ─► `input` ─► a method of `Client` ─► `Call` ─► `Reply` ─► Python objects
+//!                                                       ├ wait: on this thread, without the GIL
+//!                                                       └ start: as a task, which rings a `Bell`
+//! ```
+//! A method only decodes its arguments and returns a call. So blocking code and `asyncio` use the
+//! same methods. Lambdas arrive as text with values; the Python package translates real ones.
+//!
+//! Invariants:
+//! 1. No thread of PSDB runs Python code or waits for the GIL.
+//! 2. What a process has made is neither used nor dropped in a child after `fork` (`process`).
+
+// PyO3 passes most arguments by value, and Python names them.
+#![allow(clippy::needless_pass_by_value, clippy::too_many_arguments)]
+
+mod administration;
+mod bell;
+mod call;
+mod client;
+mod connection;
+mod databases;
+mod documents;
+mod failure;
+mod faults;
+mod files;
+mod input;
+mod process;
+mod reply;
+mod rows;
+mod specs;
+mod transactions;
+mod users;
+
+use pyo3::prelude::*;
+
+#[pymodule(name = "_native")]
+fn native(module: &Bound<'_, PyModule>) -> PyResult<()> {
+    process::watch_forks(module.py())?;
+    module.add("VERSION", env!("CARGO_PKG_VERSION"))?;
+    module.add_class::<bell::Bell>()?;
+    module.add_class::<client::Client>()?;
+    module.add_class::<documents::Documents>()?;
+    module.add_class::<databases::Databases>()?;
+    module.add_class::<administration::Administration>()?;
+    module.add_class::<users::Users>()?;
+    module.add_class::<files::Files>()?;
+    module.add_class::<faults::Faults>()?;
+    module.add_class::<transactions::Transaction>()?;
+    module.add_class::<transactions::Attempts>()?;
+    module.add_function(wrap_pyfunction!(connection::open, module)?)?;
+    module.add_function(wrap_pyfunction!(connection::memory, module)?)?;
+    module.add_function(wrap_pyfunction!(connection::cluster, module)?)?;
+    module.add_function(wrap_pyfunction!(connection::connect, module)?)?;
+    module.add_function(wrap_pyfunction!(connection::close_directories, module)?)?;
+    module.add_function(wrap_pyfunction!(files::verify_backup, module)?)?;
+    #[cfg(debug_assertions)]
+    module.add_function(wrap_pyfunction!(call::planted_panic, module)?)?;
+    Ok(())
+}

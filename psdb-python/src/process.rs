@@ -1,0 +1,90 @@
+//! The runtime of this process, and values that belong to it.
+//!
+//! A child of `fork` has the memory of its parent, but none of its threads. It gets a runtime of
+//! its own. The values of the parent may hold locks that no thread will release, and dropping them
+//! could change the parent's files. So the child leaks them.
+
+use parking_lot::Mutex;
+use psdb::Shared;
+use pyo3::prelude::*;
+use pyo3::types::{PyCFunction, PyDict};
+use tokio::runtime::{Builder, Runtime};
+
+use crate::failure;
+
+/// It is locked only with the GIL, which a thread that forks has too.
+static CURRENT: Mutex<Option<Process>> = Mutex::new(None);
+
+/// A process with its runtime. The runtime is never stopped.
+#[derive(Clone, Copy)]
+pub(crate) struct Process {
+    id: u32,
+    pub(crate) runtime: &'static Runtime,
+}
+
+/// A value that only its process uses, and drops inside its runtime.
+pub(crate) struct Local<T> {
+    process: Process,
+    value: Option<T>,
+}
+
+/// Has Python tell the library about each `fork`, so that no child keeps a directory locked.
+pub(crate) fn watch_forks(py: Python<'_>) -> PyResult<()> {
+    let hooks = PyDict::new(py);
+    for (when, hook) in [
+        ("before", Shared::before_fork as fn()),
+        ("after_in_parent", Shared::after_fork_in_parent),
+        ("after_in_child", Shared::after_fork_in_child),
+    ] {
+        hooks.set_item(when, PyCFunction::new_closure(py, None, None, move |_, _| hook())?)?;
+    }
+    py.import("os")?.call_method("register_at_fork", (), Some(&hooks)).map(drop)
+}
+
+impl Process {
+    /// This process. The first call starts its runtime.
+    pub(crate) fn current(_: Python<'_>) -> PyResult<Process> {
+        let mut current = CURRENT.lock();
+        if let Some(process) = current.filter(Process::is_current) {
+            return Ok(process);
+        }
+        let runtime = Builder::new_multi_thread().thread_name("psdb").enable_all().build()?;
+        let process = Process { id: std::process::id(), runtime: Box::leak(Box::new(runtime)) };
+        Ok(*current.insert(process))
+    }
+
+    pub(crate) fn is_current(&self) -> bool {
+        self.id == std::process::id()
+    }
+
+    pub(crate) fn local<T>(self, value: T) -> Local<T> {
+        Local { process: self, value: Some(value) }
+    }
+}
+
+impl<T> Local<T> {
+    /// The value, unless this is a child of its process.
+    pub(crate) fn here(&self) -> Option<(Process, &T)> {
+        let value = self.value.as_ref().filter(|_| self.process.is_current())?;
+        Some((self.process, value))
+    }
+
+    /// The value, or an exception that says that `what` has to be made again in a child.
+    pub(crate) fn get(&self, py: Python<'_>, what: &str) -> PyResult<(Process, &T)> {
+        self.here().ok_or_else(|| {
+            let text = format!("{what} belongs to the process before fork; make a new one here");
+            failure::closed(py, text)
+        })
+    }
+}
+
+impl<T> Drop for Local<T> {
+    fn drop(&mut self) {
+        if self.process.is_current() {
+            let _inside = self.process.runtime.enter();
+            self.value = None;
+        } else {
+            std::mem::forget(self.value.take());
+        }
+    }
+}

@@ -1,0 +1,132 @@
+//! `Reply`: the result of a call, and the Python objects that it becomes.
+
+use psdb::codec::ValueRef;
+use psdb::protocol::SkippedDocuments;
+use psdb::{Document, Value};
+use pyo3::prelude::*;
+use pyo3::types::{PyDict, PyList, PyString};
+use pyo3::{IntoPyObjectExt as _, PyClass};
+
+use crate::failure::Failure;
+
+type Make = dyn for<'py> FnOnce(Python<'py>) -> PyResult<Bound<'py, PyAny>> + Send;
+
+/// A result. It holds no Python object, so any thread can make and drop it.
+pub(crate) enum Reply {
+    Value(Value),
+    Document(Document),
+    List(Vec<Reply>),
+    /// An exception that is returned, not raised.
+    Exception(Failure),
+    /// An object of one of the classes of this module.
+    Object(Box<Make>),
+}
+
+/// A reply in the syntax of JSON.
+macro_rules! data {
+    ($($json:tt)+) => {
+        $crate::reply::Reply::Value(psdb::Value::from_serialize(&serde_json::json!($($json)+))?)
+    };
+}
+pub(crate) use data;
+
+impl Reply {
+    pub(crate) const NONE: Reply = Reply::Value(Value::Null);
+
+    pub(crate) fn object<T>(object: T) -> Reply
+    where
+        T: PyClass + Into<PyClassInitializer<T>> + Send,
+    {
+        Reply::Object(Box::new(move |py| Ok(Bound::new(py, object)?.into_any())))
+    }
+
+    pub(crate) fn into_python(self, py: Python<'_>) -> PyResult<Bound<'_, PyAny>> {
+        match self {
+            Reply::Value(value) => of_value(py, &value),
+            Reply::Document(document) => of_stored(py, ValueRef::Object(document.encoded().root())),
+            Reply::List(items) => list(py, items.into_iter().map(|item| item.into_python(py))),
+            Reply::Exception(failure) => failure.raised(py).into_value(py).into_bound_py_any(py),
+            Reply::Object(make) => make(py),
+        }
+    }
+}
+
+impl From<()> for Reply {
+    fn from((): ()) -> Reply {
+        Reply::NONE
+    }
+}
+
+impl From<u64> for Reply {
+    fn from(number: u64) -> Reply {
+        Reply::Value(number.into())
+    }
+}
+
+impl From<&str> for Reply {
+    fn from(text: &str) -> Reply {
+        Reply::Value(text.into())
+    }
+}
+
+impl From<Option<Document>> for Reply {
+    fn from(document: Option<Document>) -> Reply {
+        document.map_or(Reply::NONE, Reply::Document)
+    }
+}
+
+/// `None`, or the count with the id and the exception of the first.
+impl From<SkippedDocuments> for Reply {
+    fn from(skipped: SkippedDocuments) -> Reply {
+        if skipped.count == 0 {
+            return Reply::NONE;
+        }
+        let (id, raised) = skipped.first.as_ref().map_or(("", ""), |(id, it)| (id.as_str(), it));
+        Reply::List(vec![skipped.count.into(), id.into(), raised.into()])
+    }
+}
+
+fn of_stored<'py>(py: Python<'py>, value: ValueRef<'_>) -> PyResult<Bound<'py, PyAny>> {
+    match value {
+        ValueRef::Str(text) => Ok(PyString::new(py, text).into_any()),
+        ValueRef::Array(items) => list(py, items.iter().map(|item| of_stored(py, item))),
+        ValueRef::Object(fields) => dict(py, fields.iter().map(|(k, v)| (k, of_stored(py, v)))),
+        simple => of_value(py, &simple.to_value()),
+    }
+}
+
+fn of_value<'py>(py: Python<'py>, value: &Value) -> PyResult<Bound<'py, PyAny>> {
+    match value {
+        Value::Null => Ok(py.None().into_bound(py)),
+        Value::Bool(truth) => truth.into_bound_py_any(py),
+        // The stable ABI makes an integer of 128 bits from two.
+        Value::Int(number) => i64::try_from(*number)
+            .map_or_else(|_| number.into_bound_py_any(py), |small| small.into_bound_py_any(py)),
+        Value::Float(number) => number.into_bound_py_any(py),
+        Value::String(text) => Ok(PyString::new(py, text).into_any()),
+        Value::Array(items) => list(py, items.iter().map(|item| of_value(py, item))),
+        Value::Object(fields) => dict(py, fields.iter().map(|(k, v)| (&**k, of_value(py, v)))),
+    }
+}
+
+fn list<'py>(
+    py: Python<'py>,
+    items: impl Iterator<Item = PyResult<Bound<'py, PyAny>>>,
+) -> PyResult<Bound<'py, PyAny>> {
+    let list = PyList::empty(py);
+    for item in items {
+        list.append(item?)?;
+    }
+    Ok(list.into_any())
+}
+
+fn dict<'py, 'n>(
+    py: Python<'py>,
+    fields: impl Iterator<Item = (&'n str, PyResult<Bound<'py, PyAny>>)>,
+) -> PyResult<Bound<'py, PyAny>> {
+    let dict = PyDict::new(py);
+    for (name, value) in fields {
+        dict.set_item(name, value?)?;
+    }
+    Ok(dict.into_any())
+}

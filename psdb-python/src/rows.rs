@@ -1,0 +1,109 @@
+//! `Rows`: the results of a query, which Python fetches in batches.
+
+use std::sync::Arc;
+
+use futures_util::FutureExt as _;
+use psdb::operations::{self, Row};
+use psdb::{Error, Value};
+use pyo3::prelude::*;
+use tokio::sync::Mutex;
+
+use crate::call::{Answer, Call};
+use crate::client::Client;
+use crate::process::{Local, Process};
+use crate::reply::Reply;
+
+/// A batch ends with this many results, or after this many bytes.
+const BATCH_ROWS: usize = 256;
+const BATCH_BYTES: usize = 1 << 20;
+
+/// The results after a batch. Dropping them stops the query.
+#[pyclass(frozen, module = "psdb._native")]
+pub(crate) struct Rows {
+    client: Client,
+    rest: Local<Arc<Mutex<Rest>>>,
+}
+
+struct Rest {
+    rows: operations::Rows,
+    /// It came after the results of the last batch.
+    error: Option<Error>,
+}
+
+#[pymethods]
+impl Rows {
+    /// Returns the next results, whether more may follow, and the skipped documents.
+    fn fetch(&self, py: Python<'_>) -> PyResult<Call> {
+        let (process, rest) = self.rest.get(py, "this query")?;
+        self.client.check_open(py)?;
+        let rest = rest.clone();
+        Ok(Call::new(process, async move {
+            let mut rest = rest.lock().await;
+            let (batch, has_more) = rest.batch().await?;
+            Ok(Reply::List(vec![batch, Reply::Value(has_more.into()), rest.rows.skipped().into()]))
+        }))
+    }
+}
+
+impl Rows {
+    /// Returns the first results, the `Rows` of the others or `None`, and the skipped documents.
+    pub(crate) async fn first(process: Process, client: Client, rows: operations::Rows) -> Answer {
+        let mut rest = Rest { rows, error: None };
+        let (batch, has_more) = rest.batch().await?;
+        let skipped = rest.rows.skipped().into();
+        let more =
+            has_more.then(|| Rows { client, rest: process.local(Arc::new(Mutex::new(rest))) });
+        Ok(Reply::List(vec![batch, more.map_or(Reply::NONE, Reply::object), skipped]))
+    }
+}
+
+impl Rest {
+    /// Waits for one result, and adds those that need no waiting.
+    async fn batch(&mut self) -> psdb::Result<(Reply, bool)> {
+        if let Some(error) = self.error.take() {
+            return Err(error);
+        }
+        let mut batch = Vec::new();
+        let mut bytes = 0;
+        let mut next = Some(Ok(self.rows.next().await?));
+        let has_more = loop {
+            match next {
+                None => break true,
+                Some(Ok(None)) => break false,
+                Some(Err(error)) => {
+                    self.error = Some(error);
+                    break true;
+                }
+                Some(Ok(Some(row))) => {
+                    bytes += match &row {
+                        Row::Document(document) => document.encoded().bytes().len(),
+                        Row::Value(value) => size_bytes(value),
+                    };
+                    batch.push(row.into());
+                }
+            }
+            let has_room = batch.len() < BATCH_ROWS && bytes < BATCH_BYTES;
+            next = if has_room { self.rows.next().now_or_never() } else { None };
+        };
+        Ok((Reply::List(batch), has_more))
+    }
+}
+
+impl From<Row> for Reply {
+    fn from(row: Row) -> Reply {
+        match row {
+            Row::Document(document) => Reply::Document(document),
+            Row::Value(value) => Reply::Value(value),
+        }
+    }
+}
+
+fn size_bytes(value: &Value) -> usize {
+    size_of::<Value>()
+        + match value {
+            Value::String(text) => text.len(),
+            Value::Array(items) => items.iter().map(size_bytes).sum(),
+            Value::Object(fields) => fields.iter().map(|(k, v)| k.len() + size_bytes(v)).sum(),
+            _ => 0,
+        }
+}
