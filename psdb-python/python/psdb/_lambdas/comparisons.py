@@ -1,0 +1,172 @@
+"""Translates comparisons, so that they have Python's result and an index can serve them.
+
+A field is compared with the stored form of the other side. Where Python would raise and the stored
+forms would not, a condition precedes the comparison that is true or raises. The planner ignores it.
+"""
+
+from __future__ import annotations
+
+from datetime import date, datetime
+
+from .._values import own_time_text
+from .refusal import Refusal
+from .shapes import (
+    COLLECTIONS,
+    MOMENTS,
+    NONE,
+    SCALARS,
+    Computed,
+    Moment,
+    Named,
+    Shape,
+    Unknown,
+    has_live,
+    is_coded,
+    is_decimal,
+    is_enum,
+    item_of,
+)
+from .terms import Term, check_order, hashable, live, moment, stored
+
+
+def compare(left: Term, operator: str, right: Term, is_required: bool) -> list[str]:
+    """Returns conditions that together are `left operator right`.
+
+    `is_required` says that the lambda is false if this is false.
+    """
+    if operator in ("is", "is not"):
+        if NONE in (left.shape, right.shape) or not (is_enum(left.shape) or is_enum(right.shape)):
+            return [f"{left.text} {operator} {right.text}"]
+        operator = "==" if operator == "is" else "!="
+    if operator in ("in", "not in"):
+        return _membership(left, operator, right, is_required)
+
+    is_order = operator not in ("==", "!=")
+    check_comparable(left.shape, right.shape)
+    if is_order:
+        check_order(left.shape)
+        check_order(right.shape)
+
+    checks: list[str] = []
+    if _is_field(left) and _is_outside_time(right):
+        checks, right = _time_for(left, right, is_order)
+    elif _is_field(right) and _is_outside_time(left):
+        checks, left = _time_for(right, left, is_order)
+    else:
+        left, right = _same_form(left, right, is_order)
+    return [*checks, f"{left.text} {operator} {right.text}"]
+
+
+def check_comparable(a: Shape, b: Shape) -> None:
+    """Refuses values that are never equal in Python, though their stored forms may be."""
+    if a.kind in COLLECTIONS and b.kind in COLLECTIONS:
+        is_row = len(a.parts) == len(b.parts)
+        for pair in zip(a.parts, b.parts, strict=True) if is_row else [(item_of(a), item_of(b))]:
+            check_comparable(*pair)
+
+    for one, other in ((a, b), (b, a)):
+        if other.kind in (one.kind, Unknown, NONE.kind):
+            continue
+        if is_decimal(one):
+            fits = other.kind in (int, bool, Computed, Named)
+        elif one.kind in MOMENTS:
+            fits = other.kind in MOMENTS
+        else:
+            fits = not is_coded(one)
+        if not fits:
+            names: dict[type, str] = {Moment: "datetime", Computed: "another type"}
+            first, second = (names.get(it.kind, it.kind.__name__) for it in (one, other))
+            raise Refusal(
+                f"this compares {first} with {second}, which Python does not compare as their "
+                f"stored forms; use {first} on both sides"
+            )
+
+
+def _is_field(term: Term) -> bool:
+    is_text = term.shape.kind in (Unknown, *MOMENTS) and term.shape.is_stored
+    return is_text and not term.encoded
+
+
+def _is_outside_time(term: Term) -> bool:
+    return term.shape.kind in MOMENTS and term.encoded is not None
+
+
+def _time_for(field: Term, time: Term, is_order: bool) -> tuple[list[str], Term]:
+    """Returns the conditions for a field that is compared with a time, and the time's text."""
+    is_aware = time.shape.kind is datetime and time.shape.detail != "naive"
+    if field.is_own_time and is_aware and time.encoded:
+        return [], Term(time.encoded(own_time_text), time.shape)
+    if not is_order:
+        return [], time
+
+    # Python does not order naive times, aware times and dates among each other.
+    kind = "date" if time.shape.kind is date else "datetime"
+    least = f"{kind}.min.replace(tzinfo=timezone.utc)" if is_aware else f"{kind}.min"
+    return [f"{kind}.fromisoformat({field.text}) >= {least}"], time
+
+
+def _same_form(a: Term, b: Term, is_order: bool) -> tuple[Term, Term]:
+    kinds = {a.shape.kind, b.shape.kind}
+    if kinds & {*MOMENTS}:
+        is_live = not (a.shape.is_stored and b.shape.is_stored) and Unknown not in kinds
+        if is_order:
+            return moment(a), moment(b)
+        if is_live:
+            return live(a, keeps_none=True), live(b, keeps_none=True)
+        return stored(_as_time(a)), stored(_as_time(b))
+
+    if set in kinds:
+        if Unknown in kinds and not is_order:
+            raise Refusal("a stored set is a list; write set(...) around the field")
+        return live(a, keeps_none=True), live(b, keeps_none=True)
+    if kinds == {list, tuple} or (tuple in kinds and kinds & {Computed, *SCALARS}):
+        return live(a, keeps_none=True), live(b, keeps_none=True)
+
+    has_times = has_live(a.shape, MOMENTS) or has_live(b.shape, MOMENTS)
+    if _layout(a.shape) == _layout(b.shape) and not has_times:
+        return a, b
+    return stored(a), stored(b)
+
+
+def _layout(shape: Shape) -> object:
+    """Where a value has live tuples and sets."""
+    parts = [_layout(part) for part in shape.parts]
+    return shape.is_stored and all(it is True for it in parts) or (shape.is_stored, parts)
+
+
+def _as_time(term: Term) -> Term:
+    return term._replace(shape=Shape(datetime)) if term.is_own_time else term
+
+
+def _membership(item: Term, operator: str, container: Term, is_required: bool) -> list[str]:
+    shape = container.shape
+    if shape.kind not in (*COLLECTIONS, dict, Unknown):
+        return [f"{live(item).text} {operator} {live(container).text}"]
+
+    inside = item_of(shape)
+    check_comparable(item.shape, inside)
+    if inside.kind in MOMENTS:
+        item = _as_time(item)
+
+    checks = []
+    is_hashed = shape.kind in (set, dict)
+    if is_hashed and container.encoded:
+        # An index serves a list. Only the keys of a dict matter.
+        keys = container.encoded(set) if shape.kind is dict else container.text
+        container = Term(keys, Shape(set, (inside,)))
+    if container.shape.kind is set and container.shape.is_stored:
+        # A set raises for a list or a dict.
+        may_be_list = item.shape.kind in (Unknown, list, dict) and inside.kind is not tuple
+        if may_be_list and not (is_required and operator == "in"):
+            checks.append(f"{{{item.text}}}")
+
+    is_computed_set = container.shape.kind is set and not container.shape.is_stored
+    if container.shape.kind is dict or (is_computed_set and container.elements is None):
+        item = hashable(item)
+    elif inside.kind in (Computed, *SCALARS) and item.shape.kind in (tuple, set):
+        item = live(item)
+    else:
+        item = stored(item)
+        if has_live(inside, (Moment, *COLLECTIONS)):
+            container = stored(container._replace(shape=Shape(list, (inside,), False)))
+    return [*checks, f"{item.text} {operator} {container.text}"]

@@ -1,0 +1,301 @@
+"""What the translation knows about a value: its type in Python, and its form in PSDB.
+
+A value is in its *stored* form (a time is a text, a set is a list), or *live*: PSDB has it as the
+same type as Python. Shapes come from the annotations of a model, and from outside values.
+"""
+
+from __future__ import annotations
+
+import builtins
+import datetime as datetime_module
+import functools
+import math
+import re
+import types
+import typing
+from collections.abc import Iterable, Iterator, Mapping, Set, ValuesView
+from datetime import UTC, date, datetime, time, timedelta, timezone
+from enum import Enum
+from typing import Any, NamedTuple
+
+from .._models import is_model, parts_of
+from .._values import is_a, plain
+from .refusal import Refusal
+
+
+class Shape(NamedTuple):
+    """The type of a value, and its form."""
+
+    #: A class of Python, or one of the classes below.
+    kind: type
+    #: The items of a collection, each item of a tuple, or the keys and the values of a dict.
+    parts: tuple[Shape, ...] = ()
+    is_stored: bool = True
+    may_be_none: bool = False
+    #: For a time its zone: naive, utc, fixed or named. For `Named` its text.
+    detail: str = ""
+
+
+class Unknown:
+    """Stored data without a model. It may be the stored form of anything."""
+
+
+class Computed:
+    """A result that is the same in PSDB and in Python, and has no time."""
+
+
+class Moment:
+    """A `date` or a `datetime`."""
+
+
+class Named:
+    """What PSDB has a name for: a function, a type, a module, or a constant that is not JSON."""
+
+
+class Mixed:
+    """A live time or something else. It cannot be used."""
+
+
+class Foreign:
+    """An object that has no stored form."""
+
+
+class Raised:
+    """The exception of an outside expression."""
+
+    def __init__(self, error: Exception) -> None:
+        self.error = error
+
+
+UNKNOWN = Shape(Unknown)
+COMPUTED = Shape(Computed)
+NONE = Shape(types.NoneType)
+STR = Shape(str)
+MOMENT = Shape(Moment, is_stored=False)
+DURATION = Shape(timedelta)
+# The truth of an outside value.
+TRUE = Shape(bool, detail="true")
+FALSE = Shape(bool, detail="false")
+
+SCALARS = frozenset({types.NoneType, bool, int, float, str})
+MOMENTS = (date, datetime, Moment)
+COLLECTIONS = (list, tuple, set, Iterator)
+
+_BUILTINS = """len min max sum any all abs round sorted reversed isinstance enumerate zip map filter
+    range str int float bool list dict set tuple type""".split()
+_NAMES: dict[int, str] = {
+    **{id(getattr(builtins, name)): name for name in _BUILTINS},
+    **{id(it): f"math.{name}" for name, it in vars(math).items() if type(it) is type(len)},
+    **{
+        id(it): f"re.{it.__name__}"
+        for it in (re.search, re.match, re.fullmatch, re.findall, re.sub)
+    },
+    **{
+        id(it): it.__name__
+        for it in (math, re, datetime_module, datetime, date, timedelta, timezone)
+    },
+    id(frozenset): "set",
+    id(types.NoneType): "type(None)",
+    id(UTC): "timezone.utc",
+}
+_NAMED = {key: Shape(Named, detail=name) for key, name in _NAMES.items()}
+_SIMPLE = SCALARS - {float}
+_TIMES = {zone: Shape(datetime, detail=zone) for zone in ("naive", "utc", "fixed", "named")}
+
+
+def name_in_psdb(value: Any) -> str | None:
+    """Returns how PSDB writes a function, a type or a module, if it has it."""
+    if name := _NAMES.get(id(value)):
+        return name
+    if isinstance(value, types.BuiltinMethodType | types.MethodDescriptorType):
+        owner = getattr(value, "__objclass__", None) or getattr(value, "__self__", None)
+        is_method = isinstance(value, types.MethodDescriptorType)
+        changes = is_method and owner in (list, dict, set) and value.__name__ != "get"
+        if isinstance(owner, type) and id(owner) in _NAMES and not changes:
+            return f"{_NAMES[id(owner)]}.{value.__name__}"
+    return None
+
+
+def key_of(value: Any) -> object:
+    """Returns a key that is equal only for values with the same shape, faster than `of_value`."""
+    cls = type(value)
+    if cls in _SIMPLE or (cls is float and value - value == 0):
+        return cls
+    return _NAMED.get(id(value)) or of_value(value)
+
+
+def of_value(value: Any) -> Shape:
+    """Returns the shape of an outside value."""
+    cls = type(value)
+    if cls is list:
+        return Shape(list, (_of_items(value),))
+    if isinstance(value, datetime):
+        return _TIMES[_zone(value)]
+    if cls is Shape:
+        return typing.cast(Shape, value)
+    if cls is Raised:
+        is_final = isinstance(value.error, Refusal | NameError)
+        return Shape(Raised, detail="final" if is_final else "")
+    if isinstance(value, float) and not math.isfinite(value):
+        return Shape(
+            Named, detail=str(float(value)).replace("inf", "math.inf").replace("nan", "math.nan")
+        )
+    if isinstance(value, Enum):
+        return Shape(cls)
+    if cls in SCALARS or isinstance(value, str | int | float):
+        return Shape(next(base for base in cls.__mro__ if base in SCALARS))
+    if name := name_in_psdb(value) or _of_types(value):
+        return Shape(Named, detail=name)
+
+    if isinstance(value, tuple):
+        is_row = 1 < len(value) <= 8
+        return Shape(tuple, tuple(map(_of_item, value)) if is_row else (_of_items(value),))
+    if isinstance(value, Set):
+        return Shape(set, (_of_items(value),))
+    if isinstance(value, list | ValuesView):
+        return Shape(list, (_of_items(value),))
+    if isinstance(value, Mapping):
+        parts = (_of_items(value) if value else STR, _of_items(value.values()))
+        return Shape(dict, parts, detail="defaults" if hasattr(cls, "__missing__") else "")
+
+    for base in (timedelta, timezone, range, re.Pattern):
+        if isinstance(value, base):
+            return Shape(base)
+    if is_a(cls, "numpy", "number") or is_a(cls, "numpy", "bool_"):
+        return of_value(plain(value))
+    return _of_class(cls) or Shape(Foreign, detail=cls.__name__)
+
+
+def of_annotation(annotation: Any, depth: int = 0) -> Shape:
+    """Returns the shape of a stored value that has this annotation."""
+    cls, arguments = parts_of(annotation)
+    if depth > 8:
+        return UNKNOWN  # An alias that contains itself.
+    if cls is typing.Literal:
+        return join(map(of_value, arguments))
+
+    parts = tuple(of_annotation(it, depth + 1) for it in arguments if it is not ...)
+    if cls is typing.Union:
+        return join(parts)
+    if not isinstance(cls, type):
+        return UNKNOWN
+    if cls in SCALARS:
+        return Shape(cls)
+    if cls is dict:
+        return Shape(dict, parts if len(parts) == 2 else (STR, UNKNOWN))
+    for base, kind in ((list, list), (tuple, tuple), (Set, set)):
+        if issubclass(cls, base):
+            return Shape(kind, parts or (UNKNOWN,))
+    return _of_class(cls) or UNKNOWN
+
+
+def join(shapes: Iterable[Shape]) -> Shape:
+    """Returns the shape of a value that has one of these shapes."""
+    given = list(shapes)
+    may_be_none = any(it.may_be_none or it == NONE for it in given)
+    others = {it._replace(may_be_none=False) for it in given if it != NONE}
+    if not others:
+        return NONE if given else UNKNOWN
+    shape = _join(others) if len(others) > 1 else others.pop()
+    return shape._replace(may_be_none=may_be_none)
+
+
+def item_of(shape: Shape) -> Shape:
+    """Returns the shape of what iterating over a value yields."""
+    if shape.kind is dict:
+        return shape.parts[0]
+    if shape.kind in COLLECTIONS:
+        return join(shape.parts)
+    return UNKNOWN if shape.kind is Unknown else COMPUTED
+
+
+def is_enum(shape: Shape) -> bool:
+    """Whether a value is a member of an enum."""
+    return issubclass(shape.kind, Enum)
+
+
+def is_decimal(shape: Shape) -> bool:
+    """Whether a value is a `Decimal`."""
+    return is_a(shape.kind, "decimal", "Decimal")
+
+
+def is_uuid(shape: Shape) -> bool:
+    """Whether a value is a `UUID`."""
+    return is_a(shape.kind, "uuid", "UUID")
+
+
+def is_coded(shape: Shape) -> bool:
+    """Whether a value behaves unlike its stored form, and PSDB does not have its type."""
+    if is_enum(shape):
+        return not issubclass(shape.kind, str | int | float)
+    is_object = is_model(shape.kind) and not issubclass(shape.kind, dict)
+    return shape.kind is time or is_object or is_decimal(shape) or is_uuid(shape)
+
+
+def has_live(shape: Shape, kinds: tuple[type, ...]) -> bool:
+    """Whether a value is, or contains, a live value of one of these kinds."""
+    is_live = not shape.is_stored and shape.kind in (*kinds, Mixed)
+    return is_live or any(has_live(part, kinds) for part in shape.parts)
+
+
+def _join(shapes: set[Shape]) -> Shape:
+    first = next(iter(shapes))
+    if len({(it.kind, it.is_stored) for it in shapes}) == 1 and first.kind is not Named:
+        if len({len(it.parts) for it in shapes}) > 1:
+            return first._replace(parts=(join(part for it in shapes for part in it.parts),))
+        parts = tuple(map(join, zip(*(it.parts for it in shapes), strict=True)))
+        details = {it.detail for it in shapes}
+        # The stored form of a time has lost any zone but UTC.
+        detail = "fixed" if details & {"fixed", "named"} else "defaults" * ("defaults" in details)
+        return first._replace(parts=parts, detail=detail)
+
+    if any(has_live(it, MOMENTS) for it in shapes):
+        return Shape(Mixed, is_stored=False)
+    if decimal := next(filter(is_decimal, shapes), None):
+        return decimal
+    return COMPUTED if all(it.kind in (*SCALARS, Computed, Named) for it in shapes) else UNKNOWN
+
+
+def _of_class(cls: type) -> Shape | None:
+    for base in (datetime, date, time):
+        if issubclass(cls, base):
+            return Shape(base)
+    shape = Shape(cls)
+    return shape if is_enum(shape) or is_coded(shape) or is_model(cls) else None
+
+
+def _of_item(value: object) -> Shape:
+    """Inside a collection, everything is in its stored form."""
+    shape = of_value(value)
+    return UNKNOWN if shape.kind in (Named, timedelta, timezone, range, re.Pattern) else shape
+
+
+def _of_items(values: Iterable[object]) -> Shape:
+    classes = frozenset(map(type, values))
+    if classes <= SCALARS:
+        return _of_scalars(classes)
+    return join(set(map(_of_item, values)))
+
+
+@functools.cache
+def _of_scalars(classes: frozenset[type]) -> Shape:
+    return join(map(Shape, classes))
+
+
+def _of_types(value: object) -> str | None:
+    """The text of `(int, float)` or `int | float`."""
+    items = typing.get_args(value) if isinstance(value, types.UnionType) else value
+    if not isinstance(items, tuple) or not items:
+        return None
+    if all(isinstance(it, type) and id(it) in _NAMES for it in items):
+        return f"({''.join(f'{_NAMES[id(it)]}, ' for it in items)})"
+    return None
+
+
+def _zone(value: datetime) -> str:
+    if value.tzinfo is UTC:
+        return "utc"
+    if value.utcoffset() is None:
+        return "naive"
+    offset = value.tzinfo.utcoffset(None) if value.tzinfo else None
+    return "named" if offset is None else "fixed" if offset else "utc"

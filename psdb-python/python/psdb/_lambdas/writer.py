@@ -1,0 +1,634 @@
+"""Writes the text of a lambda whose outside values have known shapes.
+
+It visits the tree once, and returns a `Term` for each expression. The text is a draft: everything
+is in brackets, and each parameter has a mark instead of a name.
+
+Invariant: the result is Python's on the objects that were stored, or the lambda is refused.
+docs/python-lambdas.md lists the exceptions.
+"""
+
+from __future__ import annotations
+
+import ast
+import contextlib
+import math
+import re
+from collections.abc import ItemsView, Iterator, KeysView, Mapping, ValuesView
+from datetime import time, timedelta, timezone, tzinfo
+from typing import Any
+
+from .._models import NO_DEFAULT, fields, is_model, is_typed_dict
+from .._values import OWN_FIELDS, OWN_TIMES
+from . import calls, shapes
+from .calls import Argument, Function, Spread, iterated
+from .comparisons import check_comparable, compare
+from .outside import Comprehension, Outside, Split, label
+from .refusal import Refusal, foreign_call
+from .shapes import (
+    COMPUTED,
+    DURATION,
+    MOMENT,
+    MOMENTS,
+    NONE,
+    SCALARS,
+    STR,
+    UNKNOWN,
+    Foreign,
+    Moment,
+    Named,
+    Raised,
+    Shape,
+    Unknown,
+    is_coded,
+    is_decimal,
+    is_enum,
+    item_of,
+    join,
+)
+from .terms import (
+    RESERVED,
+    Encode,
+    Parameter,
+    Term,
+    as_text,
+    check_zone,
+    hashable,
+    live,
+    moment,
+    returned,
+    stored,
+    truth,
+    unified,
+)
+
+_SYMBOLS: dict[type, str] = {
+    **{ast.Add: "+", ast.Sub: "-", ast.Mult: "*", ast.Div: "/", ast.FloorDiv: "//", ast.Mod: "%"},
+    **{ast.Pow: "**", ast.LShift: "<<", ast.RShift: ">>", ast.MatMult: "@"},
+    **{ast.BitAnd: "&", ast.BitOr: "|", ast.BitXor: "^"},
+    **{ast.UAdd: "+", ast.USub: "-", ast.Invert: "~", ast.And: "and", ast.Or: "or"},
+    **{ast.Eq: "==", ast.NotEq: "!=", ast.Lt: "<", ast.LtE: "<=", ast.Gt: ">", ast.GtE: ">="},
+    **{ast.Is: "is", ast.IsNot: "is not", ast.In: "in", ast.NotIn: "not in"},
+}
+_TIME_PARTS = {"hour": "0:2", "minute": "3:5", "second": "6:8", "microsecond": "9:"}
+_DICT_METHODS = ("get", "keys", "values", "items")
+
+
+class Writer:
+    """Translates one function for the shapes of these outside values."""
+
+    def __init__(self, function: Split, values: tuple[object, ...]) -> None:
+        #: By their marks. The finished text may not use all of them.
+        self.parameters: dict[str, Parameter] = {}
+        self._function = function
+        self._values = values
+        self._variables: dict[str, Term] = {}
+        self._document = Term("", UNKNOWN)
+        #: Whether Python reaches the current expression for some documents only.
+        self._is_conditional = False
+        self._required = set(_required(function.body))
+
+    def document_lambda(self, model: type | None) -> str:
+        """Returns the draft of the whole lambda."""
+        shape = Shape(model) if model and is_model(model) else UNKNOWN
+        self._document = self._declare(self._function.document, shape)
+        body = self._term(self._function.body)
+        # A time or a set that is the whole result is a key or a condition, and is not stored.
+        if body.shape.kind not in (*MOMENTS, set):
+            body = returned(body)
+        return f"lambda {self._document.text}: {body.text}"
+
+    def _term(self, node: ast.expr, may_be_pattern: bool = False) -> Term:
+        try:
+            term = self._translate(node)
+            if term.shape.kind is re.Pattern and not may_be_pattern:
+                raise Refusal("a pattern is not a value; call its search, match or fullmatch")
+            return term
+        except Refusal as refusal:
+            # The innermost expression that has a refused part names the place.
+            if not isinstance(refusal, _Placed):
+                raise _Placed(f"{label(node)}: {refusal}") from refusal.__cause__
+            raise
+
+    def _translate(self, node: ast.expr) -> Term:
+        match node:
+            case Outside():
+                return self._outside(node)
+            case ast.Constant(value=value):
+                text = ast.unparse(ast.Constant(value))
+                kind = type(value) if type(value) in SCALARS else COMPUTED.kind
+                return Term(f"({text})", Shape(kind))
+            case ast.Name():
+                return self._variables[node.id]
+            case ast.Attribute():
+                return self._attribute(self._term(node.value), node.attr)
+            case ast.Subscript():
+                return self._subscript(node)
+            case ast.Call():
+                return self._call(node)
+            case ast.Compare():
+                return self._compare(node)
+            case ast.BoolOp():
+                return self._boolean(node)
+            case ast.IfExp():
+                return self._choice(node)
+            case ast.BinOp():
+                return _binary(
+                    self._term(node.left), _SYMBOLS[type(node.op)], self._term(node.right)
+                )
+            case ast.UnaryOp(op=ast.Not()):
+                return Term(f"(not {truth(self._term(node.operand)).text})", Shape(bool))
+            case ast.UnaryOp():
+                operand = self._term(node.operand)
+                keeps_shape = is_decimal(operand.shape) or operand.shape.kind in (timedelta, float)
+                text = operand.text if keeps_shape else live(operand).text
+                return Term(
+                    f"({_SYMBOLS[type(node.op)]}{text})", operand.shape if keeps_shape else COMPUTED
+                )
+            case ast.List() | ast.Tuple() | ast.Set():
+                return self._display(node)
+            case ast.Dict():
+                return self._dict(node)
+            case ast.ListComp() | ast.SetComp() | ast.DictComp() | ast.GeneratorExp():
+                return self._comprehension(node)
+            case ast.JoinedStr():
+                # The f-strings of Python 3.12 may contain what those of PSDB may not.
+                arguments: list[str] = []
+                template = self._template(node, arguments)
+                return Term(f"{template!r}.format({', '.join(arguments)})", STR)
+            case ast.Lambda():
+                return calls.as_term(self._argument(node))
+        raise Refusal("PSDB does not have this kind of expression")
+
+    def _parameter(self, name: str, slot: int | None, encode: Encode | None) -> str:
+        parameter = Parameter(name, slot, encode)
+        known = (mark for mark, other in self.parameters.items() if other == parameter)
+        mark = next(known, f"_psdb_{len(self.parameters)}")
+        self.parameters[mark] = parameter
+        return mark
+
+    def _outside(self, node: Outside) -> Term:
+        value: Any = self._values[node.slot]
+        shape = shapes.of_value(value)
+
+        def encoded(encode: Encode | None) -> str:
+            return self._parameter(node.label, node.slot, encode)
+
+        if shape.kind is Raised:
+            return self._raised(node, value.error)
+        if shape.kind is Foreign:
+            raise _foreign_value(node.label, value)
+        if shape.kind is Named:
+            return Term(f"({shape.detail})", shape)
+        if shape.kind is timedelta:
+            return Term(f"timedelta(microseconds={encoded(_microseconds)})", shape)
+        if shape.kind is timezone:
+            return Term(f"timezone(timedelta(microseconds={encoded(_offset)}))", COMPUTED)
+        if shape.kind is range:
+            return Term(f"range(*{encoded(_bounds)})", COMPUTED)
+        if shape.kind is dict and not issubclass(shape.parts[0].kind, str):
+            key = hashable(Term("k", shape.parts[0]))
+            text = f"{{{key.text}: v for k, v in {encoded(_pairs)}}}"
+            return Term(text, shape._replace(parts=(key.shape, shape.parts[1])), encoded)
+        return Term(encoded(_listed if shape.kind in (list, set) else None), shape, encoded)
+
+    def _raised(self, node: Outside, error: Exception) -> Term:
+        """Raises now what Python would raise for every document. Otherwise PSDB raises later."""
+        if isinstance(error, Refusal):
+            raise _Placed(str(error))
+        if isinstance(error, NameError) or not self._is_conditional:
+            raise _Placed(f"{node.label} raised {type(error).__name__}: {error}") from error
+
+        def message(raised: Raised) -> str:
+            return f"{node.label} raised {type(raised.error).__name__}: {raised.error!s:.200}"
+
+        return Term(f"{{}}[{self._parameter('error', node.slot, message)}]", UNKNOWN)
+
+    def _constant(self, name: str, value: object) -> str:
+        """The text of a value that belongs to the model."""
+        is_number = type(value) is int or (type(value) is float and math.isfinite(value))
+        if is_number or type(value) in (str, bool, type(None)):
+            return repr(value)
+        shape = shapes.of_value(value)
+        return shape.detail if shape.kind is Named else self._parameter(name, None, lambda _: value)
+
+    def _decision(self, node: ast.expr) -> bool | None:
+        """The truth of an outside value. Without the branch that it excludes, indexes can serve."""
+        if isinstance(node, Outside) and node.has_truth:
+            decision = self._values[node.slot + 1]
+            if isinstance(decision, Shape):
+                return decision is shapes.TRUE
+        return None
+
+    @contextlib.contextmanager
+    def _scope(self) -> Iterator[None]:
+        """What is declared inside, and that it is conditional, ends with it."""
+        before = (dict(self._variables), self._is_conditional)
+        try:
+            yield
+        finally:
+            self._variables, self._is_conditional = before
+
+    def _declare(self, name: str, shape: Shape) -> Term:
+        text = name
+        while text in RESERVED or (text != name and text in self._function.names):
+            text += "_"
+        self._variables[name] = Term(text, shape)
+        return self._variables[name]
+
+    def _attribute(self, owner: Term, name: str) -> Term:
+        text, shape = owner.text, owner.shape
+        kind: Any = shape.kind
+        if is_model(kind):
+            if name in fields(kind):
+                return self._field(owner, name)
+            if name not in OWN_FIELDS and not is_typed_dict(kind):
+                raise Refusal(
+                    f"{kind.__name__} has no stored field {name!r}; PSDB cannot compute a "
+                    "property, so write its expression into the lambda"
+                )
+            return Term(f"{text}.{name}", UNKNOWN, is_own_time=self._is_own_time(owner, name))
+
+        if is_enum(shape) and name == "value":
+            return Term(text, join(shapes.of_value(member.value) for member in kind))
+        if is_enum(shape) and name == "name":
+            pairs = self._constant("names", [(member, member.name) for member in kind])
+            return Term(f"dict({pairs})[{text}]", STR)
+        if shapes.is_uuid(shape) and name == "hex":
+            return Term(f"{text}.replace('-', '')", STR)
+        if kind is time and name in _TIME_PARTS:
+            return Term(f"int({text}[{_TIME_PARTS[name]}])", Shape(int))
+        if is_enum(shape) or is_coded(shape):
+            raise Refusal(f"PSDB does not have the attribute {name!r} of {kind.__name__}")
+
+        check_zone(owner)
+        result = shape.parts[1] if kind is dict else UNKNOWN if kind is Unknown else COMPUTED
+        return Term(
+            f"{live(owner).text}.{name}", result, is_own_time=self._is_own_time(owner, name)
+        )
+
+    def _field(self, owner: Term, name: str) -> Term:
+        field = fields(owner.shape.kind)[name]
+        key = field.stored_name
+        text = f"{owner.text}[{key!r}]"
+        # A document without the field is read with the default. PSDB's own fields are always there.
+        is_own = key in OWN_FIELDS and owner is self._document
+        if field.default is not NO_DEFAULT and not is_own:
+            text = f"{owner.text}.get({key!r}, {self._constant(name, field.default)})"
+        shape = shapes.of_annotation(field.annotation)
+        shape = shape._replace(may_be_none=shape.may_be_none and not is_own)
+        return Term(text, shape, is_own_time=self._is_own_time(owner, key))
+
+    def _is_own_time(self, owner: Term, name: object) -> bool:
+        return owner is self._document and name in OWN_TIMES
+
+    def _entry(self, owner: Term, node: ast.expr) -> tuple[Term, Term]:
+        """For `owner[node]`: the key, and a term with all that is known about the result."""
+        key, shape = self._term(node), owner.shape
+        name = node.value if isinstance(node, ast.Constant) else None
+        if is_model(shape.kind):
+            known = (it for it in fields(shape.kind).values() if it.stored_name == name)
+            result = next((shapes.of_annotation(it.annotation) for it in known), UNKNOWN)
+        elif shape.kind is dict:
+            check_comparable(key.shape, shape.parts[0])
+            result = shape.parts[1]
+        elif shape.kind is tuple and isinstance(name, int) and name < len(shape.parts):
+            result = shape.parts[name]
+        else:
+            result = item_of(shape)
+        return hashable(key), Term("", result, is_own_time=self._is_own_time(owner, name))
+
+    def _subscript(self, node: ast.Subscript) -> Term:
+        owner = self._term(node.value)
+        shape = owner.shape
+        if shape.kind is dict and shape.detail == "defaults":
+            raise Refusal("PSDB does not know the default of this dict; write .get(key, default)")
+        if shape.kind is not tuple and not is_model(shape.kind):
+            owner = owner if shape.kind is Unknown else live(owner)
+
+        if isinstance(node.slice, ast.Slice):
+            bounds = (node.slice.lower, node.slice.upper, node.slice.step)
+            texts = [live(self._term(it)).text if it else "" for it in bounds]
+            if shape.kind is tuple:
+                shape = shape._replace(parts=(item_of(shape),))
+            return Term(f"{owner.text}[{':'.join(texts)}]", COMPUTED if is_enum(shape) else shape)
+        key, result = self._entry(owner, node.slice)
+        return result._replace(text=f"{owner.text}[{key.text}]")
+
+    def _argument(self, node: ast.expr) -> Argument:
+        if isinstance(node, ast.Starred):
+            return Spread(self._term(node.value))
+        if isinstance(node, ast.Lambda):
+            return Function(lambda given: self._lambda(node, given))
+        return self._term(node)
+
+    def _lambda(self, node: ast.Lambda, given: list[Shape]) -> tuple[str, Term]:
+        """Returns `lambda a, b` and the body, for arguments with these shapes."""
+        arguments = node.args
+        if arguments.vararg or arguments.kwarg or arguments.kwonlyargs:
+            raise Refusal("a lambda inside a lambda cannot have * or ** among its arguments")
+        names = [it.arg for it in arguments.posonlyargs + arguments.args]
+        defaults = [returned(self._term(it)) for it in arguments.defaults]
+        padded = [None] * (len(names) - len(defaults)) + defaults
+
+        with self._scope():
+            self._is_conditional = True
+            texts = []
+            for at, (name, default) in enumerate(zip(names, padded, strict=True)):
+                shape = given[at] if at < len(given) else default.shape if default else UNKNOWN
+                text = self._declare(name, shape).text
+                texts.append(f"{text}={default.text}" if default else text)
+            return f"lambda {', '.join(texts)}", self._term(node.body)
+
+    def _call(self, node: ast.Call) -> Term:
+        callee = node.func
+        method = callee.attr if isinstance(callee, ast.Attribute) else None
+        target = callee.value if isinstance(callee, ast.Attribute) else callee
+        if isinstance(target, Outside):
+            value = self._values[target.slot]
+            kind = shapes.of_value(value).kind
+            is_own_method = method and kind is not Named and _defines(type(value), method)
+            if kind is Foreign or is_own_method or (not method and kind not in (Named, Raised)):
+                raise _Placed(str(foreign_call(label(callee))))
+        owner = (
+            self._term(target, may_be_pattern=True)
+            if method or not isinstance(target, ast.Lambda)
+            else None
+        )
+
+        if any(it.arg is None for it in node.keywords):
+            raise Refusal("PSDB does not have ** in calls; name each argument")
+        is_of_re = owner and owner.shape.kind is Named and re.match(r"re\b", owner.shape.detail)
+        given = [
+            self._term(it, may_be_pattern=True)
+            if is_of_re and at == 0 and isinstance(it, Outside)
+            else self._argument(it)
+            for at, it in enumerate(node.args)
+        ]
+        named = {str(it.arg): self._argument(it.value) for it in node.keywords}
+
+        if isinstance(target, ast.Lambda) and owner is None:
+            is_simple = not named and all(isinstance(it, Term) for it in given)
+            if is_simple:
+                terms = [calls.as_term(it) for it in given]
+                head, body = self._lambda(target, [it.shape for it in terms])
+                return Term(
+                    f"({head}: {body.text})({', '.join(it.text for it in terms)})", body.shape
+                )
+        owner = owner or self._term(target)
+        if owner.shape.kind is Named:
+            name = owner.shape.detail
+            return calls.call_function(f"{name}.{method}" if method else name, given, named)
+        if not method:
+            return Term(calls.call(owner.text, given, named, returned), UNKNOWN)
+
+        kind = owner.shape.kind
+        if is_model(kind) and (method not in _DICT_METHODS or _defines(kind, method)):
+            raise foreign_call(label(callee))
+        if is_enum(owner.shape) and _defines(kind, method):
+            raise foreign_call(label(callee))
+        if method == "get" and 1 <= len(given) <= 2 and not isinstance(given[0], Spread):
+            return self._get(owner, node.args[0], [calls.as_term(it) for it in given[1:]])
+        return calls.call_method(owner, method, given, named)
+
+    def _get(self, owner: Term, key_node: ast.expr, defaults: list[Term]) -> Term:
+        if not all(it.is_stored for it in owner.shape.parts[1:]):
+            defaults = [it if it.shape == NONE else live(it) for it in defaults]
+        else:
+            defaults = [stored(it) if it.shape.kind in (Moment, tuple) else it for it in defaults]
+        key, result = self._entry(owner, key_node)
+        text = f"{owner.text}.get({', '.join(it.text for it in (key, *defaults))})"
+        shape = join([result.shape, defaults[0].shape if defaults else NONE])
+        return Term(text, shape, is_own_time=result.is_own_time)
+
+    def _compare(self, node: ast.Compare) -> Term:
+        conditions: list[str] = []
+        with self._scope():
+            left = self._term(node.left)
+            for operator, operand in zip(node.ops, node.comparators, strict=True):
+                right = self._term(operand)
+                conditions += compare(left, _SYMBOLS[type(operator)], right, node in self._required)
+                left, self._is_conditional = right, True
+        return Term(f"({' and '.join(dict.fromkeys(conditions))})", Shape(bool))
+
+    def _boolean(self, node: ast.BoolOp) -> Term:
+        ends_at = isinstance(node.op, ast.Or)
+        operands = []
+        with self._scope():
+            for operand in node.values:
+                decision = self._decision(operand)
+                if decision is None or decision == ends_at:
+                    operands.append(self._term(operand))
+                    self._is_conditional = True
+                if decision == ends_at:
+                    break
+
+        operands, shape = unified(operands)
+        if len(operands) == 1:
+            return operands[0]
+        text = operands[-1].text
+        for it in reversed(operands[:-1]):
+            test = truth(it).text
+            if test == it.text:
+                text = f"{it.text} {_SYMBOLS[type(node.op)]} {text}"
+            elif ends_at:
+                text = f"({it.text} if {test} else ({text}))"
+            else:
+                text = f"(({text}) if {test} else None)"
+        return Term(f"({text})", shape)
+
+    def _choice(self, node: ast.IfExp) -> Term:
+        decision = self._decision(node.test)
+        if decision is not None:
+            return self._term(node.body if decision else node.orelse)
+
+        test = truth(self._term(node.test))
+        with self._scope():
+            self._is_conditional = True
+            (then, otherwise), shape = unified([self._term(node.body), self._term(node.orelse)])
+        return Term(f"({then.text} if {test.text} else {otherwise.text})", shape)
+
+    def _display(self, node: ast.List | ast.Tuple | ast.Set) -> Term:
+        kind = {ast.List: list, ast.Tuple: tuple, ast.Set: set}[type(node)]
+        spread = [isinstance(it, ast.Starred) for it in node.elts]
+        terms = [self._term(it.value if isinstance(it, ast.Starred) else it) for it in node.elts]
+        parts: tuple[Shape, ...]
+        if any(spread):
+            texts, items = [], []
+            for term, is_spread in zip(terms, spread, strict=True):
+                term = returned(term) if is_spread or kind is not set else hashable(term)
+                text, item = iterated(term) if is_spread else (term.text, term.shape)
+                texts.append(f"*{text}" if is_spread else text)
+                items.append(item)
+            parts, elements = (join(items),), None
+        else:
+            if kind is set:
+                terms = [hashable(it) for it in terms]
+            elif kind is list:
+                terms = unified(terms)[0]
+            terms = [stored(it) if it.is_own_time else it for it in terms]
+            texts, elements = [it.text for it in terms], tuple(terms)
+            each = tuple(it.shape for it in terms)
+            parts = each if kind is tuple and each else (join(each),)
+
+        opening, closing = {list: ("[", "]"), tuple: ("(", ")"), set: ("{", "}")}[kind]
+        text = f"{opening}{''.join(f'{it}, ' for it in texts)}{closing}"
+        return Term(text, Shape(kind, parts, kind is list), elements=elements)
+
+    def _dict(self, node: ast.Dict) -> Term:
+        texts, keys, values = [], [], []
+        for key_node, value_node in zip(node.keys, node.values, strict=True):
+            value = returned(self._term(value_node))
+            if key_node is None:
+                texts.append(f"**{value.text}")
+                key, item = value.shape.parts if value.shape.kind is dict else (STR, UNKNOWN)
+            else:
+                term = hashable(self._term(key_node))
+                texts.append(f"{term.text}: {value.text}")
+                key, item = term.shape, value.shape
+            keys.append(key)
+            values.append(item)
+        return Term(f"{{{', '.join(texts)}}}", Shape(dict, (join(keys), join(values))))
+
+    def _comprehension(self, node: Comprehension) -> Term:
+        with self._scope():
+            clauses = ""
+            for index, clause in enumerate(node.generators):
+                source, item = iterated(self._term(clause.iter))
+                if index == 0:
+                    # As in Python, the variables of all clauses hide other ones from here on.
+                    for it in node.generators:
+                        self._target(it.target, UNKNOWN)
+                self._is_conditional = True
+                clauses += f" for {self._target(clause.target, item)} in {source}"
+                clauses += "".join(f" if {truth(self._term(it)).text}" for it in clause.ifs)
+
+            if isinstance(node, ast.DictComp):
+                key, value = hashable(self._term(node.key)), returned(self._term(node.value))
+                shape = Shape(dict, (key.shape, value.shape))
+                return Term(f"{{{key.text}: {value.text}{clauses}}}", shape)
+            element = self._term(node.elt)
+
+        if isinstance(node, ast.SetComp):
+            element = hashable(element)
+            return Term(f"{{{element.text}{clauses}}}", Shape(set, (element.shape,), False))
+        if isinstance(node, ast.ListComp):
+            return Term(f"[{element.text}{clauses}]", Shape(list, (element.shape,)))
+        return Term(f"({element.text}{clauses})", Shape(Iterator, (element.shape,), False))
+
+    def _target(self, node: ast.expr, shape: Shape) -> str:
+        if isinstance(node, ast.Name):
+            return self._declare(node.id, shape).text
+        if not isinstance(node, ast.Tuple | ast.List):
+            raise Refusal("PSDB has only names, and tuples of them, after for")
+        is_row = shape.kind is tuple and len(shape.parts) == len(node.elts)
+        parts = shape.parts if is_row else [item_of(shape)] * len(node.elts)
+        texts = (self._target(it, part) for it, part in zip(node.elts, parts, strict=True))
+        return f"({''.join(f'{text}, ' for text in texts)})"
+
+    def _template(self, node: ast.expr, arguments: list[str]) -> str:
+        """Returns an f-string as a template of `str.format`, and adds its `arguments`."""
+        if isinstance(node, ast.Constant):
+            return str(node.value).replace("{", "{{").replace("}", "}}")
+        if isinstance(node, ast.JoinedStr):
+            return "".join(self._template(it, arguments) for it in node.values)
+        if not isinstance(node, ast.FormattedValue):
+            node = ast.FormattedValue(node, -1, None)
+
+        value = self._term(node.value)
+        conversion = f"!{chr(node.conversion)}" if node.conversion > 0 else ""
+        if conversion in ("!r", "!a") and (is_enum(value.shape) or is_coded(value.shape)):
+            raise Refusal(f"PSDB does not have the repr of {value.shape.kind.__name__}")
+        arguments.append(as_text(value).text)
+        spec = f":{self._template(node.format_spec, arguments)}" if node.format_spec else ""
+        return f"{{{conversion}{spec}}}"
+
+
+class _Placed(Refusal):
+    """A refusal that names its expression."""
+
+
+def _required(node: ast.expr) -> Iterator[ast.expr]:
+    """The conditions that all have to be true."""
+    if isinstance(node, ast.BoolOp) and isinstance(node.op, ast.And):
+        for operand in node.values:
+            yield from _required(operand)
+    else:
+        yield node
+
+
+def _binary(left: Term, symbol: str, right: Term) -> Term:
+    kinds = {left.shape.kind, right.shape.kind}
+    if symbol in "+-" and kinds & {*MOMENTS, timedelta}:
+        # What is added to a time is a duration. A field is never one, so it is a time.
+        if timedelta in kinds:
+            check_zone(left)
+            check_zone(right)
+        left, right = moment(left), moment(right)
+        moments = sum(it.shape.kind is Moment for it in (left, right))
+        return Term(f"({left.text} {symbol} {right.text})", MOMENT if moments == 1 else DURATION)
+
+    left, right = live(left), live(right)
+    if kinds & {list, tuple, set, dict}:
+        if symbol != "*":
+            if set in kinds:
+                check_comparable(left.shape, right.shape)
+            left, right = (_with_stored_items(it) for it in (left, right))
+        collections = [it.shape for it in (left, right) if it.shape.parts]
+        shape = collections[0]
+        items = join(item_of(it.shape) for it in ((left, right) if symbol != "*" else ()))
+        if shape.kind is dict:
+            shape = join(it.shape for it in (left, right))
+        else:
+            shape = shape._replace(parts=(item_of(shape) if symbol == "*" else items,))
+    elif timedelta in kinds:
+        is_ratio = symbol in ("/", "//") and right.shape.kind is timedelta
+        shape = COMPUTED if is_ratio else DURATION
+    elif float in kinds or symbol == "/":
+        shape = Shape(float)
+    else:
+        shape = UNKNOWN if Unknown in kinds and symbol in "+|*" else COMPUTED
+    return Term(f"({left.text} {symbol} {right.text})", shape)
+
+
+def _with_stored_items(term: Term) -> Term:
+    return live(stored(term)) if shapes.has_live(term.shape, MOMENTS) else term
+
+
+def _defines(cls: type, name: str) -> bool:
+    """Whether a method of `cls` is the user's own, and not one of a type that PSDB knows."""
+    owner = next((base for base in cls.__mro__ if name in vars(base)), None)
+    known = ("builtins", "collections", "collections.abc", "datetime", "re")
+    return owner is not None and owner.__module__ not in known
+
+
+def _foreign_value(name: str, value: object) -> Refusal:
+    if callable(value):
+        return _Placed(str(foreign_call(name)))
+    if isinstance(value, tzinfo):
+        advice = "PSDB has no named time zones, so use UTC or timezone(timedelta(hours=-5))"
+    elif isinstance(value, Iterator) or hasattr(value, "__len__"):
+        advice = "make it a list or a str before the query"
+    else:
+        advice = "use one of its attributes, or convert it before the query"
+    return _Placed(f"{name} is of the type {type(value).__name__}, which PSDB lacks; {advice}")
+
+
+def _microseconds(value: timedelta) -> int:
+    return value // timedelta.resolution
+
+
+def _offset(zone: timezone) -> int:
+    return _microseconds(zone.utcoffset(None))
+
+
+def _bounds(value: range) -> list[int]:
+    return [value.start, value.stop, value.step]
+
+
+def _pairs(value: Mapping[object, object]) -> list[object]:
+    return list(value.items())
+
+
+def _listed(value: Any) -> object:
+    """The views of a dict have an order, which a stored set would lose."""
+    return list(value) if isinstance(value, KeysView | ValuesView | ItemsView) else value
