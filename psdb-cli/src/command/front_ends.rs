@@ -1,8 +1,9 @@
-//! Proves that Rust, gRPC and the shell have every operation and every option, or a stated reason
-//! why not, and makes the tables of `docs/operations.md`.
+//! Proves that Rust, gRPC, the shell and Python have every operation and every option, or a stated
+//! reason why not, and makes the tables of `docs/operations.md`.
 //!
 //! A call in Rust has to compile. A method of gRPC comes from the table that the server uses. A
-//! command has to parse, and says itself which operation it is.
+//! command has to parse, and says itself which operation it is. The tests of the Python package
+//! look for its methods.
 
 use std::fmt::Write as _;
 use std::time::Duration;
@@ -246,18 +247,91 @@ fn in_shell(operation: Operation) -> Cell {
     }
 }
 
+fn in_python(operation: Operation) -> Cell {
+    use Operation as O;
+    let method = match operation {
+        O::Insert => "db.insert",
+        O::InsertMany => "db.insert_many",
+        O::Get => "db.get",
+        O::GetBy => "db.get_by",
+        O::UpsertBy => "db.upsert_by",
+        O::Update => "db.update",
+        O::Replace => "db.replace",
+        O::Delete => "db.delete",
+        O::FindAndUpdate => "db.find_and_update",
+        O::FindAndDelete => "db.find_and_delete",
+        O::UpdateMany => "db.update_many",
+        O::DeleteMany => "db.delete_many",
+        O::Query => "db.find",
+        O::Count => "db.count",
+        O::Group | O::Distinct => "pipeline.group",
+        O::Pipeline => "db.pipeline",
+        O::PipelineInto => "pipeline.insert_into",
+        O::Explain => "db.explain",
+        O::Describe => "db.describe",
+        O::Begin => "client.transaction",
+        O::BeginReadOnly => "client.snapshot",
+        O::Commit => "tx.commit",
+        O::Abort => "tx.abort",
+        O::GetOutcome => "client.was_committed",
+        O::CreateDatabase => "client.create",
+        O::GetDatabase => "client.exists",
+        O::ListDatabases => "client.databases",
+        O::ConfigureDatabase => "db.deny_full_scan",
+        O::ClearDatabase => "db.clear",
+        O::DeleteDatabase => "client.delete_database",
+        O::CreateIndex => "db.create_index",
+        O::ListIndexes => "db.indexes",
+        O::DropIndex => "db.drop_index",
+        O::SetExpiry => "db.set_expiry",
+        O::DropExpiry => "db.drop_expiry",
+        O::SetRule => "db.set_rule",
+        O::DropRule => "db.drop_rule",
+        O::ListConstraints => "db.constraints",
+        O::AcquireLock => "lock.acquire",
+        O::RenewLock => "lock.renew",
+        O::ReleaseLock => "lock.release",
+        O::ListLocks => "client.locks",
+        O::Status | O::ListMasters | O::ListWorkers | O::ListShards => "client.status",
+        O::AddMaster => "client.add_master",
+        O::RemoveMaster => "client.remove_master",
+        O::DrainWorker => "client.drain_worker",
+        O::RemoveWorker => "client.remove_worker",
+        O::MoveShard => "client.move_shard",
+        O::Login => "psdb.connect",
+        O::CreateUser => "users.create",
+        O::ListUsers => "users.list",
+        O::SetPassword => "users.set_password",
+        O::Grant => "users.grant",
+        O::Revoke => "users.revoke",
+        O::DeleteUser => "users.delete",
+        O::CreateToken => "users.create_token",
+        O::RevokeToken => "users.revoke_token",
+        O::RequireUsers => "users.require",
+        O::Import => "db.import_file",
+        O::Export => "db.export",
+        O::Backup | O::BackupUsers => "client.backup",
+        O::Restore | O::RestoreUsers => "client.restore",
+        O::Batch => return Err(AS_CODE),
+        O::Route => return Err(INSIDE_CLIENT),
+        _ => panic!("Python has no method for {operation:?}, and no reason why not"),
+    };
+    Ok(method.to_owned())
+}
+
 fn operation_of(line: &str) -> Operation {
     let command = parse::line(line).unwrap_or_else(|failure| panic!("{line}: {failure:?}"));
     command.and_then(|command| command.operation()).expect("it is an operation")
 }
 
 /// The options that several operations share: what each does, and its form in each front end.
-fn options() -> Vec<(&'static str, [Cell; 3])> {
+fn options() -> Vec<(&'static str, [Cell; 4])> {
     // The part of a command that the table shows.
     let shell = |before: &str, option: &str, after: &str| {
         operation_of(&format!("{before} {option} {after}"));
         Ok(option.to_owned())
     };
+    let python = |call: &str| Ok(call.to_owned());
     let group = "group 'lambda d: 1' count";
     vec![
         (
@@ -271,6 +345,7 @@ fn options() -> Vec<(&'static str, [Cell; 3])> {
                     GroupDocumentsRequest.max_age_millis
                 ),
                 shell("", "stale 5s", "count"),
+                python("db.stale_ok(age)"),
             ],
         ),
         (
@@ -279,6 +354,7 @@ fn options() -> Vec<(&'static str, [Cell; 3])> {
                 call!(|db: &Database| db.at_one_moment()),
                 fields!(QueryDocumentsRequest.at_one_moment, GroupDocumentsRequest.at_one_moment),
                 shell("", "snapshot", "count"),
+                python("db.at_one_moment()"),
             ],
         ),
         (
@@ -287,6 +363,7 @@ fn options() -> Vec<(&'static str, [Cell; 3])> {
                 call!(|db: &Database| db.find(L).page_size(10)),
                 fields!(QueryDocumentsRequest.page_size, QueryDocumentsRequest.page_token),
                 shell("readall", "page 10", ""),
+                python("db.page(size=10)"),
             ],
         ),
         (
@@ -295,6 +372,7 @@ fn options() -> Vec<(&'static str, [Cell; 3])> {
                 call!(|aggregates: _| GroupSpec { aggregates, ..GroupSpec::by(L) }),
                 fields!(GroupDocumentsRequest.aggregates),
                 shell("group 'lambda d: 1'", "count sum 'lambda d: d.n'", ""),
+                python("pipeline.group(a=..., b=...)"),
             ],
         ),
         (
@@ -303,6 +381,7 @@ fn options() -> Vec<(&'static str, [Cell; 3])> {
                 call!(|order: GroupOrder| GroupSpec { order, ..GroupSpec::by(L) }),
                 Err("a node would have to hold all groups; sort them in the client"),
                 shell(group, "sort count desc", ""),
+                python("pipeline.sort(key)"),
             ],
         ),
         (
@@ -311,6 +390,7 @@ fn options() -> Vec<(&'static str, [Cell; 3])> {
                 call!(|db: &Database, id: &DocumentId| db.update_one(id, L)),
                 fields!(UpdateDocumentRequest.patch_lambda, ReplaceDocumentRequest.document_lambda),
                 shell("", "update ID 'lambda d: {}'", ""),
+                python("db.update(id, L)"),
             ],
         ),
         (
@@ -323,6 +403,7 @@ fn options() -> Vec<(&'static str, [Cell; 3])> {
                     DeleteDocumentRequest.returned
                 ),
                 shell("update ID {}", "returning new", ""),
+                python(r#"db.update(..., returning="new")"#),
             ],
         ),
         (
@@ -331,6 +412,7 @@ fn options() -> Vec<(&'static str, [Cell; 3])> {
                 call!(|write: psdb::client::WriteOne| write.if_version(1)),
                 fields!(UpdateDocumentRequest.if_version, UpdateDocumentRequest.if_created_at),
                 shell("update ID {}", "if_version=1", ""),
+                python("db.update(..., if_version=1)"),
             ],
         ),
         (
@@ -339,6 +421,7 @@ fn options() -> Vec<(&'static str, [Cell; 3])> {
                 call!(|client: &Client, key: NamedRequest| client.named(key)),
                 fields!(InsertDocumentRequest.request_id),
                 Err(NO_KEYS),
+                python("db.with_key(key)"),
             ],
         ),
     ]
@@ -354,10 +437,11 @@ fn shown(cells: &[Cell]) -> String {
 
 #[test]
 fn each_front_end_has_each_operation_or_a_reason() {
-    let mut operations = "| operation | Rust | gRPC | shell | right | limit | audit |\n".to_owned();
-    operations.push_str("|---|---|---|---|---|---|---|\n");
+    let mut operations =
+        "| operation | Rust | gRPC | shell | Python | right | limit | audit |\n".to_owned();
+    operations.push_str("|---|---|---|---|---|---|---|---|\n");
     for operation in Operation::ALL.iter().copied() {
-        let cells = shown(&[in_rust(operation), in_grpc(operation), in_shell(operation)]);
+        let cells = shown(&[in_rust, in_grpc, in_shell, in_python].map(|cell| cell(operation)));
         let right = match operation.need("") {
             _ if operation.is_open() => "none".to_owned(),
             Need::Database(role, _) => format!("`{}`", role.as_str()),
@@ -379,7 +463,8 @@ fn each_front_end_has_each_operation_or_a_reason() {
             .expect("a string has room");
     }
 
-    let mut shared = "| option | Rust | gRPC | shell |\n|---|---|---|---|\n".to_owned();
+    let mut shared =
+        "| option | Rust | gRPC | shell | Python |\n|---|---|---|---|---|\n".to_owned();
     for (what, cells) in options() {
         writeln!(shared, "| {what} | {} |", shown(&cells)).expect("a string has room");
     }

@@ -25,7 +25,7 @@ use source::{Breach, Source, load_folder};
 /// Every source file of the workspace, generated ones and `target` excluded.
 static SOURCES: LazyLock<Vec<Source>> = LazyLock::new(|| {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).parent().expect("the workspace is above");
-    let packages = ["psdb-core/", "psdb-cli/", "psdb-server/", ""];
+    let packages = ["psdb-core/", "psdb-cli/", "psdb-python/", "psdb-server/", ""];
     let folders = ["src", "tests", "examples"];
     packages
         .iter()

@@ -43,7 +43,9 @@ def value(key: Lambda[Any], model: type | None, taken: Container[str] | None = N
     if not isinstance(key, str) or is_lambda(key):
         return text(key, model, taken)
     *parents, last = (json.dumps(name, ensure_ascii=False) for name in key.split("."))
-    return "lambda d: d" + "".join(f".get({name}, {{}})" for name in parents) + f".get({last})", None
+    return "lambda d: d" + "".join(
+        f".get({name}, {{}})" for name in parents
+    ) + f".get({last})", None
 
 
 def is_lambda(key: str) -> bool:
@@ -61,7 +63,7 @@ def lasting(function: Lambda[Any], model: type | None) -> Text:
     return translate(function, model, lasting=True)
 
 
-def several(items: Iterable[T] | T) -> list[Any]:
+def several(items: object) -> list[Any]:
     """The items of an argument, where a single text or lambda stands for itself."""
     return list(items) if isinstance(items, Iterable) and not isinstance(items, str) else [items]
 

@@ -20,7 +20,7 @@ from ._reports import (
     RestoreReport,
     Status,
 )
-from ._runner import need_async, need_blocking
+from ._runner import need_async, need_blocking, nothing
 from ._transaction import Scope, Snapshot, Transaction, run_until_it_counts
 from ._users import Users
 
@@ -91,7 +91,7 @@ class Client(Scope):
 
     def delete_database(self, name: str) -> None:
         """Deletes a database with all its documents, permanently."""
-        return self._run(_native.Databases(self._client).delete(name))
+        return self._run(_native.Databases(self._client).delete(name), nothing)
 
     # Transactions and locks
 
@@ -160,23 +160,23 @@ class Client(Scope):
 
     def add_master(self, name: str, address: str) -> None:
         """Adds a running master with this peer address."""
-        return self._run(self._administration().add_master(name, address))
+        return self._run(self._administration().add_master(name, address), nothing)
 
     def remove_master(self, name: str) -> None:
         """Removes a master."""
-        return self._run(self._administration().remove_master(name))
+        return self._run(self._administration().remove_master(name), nothing)
 
     def drain_worker(self, name: str, draining: bool = True) -> None:
         """Moves all replicas away from a worker, or ends that."""
-        return self._run(self._administration().drain_worker(name, draining))
+        return self._run(self._administration().drain_worker(name, draining), nothing)
 
     def remove_worker(self, name: str) -> None:
         """Removes a worker that has no replicas."""
-        return self._run(self._administration().remove_worker(name))
+        return self._run(self._administration().remove_worker(name), nothing)
 
     def move_shard(self, shard: int, source: str, target: str) -> None:
         """Moves a replica from one worker to another."""
-        return self._run(self._administration().move_shard(shard, source, target))
+        return self._run(self._administration().move_shard(shard, source, target), nothing)
 
     # This client
 
@@ -197,7 +197,7 @@ class Client(Scope):
 
     def close(self) -> None:
         """Closes the client with all its databases. Another process takes its directory over."""
-        return self._run(self._client.close())
+        return self._run(self._client.close(), nothing)
 
     def __enter__(self) -> Self:
         need_blocking(self._run, "async with")
@@ -231,24 +231,26 @@ class Cluster(Client):
 
     def kill(self, node: str) -> None:
         """Stops a node as a power failure does: it loses what it has not synced."""
-        return self._run(_native.Faults(self._client).kill(node))
+        return self._run(_native.Faults(self._client).kill(node), nothing)
 
     def restart(self, node: str) -> None:
         """Starts a node again."""
-        return self._run(_native.Faults(self._client).restart(node))
+        return self._run(_native.Faults(self._client).restart(node), nothing)
 
     def pause(self, node: str) -> None:
         """Lets a node hang until `heal`."""
-        return self._run(_native.Faults(self._client).pause(node))
+        return self._run(_native.Faults(self._client).pause(node), nothing)
 
     def partition(self, one: Iterable[str], other: Iterable[str]) -> None:
         """Cuts the network between two sets of nodes until `heal`."""
-        return self._run(_native.Faults(self._client).partition(several(one), several(other)))
+        return self._run(
+            _native.Faults(self._client).partition(several(one), several(other)), nothing
+        )
 
     def drop_percent(self, percent: int) -> None:
         """Loses this part of all messages until `heal`."""
-        return self._run(_native.Faults(self._client).drop_percent(percent))
+        return self._run(_native.Faults(self._client).drop_percent(percent), nothing)
 
     def heal(self) -> None:
         """Ends all faults of the network, and all pauses."""
-        return self._run(_native.Faults(self._client).heal())
+        return self._run(_native.Faults(self._client).heal(), nothing)

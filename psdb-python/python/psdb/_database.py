@@ -27,7 +27,7 @@ from ._models import reader
 from ._pipeline import Pipeline
 from ._reports import Constraints, FieldInfo, ImportReport, IndexInfo, Plan
 from ._results import Page, Results
-from ._runner import Runner, same
+from ._runner import Runner, nothing, same
 from ._warnings import Skipped, counted, warn_of_skipped
 
 if TYPE_CHECKING:
@@ -123,7 +123,7 @@ class Database(Generic[T]):
         return self._run(self._documents.write_one(id, write), self._one)
 
     def upsert_by(self, index: str, fields: T | Mapping[str, object]) -> str:
-        """Updates the document with these values of a unique index, or inserts one. Returns its id."""
+        """Updates or inserts the document with these values of a unique index. Returns its id."""
         return self._run(self._documents.upsert_by(index, fields))
 
     def find_and_update(
@@ -344,23 +344,25 @@ class Database(Generic[T]):
 
     def drop_index(self, name: str) -> None:
         """Deletes an index."""
-        return self._run(self._definitions().drop_index(self.name, name))
+        return self._run(self._definitions().drop_index(self.name, name), nothing)
 
     def set_rule(self, name: str, rule: Lambda[T]) -> None:
         """Refuses documents for which the lambda is not true. Its outside values are fixed now."""
-        return self._run(self._definitions().set_rule(self.name, name, lasting(rule, self._model)))
+        return self._run(
+            self._definitions().set_rule(self.name, name, lasting(rule, self._model)), nothing
+        )
 
     def drop_rule(self, name: str) -> None:
         """Deletes a rule."""
-        return self._run(self._definitions().drop_rule(self.name, name))
+        return self._run(self._definitions().drop_rule(self.name, name), nothing)
 
     def set_expiry(self, field: str, *, after: Seconds | None = None) -> None:
         """Deletes each document at the time in its `field`, or this long after that time."""
-        return self._run(self._definitions().set_expiry(self.name, field, after))
+        return self._run(self._definitions().set_expiry(self.name, field, after), nothing)
 
     def drop_expiry(self) -> None:
         """Stops the expiry of documents."""
-        return self._run(self._definitions().drop_expiry(self.name))
+        return self._run(self._definitions().drop_expiry(self.name), nothing)
 
     def constraints(self) -> Constraints:
         """Lists the unique indexes, the rules and the expiry."""
@@ -368,7 +370,7 @@ class Database(Generic[T]):
 
     def deny_full_scan(self, deny: bool = True) -> None:
         """Refuses queries that no index can answer, or allows them again."""
-        return self._run(self._definitions().deny_full_scan(self.name, deny))
+        return self._run(self._definitions().deny_full_scan(self.name, deny), nothing)
 
     # Files
 

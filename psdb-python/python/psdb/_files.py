@@ -43,7 +43,9 @@ def import_options(given: ImportOptions) -> dict[str, Any]:
     known = ImportOptions.__annotations__
     if unknown := sorted(given.keys() - known.keys()):
         raise TypeError(f"an import has no option {unknown[0]!r}; it has {', '.join(known)}")
-    options: dict[str, Any] = {name: False if kind is bool else None for name, kind in known.items()}
+    options: dict[str, Any] = {
+        name: False if kind is bool else None for name, kind in known.items()
+    }
     options |= {"on_conflict": "error", "skip": 0, **given}
     options["types"] = list(given.get("types", {}).items())
     if options["null"] is not None:

@@ -8,7 +8,7 @@ from typing import Self
 from . import _native
 from ._arguments import Seconds
 from ._errors import InvalidArgument
-from ._runner import Runner, need_async, need_blocking
+from ._runner import Runner, need_async, need_blocking, nothing
 
 
 class Lock:
@@ -47,7 +47,7 @@ class Lock:
 
     def release(self, token: int | None = None) -> None:
         """Ends the lease. Raises `FailedPrecondition` if it was lost before."""
-        return self._run(self._locks.release(self.name, self._own(token)))
+        return self._run(self._locks.release(self.name, self._own(token)), nothing)
 
     def __enter__(self) -> Self:
         need_blocking(self._run, "async with")

@@ -1,14 +1,14 @@
 """The types of the native module, which `psdb-python/src` defines."""
 
 import builtins
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable
 from datetime import timedelta
 from os import PathLike
 from typing import Any, TypeAlias
 
 _Seconds: TypeAlias = float | timedelta
 _Path: TypeAlias = str | PathLike[str]
-_Text: TypeAlias = tuple[str, Mapping[str, object] | None]
+_Text: TypeAlias = tuple[str, dict[str, object] | None]
 _Spec: TypeAlias = tuple[Any, ...]
 
 VERSION: str

@@ -157,7 +157,9 @@ class Pipeline(Generic[T]):
 
     def _by(self, keys: tuple[Lambda[T] | Descending, ...]) -> list[tuple[Text, bool]]:
         return [
-            (self._value(key.key), True) if isinstance(key, Descending) else (self._value(key), False)
+            (self._value(key.key), True)
+            if isinstance(key, Descending)
+            else (self._value(key), False)
             for key in keys
         ]
 

@@ -18,6 +18,10 @@ def same(result: Any) -> Any:
     return result
 
 
+def nothing(result: None) -> None:
+    """Decodes the result of a call that has none."""
+
+
 class Runner(Protocol):
     """Runs a call, and decodes its result."""
 

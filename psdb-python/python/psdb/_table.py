@@ -20,7 +20,9 @@ def table(results: list[Any], has_more: bool) -> str:
         lines.append("".join(f"<td>{_cell(row.get(name, ''))}</td>" for name in columns))
 
     more = has_more or len(results) > ROWS
-    note = f"the first {len(rows)} results" if more else f"{len(rows)} result{'s'[: len(rows) != 1]}"
+    note = (
+        f"the first {len(rows)} results" if more else f"{len(rows)} result{'s'[: len(rows) != 1]}"
+    )
     if len(names) > len(columns):
         note += f", {len(columns)} of {len(names)} columns"
     body = "".join(f"<tr>{line}</tr>" for line in lines)

@@ -10,7 +10,7 @@ from . import _native
 from ._arguments import Document
 from ._database import Database
 from ._errors import Closed
-from ._runner import Runner, need_async, need_blocking, wait
+from ._runner import Runner, need_async, need_blocking, nothing, wait
 
 T = TypeVar("T")
 R = TypeVar("R")
@@ -55,7 +55,7 @@ class Transaction(Scope):
 
     def commit(self) -> None:
         """Commits it. After `TransactionConflict` nothing was changed; continue with `again`."""
-        return self._run(self._transaction.commit())
+        return self._run(self._transaction.commit(), nothing)
 
     def abort(self) -> None:
         """Ends it without a change."""

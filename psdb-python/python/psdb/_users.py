@@ -9,7 +9,7 @@ from datetime import timedelta
 from . import _native
 from ._arguments import Seconds, several
 from ._reports import UserInfo
-from ._runner import Runner
+from ._runner import Runner, nothing
 
 
 class Users:
@@ -24,7 +24,7 @@ class Users:
 
     def create(self, name: str, password: str, rights: Iterable[str] = ()) -> None:
         """Creates a user."""
-        return self._run(self._users.create(name, password, several(rights)))
+        return self._run(self._users.create(name, password, several(rights)), nothing)
 
     def list(self) -> builtins.list[UserInfo]:
         """Lists the users."""
@@ -32,19 +32,19 @@ class Users:
 
     def set_password(self, name: str, password: str) -> None:
         """Changes the password of a user."""
-        return self._run(self._users.set_password(name, password))
+        return self._run(self._users.set_password(name, password), nothing)
 
     def grant(self, name: str, right: str) -> None:
         """Adds a right."""
-        return self._run(self._users.grant(name, right))
+        return self._run(self._users.grant(name, right), nothing)
 
     def revoke(self, name: str, right: str) -> None:
         """Removes a right."""
-        return self._run(self._users.revoke(name, right))
+        return self._run(self._users.revoke(name, right), nothing)
 
     def delete(self, name: str) -> None:
         """Deletes a user with its tokens."""
-        return self._run(self._users.delete(name))
+        return self._run(self._users.delete(name), nothing)
 
     def create_token(self, user: str, name: str, lifetime: Seconds = timedelta(days=30)) -> str:
         """Returns a new token with the rights of the user. It cannot be shown again."""
@@ -52,8 +52,8 @@ class Users:
 
     def revoke_token(self, user: str, name: str) -> None:
         """Ends a token."""
-        return self._run(self._users.revoke_token(user, name))
+        return self._run(self._users.revoke_token(user, name), nothing)
 
     def require(self, required: bool = True) -> None:
         """Refuses requests without a user, or allows them again."""
-        return self._run(self._users.require(required))
+        return self._run(self._users.require(required), nothing)

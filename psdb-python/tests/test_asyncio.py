@@ -1,0 +1,86 @@
+"""Proves that `psdb.aio` has the same methods, and leaves its event loop free."""
+
+import asyncio
+
+import psdb
+import pytest
+from psdb import aggregates, aio
+
+
+def test_the_same_methods():
+    async def main():
+        async with await aio.memory() as db:
+            numbers = await db.create("numbers", index=["n"])
+            await asyncio.gather(*(numbers.insert({"n": n}) for n in range(600)))
+            least = 100
+            found = [it["n"] async for it in numbers.find(lambda d: d["n"] >= least, sort="n")]
+            assert found == list(range(100, 600))
+            assert len(await numbers.find().to_list()) == await numbers.count() == 600
+            total = numbers.pipeline().group(total=aggregates.sum("n"))
+            assert [it async for it in total] == await total.to_list() == [{"total": 179_700}]
+            with pytest.raises(psdb.NotFound):
+                await numbers.delete("nothing")
+        with pytest.raises(psdb.Closed):
+            await numbers.count()
+
+    asyncio.run(main())
+
+
+def test_transactions():
+    async def count_up(tx):
+        counter = await tx["counters"].get("c")
+        await tx["counters"].update("c", {"n": counter["n"] + 1})
+
+    async def main():
+        async with await aio.memory() as db:
+            counters = await db.create("counters")
+            async with db.transaction() as tx:
+                await counters.within(tx).insert({"_id": "c", "n": 0})
+            with pytest.raises(ZeroDivisionError):
+                async with db.transaction() as tx:
+                    await count_up(tx)
+                    raise ZeroDivisionError
+            await asyncio.gather(*(db.run_transaction(count_up) for _ in range(50)))
+            assert (await counters.get("c"))["n"] == 50
+
+    asyncio.run(main())
+
+
+def test_a_waiting_call_leaves_the_loop_free_and_can_be_cancelled():
+    async def main():
+        async with await aio.memory() as db, db.lock("busy"):
+            waiting = asyncio.create_task(db.lock("busy", wait=600).acquire())
+            async with asyncio.timeout(30):
+                while (await db.locks())[0]["waiting"] == 0:
+                    pass
+            waiting.cancel()
+            with pytest.raises(asyncio.CancelledError):
+                await waiting
+
+    asyncio.run(main())
+
+
+def test_a_client_serves_one_loop_after_the_other():
+    db = asyncio.run(aio.memory())
+    for n in range(50):
+        assert not asyncio.run(db.exists(f"d{n}"))
+    asyncio.run(db.close())
+
+
+def test_the_wrong_form_says_the_right_one(psdb_client):
+    async def main():
+        async with await aio.memory() as db:
+            with pytest.raises(TypeError, match="async for"):
+                list(db["films"].find())
+            with pytest.raises(TypeError, match="async with"), db.transaction():
+                pass
+        with pytest.raises(TypeError, match="psdb.aio"):
+            async with psdb_client.transaction():
+                pass
+
+    async def function(tx):
+        pass
+
+    asyncio.run(main())
+    with pytest.raises(TypeError, match="psdb.aio"):
+        psdb_client.run_transaction(function)

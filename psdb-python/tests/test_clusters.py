@@ -1,0 +1,72 @@
+"""Proves that a test can kill nodes, and that real servers work with TLS and users."""
+
+import asyncio
+
+import psdb
+import pytest
+from conftest import until
+from psdb import aio
+
+
+def test_a_cluster_survives_one_node_and_says_when_it_has_lost_two(psdb_cluster):
+    orders = psdb_cluster.create("orders")
+    orders.insert({"_id": "first"})
+    one, two, _ = (node["name"] for node in psdb_cluster.nodes() if node["role"] == "worker")
+
+    psdb_cluster.kill(one)
+    orders.insert({"_id": "second"})
+    psdb_cluster.kill(two)
+    with pytest.raises((psdb.Unavailable, psdb.DeadlineExceeded)):
+        orders.with_timeout(0.3).get("first")
+
+    psdb_cluster.restart(one)
+    psdb_cluster.restart(two)
+    assert orders.count() == 2
+    with pytest.raises(psdb.NotFound):
+        psdb_cluster.partition([one], ["no such node"])
+
+
+def test_status_and_changes_of_the_cluster():
+    with psdb.cluster(masters=1, workers=2, shards=1, replicas=1) as cluster:
+        [shard] = until(lambda: [it for it in cluster.status()["shards"] if it["leader"]])
+        cluster.drain_worker(shard["leader"])
+        until(lambda: shard["leader"] not in cluster.status()["shards"][0]["replicas"])
+        cluster.remove_worker(shard["leader"])
+        assert len(cluster.status()["workers"]) == 1
+        with pytest.raises(psdb.InvalidArgument, match="no users"):
+            cluster.users.list()
+
+
+def test_users_and_tokens(secured):
+    with secured() as db:
+        db.create("films").insert({"_id": "ran", "year": 1985})
+        db.users.create("eve", "battery staple", "read:films")
+        token = db.users.create_token("eve", "laptop")
+        assert {"name": "eve", "rights": ["read:films"]}.items() <= db.users.list()[1].items()
+
+        def as_eve(use):
+            try:
+                with secured(token=token) as eve:
+                    return use(eve["films"])
+            except psdb.Error as error:
+                return type(error)
+
+        until(lambda: as_eve(lambda films: films.count(lambda f: f["year"] > 1980)) == 1)
+        assert as_eve(lambda films: films.insert({"_id": "up"})) is psdb.PermissionDenied
+        db.users.grant("eve", "write:films")
+        until(lambda: as_eve(lambda films: films.insert({"_id": "up"})) == "up")
+        db.users.revoke_token("eve", "laptop")
+        until(lambda: as_eve(lambda films: films.count()) is psdb.Unauthenticated)
+        db.users.delete("eve")
+    with pytest.raises(psdb.Unauthenticated):
+        secured(user="admin", password="wrong")
+
+
+def test_asyncio_on_a_cluster(secured):
+    async def main():
+        async with await secured(aio) as db:
+            numbers = await db.create("numbers")
+            await asyncio.gather(*(numbers.insert({"n": n}) for n in range(100)))
+            assert await numbers.find(sort="n", select="n").to_list() == list(range(100))
+
+    asyncio.run(main())

@@ -1,0 +1,148 @@
+"""Proves what needs real processes: signals, threads, `fork`, and a directory that is shared."""
+
+import signal
+import subprocess
+from concurrent.futures import ThreadPoolExecutor
+
+import psdb
+import pytest
+from conftest import PROGRAMS, until
+
+
+def test_other_threads_run_while_one_waits(psdb_client):
+    with ThreadPoolExecutor(1) as thread:
+        with psdb_client.lock("busy") as held:
+            waiting = thread.submit(psdb_client.lock("busy", wait=600).acquire)
+            until(lambda: psdb_client.locks()[0]["waiting"] == 1)
+        assert waiting.result(timeout=30) > held.token
+
+
+def test_ctrl_c_interrupts_a_call(start, tmp_path):
+    with psdb.open(tmp_path / "data") as db, db.lock("busy"):
+        program = start("""
+import signal, psdb
+signal.signal(signal.SIGINT, signal.default_int_handler)
+db = psdb.open("data")
+try:
+    db.lock("busy", wait=600).acquire()
+except KeyboardInterrupt:
+    print("interrupted", len(db.locks()))
+""")
+        until(lambda: db.locks()[0]["waiting"] == 1)
+        program.send_signal(signal.SIGINT)
+        assert program.communicate(timeout=30) == ("interrupted 1\n", "")
+
+
+def test_the_interpreter_ends_while_everything_is_in_use(run, tmp_path):
+    run("""
+import threading, psdb
+db = psdb.open("data")
+numbers = db.create("numbers")
+numbers.insert_many({"n": n} for n in range(1000))
+results, transaction = numbers.find(), db.transaction()
+transaction["numbers"].insert({})
+other = psdb.memory()
+other.lock("busy").acquire()
+threading.Thread(target=other.lock("busy", wait=600).acquire, daemon=True).start()
+""")
+    with psdb.open(tmp_path / "data") as db:
+        assert db["numbers"].count() == 1000
+
+
+def test_children_of_fork_use_the_handles_of_their_parent(run):
+    printed = run("""
+import multiprocessing, warnings, psdb
+warnings.simplefilter("ignore", DeprecationWarning)
+db = psdb.open("data")
+counters = db.create("counters")
+
+def count_up(_):
+    counters.update("c", lambda c: {"n": c.get("n", 0) + 1}, upsert=True)
+    return counters.insert({}), db.is_owner
+
+with multiprocessing.get_context("fork").Pool(4) as pool:
+    ids, owners = zip(*pool.map(count_up, range(100)))
+print(counters.get("c")["n"], len(set(ids)), any(owners))
+""")
+    assert printed == "100 100 False\n"
+
+
+def test_what_a_child_cannot_use_says_what_to_do(run):
+    printed = run("""
+import os, warnings, psdb
+warnings.simplefilter("ignore", DeprecationWarning)
+memory, transaction = psdb.memory(), psdb.open("data").transaction()
+if os.fork() == 0:
+    for use in (memory.databases, transaction.commit):
+        try:
+            use()
+        except psdb.Closed as error:
+            print(error)
+    print(psdb.memory().databases())
+else:
+    assert os.wait()[1] == 0
+    print(memory.databases(), transaction.commit())
+""")
+    memory, transaction, *rest = printed.splitlines()
+    assert "share a directory with psdb.open" in memory and "make a new one" in transaction
+    assert rest == ["[]", "[] None"]
+
+
+def test_a_child_takes_over_from_its_killed_parent(start):
+    program = start("""
+import os, signal, sys, warnings, psdb
+warnings.simplefilter("ignore", DeprecationWarning)
+db = psdb.open("data")
+films = db.create("films")
+films.insert({})
+if os.fork() != 0:
+    os.kill(os.getpid(), signal.SIGKILL)
+sys.stdin.readline()
+print(films.count(), db.is_owner)
+""")
+    assert program.wait(timeout=60) == -signal.SIGKILL
+    assert program.communicate("\n", timeout=60) == ("1 True\n", "")
+
+
+COUNTER = """
+import psdb
+db = psdb.open("data")
+counters = db.create("counters", exist_ok=True)
+while True:
+    input()
+    counter = counters.update("c", lambda c: {"n": c.get("n", 0) + 1}, upsert=True, returning="new")
+    print(counter["n"], db.is_owner)
+"""
+
+
+def test_processes_count_up_while_the_owner_is_killed(start):
+    programs = [start(COUNTER) for _ in range(3)]
+    counts, kills, owner = [], 0, None
+    while kills < 5:
+        # The owner dies while the requests of the others are under way.
+        asked = [program for program in programs if program is not owner]
+        for program in asked:
+            print(file=program.stdin, flush=True)
+        if owner:
+            owner.kill()
+            programs, kills, owner = [*asked, start(COUNTER)], kills + 1, None
+        for program in asked:
+            count, is_owner = program.stdout.readline().split()
+            counts.append(int(count))
+            owner = program if is_owner == "True" else owner
+    assert sorted(counts) == list(range(1, len(counts) + 1))
+
+
+def test_the_shell_joins_an_application(tmp_path):
+    with psdb.open(tmp_path / "data") as db:
+        db.create("films").insert({"title": "Alien"})
+        shell = [PROGRAMS / "psdb", "--data-dir", tmp_path / "data"]
+        subprocess.run([*shell, "backup", tmp_path / "backups"], check=True, capture_output=True)
+        assert db.is_owner
+    assert psdb.verify_backup(tmp_path / "backups")["databases"] == {"films": 1}
+
+
+def test_a_file_is_no_directory(tmp_path):
+    (tmp_path / "file").touch()
+    with pytest.raises(psdb.Error, match="file"):
+        psdb.open(tmp_path / "file")
