@@ -40,7 +40,9 @@ fn native(module: &Bound<'_, PyModule>) -> PyResult<()> {
     process::watch_forks(module.py())?;
     module.add("VERSION", env!("CARGO_PKG_VERSION"))?;
     module.add_class::<bell::Bell>()?;
+    module.add_class::<call::Call>()?;
     module.add_class::<client::Client>()?;
+    module.add_class::<rows::Rows>()?;
     module.add_class::<documents::Documents>()?;
     module.add_class::<databases::Databases>()?;
     module.add_class::<administration::Administration>()?;
