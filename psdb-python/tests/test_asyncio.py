@@ -60,6 +60,22 @@ def test_a_waiting_call_leaves_the_loop_free_and_can_be_cancelled():
     asyncio.run(main())
 
 
+def test_results_have_no_gap_after_a_cancelled_read():
+    async def main():
+        async with await aio.memory() as db:
+            numbers = await db.create("numbers")
+            await numbers.insert_many({"n": n} for n in range(1000))
+            results = numbers.find()
+            await anext(results)
+            reading = asyncio.create_task(results.to_list())
+            asyncio.get_running_loop().call_soon(reading.cancel)
+            await asyncio.wait([reading])
+            with pytest.raises(psdb.Closed, match="run the query again"):
+                await results.to_list()
+
+    asyncio.run(main())
+
+
 def test_a_client_serves_one_loop_after_the_other():
     db = asyncio.run(aio.memory())
     for n in range(50):

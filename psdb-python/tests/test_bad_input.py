@@ -16,8 +16,8 @@ def cycle():
     return items
 
 
-def nested(depth, width=1):
-    value = []
+def nested(depth, width=1, text=""):
+    value = [text] if text else []
     for _ in range(depth):
         value = [value] * width
     return value
@@ -40,7 +40,7 @@ def nested(depth, width=1):
         (lambda: {1: 2}, "key 1 is of the type int"),
         (lambda: nested(101), "100"),
         (lambda: nested(100_000), "nested more than 100 deep"),
-        (lambda: nested(60, 2), "larger than a document"),
+        (lambda: nested(60, 2, "x" * 100_000), "larger than a document"),
         (lambda: "x" * (40 << 20), "larger than a document"),
     ],
 )

@@ -2,7 +2,7 @@
 
 import pickle
 import uuid
-from datetime import timedelta
+from datetime import datetime, timedelta
 
 import pandas
 import psdb
@@ -97,7 +97,8 @@ def test_changes(films):
     assert films.find_and_delete(lambda f: f["year"] < 1960)["_id"] == "ikiru"
 
     read = films.get("alien")
-    films.update("alien", {"seen": 1}, if_version=1, if_created_at=read["_created_at"])
+    created = datetime.fromisoformat(read["_created_at"])
+    films.update("alien", {"seen": 1}, if_version=1, if_created_at=created)
     with pytest.raises(psdb.VersionConflict):
         films.replace("alien", read)
     films.replace("alien", {"title": "Aliens"})

@@ -7,6 +7,7 @@ from collections import deque
 from collections.abc import Callable
 from typing import Any, Generic, Self, TypeVar
 
+from ._errors import Closed
 from ._native import Call, Rows
 from ._runner import Runner, need_async, need_blocking, wait
 from ._warnings import Skipped, warn_of_skipped
@@ -22,7 +23,7 @@ class Results(Generic[T]):
     object is dropped.
     """
 
-    __slots__ = ("_first", "_read", "_ready", "_rest", "_run", "_skipped")
+    __slots__ = ("_first", "_is_fetching", "_read", "_ready", "_rest", "_run", "_skipped")
 
     def __init__(self, run: Runner, first: Call, read: Callable[[Any], T]) -> None:
         self._run = run
@@ -31,6 +32,7 @@ class Results(Generic[T]):
         self._rest: Rows | None = None
         self._ready: deque[Any] = deque()
         self._skipped: Skipped = None
+        self._is_fetching = False
         if run is wait:
             self._take(first.wait())
 
@@ -58,9 +60,9 @@ class Results(Generic[T]):
 
     def __next__(self) -> T:
         while not self._ready:
+            need_blocking(self._run, "await anext(...)")
             if (call := self._next_call()) is None:
                 raise StopIteration
-            need_blocking(self._run, "await anext(...)")
             self._take(call.wait())
         return self._read(self._ready.popleft())
 
@@ -70,9 +72,10 @@ class Results(Generic[T]):
 
     async def __anext__(self) -> T:
         while not self._ready:
+            run = need_async(self._run, "next(...)")
             if (call := self._next_call()) is None:
                 raise StopAsyncIteration
-            await need_async(self._run, "next(...)")(call, self._take)
+            await run(call, self._take)
         return self._read(self._ready.popleft())
 
     def __enter__(self) -> Self:
@@ -97,11 +100,17 @@ class Results(Generic[T]):
         return table(list(self._ready), self._rest is not None)
 
     def _next_call(self) -> Call | None:
-        return self._first or (self._rest.fetch() if self._rest else None)
+        call = self._first or (self._rest.fetch() if self._rest else None)
+        # A fetch that was cancelled may have taken results, so going on could leave a gap.
+        if call and self._is_fetching:
+            raise Closed("another read of these results has not succeeded; run the query again")
+        self._is_fetching = call is not None
+        return call
 
     def _take(self, reply: tuple[list[Any], Any, Skipped]) -> None:
         rows, more, self._skipped = reply
         self._ready.extend(rows)
+        self._is_fetching = False
         if self._first:
             self._first, self._rest = None, more
         if not more:
@@ -110,14 +119,14 @@ class Results(Generic[T]):
 
     def _finish(self, decode: Callable[[list[Any]], R]) -> R:
         if self._run is not wait:
-            return self._finish_later(decode)  # type: ignore[return-value]
+            return self._finish_later(self._run, decode)  # type: ignore[return-value]
         while call := self._next_call():
             self._take(call.wait())
         return self._emptied(decode)
 
-    async def _finish_later(self, decode: Callable[[list[Any]], R]) -> R:
+    async def _finish_later(self, run: Any, decode: Callable[[list[Any]], R]) -> R:
         while call := self._next_call():
-            await need_async(self._run, "")(call, self._take)
+            await run(call, self._take)
         return self._emptied(decode)
 
     def _emptied(self, decode: Callable[[list[Any]], R]) -> R:
