@@ -2,13 +2,14 @@
 
 import json
 from collections.abc import Callable, Container, Iterable, Mapping
-from datetime import timedelta
+from datetime import datetime, timedelta
 from os import PathLike
 from typing import Any, Literal, TypeAlias, TypeVar
 from uuid import UUID
 
 from ._errors import InvalidQuery
 from ._lambdas import translate
+from ._values import own_time_text
 
 T = TypeVar("T")
 
@@ -110,5 +111,7 @@ def change(
     if isinstance(patch, str) or callable(patch):
         function, values = text(patch, model, parameters)
         patch, parameters = None, {**(parameters or {}), **(values or {})}
+    if isinstance(if_created_at, datetime):
+        if_created_at = own_time_text(if_created_at)
     conditions = (upsert, if_version, if_created_at)
     return (kind, patch, function, parameters, several(unset), *conditions, returning), parameters
