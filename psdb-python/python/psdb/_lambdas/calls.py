@@ -18,6 +18,7 @@ from .shapes import (
     COLLECTIONS,
     COMPUTED,
     DURATION,
+    GROUPS,
     MOMENT,
     MOMENTS,
     NONE,
@@ -49,6 +50,15 @@ _TIME_METHODS = """date weekday isoweekday isocalendar toordinal isoformat strft
     astimezone utcoffset""".split()
 _SET_METHODS = "union intersection difference symmetric_difference".split()
 _SET_TESTS = "issubset issuperset isdisjoint".split()
+# The results of functions and methods, where more is known than that they have no time.
+_RESULTS = {
+    **dict.fromkeys(["len", "int", "floor", "ceil", "trunc"], Shape(int)),
+    **dict.fromkeys(["timedelta", "utcoffset"], DURATION),
+    **dict.fromkeys(["partition", "groups", "isocalendar"], Shape(tuple, (COMPUTED,), False)),
+    "float": Shape(float),
+    "group": GROUPS,
+    "findall": Shape(list, (GROUPS,)),
+}
 _LOCAL_TIME = "uses the local time zone in Python, and UTC in PSDB; pass a zone, such as UTC"
 
 
@@ -127,8 +137,7 @@ def call_function(name: str, given: list[Argument], named: dict[str, Argument]) 
     if name in ("min", "max", "zip"):
         shape = _iterator(Shape(tuple, (UNKNOWN,), False)) if name == "zip" else UNKNOWN
         return Term(call(name, given, named, stored), shape)
-    shape = {"timedelta": DURATION, "float": Shape(float)}.get(name, COMPUTED)
-    return Term(call(name, given, named), shape)
+    return Term(call(name, given, named), _RESULTS.get(member or name, COMPUTED))
 
 
 def call_method(owner: Term, name: str, given: list[Argument], named: dict[str, Argument]) -> Term:
@@ -145,8 +154,8 @@ def call_method(owner: Term, name: str, given: list[Argument], named: dict[str, 
             raise Refusal(f"astimezone() {_LOCAL_TIME}")
         if name not in ("astimezone", "timestamp"):
             check_zone(owner)
-        results = {"date": MOMENT, "replace": MOMENT, "astimezone": MOMENT, "utcoffset": DURATION}
-        return Term(call(f"{moment(owner).text}.{name}", given, named), results.get(name, COMPUTED))
+        result = MOMENT if name in ("date", "replace", "astimezone") else _RESULTS.get(name)
+        return Term(call(f"{moment(owner).text}.{name}", given, named), result or COMPUTED)
 
     if name in ("keys", "values", "items"):
         key, value = shape.parts if shape.kind is dict else (STR, UNKNOWN)
@@ -170,7 +179,9 @@ def call_method(owner: Term, name: str, given: list[Argument], named: dict[str, 
         live(Term("x", item))
         return Term(f"{live(owner).text}.join({text})", STR)
     convert = as_text if name == "format" else live
-    return Term(call(f"{live(owner).text}.{name}", given, named, convert), COMPUTED)
+    return Term(
+        call(f"{live(owner).text}.{name}", given, named, convert), _RESULTS.get(name, COMPUTED)
+    )
 
 
 def _of_collection(name: str, terms: list[Term], named: dict[str, Argument]) -> Term | None:
@@ -298,7 +309,10 @@ def _of_pattern(owner: Term, name: str, given: list[Argument], named: dict[str, 
         raise Refusal("PSDB has no pos and endpos of a pattern; search in a slice of the text")
     pattern = Term(owner.encoded(_pattern_text), STR)
     flags = Term(owner.encoded(_pattern_flags), Shape(int))
-    return Term(call(f"re.{name}", [pattern, *given], {**named, "flags": flags}), COMPUTED)
+    return Term(
+        call(f"re.{name}", [pattern, *given], {**named, "flags": flags}),
+        _RESULTS.get(name, COMPUTED),
+    )
 
 
 def _pattern_text(pattern: re.Pattern[str]) -> str:

@@ -7,6 +7,7 @@ forms would not, a condition precedes the comparison that is true or raises. The
 from __future__ import annotations
 
 from datetime import date, datetime
+from enum import Flag
 
 from .._values import own_time_text
 from .refusal import Refusal
@@ -26,7 +27,7 @@ from .shapes import (
     is_enum,
     item_of,
 )
-from .terms import Term, check_order, hashable, live, moment, stored
+from .terms import CONVERTED, Term, check_order, hashable, live, moment, stored
 
 
 def compare(left: Term, operator: str, right: Term, is_required: bool) -> list[str]:
@@ -37,6 +38,8 @@ def compare(left: Term, operator: str, right: Term, is_required: bool) -> list[s
     if operator in ("is", "is not"):
         if NONE in (left.shape, right.shape) or not (is_enum(left.shape) or is_enum(right.shape)):
             return [f"{left.text} {operator} {right.text}"]
+        if len({left.shape.kind, right.shape.kind} - {Unknown}) > 1:
+            raise Refusal("a member of an enum is never another value; write ==")
         operator = "==" if operator == "is" else "!="
     if operator in ("in", "not in"):
         return _membership(left, operator, right, is_required)
@@ -59,7 +62,7 @@ def compare(left: Term, operator: str, right: Term, is_required: bool) -> list[s
 
 def check_comparable(a: Shape, b: Shape) -> None:
     """Refuses values that are never equal in Python, though their stored forms may be."""
-    if a.kind in COLLECTIONS and b.kind in COLLECTIONS:
+    if a.parts and b.parts:
         is_row = len(a.parts) == len(b.parts)
         for pair in zip(a.parts, b.parts, strict=True) if is_row else [(item_of(a), item_of(b))]:
             check_comparable(*pair)
@@ -68,7 +71,9 @@ def check_comparable(a: Shape, b: Shape) -> None:
         if other.kind in (one.kind, Unknown, NONE.kind):
             continue
         if is_decimal(one):
-            fits = other.kind in (int, bool, Computed, Named)
+            fits = other.kind in (int, bool, Named)
+        elif one.kind in (list, tuple, set):
+            fits = other.kind not in (list, tuple, set)
         elif one.kind in MOMENTS:
             fits = other.kind in MOMENTS
         else:
@@ -119,7 +124,7 @@ def _same_form(a: Term, b: Term, is_order: bool) -> tuple[Term, Term]:
         if Unknown in kinds and not is_order:
             raise Refusal("a stored set is a list; write set(...) around the field")
         return live(a, keeps_none=True), live(b, keeps_none=True)
-    if kinds == {list, tuple} or (tuple in kinds and kinds & {Computed, *SCALARS}):
+    if tuple in kinds and kinds & {Computed, *SCALARS}:
         return live(a, keeps_none=True), live(b, keeps_none=True)
 
     has_times = has_live(a.shape, MOMENTS) or has_live(b.shape, MOMENTS)
@@ -140,6 +145,10 @@ def _as_time(term: Term) -> Term:
 
 def _membership(item: Term, operator: str, container: Term, is_required: bool) -> list[str]:
     shape = container.shape
+    if issubclass(shape.kind, Flag):
+        check_comparable(item.shape, shape)
+        equals = "==" if operator == "in" else "!="
+        return [f"{item.text} & {container.text} {equals} {item.text}"]
     if shape.kind not in (*COLLECTIONS, dict, Unknown):
         return [f"{live(item).text} {operator} {live(container).text}"]
 
@@ -167,6 +176,6 @@ def _membership(item: Term, operator: str, container: Term, is_required: bool) -
         item = live(item)
     else:
         item = stored(item)
-        if has_live(inside, (Moment, *COLLECTIONS)):
+        if has_live(inside, CONVERTED):
             container = stored(container._replace(shape=Shape(list, (inside,), False)))
     return [*checks, f"{item.text} {operator} {container.text}"]

@@ -266,6 +266,14 @@ def _checked(expression: ast.expr) -> ast.expr:
                 ast.Starred(operand(node.value), node.ctx) if type(node.ctx) is ast.Load else node
             )
 
+        def visit_Compare(self, node: ast.Compare) -> ast.expr:
+            pairs = zip(node.ops, node.comparators, strict=True)
+            rest = [
+                operand(it) if isinstance(op, ast.In | ast.NotIn) else self.visit(it)
+                for op, it in pairs
+            ]
+            return ast.Compare(self.visit(node.left), node.ops, rest)
+
         def visit_comprehension(self, node: ast.comprehension) -> ast.comprehension:
             conditions = [self.visit(it) for it in node.ifs]
             return ast.comprehension(node.target, operand(node.iter), conditions, node.is_async)

@@ -32,7 +32,8 @@ class Shape(NamedTuple):
     parts: tuple[Shape, ...] = ()
     is_stored: bool = True
     may_be_none: bool = False
-    #: For a time its zone: naive, utc, fixed or named. For `Named` its text.
+    #: For a time its zone: naive, utc, fixed or named. For `Named` its text. For a named
+    #: tuple its fields. "defaults" for a dict that has a value for every key.
     detail: str = ""
 
 
@@ -69,6 +70,8 @@ class Raised:
 
 UNKNOWN = Shape(Unknown)
 COMPUTED = Shape(Computed)
+#: A text or a tuple of texts, as the groups of a match are.
+GROUPS = Shape(Computed, is_stored=False)
 NONE = Shape(types.NoneType)
 STR = Shape(str)
 MOMENT = Shape(Moment, is_stored=False)
@@ -100,6 +103,7 @@ _NAMES: dict[int, str] = {
 }
 _NAMED = {key: Shape(Named, detail=name) for key, name in _NAMES.items()}
 _SIMPLE = SCALARS - {float}
+_FLAT = (list, set, frozenset)
 _TIMES = {zone: Shape(datetime, detail=zone) for zone in ("naive", "utc", "fixed", "named")}
 
 
@@ -121,6 +125,8 @@ def key_of(value: Any) -> object:
     cls = type(value)
     if cls in _SIMPLE or (cls is float and value - value == 0):
         return cls
+    if cls in _FLAT and (classes := frozenset(map(type, value))) <= SCALARS:
+        return cls, classes
     return _NAMED.get(id(value)) or of_value(value)
 
 
@@ -148,8 +154,12 @@ def of_value(value: Any) -> Shape:
         return Shape(Named, detail=name)
 
     if isinstance(value, tuple):
-        is_row = 1 < len(value) <= 8
-        return Shape(tuple, tuple(map(_of_item, value)) if is_row else (_of_items(value),))
+        names = _field_names(cls)
+        is_row = names or 1 < len(value) <= 8
+        parts = tuple(map(_of_item, value)) if is_row else (_of_items(value),)
+        return Shape(tuple, parts, detail=names)
+    if isinstance(value, Set | Mapping) and is_own_method(cls, "__contains__", "__getitem__"):
+        return Shape(Foreign, detail=cls.__name__)  # It may ignore letter case, for example.
     if isinstance(value, Set):
         return Shape(set, (_of_items(value),))
     if isinstance(value, list | ValuesView):
@@ -185,7 +195,7 @@ def of_annotation(annotation: Any, depth: int = 0) -> Shape:
         return Shape(dict, parts if len(parts) == 2 else (STR, UNKNOWN))
     for base, kind in ((list, list), (tuple, tuple), (Set, set)):
         if issubclass(cls, base):
-            return Shape(kind, parts or (UNKNOWN,))
+            return Shape(kind, parts or (UNKNOWN,), detail=_field_names(cls))
     return _of_class(cls) or UNKNOWN
 
 
@@ -232,6 +242,13 @@ def is_coded(shape: Shape) -> bool:
     return shape.kind is time or is_object or is_decimal(shape) or is_uuid(shape)
 
 
+def is_own_method(cls: type, *names: str) -> bool:
+    """Whether one of these methods is the user's own, and not that of a type that PSDB knows."""
+    owners = (next((it for it in cls.__mro__ if name in vars(it)), object) for name in names)
+    known = ("builtins", "collections", "collections.abc", "datetime", "re")
+    return any(owner.__module__ not in known for owner in owners)
+
+
 def has_live(shape: Shape, kinds: tuple[type, ...]) -> bool:
     """Whether a value is, or contains, a live value of one of these kinds."""
     is_live = not shape.is_stored and shape.kind in (*kinds, Mixed)
@@ -251,9 +268,16 @@ def _join(shapes: set[Shape]) -> Shape:
 
     if any(has_live(it, MOMENTS) for it in shapes):
         return Shape(Mixed, is_stored=False)
+    if all(it.kind in MOMENTS for it in shapes):
+        is_lost = any(it.detail in ("fixed", "named") for it in shapes)
+        return Shape(Moment, detail="fixed" if is_lost else "")
     if decimal := next(filter(is_decimal, shapes), None):
         return decimal
     return COMPUTED if all(it.kind in (*SCALARS, Computed, Named) for it in shapes) else UNKNOWN
+
+
+def _field_names(cls: type) -> str:
+    return " ".join(getattr(cls, "_fields", ()))
 
 
 def _of_class(cls: type) -> Shape | None:

@@ -12,6 +12,7 @@ import copy
 import functools
 import itertools
 import linecache
+import re
 import warnings
 from collections.abc import Callable, Iterator
 from types import CodeType, FunctionType
@@ -22,6 +23,9 @@ from .refusal import Refusal
 Function = ast.Lambda | ast.FunctionDef
 
 _MAX_IMPORT_SETS = 256
+_COROUTINE_FLAGS = 0x80 | 0x200
+_STRING = r"""'(?:\\.|[^'\\])*'|"(?:\\.|[^"\\])*["]"""
+_MAGIC_CODE = rf"(?m)_magic\('time(?:it)?', (?:'[^']*', )?({_STRING})\)$"
 _AS_TEXT = (
     "pass the lambda as a string, and its values as parameters: "
     """films.find('lambda f: f["year"] > since', parameters={"since": 1970})"""
@@ -37,6 +41,9 @@ class _File(NamedTuple):
 def find(function: FunctionType) -> Function:
     """Returns a copy of the function's tree, without decorators, annotations and defaults."""
     code = function.__code__
+    if code.co_flags & _COROUTINE_FLAGS:
+        raise Refusal("the function must not be async")
+
     has_source = False
     for text in filter(None, _sources(function)):
         has_source = True
@@ -88,6 +95,12 @@ def _sources(function: FunctionType) -> Iterator[str]:
     # The cache may be older than a module that was reloaded.
     linecache.checkcache(code.co_filename)
     yield "".join(linecache.getlines(code.co_filename, function.__globals__))
+
+    # The history of IPython has the code after %time and %timeit as strings.
+    if code.co_filename.startswith(("<timed ", "<magic-timeit>")):
+        for cell in reversed(function.__globals__.get("_ih", ())):
+            for literal in re.findall(_MAGIC_CODE, cell):
+                yield re.sub(r"^(-\w+( \d+)? +)+", "", ast.literal_eval(literal)).strip()
 
 
 @functools.lru_cache(maxsize=8)

@@ -18,6 +18,8 @@ from .shapes import (
     MOMENT,
     MOMENTS,
     NONE,
+    UNKNOWN,
+    Computed,
     Mixed,
     Moment,
     Shape,
@@ -39,6 +41,9 @@ RESERVED = frozenset(
     str int float bool list dict set tuple type math re datetime date timedelta timezone
     now""".split()
 )
+
+#: The kinds whose live form is not their stored form.
+CONVERTED = (Moment, Computed, *COLLECTIONS)
 
 # The rule of `_values` for a time that PSDB has computed.
 _STORE_MOMENT = """(lambda t: t and (t.isoformat() if type(t) is date
@@ -73,8 +78,10 @@ def stored(term: Term) -> Term:
     text, shape = term.text, term.shape
     if term.is_own_time and shape.kind is datetime:
         return Term(f"({text}[:-1] + '000Z')", shape)
-    if not has_live(shape, (Moment, *COLLECTIONS)):
+    if not has_live(shape, CONVERTED):
         return term
+    if shape.kind is Computed:
+        return Term(f"(lambda x: list(x) if type(x) is tuple else x)({text})", UNKNOWN)
     if shape.kind is Mixed:
         raise _mixed()
     if shape.kind is Moment:
@@ -127,7 +134,7 @@ def live(term: Term, keeps_none: bool = False) -> Term:
     elif shape.kind is date:
         made = Term(f"date.fromisoformat({text})", MOMENT)
     elif shape.kind is Moment:
-        made = moment(Term(text, Shape(Unknown)))
+        made = moment(Term(text, UNKNOWN))
     else:
         item = hashable(Term("x", item_of(shape))) if shape.kind is set else None
         if item and item.text != "x":
@@ -153,7 +160,7 @@ def moment(term: Term) -> Term:
 def hashable(term: Term) -> Term:
     """Returns a value as an element of a set or a key of a dict."""
     if term.shape.kind is not tuple:
-        return stored(term)
+        return term if term.shape.kind is Computed else stored(term)
     return live(stored(term) if has_live(term.shape, MOMENTS) else term)
 
 

@@ -42,6 +42,7 @@ from .shapes import (
     is_coded,
     is_decimal,
     is_enum,
+    is_own_method,
     item_of,
     join,
 )
@@ -70,6 +71,7 @@ _SYMBOLS: dict[type, str] = {
     **{ast.Is: "is", ast.IsNot: "is not", ast.In: "in", ast.NotIn: "not in"},
 }
 _TIME_PARTS = {"hour": "0:2", "minute": "3:5", "second": "6:8", "microsecond": "9:"}
+_VIEWS = (KeysView, ValuesView, ItemsView)
 _DICT_METHODS = ("get", "keys", "values", "items")
 
 
@@ -139,7 +141,11 @@ class Writer:
                 return Term(f"(not {truth(self._term(node.operand)).text})", Shape(bool))
             case ast.UnaryOp():
                 operand = self._term(node.operand)
-                keeps_shape = is_decimal(operand.shape) or operand.shape.kind in (timedelta, float)
+                keeps_shape = is_decimal(operand.shape) or operand.shape.kind in (
+                    timedelta,
+                    float,
+                    int,
+                )
                 text = operand.text if keeps_shape else live(operand).text
                 return Term(
                     f"({_SYMBOLS[type(node.op)]}{text})", operand.shape if keeps_shape else COMPUTED
@@ -248,6 +254,9 @@ class Writer:
                 )
             return Term(f"{text}.{name}", UNKNOWN, is_own_time=self._is_own_time(owner, name))
 
+        if kind is tuple and name in shape.detail.split():
+            at = shape.detail.split().index(name)
+            return Term(f"{text}[{at}]", shape.parts[at])
         if is_enum(shape) and name == "value":
             return Term(text, join(shapes.of_value(member.value) for member in kind))
         if is_enum(shape) and name == "name":
@@ -309,7 +318,7 @@ class Writer:
             bounds = (node.slice.lower, node.slice.upper, node.slice.step)
             texts = [live(self._term(it)).text if it else "" for it in bounds]
             if shape.kind is tuple:
-                shape = shape._replace(parts=(item_of(shape),))
+                shape = shape._replace(parts=(item_of(shape),), detail="")
             return Term(f"{owner.text}[{':'.join(texts)}]", COMPUTED if is_enum(shape) else shape)
         key, result = self._entry(owner, node.slice)
         return result._replace(text=f"{owner.text}[{key.text}]")
@@ -346,8 +355,8 @@ class Writer:
         if isinstance(target, Outside):
             value = self._values[target.slot]
             kind = shapes.of_value(value).kind
-            is_own_method = method and kind is not Named and _defines(type(value), method)
-            if kind is Foreign or is_own_method or (not method and kind not in (Named, Raised)):
+            is_own = method and kind is not Named and is_own_method(type(value), method)
+            if kind is Foreign or is_own or (not method and kind not in (Named, Raised)):
                 raise _Placed(str(foreign_call(label(callee))))
         owner = (
             self._term(target, may_be_pattern=True)
@@ -382,9 +391,9 @@ class Writer:
             return Term(calls.call(owner.text, given, named, returned), UNKNOWN)
 
         kind = owner.shape.kind
-        if is_model(kind) and (method not in _DICT_METHODS or _defines(kind, method)):
+        if is_model(kind) and (method not in _DICT_METHODS or is_own_method(kind, method)):
             raise foreign_call(label(callee))
-        if is_enum(owner.shape) and _defines(kind, method):
+        if is_enum(owner.shape) and is_own_method(kind, method):
             raise foreign_call(label(callee))
         if method == "get" and 1 <= len(given) <= 2 and not isinstance(given[0], Spread):
             return self._get(owner, node.args[0], [calls.as_term(it) for it in given[1:]])
@@ -574,7 +583,7 @@ def _binary(left: Term, symbol: str, right: Term) -> Term:
                 check_comparable(left.shape, right.shape)
             left, right = (_with_stored_items(it) for it in (left, right))
         collections = [it.shape for it in (left, right) if it.shape.parts]
-        shape = collections[0]
+        shape = collections[0]._replace(detail="")
         items = join(item_of(it.shape) for it in ((left, right) if symbol != "*" else ()))
         if shape.kind is dict:
             shape = join(it.shape for it in (left, right))
@@ -585,6 +594,8 @@ def _binary(left: Term, symbol: str, right: Term) -> Term:
         shape = COMPUTED if is_ratio else DURATION
     elif float in kinds or symbol == "/":
         shape = Shape(float)
+    elif kinds == {int} and symbol != "**":
+        shape = Shape(int)
     else:
         shape = UNKNOWN if Unknown in kinds and symbol in "+|*" else COMPUTED
     return Term(f"({left.text} {symbol} {right.text})", shape)
@@ -594,20 +605,13 @@ def _with_stored_items(term: Term) -> Term:
     return live(stored(term)) if shapes.has_live(term.shape, MOMENTS) else term
 
 
-def _defines(cls: type, name: str) -> bool:
-    """Whether a method of `cls` is the user's own, and not one of a type that PSDB knows."""
-    owner = next((base for base in cls.__mro__ if name in vars(base)), None)
-    known = ("builtins", "collections", "collections.abc", "datetime", "re")
-    return owner is not None and owner.__module__ not in known
-
-
 def _foreign_value(name: str, value: object) -> Refusal:
     if callable(value):
         return _Placed(str(foreign_call(name)))
     if isinstance(value, tzinfo):
         advice = "PSDB has no named time zones, so use UTC or timezone(timedelta(hours=-5))"
     elif isinstance(value, Iterator) or hasattr(value, "__len__"):
-        advice = "make it a list or a str before the query"
+        advice = "make it a list, a set or a dict before the query"
     else:
         advice = "use one of its attributes, or convert it before the query"
     return _Placed(f"{name} is of the type {type(value).__name__}, which PSDB lacks; {advice}")
@@ -631,4 +635,4 @@ def _pairs(value: Mapping[object, object]) -> list[object]:
 
 def _listed(value: Any) -> object:
     """The views of a dict have an order, which a stored set would lose."""
-    return list(value) if isinstance(value, KeysView | ValuesView | ItemsView) else value
+    return value if type(value) is list or not isinstance(value, _VIEWS) else list(value)
