@@ -53,7 +53,9 @@ pub(super) enum Claim {
 
 /// The socket's file, and the lock for it. Dropping this removes the file, and then unlocks.
 pub(super) struct SocketFile {
-    path: PathBuf,
+    place: Place,
+    /// It shows whether the file is still this one: the whole directory may have been replaced.
+    number: u64,
     _lock: Lock,
 }
 
@@ -128,11 +130,12 @@ impl Place {
 
     /// Creates the socket, in place of one that a killed owner has left.
     pub(super) fn listen(&self, lock: Lock) -> io::Result<(UnixListener, SocketFile)> {
-        let file = SocketFile { path: self.path.join(SOCKET), _lock: lock };
-        let _missing = fs::remove_file(&file.path);
+        let path = self.path.join(SOCKET);
+        let _missing = fs::remove_file(&path);
         let listener = UnixListener::bind(self.address()?.path())?;
-        // A process that connects before this is refused by its user.
-        fs::set_permissions(&file.path, Permissions::from_mode(SOCKET_MODE))?;
+        let file = SocketFile { place: self.clone(), number: self.socket_number()?, _lock: lock };
+        // A process of another user that connects before this is refused by the server.
+        fs::set_permissions(path, Permissions::from_mode(SOCKET_MODE))?;
         Ok((listener, file))
     }
 
@@ -167,7 +170,9 @@ impl Place {
 
 impl Drop for SocketFile {
     fn drop(&mut self) {
-        let _next_owner_does_it = fs::remove_file(&self.path);
+        if self.place.socket_number().is_ok_and(|number| number == self.number) {
+            let _next_owner_does_it = fs::remove_file(self.place.path.join(SOCKET));
+        }
     }
 }
 

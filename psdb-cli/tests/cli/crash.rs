@@ -91,18 +91,20 @@ fn kill_9_while_importing() {
     }
 }
 
-/// A second process on one directory gets a clear error, and the first one continues to work.
-#[test]
-fn a_second_process_is_refused_and_the_first_is_not_disturbed() {
+/// The shell gets a clear error for a directory that a program does not share, and that program
+/// continues to work.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_directory_that_is_not_shared_is_refused_and_its_process_is_not_disturbed() {
     let (_directory, path) = place();
-    let mut first = Conversation::start(&["--data-dir", path.as_str(), "-o", "json"]);
-    first.done("create c");
-    first.done("use c");
-    first.done("insert {\"_id\": \"a\"}");
+    let first = psdb::Cluster::open(&path).await.expect("it opens");
+    let database = first.client().create_database("c").await.expect("created");
+    database.insert_json(r#"{"_id": "a"}"#).await.expect("inserted");
 
     let second = run(&["--data-dir", &path, "-d", "c", "count"], "");
     assert_eq!((second.code, second.out.as_str()), (1, ""), "{}", second.err);
     assert!(second.err.contains(&path) && second.err.contains("another process"), "{}", second.err);
+    let holder = format!("process {}, which does not share it", std::process::id());
+    assert!(second.err.contains(&holder), "{}", second.err);
     assert_eq!(second.err.lines().count(), 1, "{}", second.err);
 
     let json = run(&["--data-dir", &path, "-o", "json", "-d", "c", "count"], "");
@@ -112,9 +114,7 @@ fn a_second_process_is_refused_and_the_first_is_not_disturbed() {
         (&"FAILED_PRECONDITION".into(), &"not_applied".into())
     );
 
-    first.done("insert {\"_id\": \"b\"}");
-    assert_eq!(first.end().code, 0);
-
-    // The directory is free again when the process has ended, for any reason.
+    database.insert_json(r#"{"_id": "b"}"#).await.expect("inserted");
+    first.close().await.expect("closed");
     assert_eq!(ids(&path).len(), 2);
 }

@@ -25,6 +25,8 @@ mod pipelines;
 mod prepared;
 mod released;
 mod results;
+#[cfg(unix)]
+mod sharing;
 mod support;
 #[cfg(unix)]
 mod terminal;

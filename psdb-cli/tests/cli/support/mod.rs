@@ -84,6 +84,11 @@ impl Conversation {
         Conversation { child, stdin, out, err }
     }
 
+    /// The id of the process.
+    pub(crate) fn id(&self) -> u32 {
+        self.child.id()
+    }
+
     /// Sends one command.
     pub(crate) fn send(&mut self, line: &str) {
         let stdin = self.stdin.as_mut().expect("the pipe is open");
@@ -135,8 +140,9 @@ impl Conversation {
         (std::os::unix::process::ExitStatusExt::signal(&status), self.err.iter().collect())
     }
 
+    /// Sends the signal with this name, such as `STOP`.
     #[cfg(unix)]
-    fn signal(&self, name: &str) {
+    pub(crate) fn signal(&self, name: &str) {
         let kill = format!("kill -{name} {}", self.child.id());
         let status = Command::new("sh").args(["-c", &kill]).status().expect("a shell");
         assert!(status.success(), "{kill}");
