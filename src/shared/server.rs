@@ -149,3 +149,46 @@ async fn send(mut unsent: mpsc::UnboundedReceiver<Unsent>, mut writer: Writer) -
     }
     Ok(())
 }
+
+#[cfg(test)]
+mod tests {
+    //! Proves that the replies for a process that does not read are bounded in bytes.
+
+    use bytes::Bytes;
+    use psdb_core::transport::{BoxFuture, TransportError};
+
+    use super::*;
+
+    #[derive(Debug)]
+    struct Answering(Bytes);
+
+    impl Transport for Answering {
+        fn call(&self, _: &Address, _: Message) -> BoxFuture<'_, Result<Bytes, TransportError>> {
+            Box::pin(async { Ok(self.0.clone()) })
+        }
+    }
+
+    #[tokio::test]
+    async fn replies_beyond_the_budget_are_dropped_until_others_are_sent() {
+        let (near, far) = UnixStream::pair().unwrap();
+        let ((reader, _open), (_, mut writer)) = (frame::split(near), frame::split(far));
+        let (answers, mut unsent) = mpsc::unbounded_channel();
+        let cluster = Arc::new(Answering(vec![0; BUDGET_BYTES / 4].into()));
+        let _server = tokio::spawn(receive(reader, cluster, answers));
+        let mut ask = async || {
+            let service = proto::Service::Shard.into();
+            writer.write(&proto::Message { service, ..Default::default() }).await.unwrap();
+            writer.flush().await.unwrap();
+            let next = unsent.recv().await.unwrap();
+            matches!(next.answer.reply.result, Some(reply::Result::Body(_))).then_some(next)
+        };
+
+        let mut waiting = Vec::new();
+        for _ in 0..6 {
+            waiting.extend(ask().await);
+        }
+        assert_eq!(waiting.len(), 4);
+        waiting.pop();
+        assert!(ask().await.is_some());
+    }
+}

@@ -51,7 +51,7 @@ fn copy(from: &Path, to: &Path) {
         let entry = entry.expect("an entry");
         if entry.path().is_dir() {
             copy(&entry.path(), &to.join(entry.file_name()));
-        } else {
+        } else if entry.file_name() != "socket" {
             fs::copy(entry.path(), to.join(entry.file_name())).expect("a copy");
         }
     }

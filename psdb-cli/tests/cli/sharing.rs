@@ -21,13 +21,13 @@ use crate::support::{Conversation, psdb, run};
 const PATIENCE: Duration = Duration::from_mins(1);
 
 fn place() -> (TempDir, String) {
-    let directory = tempfile::tempdir().unwrap();
-    let path = directory.path().join("data").to_str().unwrap().to_owned();
+    let directory = tempfile::tempdir().expect("a temporary directory");
+    let path = directory.path().join("data").to_str().expect("UTF-8").to_owned();
     (directory, path)
 }
 
 fn open(path: &str) -> Shared {
-    psdb::open(path).wait().unwrap()
+    psdb::open(path).wait().expect("it opens")
 }
 
 fn impatient() -> OpenOptions {
@@ -51,11 +51,14 @@ fn id(text: &str) -> psdb::DocumentId {
 }
 
 fn count(database: &Database) -> u64 {
-    database.count_all().wait().unwrap().count
+    database.count_all().wait().expect("a count").count
 }
 
 fn owner_of(path: &str) -> u32 {
-    fs::read_to_string(Path::new(path).join("lock")).unwrap().parse().unwrap()
+    fs::read_to_string(Path::new(path).join("lock"))
+        .expect("a lock file")
+        .parse()
+        .expect("a process id")
 }
 
 fn until(what: &str, is_reached: impl Fn() -> bool) {
@@ -68,15 +71,15 @@ fn until(what: &str, is_reached: impl Fn() -> bool) {
 
 /// Plays an owner: has its lock and its socket, and does nothing else.
 fn mock_owner(path: &str) -> (fs::File, UnixListener) {
-    fs::create_dir_all(path).unwrap();
-    let lock = fs::File::create(Path::new(path).join("socket.lock")).unwrap();
-    lock.lock().unwrap();
-    (lock, UnixListener::bind(Path::new(path).join("socket")).unwrap())
+    fs::create_dir_all(path).expect("a directory");
+    let lock = fs::File::create(Path::new(path).join("socket.lock")).expect("a file");
+    lock.lock().expect("it is free");
+    (lock, UnixListener::bind(Path::new(path).join("socket")).expect("a socket"))
 }
 
 fn greet(stream: &mut UnixStream, protocol: u32, is_ready: bool) {
     let greeting = [8, protocol as u8, 18, 3, b'9', b'.', b'9', 24, is_ready.into()];
-    stream.write_all(&[&9_u32.to_le_bytes()[..], &greeting].concat()).unwrap();
+    stream.write_all(&[&9_u32.to_le_bytes()[..], &greeting].concat()).expect("it is connected");
 }
 
 /// Each count makes a new version. So it is there once if no other answer has its version, and the
@@ -131,7 +134,9 @@ fn four_processes_count_while_the_owner_is_killed_fifty_times() {
     }
     assert_eq!(counts["_version"], stored + 1);
     println!("{} counts were acknowledged, {stored} are stored", versions.len());
-    shells.into_iter().for_each(|shell| assert_eq!(shell.end().code, 0));
+    for shell in shells {
+        assert_eq!(shell.end().code, 0);
+    }
 }
 
 #[test]
@@ -377,7 +382,9 @@ fn only_the_same_user_and_root_join_and_root_does_not_take_over() {
 
     let refusal = || String::from_utf8(as_user(USERS[1]).arg("list").output().unwrap().stderr);
     assert!(refusal().unwrap().contains("Permission denied"));
-    files.iter().for_each(|file| allow(file));
+    for file in &files {
+        allow(file);
+    }
     assert!(refusal().unwrap().contains("which another user has open"));
 
     let root = psdb::open_with(&path, impatient()).wait().unwrap();
