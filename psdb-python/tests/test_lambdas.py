@@ -37,11 +37,10 @@ PRELUDE = (
 
 
 @pytest.fixture
-def films():
-    with psdb.memory() as db:
-        films = db.create("films", index=["year", "title", "tags", "at"])
-        films.insert_many(FILMS)
-        yield films
+def films(psdb_client):
+    films = psdb_client.create("films", index=["year", "title", "tags", "at"])
+    films.insert_many(FILMS)
+    return films
 
 
 @pytest.fixture

@@ -86,14 +86,8 @@ class Ticket(TypedDict):
 
 
 @pytest.fixture
-def db():
-    with psdb.memory() as db:
-        yield db
-
-
-@pytest.fixture
-def shows(db):
-    shows = db.create("shows", index=["start", "color"], model=Show)
+def shows(psdb_client):
+    shows = psdb_client.create("shows", index=["start", "color"], model=Show)
     shows.insert(Show("long", end=NOON + timedelta(hours=2), price=Decimal("9.99"), _id="a"))
     later = NOON.replace(year=2021)
     shows.insert(Show("short", later, later + timedelta(minutes=5), Color.BLUE, _id="b"))
@@ -104,7 +98,7 @@ def ids(database, function):
     return "".join(database.find(function, select="lambda d: d['_id']"))
 
 
-def test_a_dataclass_is_read_as_it_was_stored(db):
+def test_a_dataclass_is_read_as_it_was_stored(psdb_client):
     original = Everything(
         at=NOON,
         day=None,
@@ -124,7 +118,7 @@ def test_a_dataclass_is_read_as_it_was_stored(db):
         anything={"a": [1]},
     )
     original.count = 3
-    things = db.create("things", model=Everything)
+    things = psdb_client.create("things", model=Everything)
     read = things.get(things.insert(original))
     assert read == original
     assert (type(read.point), type(read.rights), type(read.labels)) == (Point, Right, frozenset)
@@ -136,8 +130,8 @@ def test_a_dataclass_is_read_as_it_was_stored(db):
     assert things.count(lambda t: UUID(int=1) in t.by_name["a"] and Color.RED in t.labels) == 1
 
 
-def test_a_typed_dict_has_only_its_fields(db):
-    tickets = db.create("tickets", model=Ticket)
+def test_a_typed_dict_has_only_its_fields(psdb_client):
+    tickets = psdb_client.create("tickets", model=Ticket)
     ticket = Ticket(at=NOON, part=Part("door"))
     assert tickets.get(tickets.insert({**ticket, "other": 1})) == ticket
     assert tickets.count(lambda t: t["at"].year == 2020 and t["part"].name == "door") == 1
@@ -163,16 +157,16 @@ def test_the_fields_of_psdb_are_read_and_guard_a_replacement(shows):
         ({"at": NOON, "part": {"name": 1}}, "'part.name' is 1, but the model has str"),
     ],
 )
-def test_a_document_that_does_not_fit_is_named_with_its_field(db, document, message):
-    tickets = db.create("tickets", model=Ticket)
+def test_a_document_that_does_not_fit_is_named_with_its_field(psdb_client, document, message):
+    tickets = psdb_client.create("tickets", model=Ticket)
     tickets.insert({"_id": "t1", **document})
     with pytest.raises(psdb.InvalidValue, match=f"document 't1' .* Ticket: .*{message}"):
         tickets.get("t1")
 
 
-def test_a_class_that_is_no_model_is_refused(db):
+def test_a_class_that_is_no_model_is_refused(psdb_client):
     with pytest.raises(psdb.InvalidValue, match="is not a model"):
-        db.create("points", model=Point)
+        psdb_client.create("points", model=Point)
 
 
 def test_lambdas_compute_with_the_types_of_the_fields(shows):
@@ -220,7 +214,7 @@ def test_what_would_differ_from_python_is_refused(shows, function, message):
         shows.count(function)
 
 
-def test_pydantic_with_aliases(db):
+def test_pydantic_with_aliases(psdb_client):
     pydantic = pytest.importorskip("pydantic")
     from pydantic.alias_generators import to_camel
 
@@ -234,7 +228,7 @@ def test_pydantic_with_aliases(db):
         studio: Studio
         secret: str = pydantic.Field(default="", exclude=True)
 
-    films = db.create("films", model=Film)
+    films = psdb_client.create("films", model=Film)
     studio = Studio(founded_on=date(1935, 5, 31), site="https://example.com/")
     film_id = films.insert(Film(firstShown=NOON, studio=studio, secret="s"))
     assert films.get(film_id) == Film(_id=film_id, firstShown=NOON, studio=studio)

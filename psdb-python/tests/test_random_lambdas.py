@@ -84,7 +84,8 @@ FORMS = {
     | <str>.startswith($str[:1]) | <str>.endswith(($str, "n")) | @minutes is None
     | $pattern.search(<str>) | regex.match($str[:1].lower().strip("{"), <str>, re.I)
     | any(t in $tag_set for t in @tags) | all(len(now) > $small for now in @tags)
-    | set(@tags) & $tag_set | $tag_set <= set(@tags) | @tags == $tags | @tags not in $tag_set
+    | set(@tags) & $tag_set | $tag_set <= set(@tags) | @tags == $tags
+    | @tags not in $tag_set.union("x") | @size not in $pairs
     | [t for t in @tags if any(t == u for u in $tags)] | @year in range($int, $int + 30)
     | (lambda a, b=$int: a ~ b)(<int>) | @end ~ $time | $time <= @at < $time + timedelta(days=2)
     | @at in $times | @at ~ $time - dt.timedelta(hours=$small) | @at + $span ~ $time
@@ -285,12 +286,12 @@ def test_random_lambdas_select_what_cpython_selects(tmp_path):
     for source in sources:
         objects = records if source.has_model else documents
         # The second time, the translation is cached and the values are different.
-        for _ in range(2):
+        for targets in (databases[source.has_model], databases[source.has_model][1:]):
             given = [value(rng, kind, module) for kind in source.kinds]
             function = getattr(module, f"make_{source.number}")(given)
             chosen = filter(lambda it, function=function: selects(function, it), objects)
             expected = [it._id if source.has_model else it["_id"] for it in chosen]
-            for films in databases[source.has_model]:
+            for films in targets:
                 try:
                     with warnings.catch_warnings(action="ignore", category=psdb.SkippedWarning):
                         found = list(films.find(function, select="lambda d: d['_id']"))

@@ -29,9 +29,8 @@ class Place:
 
 
 @pytest.fixture
-def things():
-    with psdb.memory() as db:
-        yield db.create("things")
+def things(psdb_client):
+    return psdb_client.create("things")
 
 
 def stored(things, value):

@@ -187,7 +187,7 @@ def _document_reader(model: type) -> Read:
 def _reader(annotation: Any) -> Read:
     cls, arguments = parts_of(annotation)
     if cls is typing.Union:
-        return _union([_later(option) for option in arguments])
+        return _union([_later(option) for option in arguments], types.NoneType in arguments)
     if cls is typing.Literal:
         return _literal(arguments)
     if not isinstance(cls, type) or cls is Any:
@@ -283,8 +283,10 @@ def _as_stored(value: object) -> object:
     return value if is_json else _as_stored(plain(value))
 
 
-def _union(options: list[Read]) -> Read:
+def _union(options: list[Read], is_optional: bool) -> Read:
     def read(value: Any) -> Any:
+        if value is None and is_optional:
+            return None
         mismatches = []
         for option in options:
             try:

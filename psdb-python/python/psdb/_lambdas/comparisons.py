@@ -164,8 +164,10 @@ def _membership(item: Term, operator: str, container: Term, is_required: bool) -
         keys = container.encoded(set) if shape.kind is dict else container.text
         container = Term(keys, Shape(set, (inside,)))
     if container.shape.kind is set and container.shape.is_stored:
-        # A set raises for a list or a dict.
-        may_be_list = item.shape.kind in (Unknown, list, dict) and inside.kind is not tuple
+        # A set raises for a list or a dict. An array counts as a tuple if the set may have tuples.
+        may_be_list = item.shape.kind in (list, dict) or (
+            item.shape.kind is Unknown and inside.kind not in (tuple, Unknown)
+        )
         if may_be_list and not (is_required and operator == "in"):
             checks.append(f"{{{item.text}}}")
 
