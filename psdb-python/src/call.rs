@@ -10,11 +10,11 @@ use std::time::Duration;
 
 use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;
-use parking_lot::Mutex;
 use psdb::{Error, Outcome};
 use pyo3::prelude::*;
 
 use crate::failure::{self, Failure};
+use crate::lock::Lock;
 use crate::process::{Local, Process};
 use crate::reply::Reply;
 
@@ -25,14 +25,14 @@ pub(crate) type Answer = Result<Reply, Failure>;
 
 /// A request that runs once.
 #[pyclass(frozen, module = "psdb._native")]
-pub(crate) struct Call(Local<Mutex<Option<BoxFuture<'static, Answer>>>>);
+pub(crate) struct Call(Local<Lock<Option<BoxFuture<'static, Answer>>>>);
 
 impl Call {
     pub(crate) fn new(
         process: Process,
         work: impl Future<Output = Answer> + Send + 'static,
     ) -> Call {
-        Call(process.local(Mutex::new(Some(work.boxed()))))
+        Call(process.local(Lock::new(Some(work.boxed()))))
     }
 
     /// Takes the work out, and guards it against panics.

@@ -6,7 +6,6 @@ use std::path::PathBuf;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use parking_lot::Mutex;
 use psdb::{Cluster, ConnectOptions, Connector, OpenOptions, Shared};
 use pyo3::prelude::*;
 
@@ -14,16 +13,17 @@ use crate::call::Call;
 use crate::client::Client;
 use crate::failure::{self, OrRaise as _, refused};
 use crate::input::Seconds;
+use crate::lock::Lock;
 use crate::process::{Local, Process};
 use crate::reply::Reply;
 
 /// The directories that may be open. It is locked only with the GIL.
-static DIRECTORIES: Mutex<Vec<Weak<Connection>>> = Mutex::new(Vec::new());
+static DIRECTORIES: Lock<Vec<Weak<Connection>>> = Lock::new(Vec::new());
 
 pub(crate) struct Connection {
     place: Place,
     /// `None` when it is closed. It is locked only with the GIL, which a thread that forks has too.
-    opened: Mutex<Option<Local<Arc<Opened>>>>,
+    opened: Lock<Option<Local<Arc<Opened>>>>,
 }
 
 #[derive(Clone)]
@@ -106,7 +106,7 @@ impl Place {
         let process = Process::current(py)?;
         Ok(Call::new(process, async move {
             let opened = process.local(Arc::new(self.clone().open().await?));
-            let connection = Connection { place: self, opened: Mutex::new(Some(opened)) };
+            let connection = Connection { place: self, opened: Lock::new(Some(opened)) };
             Ok(Reply::Object(Box::new(move |py| {
                 Ok(Bound::new(py, Client::new(connection.listed()))?.into_any())
             })))

@@ -1,6 +1,6 @@
 //! `Faults`: stops nodes and cuts the network of a cluster that runs in this process.
 //!
-//! A name that no node has is refused. Otherwise a typing mistake would look like a tolerated fault.
+//! A name that no node has is refused. Otherwise a typing mistake would pass for a fault.
 
 use psdb::{Cluster, Error};
 use pyo3::prelude::*;

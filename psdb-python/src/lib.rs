@@ -26,6 +26,7 @@ mod failure;
 mod faults;
 mod files;
 mod input;
+mod lock;
 mod process;
 mod reply;
 mod rows;

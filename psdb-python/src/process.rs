@@ -4,16 +4,16 @@
 //! its own. The values of the parent may hold locks that no thread will release, and dropping them
 //! could change the parent's files. So the child leaks them.
 
-use parking_lot::Mutex;
 use psdb::Shared;
 use pyo3::prelude::*;
 use pyo3::types::{PyCFunction, PyDict};
 use tokio::runtime::{Builder, Runtime};
 
 use crate::failure;
+use crate::lock::Lock;
 
 /// It is locked only with the GIL, which a thread that forks has too.
-static CURRENT: Mutex<Option<Process>> = Mutex::new(None);
+static CURRENT: Lock<Option<Process>> = Lock::new(None);
 
 /// A process with its runtime. The runtime is never stopped.
 #[derive(Clone, Copy)]
