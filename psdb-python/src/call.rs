@@ -25,14 +25,14 @@ pub(crate) type Answer = Result<Reply, Failure>;
 
 /// A request that runs once.
 #[pyclass(frozen, module = "psdb._native")]
-pub(crate) struct Call(Local<Lock<Option<BoxFuture<'static, Answer>>>>);
+pub(crate) struct Call(Lock<Option<Local<BoxFuture<'static, Answer>>>>);
 
 impl Call {
     pub(crate) fn new(
         process: Process,
         work: impl Future<Output = Answer> + Send + 'static,
     ) -> Call {
-        Call(process.local(Lock::new(Some(work.boxed()))))
+        Call(Lock::new(Some(process.local(work.boxed()))))
     }
 
     /// Takes the work out, and guards it against panics.
@@ -40,9 +40,9 @@ impl Call {
         &self,
         py: Python<'_>,
     ) -> PyResult<(Process, impl Future<Output = Answer> + Send + Unpin + use<>)> {
-        let (process, work) = self.0.get(py, "this call")?;
-        let work = work.lock().take();
+        let work = self.0.lock().take();
         let work = work.ok_or_else(|| failure::closed(py, "this call was made already"))?;
+        let (process, work) = work.into_inner(py, "this call")?;
         let guarded = AssertUnwindSafe(work).catch_unwind();
         Ok((process, guarded.map(|ended| ended.unwrap_or_else(|panic| Err(panicked(&*panic))))))
     }

@@ -102,6 +102,15 @@ impl Documents {
         Ok(Call::new(process, work))
     }
 
+    /// Returns the first result or `None`, and the skipped documents.
+    fn find_one(&self, py: Python<'_>, query: Query) -> PyResult<Call> {
+        self.call(py, async move |it| {
+            let mut rows = it.find(query.0).await?;
+            let first = rows.next().await?.map_or(Reply::NONE, Reply::from);
+            Ok(Reply::List(vec![first, rows.skipped().into()]))
+        })
+    }
+
     fn pipeline(&self, py: Python<'_>, steps: Steps) -> PyResult<Call> {
         let ((process, it), client) = (self.documents(py)?, self.client.clone());
         let work = async move { Rows::first(process, client, it.pipeline(steps.0).await?).await };

@@ -19,6 +19,9 @@ use crate::failure::invalid_value;
 const SHOWN_STEPS: usize = 8;
 const SHOWN_CHARACTERS: usize = 40;
 
+/// The most fields of a dict that is read without JSON, and so without a limit for its size.
+const SIMPLE_FIELDS: usize = 4;
+
 /// A value as JSON text.
 pub(crate) struct Json(pub(crate) String);
 
@@ -231,6 +234,26 @@ fn shown(key: &Bound<'_, PyAny>) -> String {
     text.chars().take(SHOWN_CHARACTERS).collect()
 }
 
+/// The usual values of parameters, which need no detour through JSON.
+fn simple(object: &Bound<'_, PyAny>) -> Option<Value> {
+    if object.is_none() {
+        Some(Value::Null)
+    } else if let Ok(text) = object.cast_exact::<PyString>() {
+        text.to_str().ok().filter(|text| text.len() < Limits::TEXT_BYTES).map(Value::from)
+    } else {
+        object.cast_exact::<PyInt>().ok()?.extract::<i64>().ok().map(Value::from)
+    }
+}
+
+fn simple_fields(object: &Bound<'_, PyAny>) -> Option<Value> {
+    let dict = object.cast_exact::<PyDict>().ok().filter(|dict| dict.len() <= SIMPLE_FIELDS)?;
+    let field = |(name, value)| match simple(&name)? {
+        Value::String(name) => Some((name, simple(&value)?)),
+        _ => None,
+    };
+    dict.iter().map(field).collect::<Option<_>>().map(Value::Object)
+}
+
 fn plain<'py>(object: &Bound<'py, PyAny>) -> PyResult<Bound<'py, PyAny>> {
     static PLAIN: PyOnceLock<Py<PyAny>> = PyOnceLock::new();
     PLAIN.import(object.py(), "psdb._values", "plain")?.call1((object,))
@@ -248,6 +271,9 @@ impl<'py> FromPyObject<'_, 'py> for Plain {
     type Error = PyErr;
 
     fn extract(object: Borrowed<'_, 'py, PyAny>) -> PyResult<Plain> {
+        if let Some(value) = simple(&object).or_else(|| simple_fields(&object)) {
+            return Ok(Plain(value));
+        }
         let value = serde_json::from_str(&Json::read(&object, None)?.0);
         value.map(Plain).map_err(|error| invalid_value(object.py(), error.to_string()))
     }

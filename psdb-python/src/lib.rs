@@ -27,6 +27,7 @@ mod faults;
 mod files;
 mod input;
 mod lock;
+mod names;
 mod process;
 mod reply;
 mod rows;

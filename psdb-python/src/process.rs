@@ -71,20 +71,28 @@ impl<T> Local<T> {
 
     /// The value, or an exception that says that `what` has to be made again in a child.
     pub(crate) fn get(&self, py: Python<'_>, what: &str) -> PyResult<(Process, &T)> {
-        self.here().ok_or_else(|| {
-            let text = format!("{what} belongs to the process before fork; make a new one here");
-            failure::closed(py, text)
-        })
+        self.here().ok_or_else(|| inherited(py, what))
+    }
+
+    /// As [`Local::get`]. The caller drops the value inside the runtime.
+    pub(crate) fn into_inner(mut self, py: Python<'_>, what: &str) -> PyResult<(Process, T)> {
+        let value = self.value.take_if(|_| self.process.is_current());
+        value.map(|value| (self.process, value)).ok_or_else(|| inherited(py, what))
     }
 }
 
 impl<T> Drop for Local<T> {
     fn drop(&mut self) {
+        let Some(value) = self.value.take() else { return };
         if self.process.is_current() {
             let _inside = self.process.runtime.enter();
-            self.value = None;
+            drop(value);
         } else {
-            std::mem::forget(self.value.take());
+            std::mem::forget(value);
         }
     }
+}
+
+fn inherited(py: Python<'_>, what: &str) -> PyErr {
+    failure::closed(py, format!("{what} belongs to the process before fork; make a new one here"))
 }

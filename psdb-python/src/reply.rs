@@ -8,6 +8,7 @@ use pyo3::types::{PyDict, PyList, PyString};
 use pyo3::{IntoPyObjectExt as _, PyClass};
 
 use crate::failure::Failure;
+use crate::names;
 
 type Make = dyn for<'py> FnOnce(Python<'py>) -> PyResult<Bound<'py, PyAny>> + Send;
 
@@ -126,7 +127,7 @@ fn dict<'py, 'n>(
 ) -> PyResult<Bound<'py, PyAny>> {
     let dict = PyDict::new(py);
     for (name, value) in fields {
-        dict.set_item(name, value?)?;
+        dict.set_item(names::string(py, name), value?)?;
     }
     Ok(dict.into_any())
 }

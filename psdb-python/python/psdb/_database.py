@@ -245,7 +245,7 @@ class Database(Generic[T]):
     ) -> T | None:
         """Returns the first document that matches, or None."""
         spec = query(self._model, filter, parameters, sort, descending, 0, 1, None, strict)
-        return self._run(self._documents.find(spec), self._first)
+        return self._run(self._documents.find_one(spec), self._first)
 
     def page(
         self,
@@ -404,9 +404,11 @@ class Database(Generic[T]):
     def _one(self, document: object) -> T | None:
         return None if document is None else self._read(document)
 
-    def _first(self, reply: tuple[list[Any], object, Skipped]) -> T | None:
-        warn_of_skipped(reply[2])
-        return self._read(reply[0][0]) if reply[0] else None
+    def _first(self, reply: tuple[object, Skipped]) -> T | None:
+        document, skipped = reply
+        if skipped:
+            warn_of_skipped(skipped)
+        return None if document is None else self._read(document)
 
     def _page(self, reply: tuple[list[Any], str | None, Skipped]) -> Page[T]:
         page = Page(map(self._read, reply[0]))
