@@ -24,6 +24,11 @@ pub fn parse_url(url: &str) -> Result<Vec<Address>> {
 
 /// Reads the URL. Also returns whether it asks for TLS; `None` if it has no scheme.
 pub(super) fn read_url(url: &str) -> Result<(Option<bool>, Vec<Address>)> {
+    // The other errors repeat the URL, which would show the password.
+    if url.contains('@') {
+        let reason = "the address of a cluster has no user or password; give them apart".into();
+        return Err(Error::InvalidRequest { reason });
+    }
     let invalid = |reason: String| Error::InvalidRequest {
         reason: format!("'{url}' is not the address of a cluster: {reason}"),
     };
@@ -42,7 +47,7 @@ fn check(part: &str) -> std::result::Result<Address, String> {
     let (host, port) = part.rsplit_once(':').ok_or(format!("'{part}' has no port"))?;
     let port: u16 = port.parse().map_err(|_| format!("'{port}' is not a port"))?;
     let bracketed = host.starts_with('[') && host.ends_with(']');
-    let plain = !host.contains([':', '/', '@', '[', ']', ' ']);
+    let plain = !host.contains([':', '/', '[', ']', ' ']);
     if host.is_empty() || port == 0 || !(bracketed || plain) {
         return Err(format!("'{part}' is not host:port"));
     }
@@ -68,6 +73,8 @@ mod tests {
             let error = parse_url(url).expect_err(url).to_string();
             assert!(error.contains(said), "{url}: {error}");
         }
+        let error = parse_url("psdb://ada:secret@a:1").expect_err("it has a user").to_string();
+        assert!(error.contains("no user or password") && !error.contains("secret"), "{error}");
         assert_eq!(parse_url("psdb://a:1, b:2/").map(|seeds| seeds.len()), Ok(2));
     }
 }

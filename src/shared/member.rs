@@ -118,6 +118,7 @@ impl Member {
                 return Ok(Round::Again(error.to_string()));
             }
             Claim::Won(lock) => self.place.listen(lock),
+            Claim::Unusable(_) if self.place.is_of_another_user() => return Err(self.refusal()),
             Claim::Unusable(error) => Err(error),
         };
 
@@ -241,7 +242,7 @@ impl Member {
     fn refusal(&self) -> Error {
         Error::PermissionDenied {
             user: format!("user {}", own_user()),
-            action: format!("use {}, which another user has open", self.place.path().display()),
+            action: format!("use {}, which belongs to another user", self.place.path().display()),
         }
     }
 }

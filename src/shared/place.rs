@@ -87,6 +87,12 @@ impl Place {
         &self.path
     }
 
+    /// Whether the directory or its lock belongs to a user whose files this one may not use.
+    pub(super) fn is_of_another_user(&self) -> bool {
+        let owner = fs::metadata(self.path.join(LOCK)).or_else(|_| fs::metadata(&self.path));
+        owner.is_ok_and(|file| !may_join(own_user(), file.uid()))
+    }
+
     /// The random number of the database that is in the directory now.
     pub(super) async fn number(&self) -> Result<Option<u64>> {
         let Place { env, path } = self.clone();
