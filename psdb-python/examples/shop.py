@@ -61,7 +61,6 @@ class Shop:
             counter = self.counters.within(tx).update(
                 "invoices", lambda c: {"n": c.get("n", 0) + 1}, upsert=True, returning="new"
             )
-            assert counter is not None
             invoice: int = counter["n"]
             accounts.update(account._id, lambda a: {"orders": [*a.orders, invoice]})
             self.jobs.within(tx).insert(Job(invoice, article))

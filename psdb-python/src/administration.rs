@@ -1,15 +1,13 @@
-//! `Administration`: locks, the state of a cluster, and changes of its nodes.
+//! `Administration`: the state of a cluster, and changes of its nodes.
 
 use psdb::client::Problem;
-use psdb::protocol::LockLease;
 use psdb::{Address, ShardId};
 use pyo3::prelude::*;
 use serde_json::json;
 
-use crate::call::{Answer, Call};
+use crate::call::Call;
 use crate::client::Client;
-use crate::input::Seconds;
-use crate::reply::{Reply, data};
+use crate::reply::data;
 
 #[pyclass(frozen, module = "psdb._native")]
 pub(crate) struct Administration(Client);
@@ -19,46 +17,6 @@ impl Administration {
     #[new]
     fn new(client: &Client) -> Administration {
         Administration(client.clone())
-    }
-
-    fn acquire(
-        &self,
-        py: Python<'_>,
-        name: String,
-        ttl: Seconds,
-        wait: Seconds,
-        holder: Option<String>,
-    ) -> PyResult<Call> {
-        self.0.call(py, async move |client| {
-            let lock = client.lock(&name).ttl(ttl.0).wait(wait.0);
-            let guard = holder.into_iter().fold(lock, psdb::Lock::holder).acquire().await?;
-            lease(&LockLease { token: guard.token(), expires_at: guard.expires_at() })
-        })
-    }
-
-    fn renew(&self, py: Python<'_>, name: String, ttl: Seconds, token: u64) -> PyResult<Call> {
-        self.0.call(py, async move |it| lease(&it.lock(&name).ttl(ttl.0).renew(token).await?))
-    }
-
-    fn release(&self, py: Python<'_>, name: String, token: u64) -> PyResult<Call> {
-        self.0.call(py, async move |client| Ok(client.lock(&name).release(token).await?.into()))
-    }
-
-    fn locks(&self, py: Python<'_>) -> PyResult<Call> {
-        self.0.call(py, async move |client| {
-            let mut all = Vec::new();
-            for lock in client.locks().await? {
-                all.push(data!({
-                    "name": lock.name,
-                    "token": lock.token,
-                    "holder": lock.holder,
-                    "granted_at": lock.granted_at.to_string(),
-                    "expires_at": lock.expires_at.to_string(),
-                    "waiting": lock.waiting,
-                }));
-            }
-            Ok(Reply::List(all))
-        })
     }
 
     fn status(&self, py: Python<'_>) -> PyResult<Call> {
@@ -125,9 +83,4 @@ impl Administration {
     fn move_shard(&self, py: Python<'_>, shard: u32, from: String, to: String) -> PyResult<Call> {
         self.0.call(py, async move |it| Ok(it.move_shard(ShardId(shard), &from, &to).await?.into()))
     }
-}
-
-/// The token, and the end of the lease in milliseconds since 1970.
-fn lease(lease: &LockLease) -> Answer {
-    Ok(data!([lease.token, lease.expires_at.as_millis()]))
 }

@@ -13,7 +13,7 @@ use pyo3::prelude::*;
 use tokio::task::AbortHandle;
 
 use crate::call::{Answer, Call, returned};
-use crate::lock::Lock;
+use crate::mutex::Mutex;
 use crate::process::{Local, Process};
 
 /// The calls of one event loop, by the numbers that Python gives them.
@@ -23,8 +23,8 @@ pub(crate) struct Bell(Local<Arc<Shared>>);
 struct Shared {
     reader: UnixStream,
     writer: UnixStream,
-    running: Lock<HashMap<u64, AbortHandle>>,
-    ended: Lock<Vec<(u64, Answer)>>,
+    running: Mutex<HashMap<u64, AbortHandle>>,
+    ended: Mutex<Vec<(u64, Answer)>>,
 }
 
 #[pymethods]
@@ -34,7 +34,7 @@ impl Bell {
         let (reader, writer) = UnixStream::pair()?;
         reader.set_nonblocking(true)?;
         writer.set_nonblocking(true)?;
-        let shared = Shared { reader, writer, running: Lock::default(), ended: Lock::default() };
+        let shared = Shared { reader, writer, running: Mutex::default(), ended: Mutex::default() };
         Ok(Bell(Process::current(py)?.local(Arc::new(shared))))
     }
 

@@ -14,7 +14,7 @@ use psdb::{Error, Outcome};
 use pyo3::prelude::*;
 
 use crate::failure::{self, Failure};
-use crate::lock::Lock;
+use crate::mutex::Mutex;
 use crate::process::{Local, Process};
 use crate::reply::Reply;
 
@@ -25,14 +25,14 @@ pub(crate) type Answer = Result<Reply, Failure>;
 
 /// A request that runs once.
 #[pyclass(frozen, module = "psdb._native")]
-pub(crate) struct Call(Lock<Option<Local<BoxFuture<'static, Answer>>>>);
+pub(crate) struct Call(Mutex<Option<Local<BoxFuture<'static, Answer>>>>);
 
 impl Call {
     pub(crate) fn new(
         process: Process,
         work: impl Future<Output = Answer> + Send + 'static,
     ) -> Call {
-        Call(Lock::new(Some(process.local(work.boxed()))))
+        Call(Mutex::new(Some(process.local(work.boxed()))))
     }
 
     /// Takes the work out, and guards it against panics.

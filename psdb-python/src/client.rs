@@ -6,10 +6,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use psdb::operations::{Documents, IdempotencyKey, Reading};
+use pyo3::exceptions::PyTypeError;
 use pyo3::prelude::*;
 
 use crate::call::{Answer, Call};
-use crate::connection::{Connection, Host};
+use crate::connection::{Connection, Host, Opened};
 use crate::failure::{OrRaise as _, refused};
 use crate::input::Seconds;
 use crate::process::{Local, Process};
@@ -17,7 +18,7 @@ use crate::process::{Local, Process};
 #[pyclass(frozen, module = "psdb._native")]
 #[derive(Clone)]
 pub(crate) struct Client {
-    pub(crate) connection: Arc<Connection>,
+    connection: Arc<Connection>,
     /// The client of a transaction or a snapshot.
     scope: Option<Arc<Local<psdb::Client>>>,
     timeout: Option<Duration>,
@@ -60,11 +61,18 @@ impl Client {
 
     /// Whether this process runs the database.
     fn is_owner(&self, py: Python<'_>) -> PyResult<bool> {
-        Ok(match &self.connection.opened(py)?.1.host {
+        Ok(match &self.opened(py)?.1.host {
             Host::Directory(shared) => shared.is_owner(),
             Host::Here(_) => true,
             Host::Remote => false,
         })
+    }
+
+    #[allow(clippy::unused_self, reason = "Python calls it on an object")]
+    fn __reduce__(&self) -> PyResult<()> {
+        Err(PyTypeError::new_err(
+            "a client or a database cannot be pickled; open it in each process",
+        ))
     }
 
     fn close(&self, py: Python<'_>) -> PyResult<Call> {
@@ -80,6 +88,10 @@ impl Client {
     /// This client inside a transaction or a snapshot, whose client is `scope`.
     pub(crate) fn inside(&self, process: Process, scope: psdb::Client) -> Client {
         Client { scope: Some(Arc::new(process.local(scope))), key: None, ..self.clone() }
+    }
+
+    pub(crate) fn opened(&self, py: Python<'_>) -> PyResult<(Process, Arc<Opened>)> {
+        self.connection.opened(py, self.timeout)
     }
 
     pub(crate) fn check_open(&self, py: Python<'_>) -> PyResult<()> {
@@ -131,7 +143,7 @@ impl Client {
             self.check_open(py)?;
             return Ok((process, with_timeout(client)));
         }
-        let (process, opened) = self.connection.opened(py)?;
+        let (process, opened) = self.opened(py)?;
         Ok((process, with_timeout(&opened.client)))
     }
 }

@@ -6,24 +6,24 @@ use std::path::PathBuf;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use psdb::{Cluster, ConnectOptions, Connector, OpenOptions, Shared};
+use psdb::{ClientOptions, Cluster, ConnectOptions, Connector, OpenOptions, Shared};
 use pyo3::prelude::*;
 
 use crate::call::Call;
 use crate::client::Client;
 use crate::failure::{self, OrRaise as _, refused};
 use crate::input::Seconds;
-use crate::lock::Lock;
+use crate::mutex::Mutex;
 use crate::process::{Local, Process};
 use crate::reply::Reply;
 
 /// The directories that may be open. It is locked only with the GIL.
-static DIRECTORIES: Lock<Vec<Weak<Connection>>> = Lock::new(Vec::new());
+static DIRECTORIES: Mutex<Vec<Weak<Connection>>> = Mutex::new(Vec::new());
 
 pub(crate) struct Connection {
     place: Place,
     /// `None` when it is closed. It is locked only with the GIL, which a thread that forks has too.
-    opened: Lock<Option<Local<Arc<Opened>>>>,
+    opened: Mutex<Option<Local<Arc<Opened>>>>,
 }
 
 #[derive(Clone)]
@@ -105,22 +105,26 @@ impl Place {
     fn first_opening(self, py: Python<'_>) -> PyResult<Call> {
         let process = Process::current(py)?;
         Ok(Call::new(process, async move {
-            let opened = process.local(Arc::new(self.clone().open().await?));
-            let connection = Connection { place: self, opened: Lock::new(Some(opened)) };
+            let opened = process.local(Arc::new(self.clone().open(None).await?));
+            let connection = Connection { place: self, opened: Mutex::new(Some(opened)) };
             Ok(Reply::Object(Box::new(move |py| {
                 Ok(Bound::new(py, Client::new(connection.listed()))?.into_any())
             })))
         }))
     }
 
-    async fn open(self) -> psdb::Result<Opened> {
+    async fn open(self, timeout: Option<Duration>) -> psdb::Result<Opened> {
         let here =
             |cluster: Cluster| Opened { client: cluster.client(), host: Host::Here(cluster) };
         Ok(match self {
             Place::Directory { path, cache_bytes } => {
-                let options = OpenOptions { cache_bytes, ..OpenOptions::default() };
-                let shared = psdb::open_with(path, options).await?;
-                Opened { client: shared.client(), host: Host::Directory(shared) }
+                let usual = ClientOptions::default();
+                let client = ClientOptions { timeout: timeout.unwrap_or(usual.timeout), ..usual };
+                let shared = psdb::open_with(path, OpenOptions { cache_bytes, client }).await?;
+                Opened {
+                    client: shared.client().with_timeout(usual.timeout),
+                    host: Host::Directory(shared),
+                }
             }
             Place::Memory => here(Cluster::memory().await?),
             Place::Nodes { masters, workers, shards, replicas } => {
@@ -151,8 +155,12 @@ impl Connection {
         connection
     }
 
-    /// What is open in this process.
-    pub(crate) fn opened(&self, py: Python<'_>) -> PyResult<(Process, Arc<Opened>)> {
+    /// What is open in this process. A child has `timeout` to open it again.
+    pub(crate) fn opened(
+        &self,
+        py: Python<'_>,
+        timeout: Option<Duration>,
+    ) -> PyResult<(Process, Arc<Opened>)> {
         if let Some(opened) = self.opened_here(py)? {
             return Ok(opened);
         }
@@ -163,13 +171,13 @@ impl Connection {
         }
 
         let process = Process::current(py)?;
-        let opened = crate::call::wait(py, process, Box::pin(self.place.clone().open()))?;
+        let opened = crate::call::wait(py, process, Box::pin(self.place.clone().open(timeout)))?;
         let opened = process.local(Arc::new(opened.or_raise(py)?));
         // Another thread may have opened or closed it meanwhile.
         if self.opened_here(py)?.is_none() {
             *self.opened.lock() = Some(opened);
         }
-        self.opened(py)
+        self.opened(py, timeout)
     }
 
     /// Refuses a closed connection. Returns `None` if only the parent process has it open.

@@ -77,7 +77,7 @@ impl Faults {
     where
         F: Future<Output = Answer> + Send + 'static,
     {
-        let (process, opened) = self.0.connection.opened(py)?;
+        let (process, opened) = self.0.opened(py)?;
         let Host::Here(cluster) = &opened.host else {
             return Err(refused("only the nodes of psdb.cluster() have faults")).or_raise(py);
         };

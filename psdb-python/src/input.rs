@@ -14,6 +14,7 @@ use pyo3::sync::PyOnceLock;
 use pyo3::types::{PyBool, PyDict, PyFloat, PyInt, PyList, PyString, PyTuple};
 
 use crate::failure::invalid_value;
+use crate::reply::Reply;
 
 /// How many steps of a path, and characters of a name, an error shows.
 const SHOWN_STEPS: usize = 8;
@@ -63,6 +64,12 @@ impl Json {
             }
         }
     }
+}
+
+/// A value as it would be read after it was stored.
+#[pyfunction]
+pub(crate) fn stored(py: Python<'_>, value: Plain) -> PyResult<Bound<'_, PyAny>> {
+    Reply::Value(value.0).into_python(py)
 }
 
 impl Writer {
@@ -285,6 +292,10 @@ impl<'py> FromPyObject<'_, 'py> for Id {
     fn extract(object: Borrowed<'_, 'py, PyAny>) -> PyResult<Id> {
         if let Ok(text) = object.extract::<&str>() {
             return Ok(Id(text.into()));
+        }
+        if object.is_callable() {
+            let text = "this takes an id; update_many, delete_many and find_one take a lambda";
+            return Err(invalid_value(object.py(), text));
         }
         if let Plain(Value::String(text)) = object.extract()? {
             return Ok(Id(text.into()));

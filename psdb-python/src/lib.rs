@@ -26,7 +26,8 @@ mod failure;
 mod faults;
 mod files;
 mod input;
-mod lock;
+mod locks;
+mod mutex;
 mod names;
 mod process;
 mod reply;
@@ -48,6 +49,7 @@ fn native(module: &Bound<'_, PyModule>) -> PyResult<()> {
     module.add_class::<documents::Documents>()?;
     module.add_class::<databases::Databases>()?;
     module.add_class::<administration::Administration>()?;
+    module.add_class::<locks::Locks>()?;
     module.add_class::<users::Users>()?;
     module.add_class::<files::Files>()?;
     module.add_class::<faults::Faults>()?;
@@ -59,6 +61,7 @@ fn native(module: &Bound<'_, PyModule>) -> PyResult<()> {
     module.add_function(wrap_pyfunction!(connection::connect, module)?)?;
     module.add_function(wrap_pyfunction!(connection::close_directories, module)?)?;
     module.add_function(wrap_pyfunction!(files::verify_backup, module)?)?;
+    module.add_function(wrap_pyfunction!(input::stored, module)?)?;
     #[cfg(debug_assertions)]
     module.add_function(wrap_pyfunction!(call::planted_panic, module)?)?;
     Ok(())

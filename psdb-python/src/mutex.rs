@@ -4,11 +4,11 @@
 use std::sync::{Mutex as Plain, MutexGuard, PoisonError};
 
 #[derive(Default)]
-pub(crate) struct Lock<T>(Plain<T>);
+pub(crate) struct Mutex<T>(Plain<T>);
 
-impl<T> Lock<T> {
-    pub(crate) const fn new(value: T) -> Lock<T> {
-        Lock(Plain::new(value))
+impl<T> Mutex<T> {
+    pub(crate) const fn new(value: T) -> Mutex<T> {
+        Mutex(Plain::new(value))
     }
 
     pub(crate) fn lock(&self) -> MutexGuard<'_, T> {

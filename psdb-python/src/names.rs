@@ -5,7 +5,7 @@
 use pyo3::prelude::*;
 use pyo3::types::PyString;
 
-use crate::lock::Lock;
+use crate::mutex::Mutex;
 
 const SLOTS: usize = 1_024;
 /// Longer names are rather data than a schema.
@@ -14,7 +14,7 @@ const LONGEST_BYTES: usize = 64;
 type Slot = Option<(Box<str>, Py<PyString>)>;
 
 /// A name replaces the one in its slot. It is locked only with the GIL.
-static KEPT: Lock<[Slot; SLOTS]> = Lock::new([const { None }; SLOTS]);
+static KEPT: Mutex<[Slot; SLOTS]> = Mutex::new([const { None }; SLOTS]);
 
 pub(crate) fn string<'py>(py: Python<'py>, name: &str) -> Bound<'py, PyString> {
     if name.len() > LONGEST_BYTES {

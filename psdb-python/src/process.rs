@@ -10,10 +10,10 @@ use pyo3::types::{PyCFunction, PyDict};
 use tokio::runtime::{Builder, Runtime};
 
 use crate::failure;
-use crate::lock::Lock;
+use crate::mutex::Mutex;
 
 /// It is locked only with the GIL, which a thread that forks has too.
-static CURRENT: Lock<Option<Process>> = Lock::new(None);
+static CURRENT: Mutex<Option<Process>> = Mutex::new(None);
 
 /// A process with its runtime. The runtime is never stopped.
 #[derive(Clone, Copy)]

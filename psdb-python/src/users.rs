@@ -20,7 +20,7 @@ pub(crate) struct Users(Client);
 impl Users {
     #[new]
     fn new(py: Python<'_>, client: &Client) -> PyResult<Users> {
-        if !matches!(client.connection.opened(py)?.1.host, Host::Remote) {
+        if !matches!(client.opened(py)?.1.host, Host::Remote) {
             return Err(refused("an embedded database has no users; use psdb.connect"))
                 .or_raise(py);
         }

@@ -48,14 +48,16 @@ def test_transactions():
 
 def test_a_waiting_call_leaves_the_loop_free_and_can_be_cancelled():
     async def main():
-        async with await aio.memory() as db, db.lock("busy"):
-            waiting = asyncio.create_task(db.lock("busy", wait=600).acquire())
-            async with asyncio.timeout(30):
+        async with await aio.memory() as db, asyncio.timeout(30):
+            async with db.lock("busy"):
+                waiting = asyncio.create_task(db.lock("busy", wait=600, ttl=600).acquire())
                 while (await db.locks())[0]["waiting"] == 0:
                     pass
-            waiting.cancel()
-            with pytest.raises(asyncio.CancelledError):
-                await waiting
+                waiting.cancel()
+                with pytest.raises(asyncio.CancelledError):
+                    await waiting
+            # The cancelled claim does not keep the lock.
+            await db.lock("busy", wait=600).acquire()
 
     asyncio.run(main())
 

@@ -1,6 +1,7 @@
 """Proves that bad input raises an exception that names the cause, and that nothing is stored."""
 
 import asyncio
+import pickle
 import socket
 import time
 from collections import OrderedDict
@@ -68,7 +69,7 @@ def test_values_that_only_look_wrong(films):
 def test_wrong_arguments(films):
     with pytest.raises(psdb.InvalidValue, match="an id is a str or a UUID, not int"):
         films.get(1)
-    with pytest.raises(psdb.InvalidValue, match="object"):
+    with pytest.raises(psdb.InvalidValue, match="insert_many takes several"):
         films.insert([{"a": 1}])
     with pytest.raises(psdb.InvalidValue, match="insert takes one"):
         films.insert_many({"a": 1})
@@ -77,6 +78,25 @@ def test_wrong_arguments(films):
     with pytest.raises(ValueError, match="duration"):
         films.with_timeout(-1)
     assert films.with_timeout(float("inf")).count() == 3
+
+
+@pytest.mark.parametrize(
+    ("mistake", "said"),
+    [
+        (lambda films: films.update("ran", {"$set": {"year": 1}}), r"no operator \$set"),
+        (lambda films: films.update(lambda f: True, {"year": 1}), "update_many"),
+        (lambda films: films.find(sort="-year"), "descending"),
+        (lambda films: films.find(sort=["year", "title"]), "several keys"),
+        (lambda films: films.find_one("ran"), r"get\(id\)"),
+        (lambda films: bool(films.find()), "find_one or to_list"),
+        (pickle.dumps, "open it in each process"),
+        (lambda films: psdb.open(":memory:"), "psdb.memory"),
+        (lambda films: psdb.open("psdb://127.0.0.1:1"), "psdb.connect"),
+    ],
+)
+def test_habits_from_other_databases_get_advice(films, mistake, said):
+    with pytest.raises((TypeError, ValueError), match=said):
+        mistake(films)
 
 
 def test_closed_handles(psdb_client, films):

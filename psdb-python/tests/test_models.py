@@ -159,7 +159,7 @@ def test_the_fields_of_psdb_are_read_and_guard_a_replacement(shows):
 )
 def test_a_document_that_does_not_fit_is_named_with_its_field(psdb_client, document, message):
     tickets = psdb_client.create("tickets", model=Ticket)
-    tickets.insert({"_id": "t1", **document})
+    psdb_client[tickets.name].insert({"_id": "t1", **document})
     with pytest.raises(psdb.InvalidValue, match=f"document 't1' .* Ticket: .*{message}"):
         tickets.get("t1")
 
@@ -231,13 +231,83 @@ def test_pydantic_with_aliases(psdb_client):
     films = psdb_client.create("films", model=Film)
     studio = Studio(founded_on=date(1935, 5, 31), site="https://example.com/")
     film_id = films.insert(Film(firstShown=NOON, studio=studio, secret="s"))
-    assert films.get(film_id) == Film(_id=film_id, firstShown=NOON, studio=studio)
+    assert films.get(film_id) == Film(_id=film_id, firstShown=NOON, studio=studio, secret="s")
     assert list(films.find(select="lambda d: [d.firstShown, d.studio, 'secret' in d]")) == [
-        ["2020-05-17T12:00:00.000000Z", {"founded": "1935-05-31", "site": str(studio.site)}, False]
+        ["2020-05-17T12:00:00.000000Z", {"founded": "1935-05-31", "site": str(studio.site)}, True]
     ]
     assert ids(films, lambda f: f.id == film_id and f.first_shown.month == 5) == film_id
     assert ids(films, lambda f: f.studio.founded_on < date(1936, 1, 1)) == film_id
 
-    films.insert({"_id": "f2", "studio": studio})
+    psdb_client["films"].insert({"_id": "f2", "studio": studio})
     with pytest.raises(psdb.InvalidValue, match="'f2' .* 'firstShown' is missing"):
         films.get("f2")
+
+
+@dataclass
+class Painted:
+    color: Color | None
+    size: int = 1
+
+
+@pytest.mark.filterwarnings("ignore::psdb.SkippedWarning")
+@pytest.mark.parametrize(
+    "condition",
+    [
+        lambda it: it.color,
+        lambda it: it.size > 0 and it.color,
+        lambda it: it.color or it.size > 1,
+        lambda it: not (it.size and it.color),
+        lambda it: it.color.value != 1,
+    ],
+)
+def test_a_member_whose_value_is_false_is_true_and_none_has_no_value(psdb_client, condition):
+    def holds(thing):
+        try:
+            return bool(condition(thing))
+        except AttributeError:
+            return False
+
+    things = [Painted(color) for color in (Color.RED, Color.BLUE, None)]
+    stored = psdb_client.create("things", model=Painted)
+    stored.insert_many(things)
+    assert {it.color for it in stored.find(condition)} == {it.color for it in filter(holds, things)}
+
+
+def test_a_document_that_could_not_be_read_again_is_not_stored(psdb_client):
+    things = psdb_client.create("things", model=Painted)
+    id = things.insert(Painted(None))
+    wrong = Painted(None, "large")
+    for store in (
+        things.insert,
+        lambda it: things.insert_many([it]),
+        lambda it: things.replace(id, it),
+    ):
+        with pytest.raises(psdb.InvalidValue, match="'size' is 'large'"):
+            store(wrong)
+    assert things.find().to_list() == [Painted(None)]
+
+    with pytest.raises(psdb.InvalidValue, match="the write was applied") as raised:
+        things.update(id, {"size": "large"}, returning="new")
+    assert (raised.value.outcome, raised.value.details["document"]["size"]) == ("unknown", "large")
+
+
+def test_names_of_python_stand_for_the_aliases_of_pydantic(psdb_client):
+    pydantic = pytest.importorskip("pydantic")
+
+    class User(pydantic.BaseModel):
+        first_name: str = pydantic.Field(alias="firstName")
+        view_count: int = pydantic.Field(0, alias="viewCount")
+
+    users = psdb_client.create("users", model=User, unique=["first_name"])
+    bob, ada = users.insert_many([User(firstName="Bob"), User(firstName="Ada")])
+    with pytest.raises(psdb.UniqueViolation):
+        users.update(bob, {"first_name": "Ada"})
+    users.update(ada, lambda user: {"view_count": user.view_count + 1})
+    assert users.get_by("first_name", "Ada").view_count == 1
+    assert users.find(sort="first_name", select="view_count").to_list() == [1, 0]
+
+    class Nested(pydantic.BaseModel):
+        n: int = pydantic.Field(0, validation_alias=pydantic.AliasPath("p", 0))
+
+    with pytest.raises(psdb.InvalidValue, match="validate_by_name"):
+        users.with_model(Nested).insert(Nested(p=[4]))

@@ -88,6 +88,34 @@ else:
     assert rest == ["[]", "[] None"]
 
 
+def test_a_child_that_ends_leaves_the_lock_to_its_parent(run):
+    printed = run("""
+import os, sys, warnings, psdb
+warnings.simplefilter("ignore", DeprecationWarning)
+db = psdb.open("data")
+with db.lock("report"):
+    if os.fork() == 0:
+        sys.exit()
+    os.wait()
+    print(len(db.locks()))
+""")
+    assert printed == "1\n"
+
+
+def test_no_request_imports_a_module_of_the_package(run):
+    # A child that is forked during an import would wait for it forever.
+    printed = run("""
+import dataclasses, sys, psdb
+before = set(sys.modules)
+Film = dataclasses.make_dataclass("Film", [("year", int)])
+films = psdb.memory().create("films", model=Film)
+films.insert(Film(1979))
+films.find(lambda f: f.year > 1970)._repr_html_()
+print([name for name in set(sys.modules) - before if name.startswith("psdb")])
+""")
+    assert printed == "[]\n"
+
+
 def test_a_child_takes_over_from_its_killed_parent(start):
     program = start("""
 import os, signal, sys, warnings, psdb

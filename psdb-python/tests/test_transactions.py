@@ -85,3 +85,11 @@ def test_locks(psdb_client):
             psdb_client.lock("report").acquire()
         assert lock.renew() == lock.token == psdb_client.locks()[0]["token"]
     assert psdb_client.lock("report").acquire() > lock.token
+
+
+def test_a_lost_lease_does_not_hide_the_exception_of_its_block(psdb_client):
+    with pytest.raises(KeyError, match="Releasing the lock failed"), psdb_client.lock("a") as lock:
+        lock.release()
+        raise KeyError("mine")
+    with pytest.raises(psdb.FailedPrecondition), psdb_client.lock("a") as lock:
+        lock.release()

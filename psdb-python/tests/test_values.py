@@ -131,7 +131,5 @@ def test_scalars_of_numpy_and_pandas(things):
 
 
 def test_importing_psdb_does_not_import_what_only_some_values_need():
-    code = (
-        "import psdb, sys; print({'decimal', 'pydantic', 'psdb._lambdas.writer'} & {*sys.modules})"
-    )
+    code = "import psdb, sys; print({'decimal', 'pydantic'} & {*sys.modules})"
     assert subprocess.check_output([sys.executable, "-c", code], text=True) == "set()\n"

@@ -7,9 +7,11 @@ from os import PathLike
 from typing import Any, Literal, TypeAlias, TypeVar
 from uuid import UUID
 
-from ._errors import InvalidQuery
+from ._errors import InvalidQuery, InvalidValue
 from ._lambdas import translate
-from ._values import own_time_text
+from ._models import reader, stored_path
+from ._native import stored
+from ._values import OWN_TIMES, own_time_text
 
 T = TypeVar("T")
 
@@ -29,24 +31,35 @@ IndexKey: TypeAlias = Lambda[T] | tuple[Lambda[T], ...] | list[str]
 Text: TypeAlias = tuple[str, dict[str, object] | None]
 
 
-def text(function: Lambda[Any], model: type | None, taken: Container[str] | None = None) -> Text:
-    """Translates a lambda. `taken` has the names of the parameters of the whole request."""
-    if isinstance(function, str):
-        return function, None
-    if not callable(function):
+_OPERATORS = frozenset("$set $unset $inc $mul $min $max $push $pull $addToSet $rename".split())
+# What a model may need of a document that is not stored yet.
+_OWN_FIELDS = {"_id": str(UUID(int=0)), "_version": 1} | dict.fromkeys(
+    OWN_TIMES, "1970-01-01T00:00:00.000Z"
+)
+
+
+def condition(function: Lambda[Any], model: type | None, taken: Container[str] | None) -> Text:
+    """Translates a filter. `taken` has the names of the parameters of the whole request."""
+    if not callable(function) and not (isinstance(function, str) and "lambda" in function):
+        what = repr(function[:40]) if isinstance(function, str) else f"a {type(function).__name__}"
         example = 'lambda d: d["year"] == 1979'
-        raise InvalidQuery(f"a {type(function).__name__} is no lambda; write one like {example}")
-    return translate(function, model, taken or ())
+        raise InvalidQuery(f"{what} is no lambda; write one like {example}, or get(id) for an id")
+    return translate(function, model, taken or (), "condition")
 
 
 def value(key: Lambda[Any], model: type | None, taken: Container[str] | None = None) -> Text:
     """Translates a lambda, or the path of a field, which is None where it is missing."""
+    if isinstance(key, list | tuple):
+        raise InvalidQuery("for several keys, write a lambda that returns a tuple, or a pipeline")
     if not isinstance(key, str) or is_lambda(key):
-        return text(key, model, taken)
-    *parents, last = (json.dumps(name, ensure_ascii=False) for name in key.split("."))
-    return "lambda d: d" + "".join(
-        f".get({name}, {{}})" for name in parents
-    ) + f".get({last})", None
+        return translate(key, model, taken or ())
+    if key.startswith("-"):
+        raise InvalidQuery(f"{key!r} is no field; write descending=True or psdb.descending(...)")
+
+    names = stored_path(model, key).split(".")
+    *parents, last = (json.dumps(name, ensure_ascii=False) for name in names)
+    path = "".join(f".get({name}, {{}})" for name in parents)
+    return f"lambda d: d{path}.get({last})", None
 
 
 def is_lambda(key: str) -> bool:
@@ -55,13 +68,47 @@ def is_lambda(key: str) -> bool:
 
 
 def index_fields(key: IndexKey[Any], model: type | None) -> list[Text]:
-    """The fields of one index."""
-    return [lasting(field, model) for field in (key if isinstance(key, tuple | list) else [key])]
+    """The fields of one index. A lambda keeps the values that it has now."""
+    return [
+        (stored_path(model, field), None)
+        if isinstance(field, str) and not is_lambda(field)
+        else translate(field, model, lasting=True)
+        for field in (key if isinstance(key, tuple | list) else [key])
+    ]
 
 
-def lasting(function: Lambda[Any], model: type | None) -> Text:
-    """Translates the lambda of an index or a rule, which keeps the values that it has now."""
-    return translate(function, model, lasting=True)
+def rule(function: Lambda[Any], model: type | None) -> Text:
+    """Translates a rule, or the condition of an index. It keeps the values that it has now."""
+    return translate(function, model, (), "condition", lasting=True)
+
+
+def document(given: object, model: type | None) -> object:
+    """Returns a document to store. One that its model could not read again is refused."""
+    if isinstance(given, list | str | bytes):
+        advice = "insert_many takes several, and json.loads reads a text"
+        raise InvalidValue(f"a document is a dict or a model, not {type(given).__name__}; {advice}")
+    if model is None:
+        return given
+    fields = stored(given)
+    if isinstance(fields, dict):
+        try:
+            reader(model)(_OWN_FIELDS | fields)
+        except InvalidValue as error:
+            said = str(error).replace(f"the document {_OWN_FIELDS['_id']!r}", "the document")
+            raise InvalidValue(f"nothing is stored: {said}") from error.__cause__
+    return fields
+
+
+def fields_to_set(given: object, model: type | None) -> object:
+    """Returns the fields of a patch under their stored names."""
+    if not isinstance(given, Mapping):
+        return given
+    for name in _OPERATORS.intersection(given):
+        example = 'lambda d: {"n": d["n"] + 1}'
+        raise InvalidValue(f"PSDB has no operator {name}; give the fields, or one like {example}")
+    if model is None:
+        return given
+    return {stored_path(model, it) if isinstance(it, str) else it: given[it] for it in given}
 
 
 def several(items: object) -> list[Any]:
@@ -84,7 +131,7 @@ def query(
     """A query as the native module reads it."""
     taken = taken or parameters
     return (
-        None if filter is None else text(filter, model, taken),
+        None if filter is None else condition(filter, model, taken),
         None if sort is None else value(sort, model, taken),
         descending,
         skip,
@@ -109,9 +156,12 @@ def change(
     """A change as the native module reads it, and its parameters with those of its lambda."""
     function = None
     if isinstance(patch, str) or callable(patch):
-        function, values = text(patch, model, parameters)
-        patch, parameters = None, {**(parameters or {}), **(values or {})}
+        function, values = translate(patch, model, parameters or (), "patch")
+        patch, parameters = None, {**(parameters or {}), **values}
+    elif kind != "delete":
+        patch = (document if kind == "replace" else fields_to_set)(patch, model)
+    paths = [stored_path(model, path) for path in several(unset)]
     if isinstance(if_created_at, datetime):
         if_created_at = own_time_text(if_created_at)
     conditions = (upsert, if_version, if_created_at)
-    return (kind, patch, function, parameters, several(unset), *conditions, returning), parameters
+    return (kind, patch, function, parameters, paths, *conditions, returning), parameters

@@ -2,12 +2,11 @@
 
 from __future__ import annotations
 
-import copy
 from collections.abc import Callable, Iterable
 from typing import Any, Self, TypeVar, Unpack, overload
 
 from . import _native
-from ._arguments import Document, IndexKey, Path, Seconds, index_fields, several
+from ._arguments import Document, Id, IndexKey, Path, Seconds, index_fields, several
 from ._database import Database
 from ._files import ImportOptions, import_options, imported
 from ._lock import Lock
@@ -69,7 +68,7 @@ class Client(Scope):
         shards: int | None = None,
         deny_full_scan: bool = False,
     ) -> Database[Any]:
-        """Creates a database. With `exist_ok` it returns the one that exists.
+        """Creates a database. With `exist_ok` it returns one that exists, and adds missing indexes.
 
         Each item of `index` and `unique` is one index: a field, a lambda, or a tuple of them.
         `model` is a dataclass, a `TypedDict` or a pydantic model; it is not stored.
@@ -107,9 +106,9 @@ class Client(Scope):
         """Begins a transaction for a `with` block. A conflict raises `TransactionConflict`."""
         return Transaction(self._run, _native.Transaction(self._client))
 
-    def was_committed(self, key: str) -> bool:
+    def was_committed(self, key: Id) -> bool:
         """Whether the transaction of `with_key(key)` was committed. If not, it never will be."""
-        return self._run(_native.Transaction.was_committed(self._client, key))
+        return self._run(_native.Transaction.was_committed(self._client, str(key)))
 
     def snapshot(self, *databases: str) -> Snapshot:
         """Returns these databases as they are now, for any number of reads."""
@@ -124,7 +123,7 @@ class Client(Scope):
 
     def locks(self) -> list[LockInfo]:
         """Lists the locks that are held."""
-        return self._run(self._administration().locks())
+        return self._run(_native.Locks(self._client).list())
 
     # Files
 
@@ -190,10 +189,10 @@ class Client(Scope):
         return self._with(self._client.with_timeout(timeout))
 
     def with_key(
-        self, key: str, *, retry: bool = False, first_sent_ago: Seconds | None = None
+        self, key: Id, *, retry: bool = False, first_sent_ago: Seconds | None = None
     ) -> Self:
         """Returns this client for one transaction with a name, which is committed at most once."""
-        return self._with(self._client.with_key(key, retry, first_sent_ago))
+        return self._with(self._client.with_key(str(key), retry, first_sent_ago))
 
     def close(self) -> None:
         """Closes the client with all its databases. Another process takes its directory over."""
@@ -217,9 +216,7 @@ class Client(Scope):
         return _native.Administration(self._client)
 
     def _with(self, client: _native.Client) -> Self:
-        other = copy.copy(self)
-        other._client = client
-        return other
+        return type(self)(self._run, client)
 
 
 class Cluster(Client):

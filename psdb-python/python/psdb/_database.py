@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Mapping
 from datetime import datetime
-from typing import TYPE_CHECKING, Any, Generic, TypeVar, Unpack, overload
+from typing import TYPE_CHECKING, Any, Generic, Literal, TypeVar, Unpack, overload
 
-from . import _native
+from . import _arguments, _native
 from ._arguments import (
     Id,
     Lambda,
@@ -16,14 +16,14 @@ from ._arguments import (
     Returning,
     Seconds,
     change,
+    fields_to_set,
     index_fields,
-    lasting,
     query,
     several,
 )
 from ._errors import InvalidValue
 from ._files import ExportFormat, ImportOptions, exported, import_options, imported
-from ._models import reader
+from ._models import reader, stored_path
 from ._pipeline import Pipeline
 from ._reports import Constraints, FieldInfo, ImportReport, IndexInfo, Plan
 from ._results import Page, Results
@@ -59,7 +59,7 @@ class Database(Generic[T]):
 
     def insert(self, document: T) -> str:
         """Inserts a document, and returns its `_id`. One without an `_id` gets a new one."""
-        return self._run(self._documents.insert(document))
+        return self._run(self._documents.insert(_arguments.document(document, self._model)))
 
     def insert_many(self, documents: Iterable[T], *, atomic: bool = False) -> list[str]:
         """Inserts documents, and returns their ids.
@@ -69,8 +69,50 @@ class Database(Generic[T]):
         """
         if isinstance(documents, Mapping):
             raise InvalidValue("insert_many takes several documents; insert takes one")
-        return self._run(self._documents.insert_many(documents, atomic))
+        if hasattr(documents, "to_dict"):
+            raise InvalidValue('for the rows of a DataFrame, pass frame.to_dict("records")')
+        checked = (_arguments.document(it, self._model) for it in documents)
+        return self._run(self._documents.insert_many(checked, atomic))
 
+    @overload
+    def update(
+        self,
+        id: Id,
+        patch: Patch[T] | None = None,
+        *,
+        unset: Iterable[str] = (),
+        upsert: bool = False,
+        if_version: int | None = None,
+        if_created_at: datetime | str | None = None,
+        returning: None = None,
+        parameters: Parameters = None,
+    ) -> None: ...
+    @overload
+    def update(
+        self,
+        id: Id,
+        patch: Patch[T] | None = None,
+        *,
+        unset: Iterable[str] = (),
+        upsert: bool = False,
+        if_version: int | None = None,
+        if_created_at: datetime | str | None = None,
+        returning: Literal["new"],
+        parameters: Parameters = None,
+    ) -> T: ...
+    @overload
+    def update(
+        self,
+        id: Id,
+        patch: Patch[T] | None = None,
+        *,
+        unset: Iterable[str] = (),
+        upsert: bool = False,
+        if_version: int | None = None,
+        if_created_at: datetime | str | None = None,
+        returning: Literal["old"],
+        parameters: Parameters = None,
+    ) -> T | None: ...
     def update(
         self,
         id: Id,
@@ -91,8 +133,44 @@ class Database(Generic[T]):
         patch = {} if patch is None else patch
         options = (unset, upsert, if_version, if_created_at, returning)
         write, _ = change(self._model, "update", patch, parameters, *options)
-        return self._run(self._documents.write_one(id, write), self._one)
+        return self._run(self._documents.write_one(id, write), self._written)
 
+    @overload
+    def replace(
+        self,
+        id: Id,
+        document: T | Callable[[T], Mapping[str, object]] | str,
+        *,
+        upsert: bool = False,
+        if_version: int | None = None,
+        if_created_at: datetime | str | None = None,
+        returning: None = None,
+        parameters: Parameters = None,
+    ) -> None: ...
+    @overload
+    def replace(
+        self,
+        id: Id,
+        document: T | Callable[[T], Mapping[str, object]] | str,
+        *,
+        upsert: bool = False,
+        if_version: int | None = None,
+        if_created_at: datetime | str | None = None,
+        returning: Literal["new"],
+        parameters: Parameters = None,
+    ) -> T: ...
+    @overload
+    def replace(
+        self,
+        id: Id,
+        document: T | Callable[[T], Mapping[str, object]] | str,
+        *,
+        upsert: bool = False,
+        if_version: int | None = None,
+        if_created_at: datetime | str | None = None,
+        returning: Literal["old"],
+        parameters: Parameters = None,
+    ) -> T | None: ...
     def replace(
         self,
         id: Id,
@@ -107,8 +185,26 @@ class Database(Generic[T]):
         """Replaces all fields. A document that has its `_version` must not have changed since."""
         options = (upsert, if_version, if_created_at, returning)
         write, _ = change(self._model, "replace", document, parameters, (), *options)
-        return self._run(self._documents.write_one(id, write), self._one)
+        return self._run(self._documents.write_one(id, write), self._written)
 
+    @overload
+    def delete(
+        self,
+        id: Id,
+        *,
+        if_version: int | None = None,
+        if_created_at: datetime | str | None = None,
+        returning: None = None,
+    ) -> None: ...
+    @overload
+    def delete(
+        self,
+        id: Id,
+        *,
+        if_version: int | None = None,
+        if_created_at: datetime | str | None = None,
+        returning: Literal["old"],
+    ) -> T: ...
     def delete(
         self,
         id: Id,
@@ -120,11 +216,12 @@ class Database(Generic[T]):
         """Deletes a document. Raises `NotFound` if there is none."""
         options = (if_version, if_created_at, returning)
         write, _ = change(self._model, "delete", None, None, (), False, *options)
-        return self._run(self._documents.write_one(id, write), self._one)
+        return self._run(self._documents.write_one(id, write), self._written)
 
     def upsert_by(self, index: str, fields: T | Mapping[str, object]) -> str:
         """Updates or inserts the document with these values of a unique index. Returns its id."""
-        return self._run(self._documents.upsert_by(index, fields))
+        patch = fields_to_set(fields, self._model)
+        return self._run(self._documents.upsert_by(stored_path(self._model, index), patch))
 
     def find_and_update(
         self,
@@ -140,7 +237,7 @@ class Database(Generic[T]):
         """Updates the first document that matches, and returns it. No two callers get the same."""
         write, taken = change(self._model, "update", patch, parameters, unset, returning=returning)
         first = query(self._model, filter, None, sort, descending, taken=taken)
-        return self._run(self._documents.write_first(first, write), self._one)
+        return self._run(self._documents.write_first(first, write), self._written)
 
     def find_and_delete(
         self,
@@ -153,7 +250,7 @@ class Database(Generic[T]):
         """Deletes the first document that matches, and returns it."""
         first = query(self._model, filter, parameters, sort, descending)
         write, _ = change(self._model, "delete")
-        return self._run(self._documents.write_first(first, write), self._one)
+        return self._run(self._documents.write_first(first, write), self._written)
 
     def update_many(
         self, filter: Lambda[T], patch: Patch[T], *, parameters: Parameters = None
@@ -186,7 +283,7 @@ class Database(Generic[T]):
 
     def get_by(self, index: str, value: object) -> T | None:
         """Returns the document with this value of a unique index, or None."""
-        return self._run(self._documents.get_by(index, value), self._one)
+        return self._run(self._documents.get_by(stored_path(self._model, index), value), self._one)
 
     @overload
     def find(
@@ -302,13 +399,14 @@ class Database(Generic[T]):
         return self._with(self._client.with_timeout(timeout))
 
     def with_key(
-        self, key: str, *, retry: bool = False, first_sent_ago: Seconds | None = None
+        self, key: Id, *, retry: bool = False, first_sent_ago: Seconds | None = None
     ) -> Database[T]:
         """Returns this database for one write with an idempotency key, which is applied once.
 
-        When you send it again, say so with `first_sent_ago`, or at least with `retry`.
+        When you send it again, say so with `first_sent_ago`, or at least with `retry`. An
+        inserted document without an `_id` gets the key as its id.
         """
-        return self._with(self._client.with_key(key, retry, first_sent_ago))
+        return self._with(self._client.with_key(str(key), retry, first_sent_ago))
 
     def stale_ok(self, max_age: Seconds) -> Database[T]:
         """Returns this database, whose reads any replica may answer with data up to this old."""
@@ -333,7 +431,7 @@ class Database(Generic[T]):
         A unique index with `only_if` covers the documents for which that lambda is true.
         """
         keys = index_fields(fields, self._model)
-        condition = None if only_if is None else lasting(only_if, self._model)
+        condition = None if only_if is None else _arguments.rule(only_if, self._model)
         definitions = self._definitions()
         call = definitions.create_index(self.name, keys, name, unique, condition, background)
         return self._run(call)
@@ -349,7 +447,8 @@ class Database(Generic[T]):
     def set_rule(self, name: str, rule: Lambda[T]) -> None:
         """Refuses documents for which the lambda is not true. Its outside values are fixed now."""
         return self._run(
-            self._definitions().set_rule(self.name, name, lasting(rule, self._model)), nothing
+            self._definitions().set_rule(self.name, name, _arguments.rule(rule, self._model)),
+            nothing,
         )
 
     def drop_rule(self, name: str) -> None:
@@ -358,7 +457,8 @@ class Database(Generic[T]):
 
     def set_expiry(self, field: str, *, after: Seconds | None = None) -> None:
         """Deletes each document at the time in its `field`, or this long after that time."""
-        return self._run(self._definitions().set_expiry(self.name, field, after), nothing)
+        path = stored_path(self._model, field)
+        return self._run(self._definitions().set_expiry(self.name, path, after), nothing)
 
     def drop_expiry(self) -> None:
         """Stops the expiry of documents."""
@@ -403,6 +503,14 @@ class Database(Generic[T]):
 
     def _one(self, document: object) -> T | None:
         return None if document is None else self._read(document)
+
+    def _written(self, document: object) -> T | None:
+        try:
+            return self._one(document)
+        except InvalidValue as error:
+            applied = InvalidValue(f"the write was applied, but {error}")
+            applied.outcome, applied.details = "unknown", {"document": document}
+            raise applied from error.__cause__
 
     def _first(self, reply: tuple[object, Skipped]) -> T | None:
         document, skipped = reply

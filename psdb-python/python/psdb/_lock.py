@@ -2,12 +2,15 @@
 
 from __future__ import annotations
 
+import os
+from collections.abc import Iterator
+from contextlib import contextmanager
 from datetime import UTC, datetime
-from typing import Self
+from typing import Any, Self, cast
 
 from . import _native
 from ._arguments import Seconds
-from ._errors import InvalidArgument
+from ._errors import Error, InvalidArgument
 from ._runner import Runner, need_async, need_blocking, nothing
 
 
@@ -15,10 +18,6 @@ class Lock:
     """A lock with a name. A `with` block acquires and releases it. It is not reentrant.
 
     The lease ends by itself unless you renew it. Each holder needs its own `Lock` object.
-
-    Attributes:
-        token: The fencing token of the last grant. Each grant has a larger one.
-        expires_at: When the lease ends.
     """
 
     def __init__(
@@ -29,49 +28,73 @@ class Lock:
         options: tuple[Seconds, Seconds, str | None],
     ) -> None:
         self.name = name
-        self.token: int | None = None
-        self.expires_at: datetime | None = None
+        # The token, the end of the lease in milliseconds, and the process that has got it.
+        self._lease: tuple[int, int, int] | None = None
         self._run = run
-        self._locks = _native.Administration(client)
+        self._locks = _native.Locks(client)
         self._ttl, self._wait, self._holder = options
+
+    @property
+    def token(self) -> int:
+        """The fencing token of the last grant. Each grant has a larger one."""
+        return self._acquired()[0]
+
+    @property
+    def expires_at(self) -> datetime:
+        """When the lease ends."""
+        return datetime.fromtimestamp(self._acquired()[1] / 1000, UTC)
 
     def acquire(self) -> int:
         """Returns the fencing token. Raises `LockHeld` if another keeps the lock for too long."""
         call = self._locks.acquire(self.name, self._ttl, self._wait, self._holder)
-        return self._run(call, self._granted)
+        return self._run(call, lambda grant: self._granted(grant.keep()))
 
     def renew(self, token: int | None = None) -> int:
         """Extends the lease: that of this object, or the one with this token."""
-        call = self._locks.renew(self.name, self._ttl, self._own(token))
+        call = self._locks.renew(self.name, self._ttl, token or self.token)
         return self._run(call, self._granted)
 
     def release(self, token: int | None = None) -> None:
         """Ends the lease. Raises `FailedPrecondition` if it was lost before."""
-        return self._run(self._locks.release(self.name, self._own(token)), nothing)
+        return self._run(self._locks.release(self.name, token or self.token), nothing)
 
     def __enter__(self) -> Self:
         need_blocking(self._run, "async with")
         self.acquire()
         return self
 
-    def __exit__(self, *exception: object) -> None:
-        self.release()
+    def __exit__(self, kind: object, raised: BaseException | None, traceback: object) -> None:
+        if self._acquired()[2] == os.getpid():
+            with _behind(raised):
+                self.release()
 
     async def __aenter__(self) -> Self:
-        call = self._locks.acquire(self.name, self._ttl, self._wait, self._holder)
-        await need_async(self._run, "with")(call, self._granted)
+        need_async(self._run, "with")
+        await cast(Any, self.acquire())
         return self
 
-    async def __aexit__(self, *exception: object) -> None:
-        await need_async(self._run, "with")(self._locks.release(self.name, self._own(None)))
+    async def __aexit__(
+        self, kind: object, raised: BaseException | None, traceback: object
+    ) -> None:
+        with _behind(raised):
+            await need_async(self._run, "with")(self._locks.release(self.name, self.token))
 
     def _granted(self, lease: tuple[int, int]) -> int:
-        self.token, millis = lease
-        self.expires_at = datetime.fromtimestamp(millis / 1000, UTC)
+        self._lease = (lease[0], lease[1], os.getpid())
         return lease[0]
 
-    def _own(self, token: int | None) -> int:
-        token = self.token if token is None else token
-        if token is None:
+    def _acquired(self) -> tuple[int, int, int]:
+        if self._lease is None:
             raise InvalidArgument(f"the lock {self.name!r} was not acquired")
-        return token
+        return self._lease
+
+
+@contextmanager
+def _behind(raised: BaseException | None) -> Iterator[None]:
+    """A failed release becomes a note of the block's own exception, and does not hide it."""
+    try:
+        yield
+    except Error as error:
+        if raised is None:
+            raise
+        raised.add_note(f"Releasing the lock failed too: {error}")

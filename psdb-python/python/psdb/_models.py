@@ -8,12 +8,13 @@ A pydantic model then validates the result, and decides about values that do not
 
 from __future__ import annotations
 
+import dataclasses
 import functools
 import types
 import typing
 from collections import abc
 from collections.abc import Callable
-from datetime import date, time
+from datetime import date, datetime, time
 from enum import Enum
 from typing import Any, NamedTuple, TypeVar
 
@@ -101,8 +102,6 @@ def fields(model: Any) -> dict[str, Field]:
     if is_typed_dict(model):
         return {name: Field(name, it, _is_required(model, name, it)) for name, it in hints.items()}
 
-    import dataclasses
-
     found = {}
     for it in dataclasses.fields(model):
         has_value = it.default is not dataclasses.MISSING
@@ -110,6 +109,20 @@ def fields(model: Any) -> dict[str, Field]:
         default = it.default if has_value else _empty(it.default_factory)
         found[it.name] = Field(it.name, hints[it.name], is_required, default)
     return found
+
+
+def stored_path(model: Any, path: str) -> str:
+    """Returns the path of a field with stored names, where it has the names of Python."""
+    name, dot, rest = path.partition(".")
+    if not is_model(model):
+        return path
+    known = fields(model)
+    field = next((it for it in known.values() if it.stored_name == name), known.get(name))
+    if field is None:
+        return path
+    inner, arguments = parts_of(field.annotation)
+    inner = next(filter(is_model, arguments), inner)
+    return field.stored_name + dot + (rest and stored_path(inner, rest))
 
 
 def parts_of(annotation: Any) -> tuple[Any, tuple[Any, ...]]:
@@ -124,9 +137,7 @@ def parts_of(annotation: Any) -> tuple[Any, tuple[Any, ...]]:
         return parts_of(origin.__value__)
     if getattr(origin, "__module__", "") == "pydantic.types":
         # These only add a check to a class of the standard library.
-        import datetime
-
-        for name, cls in (("Datetime", datetime.datetime), ("Date", date)):
+        for name, cls in (("Datetime", datetime), ("Date", date)):
             if getattr(origin, "__name__", "").endswith(name):
                 return cls, ()
     if isinstance(origin, type) and issubclass(origin, tuple) and hasattr(origin, "_fields"):
@@ -404,4 +415,11 @@ def _input_name(model: Any, name: str) -> str:
     if model.model_config.get("validate_by_alias") is False:
         return name
     choices = getattr(alias, "choices", [alias])
-    return next((choice for choice in choices if isinstance(choice, str)), name)
+    found = next((choice for choice in choices if isinstance(choice, str)), None)
+    by_name = any(map(model.model_config.get, ("validate_by_name", "populate_by_name")))
+    if found is None and alias is not None and not by_name:
+        raise InvalidValue(
+            f"the field {name!r} of {model.__name__} has only an AliasPath, so it could not be "
+            "read again; set validate_by_name=True"
+        )
+    return found or name

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import atexit
 import contextlib
+import os
 
 from . import _native
 from ._arguments import Path, Seconds
@@ -25,6 +26,11 @@ class Opener:
         Several processes can open the same directory. The first runs the database, with a page
         cache of `cache_bytes`. When it ends, another takes over.
         """
+        name = os.fspath(path)
+        if name == ":memory:" or "://" in name:
+            raise InvalidArgument("psdb.open takes a directory; use psdb.memory or psdb.connect")
+        if os.path.isfile(name):
+            raise InvalidArgument(f"{name!r} is a file; a database is a directory")
         return self._run(_native.open(path, cache_bytes), self._client)
 
     def memory(self) -> Client:
@@ -50,6 +56,7 @@ class Opener:
         if (user is None) != (password is None):
             raise InvalidArgument("give both a user and a password")
         login = None if user is None or password is None else (user, password)
+        token = token and token.strip()
         call = _native.connect(url, connect_timeout, authority, certificate, login, token)
         return self._run(call, self._client)
 

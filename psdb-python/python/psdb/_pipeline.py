@@ -6,7 +6,7 @@ from collections.abc import AsyncIterator, Callable, Iterator
 from typing import Any, Generic, TypeVar
 
 from . import _native
-from ._arguments import Document, Lambda, Parameters, Path, Text, is_lambda, text, value
+from ._arguments import Document, Lambda, Parameters, Path, Text, condition, is_lambda, value
 from ._errors import InvalidQuery
 from ._files import ExportFormat, exported
 from ._models import reader
@@ -44,9 +44,9 @@ class Pipeline(Generic[T]):
         self._steps = steps
         self._spec = (steps, strict, self._parameters)
 
-    def filter(self, condition: Lambda[T]) -> Pipeline[T]:
+    def filter(self, function: Lambda[T]) -> Pipeline[T]:
         """Keeps the results for which the lambda is true."""
-        return self._keeping("filter", text(condition, self._model, self._parameters))
+        return self._keeping("filter", condition(function, self._model, self._parameters))
 
     def select(self, result: Lambda[T]) -> Pipeline[Any]:
         """Replaces each result with a value."""

@@ -10,6 +10,7 @@ from typing import Any, Generic, Self, TypeVar
 from ._errors import Closed
 from ._native import Call, Rows
 from ._runner import Runner, need_async, need_blocking, wait
+from ._table import ROWS, table
 from ._warnings import Skipped, warn_of_skipped
 
 T = TypeVar("T")
@@ -54,6 +55,9 @@ class Results(Generic[T]):
         self._first = self._rest = None
         self._ready.clear()
 
+    def __bool__(self) -> bool:
+        raise TypeError("results are not known before they are read; use find_one or to_list")
+
     def __iter__(self) -> Self:
         need_blocking(self._run, "async for")
         return self
@@ -91,8 +95,6 @@ class Results(Generic[T]):
         self.close()
 
     def _repr_html_(self) -> str | None:
-        from ._table import ROWS, table
-
         if self._run is not wait:
             return None
         while len(self._ready) <= ROWS and (call := self._next_call()):

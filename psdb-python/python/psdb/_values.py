@@ -9,6 +9,7 @@ decimals, their order is that of the values too. So an index on the stored form 
 
 from __future__ import annotations
 
+import dataclasses
 import functools
 import sys
 from collections.abc import Callable, Iterator, Mapping, Set
@@ -53,9 +54,7 @@ def stored_names(cls: Any) -> dict[str, str]:
     """Returns the stored name of each attribute that a dataclass or pydantic model stores."""
     if is_pydantic(cls):
         fields = cls.model_fields.items()
-        return {name: it.serialization_alias or name for name, it in fields if not it.exclude}
-
-    import dataclasses
+        return {name: it.serialization_alias or name for name, it in fields}
 
     return {field.name: field.name for field in dataclasses.fields(cls)}
 

@@ -15,12 +15,11 @@ from __future__ import annotations
 import operator
 from collections.abc import Callable, Container
 from types import FunctionType, MethodType
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from .._errors import InvalidQuery
-
-if TYPE_CHECKING:
-    from .translation import Translation
+from .translation import Translation
+from .writer import Purpose
 
 _MAX_TRANSLATIONS = 4096
 
@@ -32,13 +31,14 @@ def translate(
     function: Callable[..., object] | str,
     model: type | None = None,
     taken: Container[str] = (),
-    *,
+    purpose: Purpose = "value",
     lasting: bool = False,
 ) -> tuple[str, dict[str, object]]:
     """Returns the text of a PSDB lambda, and the values of its parameters.
 
-    `model` is the type of the function's argument. No parameter has a name in `taken`. `lasting`
-    is for indexes and rules, which keep their values: it refuses the present time.
+    `model` is the type of the function's argument. No parameter has a name in `taken`. `purpose`
+    says what becomes of the result. `lasting` is for indexes and rules, which keep their values: it
+    refuses the present time.
 
     Raises `InvalidQuery` if PSDB cannot compute what the function computes.
     """
@@ -51,16 +51,14 @@ def translate(
         owner, function = (function.__self__,), function.__func__
         key = -id(function.__code__)
     else:
-        return translate(_as_lambda(function), model, taken)
+        return translate(_as_lambda(function), model, taken, purpose, lasting)
 
     translation = _translations.get(key)
     if translation is None:
-        from .translation import Translation
-
         if len(_translations) >= _MAX_TRANSLATIONS:
             _translations.clear()
         translation = _translations[key] = Translation(function, is_method=bool(owner))
-    return translation.apply(function, owner, model, taken, lasting)
+    return translation.apply(function, owner, model, taken, purpose, lasting)
 
 
 def _as_lambda(function: Any) -> Callable[[Any], object]:

@@ -47,6 +47,8 @@ def compare(left: Term, operator: str, right: Term, is_required: bool) -> list[s
     is_order = operator not in ("==", "!=")
     check_comparable(left.shape, right.shape)
     if is_order:
+        if {left.shape.kind, right.shape.kind} == {date, datetime}:
+            raise Refusal("Python does not order a date and a datetime; use .date() of the latter")
         check_order(left.shape)
         check_order(right.shape)
 

@@ -13,7 +13,7 @@ from . import outside, source
 from .refusal import Refusal
 from .shapes import key_of
 from .terms import RESERVED, Parameter
-from .writer import Writer
+from .writer import Purpose, Writer
 
 _MAX_TEXTS = 64
 
@@ -38,6 +38,7 @@ class Translation:
         owner: tuple[object, ...],
         model: type | None,
         taken: Container[str],
+        purpose: Purpose,
         lasting: bool,
     ) -> tuple[str, dict[str, object]]:
         """Returns the text and the parameters for the values that `function` sees now."""
@@ -50,8 +51,9 @@ class Translation:
         values = collect(owner[0], checks) if owner else collect(checks)
 
         try:
-            key = (model, key_of(values[0])) if len(values) == 1 else (model, *map(key_of, values))
-            text = self._texts.get(key) or self._write(key, model, values)
+            shapes = key_of(values[0]) if len(values) == 1 else tuple(map(key_of, values))
+            key = (model, purpose, shapes)
+            text = self._texts.get(key) or self._write(key, values)
         except (Refusal, RecursionError) as cause:
             raise self._error(cause) from cause.__cause__
         if taken:
@@ -63,11 +65,9 @@ class Translation:
             parameters[name] = value if encode is None else encode(value)
         return text.text, parameters
 
-    def _write(
-        self, key: tuple[object, ...], model: type | None, values: tuple[object, ...]
-    ) -> _Text:
+    def _write(self, key: tuple[type | None, Purpose, object], values: tuple[object, ...]) -> _Text:
         writer = Writer(self._split, values)
-        text = _Text(writer.document_lambda(model), writer.parameters, ())
+        text = _Text(writer.document_lambda(*key[:2]), writer.parameters, ())
         if len(self._texts) >= _MAX_TEXTS:
             self._texts.clear()
         self._texts[key] = text

@@ -13,11 +13,12 @@ import ast
 import contextlib
 import math
 import re
-from collections.abc import ItemsView, Iterator, KeysView, Mapping, ValuesView
+from collections.abc import Callable, ItemsView, Iterator, KeysView, Mapping, ValuesView
 from datetime import time, timedelta, timezone, tzinfo
-from typing import Any
+from enum import Flag
+from typing import Any, Literal
 
-from .._models import NO_DEFAULT, fields, is_model, is_typed_dict
+from .._models import NO_DEFAULT, fields, is_model, is_typed_dict, stored_path
 from .._values import OWN_FIELDS, OWN_TIMES
 from . import calls, shapes
 from .calls import Argument, Function, Spread, iterated
@@ -62,6 +63,9 @@ from .terms import (
     unified,
 )
 
+#: What becomes of the result: it is used as it is, only its truth counts, or it sets fields.
+Purpose = Literal["value", "condition", "patch"]
+
 _SYMBOLS: dict[type, str] = {
     **{ast.Add: "+", ast.Sub: "-", ast.Mult: "*", ast.Div: "/", ast.FloorDiv: "//", ast.Mod: "%"},
     **{ast.Pow: "**", ast.LShift: "<<", ast.RShift: ">>", ast.MatMult: "@"},
@@ -89,11 +93,15 @@ class Writer:
         self._is_conditional = False
         self._required = set(_required(function.body))
 
-    def document_lambda(self, model: type | None) -> str:
+    def document_lambda(self, model: type | None, purpose: Purpose) -> str:
         """Returns the draft of the whole lambda."""
         shape = Shape(model) if model and is_model(model) else UNKNOWN
         self._document = self._declare(self._function.document, shape)
-        body = self._term(self._function.body)
+        node = self._function.body
+        if purpose == "condition":
+            return f"lambda {self._document.text}: {self._condition(node).text}"
+
+        body = self._term(_with_stored_keys(node, model) if purpose == "patch" else node)
         # A time or a set that is the whole result is a key or a condition, and is not stored.
         if body.shape.kind not in (*MOMENTS, set):
             body = returned(body)
@@ -110,6 +118,14 @@ class Writer:
             if not isinstance(refusal, _Placed):
                 raise _Placed(f"{label(node)}: {refusal}") from refusal.__cause__
             raise
+
+    def _condition(self, node: ast.expr) -> Term:
+        """Returns a value that is true if Python's is. It may be another one."""
+        if isinstance(node, ast.BoolOp):
+            operands = self._operands(node, self._condition)
+            text = f" {_SYMBOLS[type(node.op)]} ".join(it.text for it in operands)
+            return Term(f"({text})", COMPUTED)
+        return truth(self._term(node))
 
     def _translate(self, node: ast.expr) -> Term:
         match node:
@@ -138,7 +154,7 @@ class Writer:
                     self._term(node.left), _SYMBOLS[type(node.op)], self._term(node.right)
                 )
             case ast.UnaryOp(op=ast.Not()):
-                return Term(f"(not {truth(self._term(node.operand)).text})", Shape(bool))
+                return Term(f"(not {self._condition(node.operand).text})", Shape(bool))
             case ast.UnaryOp():
                 operand = self._term(node.operand)
                 keeps_shape = is_decimal(operand.shape) or operand.shape.kind in (
@@ -258,8 +274,10 @@ class Writer:
             at = shape.detail.split().index(name)
             return Term(f"{text}[{at}]", shape.parts[at])
         if is_enum(shape) and name == "value":
+            if shape.may_be_none:
+                text = f"({text}.value if {text} is None else {text})"
             return Term(text, join(shapes.of_value(member.value) for member in kind))
-        if is_enum(shape) and name == "name":
+        if is_enum(shape) and name == "name" and not issubclass(kind, Flag):
             pairs = self._constant("names", [(member, member.name) for member in kind])
             return Term(f"dict({pairs})[{text}]", STR)
         if shapes.is_uuid(shape) and name == "hex":
@@ -419,19 +437,23 @@ class Writer:
                 left, self._is_conditional = right, True
         return Term(f"({' and '.join(dict.fromkeys(conditions))})", Shape(bool))
 
-    def _boolean(self, node: ast.BoolOp) -> Term:
+    def _operands(self, node: ast.BoolOp, translate: Callable[[ast.expr], Term]) -> list[Term]:
+        """The operands of `and` or `or`, without those that outside values exclude."""
         ends_at = isinstance(node.op, ast.Or)
         operands = []
         with self._scope():
             for operand in node.values:
                 decision = self._decision(operand)
                 if decision is None or decision == ends_at:
-                    operands.append(self._term(operand))
+                    operands.append(translate(operand))
                     self._is_conditional = True
                 if decision == ends_at:
                     break
+        return operands
 
-        operands, shape = unified(operands)
+    def _boolean(self, node: ast.BoolOp) -> Term:
+        ends_at = isinstance(node.op, ast.Or)
+        operands, shape = unified(self._operands(node, self._term))
         if len(operands) == 1:
             return operands[0]
         text = operands[-1].text
@@ -450,7 +472,7 @@ class Writer:
         if decision is not None:
             return self._term(node.body if decision else node.orelse)
 
-        test = truth(self._term(node.test))
+        test = self._condition(node.test)
         with self._scope():
             self._is_conditional = True
             (then, otherwise), shape = unified([self._term(node.body), self._term(node.orelse)])
@@ -509,7 +531,7 @@ class Writer:
                         self._target(it.target, UNKNOWN)
                 self._is_conditional = True
                 clauses += f" for {self._target(clause.target, item)} in {source}"
-                clauses += "".join(f" if {truth(self._term(it)).text}" for it in clause.ifs)
+                clauses += "".join(f" if {self._condition(it).text}" for it in clause.ifs)
 
             if isinstance(node, ast.DictComp):
                 key, value = hashable(self._term(node.key)), returned(self._term(node.value))
@@ -563,6 +585,22 @@ def _required(node: ast.expr) -> Iterator[ast.expr]:
             yield from _required(operand)
     else:
         yield node
+
+
+def _with_stored_keys(node: ast.expr, model: type | None) -> ast.expr:
+    """A patch whose keys are the stored names of the fields that it sets."""
+    if isinstance(node, ast.IfExp):
+        branches = (_with_stored_keys(it, model) for it in (node.body, node.orelse))
+        return ast.IfExp(node.test, *branches)
+    if not isinstance(node, ast.Dict):
+        return node
+    keys = [
+        ast.Constant(stored_path(model, key.value))
+        if isinstance(key, ast.Constant) and isinstance(key.value, str)
+        else key
+        for key in node.keys
+    ]
+    return ast.Dict(keys, node.values)
 
 
 def _binary(left: Term, symbol: str, right: Term) -> Term:
