@@ -46,6 +46,9 @@ CPU-µs is the processor time of one call, in the client and in all servers.
 | PSDB | `psdb.open`, or `psdb.connect` to three masters and three workers; real lambdas |
 | sqlite3 | a file with WAL and `synchronous = FULL`, JSON text with `json.dumps` and `json.loads`, an index on an expression, and a cache that holds all documents |
 | pymongo | a replica set of three. Writes wait for the journal of a majority. Reads have the read concern `majority`, which is weaker than PSDB's linearizable reads |
+
+In each find, PSDB collects the outside values of the lambda and plans the query. sqlite3 runs a
+prepared statement.
 """  # noqa: E501
 
 Document = dict[str, Any]
