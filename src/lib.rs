@@ -13,6 +13,17 @@
 //! # }
 //! ```
 //!
+//! Several processes can have the same embedded database open:
+//!
+//! ```no_run
+//! # async fn example() -> Result<(), psdb::Error> {
+//! let shared = psdb::open("films-data").await?;
+//! let client = shared.client();
+//! # drop(client);
+//! # Ok(())
+//! # }
+//! ```
+//!
 //! | task | start with |
 //! |---|---|
 //! | connect to a cluster | [`connect`] |
