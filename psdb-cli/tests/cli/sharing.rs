@@ -381,11 +381,11 @@ fn only_the_same_user_and_root_join_and_root_does_not_take_over() {
     assert!(as_user(USERS[0]).args(["create", "c"]).output().unwrap().status.success());
 
     let refusal = || String::from_utf8(as_user(USERS[1]).arg("list").output().unwrap().stderr);
-    assert!(refusal().unwrap().contains("Permission denied"));
+    assert!(refusal().unwrap().contains("which belongs to another user"));
     for file in &files {
         allow(file);
     }
-    assert!(refusal().unwrap().contains("which another user has open"));
+    assert!(refusal().unwrap().contains("which belongs to another user"));
 
     let root = psdb::open_with(&path, impatient()).wait().unwrap();
     let patient = root.client().with_timeout(PATIENCE).database("c");
