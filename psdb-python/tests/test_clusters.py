@@ -31,6 +31,7 @@ def test_status_and_changes_of_the_cluster():
         [shard] = until(lambda: [it for it in cluster.status()["shards"] if it["leader"]])
         cluster.drain_worker(shard["leader"])
         until(lambda: shard["leader"] not in cluster.status()["shards"][0]["replicas"])
+        cluster.kill(shard["leader"])
         cluster.remove_worker(shard["leader"])
         assert len(cluster.status()["workers"]) == 1
         with pytest.raises(psdb.InvalidArgument, match="no users"):

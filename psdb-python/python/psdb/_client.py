@@ -170,7 +170,7 @@ class Client(Scope):
         return self._run(self._administration().drain_worker(name, draining), nothing)
 
     def remove_worker(self, name: str) -> None:
-        """Removes a worker that has no replicas."""
+        """Removes a worker that has no replicas. Stop it first, or it registers again."""
         return self._run(self._administration().remove_worker(name), nothing)
 
     def move_shard(self, shard: int, source: str, target: str) -> None:
