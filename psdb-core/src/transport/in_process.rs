@@ -17,6 +17,8 @@
 //! 2. Every delivery is traced with the checksum of its body, so two runs can be compared.
 //! 3. When no node is left that could answer, [`Transport::has_ended`] returns the reason, until a
 //!    node is bound again.
+//! 4. The caller of a request that arrives twice gets a refusal only if both copies are refused.
+//!    Otherwise it would take an applied write for one that is not applied.
 
 use std::fmt;
 use std::sync::Arc;
@@ -28,11 +30,13 @@ use tokio::sync::oneshot;
 use super::bundle::Bundles;
 use super::fault::{Fate, Faults};
 use super::{BoxFuture, Found, Handler, Message, Service, Transport, TransportError};
+use crate::codec::frame;
 use crate::env::lock::{Mutex, rank};
 use crate::env::{Env, task};
+use crate::protocol::Reply;
 use crate::query::{Brief, BriefAnswer};
 use crate::sorted::SortedMap;
-use crate::types::{Address, DatabaseId, DocumentId, ShardId};
+use crate::types::{Address, DatabaseId, DocumentId, Outcome, ShardId};
 
 /// Why no node answers after all were stopped.
 pub(crate) const CLOSED: &str = "the database was closed; open it again";
@@ -347,12 +351,12 @@ impl InProcess {
         let Some(handler) = self.network.handler(to) else {
             return Err(self.network.not_listening(to));
         };
-        if copies > 1 {
-            self.network.deliver(&self.from, to, &handler, message.clone()).detach();
-        }
+        let copy = (copies > 1).then(|| {
+            self.network.deliver(&self.from, to, &handler, message.clone()).keep_running()
+        });
 
         // In a cluster of one node, the shard answers in this task.
-        let reply = if self.network.0.has_one_node && message.service == Service::Shard {
+        let mut reply = if self.network.0.has_one_node && message.service == Service::Shard {
             self.network.trace(&self.from, to, &message);
             let reply = task::caught(handler.handle(message)).await;
             reply.map_err(|_panic| "answering it panicked".to_owned())
@@ -360,6 +364,9 @@ impl InProcess {
             let delivered = self.network.deliver(&self.from, to, &handler, message);
             delivered.keep_running().await.map_err(|stopped| stopped.to_string())
         };
+        if let Some(copy) = copy.filter(|_| reply.as_ref().is_ok_and(is_refusal)) {
+            reply = copy.await.map_err(|stopped| stopped.to_string());
+        }
         if !self.network.still_bound(to, &handler) {
             return Err(node_stopped(to));
         }
@@ -400,6 +407,15 @@ impl Network {
             let crc = crc32fast::hash(body);
             format!("{from} -> {to} {service:?} {group} {} {crc:08x}", body.len())
         });
+    }
+}
+
+/// Whether a reply says that the node has done nothing, and that the caller may try again.
+fn is_refusal(reply: &Bytes) -> bool {
+    match frame::decode::<Reply<()>>(reply) {
+        Ok(Reply::NotLeader(_) | Reply::NotHere) => true,
+        Ok(Reply::Failed(error)) => error.is_retryable() && error.outcome() == Outcome::NotApplied,
+        Ok(Reply::Done(())) | Err(_) => false,
     }
 }
 

@@ -16,6 +16,7 @@ mod conditions;
 mod databases;
 mod disk_full;
 mod document_limits;
+mod duplicates;
 mod expiry;
 mod failover;
 mod group_and_select;
