@@ -22,7 +22,7 @@ impl Administration {
     fn status(&self, py: Python<'_>) -> PyResult<Call> {
         self.0.call(py, async move |client| {
             let status = client.status().await?;
-            let said = |it: &Problem| json!({"problem": it.to_string(), "advice": it.advice()});
+
             let masters = status.masters.iter().map(
                 |it| json!({"name": it.name, "address": it.address.as_str(), "leads": it.leads}),
             );
@@ -39,6 +39,8 @@ impl Administration {
                     "bytes": it.bytes,
                 })
             });
+
+            // A shard knows its workers by their addresses, and the other methods take names.
             let name = |address: &Address| {
                 let worker = status.workers.iter().find(|worker| worker.address == *address);
                 worker.map_or(address.as_str(), |worker| &worker.name).to_owned()
@@ -53,6 +55,8 @@ impl Administration {
                     "bytes": it.bytes,
                 })
             });
+
+            let said = |it: &Problem| json!({"problem": it.to_string(), "advice": it.advice()});
             Ok(data!({
                 "healthy": status.is_healthy(),
                 "problems": status.problems.iter().map(said).collect::<Vec<_>>(),

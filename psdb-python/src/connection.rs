@@ -6,7 +6,9 @@ use std::path::PathBuf;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use psdb::{ClientOptions, Cluster, ConnectOptions, Connector, OpenOptions, Shared};
+use psdb::{
+    ClientOptions, Cluster, ClusterBuilder, ConnectOptions, Connector, OpenOptions, Shared,
+};
 use pyo3::prelude::*;
 
 use crate::call::Call;
@@ -129,13 +131,8 @@ impl Place {
             Place::Memory => here(Cluster::memory().await?),
             Place::Nodes { masters, workers, shards, replicas } => {
                 let builder = Cluster::builder().masters(masters).workers(workers).shards(shards);
-                here(
-                    replicas
-                        .into_iter()
-                        .fold(builder, psdb::ClusterBuilder::replicas)
-                        .start()
-                        .await?,
-                )
+                let builder = replicas.into_iter().fold(builder, ClusterBuilder::replicas);
+                here(builder.start().await?)
             }
             Place::Remote(connector) => {
                 Opened { client: connector.connect().await?, host: Host::Remote }
@@ -196,12 +193,13 @@ impl Connection {
             let Some((_, opened)) = opened.as_ref().and_then(Local::here) else {
                 return Ok(Reply::NONE);
             };
-            let _too_late =
-                tokio::time::timeout(STOP_QUERIES, opened.client.queries_stopped()).await;
             match &opened.host {
                 Host::Directory(shared) => shared.close().await?,
                 Host::Here(cluster) => cluster.close().await?,
-                Host::Remote => {}
+                Host::Remote => {
+                    let stopped = opened.client.queries_stopped();
+                    let _too_late = tokio::time::timeout(STOP_QUERIES, stopped).await;
+                }
             }
             Ok(Reply::NONE)
         }))

@@ -7,7 +7,7 @@
 //! |---|---|---|
 //! | lock files | they stay locked after the parent has died | it closes them |
 //! | the table in which `parking_lot` lists waiting threads | it points into threads that are gone | no thread is in it during the fork |
-//! | the count of spare threads | those in use never come back | it begins anew |
+//! | the count of spare threads | those in use never come back | it counts all as free |
 //! | the runtime of `Wait` | it has no threads | each [`generation`] has its own |
 //!
 //! Random generators and ids belong to an `Env`, and the child makes a new one.
