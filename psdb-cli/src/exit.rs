@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! 0 done · 1 failed · 2 usage · 3 not found · 4 conflict · 5 unavailable · 6 not allowed
-//! 7 run the transaction again · 65 damaged data · 130 interrupted
+//! 7 run the transaction again · 8 unhealthy · 65 damaged data · 130 interrupted
 //! ```
 //!
 //! The canonical code of an error decides its exit code. `INVALID_ARGUMENT` means that a command, a
@@ -26,6 +26,7 @@ impl Exit {
     pub(crate) const UNAVAILABLE: Exit = Exit(5);
     pub(crate) const NOT_ALLOWED: Exit = Exit(6);
     pub(crate) const RUN_AGAIN: Exit = Exit(7);
+    pub(crate) const UNHEALTHY: Exit = Exit(8);
     pub(crate) const DAMAGED: Exit = Exit(65);
     pub(crate) const INTERRUPTED: Exit = Exit(130);
 

@@ -136,7 +136,8 @@ pub(crate) const VARIABLES: [(&str, &str); 3] = [
 
 /// The exit codes, in one sentence.
 pub(crate) const EXIT_CODES: &str = "0 done, 1 failed, 2 usage, 3 not found, 4 conflict, \
-    5 unavailable, 6 not allowed, 7 run the transaction again, 65 damaged data, 130 interrupted.";
+    5 unavailable, 6 not allowed, 7 run the transaction again, 8 unhealthy, 65 damaged data, \
+    130 interrupted.";
 
 /// The commands that can follow `snapshot`.
 pub(crate) const SNAPSHOT_COMMANDS: [&str; 8] =
@@ -574,7 +575,14 @@ pub(crate) const TOPICS: &[Topic] = &[
          only once. After 'require on', requests without a user are refused.\n\n  \
          user create ada write:films\n  user token create ada nightly ttl=24h",
     ),
-    topic("status", "status", "show whether the cluster is healthy, and what is wrong", ""),
+    topic(
+        "status",
+        "status [--check]",
+        "show whether the cluster is healthy, and what is wrong",
+        "Each problem comes with advice. With --check the exit code is 0 if the cluster is\n\
+         healthy, 8 if it has problems, and 5 if no master leads or none can be reached.\n\n  \
+         status\n  status --check",
+    ),
     dev("kill", "kill NODE", "stop a node as a crash does", ""),
     dev("restart", "restart NODE", "start a killed node again", ""),
     dev("pause", "pause NODE", "let a node send and receive nothing until 'heal'", ""),

@@ -56,7 +56,10 @@ impl Administration {
                 })
             });
 
-            let said = |it: &Problem| json!({"problem": it.to_string(), "advice": it.advice()});
+            let said = |it: &Problem| {
+                let kind = it.kind().as_str();
+                json!({"kind": kind, "problem": it.to_string(), "advice": it.advice()})
+            };
             Ok(data!({
                 "healthy": status.is_healthy(),
                 "problems": status.problems.iter().map(said).collect::<Vec<_>>(),

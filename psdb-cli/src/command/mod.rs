@@ -133,7 +133,10 @@ pub(crate) enum Command {
     Workers,
     Masters,
     Shards,
-    Status,
+    /// With `check`, the exit code says whether the cluster is healthy.
+    Status {
+        check: bool,
+    },
     Lock(Lock),
     User(User),
     Member(MemberChange),

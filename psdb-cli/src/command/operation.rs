@@ -52,7 +52,7 @@ impl Command {
             Command::Workers => Operation::ListWorkers,
             Command::Masters => Operation::ListMasters,
             Command::Shards => Operation::ListShards,
-            Command::Status => Operation::Status,
+            Command::Status { .. } => Operation::Status,
             Command::Lock(lock) => lock.operation(),
             Command::User(user) => user.operation(),
             Command::Member(change) => change.operation(),

@@ -178,7 +178,7 @@ impl Parser<'_> {
             "workers" => Command::Workers,
             "masters" => Command::Masters,
             "shards" => Command::Shards,
-            "status" => Command::Status,
+            "status" => Command::Status { check: self.flag("--check")? },
             "worker" => Command::Member(self.worker()?),
             "master" => Command::Member(self.master()?),
             "shard" => Command::Member(self.shard()?),

@@ -2,17 +2,19 @@
 //!
 //! `status` also answers when the cluster does not work: it says what is wrong, and in `psdb dev`
 //! it lists the nodes of this process. It waits at most [`STATUS_TIMEOUT`] for each part of its
-//! answer.
+//! answer. `status --check` has the same answer, and also says by its exit code what it has found.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
 use psdb::client::{ClusterStatus, DatabaseSummary, Problem};
 use psdb::cluster::NodeState;
-use psdb::protocol::{MasterInfo, ShardInfo, WorkerInfo, WorkerStatus};
+use psdb::protocol::{MasterInfo, ProblemKind, ShardInfo, WorkerInfo, WorkerStatus};
 use psdb::{Address, Client};
 
 use super::{Done, Runner};
+use crate::exit::Exit;
+use crate::failure::Failure;
 use crate::output::Json;
 use crate::output::simple::{bytes, table};
 
@@ -138,27 +140,28 @@ impl Runner {
         Ok(())
     }
 
-    pub(super) async fn status(&mut self) -> Done {
+    pub(super) async fn status(&mut self, check: bool) -> Done {
         let nodes = match self.connection.dev_cluster() {
             Some(cluster) => Some(cluster.nodes().await),
             None => None,
         };
         let stopped = nodes.iter().flatten().filter(|node| !node.running).count();
 
-        // With a list of nodes there is an answer even if the masters do not answer.
-        let summary = match (Summary::gather(&self.client(), stopped).await, &nodes) {
-            (Ok(summary), _) => Ok(summary),
-            (Err(error), Some(_)) => Err(error),
-            (Err(error), None) => return Err(error.into()),
-        };
-        let (mut text, mut fields) = match &summary {
-            Ok(summary) => (summary.text(), summary.fields()),
+        let (mut text, mut fields, exit) = match Summary::gather(&self.client(), stopped).await {
+            Ok(summary) => {
+                let exit = if summary.is_healthy() { Exit::DONE } else { Exit::UNHEALTHY };
+                (summary.text(), summary.fields(), exit)
+            }
+            // A check and a list of nodes are answers even if the masters do not answer.
+            Err(error) if error.is_unavailable() && (check || nodes.is_some()) => {
+                let (text, fields) = without_masters(&error);
+                (text, fields, Exit::UNAVAILABLE)
+            }
             Err(error) => {
-                let fields = vec![
-                    ("healthy", Json::Bool(false)),
-                    ("problem", Json::text(error.to_string())),
-                ];
-                (format!("unhealthy: {error}"), fields)
+                // The library adds the advice to its own errors.
+                let is_late = matches!(error, psdb::Error::DeadlineExceeded { .. });
+                let hint = is_late.then_some(ProblemKind::NoMasterLeads.advice());
+                return Err(Failure::Database { error, lambda: None, hint, is_write: false });
             }
         };
 
@@ -170,8 +173,29 @@ impl Runner {
             ));
             fields.push(("nodes", Json::List(nodes.iter().map(node_object).collect())));
         }
-        self.output.answer("status", &text, vec![("status", Json::Object(fields))])
+        self.output.answer("status", &text, vec![("status", Json::Object(fields))])?;
+        if check && exit != Exit::DONE { Err(Failure::Reported(exit)) } else { Ok(()) }
     }
+}
+
+/// The answer of `status` when no master leads, as text and as fields.
+fn without_masters(error: &psdb::Error) -> (String, Vec<(&'static str, Json)>) {
+    let kind = ProblemKind::NoMasterLeads;
+    let problem = error.to_string().replace(&format!("; {}", kind.advice()), "");
+    let text = format!("unhealthy: {problem}\n           {}", kind.advice());
+    let findings = Json::List(vec![finding(kind, &problem, false)]);
+    let problem = Json::text(problem);
+    (text, vec![("healthy", Json::Bool(false)), ("problem", problem), ("findings", findings)])
+}
+
+/// A problem or a warning for programs.
+fn finding(kind: ProblemKind, text: &str, is_warning: bool) -> Json {
+    Json::Object(vec![
+        ("kind", Json::text(kind.as_str())),
+        ("text", Json::text(text)),
+        ("advice", Json::text(kind.advice())),
+        ("warning", Json::Bool(is_warning)),
+    ])
 }
 
 /// How long `status` waits for one part of its answer. People use `status` when something is wrong,
@@ -205,13 +229,13 @@ struct Summary {
 impl Summary {
     async fn gather(client: &Client, stopped: usize) -> psdb::Result<Summary> {
         // Both wait for nodes that do not answer, so they do it at the same time.
-        let (cluster, releases) = tokio::try_join!(
+        let (cluster, releases) = tokio::join!(
             with_timeout("the masters", client.status()),
             with_timeout("the masters", client.releases()),
-        )?;
+        );
         Ok(Summary {
-            cluster,
-            releases,
+            cluster: cluster?,
+            releases: releases?,
             databases: with_timeout("the shards", client.list_databases()).await,
             stopped,
         })
@@ -265,7 +289,7 @@ impl Summary {
     }
 
     fn text(&self) -> String {
-        let ClusterStatus { masters, workers, shards, problems, .. } = &self.cluster;
+        let ClusterStatus { masters, workers, shards, .. } = &self.cluster;
         let leader = self.leader().map_or("none".to_string(), |master| master.address.to_string());
         let draining = unless_zero("draining", self.draining());
         let moving =
@@ -292,13 +316,18 @@ impl Summary {
         }
         lines.push(format!("releases   {}", releases_text(&self.releases)));
 
-        for problem in problems {
-            lines.push(format!("problem    {problem}"));
+        for (problem, is_warning) in self.findings() {
+            let label = if is_warning { "warning" } else { "problem" };
+            lines.push(format!("{label}    {problem}"));
             lines.push(format!("           {}", problem.advice()));
         }
-        let warnings = self.cluster.warnings.iter();
-        lines.extend(warnings.map(|warning| format!("warning    {warning}")));
         lines.join("\n")
+    }
+
+    /// The problems and then the warnings, each with whether it is a warning.
+    fn findings(&self) -> impl Iterator<Item = (&Problem, bool)> {
+        let problems = self.cluster.problems.iter().map(|problem| (problem, false));
+        problems.chain(self.cluster.warnings.iter().map(|warning| (warning, true)))
     }
 
     fn fields(&self) -> Vec<(&'static str, Json)> {
@@ -353,6 +382,9 @@ impl Summary {
             Json::Object(vec![("id", Json::text(name)), release_field(&self.releases, name)])
         });
         fields.push(("releases", Json::List(releases.collect())));
+        let findings = self.findings();
+        let findings = findings.map(|(it, warning)| finding(it.kind(), &it.to_string(), warning));
+        fields.push(("findings", Json::List(findings.collect())));
         fields
     }
 }

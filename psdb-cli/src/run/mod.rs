@@ -200,7 +200,7 @@ impl Runner {
             Command::Workers => self.workers().await,
             Command::Masters => self.masters().await,
             Command::Shards => self.shards().await,
-            Command::Status => self.status().await,
+            Command::Status { check } => self.status(check).await,
             Command::Lock(lock) => self.lock(&lock).await,
             Command::User(user) => self.user(user).await,
             Command::Member(change) => self.change_members(change).await,

@@ -15,7 +15,7 @@ use super::Core;
 use crate::env::Instant;
 use crate::env::wall_clock::{is_wrong, usual};
 use crate::metadata::Metadata;
-use crate::protocol::{Condition, NodeProblem};
+use crate::protocol::{Condition, NodeProblem, Symptom};
 use crate::sorted::{Sort as _, SortedMap};
 
 /// After this time a worker's report is forgotten.
@@ -99,8 +99,9 @@ fn wrong_clocks(clocks: &SortedMap<String, i64>) -> Vec<NodeProblem> {
         .map(|(node, ahead)| {
             let seconds = ahead.abs_diff(usual) / 1_000;
             let side = if *ahead > usual { "ahead of" } else { "behind" };
-            let problem = format!("its clock is {seconds} s {side} the others: set it right");
-            NodeProblem { node: node.clone(), problem }
+            let problem =
+                Symptom::WrongClock.finding(format!("{seconds} s {side} the others: set it right"));
+            NodeProblem { node: node.clone(), problem: problem.into() }
         })
         .collect()
 }

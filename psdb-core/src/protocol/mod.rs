@@ -18,6 +18,7 @@ mod lookup;
 mod master;
 mod operation;
 mod owner;
+mod problem;
 mod release;
 mod saved_users;
 mod shard;
@@ -50,6 +51,9 @@ pub use master::{
 pub use operation::{Effect, LimitClass, Operation};
 pub(crate) use owner::without_owner;
 pub use owner::{Ownable, RequestOwner, UserKey};
+pub use problem::ProblemKind;
+#[cfg_attr(not(psdb_internals), doc(hidden))]
+pub use problem::{Finding, Symptom};
 pub use release::NodeRelease;
 pub use saved_users::{SavedToken, SavedUser, SavedUsers};
 pub use shard::{

@@ -24,7 +24,9 @@ use super::{Core, Worker};
 use crate::codec::EncodedDocument;
 use crate::env::Task;
 use crate::env::lock::{Mutex, rank};
-use crate::protocol::{Commit, CommitRequest, Reads, ShardRequest, Target, Work, WriteOp};
+use crate::protocol::{
+    Commit, CommitRequest, Finding, Reads, ShardRequest, Symptom, Target, Work, WriteOp,
+};
 use crate::raft::{Group, ProposeError};
 use crate::shard::{Command, DatabaseView, Expiring, Response, Shard};
 use crate::sorted::{SortedMap, SortedSet};
@@ -100,15 +102,15 @@ impl Worker {
 
 impl Expiry {
     /// The backlog in words, if there is one.
-    pub(super) fn problem(&self) -> Option<String> {
+    pub(super) fn problem(&self) -> Option<Finding> {
         let (documents, shards) = self.backlog();
         let shards: Vec<String> = shards.iter().map(ToString::to_string).collect();
         (documents > 0).then(|| {
-            format!(
-                "expiry has a backlog of about {documents} (shards {}): reads may return these \
-                 documents. Too many expire at once, transactions lock them, or clocks differ",
+            Symptom::ExpiryBacklog.finding(format!(
+                "of about {documents} (shards {}): reads may return these documents. Too many \
+                 expire at once, transactions lock them, or clocks differ",
                 shards.join(", ")
-            )
+            ))
         })
     }
 

@@ -135,7 +135,7 @@ impl Heartbeats {
         let condition = Condition {
             name: self.core.options.name.clone(),
             time: self.core.env.now(),
-            problems,
+            problems: problems.into_iter().map(String::from).collect(),
             level: NEWEST_LEVEL,
         };
         let request = MasterRequest::ReportCondition(condition);

@@ -45,6 +45,7 @@ use tokio::sync::{Mutex, watch};
 use super::fence::Fence;
 use crate::env::lock::{RwLock, rank};
 use crate::env::{Env, Instant, Task};
+use crate::protocol::{Finding, Symptom};
 use crate::raft::{Group, GroupOptions, LogHome, RaftConfig};
 use crate::shard::Shard;
 use crate::sharding::ShardMap;
@@ -167,14 +168,14 @@ impl Replicas {
     }
 
     /// Problems of this worker that no other node can detect, each in one sentence.
-    pub(super) fn problems(&self) -> Vec<String> {
-        let full = "its disk is nearly full and takes nothing but deletions";
-        let full = self.home.is_disk_full().then(|| full.to_owned());
+    pub(super) fn problems(&self) -> Vec<Finding> {
+        let full = Symptom::DiskFull.finding("and takes nothing but deletions");
+        let full = self.home.is_disk_full().then_some(full);
         full.into_iter().chain(self.lagging()).collect()
     }
 
     /// The replicas of other workers that lack many entries of the groups that lead here.
-    fn lagging(&self) -> Vec<String> {
+    fn lagging(&self) -> Vec<Finding> {
         let mut behind: SortedMap<Address, Vec<String>> = SortedMap::new();
         for (shard, group) in self.all() {
             let status = group.status();
@@ -189,11 +190,11 @@ impl Replicas {
             }
         }
         let describe = |(address, shards): (Address, Vec<String>)| {
-            format!(
-                "the replicas at {address} are far behind (shards {}): its disk or network is slow, \
-                 or it was down for long",
+            Symptom::Lagging.finding(format!(
+                "{address} are far behind (shards {}): its disk or network is slow, or it was down \
+                 for long",
                 shards.join(", ")
-            )
+            ))
         };
         behind.into_iter().map(describe).collect()
     }

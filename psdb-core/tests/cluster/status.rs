@@ -5,7 +5,7 @@ use std::path::PathBuf;
 
 use psdb_core::client::{ClusterStatus, Problem};
 use psdb_core::env::{Disk, Env, OpenMode, SimDisk, random};
-use psdb_core::protocol::WorkerStatus;
+use psdb_core::protocol::{ProblemKind, WorkerStatus};
 use psdb_core::raft::RaftConfig;
 use psdb_core::{Cluster, LogIndex, ShardId};
 use serde_json::json;
@@ -64,6 +64,16 @@ async fn a_master_that_is_down_is_named() {
     }
 }
 
+/// Without a majority of the masters there is no status, and the error says what to do.
+#[tokio::test(start_paused = true)]
+async fn masters_without_a_majority_have_advice() {
+    let cluster = three_and_three(84).start().await.expect("starts");
+    cluster.crash("master-1").await.expect("crashes");
+    cluster.crash("master-2").await.expect("crashes");
+    let error = cluster.client().status().await.expect_err("no master leads").to_string();
+    assert!(error.contains(ProblemKind::NoMasterLeads.advice()), "{error}");
+}
+
 /// Two of three workers crash. At once the status reports that no shard has a leader.
 #[tokio::test(start_paused = true)]
 async fn shards_without_a_majority_have_no_leader() {
@@ -77,7 +87,8 @@ async fn shards_without_a_majority_have_no_leader() {
     let silent = |name: &str, status| Problem::Worker { name: name.into(), status };
     let all = Problem::Leaderless { shards: (0..4).map(ShardId).collect() };
     let found = status(&cluster).await;
-    assert_eq!(found.problems[2], all);
+    let lost = Problem::MajorityLost { shards: (0..4).map(ShardId).collect() };
+    assert_eq!(found.problems[2..], [all.clone(), lost.clone()]);
     assert!(found.shards.iter().all(|shard| shard.leader.is_none()));
 
     // Later the masters' own lists of shards and workers say the same.
@@ -87,7 +98,7 @@ async fn shards_without_a_majority_have_no_leader() {
     })
     .await;
     let dead = ["worker-1", "worker-2"].map(|name| silent(name, WorkerStatus::Dead));
-    assert_eq!(status(&cluster).await.problems, [&dead[..], &[all]].concat());
+    assert_eq!(status(&cluster).await.problems, [&dead[..], &[all, lost]].concat());
     let shards = cluster.client().shards().await.expect("the masters answer");
     assert!(shards.iter().all(|shard| shard.leader.is_none()), "{shards:?}");
     let workers = cluster.client().workers().await.expect("the masters answer");

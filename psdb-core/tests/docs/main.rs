@@ -6,6 +6,7 @@
 //! - `constraints`: those of the page on constraints.
 //! - `shop`: the application of the tutorial on tests.
 //! - `limits`: the tables of `docs/limits.md`.
+//! - `problems`: the kinds of problems in `docs/troubleshooting.md`.
 //!
 //! **See also:** `psdb-cli/tests/cli/docs.rs` and `psdb-server/tests/server/docs.rs`, for commands,
 //! options, errors and exit codes.
@@ -14,6 +15,7 @@ mod constraints;
 mod examples;
 mod limits;
 mod links;
+mod problems;
 mod shop;
 
 use std::fs;

@@ -95,8 +95,9 @@ class LockInfo(TypedDict):
 
 
 class Problem(TypedDict):
-    """What is wrong with a cluster, and what to do."""
+    """What is wrong with a cluster, and what to do. `kind` is a name such as `disk_full`."""
 
+    kind: str
     problem: str
     advice: str
 

@@ -4,7 +4,7 @@
 //! that for clients also needs users. Where `--insecure` says that an open port is meant, there is
 //! no warning.
 
-use psdb::protocol::AccessRules;
+use psdb::protocol::{AccessRules, Finding, Symptom};
 
 use crate::serve::Callers;
 
@@ -21,7 +21,7 @@ pub(crate) struct Exposure {
 
 impl Exposure {
     /// A sentence for each port that others can misuse.
-    pub(super) fn warnings(&self, rules: &AccessRules) -> Vec<String> {
+    pub(super) fn warnings(&self, rules: &AccessRules) -> Vec<Finding> {
         let has_users = self.is_strict || rules.is_required;
         let open = self.ports.iter().filter(|(_, address)| !is_loopback(address));
         let warning = |(callers, address): &(Callers, String)| {
@@ -31,10 +31,10 @@ impl Exposure {
                 (false, Callers::Clients) if !has_users => "without TLS and without a user",
                 (false, _) => "without TLS",
             };
-            Some(format!(
-                "others can use port {address} {missing}; protect it (docs/security.md), or start \
-                 the node with --insecure if this is meant"
-            ))
+            Some(Symptom::OpenPort.finding(format!(
+                "{address} {missing}; protect it (docs/security.md), or start the node with \
+                 --insecure if this is meant"
+            )))
         };
         open.filter_map(warning).collect()
     }
@@ -73,7 +73,7 @@ mod tests {
             let warnings = exposure.warnings(&rules);
             assert_eq!(warnings.len(), expected.len(), "{warnings:?}");
             for (warning, (port, missing)) in warnings.iter().zip(expected) {
-                assert!(warning.contains(&format!(":{port} {missing};")), "{warning}");
+                assert!(warning.to_string().contains(&format!(":{port} {missing};")), "{warning}");
             }
         }
     }

@@ -132,6 +132,7 @@ async fn follow(
         let wait = if present.is_none() { Duration::ZERO } else { WAIT };
         let known = present.map_or(0, |rules| rules.version);
         let asked = Instant::now();
+        let warnings = warnings.into_iter().map(String::from).collect();
         match client.follow_access(&node, known, wait, warnings).await {
             Ok(Some(newer)) => {
                 note(marker.as_deref(), newer.version == 0);

@@ -26,8 +26,19 @@ impl ClusterService for Api {
         request: Request<v1::GetStatusRequest>,
     ) -> Answer<v1::GetStatusResponse> {
         let client = self.admit(&request).await?;
-        let (status, releases) =
-            tokio::try_join!(client.status(), client.releases()).map_err(failed)?;
+        // If both fail, the error of the status has the advice.
+        let (status, releases) = tokio::join!(client.status(), client.releases());
+        let status = status.map_err(failed)?;
+        let releases = releases.map_err(failed)?;
+
+        let finding = |problem: &psdb::client::Problem, warning| v1::Finding {
+            kind: problem.kind().as_str().to_owned(),
+            text: problem.to_string(),
+            advice: problem.advice().to_owned(),
+            warning,
+        };
+        let problems = status.problems.iter().map(|problem| finding(problem, false));
+        let warnings = status.warnings.iter().map(|problem| finding(problem, true));
         Ok(Response::new(v1::GetStatusResponse {
             masters: encode_masters(&status.masters, &releases),
             workers: encode_workers(&status.workers, &releases),
@@ -36,6 +47,7 @@ impl ClusterService for Api {
             version: VERSION.to_owned(),
             problems: status.problems.iter().map(ToString::to_string).collect(),
             warnings: status.warnings.iter().map(ToString::to_string).collect(),
+            findings: problems.chain(warnings).collect(),
         }))
     }
 

@@ -3,6 +3,7 @@
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use psdb::protocol::{Finding, Symptom};
 use psdb::tls::read_expiry;
 use tokio_rustls::rustls::pki_types::UnixTime;
 
@@ -24,16 +25,14 @@ impl Expiry {
     }
 
     /// A sentence for the log and for `status`, if it is time to renew the certificate.
-    pub(crate) fn warning(&self) -> Option<String> {
+    pub(crate) fn warning(&self) -> Option<Finding> {
         let when = match self.at_seconds.checked_sub(UnixTime::now().as_secs()) {
             None => "has expired".to_owned(),
             Some(left) if left > NOTICE.as_secs() => return None,
             Some(left) if left <= DAY_SECONDS => "expires within a day".to_owned(),
             Some(left) => format!("expires within {} days", left.div_ceil(DAY_SECONDS)),
         };
-        Some(format!(
-            "a certificate in {} {when}; renew it (docs/security.md)",
-            self.file.display()
-        ))
+        let file = self.file.display();
+        Some(Symptom::Certificate.finding(format!("{file} {when}; renew it (docs/security.md)")))
     }
 }

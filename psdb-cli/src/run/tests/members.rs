@@ -311,7 +311,8 @@ async fn shards_are_shown_to_a_user_who_may_not_list_workers() {
 #[tokio::test]
 async fn the_state_of_the_cluster_is_shown() {
     let mut stage = Stage::empty().await;
-    let healthy = stage.run_as("simple", "status").await;
+    let healthy = stage.run_as("simple", "status --check").await;
+    assert_eq!(healthy.exit, 0);
     assert!(healthy.out.starts_with("healthy\nmasters    1, alive 1,"), "{}", healthy.out);
 
     stage.client = stage.client.with_timeout(STATUS_TIME);
@@ -320,7 +321,7 @@ async fn the_state_of_the_cluster_is_shown() {
     list_workers(&stage, [vec![suspect]]);
     list_shards(&stage, [vec![shard(&["worker-1", "worker-2"], None)]]);
     stage.on_master(|request| {
-        let problem = NodeProblem { node: "worker-2".into(), problem: "its disk is full".into() };
+        let problem = NodeProblem { node: "worker-2".into(), problem: "its clock is off".into() };
         matches!(request, MasterRequest::ListProblems)
             .then(|| Ok(MasterResponse::Problems(vec![problem])))
     });
@@ -341,9 +342,13 @@ releases   RELEASE on node-1; unknown on worker-1
 problem    worker 'worker-1' is suspect
            start it; if its machine is lost, start a worker with a new name and remove this one
 problem    no leader: shard 0
-           start workers until a majority of the replicas runs; 'shards' shows where they are
-problem    node 'worker-2': its disk is full
-           follow the text; the log of the node has details
+           if a majority of the replicas runs, wait for the election, and check the network \
+between their workers; 'shards' shows where they are
+problem    no majority of the replicas runs: shard 0
+           start workers until a majority of the replicas runs; if their disks are lost, restore a \
+backup into a new cluster, or rescue the documents with 'export --offline'
+problem    node 'worker-2': its clock is off
+           set the clock of that machine, preferably with NTP
 ";
     let release = env!("CARGO_PKG_VERSION");
     assert_eq!((simple.out, simple.exit), (expected.replace("RELEASE", release), 0));
@@ -353,8 +358,11 @@ problem    node 'worker-2': its disk is full
         "{masters}"
     );
 
-    let json = stage.run_as("json", "workers\nstatus").await.out;
+    let checked = stage.run_as("json", "workers\nstatus --check").await;
+    assert_eq!((checked.exit, checked.out.lines().count()), (8, 2), "{}", checked.out);
+    let json = checked.out;
     for part in [
+        r#"{"kind":"wrong_clock","text":"node 'worker-2': its clock is off","advice":"set the "#,
         r#"{"ok":true,"command":"workers","workers":[{"id":"worker-1","address":"worker-1","status":"suspect","draining":false,"zone":null,"shards":4,"leaders":2,"documents":7,"bytes":2048,"release":null}]}"#,
         r#"{"ok":true,"command":"status","status":{"healthy":false,"masters":{"total":1,"leader":"node-1","alive":1},"workers":{"total":1,"alive":0,"draining":0},"shards":{"total":1,"led":0,"moving":0,"behind":0,"leaderless":[0]},"problems":["worker 'worker-1' is suspect","#,
         r#""releases":[{"id":"node-1","release":"RELEASE"},{"id":"worker-1","release":null}]"#,
@@ -368,7 +376,9 @@ async fn a_dev_cluster_lists_its_nodes_when_no_master_answers() {
     let nodes = ["dev", "--masters", "1", "--workers", "1", "--shards", "1"];
     let settings = settings(&[&nodes[..], &["--timeout", "200ms", "-o", "simple"]].concat());
     let dev = Connection::open(&settings).await.expect("it starts");
-    let out = run_on(dev, &settings, "kill master-1\nstatus").await.out;
+    let ran = run_on(dev, &settings, "kill master-1\nstatus\nstatus --check").await;
+    let out = ran.out;
+    assert_eq!((ran.exit, out.matches("until a majority runs").count()), (5, 2), "{out}");
     assert!(out.starts_with("Killed master-1\nunhealthy: "), "{out}");
     assert!(out.ends_with("master-1  master  stopped\nworker-1  worker  running\n"), "{out}");
 }

@@ -22,8 +22,8 @@ use futures_util::future::{join, join_all};
 use crate::client::Client;
 use crate::codec::frame;
 use crate::protocol::{
-    MasterInfo, MasterRequest, MasterResponse, NodeProblem, Reply, ShardInfo, ShardRequest,
-    ShardResponse, WorkerInfo, WorkerStatus,
+    MasterInfo, MasterRequest, MasterResponse, NodeProblem, ProblemKind, Reply, ShardInfo,
+    ShardRequest, ShardResponse, WorkerInfo, WorkerStatus,
 };
 use crate::transport::{BoxFuture, Service};
 use crate::types::{Address, Error, GroupId, Result, ShardId};
@@ -109,6 +109,12 @@ pub enum Problem {
         /// Its kind, its name and its database, as a part of a sentence.
         constraint: String,
     },
+    /// Fewer than a majority of the replicas run, so these shards cannot elect a leader. They are
+    /// also [`Problem::Leaderless`].
+    MajorityLost {
+        /// Which ones.
+        shards: Vec<ShardId>,
+    },
 }
 
 impl ClusterStatus {
@@ -131,37 +137,26 @@ impl ClusterStatus {
 }
 
 impl Problem {
+    /// Returns its kind, by which a program can decide what to do.
+    pub fn kind(&self) -> ProblemKind {
+        match self {
+            Problem::Unplaced => ProblemKind::Unplaced,
+            Problem::Master { .. } => ProblemKind::MasterDown,
+            Problem::Worker { .. } => ProblemKind::WorkerDown,
+            Problem::Leaderless { .. } => ProblemKind::Leaderless,
+            Problem::MastersAtRisk => ProblemKind::MastersAtRisk,
+            Problem::ShardsAtRisk { .. } => ProblemKind::ShardsAtRisk,
+            Problem::Unusable { .. } => ProblemKind::Unusable,
+            Problem::Reported { problem, .. } => ProblemKind::of_sentence(problem),
+            Problem::UnfinishedRestore { .. } => ProblemKind::UnfinishedRestore,
+            Problem::UnfinishedConstraint { .. } => ProblemKind::UnfinishedConstraint,
+            Problem::MajorityLost { .. } => ProblemKind::MajorityLost,
+        }
+    }
+
     /// What an operator can do about it, in one sentence.
     pub fn advice(&self) -> &'static str {
-        match self {
-            Problem::Unplaced => "start as many workers as a shard has replicas",
-            Problem::Master { .. } => {
-                "start it; if its machine is lost, remove it and add a master with a new name"
-            }
-            Problem::Worker { .. } => {
-                "start it; if its machine is lost, start a worker with a new name and remove this one"
-            }
-            Problem::Leaderless { .. } => {
-                "start workers until a majority of the replicas runs; 'shards' shows where they are"
-            }
-            Problem::MastersAtRisk => {
-                "start the missing masters before you stop or restart another"
-            }
-            Problem::ShardsAtRisk { .. } => {
-                "start the missing workers, or wait until their data is copied, before you stop \
-                 another worker"
-            }
-            Problem::Unusable { .. } => {
-                "look at its log, or move the replicas to another worker with 'shard move'"
-            }
-            Problem::Reported { .. } => "follow the text; the log of the node has details",
-            Problem::UnfinishedRestore { .. } => {
-                "if it does not run any more, run it again, or abandon it with 'restore --abandon'"
-            }
-            Problem::UnfinishedConstraint { .. } => {
-                "if the command that sets it does not run any more, repeat it, or drop the constraint"
-            }
-        }
+        self.kind().advice()
     }
 
     /// Whether the problem may pass within moments, as after a start. A worker becomes suspect or
@@ -215,8 +210,9 @@ impl fmt::Display for Problem {
             Problem::UnfinishedRestore { databases } => {
                 write!(f, "a restore is not complete: {}", databases.join(", "))
             }
-            Problem::UnfinishedConstraint { constraint } => {
-                write!(f, "{constraint} is not ready; {}", self.advice())
+            Problem::UnfinishedConstraint { constraint } => write!(f, "{constraint} is not ready"),
+            Problem::MajorityLost { shards } => {
+                write!(f, "no majority of the replicas runs: {}", ShardList(shards))
             }
         }
     }
@@ -264,7 +260,8 @@ impl Client {
     ///
     /// # Errors
     ///
-    /// [`Error::Unavailable`] when no master leads within this client's time limit.
+    /// [`Error::Unavailable`] when no master leads within this client's time limit. Its text ends
+    /// with the advice of [`ProblemKind::NoMasterLeads`].
     ///
     /// # Examples
     ///
@@ -280,7 +277,7 @@ impl Client {
     pub async fn status(&self) -> Result<ClusterStatus> {
         let wait_until = self.router.deadline(STATUS_TIMEOUT.min(self.timeout / 2));
         loop {
-            let status = self.check_once().await?;
+            let status = self.check_once().await.map_err(with_advice)?;
             let settled = !status.problems.iter().any(Problem::may_pass);
             if settled || self.router.has_passed(wait_until) {
                 return Ok(status);
@@ -314,12 +311,15 @@ impl Client {
 
             // Leaders that answered replace those that the masters know from heartbeats.
             let mut leaderless = Vec::new();
+            let mut lost = Vec::new();
             let mut at_risk = Vec::new();
             for (info, report) in shards.iter_mut().zip(&reports) {
                 info.leader.clone_from(&report.leader);
+                let running = report.running(&info.replicas);
                 if report.leader.is_none() {
                     leaderless.push(info.shard);
-                } else if is_at_risk(info.replicas.len(), report.running(&info.replicas)) {
+                    lost.extend((running <= info.replicas.len() / 2).then_some(info.shard));
+                } else if is_at_risk(info.replicas.len(), running) {
                     at_risk.push(info.shard);
                 }
             }
@@ -327,6 +327,9 @@ impl Client {
                 .extend(workers.iter().filter_map(|worker| problem_of(worker, &shards, &reports)));
             if !leaderless.is_empty() {
                 problems.push(Problem::Leaderless { shards: leaderless });
+            }
+            if !lost.is_empty() {
+                problems.push(Problem::MajorityLost { shards: lost });
             }
             if !at_risk.is_empty() {
                 problems.push(Problem::ShardsAtRisk { shards: at_risk });
@@ -389,6 +392,14 @@ impl Client {
         }
         report
     }
+}
+
+/// Adds what an operator can do to the error of masters that do not answer.
+fn with_advice(mut error: Error) -> Error {
+    if let Error::Unavailable { reason, .. } = &mut error {
+        *reason = format!("{reason}; {}", ProblemKind::NoMasterLeads.advice());
+    }
+    error
 }
 
 /// The problem of a worker, if it has one, by its status and by the answers about each shard

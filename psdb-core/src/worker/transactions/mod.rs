@@ -20,8 +20,8 @@ use super::service::Answer;
 use super::settle::{State, reads_of, writer_of};
 use super::{Core, Worker};
 use crate::protocol::{
-    Reads, RequestOwner, Seen, ShardRequest, ShardResponse, TransactionId, TransactionRequest,
-    TransactionResponse,
+    Finding, Reads, RequestOwner, Seen, ShardRequest, ShardResponse, Symptom, TransactionId,
+    TransactionRequest, TransactionResponse,
 };
 use crate::raft::{Group, ProposeError, ScopedId};
 use crate::shard::{Known, ReadSet, Response, Shard, ShardView, TransactionStep};
@@ -49,13 +49,12 @@ pub(super) struct Transactions {
 
 impl Transactions {
     /// The records that cannot be decided in words, if there are any.
-    pub(super) fn problem(&self) -> Option<String> {
+    pub(super) fn problem(&self) -> Option<Finding> {
         let stuck = self.stuck.load(Ordering::Relaxed);
         (stuck > 0).then(|| {
-            format!(
-                "transactions cannot be decided and keep documents locked ({stuck}): another of \
-                 their shards does not answer"
-            )
+            Symptom::StuckTransactions.finding(format!(
+                "and keep documents locked ({stuck}): another of their shards does not answer"
+            ))
         })
     }
 

@@ -1,0 +1,180 @@
+//! The kinds of problems that `status` reports, each with its name and its advice.
+//!
+//! A kind is one row of a table, so there is no kind without advice.
+//!
+//! A client finds some problems itself. Others only a node can see: it sends a [`Finding`], which
+//! is a sentence that begins with the words of its [`Symptom`]. These words identify the kind, also
+//! in the sentences of release 0.1.1, and a client of any release can show a sentence that it does
+//! not know.
+//!
+//! Invariant: the name of a kind and the first words of a symptom never change.
+//!
+//! **See also:** `client::Problem`, which says where a problem is.
+
+use std::fmt;
+
+macro_rules! kinds {
+    (
+        found { $($found:ident $found_name:literal: $found_advice:literal,)* }
+        reported { $($symptom:ident $name:literal, $opening:literal: $advice:literal,)* }
+    ) => {
+        /// The kind of a problem. Programs decide by the kind; the text of a problem may change.
+        #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+        #[non_exhaustive]
+        pub enum ProblemKind {
+            $(#[doc = concat!("`", $found_name, "`: ", $found_advice, ".")] $found,)*
+            $(#[doc = concat!("`", $name, "`: ", $advice, ".")] $symptom,)*
+        }
+
+        /// A kind of problem that a node reports.
+        #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+        #[non_exhaustive]
+        pub enum Symptom {
+            $(#[doc = concat!("Its sentence begins with `", $opening, "`.")] $symptom,)*
+        }
+
+        impl ProblemKind {
+            /// All kinds of this release.
+            pub const ALL: &[ProblemKind] = &[$(Self::$found,)* $(Self::$symptom,)*];
+
+            /// Returns the name in JSON, gRPC and Python, such as `disk_full`.
+            pub fn as_str(self) -> &'static str {
+                match self {
+                    $(Self::$found => $found_name,)*
+                    $(Self::$symptom => $name,)*
+                }
+            }
+
+            /// Returns what an operator can do about it, in one sentence.
+            pub fn advice(self) -> &'static str {
+                match self {
+                    $(Self::$found => $found_advice,)*
+                    $(Self::$symptom => $advice,)*
+                }
+            }
+
+            /// Returns the kind of a sentence that a node has reported.
+            pub(crate) fn of_sentence(sentence: &str) -> ProblemKind {
+                let openings = [$(($opening, Self::$symptom),)*];
+                let known = openings.into_iter().find(|(words, _)| sentence.starts_with(words));
+                known.map_or(Self::Unknown, |(_, kind)| kind)
+            }
+        }
+
+        impl Symptom {
+            fn opening(self) -> &'static str {
+                match self {
+                    $(Self::$symptom => $opening,)*
+                }
+            }
+        }
+    };
+}
+
+kinds! {
+    found {
+        Unplaced "unplaced":
+            "start as many workers as a shard has replicas",
+        MasterDown "master_down":
+            "start it; if its machine is lost, remove it and add a master with a new name",
+        MastersAtRisk "masters_at_risk":
+            "start the missing masters before you stop or restart another",
+        NoMasterLeads "no_master_leads":
+            "check the address and the network, and start masters until a majority runs; if a \
+             majority is lost permanently, see docs/recovery.md",
+        WorkerDown "worker_down":
+            "start it; if its machine is lost, start a worker with a new name and remove this one",
+        Leaderless "leaderless":
+            "if a majority of the replicas runs, wait for the election, and check the network \
+             between their workers; 'shards' shows where they are",
+        MajorityLost "majority_lost":
+            "start workers until a majority of the replicas runs; if their disks are lost, restore \
+             a backup into a new cluster, or rescue the documents with 'export --offline'",
+        ShardsAtRisk "shards_at_risk":
+            "start the missing workers, or wait until their data is copied, before you stop \
+             another worker",
+        Unusable "replica_unusable":
+            "look at its log, or move the replicas to another worker with 'shard move'",
+        UnfinishedRestore "unfinished_restore":
+            "if it does not run any more, repeat 'restore' with the same backup to complete it, or \
+             delete what it has restored with 'restore --abandon'",
+        UnfinishedConstraint "unfinished_constraint":
+            "if the command that sets it does not run any more, repeat it, or drop the constraint",
+        Unknown "unknown":
+            "this client is older than that node: ask again with a client of the node's release",
+    }
+    reported {
+        DiskFull "disk_full", "its disk is nearly full":
+            "remove other files from that disk, enlarge it, delete documents, or replace the node; \
+             it catches up by itself when it has room",
+        Lagging "replicas_behind", "the replicas at":
+            "look for a slow disk or network there, and stop no other worker until they have \
+             caught up",
+        WrongClock "wrong_clock", "its clock is":
+            "set the clock of that machine, preferably with NTP",
+        ExpiryBacklog "expiry_backlog", "expiry has a backlog":
+            "set the clocks if one is wrong; otherwise wait until the leader has deleted them",
+        StuckTransactions "stuck_transactions", "transactions cannot be decided":
+            "start workers until every shard has a leader; each transaction is then completed or \
+             undone",
+        OpenPort "open_port", "others can use port":
+            "give the node a certificate and the cluster users, or bind the port to loopback",
+        Certificate "certificate", "a certificate in":
+            "replace that file with a valid certificate; the node reads it without a restart",
+    }
+}
+
+/// A problem that a node reports, in one sentence.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Finding(String);
+
+impl Symptom {
+    /// Returns the sentence that has the first words of this symptom, a space, and `rest`.
+    pub fn finding(self, rest: impl fmt::Display) -> Finding {
+        Finding(format!("{} {rest}", self.opening()))
+    }
+}
+
+impl fmt::Display for Finding {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.0)
+    }
+}
+
+impl From<Finding> for String {
+    fn from(finding: Finding) -> String {
+        finding.0
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    //! Proves that no two kinds share a name or an advice, and that released sentences are known.
+
+    use super::ProblemKind;
+
+    #[test]
+    fn each_kind_has_a_name_and_an_advice_of_its_own() {
+        for (at, kind) in ProblemKind::ALL.iter().enumerate() {
+            assert!(!kind.advice().is_empty(), "{kind:?}");
+            for other in &ProblemKind::ALL[..at] {
+                assert_ne!(kind.as_str(), other.as_str());
+                assert_ne!(kind.advice(), other.advice());
+            }
+        }
+    }
+
+    #[test]
+    fn the_sentences_of_the_last_release_have_their_kinds() {
+        for (sentence, kind) in [
+            ("its disk is nearly full and takes nothing but deletions", "disk_full"),
+            ("the replicas at w1:7 are far behind (shards 1)", "replicas_behind"),
+            ("its clock is 7 s behind the others: set it right", "wrong_clock"),
+            ("others can use port 0.0.0.0:7 without TLS", "open_port"),
+            ("a certificate in w1.pem has expired", "certificate"),
+            ("its fan is loud", "unknown"),
+        ] {
+            assert_eq!(ProblemKind::of_sentence(sentence).as_str(), kind);
+        }
+    }
+}
