@@ -9,7 +9,7 @@ use psdb::{Code, Connector};
 async fn main() -> Result<(), Box<dyn std::error::Error>> {
     let arguments: Vec<String> = std::env::args().skip(1).collect();
     let [url, authority, token] = &arguments[..] else { return Err("URL CA TOKEN-FILE".into()) };
-    let token = std::fs::read_to_string(token)?;
+    let token = psdb::access::read_secret(token.as_ref())?.0;
 
     let client = Connector::new(url).authority(authority).token(token.trim()).connect().await?;
     let films = client.database("films");

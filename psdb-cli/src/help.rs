@@ -502,8 +502,9 @@ pub(crate) const TOPICS: &[Topic] = &[
     ),
     topic(
         "backup",
-        "backup DIR | verify DIR [number=N] [in=SCRATCH] [check DATABASE LAMBDA]",
-        "write a backup of all databases to a directory, or prove that one can be restored",
+        "backup DIR | verify DIR [number=N] [in=SCRATCH] [check DATABASE LAMBDA] | prune DIR \
+         [keep=N] [older_than=AGE] [--yes]",
+        "write a backup of all databases to a directory, verify one, or remove old ones",
         "The database serves meanwhile. Each shard is saved as it was at one moment. The directory \
          can have earlier backups of the same cluster: then only documents in changed or damaged \
          blocks are written. A backup that was interrupted continues when the command is repeated. \
@@ -512,8 +513,11 @@ pub(crate) const TOPICS: &[Topic] = &[
          'verify' reads every byte of the newest backup, or of backup N, restores it in this \
          process, and compares all documents. 'check', which can be repeated, names a lambda that \
          has to match every document of a database. A large backup needs in=SCRATCH, a new \
-         directory, which is deleted at the end.\n\n  \
-         backup /backups/films\n  backup verify /backups/films check films \
+         directory, which is deleted at the end.\n\n\
+         'prune' keeps the newest N backups and those that are not older than AGE, and removes the \
+         others permanently. The newest backup always stays.\n\n  \
+         backup /backups/films\n  backup prune /backups/films keep=7 older_than=30d\n\
+         \x20 backup verify /backups/films check films \
          'lambda d: d[\"year\"] > 1880'",
     ),
     topic(
@@ -522,7 +526,8 @@ pub(crate) const TOPICS: &[Topic] = &[
         "restore the newest backup of a directory, or backup N: all databases, or only some",
         "The databases must not exist yet. The cluster can have any number of nodes and shards. \
          Documents keep their versions and times. Users that are missing are added, unless you name \
-         databases. A restore that was interrupted continues when the command is repeated. \
+         databases. It needs the right 'admin' for all databases, or for the only one you name. \
+         A restore that was interrupted continues when the command is repeated. \
          --abandon ends it instead, and deletes the databases that it has created.\n\n  \
          restore /backups/films\n  restore /backups/films number=3 films\n  restore --abandon",
     ),

@@ -198,6 +198,10 @@ async fn start(settings: &Settings) -> Exit {
     {
         return report(&mut output, name, &failure);
     }
+    if let Command::Backup(Backup::Prune(wanted)) = &command {
+        let done = or_interrupted(run::prune(&mut output, wanted)).await;
+        return done.map_or_else(|failure| report(&mut output, name, &failure), |()| Exit::DONE);
+    }
 
     with_database(settings, output, Work::Command(Box::new(command), name)).await
 }

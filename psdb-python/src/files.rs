@@ -2,6 +2,7 @@
 
 use std::path::PathBuf;
 
+use psdb::cluster::PruneBackups;
 use psdb::files::{
     ColumnType, Export, ExportOptions, Form, Header, Import, ImportEvent, ImportOptions,
     ImportSummary, Mark, OnConflict,
@@ -13,6 +14,7 @@ use serde_json::json;
 use crate::call::{Answer, Call};
 use crate::client::Client;
 use crate::failure::{Failure, OrRaise as _, refused};
+use crate::input::Seconds;
 use crate::process::Process;
 use crate::reply::{Reply, data};
 use crate::specs::Steps;
@@ -157,6 +159,7 @@ impl Files {
                 "users": done.users,
                 "users_left_out": done.users_left_out.map(|why| why.to_string()),
                 "constraints_left_out": done.constraints_left_out,
+                "continues_lock_tokens": done.continues_lock_tokens,
                 "documents": done.documents,
                 "bytes": done.bytes,
             }))
@@ -166,6 +169,25 @@ impl Files {
     fn abandon_restore(&self, py: Python<'_>) -> PyResult<Call> {
         self.0.call(py, async move |it| Ok(data!(it.abandon_restore().await?.unwrap_or_default())))
     }
+}
+
+#[pyfunction]
+pub(crate) fn prune_backups(
+    py: Python<'_>,
+    directory: PathBuf,
+    keep: Option<u64>,
+    older_than: Option<Seconds>,
+) -> PyResult<Call> {
+    Ok(Call::new(Process::current(py)?, async move {
+        let pruning = keep.into_iter().fold(Cluster::prune_backups(directory), PruneBackups::keep);
+        let done = older_than.into_iter().fold(pruning, |it, age| it.older_than(age.0)).await?;
+        Ok(data!({
+            "removed": done.removed,
+            "kept": done.kept,
+            "in_use": done.in_use,
+            "freed_bytes": done.freed_bytes,
+        }))
+    }))
 }
 
 #[pyfunction]

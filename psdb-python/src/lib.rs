@@ -60,6 +60,7 @@ fn native(module: &Bound<'_, PyModule>) -> PyResult<()> {
     module.add_function(wrap_pyfunction!(connection::cluster, module)?)?;
     module.add_function(wrap_pyfunction!(connection::connect, module)?)?;
     module.add_function(wrap_pyfunction!(connection::close_directories, module)?)?;
+    module.add_function(wrap_pyfunction!(files::prune_backups, module)?)?;
     module.add_function(wrap_pyfunction!(files::verify_backup, module)?)?;
     module.add_function(wrap_pyfunction!(input::stored, module)?)?;
     #[cfg(debug_assertions)]

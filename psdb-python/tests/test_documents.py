@@ -260,3 +260,7 @@ def test_backups(psdb_client, films, tmp_path):
         assert other.restore(tmp_path, databases="films")["databases"] == ["films"]
         assert other["films"].find().to_list() == films.find().to_list()
         assert other.abandon_restore() == []
+    psdb_client.backup(tmp_path)
+    assert psdb.prune_backups(tmp_path, older_than=3600)["removed"] == []
+    pruned = psdb.prune_backups(tmp_path, keep=1)
+    assert (pruned["removed"], pruned["kept"]) == ([1], [2])

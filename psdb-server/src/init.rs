@@ -199,7 +199,7 @@ fn next_steps(directory: &Path, nodes: &[Node]) -> String {
 
 fn password(arguments: &InitArguments) -> Result<Hidden<String>, Failure> {
     if let Some(file) = &arguments.password_file {
-        let text = std::fs::read_to_string(file).map_err(|error| failed(file, &error))?;
+        let Hidden(text) = psdb::access::read_secret(file).map_err(|error| failed(file, &error))?;
         return Ok(Hidden(text.lines().next().unwrap_or_default().to_owned()));
     }
     if let Ok(password) = std::env::var("PSDB_PASSWORD") {

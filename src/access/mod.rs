@@ -8,9 +8,11 @@
 
 mod login;
 mod password;
+mod secret_file;
 mod token;
 
 pub use login::Credentials;
 pub(crate) use login::{Login, LoginToken};
 pub use password::{hash_password, is_password};
+pub use secret_file::read_secret;
 pub use token::{NewToken, hash_of_token};

@@ -2,6 +2,8 @@
 //!
 //! **See also:** [`Operation`], from which the right, the limit and the audit line follow.
 
+use std::fmt::Debug;
+
 use psdb_core::protocol::{Need, Operation};
 
 use crate::proto::v1;
@@ -23,6 +25,11 @@ pub struct Target<'r> {
 pub trait Targeted {
     /// What it works on.
     fn target(&self) -> Target<'_>;
+
+    /// The fields that the audit log has besides the subject, by name. None of them is a secret.
+    fn details(&self) -> Vec<(&'static str, &dyn Debug)> {
+        Vec::new()
+    }
 }
 
 impl<'r> Target<'r> {
@@ -41,7 +48,8 @@ impl<'r> Target<'r> {
 macro_rules! methods {
     ($($service:ident {
         $($method:ident: $operation:ident
-            $(= $request:ident($(on $subject:ident)? $(key $key:ident)? $(in $scope:ident)?))?;)*
+            $(= $request:ident($(on $subject:ident)? $(key $key:ident)? $(in $scope:ident)?)
+                $([$($detail:ident),+])?)?;)*
     })*) => {
         /// The service, the name and the operation of each public method.
         pub const METHODS: &[(&str, &str, Operation)] =
@@ -66,6 +74,10 @@ macro_rules! methods {
                     ..Target::new(Operation::$operation, "")
                 }
             }
+
+            $(fn details(&self) -> Vec<(&'static str, &dyn Debug)> {
+                vec![$((stringify!($detail), &self.$detail as &dyn Debug)),+]
+            })?
         })?)*)*
     };
 }
@@ -114,16 +126,17 @@ methods! {
         CreateDatabase: CreateDatabase = CreateDatabaseRequest(on name key request_id);
         GetDatabase: GetDatabase = GetDatabaseRequest(on name);
         ListDatabases: ListDatabases = ListDatabasesRequest();
-        UpdateDatabase: ConfigureDatabase = UpdateDatabaseRequest(on name key request_id);
+        UpdateDatabase: ConfigureDatabase =
+            UpdateDatabaseRequest(on name key request_id) [deny_full_scan];
         ClearDatabase: ClearDatabase = ClearDatabaseRequest(on name key request_id);
         DeleteDatabase: DeleteDatabase = DeleteDatabaseRequest(on name key request_id);
-        CreateIndex: CreateIndex = CreateIndexRequest(on database key request_id);
+        CreateIndex: CreateIndex = CreateIndexRequest(on database key request_id) [name, index];
         ListIndexes: ListIndexes = ListIndexesRequest(on database);
-        DeleteIndex: DropIndex = DeleteIndexRequest(on database key request_id);
-        SetExpiry: SetExpiry = SetExpiryRequest(on database key request_id);
+        DeleteIndex: DropIndex = DeleteIndexRequest(on database key request_id) [name];
+        SetExpiry: SetExpiry = SetExpiryRequest(on database key request_id) [expiry];
         DeleteExpiry: DropExpiry = DeleteExpiryRequest(on database key request_id);
-        SetRule: SetRule = SetRuleRequest(on database key request_id);
-        DeleteRule: DropRule = DeleteRuleRequest(on database key request_id);
+        SetRule: SetRule = SetRuleRequest(on database key request_id) [rule];
+        DeleteRule: DropRule = DeleteRuleRequest(on database key request_id) [name];
         ListConstraints: ListConstraints = ListConstraintsRequest(on database);
     }
     LockService {
@@ -137,19 +150,19 @@ methods! {
         ListMasters: ListMasters = ListMastersRequest();
         ListWorkers: ListWorkers = ListWorkersRequest();
         ListShards: ListShards = ListShardsRequest();
-        AddMaster: AddMaster = AddMasterRequest();
-        RemoveMaster: RemoveMaster = RemoveMasterRequest();
-        DrainWorker: DrainWorker = DrainWorkerRequest();
-        RemoveWorker: RemoveWorker = RemoveWorkerRequest();
-        MoveShard: MoveShard = MoveShardRequest();
+        AddMaster: AddMaster = AddMasterRequest() [name, address];
+        RemoveMaster: RemoveMaster = RemoveMasterRequest() [name];
+        DrainWorker: DrainWorker = DrainWorkerRequest() [name, cancel];
+        RemoveWorker: RemoveWorker = RemoveWorkerRequest() [name];
+        MoveShard: MoveShard = MoveShardRequest() [shard, from, to];
     }
     AccessService {
         Login: Login = LoginRequest(on user);
         CreateUser: CreateUser = CreateUserRequest(on name key request_id);
         ListUsers: ListUsers = ListUsersRequest();
         SetPassword: SetPassword = SetPasswordRequest(on name key request_id);
-        GrantRight: Grant = GrantRightRequest(on name key request_id);
-        RevokeRight: Revoke = RevokeRightRequest(on name key request_id);
+        GrantRight: Grant = GrantRightRequest(on name key request_id) [name, right];
+        RevokeRight: Revoke = RevokeRightRequest(on name key request_id) [name, right];
         DeleteUser: DeleteUser = DeleteUserRequest(on name key request_id);
         CreateToken: CreateToken = CreateTokenRequest(on user);
         RevokeToken: RevokeToken = RevokeTokenRequest(on user key request_id);

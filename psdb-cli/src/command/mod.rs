@@ -190,6 +190,17 @@ pub(crate) enum Backup {
         yes: bool,
     },
     Verify(Verify),
+    Prune(Prune),
+}
+
+/// The removal of old backups, which needs no database.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Prune {
+    pub(crate) directory: String,
+    /// How many of the newest backups stay.
+    pub(crate) keep: Option<u64>,
+    pub(crate) older_than: Option<Duration>,
+    pub(crate) yes: bool,
 }
 
 /// A trial restore of a backup, which needs no database.

@@ -56,7 +56,7 @@ impl Command {
             Command::Lock(lock) => lock.operation(),
             Command::User(user) => user.operation(),
             Command::Member(change) => change.operation(),
-            Command::Backup(Backup::Verify(_))
+            Command::Backup(Backup::Verify(_) | Backup::Prune(_))
             | Command::Fault(_)
             | Command::Set(_)
             | Command::Help { .. }

@@ -1,14 +1,45 @@
 //! Parses `backup` and `restore`.
 
+use super::constraints::age;
 use super::{Parsed, Parser, number, once};
-use crate::command::{Backup, Verify};
+use crate::command::{Backup, Prune, Verify};
 
 impl Parser<'_> {
     pub(super) fn backup(&mut self) -> Parsed<Backup> {
         if self.flag("verify")? {
             return Ok(Backup::Verify(self.verify()?));
         }
-        Ok(Backup::Write { directory: self.path("a directory")? })
+        let directory = self.path("a directory")?;
+        // The word alone is the name of a directory.
+        if directory == "prune" && !self.tokens.is_empty() {
+            return Ok(Backup::Prune(self.prune()?));
+        }
+        Ok(Backup::Write { directory })
+    }
+
+    fn prune(&mut self) -> Parsed<Prune> {
+        let mut yes = self.flag("--yes")?;
+        let directory = self.path("the directory of a backup")?;
+        let mut keep = None;
+        let mut older_than = None;
+        while let Some(word) = self.tokens.word()? {
+            match word.split_once('=') {
+                Some(("keep", value)) => once(&mut keep, number("keep", value)?, "'keep'")?,
+                Some(("older_than", value)) => {
+                    once(&mut older_than, age("older_than", value)?, "'older_than'")?;
+                }
+                None if word == "--yes" => yes = true,
+                _ => {
+                    return Err(format!(
+                        "unexpected '{word}'; keep=N, older_than=AGE or --yes may follow"
+                    ));
+                }
+            }
+        }
+        if keep.is_none() && older_than.is_none() {
+            return Err("'prune' needs keep=N, older_than=AGE or both".into());
+        }
+        Ok(Prune { directory, keep, older_than, yes })
     }
 
     fn verify(&mut self) -> Parsed<Verify> {

@@ -27,7 +27,7 @@ impl Parser<'_> {
         let mut after = None;
         while let Some(word) = self.tokens.word()? {
             match word.strip_prefix("after=") {
-                Some(text) => once(&mut after, age(text)?, "'after'")?,
+                Some(text) => once(&mut after, age("after", text)?, "'after'")?,
                 None if word == "--yes" => yes = true,
                 None => return Err(format!("unexpected '{word}'")),
             }
@@ -56,11 +56,11 @@ impl Parser<'_> {
 
 /// Reads an age. Unlike a timeout it can have days, and be longer than a year. It needs its unit,
 /// because a wrong guess would delete documents.
-fn age(text: &str) -> Parsed<Duration> {
+pub(super) fn age(keyword: &str, text: &str) -> Parsed<Duration> {
     let (count, unit) = text.split_at(text.find(|c: char| !c.is_ascii_digit()).unwrap_or(0));
     let Some((_, millis)) = AGE_UNITS.into_iter().find(|(name, _)| *name == unit) else {
         return Err(format!("'{text}' is no age; write 90s, 15m, 12h or 30d"));
     };
-    let millis = number("after", count)?.checked_mul(millis);
-    millis.map(Duration::from_millis).ok_or_else(|| format!("{text} is too large for 'after'"))
+    let millis = number(keyword, count)?.checked_mul(millis);
+    millis.map(Duration::from_millis).ok_or_else(|| format!("{text} is too large for '{keyword}'"))
 }

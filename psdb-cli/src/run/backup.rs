@@ -1,4 +1,4 @@
-//! `backup`, `backup verify`, `restore` and `restore --abandon`.
+//! `backup`, `backup verify`, `backup prune`, `restore` and `restore --abandon`.
 //!
 //! **See also:** `psdb::client::Backup` and `psdb::client::Restore`, which do the work.
 
@@ -9,12 +9,12 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use psdb::client::BackupProgress;
-use psdb::cluster::{FailedCheck, VerifiedBackup};
+use psdb::cluster::{FailedCheck, PruneBackups, VerifiedBackup};
 use psdb::{Cluster, Result};
 use tokio::sync::watch;
 
 use super::{Done, Runner};
-use crate::command::{Backup, Verify};
+use crate::command::{Backup, Prune, Verify};
 use crate::failure::Failure;
 use crate::output::simple::{counted, plural};
 use crate::output::{Json, Output};
@@ -32,6 +32,7 @@ impl Runner {
             }
             Backup::Abandon { .. } => self.abandon_restore().await,
             Backup::Verify(trial) => verify(&mut self.output, &trial).await,
+            Backup::Prune(wanted) => prune(&mut self.output, &wanted).await,
         }
     }
 
@@ -112,6 +113,12 @@ impl Runner {
                 "{constraint} was not ready in the backup, and is not enforced; set it again"
             ));
         }
+        if !done.continues_lock_tokens {
+            self.output.note(
+                "a node is of an older release, so new fencing tokens can be lower than those of \
+                 the old cluster; if you use locks, upgrade all nodes and restore again",
+            );
+        }
         let left_out = done.constraints_left_out.iter().map(Json::text).collect();
 
         let mut users = match done.users {
@@ -145,6 +152,7 @@ impl Runner {
                 done.users_left_out.map_or(Json::Null, |reason| Json::text(reason.to_string())),
             ),
             ("constraints_left_out", Json::List(left_out)),
+            ("continues_lock_tokens", Json::Bool(done.continues_lock_tokens)),
             ("requires_users", Json::Bool(done.requires_users)),
             ("documents", done.documents.into()),
             ("bytes", done.bytes.into()),
@@ -166,6 +174,33 @@ impl Runner {
         ];
         self.output.answer("restore", &text, fields)
     }
+}
+
+/// Removes old backups. It needs no open database.
+pub(crate) async fn prune(output: &mut Output, wanted: &Prune) -> Done {
+    let pruning = Cluster::prune_backups(readable(&wanted.directory)?);
+    let pruning = wanted.keep.into_iter().fold(pruning, PruneBackups::keep);
+    let done = wanted.older_than.into_iter().fold(pruning, PruneBackups::older_than).await?;
+
+    for number in &done.in_use {
+        output.note(&format!("backup {number} stays, because it is being restored or verified"));
+    }
+    let text = format!(
+        "Removed {} from {}, and freed {}; {} left",
+        plural(done.removed.len() as u64, "backups"),
+        wanted.directory,
+        size(done.freed_bytes),
+        plural(done.kept.len() as u64, "backups")
+    );
+    let list = |numbers: &[u64]| Json::List(numbers.iter().copied().map(Json::from).collect());
+    let fields = vec![
+        ("directory", Json::text(&wanted.directory)),
+        ("removed", list(&done.removed)),
+        ("kept", list(&done.kept)),
+        ("in_use", list(&done.in_use)),
+        ("freed_bytes", done.freed_bytes.into()),
+    ];
+    output.answer("backup", &text, fields)
 }
 
 /// Restores a backup for trial. It needs no open database.

@@ -69,7 +69,27 @@ impl Runner {
         if self.database.as_deref() == Some(name) {
             self.database = None;
         }
-        self.database_answer("delete", name, &format!("Database '{name}' deleted"))
+        let text = format!("Database '{name}' deleted");
+
+        // The database is deleted, so a failure of this question is not one of the command.
+        let rights = self.client().rights_on(name).await.unwrap_or_default();
+        if rights.is_empty() {
+            return self.database_answer("delete", name, &text);
+        }
+        let named: Vec<_> =
+            rights.iter().map(|(user, right)| format!("{right} of {user}")).collect();
+        let text = format!(
+            "{text}; rights on its name remain, and apply to a new database of this name: {}",
+            named.join(", ")
+        );
+        let objects = rights.iter().map(|(user, right)| {
+            Json::Object(vec![("user", Json::text(user)), ("right", Json::text(right.to_string()))])
+        });
+        let fields = vec![
+            ("database", Json::text(name)),
+            ("remaining_rights", Json::List(objects.collect())),
+        ];
+        self.output.answer("delete", &text, fields)
     }
 
     pub(super) async fn clear(&mut self) -> Done {

@@ -32,7 +32,7 @@ mod transactions;
 mod users;
 mod writes;
 
-pub(crate) use backup::verify;
+pub(crate) use backup::{prune, verify};
 
 use psdb::Client;
 use psdb::operations::{Documents, Reading};

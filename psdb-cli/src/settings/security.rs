@@ -142,7 +142,7 @@ pub(crate) async fn new_password(
 }
 
 fn first_line(file: &Path) -> Result<Hidden<String>, Failure> {
-    let text = std::fs::read_to_string(file)
+    let Hidden(text) = psdb::access::read_secret(file)
         .map_err(|error| Failure::file("read", &file.display().to_string(), error))?;
     Ok(Hidden(text.lines().next().unwrap_or_default().to_owned()))
 }

@@ -9,7 +9,7 @@ use psdb::client::Count;
 use psdb::operations::Edit;
 
 use super::interrupt::or_interrupted;
-use crate::command::{Backup, Command, Constraint, MemberChange, User};
+use crate::command::{Backup, Command, Constraint, MemberChange, Prune, User};
 use crate::failure::Failure;
 use crate::output::controls::printable;
 use crate::output::simple::plural;
@@ -67,6 +67,9 @@ pub(crate) fn question(command: &Command, database: Option<&str>) -> Option<Stri
         (Command::Backup(Backup::Abandon { yes: false }), _) => {
             Some("Delete the databases of the unfinished restore permanently? [y/N] ".into())
         }
+        (Command::Backup(Backup::Prune(Prune { directory, yes: false, .. })), _) => {
+            Some(format!("Remove old backups from {directory} permanently? [y/N] "))
+        }
         _ => None,
     }
 }
@@ -117,6 +120,9 @@ mod tests {
         assert!(!asked("clear", None), "there is nothing to clear");
         assert!(asked("restore --abandon", None) && !asked("restore --abandon --yes", None));
         assert!(asked("expiry set at", Some("a")) && !asked("expiry set at --yes", Some("a")));
+        assert!(
+            asked("backup prune a keep=1", None) && !asked("backup prune a keep=1 --yes", None)
+        );
         assert!(!asked("delete_doc a", Some("films")));
         assert!(asked("worker remove w1", None) && asked("master remove m1", None));
         assert!(!asked("worker remove --yes w1", None) && !asked("master remove m1 --yes", None));

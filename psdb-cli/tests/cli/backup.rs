@@ -163,3 +163,46 @@ fn a_lost_file_is_reported_and_its_restore_is_abandoned() {
     assert_eq!(embedded(&restored, &["restore", saved_text]).code, 0);
     assert_eq!(documents(&restored, "films"), documents(&data, "films"));
 }
+
+/// Runs the blocks of the manual's sections on restoring and pruning, in a directory of the test.
+#[test]
+fn the_steps_of_the_manual_work() {
+    let folder = tempfile::tempdir().expect("a folder for the test");
+    let [data, saved] = ["data", "backups/films"].map(|name| folder.path().join(name));
+    import_films(&data);
+    let token = |data: &Path| {
+        let token = &embedded(data, &["lock", "acquire", "nightly"]).objects()[0]["token"];
+        token.as_u64().expect("it is granted")
+    };
+    for _ in 0..9 {
+        assert_eq!(embedded(&data, &["backup", saved.to_str().expect("a text")]).code, 0);
+    }
+    let before = token(&data);
+
+    let page = fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/backup.md"));
+    let page = page.expect("the manual has this page");
+    let run_section = |heading: &str| -> Vec<String> {
+        let section = page.split("\n## ").find(|it| it.starts_with(heading)).expect(heading);
+        let run_line = |line: &str| {
+            let words = line.split('#').next().unwrap_or_default().replace(" /backups", " backups");
+            let mut psdb = crate::support::psdb();
+            psdb.env("PSDB_OUTPUT", "simple");
+            let ran = psdb.args(words.split_whitespace()).current_dir(&folder).output();
+            let ran = ran.expect("it runs");
+            assert!(ran.status.success(), "{line}: {ran:?}");
+            String::from_utf8_lossy(&ran.stdout).into_owned()
+        };
+        section.lines().filter_map(|line| line.strip_prefix("psdb ")).map(run_line).collect()
+    };
+
+    let said = run_section("Prune");
+    assert!(
+        said[0].contains("Removed 2 backups") && said[0].contains("7 backups left"),
+        "{said:?}"
+    );
+    assert!(said[1].contains("Removed 0 backups"), "{said:?}");
+    assert_eq!(run_section("Restore").len(), 1);
+    let restored = folder.path().join("films-data");
+    assert_eq!(documents(&restored, "films"), documents(&data, "films"));
+    assert!(token(&restored) > before);
+}

@@ -7,12 +7,17 @@ use std::sync::Arc;
 use super::documents::{DocumentFile, check_file};
 use super::manifest::{Manifest, SavedBackup, SavedBlock};
 use super::record::{corrupt, storage_error};
-use crate::env::{Disk, Env, OpenMode};
+use crate::env::{Disk, Env, OpenMode, Sharing};
 use crate::sorted::{Sort as _, SortedMap};
 use crate::types::{Error, Result, ShardId};
 
 const LOCK: &str = "lock";
 const UNFINISHED: &str = ".part";
+/// A file with fewer unused bytes than this is always used again.
+const TOLERATED_UNUSED_BYTES: u64 = 1 << 20;
+
+/// A lock on a file. Dropping it releases the lock.
+type Held = Box<dyn Send + Sync>;
 
 /// The directory, while a backup is written to it. Only one process at a time can do that.
 pub(crate) struct BackupDirectory {
@@ -22,7 +27,7 @@ pub(crate) struct BackupDirectory {
     number: u64,
     /// What the last backup offers. Its files with documents are not checked yet.
     previous: Reusable,
-    _lock: Box<dyn Send + Sync>,
+    _lock: Held,
 }
 
 /// What a backup can use of the earlier ones.
@@ -49,10 +54,7 @@ impl BackupDirectory {
             return refuse(path, &format!("it has other files, such as {foreign}; name a new one"));
         }
 
-        let lock = disk.lock(&path.join(LOCK)).map_err(|error| match error.kind() {
-            io::ErrorKind::WouldBlock => Error::DirectoryInUse { path: path.display().to_string() },
-            _ => failed(error),
-        })?;
+        let lock = lock(&*disk, path)?;
 
         // Another backup may have been completed before the lock was taken.
         let names = disk.list(path).map_err(failed)?;
@@ -84,13 +86,16 @@ impl BackupDirectory {
 
     /// Reads the files of the last backup, and takes the blocks of those that have no damage.
     ///
-    /// One damaged block excludes its whole file, because [`check_files`] reads all of it.
+    /// One damaged block excludes its whole file, because [`check_files`] reads all of it. A file
+    /// that is mostly unused is left out too. Otherwise pruning could never free it.
     pub(crate) async fn take_reusable(&mut self, env: &Env) -> Reusable {
         let mut reusable = std::mem::take(&mut self.previous);
         for (path, blocks) in by_file(&self.path, std::mem::take(&mut reusable.blocks)) {
             let (disk, file) = (self.disk.clone(), path.clone());
-            match env.blocking(move || check_file(&*disk, &file, &blocks).map(|()| blocks)).await {
-                Ok(blocks) => reusable.blocks.extend(blocks),
+            let check = move || check_file(&*disk, &file, &blocks).map(|bytes| (bytes, blocks));
+            match env.blocking(check).await {
+                Ok((bytes, blocks)) if is_mostly_unused(bytes, &blocks) => {}
+                Ok((_, blocks)) => reusable.blocks.extend(blocks),
                 Err(error) => reusable.note_damage(path, &error),
             }
         }
@@ -137,6 +142,43 @@ impl Reusable {
     }
 }
 
+/// Whether `blocks` are less than a quarter of a file.
+fn is_mostly_unused(file_bytes: u64, blocks: &[SavedBlock]) -> bool {
+    let used: u64 = blocks.iter().map(|block| block.totals.bytes).sum();
+    used < file_bytes / 4 && file_bytes - used > TOLERATED_UNUSED_BYTES
+}
+
+/// Keeps other backups and pruning out of a directory.
+pub(super) fn lock(disk: &dyn Disk, path: &Path) -> Result<Held> {
+    disk.lock(&path.join(LOCK)).map_err(|error| match error.kind() {
+        io::ErrorKind::WouldBlock => Error::DirectoryInUse { path: path.display().to_string() },
+        _ => storage_error("write to", path, &error),
+    })
+}
+
+/// Reads what a backup has, and keeps it from being pruned until the second result is dropped. It
+/// writes nothing, so the directory can be read-only.
+///
+/// # Errors
+///
+/// As [`read`].
+pub(crate) fn hold(
+    disk: &dyn Disk,
+    path: &Path,
+    number: Option<u64>,
+) -> Result<(SavedBackup, Option<Held>)> {
+    let backup = read(disk, path, number)?;
+    let number = backup.manifest.number;
+    let file = path.join(manifest_name(number));
+    // Where files cannot be locked, backups cannot be pruned either.
+    let held = disk.lock_existing(&file, Sharing::Shared);
+    let is_taken = held.as_ref().is_err_and(|error| error.kind() == io::ErrorKind::WouldBlock);
+    if is_taken || !disk.exists(&file) {
+        return refuse(path, &format!("backup {number} is being pruned"));
+    }
+    Ok((backup, held.ok()))
+}
+
 /// Reads every byte of all files that a backup uses.
 ///
 /// # Errors
@@ -144,7 +186,7 @@ impl Reusable {
 /// [`Error::Corrupt`] with the first damaged place, [`Error::Storage`].
 pub(crate) fn check_files(disk: &dyn Disk, path: &Path, manifest: &Manifest) -> Result<()> {
     let files = by_file(path, manifest.blocks.clone());
-    files.iter().try_for_each(|(path, blocks)| check_file(disk, path, blocks))
+    files.iter().try_for_each(|(path, blocks)| check_file(disk, path, blocks).map(drop))
 }
 
 /// Reads what a backup of a directory has: the backup with this number, or the newest one.
@@ -153,7 +195,7 @@ pub(crate) fn check_files(disk: &dyn Disk, path: &Path, manifest: &Manifest) -> 
 ///
 /// [`Error::InvalidRequest`] when there is none, [`Error::Corrupt`], [`Error::NewerFormat`],
 /// [`Error::Storage`].
-pub(crate) fn read(disk: &dyn Disk, path: &Path, number: Option<u64>) -> Result<SavedBackup> {
+pub(super) fn read(disk: &dyn Disk, path: &Path, number: Option<u64>) -> Result<SavedBackup> {
     let names = disk.list(path).map_err(|error| storage_error("read", path, &error))?;
     let known: Vec<u64> = numbers(&names).collect();
     match number.or_else(|| known.iter().copied().max()) {
@@ -184,7 +226,7 @@ fn by_file(directory: &Path, blocks: Vec<SavedBlock>) -> SortedMap<PathBuf, Vec<
     files
 }
 
-fn read_manifest(disk: &dyn Disk, directory: &Path, number: u64) -> Result<SavedBackup> {
+pub(super) fn read_manifest(disk: &dyn Disk, directory: &Path, number: u64) -> Result<SavedBackup> {
     let path = directory.join(manifest_name(number));
     let file = disk.open(&path, OpenMode::Read);
     let file = file.map_err(|error| storage_error("read", &path, &error))?;
@@ -195,12 +237,12 @@ fn read_manifest(disk: &dyn Disk, directory: &Path, number: u64) -> Result<Saved
     Ok(backup)
 }
 
-fn refuse<T>(path: &Path, reason: &str) -> Result<T> {
+pub(super) fn refuse<T>(path: &Path, reason: &str) -> Result<T> {
     let reason = format!("{} cannot be used: {reason}", path.display());
     Err(Error::InvalidRequest { reason })
 }
 
-fn manifest_name(number: u64) -> String {
+pub(super) fn manifest_name(number: u64) -> String {
     format!("backup-{number:06}.psdb")
 }
 
@@ -208,8 +250,16 @@ fn documents_name(number: u64, shard: ShardId) -> String {
     format!("documents-{number:06}-{:05}.psdb", shard.0)
 }
 
+/// The backup and the shard of a file with documents; `None` for any other name.
+pub(super) fn documents_of(name: &str) -> Option<(u64, ShardId)> {
+    let (number, shard) =
+        name.strip_prefix("documents-")?.strip_suffix(".psdb")?.split_once('-')?;
+    let (number, shard) = (number.parse().ok()?, ShardId(shard.parse().ok()?));
+    (documents_name(number, shard) == name).then_some((number, shard))
+}
+
 /// The numbers of the complete backups among the names of files.
-fn numbers(names: &[String]) -> impl Iterator<Item = u64> {
+pub(super) fn numbers(names: &[String]) -> impl Iterator<Item = u64> {
     let number = |name: &String| {
         let number = name.strip_prefix("backup-")?.strip_suffix(".psdb")?.parse().ok()?;
         (manifest_name(number) == *name).then_some(number)

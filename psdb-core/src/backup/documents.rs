@@ -119,12 +119,12 @@ pub(crate) fn read_block(disk: &dyn Disk, path: &Path, saved: &SavedBlock) -> Re
     Ok(block.documents)
 }
 
-/// Reads a whole file. `blocks` are those of its blocks that a manifest names.
+/// Reads a whole file, and returns its length. `blocks` are those that a manifest names.
 ///
 /// # Errors
 ///
 /// As [`read_block`].
-pub(super) fn check_file(disk: &dyn Disk, path: &Path, blocks: &[SavedBlock]) -> Result<()> {
+pub(super) fn check_file(disk: &dyn Disk, path: &Path, blocks: &[SavedBlock]) -> Result<u64> {
     let mut saved: BTreeMap<u64, &SavedBlock> =
         blocks.iter().map(|block| (block.offset, block)).collect();
     let file = open(disk, path)?;
@@ -138,7 +138,7 @@ pub(super) fn check_file(disk: &dyn Disk, path: &Path, blocks: &[SavedBlock]) ->
         offset = next;
     }
     match saved.keys().next() {
-        None => Ok(()),
+        None => Ok(length),
         Some(missing) => Err(corrupt(path, *missing, "no block of documents begins here")),
     }
 }

@@ -11,6 +11,9 @@
 //!
 //! Constraints are among the indexes of their databases. An empty item `constraints` says that
 //! there are some, so that release 0.1.1 refuses the backup before it restores anything.
+//!
+//! A cluster whose fencing tokens still count from 1 has no item `tokens`, so that release can read
+//! its backups. It refuses the others, and could not continue their tokens.
 
 use std::path::Path;
 use std::time::Duration;
@@ -20,7 +23,7 @@ use serde::{Deserialize, Serialize};
 
 use super::record::{self, corrupt, newer};
 use crate::env::File;
-use crate::protocol::{DatabaseTotals, IndexDefinition, SavedUsers};
+use crate::protocol::{DatabaseTotals, IndexDefinition, SavedUsers, TokenMark};
 use crate::types::{DocumentId, Result, ShardId, Timestamp};
 
 /// The most blocks in one item.
@@ -28,6 +31,7 @@ const BLOCKS_PER_ITEM: usize = 4_096;
 const DATABASE: &str = "database";
 const BLOCKS: &str = "blocks";
 const USERS: &str = "users";
+const TOKENS: &str = "tokens";
 const CONSTRAINTS: &str = "constraints";
 
 /// What a backup has.
@@ -55,6 +59,8 @@ pub(crate) struct SavedBackup {
     pub(crate) manifest: Manifest,
     /// Whether the users were left out, because the client was not allowed to read them.
     pub(crate) is_partial: bool,
+    /// The last fencing token; `None` if it was below [`TokenMark::BEYOND_COUNTED`].
+    pub(crate) tokens: Option<TokenMark>,
 }
 
 /// A database in a backup.
@@ -118,15 +124,16 @@ impl Manifest {
 impl SavedBackup {
     /// The bytes of its file.
     pub(super) fn encode(&self) -> Vec<u8> {
-        let SavedBackup { manifest, is_partial } = self;
+        let SavedBackup { manifest, is_partial, tokens } = self;
         let databases = manifest.databases.iter().map(|one| item(DATABASE, one));
         let blocks = manifest.blocks.chunks(BLOCKS_PER_ITEM).map(|some| item(BLOCKS, &some));
         let has_users = !manifest.users.users.is_empty();
         let users = (has_users || *is_partial).then(|| item(USERS, &manifest.users));
         let mut definitions = manifest.databases.iter().flat_map(|database| &database.indexes);
         let mark = definitions.any(IndexDefinition::is_constraint).then(|| item(CONSTRAINTS, &()));
+        let tokens = tokens.map(|mark| item(TOKENS, &mark));
         let items: Vec<Bytes> =
-            mark.into_iter().chain(databases).chain(users).chain(blocks).collect();
+            mark.into_iter().chain(tokens).chain(databases).chain(users).chain(blocks).collect();
 
         let Manifest { number, cluster, began_at, spread, .. } = *manifest;
         let head = Head { number, cluster, began_at, spread, items: items.len() as u64 };
@@ -149,6 +156,7 @@ impl SavedBackup {
         let mut databases = Vec::new();
         let mut users: Option<SavedUsers> = None;
         let mut blocks = Vec::new();
+        let mut tokens = None;
 
         for _ in 0..items {
             let (Item { kind, content }, next) = record::read::<Item>(file, path, offset)?;
@@ -156,6 +164,7 @@ impl SavedBackup {
                 DATABASE => databases.push(record::decode(&content, path, offset)?),
                 USERS => users = Some(record::decode(&content, path, offset)?),
                 BLOCKS => blocks.extend(record::decode::<Vec<SavedBlock>>(&content, path, offset)?),
+                TOKENS => tokens = Some(record::decode(&content, path, offset)?),
                 CONSTRAINTS => {}
                 _ => {
                     return Err(newer(path, &format!("it has items of the unknown kind {kind:?}")));
@@ -172,7 +181,7 @@ impl SavedBackup {
         let is_partial = users.as_ref().is_some_and(|saved| saved.users.is_empty());
         let users = users.unwrap_or_default();
         let manifest = Manifest { number, cluster, began_at, spread, databases, users, blocks };
-        Ok(SavedBackup { manifest, is_partial })
+        Ok(SavedBackup { manifest, is_partial, tokens })
     }
 }
 

@@ -4,7 +4,7 @@
 //! DIR/backup-000001.psdb             what backup 1 has: databases, and where their documents are
 //! DIR/documents-000001-00003.psdb    documents of shard 3 that backup 1 has written
 //! DIR/backup-000002.psdb             backup 2; most of its documents are in the files of backup 1
-//! DIR/lock                           held while a backup is written
+//! DIR/lock                           held while a backup is written, or backups are pruned
 //! ```
 //! A directory can have many backups of one cluster. Each is complete by itself, but a later one
 //! writes only blocks of documents that no earlier one has.
@@ -12,6 +12,7 @@
 //! - `manifest`: the content of `backup-N.psdb`.
 //! - `documents`: the files with documents, block by block.
 //! - `directory`: finds, opens and checks the files.
+//! - `prune`: removes old backups.
 //! - `record`: one checksummed part of a file.
 //!
 //! Invariants:
@@ -27,11 +28,14 @@
 mod directory;
 mod documents;
 mod manifest;
+mod prune;
 mod record;
 #[cfg(test)]
 mod tests;
 
-pub(crate) use directory::{BackupDirectory, Reusable, check_files, path_of, read};
+pub(crate) use directory::{BackupDirectory, Reusable, check_files, hold, path_of};
 pub(crate) use documents::{DocumentFile, read_block};
 pub(crate) use manifest::SavedBackup;
 pub use manifest::{Manifest, SavedBlock, SavedDatabase};
+pub use prune::PrunedBackups;
+pub(crate) use prune::{Retention, prune};

@@ -7,8 +7,9 @@ use std::time::Duration;
 
 use serde::Serialize;
 
+use super::directory::read;
 use super::manifest::{Manifest, SavedBackup, SavedDatabase};
-use super::{BackupDirectory, read, record};
+use super::{BackupDirectory, record};
 use crate::codec::frame;
 use crate::env::{Disk, OpenMode, SimDisk};
 use crate::protocol::{
@@ -31,7 +32,7 @@ fn empty_backup(disk: &SimDisk) -> Vec<u8> {
         users: SavedUsers::default(),
         blocks: Vec::new(),
     };
-    let backup = SavedBackup { manifest, is_partial: false };
+    let backup = SavedBackup { manifest, is_partial: false, tokens: None };
     directory.finish(&backup).expect("writes");
     assert_eq!(read(disk, Path::new(DIRECTORY), None), Ok(backup.clone()));
     backup.encode()
@@ -66,7 +67,7 @@ fn users_come_back() {
     let directory = directory.expect("it has one backup");
     let empty = read(&disk, Path::new(DIRECTORY), None).expect("reads").manifest;
     let manifest = Manifest { number: directory.number(), users: saved, ..empty };
-    let backup = SavedBackup { manifest, is_partial: false };
+    let backup = SavedBackup { manifest, is_partial: false, tokens: None };
     directory.finish(&backup).expect("writes");
     assert_eq!(read(&disk, Path::new(DIRECTORY), None), Ok(backup));
 }

@@ -174,11 +174,11 @@ impl VerifyBackup {
         let env = Env::real();
         let (disk, path, number) = (self.disk.clone(), self.directory.clone(), self.number);
         let read = move || {
-            let SavedBackup { manifest, .. } = backup::read(&*disk, &path, number)?;
+            let (SavedBackup { manifest, .. }, held) = backup::hold(&*disk, &path, number)?;
             backup::check_files(&*disk, &path, &manifest)?;
-            Ok::<Manifest, Error>(manifest)
+            Ok::<_, Error>((manifest, held))
         };
-        let manifest = env.blocking(read).await?;
+        let (manifest, _held) = env.blocking(read).await?;
         self.check_memory(&env, &manifest)?;
 
         let cluster = match &self.scratch {

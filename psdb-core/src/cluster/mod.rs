@@ -22,6 +22,7 @@ mod faults;
 pub mod invariants;
 mod ledger;
 mod node;
+mod prune;
 mod report;
 mod roster;
 
@@ -39,9 +40,11 @@ use crate::transport::in_process::Network;
 use crate::transport::{BoxFuture, Transport};
 use crate::types::{Address, Error, Result, validate_node_name};
 
+pub use crate::backup::PrunedBackups;
 pub use backup::{FailedCheck, VerifiedBackup, VerifyBackup};
 pub use builder::ClusterBuilder;
 pub use node::{NodeRole, NodeState};
+pub use prune::PruneBackups;
 pub(crate) use roster::Roster;
 
 #[cfg_attr(not(psdb_internals), doc(hidden))]

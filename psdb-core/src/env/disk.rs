@@ -37,6 +37,15 @@ pub enum OpenMode {
     Create,
 }
 
+/// Who else can have the lock of a file.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Sharing {
+    /// Others that share it too.
+    Shared,
+    /// No other holder.
+    Exclusive,
+}
+
 /// The counters of a disk since it was created.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct DiskStats {
@@ -128,6 +137,17 @@ pub trait Disk: Debug + Send + Sync + 'static {
     /// `WouldBlock` when it is held, by this process or another. Its text is the number of that
     /// process, if it is known.
     fn lock(&self, path: &Path) -> io::Result<Box<dyn Send + Sync>>;
+
+    /// Locks an existing file as [`Disk::lock`] does, but does not change it. A shared lock needs
+    /// no right to write.
+    ///
+    /// # Errors
+    ///
+    /// `WouldBlock` when a lock of another holder is in the way, `NotFound`, or the error of the
+    /// operating system. The default implementation returns `Unsupported`.
+    fn lock_existing(&self, _path: &Path, _sharing: Sharing) -> io::Result<Box<dyn Send + Sync>> {
+        Err(io::ErrorKind::Unsupported.into())
+    }
 
     /// The size and the free space of the disk on which `path` is.
     ///

@@ -85,7 +85,7 @@ pub use task::{Task, TaskError};
 pub use wait::{Wait, each};
 
 #[cfg_attr(not(psdb_internals), doc(hidden))]
-pub use disk::{Disk, DiskStats, File, OpenMode, Space};
+pub use disk::{Disk, DiskStats, File, OpenMode, Sharing, Space};
 #[cfg_attr(not(psdb_internals), doc(hidden))]
 pub use instant::{Instant, Sleep, Timeout, sleep, sleep_until, timeout, timeout_at};
 #[cfg_attr(not(psdb_internals), doc(hidden))]

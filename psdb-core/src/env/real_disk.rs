@@ -18,7 +18,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 
-use super::disk::{Counters, Disk, DiskStats, File, OpenMode, Space};
+use super::disk::{Counters, Disk, DiskStats, File, OpenMode, Sharing, Space};
 use super::fork::FileLock;
 use super::lock::before_io;
 use super::system::{self, retry};
@@ -121,6 +121,18 @@ impl Disk for RealDisk {
             let owner = fs::read_to_string(path).unwrap_or_default();
             return Err(io::Error::new(io::ErrorKind::WouldBlock, owner));
         };
+        Ok(Box::new(lock))
+    }
+
+    fn lock_existing(&self, path: &Path, sharing: Sharing) -> io::Result<Box<dyn Send + Sync>> {
+        before_io();
+        let is_shared = sharing == Sharing::Shared;
+        let lock = FileLock::take(|| {
+            // NFS has exclusive locks only for files that are open for writing.
+            let file = system::open(path, fs::OpenOptions::new().read(true).write(!is_shared))?;
+            if is_shared { file.try_lock_shared() } else { file.try_lock() }?;
+            Ok(Some(file))
+        })?;
         Ok(Box::new(lock))
     }
 

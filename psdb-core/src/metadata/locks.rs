@@ -113,6 +113,11 @@ impl Metadata {
         self.locks.records.get(name).and_then(|record| record.claim_state(claim))
     }
 
+    /// The highest fencing token that was granted or skipped.
+    pub(crate) fn last_lock_token(&self) -> u64 {
+        self.locks.last_token
+    }
+
     /// The earliest end of a lease or of a wait.
     pub fn next_lock_due(&self) -> Option<Timestamp> {
         self.locks.by_due.first().map(|((due, _), ())| *due)
@@ -137,6 +142,11 @@ impl Locks {
                 self.expire(now);
                 Ok(LockAnswer::Done)
             }
+            LockCommand::SkipTokens { floor } => {
+                self.last_token = self.last_token.max(floor);
+                Ok(LockAnswer::Done)
+            }
+            LockCommand::Withdraw { name, claim } => Ok(self.withdraw(now, &name, claim)),
         };
         answer.unwrap_or_else(LockAnswer::Failed)
     }
@@ -198,6 +208,19 @@ impl Locks {
         Ok(LockAnswer::Done)
     }
 
+    fn withdraw(&mut self, now: Timestamp, name: &str, claim: LockClaim) -> LockAnswer {
+        self.end_overdue(now, name);
+        match self.copy(name) {
+            Some(record) if record.claim == claim => self.pass_on(now, record),
+            Some(mut record) => {
+                record.queue.retain(|waiter| waiter.claim != claim);
+                self.put(record);
+            }
+            None => {}
+        }
+        LockAnswer::Done
+    }
+
     fn expire(&mut self, now: Timestamp) {
         for _ in 0..LOCKS_PER_EXPIRE {
             let Some(((due, name), ())) = self.by_due.first() else { return };
@@ -231,7 +254,7 @@ impl Locks {
         }
     }
 
-    /// Creates the record of a new lease. Only this function uses up tokens.
+    /// Creates the record of a new lease. Only this function grants tokens.
     fn grant(
         &mut self,
         now: Timestamp,

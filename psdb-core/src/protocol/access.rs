@@ -24,7 +24,9 @@ use super::{
     Commit, CommitRequest, ConstraintRequest, MasterRequest, NodeProblem, Operation, Reads,
     SavedUsers, ShardRequest, TransactionRequest, Work, WriteOp, Writes,
 };
-use crate::types::{DatabaseId, Error, RequestId, Result, Timestamp, validate_database_name};
+use crate::types::{
+    DatabaseId, Error, OwnDatabase, RequestId, Result, Timestamp, validate_database_name,
+};
 
 /// What a user may do. A later role of a database includes the earlier ones.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -109,7 +111,11 @@ impl Right {
             Role::Cluster => self.role == Role::Cluster,
             role => self.role != Role::Cluster && self.role >= role,
         };
-        is_enough && (self.database.is_none() || self.database.as_deref() == database)
+        let Some(own) = self.database.as_deref() else { return is_enough };
+        match database.and_then(OwnDatabase::named) {
+            Some(OwnDatabase::RestoreOf(restored)) => self.role == Role::Admin && restored == own,
+            _ => is_enough && database == Some(own),
+        }
     }
 }
 
@@ -227,6 +233,24 @@ impl AccessRules {
             Need::Node => false,
         }
     }
+
+    /// Whether a list of databases shows this one to a user. The status of the cluster needs the
+    /// names of PSDB's own.
+    pub fn shows_database(&self, user: &str, name: &str) -> bool {
+        self.allows(user, Operation::GetDatabase.need(name))
+            || (OwnDatabase::is_reserved(name) && self.allows(user, Need::Cluster))
+    }
+
+    /// The rights that name a database, each with its user. They also apply to a later database of
+    /// this name.
+    pub fn rights_on(&self, database: &str) -> Vec<(String, Right)> {
+        let mut found = Vec::new();
+        for (user, record) in &self.users {
+            let named = record.rights.iter().filter(|it| it.database.as_deref() == Some(database));
+            found.extend(named.map(|right| (user.clone(), right.clone())));
+        }
+        found
+    }
 }
 
 /// A change of the rules.
@@ -342,6 +366,11 @@ pub enum AccessRequest {
     },
     /// Returns all users and tokens with their hashes, for a backup.
     Save,
+    /// Returns the rights that name a database. A user without [`Role::Cluster`] gets only its own.
+    RightsOn {
+        /// The name of the database, which need not exist.
+        database: String,
+    },
 }
 
 /// The answer to an [`AccessRequest`].
@@ -357,6 +386,8 @@ pub enum AccessResponse {
     Warnings(Vec<NodeProblem>),
     /// All users and tokens with their hashes.
     Saved(SavedUsers),
+    /// Rights, each with its user.
+    Rights(Vec<(String, Right)>),
 }
 
 /// The database to which a lock belongs: the name before the first `/`.
@@ -373,12 +404,17 @@ impl MasterRequest {
     /// The operation that this is a part of, and its subject; `None` if only nodes send it.
     pub fn operation(&self) -> Option<(Operation, &str)> {
         Some(match self {
-            MasterRequest::GetDatabase { name } => (Operation::GetDatabase, name),
+            MasterRequest::GetDatabase { name }
+            | MasterRequest::Access(AccessRequest::RightsOn { database: name }) => {
+                (Operation::GetDatabase, name)
+            }
             MasterRequest::CreateDatabase { name, .. } => (Operation::CreateDatabase, name),
             MasterRequest::ClearDatabase { name, .. } => (Operation::ClearDatabase, name),
             MasterRequest::DeleteDatabase { name, .. } => (Operation::DeleteDatabase, name),
             MasterRequest::ConfigureDatabase { name, .. } => (Operation::ConfigureDatabase, name),
-            MasterRequest::ListDatabases => (Operation::ListDatabases, ""),
+            MasterRequest::ListDatabases | MasterRequest::ListOwnDatabases => {
+                (Operation::ListDatabases, "")
+            }
             // The masters keep expiry and rules among the indexes.
             MasterRequest::CreateIndex { database, .. }
             | MasterRequest::Redefine { database, .. } => (Operation::CreateIndex, database),
@@ -387,10 +423,15 @@ impl MasterRequest {
                 (Operation::AcquireLock, name)
             }
             MasterRequest::Lock(LockRequest::Renew { name, .. }) => (Operation::RenewLock, name),
-            MasterRequest::Lock(LockRequest::Release { name, .. }) => {
-                (Operation::ReleaseLock, name)
+            MasterRequest::Lock(LockRequest::SkipTokens { database, .. }) => {
+                (Operation::Restore, database.as_deref().unwrap_or_default())
             }
-            MasterRequest::Lock(LockRequest::List) => (Operation::ListLocks, ""),
+            MasterRequest::Lock(
+                LockRequest::Release { name, .. } | LockRequest::Withdraw { name, .. },
+            ) => (Operation::ReleaseLock, name),
+            MasterRequest::Lock(LockRequest::List | LockRequest::GetMark) => {
+                (Operation::ListLocks, "")
+            }
             // The sizes of shards are filtered. The others have no names of users or databases.
             MasterRequest::ListShards
             | MasterRequest::GetPageKey
@@ -406,7 +447,6 @@ impl MasterRequest {
             MasterRequest::ListMasters => (Operation::ListMasters, ""),
             MasterRequest::ListProblems
             | MasterRequest::GetRelease
-            | MasterRequest::ListOwnDatabases
             | MasterRequest::Access(AccessRequest::ListWarnings) => (Operation::Status, ""),
             MasterRequest::Access(AccessRequest::List) => (Operation::ListUsers, ""),
             MasterRequest::Access(AccessRequest::Save) => (Operation::BackupUsers, ""),
@@ -552,6 +592,10 @@ impl ShardRequest {
                 };
                 return Some((operation, Subject::Nothing));
             }
+            // A restore compares the totals of its database. The documents need `NextBlocks`.
+            ShardRequest::Snapshot { databases, .. } if databases.len() == 1 => {
+                (Operation::Backup, &databases[0])
+            }
             ShardRequest::Snapshot { .. } | ShardRequest::NextBlocks { .. } => {
                 return Some((Operation::Backup, Subject::AllDatabases));
             }
@@ -628,6 +672,7 @@ mod tests {
             (write("films"), &["write:films", "admin"]),
             (write("cars"), &["admin"]),
             (admin("films"), &["admin"]),
+            (read("$restore:films"), &["read", "admin"]),
             (need_of_lock("films/import"), &["write:films", "admin"]),
             (need_of_lock("nightly"), &["admin"]),
             (Need::Cluster, &["cluster"]),

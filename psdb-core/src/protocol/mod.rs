@@ -22,6 +22,7 @@ mod problem;
 mod release;
 mod saved_users;
 mod shard;
+mod token_floor;
 mod transaction;
 
 pub use access::{
@@ -61,6 +62,9 @@ pub use shard::{
     Row, Selection, ShardRequest, ShardResponse, ShardStats, SkippedDocuments, WriteOp,
     WriteReceipt, Written,
 };
+#[cfg_attr(not(psdb_internals), doc(hidden))]
+pub use token_floor::TokenMark;
+pub(crate) use token_floor::clock_floor;
 pub(crate) use transaction::key_of;
 pub use transaction::{
     ReadFilter, Reads, Receipt, Seen, TransactionId, TransactionLock, TransactionPart,

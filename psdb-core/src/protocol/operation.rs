@@ -256,6 +256,7 @@ impl Operation {
             Operation::Commit => "commit".into(),
             Operation::Abort => "abort".into(),
             Operation::Login => format!("as {subject:?}"),
+            _ if self.definition().0 == Requires::Lock => format!("lock '{subject}'"),
             _ => self.need(subject).action(),
         }
     }

@@ -90,7 +90,10 @@ impl Ownable for MasterRequest {
     fn has_request_id(&self) -> bool {
         match self {
             MasterRequest::Owned { request, .. } => request.has_request_id(),
-            MasterRequest::Lock(request) => !matches!(request, LockRequest::List),
+            MasterRequest::Lock(request) => !matches!(
+                request,
+                LockRequest::List | LockRequest::GetMark | LockRequest::SkipTokens { .. }
+            ),
             request => matches!(
                 request,
                 MasterRequest::CreateDatabase { .. }

@@ -36,6 +36,10 @@ pub(crate) enum Feature {
     Functions,
     /// Shards run the first steps of pipelines.
     Pipelines,
+    /// Fencing tokens can skip to a floor.
+    TokenFloors,
+    /// A claim to a lock can be withdrawn.
+    Withdrawals,
 }
 
 impl Feature {
@@ -48,6 +52,8 @@ impl Feature {
             Feature::Scopes
             | Feature::UserTokens
             | Feature::OwnDatabases
+            | Feature::TokenFloors
+            | Feature::Withdrawals
             | Feature::Commits
             | Feature::Bindings
             | Feature::Lookups
@@ -76,6 +82,8 @@ impl Feature {
             Feature::Commits => "a write with a condition on more than the version",
             Feature::Lookups => "reading from several shards in one request",
             Feature::Pipelines => "a pipeline",
+            Feature::TokenFloors => "skipping fencing tokens",
+            Feature::Withdrawals => "withdrawing a claim to a lock",
             Feature::Transactions => "a transaction or a snapshot",
             Feature::Constraints => "a unique index, expiry or a rule",
             Feature::Functions => {

@@ -9,22 +9,30 @@
 //!
 //! **See also:** `client::admin::own_databases`, which creates, opens and deletes them.
 
+use super::validate_database_name;
+
 /// The first character of their names.
 const MARK: char = '$';
+const RESTORE: &str = "$restore";
 
 /// A database that PSDB keeps for itself.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum OwnDatabase {
+pub(crate) enum OwnDatabase<'a> {
     /// Has the note of a restore that is not complete.
     Restore,
+    /// The same for a restore of the database of this name. Its administrators may use it.
+    RestoreOf(&'a str),
 }
 
-impl OwnDatabase {
-    const ALL: [OwnDatabase; 1] = [OwnDatabase::Restore];
-
+impl<'a> OwnDatabase<'a> {
     /// The database of this name, if this build knows it.
-    pub(crate) fn named(name: &str) -> Option<OwnDatabase> {
-        OwnDatabase::ALL.into_iter().find(|own| own.name() == name)
+    pub(crate) fn named(name: &'a str) -> Option<OwnDatabase<'a>> {
+        let rest = name.strip_prefix(RESTORE)?;
+        if rest.is_empty() {
+            return Some(OwnDatabase::Restore);
+        }
+        let restored = rest.strip_prefix(':').filter(|it| validate_database_name(it).is_ok());
+        restored.map(OwnDatabase::RestoreOf)
     }
 
     /// Whether a name belongs to PSDB, also if only a later release uses it.
@@ -33,9 +41,10 @@ impl OwnDatabase {
     }
 
     /// Its name.
-    pub(crate) fn name(self) -> &'static str {
+    pub(crate) fn name(self) -> String {
         match self {
-            OwnDatabase::Restore => "$restore",
+            OwnDatabase::Restore => RESTORE.to_owned(),
+            OwnDatabase::RestoreOf(restored) => format!("{RESTORE}:{restored}"),
         }
     }
 }
@@ -49,10 +58,10 @@ mod tests {
 
     #[test]
     fn their_names_are_reserved_and_not_valid() {
-        for own in OwnDatabase::ALL {
-            assert!(OwnDatabase::is_reserved(own.name()), "{own:?}");
-            assert!(validate_database_name(own.name()).is_err(), "{own:?}");
-            assert_eq!(OwnDatabase::named(own.name()), Some(own));
+        for own in [OwnDatabase::Restore, OwnDatabase::RestoreOf("films")] {
+            assert!(OwnDatabase::is_reserved(&own.name()), "{own:?}");
+            assert!(validate_database_name(&own.name()).is_err(), "{own:?}");
+            assert_eq!(OwnDatabase::named(&own.name()), Some(own));
         }
     }
 }

@@ -2,10 +2,13 @@
 //! meanwhile, and that a damaged or foreign one is refused.
 //!
 //! **See also:** `unfinished` for restores that are not complete, `overlapping` for those that meet
-//! another call, `constraints` for unique indexes, rules and expiry.
+//! another call, `constraints` for unique indexes, rules and expiry, `tokens` for fencing tokens,
+//! `pruning` for the removal of old backups.
 
 mod constraints;
 mod overlapping;
+mod pruning;
+mod tokens;
 mod unfinished;
 
 use std::collections::BTreeMap;

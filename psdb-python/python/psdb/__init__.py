@@ -60,6 +60,7 @@ memory = _opener.memory
 connect = _opener.connect
 cluster = _opener.cluster
 verify_backup = _opener.verify_backup
+prune_backups = _opener.prune_backups
 
 __all__ = [
     "AlreadyExists",
@@ -103,5 +104,6 @@ __all__ = [
     "descending",
     "memory",
     "open",
+    "prune_backups",
     "verify_backup",
 ]

@@ -10,7 +10,7 @@ from . import _native
 from ._arguments import Path, Seconds
 from ._client import Client, Cluster
 from ._errors import Error, InvalidArgument
-from ._reports import VerifiedBackup
+from ._reports import PrunedBackups, VerifiedBackup
 from ._runner import Runner
 
 
@@ -70,6 +70,12 @@ class Opener:
     def verify_backup(self, directory: Path) -> VerifiedBackup:
         """Restores the newest backup of a directory into memory, to prove that it is whole."""
         return self._run(_native.verify_backup(directory))
+
+    def prune_backups(
+        self, directory: Path, *, keep: int | None = None, older_than: Seconds | None = None
+    ) -> PrunedBackups:
+        """Removes the backups that are not among the newest `keep`, and older than `older_than`."""
+        return self._run(_native.prune_backups(directory, keep, older_than))
 
     def _client(self, client: _native.Client) -> Client:
         return Client(self._run, client)

@@ -212,8 +212,18 @@ class RestoreReport(TypedDict):
     users: int
     users_left_out: str | None
     constraints_left_out: list[str]
+    continues_lock_tokens: bool
     documents: int
     bytes: int
+
+
+class PrunedBackups(TypedDict):
+    """The numbers of the backups that were removed, and of those that are left."""
+
+    removed: list[int]
+    kept: list[int]
+    in_use: list[int]
+    freed_bytes: int
 
 
 class VerifiedBackup(TypedDict):

@@ -27,6 +27,7 @@ memory = _opener.memory
 connect = _opener.connect
 cluster = _opener.cluster
 verify_backup = _opener.verify_backup
+prune_backups = _opener.prune_backups
 
 __all__ = [
     "Client",
@@ -42,5 +43,6 @@ __all__ = [
     "connect",
     "memory",
     "open",
+    "prune_backups",
     "verify_backup",
 ]

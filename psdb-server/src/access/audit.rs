@@ -21,7 +21,7 @@ use crate::answer_end::{self, Watcher};
 use crate::metrics::name_of;
 
 /// The longest text of an action, in characters.
-const LONGEST: usize = 300;
+const LONGEST: usize = 1_200;
 /// How many characters of the id of a transaction are written down. They are too few to use it.
 const TRANSACTION_CHARACTERS: usize = 12;
 

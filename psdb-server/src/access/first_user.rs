@@ -32,7 +32,8 @@ impl FirstUser {
     pub(crate) fn read(file: &Path) -> Result<FirstUser, Failure> {
         let wrong =
             |what: &str| Failure::configuration(format!("--first-user {}: {what}", file.display()));
-        let text = std::fs::read_to_string(file).map_err(|error| wrong(&error.to_string()))?;
+        let Hidden(text) =
+            psdb::access::read_secret(file).map_err(|error| wrong(&error.to_string()))?;
         match text.lines().collect::<Vec<_>>()[..] {
             [name, hash] if hash.starts_with("$argon2id$") => {
                 Ok(FirstUser { name: name.to_owned(), password: Hidden(hash.to_owned()) })

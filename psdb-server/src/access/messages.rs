@@ -15,9 +15,9 @@ use std::time::Duration;
 use bytes::Bytes;
 use psdb::env::lock::{Mutex, rank};
 use psdb::protocol::{
-    AccessRequest, AccessRules, Framed, LockRequest, LockResponse, MasterRequest, MasterResponse,
-    Need, Operation, Ownable, Reply, RequestOwner, Role, ShardNeed, ShardRequest, ShardResponse,
-    TransactionId, TransactionRequest, TransactionResponse,
+    AccessRequest, AccessResponse, AccessRules, Framed, LockRequest, LockResponse, MasterRequest,
+    MasterResponse, Need, Operation, Ownable, Reply, RequestOwner, Role, ShardNeed, ShardRequest,
+    ShardResponse, TransactionId, TransactionRequest, TransactionResponse,
 };
 use psdb::transport::{Message, Service};
 use psdb::{DatabaseId, Error};
@@ -25,6 +25,7 @@ use tokio::time::timeout;
 
 use super::audit::{self, AuditMode, Record};
 use super::bearer::key_of_user;
+use super::targets::describe_message;
 use super::{Access, Bearer, check_with, named};
 
 /// How many queries are remembered. It is more than a worker runs at the same time.
@@ -32,6 +33,8 @@ const MAX_QUERIES: usize = 65_536;
 /// How long a request waits for the masters to name its database for the audit log. Shards work
 /// without the masters, so the line then has only the number.
 const NAME_TIMEOUT: Duration = Duration::from_millis(250);
+/// How long the masters may take to withdraw a claim.
+const WITHDRAWAL_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The databases of the queries that clients have begun at this node.
 #[derive(Default)]
@@ -90,6 +93,31 @@ pub(crate) struct Checked {
     pub(crate) is_filtered: bool,
     /// What to write into the audit log when the answer is there.
     record: Option<Record>,
+    /// The claim of a message that may wait for a lock.
+    pub(crate) claim: Option<WaitingClaim>,
+}
+
+/// A claim that has to be withdrawn if its user loses its right while it waits.
+#[derive(Clone, Debug)]
+pub(crate) struct WaitingClaim {
+    /// The name of the lock.
+    pub(crate) lock: String,
+    /// The message that withdraws it.
+    pub(crate) withdrawal: Message,
+}
+
+impl WaitingClaim {
+    /// The claim of a message that has its owner, if it may wait.
+    fn of(message: &Message) -> Option<WaitingClaim> {
+        let (owner, request) = MasterRequest::from_frame(&message.body).ok()?.split_owner();
+        let MasterRequest::Lock(LockRequest::Acquire { request, name, wait, .. }) = request else {
+            return None;
+        };
+        let withdraw = MasterRequest::Lock(LockRequest::Withdraw { request, name: name.clone() });
+        let body = withdraw.with_owner(owner.unwrap_or_default()).to_frame();
+        let withdrawal = Message { body, timeout: WITHDRAWAL_TIMEOUT, ..message.clone() };
+        (!wait.is_zero()).then_some(WaitingClaim { lock: name, withdrawal })
+    }
 }
 
 fn denied(user: Option<&str>) -> Error {
@@ -172,6 +200,7 @@ impl Access {
         let user = self.user(&rules, bearer)?;
         let mut record = Record { user: user.map(str::to_owned), ..Record::default() };
 
+        let mut claim = None;
         let checked = match message.service {
             // The listener for clients refuses them before.
             Service::Raft => return Ok(Checked::default()),
@@ -181,7 +210,10 @@ impl Access {
                     return Ok(Checked::default());
                 };
                 let request = set_owner(request, &mut message.body, &rules, user);
-                record.action = format!("{request:?}");
+                record.action = describe_message(&request);
+                if matches!(request, MasterRequest::Lock(LockRequest::Acquire { .. })) {
+                    claim = WaitingClaim::of(message);
+                }
                 if let Some((operation, _)) = request.operation() {
                     record.mode = AuditMode::of(operation.effect());
                 }
@@ -204,6 +236,8 @@ impl Access {
                     let is_list = matches!(
                         request,
                         MasterRequest::ListDatabases
+                            | MasterRequest::ListOwnDatabases
+                            | MasterRequest::Access(AccessRequest::RightsOn { .. })
                             | MasterRequest::ListShards
                             | MasterRequest::Lock(LockRequest::List)
                     );
@@ -219,19 +253,22 @@ impl Access {
                 };
                 let request = set_owner(request, &mut message.body, &rules, user);
                 let database = describe(&request, &mut record);
-                if let Some(database) = database.filter(|_| record.mode <= self.audit)
+                let allowed = self.check_shard_request(&rules, user, &request).await;
+                let has_line = record.mode <= self.audit || allowed.is_err();
+                if let Some(database) = database.filter(|_| has_line)
                     && let Ok(Ok(Some(name))) = timeout(NAME_TIMEOUT, self.name_of(database)).await
                 {
                     record.action = format!("{} '{name}'", record.action);
                 }
-                self.check_shard_request(&rules, user, &request).await.map(|()| false)
+                allowed.map(|()| false)
             }
         };
 
         match checked {
             Ok(is_filtered) => {
-                let record = (record.mode <= self.audit).then_some(record);
-                Ok(Checked { is_filtered, record })
+                // A claim can still be refused.
+                let record = (record.mode <= self.audit || claim.is_some()).then_some(record);
+                Ok(Checked { is_filtered, record, claim })
             }
             Err(refusal) => {
                 audit::write(self.audit, &record, from, refusal.code().as_str());
@@ -336,8 +373,12 @@ impl Access {
             return answer;
         };
         match &mut response {
-            MasterResponse::Databases(databases) => databases
-                .retain(|found| rules.allows(user, Operation::GetDatabase.need(&found.name))),
+            MasterResponse::Databases(databases) => {
+                databases.retain(|found| rules.shows_database(user, &found.name));
+            }
+            MasterResponse::Access(AccessResponse::Rights(rights)) => {
+                rights.retain(|(holder, _)| rules.allows(user, Need::Own(holder)));
+            }
             MasterResponse::Lock(LockResponse::Locks(locks)) => {
                 locks.retain(|lock| rules.allows(user, Operation::AcquireLock.need(&lock.name)));
             }

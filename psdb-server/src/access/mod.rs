@@ -7,7 +7,7 @@
 //! ```
 //! A node sends the requests of its clients on with its own rights. So everything is checked here,
 //! before it is sent on, and again for each part of a long answer: a right that was taken away ends
-//! a stream in its middle.
+//! a stream in its middle, and the wait for a lock.
 //!
 //! - `audit`: writes down who did what.
 //! - `exposure`: which ports others could misuse.
@@ -17,6 +17,7 @@
 //! - `logins`: checks passwords, and slows down those who guess them.
 //! - `messages`: checks the messages of Rust clients.
 //! - `rules`: keeps the copy.
+//! - `targets`: says what a request works on.
 //!
 //! Invariants:
 //! 1. [`Access::check`] uses the newest rules that this node has, also for an old connection.
@@ -33,6 +34,7 @@ mod layer;
 mod logins;
 mod messages;
 mod rules;
+mod targets;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -48,8 +50,9 @@ pub(crate) use bearer::Bearer;
 pub(crate) use exposure::Exposure;
 pub(crate) use first_user::FirstUser;
 pub(crate) use layer::AccessLayer;
-pub(crate) use messages::Checked;
+pub(crate) use messages::{Checked, WaitingClaim};
 pub(crate) use rules::Origin;
+pub(crate) use targets::describe;
 
 use logins::Logins;
 use messages::Queries;
@@ -126,6 +129,20 @@ impl Access {
     /// [`Error::Unauthenticated`], [`Error::PermissionDenied`].
     pub(crate) async fn check(&self, bearer: &Bearer, need: Need<'_>) -> Result<(), Error> {
         self.check_by(&*self.rules().await?, bearer, need)
+    }
+
+    /// Waits until the rules refuse a request that they have allowed, and returns the refusal.
+    pub(crate) async fn revoked(&self, bearer: &Bearer, need: Need<'_>) -> Error {
+        let mut changes = self.rules.clone();
+        loop {
+            let rules = changes.borrow_and_update().clone();
+            if let Some(Err(refusal)) = rules.map(|rules| self.check_by(&rules, bearer, need)) {
+                return refusal;
+            }
+            if changes.changed().await.is_err() {
+                return std::future::pending().await;
+            }
+        }
     }
 
     /// As [`Access::check`], for a caller that has just got the rules and cannot wait.
@@ -220,7 +237,11 @@ impl Access {
         if let Some(name) = self.names.lock().get(&id) {
             return Ok(Some(name.clone()));
         }
-        let found = Box::pin(self.client.database_names()).await?;
+        let mut found = Box::pin(self.client.database_names()).await?;
+        if found.iter().all(|(known, _)| *known != id) {
+            let own = Box::pin(self.client.own_databases()).await?;
+            found.extend(own.into_iter().map(|info| (info.id, info.name)));
+        }
         let mut names = self.names.lock();
         names.extend(found.into_iter().map(|(id, name)| (id, name.into())));
         Ok(names.get(&id).cloned())

@@ -3,7 +3,7 @@
 
 use psdb::proto::v1;
 use psdb::proto::v1::database_service_server::DatabaseService;
-use psdb::protocol::Operation;
+use psdb::protocol::{Need, Operation};
 use psdb::wire::database;
 use tonic::{Request, Response};
 
@@ -76,10 +76,19 @@ impl DatabaseService for Api {
         &self,
         request: Request<v1::DeleteDatabaseRequest>,
     ) -> Answer<v1::DeleteDatabaseResponse> {
+        let permit = self.permit(&request);
         let client = self.admit(&request).await?;
         let request = request.into_inner();
         client.delete_database(&request.name).await.map_err(failed)?;
-        Ok(Response::new(v1::DeleteDatabaseResponse {}))
+
+        let mut remaining_rights = Vec::new();
+        for (user, right) in self.access.rules().await.unwrap_or_default().rights_on(&request.name)
+        {
+            if permit.may_see(Need::Own(&user)).await {
+                remaining_rights.push(v1::RemainingRight { user, right: right.to_string() });
+            }
+        }
+        Ok(Response::new(v1::DeleteDatabaseResponse { remaining_rights }))
     }
 
     async fn update_database(

@@ -24,6 +24,7 @@ impl LockService for Api {
         &self,
         request: Request<v1::AcquireLockRequest>,
     ) -> Answer<v1::AcquireLockResponse> {
+        let permit = self.permit(&request);
         let client = self.admit(&request).await?;
         let left = time_left(request.metadata().as_ref()).unwrap_or(Duration::MAX);
         let request = request.into_inner();
@@ -38,9 +39,10 @@ impl LockService for Api {
         // caller that has gone.
         let claim = claim.wait(wait.min(left));
 
+        let revoked = Box::pin(permit.revoked(Operation::AcquireLock.need(&request.name)));
         let guard = tokio::select! {
             biased;
-            acquired = claim.acquire() => acquired.map_err(failed)?,
+            acquired = claim.acquire_unless(revoked) => acquired.map_err(failed)?,
             // The claim keeps its place in the queue for a while. The client asks another node with
             // the same request id.
             () = stopped(self.stopping.clone()), if request.wait_millis > 0 => {

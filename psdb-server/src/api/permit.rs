@@ -14,7 +14,7 @@ use tonic::metadata::MetadataMap;
 
 use super::streams::Messages;
 use super::{Api, failed, timeout_of};
-use crate::access::{Access, Bearer, Owner, Slot};
+use crate::access::{Access, Bearer, Owner, Slot, describe};
 
 /// The user of a request.
 #[derive(Clone)]
@@ -78,7 +78,7 @@ impl Api {
 impl Permit {
     /// Describes the request for the audit log. Only the first description counts.
     pub(super) async fn describe(&self, operation: Operation, subject: &str) {
-        self.describe_as(operation.effect(), operation.audit_text(subject)).await;
+        self.describe_as(operation.effect(), describe(operation, subject, &[])).await;
     }
 
     /// As [`Permit::describe`], with more details than an operation and its subject have.
@@ -101,6 +101,11 @@ impl Permit {
     /// Checks whether the user may do this now, and returns its key.
     pub(super) async fn admit(&self, need: Need<'_>) -> psdb::Result<Option<UserKey>> {
         self.access.admit(&self.bearer, need).await
+    }
+
+    /// Waits until the user may not do this any more, and returns the refusal.
+    pub(super) async fn revoked(&self, need: Need<'_>) -> psdb::Error {
+        self.access.revoked(&self.bearer, need).await
     }
 
     /// The user as the owner of transactions, if it may send requests now.

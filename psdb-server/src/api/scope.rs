@@ -18,6 +18,7 @@ use super::open_transactions::Call;
 use super::permit::{Needs, Permit};
 use super::streams::Messages;
 use super::{Answer, Api, failed};
+use crate::access::describe;
 
 /// A client for one request. Keep it until the request is answered.
 pub(super) struct Scope {
@@ -88,7 +89,9 @@ impl Api {
         &'a self,
         request: &'a Request<impl Targeted>,
     ) -> BoxFuture<'a, Result<Scope, Status>> {
-        self.admit_to(request.get_ref().target(), self.permit(request))
+        let (target, details) = (request.get_ref().target(), request.get_ref().details());
+        let action = describe(target.operation, target.subject, &details);
+        self.admit_to(target, action, self.permit(request))
     }
 
     /// The part of [`Api::admit`] that is compiled once for all types of requests.
@@ -96,11 +99,12 @@ impl Api {
     fn admit_to<'a>(
         &'a self,
         target: Target<'a>,
+        action: String,
         permit: Permit,
     ) -> BoxFuture<'a, Result<Scope, Status>> {
         Box::pin(async move {
             permit.note_transaction(target.transaction);
-            permit.describe(target.operation, target.subject).await;
+            permit.describe_as(target.operation.effect(), action).await;
             self.scope_of(target, &permit).await.map_err(failed)
         })
     }

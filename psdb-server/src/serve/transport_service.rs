@@ -20,7 +20,7 @@ use futures_util::Stream;
 use psdb::env::Instant;
 use psdb::proto::internal as proto;
 use psdb::proto::internal::transport_service_server::TransportService;
-use psdb::protocol::{Framed as _, Need, Reply};
+use psdb::protocol::{Framed as _, Need, Reply, need_of_lock};
 use psdb::transport::{BoxFuture, Message, PROTOCOL, Service, VERSION, check_protocol};
 use psdb::wire::{node_entry, status};
 use psdb::{Address, Error, GroupId};
@@ -31,7 +31,7 @@ use super::exchange::{self, refused};
 use super::target::Target;
 use super::under_way::UnderWay;
 use super::waiting_message::WaitingMessage;
-use crate::access::{Access, Bearer, Checked, write_refusal};
+use crate::access::{Access, Bearer, Checked, WaitingClaim, write_refusal};
 use crate::metrics::Counts;
 use crate::tls::Caller;
 
@@ -111,9 +111,16 @@ impl NodeService {
         message.timeout_millis -= waited;
 
         let waiting = WaitingMessage::new(&message);
-        let result = match self.begin(message).await {
+        let to = Address::from(message.to.as_str());
+        let result = match self.begin(&to, message).await {
             Ok((answer, checked)) => {
-                let answered = waiting.wait(answer, &self.stopping).await;
+                let answered = waiting.wait(answer, &self.stopping);
+                let answered = match (&self.access, &checked.claim) {
+                    (Some(access), Some(claim)) => {
+                        Box::pin(self.unless_revoked(access, &to, claim, answered)).await
+                    }
+                    _ => answered.await,
+                };
                 self.finish(answered, &checked).await
             }
             Err(refusal) => refusal,
@@ -121,9 +128,30 @@ impl NodeService {
         proto::Reply { id, result: Some(result) }
     }
 
+    /// Waits for the answer to a claim. Withdraws the claim if its user loses the right first.
+    async fn unless_revoked(
+        &self,
+        access: &Access,
+        to: &Address,
+        claim: &WaitingClaim,
+        answered: impl Future<Output = proto::reply::Result>,
+    ) -> proto::reply::Result {
+        let refusal = tokio::select! {
+            biased;
+            refusal = access.revoked(&self.bearer, need_of_lock(&claim.lock)) => refusal,
+            answered = answered => return answered,
+        };
+        // If this fails, the claim loses its place because its client does not ask any more.
+        if let Ok(withdrawn) = self.target.clone().handle(to, claim.withdrawal.clone()) {
+            let _answer = withdrawn.await;
+        }
+        failed(refusal)
+    }
+
     /// Counts a message, checks whether the user may send it, and passes it to the core.
     async fn begin(
         &self,
+        to: &Address,
         message: proto::Message,
     ) -> Result<(BoxFuture<'static, Result<Bytes, String>>, Checked), proto::reply::Result> {
         let service = match message.service() {
@@ -137,7 +165,6 @@ impl NodeService {
         };
         self.counts.traffic.count(service, message.body.len());
 
-        let to = Address::from(message.to);
         let mut message = Message {
             service,
             group: GroupId(message.group),
@@ -156,7 +183,7 @@ impl NodeService {
             }
             None => Checked::default(),
         };
-        let answer = self.target.clone().handle(&to, message).map_err(refused)?;
+        let answer = self.target.clone().handle(to, message).map_err(refused)?;
         Ok((answer, checked))
     }
 

@@ -1,5 +1,6 @@
 //! Proves that the audit log has one line for each refused stream, with the code that its caller
-//! got: also if the refusal comes in the middle of the stream.
+//! got: also if the refusal comes in the middle of the stream. Also proves that lines name their
+//! targets.
 
 use std::time::Duration;
 
@@ -144,4 +145,49 @@ async fn the_stream_of_a_rust_client_whose_token_is_revoked_has_its_line() {
     reader.list_databases().await.expect_err("the token was revoked");
     let lines = lines(&served, "Exchange").await;
     assert!(lines[0].contains("result=\"UNAUTHENTICATED\""), "{lines:?}");
+}
+
+#[tokio::test]
+async fn lines_name_their_targets_and_keep_texts_inside_the_action() {
+    let served = Served::start_with(&["--audit", "writes"]).await;
+    let channel = channel(&served.address).await;
+    let forged = "w9\" result=\"OK\"\n".to_owned() + &"x".repeat(5_000);
+    // Each of these requests begins with one or two texts.
+    let named = |first: &str, second: &str| {
+        let mut body = Vec::new();
+        for (number, text) in [(1, first), (2, second)].into_iter().filter(|it| !it.1.is_empty()) {
+            prost::encoding::string::encode(number, &text.to_owned(), &mut body);
+        }
+        Bytes::from(body)
+    };
+    for (path, body, target) in [
+        ("ClusterService/DrainWorker", named(&forged, ""), "w9"),
+        ("ClusterService/RemoveWorker", named("w9", ""), "w9"),
+        ("ClusterService/AddMaster", named(&forged, "far:1"), "far:1"),
+        ("ClusterService/RemoveMaster", named("m9", ""), "m9"),
+        ("DatabaseService/DeleteIndex", named("films", "by_year"), "by_year"),
+        ("DatabaseService/DeleteRule", named("films", "has_year"), "has_year"),
+        ("AccessService/GrantRight", named("ada", "owner"), "ada"),
+        ("LockService/AcquireLock", named("films/import", ""), "films/import"),
+    ] {
+        call(&channel, &format!("/psdb.v1.{path}"), &body, Some(&served.tokens[0])).await;
+        let lines = lines(&served, path.split_once('/').expect("a method").1).await;
+        assert!(lines[0].contains(target) && lines[0].contains("PERMISSION_DENIED"), "{lines:?}");
+        assert!(!lines[0].contains("result=\"OK\""), "{lines:?}");
+    }
+
+    let admin = client(&served, 3).await;
+    let films = admin.create_database("films").await.expect("creates");
+    films.set_rule("has_title", "lambda d: 'title' in d").await.expect("sets");
+    let _held = admin.lock("films/export").acquire().await.expect("it is free");
+    client(&served, 1).await.database("films").insert_one(&json!({})).await.expect_err("reads");
+    for (action, target) in
+        [("Redefine", "has_title"), ("AcquireLock", "films/export"), ("write database", "'films'")]
+    {
+        eventually(target, Duration::from_secs(20), || async {
+            let lines = lines(&served, action).await;
+            if lines.iter().any(|line| line.contains(target)) { Ok(()) } else { Err(lines) }
+        })
+        .await;
+    }
 }

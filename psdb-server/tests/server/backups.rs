@@ -153,6 +153,10 @@ async fn a_backup_without_users_is_partial() {
         assert_eq!([written.is_partial, verified.is_partial, restored.is_partial], [is_partial; 3]);
         assert_eq!(restored.documents, 1);
     }
+
+    reader.backup_to(&saved).await.expect("it may read all");
+    let pruned = Cluster::prune_backups(&saved).keep(1).await.expect("prunes");
+    assert_eq!(pruned.kept, [3, 4], "the last backup with users stays");
 }
 
 /// A restore fails without its documents. An operator sees that, but may not delete databases.
@@ -174,6 +178,44 @@ async fn only_an_administrator_abandons_a_restore() {
         assert!(refusal.to_string().contains("'admin' for all databases"), "{refusal}");
     }
     assert_eq!(owner.abandon_restore().await, Ok(Some(vec!["notes".to_owned()])));
+}
+
+/// The administrator of one database restores, continues and abandons only that one.
+#[tokio::test(flavor = "multi_thread")]
+async fn the_administrator_of_a_database_restores_it() {
+    let (cluster, client) = with_one_note().await;
+    let [saved, broken] = ["saved", "broken"].map(|name| cluster.directory().join(name));
+    let old = Cluster::memory().await.expect("opens");
+    for name in ["films", "notes"] {
+        let database = old.client().create_database(name).index("n").await.expect("creates");
+        database.set_rule("n", "lambda d: d['n'] > 0").await.expect("sets");
+        database.insert_one(&json!({"n": 1})).await.expect("inserts");
+    }
+    old.client().backup_to(&saved).await.expect("writes");
+    client.backup_to(&broken).await.expect("writes");
+    let single = user(&cluster, "single", &["admin:notes"]).await;
+    let writer = user(&cluster, "writer", &["write:notes", "admin:films"]).await;
+
+    client.delete_database("notes").await.expect("deletes");
+    for (user, names) in [(&single, &[][..]), (&single, &["films"]), (&writer, &["notes"])] {
+        let refusal = user.restore_from(&saved).databases(names.iter().copied()).await;
+        let refusal = refusal.expect_err("it lacks a right").to_string();
+        assert!(refusal.contains("needs the right 'admin"), "{names:?}: {refusal}");
+    }
+
+    lose_documents(&broken);
+    single.restore_from(&broken).databases(["notes"]).await.expect_err("a file is missing");
+    let problems = client.status().await.expect("answers").problems;
+    assert!(problems.contains(&Problem::UnfinishedRestore { databases: vec!["notes".into()] }));
+    let refusal = client.backup_to(&broken).await.expect_err("it would lack documents");
+    assert!(refusal.to_string().contains("database 'notes'"), "{refusal}");
+    writer.abandon_restore().await.expect_err("it is not its restore");
+    assert_eq!(single.abandon_restore().await, Ok(Some(vec!["notes".to_owned()])));
+
+    single.restore_from(&saved).databases(["notes"]).await.expect("restores");
+    assert_eq!(documents(&single).await, documents(&old.client()).await);
+    assert!(single.lock("notes").acquire().await.expect("it is free").token() > 1 << 40);
+    client.backup_to(&broken).await.expect("no restore is unfinished");
 }
 
 /// A node of 0.1.1 would show a database of PSDB's own to users, so there is none while it runs.
@@ -200,12 +242,16 @@ async fn a_restore_beside_a_node_of_0_1_1_has_its_note_where_that_release_looks(
 /// Deletes the database `notes`, and restores it from a backup that has lost its documents.
 async fn fail_to_restore(client: &Client, saved: &Path) {
     client.delete_database("notes").await.expect("deletes");
+    lose_documents(saved);
+    client.restore_from(saved).await.expect_err("a file is missing");
+}
+
+fn lose_documents(saved: &Path) {
     for file in fs::read_dir(saved).expect("lists").map(|file| file.expect("lists")) {
         if file.file_name().to_string_lossy().starts_with("documents-") {
             fs::remove_file(file.path()).expect("removes");
         }
     }
-    client.restore_from(saved).await.expect_err("a file is missing");
 }
 
 fn mode(path: &Path) -> u32 {

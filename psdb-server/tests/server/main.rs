@@ -24,6 +24,7 @@
 //! - `addresses` proves that workers can start at other addresses.
 //! - `releases` proves that a new cluster has all features, and that each node shows its release.
 //! - `metrics` proves that Prometheus can read the state of a node.
+//! - `revoking` proves that a wait for a lock ends with its right.
 //! - `rights` proves who may do what, for every call and every message.
 //! - `idempotency_keys` proves that the key of a write is its user's own, also across an upgrade.
 //! - `tokens` proves that a token makes nothing that outlives it.
@@ -76,6 +77,7 @@ mod program;
 mod python;
 mod querying;
 mod releases;
+mod revoking;
 mod rights;
 mod rolling_membership;
 mod securing;

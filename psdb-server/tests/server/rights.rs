@@ -420,7 +420,18 @@ fn master_messages() -> Vec<(MasterRequest, &'static str)> {
         (MasterRequest::ListWorkers, "cluster"),
         (MasterRequest::ListMasters, "cluster"),
         (MasterRequest::ListShards, "all"),
-        (MasterRequest::ListOwnDatabases, "cluster"),
+        (MasterRequest::ListOwnDatabases, "all"),
+        (MasterRequest::Lock(LockRequest::GetMark), "all"),
+        (MasterRequest::Lock(LockRequest::SkipTokens { floor: 0, database: None }), ""),
+        (
+            MasterRequest::Lock(LockRequest::SkipTokens { floor: 0, database: Some(name()) }),
+            "admin",
+        ),
+        (
+            MasterRequest::Lock(LockRequest::Withdraw { request: request(), name: name() }),
+            "write admin",
+        ),
+        (MasterRequest::Access(AccessRequest::RightsOn { database: name() }), "read write admin"),
         (MasterRequest::Lock(release), "write admin"),
         (MasterRequest::Lock(LockRequest::List), "all"),
         (MasterRequest::Introduce(introduction), ""),
@@ -512,8 +523,9 @@ fn shard_messages(database: DatabaseId) -> Vec<(ShardRequest, &'static str)> {
         (ShardRequest::HandOver { to: NodeId(0) }, ""),
         (ShardRequest::TakeOver, ""),
         (ShardRequest::IndexBefore { age: Duration::ZERO }, "all"),
-        // A backup needs the right to read all databases, also if it has only this one.
-        (ShardRequest::Snapshot { handle: 6, databases: vec![database], saved: Vec::new() }, ""),
+        // The totals of one database are for its readers, the blocks for those of all databases.
+        (ShardRequest::Snapshot { handle: 6, databases: vec![database], saved: vec![] }, readers),
+        (ShardRequest::Snapshot { handle: 8, databases: vec![database; 2], saved: vec![] }, ""),
         (ShardRequest::NextBlocks { handle: 6, cursor: 1, known: Vec::new() }, ""),
         (ShardRequest::Change { request: request_id(), database, change }, "write admin"),
         (ShardRequest::Lookups(Lookups { database, shards: vec![], lookups: vec![] }), readers),

@@ -7,7 +7,7 @@ use std::time::Duration;
 use crate::client::Client;
 use crate::protocol::{
     AccessChange, AccessRequest, AccessResponse, AccessRules, MasterRequest, MasterResponse,
-    NodeProblem,
+    NodeProblem, Right,
 };
 use crate::types::{DatabaseId, Error, Result};
 
@@ -67,6 +67,24 @@ impl Client {
             Ok(_) => Err(Error::unexpected_response("the masters")),
             // Masters of an earlier release cannot read the request, and have no users.
             Err(Error::InvalidRequest { .. }) if known == 0 => Ok(None),
+            Err(error) => Err(error),
+        }
+    }
+
+    /// Returns the rights that name a database, each with its user. They remain when the database
+    /// is deleted, and apply to a new one of this name.
+    ///
+    /// A user without the right `cluster` gets only its own. The list is empty while a node is of
+    /// release 0.1.1.
+    ///
+    /// # Errors
+    ///
+    /// [`Error::PermissionDenied`] without a right for the database, [`Error::Unavailable`].
+    pub async fn rights_on(&self, database: &str) -> Result<Vec<(String, Right)>> {
+        match self.ask_about_access(AccessRequest::RightsOn { database: database.into() }).await {
+            Ok(AccessResponse::Rights(rights)) => Ok(rights),
+            Ok(_) => Err(Error::unexpected_response("the masters")),
+            Err(Error::InvalidRequest { .. }) => Ok(Vec::new()),
             Err(error) => Err(error),
         }
     }

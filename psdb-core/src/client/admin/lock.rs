@@ -17,6 +17,7 @@ use crate::client::route::write_id::WriteId;
 use crate::protocol::{
     LockInfo, LockLease, LockRequest, LockResponse, MasterRequest, MasterResponse,
 };
+use crate::transport::BoxFuture;
 use crate::types::{
     Error, Outcome, RequestId, Result, Timestamp, validate_lock_holder, validate_lock_name,
     validate_lock_ttl, validate_lock_wait,
@@ -157,6 +158,16 @@ impl Lock {
     /// and durations beyond their limits, [`Error::Unavailable`] when no master answers in time. If
     /// the outcome of an error is unknown, the lock may be held until the lease ends.
     pub async fn acquire(&self) -> Result<LockGuard> {
+        self.acquire_unless(Box::pin(std::future::pending())).await
+    }
+
+    /// As [`Lock::acquire`], for a node whose user can lose its right while it waits.
+    ///
+    /// # Errors
+    ///
+    /// Also the error of `refusal`, if that comes first. The claim is then withdrawn.
+    #[cfg_attr(not(psdb_internals), doc(hidden))]
+    pub async fn acquire_unless(&self, refusal: BoxFuture<'_, Error>) -> Result<LockGuard> {
         self.client.scope.check_alone("acquiring a lock")?;
         validate_lock_name(&self.name)?;
         self.holder.as_deref().map_or(Ok(()), validate_lock_holder)?;
@@ -164,12 +175,26 @@ impl Lock {
         validate_lock_wait(self.wait)?;
 
         let mut id = self.client.router.masters_write_id(self.client.named);
-        match self.claim(&id).await {
+        let refusal = tokio::select! {
+            biased;
+            refusal = refusal => refusal,
+            answer = self.claim_in_session(&mut id) => return answer,
+        };
+
+        let withdraw = LockRequest::Withdraw { request: id.request, name: self.name.clone() };
+        if let Err(error) = self.client.ask(&id.owned(MasterRequest::Lock(withdraw))).await {
+            tracing::warn!(lock = self.name, %error, "a claim was not withdrawn");
+        }
+        Err(refusal)
+    }
+
+    async fn claim_in_session(&self, id: &mut WriteId<'_>) -> Result<LockGuard> {
+        match self.claim(id).await {
             // The masters do not know this client's session (any more). They look for the claim
             // first, so no claim of an earlier attempt exists, and a new id is safe.
             Err(Error::SessionEvicted { horizon, .. }) => {
                 id.renew(horizon);
-                self.claim(&id).await
+                self.claim(id).await
             }
             answer => answer,
         }

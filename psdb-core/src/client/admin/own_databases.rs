@@ -6,13 +6,13 @@
 //! **See also:** `types::own_database`, which names them.
 
 use crate::client::{Client, Database};
-use crate::protocol::{MasterRequest, MasterResponse};
+use crate::protocol::{DatabaseInfo, MasterRequest, MasterResponse};
 use crate::types::{Error, Feature, GroupId, OwnDatabase, Result};
 
 impl Client {
     /// One of PSDB's own databases, which need not exist yet; nothing is sent.
-    pub(crate) fn own_database(&self, own: OwnDatabase) -> Database {
-        self.database(own.name()).into_own()
+    pub(crate) fn own_database(&self, own: OwnDatabase<'_>) -> Database {
+        self.database(&own.name()).into_own()
     }
 
     /// Creates one of PSDB's own databases, unless it exists.
@@ -21,10 +21,14 @@ impl Client {
     ///
     /// [`Error::InvalidName`] when the leading master is of a release that does not know it,
     /// [`Error::NotReady`] while another node is, [`Error::Unavailable`].
-    pub(crate) async fn create_own_database(&self, own: OwnDatabase, shards: u32) -> Result<()> {
+    pub(crate) async fn create_own_database(
+        &self,
+        own: OwnDatabase<'_>,
+        shards: u32,
+    ) -> Result<()> {
         let request = |request| MasterRequest::CreateDatabase {
             request,
-            name: own.name().to_owned(),
+            name: own.name(),
             indexes: Vec::new(),
             shards: Some(shards),
             deny_full_scan: false,
@@ -40,21 +44,26 @@ impl Client {
     }
 
     /// Deletes one of PSDB's own databases, if it exists.
-    pub(crate) async fn delete_own_database(&self, own: OwnDatabase) -> Result<()> {
-        match self.delete_any_database(own.name()).await {
+    pub(crate) async fn delete_own_database(&self, own: OwnDatabase<'_>) -> Result<()> {
+        match self.delete_any_database(&own.name()).await {
             Err(error) if error.is_not_found() => Ok(()),
             deleted => deleted,
         }
     }
 
-    /// Whether one of PSDB's own databases exists. This needs the right `cluster`.
-    pub(crate) async fn has_own_database(&self, own: OwnDatabase) -> Result<bool> {
+    /// Those of PSDB's own databases that this client may see.
+    ///
+    /// # Errors
+    ///
+    /// [`Error::Unavailable`] when no master answers in time.
+    #[cfg_attr(not(psdb_internals), doc(hidden))]
+    pub async fn own_databases(&self) -> Result<Vec<DatabaseInfo>> {
         let deadline = self.router.deadline(self.timeout);
         if !self.router.supports(GroupId::METADATA, Feature::OwnDatabases, deadline).await? {
-            return Ok(false);
+            return Ok(Vec::new());
         }
         match self.ask(&MasterRequest::ListOwnDatabases).await? {
-            MasterResponse::Databases(found) => Ok(found.iter().any(|it| it.name == own.name())),
+            MasterResponse::Databases(found) => Ok(found),
             _ => Err(Error::unexpected_response("the masters")),
         }
     }

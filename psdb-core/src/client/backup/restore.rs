@@ -1,13 +1,14 @@
 //! Restores databases from a backup, into a cluster with any number of nodes and shards.
 //!
 //! ```text
-//! 1. note in the cluster which backup is being restored (`unfinished_restore`)
-//! 2. create the databases with their indexes and settings
-//! 3. write the documents, exactly as they were, each to the shard where it now belongs
-//! 4. compare counts and digests with the backup
-//! 5. set the unique indexes and the rules, and then expiry
-//! 6. add the users that are missing
-//! 7. delete the note, and then refuse requests without a user if the old cluster did
+//! 1. let fencing tokens continue above those of the old cluster (`saved_tokens`)
+//! 2. note in the cluster which backup is being restored (`unfinished_restore`)
+//! 3. create the databases with their indexes and settings
+//! 4. write the documents, exactly as they were, each to the shard where it now belongs
+//! 5. compare counts and digests with the backup
+//! 6. set the unique indexes and the rules, and then expiry
+//! 7. add the users that are missing
+//! 8. delete the note, and then refuse requests without a user if the old cluster did
 //! ```
 //! The note also says how many blocks are done. So a restore that was interrupted continues there.
 //! Some documents may then be written twice, which changes nothing ([`WriteOp::Restore`]).
@@ -25,6 +26,7 @@ use bytes::Bytes;
 use futures_util::future::{join, try_join_all};
 
 use super::save::{BackupProgress, Report};
+use super::saved_tokens;
 use super::saved_users::{self, UsersLeftOut};
 use super::snapshot::ShardSnapshot;
 use super::unfinished_restore::{Note, UnfinishedRestore, denied_as};
@@ -84,6 +86,9 @@ pub struct RestoreSummary {
     pub constraints_left_out: Vec<String>,
     /// Whether requests without a user are refused since this restore.
     pub requires_users: bool,
+    /// Whether later fencing tokens exceed those of the backup's cluster. Only a node of release
+    /// 0.1.1 prevents that.
+    pub continues_lock_tokens: bool,
     /// How long it took.
     pub took: Duration,
 }
@@ -97,6 +102,8 @@ impl Client {
     /// no users, requests without a user are then refused as before. This needs the right
     /// `cluster`. An embedded database has no users, and leaves them out.
     ///
+    /// Locks are not restored, but later fencing tokens exceed those of the backup's cluster.
+    ///
     /// No database may have the name of one that is restored. A restore that was interrupted
     /// continues when this is called again, or is abandoned with [`Client::abandon_restore`]. Until
     /// then [`Client::status`] reports it, and backups are refused.
@@ -107,7 +114,7 @@ impl Client {
     /// damaged, [`Error::NewerFormat`] when a newer PSDB has written it, [`Error::InvalidRequest`]
     /// when the directory has no backup, [`Error::NotReady`] when another restore is not complete
     /// or a worker is of an older release, [`Error::PermissionDenied`] without the right `admin`
-    /// for all databases, and errors of writes.
+    /// for all databases or for the only one in [`Restore::databases`], and errors of writes.
     pub fn restore_from(&self, directory: impl AsRef<Path>) -> Restore {
         Restore {
             client: self.for_many_writes(),
@@ -170,22 +177,34 @@ impl Restore {
         let env = self.client.router.env();
         let begun = env.instant();
         let (disk, path, number) = (self.disk.clone(), self.directory.clone(), self.number);
-        let SavedBackup { manifest, is_partial } =
-            env.blocking(move || backup::read(&*disk, &path, number)).await?;
+        let (saved, _held) = env.blocking(move || backup::hold(&*disk, &path, number)).await?;
+        let SavedBackup { manifest, is_partial, .. } = &saved;
 
-        let databases = self.chosen(&manifest)?;
+        let databases = self.chosen(manifest)?;
         let names: Vec<String> = databases.iter().map(|database| database.name.clone()).collect();
         names.iter().try_for_each(|name| validate_database_name(name))?;
         let is_whole = self.databases.is_empty();
         let users = if is_whole { manifest.users.clone() } else { SavedUsers::default() };
         let requires_users = saved_users::will_be_required(&self.client, &users).await?;
-        let note = Note::new(&manifest, names.clone(), requires_users);
-        let action = "restore a backup: that needs the right 'admin' for all databases";
-        let mut unfinished = self.begin(note).await.map_err(|error| denied_as(action, error))?;
+        let note = Note::new(manifest, names.clone(), requires_users);
+        let single = names.first().filter(|_| !is_whole && names.len() == 1).map(String::as_str);
+        let denied = |error| denied_as(&action_of(single), error);
+        let earlier = self.find_earlier(&note, single).await.map_err(denied)?;
+        let mut continues_lock_tokens =
+            saved_tokens::continue_above(&self.client, &saved, single).await?;
+        let mut unfinished = match earlier {
+            Some(unfinished) => unfinished,
+            None => UnfinishedRestore::begin(&self.client, note, single).await.map_err(denied)?,
+        };
 
         let mut created = Vec::new();
-        if let Err(error) = self.fill(&manifest, &databases, &mut unfinished, &mut created).await {
+        if let Err(error) = self.fill(manifest, &databases, &mut unfinished, &mut created).await {
             return Err(unfinished.failure(error, &created).await);
+        }
+        if !continues_lock_tokens {
+            // The masters of a new cluster may not have heard all workers before.
+            continues_lock_tokens =
+                saved_tokens::continue_above(&self.client, &saved, single).await?;
         }
         let (added, left_out) = saved_users::add(&self.client, &users).await?;
         let requires_users = is_whole && left_out.is_none() && unfinished.note.requires_users;
@@ -199,7 +218,7 @@ impl Restore {
         });
         Ok(RestoreSummary {
             number: manifest.number,
-            is_partial,
+            is_partial: *is_partial,
             databases: names,
             documents: databases.iter().map(|database| database.totals.documents).sum(),
             bytes: databases.iter().map(|database| database.totals.bytes).sum(),
@@ -207,6 +226,7 @@ impl Restore {
             users_left_out: left_out,
             constraints_left_out: pending.collect(),
             requires_users,
+            continues_lock_tokens,
             took: env.instant().elapsed_since(begun),
         })
     }
@@ -288,13 +308,22 @@ impl Restore {
         self.databases.iter().filter(|name| named.insert(*name)).map(find).collect()
     }
 
-    /// Notes that a restore has begun, or finds the note of this restore. Refuses it if a database
-    /// of a user has the name of one that is restored.
-    async fn begin(&self, note: Note) -> Result<UnfinishedRestore> {
-        let found = UnfinishedRestore::find(&self.client).await?;
-        if let Some(other) = &found
-            && (other.note.backup != note.backup || other.note.databases != note.databases)
-        {
+    /// Finds the note of this restore, if it was begun before. Refuses it if another one is not
+    /// complete, or if a database of a user has the name of one that is restored.
+    async fn find_earlier(
+        &self,
+        note: &Note,
+        single: Option<&str>,
+    ) -> Result<Option<UnfinishedRestore>> {
+        if single.is_none() {
+            UnfinishedRestore::check_may_find_all(&self.client).await?;
+        }
+        let mut all = UnfinishedRestore::find(&self.client).await?;
+        let is_same = |other: &UnfinishedRestore| {
+            other.note.backup == note.backup && other.note.databases == note.databases
+        };
+        let found = all.iter().position(is_same).map(|at| all.swap_remove(at));
+        if let (None, Some(other)) = (&found, all.first()) {
             return Err(other.refusal("another restore"));
         }
 
@@ -306,10 +335,7 @@ impl Restore {
                 _ => return Err(Error::DatabaseExists { name: existing.name }),
             }
         }
-        match found {
-            Some(unfinished) => Ok(unfinished),
-            None => UnfinishedRestore::begin(&self.client, note).await,
-        }
+        Ok(found)
     }
 
     /// Creates a database with its indexes and settings, and returns its id; `None` if an earlier
@@ -490,6 +516,16 @@ impl Restore {
 
 /// The place of a restored database.
 type Target = Arc<Route>;
+
+/// What a restore does, with the right that it needs.
+pub(super) fn action_of(single: Option<&str>) -> String {
+    match single {
+        Some(name) => format!("restore database '{name}': that needs the right 'admin:{name}'"),
+        None => "restore a backup: that needs the right 'admin' for all databases; with the right \
+                 for one database, name only that one"
+            .into(),
+    }
+}
 
 /// The indexes among some definitions, none of them unique.
 fn ordinary_indexes(definitions: &[IndexDefinition]) -> Vec<IndexDefinition> {

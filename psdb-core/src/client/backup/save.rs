@@ -27,9 +27,9 @@ use std::time::Duration;
 use futures_util::future::{join_all, try_join_all};
 use tokio::sync::Semaphore;
 
-use super::saved_users;
 use super::snapshot::ShardSnapshot;
 use super::unfinished_restore::{UnfinishedRestore, denied_as};
+use super::{saved_tokens, saved_users};
 use crate::backup::{
     BackupDirectory, DocumentFile, Manifest, Reusable, SavedBackup, SavedBlock, SavedDatabase,
 };
@@ -249,7 +249,10 @@ impl Backup {
             spread: manifest.spread,
             took: Duration::ZERO,
         };
-        env.blocking(move || directory.finish(&SavedBackup { manifest, is_partial })).await?;
+        // No document of the backup has a token that was granted after this.
+        let tokens = saved_tokens::read(&self.client).await?;
+        let backup = SavedBackup { manifest, is_partial, tokens };
+        env.blocking(move || directory.finish(&backup)).await?;
         Ok(summary)
     }
 
@@ -257,10 +260,11 @@ impl Backup {
     /// client that may not read all databases. The masters list only those that it may read.
     async fn check_possible(&self) -> Result<()> {
         let action = "write a backup: that needs the right 'read' for all databases";
-        match UnfinishedRestore::find(&self.client).await {
-            Ok(None) => Ok(()),
-            Ok(Some(unfinished)) => Err(unfinished.refusal("a backup")),
-            Err(error) => Err(denied_as(action, error)),
+        let allowed = UnfinishedRestore::check_may_find_all(&self.client).await;
+        allowed.map_err(|error| denied_as(action, error))?;
+        match UnfinishedRestore::find(&self.client).await?.first() {
+            None => Ok(()),
+            Some(unfinished) => Err(unfinished.refusal("a backup")),
         }
     }
 
@@ -601,6 +605,6 @@ fn saved_database(info: DatabaseInfo, shards: &[SavedShard]) -> SavedDatabase {
 }
 
 /// A number that is different for each cluster, and does not show the key.
-fn cluster_number(key: &PageKey) -> u64 {
+pub(super) fn cluster_number(key: &PageKey) -> u64 {
     digest::hash(key.seal(b"the cluster of a backup").as_bytes())
 }

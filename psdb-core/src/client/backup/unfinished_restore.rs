@@ -4,10 +4,14 @@
 //! keeps the note in an ordinary database `psdb-restore`. Such a note is recognized by its content.
 //! A restore also writes one there while nodes of that release are in the cluster.
 //!
+//! The administrator of a single database may not write there. Its note is in a database of PSDB's
+//! own that belongs to that one name.
+//!
 //! Invariants:
 //! 1. Documents of users are never deleted with the note, whatever their database is called.
 //! 2. A call changes the note only in the version that it knows. So a restore that still runs
 //!    notices when another call continues or abandons it, before it fills a new database.
+//! 3. A note that the administrator of one database can write has no effect on other databases.
 //!
 //! **See also:** `restore`, which continues where the note says.
 
@@ -20,7 +24,7 @@ use crate::client::{Client, Database, Problem, Stored};
 use crate::protocol::{DatabaseInfo, MasterRequest, MasterResponse};
 use crate::sorted::Sort as _;
 use crate::transport::BoxFuture;
-use crate::types::{DatabaseId, DocumentId, Error, OwnDatabase, Result};
+use crate::types::{Code, DatabaseId, DocumentId, Error, OwnDatabase, Result};
 
 /// The ordinary database in which release 0.1.1 keeps the note. Users can have one of this name.
 const ORDINARY_NAME: &str = "psdb-restore";
@@ -60,9 +64,11 @@ pub(crate) struct UnfinishedRestore {
 }
 
 /// The database that has the note.
-#[derive(Clone, Copy)]
+#[derive(Clone, PartialEq, Eq)]
 enum Place {
     Own,
+    /// For the restore of the database of this name only.
+    Of(String),
     Ordinary,
 }
 
@@ -97,19 +103,62 @@ impl Note {
 }
 
 impl Place {
-    fn database(self, client: &Client) -> Database<Stored<Note>> {
+    /// The places that exist and that the client may see.
+    async fn visible(client: &Client) -> Result<Vec<Place>> {
+        let place = |info: &DatabaseInfo| match OwnDatabase::named(&info.name)? {
+            OwnDatabase::Restore => Some(Place::Own),
+            OwnDatabase::RestoreOf(name) => Some(Place::Of(name.to_owned())),
+        };
+        let mut places: Vec<_> = client.own_databases().await?.iter().filter_map(place).collect();
+        if !client.databases_named(&[ORDINARY_NAME.to_owned()]).await?.is_empty() {
+            places.push(Place::Ordinary);
+        }
+        Ok(places)
+    }
+
+    fn own(&self) -> Option<OwnDatabase<'_>> {
         match self {
-            Place::Own => client.own_database(OwnDatabase::Restore).typed(),
-            Place::Ordinary => client.database(ORDINARY_NAME).typed(),
+            Place::Own => Some(OwnDatabase::Restore),
+            Place::Of(name) => Some(OwnDatabase::RestoreOf(name)),
+            Place::Ordinary => None,
         }
     }
 
-    /// Creates the database for a note.
-    async fn create(client: &Client, note: &Note) -> Result<Place> {
-        match client.create_own_database(OwnDatabase::Restore, 1).await {
-            Ok(()) => return Ok(Place::Own),
-            Err(Error::NotReady { .. } | Error::InvalidName { .. }) => {}
-            Err(error) => return Err(error),
+    fn database(&self, client: &Client) -> Database<Stored<Note>> {
+        match self.own() {
+            Some(own) => client.own_database(own).typed(),
+            None => client.database(ORDINARY_NAME).typed(),
+        }
+    }
+
+    /// Reads the restore that has its note here, if there is one.
+    async fn read(&self, client: &Client) -> Result<Option<UnfinishedRestore>> {
+        match self.database(client).get(&DocumentId::from(NOTE)).await {
+            Ok(Some(Stored { value: mut note, version, .. })) if note.is_of_a_restore() => {
+                if let Place::Of(name) = self {
+                    note.databases = vec![name.clone()];
+                    note.requires_users = false;
+                }
+                let (client, place) = (client.clone(), self.clone());
+                Ok(Some(UnfinishedRestore { client, place, note, version }))
+            }
+            // There is no document with this id, or it belongs to a user.
+            Ok(_) | Err(Error::InvalidDocument { .. }) => Ok(None),
+            Err(error) if error.is_not_found() => Ok(None),
+            Err(error) => Err(error),
+        }
+    }
+
+    /// Creates the database for a note. `single` is the database, if the caller has named just one.
+    async fn create(client: &Client, note: &Note, single: Option<&str>) -> Result<Place> {
+        match (client.create_own_database(OwnDatabase::Restore, 1).await, single) {
+            (Ok(()), _) => return Ok(Place::Own),
+            (Err(error), Some(name)) if is_denied(&error) => {
+                client.create_own_database(OwnDatabase::RestoreOf(name), 1).await?;
+                return Ok(Place::Of(name.to_owned()));
+            }
+            (Err(Error::NotReady { .. } | Error::InvalidName { .. }), _) => {}
+            (Err(error), _) => return Err(error),
         }
 
         // Some nodes are of release 0.1.1.
@@ -132,33 +181,39 @@ impl Place {
 }
 
 impl UnfinishedRestore {
-    /// Finds the restore that is not complete, if there is one.
+    /// Refuses a client that may not read all databases. It would not find every restore.
     ///
     /// # Errors
     ///
-    /// [`Error::PermissionDenied`] unless the client may read all databases, whether there is such
-    /// a restore or not: no right for a single database names one of PSDB's own.
-    pub(crate) async fn find(client: &Client) -> Result<Option<UnfinishedRestore>> {
-        for place in [Place::Own, Place::Ordinary] {
-            match place.database(client).get(&DocumentId::from(NOTE)).await {
-                Ok(Some(Stored { value: note, version, .. })) if note.is_of_a_restore() => {
-                    let client = client.clone();
-                    return Ok(Some(UnfinishedRestore { client, place, note, version }));
-                }
-                // There is no document with this id, or it belongs to a user.
-                Ok(_) | Err(Error::InvalidDocument { .. }) => {}
-                Err(error) if error.is_not_found() => {}
+    /// [`Error::PermissionDenied`], whether a restore is unfinished or not: no right for a single
+    /// database names the place of the note.
+    pub(crate) async fn check_may_find_all(client: &Client) -> Result<()> {
+        Place::Own.read(client).await.map(drop)
+    }
+
+    /// Finds the restores that are not complete, as far as the client may read their notes.
+    pub(crate) async fn find(client: &Client) -> Result<Vec<UnfinishedRestore>> {
+        let mut found = Vec::new();
+        for place in Place::visible(client).await? {
+            match place.read(client).await {
+                Ok(unfinished) => found.extend(unfinished),
+                Err(error) if is_denied(&error) => {}
                 Err(error) => return Err(error),
             }
         }
-        Ok(None)
+        Ok(found)
     }
 
-    /// Notes that a restore begins.
-    pub(crate) async fn begin(client: &Client, note: Note) -> Result<UnfinishedRestore> {
+    /// Notes that a restore begins. `single` is its database, if the caller has named just one.
+    pub(crate) async fn begin(
+        client: &Client,
+        note: Note,
+        single: Option<&str>,
+    ) -> Result<UnfinishedRestore> {
         let write = async {
-            let place = Place::create(client, &note).await?;
-            Ok::<_, Error>((place, place.database(client).insert_one(&note).await?.version))
+            let place = Place::create(client, &note, single).await?;
+            let version = place.database(client).insert_one(&note).await?.version;
+            Ok::<_, Error>((place, version))
         };
         let (place, version) = match write.await {
             Ok(written) => written,
@@ -185,7 +240,7 @@ impl UnfinishedRestore {
         if !error.is_not_found() && !matches!(error, Error::VersionConflict { .. }) {
             return error;
         }
-        match UnfinishedRestore::find(&self.client).await {
+        match self.place.read(&self.client).await {
             Ok(Some(now)) if now.version == self.version => error,
             Ok(Some(now)) if !now.note.is_abandoned => overtaken("another call continues it"),
             Ok(_) => match self.delete_empty(created).await {
@@ -216,8 +271,8 @@ impl UnfinishedRestore {
     /// Removes the note.
     pub(crate) async fn end(self) -> Result<()> {
         let client = &self.client;
-        if matches!(self.place, Place::Own) {
-            return client.delete_own_database(OwnDatabase::Restore).await;
+        if let Some(own) = self.place.own() {
+            return client.delete_own_database(own).await;
         }
 
         // Release 0.1.1 also writes its note into a database that a user has created.
@@ -249,11 +304,15 @@ impl UnfinishedRestore {
 
     /// The error of something that has to wait for this restore.
     pub(crate) fn refusal(&self, what: &str) -> Error {
+        let single = match &self.place {
+            Place::Of(name) => format!("database '{name}' from "),
+            Place::Own | Place::Ordinary => String::new(),
+        };
         Error::NotReady {
             what: what.into(),
             reason: format!(
-                "the restore of backup {} is not complete; run it again, or abandon it with 'psdb \
-                 restore --abandon'",
+                "the restore of {single}backup {} is not complete; run it again, or abandon it \
+                 with 'psdb restore --abandon'",
                 self.note.backup
             ),
         }
@@ -267,10 +326,13 @@ impl Client {
     /// Returns the names of the deleted databases, or `None` if no restore is unfinished. Users
     /// that the restore has added stay. If this call is interrupted, call it again.
     ///
+    /// With the right `admin` for all databases it abandons every restore. With that right for one
+    /// database it abandons the restore that such a user has begun for it.
+    ///
     /// # Errors
     ///
-    /// [`Error::PermissionDenied`] without the right `admin` for all databases,
-    /// [`Error::Unavailable`].
+    /// [`Error::PermissionDenied`] if there is no such restore and the user is no administrator of
+    /// all databases, [`Error::Unavailable`].
     ///
     /// # Examples
     ///
@@ -285,59 +347,82 @@ impl Client {
     pub async fn abandon_restore(&self) -> Result<Option<Vec<String>>> {
         self.scope.check_alone("abandoning a restore")?;
         let client = self.for_many_writes();
-        let action = "abandon a restore: that needs the right 'admin' for all databases";
+        let action = "abandon a restore that its user has not begun: that needs the right 'admin' \
+                      for all databases";
         client.abandon().await.map_err(|error| denied_as(action, error))
     }
 
     #[inline(never)]
     fn abandon(&self) -> BoxFuture<'_, Result<Option<Vec<String>>>> {
         Box::pin(async move {
-            // Mark the note first. A restore that still runs then fills no further database.
-            let unfinished = loop {
-                let Some(mut unfinished) = UnfinishedRestore::find(self).await? else {
-                    // A restore may have been interrupted before it wrote its note.
-                    self.delete_own_database(OwnDatabase::Restore).await?;
-                    return Ok(None);
-                };
-                unfinished.note.is_abandoned = true;
-                match unfinished.save().await {
-                    Ok(()) => break unfinished,
-                    Err(error) if error.is_not_found() => return Ok(None),
-                    Err(Error::VersionConflict { .. }) => {}
+            let mut deleted: Option<Vec<String>> = None;
+            for place in Place::visible(self).await? {
+                match self.abandon_in(&place).await {
+                    Ok(Some(names)) => deleted.get_or_insert_default().extend(names),
+                    Ok(None) => {}
+                    Err(error) if is_denied(&error) && place != Place::Ordinary => {}
                     Err(error) => return Err(error),
                 }
-            };
-
-            let mut deleted = Vec::new();
-            for database in self.databases_named(&unfinished.note.databases).await? {
-                let delete = async {
-                    if unfinished.owns(&database).await? {
-                        self.delete_database(&database.name).await?;
-                        deleted.push(database.name.clone());
-                    }
-                    Ok(())
-                };
-                unless_gone(delete.await)?;
             }
-            unfinished.end().await?;
-            Ok(Some(deleted))
+            match deleted {
+                // This refuses a user who cannot know that no restore is unfinished.
+                None => self.abandon_in(&Place::Own).await,
+                deleted => Ok(deleted),
+            }
         })
+    }
+
+    /// Abandons the restore that has its note in `place`.
+    async fn abandon_in(&self, place: &Place) -> Result<Option<Vec<String>>> {
+        // Mark the note first. A restore that still runs then fills no further database.
+        let unfinished = loop {
+            let Some(mut unfinished) = place.read(self).await? else {
+                // A restore may have been interrupted before it wrote its note.
+                if let Some(own) = place.own() {
+                    self.delete_own_database(own).await?;
+                }
+                return Ok(None);
+            };
+            unfinished.note.is_abandoned = true;
+            match unfinished.save().await {
+                Ok(()) => break unfinished,
+                Err(error) if error.is_not_found() => return Ok(None),
+                Err(Error::VersionConflict { .. }) => {}
+                Err(error) => return Err(error),
+            }
+        };
+
+        let mut deleted = Vec::new();
+        for database in self.databases_named(&unfinished.note.databases).await? {
+            let delete = async {
+                if unfinished.owns(&database).await? {
+                    self.delete_database(&database.name).await?;
+                    deleted.push(database.name.clone());
+                }
+                Ok(())
+            };
+            unless_gone(delete.await)?;
+        }
+        unfinished.end().await?;
+        Ok(Some(deleted))
     }
 
     /// The problem for `status`, if a restore is not complete. `timeout` limits the reading of the
     /// note, whose shard may have no leader.
     pub(crate) async fn restore_problem(&self, timeout: Duration) -> Result<Option<Problem>> {
-        // The masters are asked first, so that a user who may not read the note is not refused each
-        // time.
-        let has_own = self.has_own_database(OwnDatabase::Restore).await?;
-        if !has_own && self.databases_named(&[ORDINARY_NAME.to_owned()]).await?.is_empty() {
-            return Ok(None);
+        let mut databases: Option<Vec<String>> = None;
+        for place in Place::visible(self).await? {
+            let names = match place {
+                Place::Of(name) => Some(vec![name]),
+                place => match place.read(&self.with_timeout(timeout)).await {
+                    Ok(found) => found.map(|unfinished| unfinished.note.databases),
+                    Err(_unread) => (place == Place::Own).then(Vec::new),
+                },
+            };
+            if let Some(names) = names {
+                databases.get_or_insert_default().extend(names);
+            }
         }
-
-        let databases = match UnfinishedRestore::find(&self.with_timeout(timeout)).await {
-            Ok(found) => found.map(|unfinished| unfinished.note.databases),
-            Err(_unread) => has_own.then(Vec::new),
-        };
         Ok(databases.map(|databases| Problem::UnfinishedRestore { databases }))
     }
 
@@ -360,6 +445,10 @@ impl Client {
 /// The error of a restore that another call has stopped.
 fn overtaken(reason: &str) -> Error {
     Error::NotReady { what: "this restore".into(), reason: reason.into() }
+}
+
+fn is_denied(error: &Error) -> bool {
+    error.code() == Code::PermissionDenied
 }
 
 /// Accepts that another call has deleted a database first.

@@ -44,7 +44,7 @@ use std::time::Duration;
 use rand::rngs::SmallRng;
 use rand::{Rng, SeedableRng};
 
-use super::disk::{Counters, Disk, DiskStats, File, OpenMode, Space};
+use super::disk::{Counters, Disk, DiskStats, File, OpenMode, Sharing, Space};
 use super::lock::{Mutex, MutexGuard, before_io, rank};
 use crate::sorted::{SortedMap, SortedSet};
 use directory::{Directory, Node};
@@ -85,7 +85,8 @@ struct Shared {
 
 struct State {
     directories: SortedMap<PathBuf, Directory>,
-    locks: SortedSet<PathBuf>,
+    /// Each lock that is held.
+    locks: Vec<(PathBuf, Sharing)>,
     faults: Faults,
     rng: SmallRng,
     /// Grows with every power loss. An open file works only in the generation in which it was
@@ -128,7 +129,7 @@ impl SimDisk {
         let roots = ["", ".", "/"];
         let state = State {
             directories: roots.iter().map(|root| (root.into(), Directory::default())).collect(),
-            locks: SortedSet::new(),
+            locks: Vec::new(),
             faults: Faults::default(),
             rng: SmallRng::seed_from_u64(seed),
             generation: 0,
@@ -238,6 +239,17 @@ impl SimDisk {
     /// Turns the disk on again after a fault has cut the power.
     pub fn power_on(&self) {
         self.lock_state().off = false;
+    }
+
+    fn take_lock(&self, path: &Path, sharing: Sharing) -> io::Result<Box<dyn Send + Sync>> {
+        let mut state = self.live_state()?;
+        let mut held = state.locks.iter().filter(|(locked, _)| locked == path);
+        if held.any(|(_, other)| [sharing, *other].contains(&Sharing::Exclusive)) {
+            return Err(io::ErrorKind::WouldBlock.into());
+        }
+        state.locks.push((path.to_owned(), sharing));
+        let generation = state.generation;
+        Ok(Box::new(LockGuard { disk: self.clone(), path: path.to_owned(), generation }))
     }
 
     fn lock_state(&self) -> MutexGuard<'_, State, rank::SimDisk> {
@@ -450,12 +462,12 @@ impl Disk for SimDisk {
     }
 
     fn lock(&self, path: &Path) -> io::Result<Box<dyn Send + Sync>> {
-        let mut state = self.live_state()?;
-        if !state.locks.insert(path.to_owned()) {
-            return Err(io::ErrorKind::WouldBlock.into());
-        }
-        let generation = state.generation;
-        Ok(Box::new(LockGuard { disk: self.clone(), path: path.to_owned(), generation }))
+        self.take_lock(path, Sharing::Exclusive)
+    }
+
+    fn lock_existing(&self, path: &Path, sharing: Sharing) -> io::Result<Box<dyn Send + Sync>> {
+        self.live_state()?.find(path)?;
+        self.take_lock(path, sharing)
     }
 
     fn space(&self, path: &Path) -> io::Result<Space> {
@@ -496,8 +508,10 @@ struct LockGuard {
 impl Drop for LockGuard {
     fn drop(&mut self) {
         let mut state = self.disk.lock_state();
-        if state.generation == self.generation {
-            state.locks.remove(&self.path);
+        if state.generation == self.generation
+            && let Some(at) = state.locks.iter().position(|(locked, _)| *locked == self.path)
+        {
+            state.locks.swap_remove(at);
         }
     }
 }

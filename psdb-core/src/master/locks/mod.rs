@@ -33,7 +33,9 @@ use crate::env::Instant;
 use crate::metadata::{
     ClaimState, Command, LockAnswer, LockCommand, Metadata, PRESENCE_MILLIS, Response,
 };
-use crate::protocol::{LockClaim, LockInfo, LockLease, LockRequest, LockResponse, RequestOwner};
+use crate::protocol::{
+    LockClaim, LockInfo, LockLease, LockRequest, LockResponse, RequestOwner, TokenMark, clock_floor,
+};
 use crate::raft::{ProposeError, ScopedId};
 use crate::types::{
     Error, Feature, Term, Timestamp, validate_lock_holder, validate_lock_name, validate_lock_ttl,
@@ -131,7 +133,26 @@ impl Core {
                 };
                 Ok(LockResponse::Locks(metadata.locks().map(with_dates).collect()))
             }
+            LockRequest::GetMark => Ok(self.token_mark()),
+            LockRequest::SkipTokens { floor, database } => {
+                check_floor(floor, database.is_some().then(|| self.env.now()))?;
+                self.require(Feature::TokenFloors, timeout).await?;
+                self.change_locks(None, LockCommand::SkipTokens { floor }, timeout).await?;
+                Ok(self.token_mark())
+            }
+            LockRequest::Withdraw { request, name } => {
+                validate_lock_name(&name)?;
+                self.require(Feature::Withdrawals, timeout).await?;
+                let claim = self.claim_of(metadata, &name, &scoped(request));
+                self.change_locks(None, LockCommand::Withdraw { name, claim }, timeout).await?;
+                Ok(LockResponse::Released)
+            }
         }
+    }
+
+    fn token_mark(&self) -> LockResponse {
+        let token = self.group.state().last_lock_token();
+        LockResponse::Mark(TokenMark { token, time: self.env.now() })
     }
 
     /// The claim that a request makes to the lock `name`. It belongs to the request's user, unless
@@ -291,6 +312,16 @@ impl Core {
     fn with_date(&self, lease: LockLease) -> LockLease {
         LockLease { expires_at: self.date(lease.expires_at), ..lease }
     }
+}
+
+/// Checks a floor for tokens. It must not be ahead of the clock, if one is given.
+fn check_floor(floor: u64, clock: Option<Timestamp>) -> Result<(), Error> {
+    let highest = clock.map_or(TokenMark::HIGHEST_FLOOR, clock_floor);
+    if floor <= highest {
+        return Ok(());
+    }
+    let reason = format!("fencing tokens cannot skip to {floor}; the limit is {highest}");
+    Err(Error::InvalidRequest { reason })
 }
 
 /// The error of a request whose claim was proposed.

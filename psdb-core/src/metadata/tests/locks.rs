@@ -35,6 +35,8 @@ pub(crate) fn lock_command() -> impl Strategy<Value = LockCommand> {
             .prop_map(|(name, token, ttl_millis)| LockCommand::Renew { name, token, ttl_millis }),
         2 => (name(), 0..12_u64).prop_map(|(name, token)| LockCommand::Release { name, token }),
         2 => Just(LockCommand::Expire),
+        1 => (0..12_u64).prop_map(|floor| LockCommand::SkipTokens { floor }),
+        1 => (name(), claim()).prop_map(|(name, claim)| LockCommand::Withdraw { name, claim }),
     ]
 }
 
@@ -146,6 +148,12 @@ impl Model {
                     *stand = ClaimModel::Over;
                     self.pass_on(name, now);
                 }
+            }
+            LockCommand::SkipTokens { floor } => self.tokens = self.tokens.max(*floor),
+            LockCommand::Withdraw { name, claim } => {
+                self.end_overdue(name, now);
+                self.claims.retain(|(at, known, ..)| (at, known) != (name, claim));
+                self.pass_on(name, now);
             }
             LockCommand::Expire => {
                 // The lock with the earliest end comes first, since that decides the order of the

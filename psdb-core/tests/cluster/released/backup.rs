@@ -44,4 +44,8 @@ async fn a_backup_of_16d7c18_is_restored() {
         check_database(&client.database(database), &lines(&expected, database)).await;
     }
     check_definitions(&client, &expected).await;
+
+    // That release counted its fencing tokens from 1, and did not save the last one.
+    let token = client.lock("nightly").acquire().await.expect("it is free").token();
+    assert!((1 << 40..1 << 53).contains(&token), "{token}");
 }

@@ -1,0 +1,69 @@
+//! The fencing tokens of backups: reads the last one, and lets another cluster continue above it.
+//!
+//! Documents keep the highest token that they have seen, and so may anything else that a lock
+//! protects. A cluster that started at 1 again would be refused by them, and old holders would not.
+//!
+//! **See also:** `protocol/token_floor.rs`, which computes where tokens continue.
+
+use super::restore::action_of;
+use super::save::cluster_number;
+use super::unfinished_restore::denied_as;
+use crate::backup::SavedBackup;
+use crate::client::Client;
+use crate::protocol::{
+    LockRequest, LockResponse, MasterRequest, MasterResponse, TokenMark, clock_floor,
+};
+use crate::types::{Error, Result};
+
+/// Reads the mark for a backup; `None` if the cluster still counts from 1.
+pub(super) async fn read(client: &Client) -> Result<Option<TokenMark>> {
+    Ok(last(client).await?.filter(|mark| mark.token >= TokenMark::BEYOND_COUNTED))
+}
+
+/// Lets the cluster continue above all tokens of the cluster of a backup. Returns `false` if a node
+/// of an earlier release prevents that.
+///
+/// `single` is the restored database, if the caller has named just one.
+pub(super) async fn continue_above(
+    client: &Client,
+    backup: &SavedBackup,
+    single: Option<&str>,
+) -> Result<bool> {
+    let router = &client.router;
+    let key = router.page_key(router.deadline(client.timeout)).await?;
+    let present = last(client).await?;
+    let has_gone_back = backup.tokens.zip(present).is_some_and(|(old, new)| new.token < old.token);
+    if cluster_number(&key) == backup.manifest.cluster && !has_gone_back {
+        return Ok(true);
+    }
+    let Some(present) = present else { return Ok(false) };
+
+    let counted = TokenMark { token: TokenMark::BEYOND_COUNTED, time: backup.manifest.began_at };
+    let floor = backup.tokens.unwrap_or(counted).floor(present.time);
+    if floor <= present.token {
+        return Ok(true);
+    }
+
+    let is_ahead = floor > clock_floor(present.time);
+    let database = single.filter(|_| !is_ahead).map(str::to_owned);
+    match client.ask(&MasterRequest::Lock(LockRequest::SkipTokens { floor, database })).await {
+        Ok(_) => Ok(true),
+        Err(Error::NotReady { .. }) => Ok(false),
+        Err(error) if is_ahead => {
+            let action = "restore a backup whose fencing tokens are ahead of the masters' clock: \
+                          that needs the right 'admin' for all databases";
+            Err(denied_as(action, error))
+        }
+        Err(error) => Err(denied_as(&action_of(single), error)),
+    }
+}
+
+/// The last token of the cluster; `None` if the leading master is of an earlier release.
+async fn last(client: &Client) -> Result<Option<TokenMark>> {
+    match client.ask(&MasterRequest::Lock(LockRequest::GetMark)).await {
+        Ok(MasterResponse::Lock(LockResponse::Mark(mark))) => Ok(Some(mark)),
+        Ok(_) => Err(Error::unexpected_response("the masters")),
+        Err(Error::InvalidRequest { .. }) => Ok(None),
+        Err(error) => Err(error),
+    }
+}

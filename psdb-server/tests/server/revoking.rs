@@ -1,0 +1,104 @@
+//! Proves that a wait for a lock ends with its right, and that a right outlasts its database.
+
+use std::time::Duration;
+
+use psdb::proto::v1;
+use psdb::proto::v1::database_service_client::DatabaseServiceClient;
+use psdb::proto::v1::lock_service_client::LockServiceClient;
+use psdb::protocol::{AccessChange, Right};
+use psdb::{Client, Connector};
+
+use super::support::deadline::eventually;
+use super::support::processes::channel;
+use super::support::users::{Served, create_user, with_token};
+
+const LOCK: &str = "films/report";
+const WAIT: Duration = Duration::from_mins(1);
+
+async fn connect(served: &Served, token: &str) -> Client {
+    Connector::new(&served.address).token(token).connect().await.expect("the token is valid")
+}
+
+async fn await_waiting(client: &Client, count: u64) {
+    eventually("claims wait", WAIT, || async {
+        let locks = client.locks().await.expect("lists");
+        if locks[0].waiting == count { Ok(()) } else { Err(locks) }
+    })
+    .await;
+}
+
+/// Waits for the lock, and returns the code of the refusal.
+async fn refusal(served: &Served, token: &str, is_grpc: bool) -> String {
+    if !is_grpc {
+        let lock = connect(served, token).await.lock(LOCK).ttl(10 * WAIT).wait(WAIT);
+        return format!("{:?}", lock.acquire().await.expect_err("it has no right").code());
+    }
+    let claim = v1::AcquireLockRequest {
+        name: LOCK.into(),
+        ttl_millis: 600_000,
+        wait_millis: 60_000,
+        ..Default::default()
+    };
+    let mut request = with_token(claim, Some(token));
+    request.set_timeout(WAIT);
+    let answer = LockServiceClient::new(channel(&served.address).await).acquire_lock(request).await;
+    format!("{:?}", answer.expect_err("it has no right").code())
+}
+
+#[tokio::test]
+async fn a_user_that_loses_its_right_leaves_the_lock_to_the_next() {
+    let served = Served::start().await;
+    let admin = connect(&served, &served.tokens[3]).await;
+    let operator = connect(&served, &served.tokens[4]).await;
+    let mut held = admin.lock(LOCK).ttl(10 * WAIT).acquire().await.expect("it is free");
+
+    for (is_grpc, is_deleted) in [(true, true), (true, false), (false, true), (false, false)] {
+        let name = format!("leaver-{is_grpc}-{is_deleted}");
+        let token = create_user(&operator, &name, "write:films").await;
+        let right = Right::parse("write:films").expect("a right");
+        let (change, expected) = if is_deleted {
+            (AccessChange::DeleteUser { name }, "Unauthenticated")
+        } else {
+            (AccessChange::Revoke { name, right }, "PermissionDenied")
+        };
+
+        let next = async {
+            await_waiting(&admin, 1).await;
+            admin.lock(LOCK).ttl(10 * WAIT).wait(Duration::from_secs(10)).acquire().await
+        };
+        let revoke = async {
+            await_waiting(&admin, 2).await;
+            operator.change_access(change).await.expect("changes");
+            held.release().await.expect("it is held");
+        };
+        let (code, next, ()) = tokio::join!(refusal(&served, &token, is_grpc), next, revoke);
+        assert_eq!(code, expected, "gRPC: {is_grpc}");
+        held = next.expect("it is the next in the queue");
+    }
+}
+
+#[tokio::test]
+async fn a_deletion_names_the_rights_that_its_user_may_know() {
+    let served = Served::start().await;
+    let admin = connect(&served, &served.tokens[3]).await;
+    let mut databases = DatabaseServiceClient::new(channel(&served.address).await);
+    let all = ["read:films of user1", "write:films of user2", "admin:films of user3"];
+
+    for expected in [&all[2..], &all[..]] {
+        admin.create_database("films").await.expect("creates");
+        let request = v1::DeleteDatabaseRequest { name: "films".into(), ..Default::default() };
+        let answer = databases.delete_database(with_token(request, Some(&served.tokens[3]))).await;
+        let rights = answer.expect("deletes").into_inner().remaining_rights;
+        let rights: Vec<_> =
+            rights.iter().map(|it| format!("{} of {}", it.right, it.user)).collect();
+        assert_eq!(rights, expected);
+
+        let rights = admin.rights_on("films").await.expect("answers");
+        let rights: Vec<_> = rights.iter().map(|(user, it)| format!("{it} of {user}")).collect();
+        assert_eq!(rights, expected);
+
+        let right = Right::parse("cluster").expect("a right");
+        let grant = AccessChange::Grant { name: "user3".into(), right };
+        connect(&served, &served.tokens[4]).await.change_access(grant).await.expect("grants");
+    }
+}
