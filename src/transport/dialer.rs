@@ -105,6 +105,11 @@ impl Transport for Dialer {
         let to = to.clone();
         Box::pin(async move { self.call_over(&to, &to, message).await })
     }
+
+    fn until_closed(&self, to: &Address) -> BoxFuture<'_, ()> {
+        let link = self.link(to, if self.lanes == Lanes::Two { Lane::Control } else { Lane::Data });
+        Box::pin(async move { link.until_closed().await })
+    }
 }
 
 impl fmt::Debug for Dialer {

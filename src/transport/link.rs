@@ -122,6 +122,19 @@ impl Link {
         Err(TransportError::NotSent { to: to.clone(), reason })
     }
 
+    /// Connects, and waits until that connection has ended.
+    pub(super) async fn until_closed(&self) {
+        let mut state = self.state.clone();
+        while !matches!(*state.borrow_and_update(), State::Open(_)) {
+            self.wanted.notify_one();
+            if state.changed().await.is_err() {
+                return std::future::pending().await;
+            }
+        }
+        // An open link changes only when it has lost its connection.
+        let _stopping = state.changed().await;
+    }
+
     /// Waits until the link is connected, and returns the connection.
     pub(super) async fn connection(&self) -> Result<Connection, DialFailure> {
         let mut state = self.state.clone();

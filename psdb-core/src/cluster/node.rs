@@ -185,6 +185,18 @@ impl NodeHandler {
         }
     }
 
+    /// Hands the leads of this node over to other nodes, and takes no new ones. Call this before
+    /// the node stops, while it still receives messages. If other nodes do not answer, this can
+    /// take some election timeouts.
+    pub async fn retire(&self) {
+        if let Some(worker) = &self.worker {
+            worker.retire().await;
+        }
+        if let Some(master) = &self.master {
+            master.retire().await;
+        }
+    }
+
     /// Stops the worker's own tasks, such as its heartbeats. The worker still answers requests.
     /// Call this before you wait for open requests to end.
     pub async fn stop_duties(&self) {

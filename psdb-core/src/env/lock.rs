@@ -160,6 +160,7 @@ order_of_locks! {
     RoomClaim: "The room on the disk that a page file will need.",
     ReplicaFailure: "Why a replica has stopped.",
     GroupLog: "The newest entries of a group's log.",
+    LeaderContact: "When a replica has last heard from its leader.",
 
     // Queries.
     Programs: "Lambdas that were compiled.",

@@ -271,6 +271,13 @@ impl Master {
         }
     }
 
+    /// Hands over the lead of this master, which is about to stop, and does not take it again.
+    pub(crate) async fn retire(&self) {
+        if let Some(core) = self.shared.core.get() {
+            core.group.retire().await;
+        }
+    }
+
     /// Stops the master. Requests under way fail with an unknown outcome.
     pub async fn shutdown(&self) {
         // The master's own tasks use the group, so they end first.

@@ -291,7 +291,7 @@ impl Mover {
         let placement = shards[&shard].clone();
         let Some(to) = placement.replica_of(to) else { return };
         let caller = self.shards.clone();
-        // This takes a second or two, so the tick does not wait for it.
+        // A group may not answer, so the tick does not wait for it.
         let hand_over = async move {
             let group = GroupId::of_shard(shard);
             let what = format!("shard {shard}");

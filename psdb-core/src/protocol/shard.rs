@@ -190,7 +190,8 @@ pub enum ShardRequest {
         /// Its number in Raft.
         to: NodeId,
     },
-    /// Starts an election at once. The leader sends this to the member that should lead next.
+    /// Starts an election at once. The leader sends this to the member that should lead next, if
+    /// one of the two has release 0.1.1.
     TakeOver,
     /// Returns an index up to which everything had been applied `age` ago. The leader answers it.
     IndexBefore {

@@ -24,11 +24,10 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use openraft::error::{InitializeError, RaftError};
-use tokio::sync::OwnedRwLockWriteGuard;
 
 use super::account::{Account, Inquiry};
 use super::config::RaftConfig;
-use super::election::{TieBreaker, until_elected};
+use super::election::{Elections, until_elected};
 use super::engine::append_size::Collector;
 use super::engine::message::{RaftMessage, RaftReply, RaftRequest, UNREADABLE};
 use super::engine::{Answer, LogId, Member, Raft, Request};
@@ -36,7 +35,7 @@ use super::heartbeats::Heartbeats;
 use super::log::store::LogStore;
 use super::peers::{Accounts, MemberAccount};
 use super::probation::Probation;
-use super::proposer::{Gate, ProposeError, Proposer, Written, group_name, known_leader, leads};
+use super::proposer::{ProposeError, Proposer, Written, group_name, known_leader, leads};
 use super::raising::Raising;
 use super::read_barrier::ReadBarrier;
 use super::snapshot::transfer::Receiver;
@@ -45,7 +44,7 @@ use super::state::level::{self, GroupCommand};
 use super::state::scope::ScopedId;
 use super::state::sessions::Recall;
 use super::state::state_machine::StateMachine;
-use super::status::{EngineEnd, GroupStatus, StatusWatch};
+use super::status::{EngineEnd, GroupStatus, Role, StatusWatch};
 use crate::codec::frame;
 use crate::env::{Env, Task};
 use crate::sorted::{Gather as _, SortedMap};
@@ -114,19 +113,18 @@ pub(super) struct Parts {
     pub(super) raft: Raft,
     pub(super) applier: Applier,
     pub(super) log: LogStore,
-    pub(super) probation: Probation,
+    pub(super) probation: Arc<Probation>,
     pub(super) accounts: Accounts,
     pub(super) raising: Arc<Raising>,
     pub(super) proposer: Arc<Proposer>,
     pub(super) barrier: ReadBarrier,
     pub(super) receiver: Receiver,
     pub(super) collector: Collector,
-    pub(super) gate: Gate,
-    pub(super) heartbeats: Heartbeats,
+    pub(super) elections: Arc<Elections>,
     pub(super) wal: Wal,
     /// Whether it is being shut down.
     pub(super) is_stopping: AtomicBool,
-    pub(super) _owned: (TieBreaker, [Task<()>; 4]),
+    pub(super) _owned: (Heartbeats, [Task<()>; 5]),
 }
 
 impl<S: StateMachine> Clone for Group<S> {
@@ -454,7 +452,12 @@ impl<S: StateMachine> Group<S> {
 
     /// Returns this replica's role in its group, and how far it is.
     pub fn status(&self) -> GroupStatus {
-        GroupStatus::of(&self.0.raft.metrics().borrow())
+        let status = GroupStatus::of(&self.0.raft.metrics().borrow());
+        // The engine names its last leader until an election, which a pre-vote may prevent.
+        if status.role == Role::Follower && self.0.elections.has_lost_leader() {
+            return GroupStatus { role: Role::Candidate, leader: None, ..status };
+        }
+        status
     }
 
     /// Returns a watch with which to wait for changes of [`Group::status`].
@@ -489,7 +492,7 @@ impl<S: StateMachine> Group<S> {
     /// [`Error::NotReady`] when this replica has just started and may lack entries,
     /// [`Error::Internal`] when the engine has stopped.
     pub async fn elect(&self) -> Result<()> {
-        self.0.elect().await
+        self.0.elections.stand().await
     }
 
     /// Waits until this replica ends by itself, and returns the reason. After a shutdown this never
@@ -550,20 +553,6 @@ impl<S: StateMachine> Group<S> {
         &self.0.options.env
     }
 
-    pub(super) fn config(&self) -> &RaftConfig {
-        &self.0.options.config
-    }
-
-    /// Stops the heartbeats of this replica, or starts them again.
-    pub(super) fn silence(&self, silent: bool) {
-        self.0.heartbeats.silence(silent);
-    }
-
-    /// Makes new proposals and reads wait until the result is dropped.
-    pub(super) async fn pause_requests(&self) -> OwnedRwLockWriteGuard<()> {
-        self.0.gate.clone().write_owned().await
-    }
-
     /// Returns the group of this replica.
     pub fn id(&self) -> GroupId {
         self.0.options.group
@@ -609,6 +598,7 @@ impl Parts {
     async fn answer(&self, request: RaftRequest) -> RaftReply {
         let raft = &self.raft;
         let refused = |error: &dyn std::error::Error| RaftReply::Refused(error.to_string());
+        self.elections.note(&request);
         if !self.probation.admits(&request) {
             return RaftReply::Refused(
                 "this replica has just started and asks the others first".into(),
@@ -619,7 +609,7 @@ impl Parts {
                 Ok(response) => RaftReply::Append(response),
                 Err(error) => refused(&error),
             },
-            RaftRequest::Vote(request) => match raft.vote(request).await {
+            RaftRequest::Vote(request) => match Box::pin(self.elections.vote(request)).await {
                 Ok(response) => RaftReply::Vote(response),
                 Err(error) => refused(&error),
             },
@@ -627,6 +617,9 @@ impl Parts {
                 RaftReply::Chunk(Box::pin(self.receiver.take(chunk, raft)).await)
             }
             RaftRequest::Piece(piece) => Box::pin(self.collector.take(piece, raft)).await,
+            RaftRequest::Election(request) => {
+                RaftReply::Election(Box::pin(self.elections.answer(request)).await)
+            }
             RaftRequest::Inquire(Inquiry { from, time, members }) => {
                 self.probation.note_members(members);
                 let now = self.options.env.now();
@@ -671,18 +664,6 @@ impl Parts {
                 .snapshot()
                 .await
                 .map_err(|fatal| internal(self.options.group, &fatal))
-        })
-    }
-
-    fn elect(&self) -> BoxFuture<'_, Result<()>> {
-        Box::pin(async move {
-            if !self.probation.may_lead() {
-                return Err(Error::NotReady {
-                    what: format!("leading {}", group_name(self.options.group)),
-                    reason: "this replica has just started and may lack entries".into(),
-                });
-            }
-            self.raft.trigger().elect().await.map_err(|fatal| internal(self.options.group, &fatal))
         })
     }
 

@@ -7,14 +7,14 @@
 //! nodes in each interval, for any number of groups.
 //!
 //! Invariants:
-//! 1. Every leader sends a heartbeat in each of its intervals, unless it is silenced.
+//! 1. Every leader sends a heartbeat in each of its intervals.
 //! 2. The task for an interval ends with the last group that has this interval.
 //!
 //! **See also:** `read_barrier`. Heartbeats that confirm a read are sent when the read arrives.
 
 use std::fmt;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use super::engine::Raft;
@@ -39,36 +39,27 @@ struct IntervalGroups {
     _task: Task<()>,
 }
 
-type Members = Arc<Mutex<SortedMap<u64, Member>, rank::BeatMembers>>;
-
-#[derive(Clone)]
-struct Member {
-    raft: Raft,
-    is_silent: Arc<AtomicBool>,
-}
+type Members = Arc<Mutex<SortedMap<u64, Raft>, rank::BeatMembers>>;
 
 /// The heartbeats of one group. They end when this is dropped.
 pub(crate) struct Heartbeats {
     heartbeat_timer: HeartbeatTimer,
     interval: Duration,
     number: u64,
-    is_silent: Arc<AtomicBool>,
 }
 
 impl HeartbeatTimer {
     /// Makes `raft` send a heartbeat every `interval` while it leads.
     pub(crate) fn join(&self, env: &Env, interval: Duration, raft: Raft) -> Heartbeats {
         let number = self.0.last.fetch_add(1, Ordering::Relaxed);
-        let is_silent = Arc::new(AtomicBool::new(false));
-        let member = Member { raft, is_silent: is_silent.clone() };
         let mut intervals = self.0.intervals.lock();
         let groups = intervals.entry(interval).or_insert_with(|| {
             let members = Members::default();
             let task = env.spawn(send_heartbeats(env.clone(), interval, members.clone()));
             IntervalGroups { members, _task: task }
         });
-        groups.members.lock().insert(number, member);
-        Heartbeats { heartbeat_timer: self.clone(), interval, number, is_silent }
+        groups.members.lock().insert(number, raft);
+        Heartbeats { heartbeat_timer: self.clone(), interval, number }
     }
 }
 
@@ -78,13 +69,6 @@ impl fmt::Debug for HeartbeatTimer {
         f.debug_struct("HeartbeatTimer")
             .field("intervals", &intervals.keys().collect::<Vec<_>>())
             .finish_non_exhaustive()
-    }
-}
-
-impl Heartbeats {
-    /// Stops the heartbeats of the group, or starts them again.
-    pub(crate) fn silence(&self, is_silent: bool) {
-        self.is_silent.store(is_silent, Ordering::Release);
     }
 }
 
@@ -106,9 +90,9 @@ impl Drop for Heartbeats {
 async fn send_heartbeats(env: Env, interval: Duration, members: Members) {
     loop {
         env.sleep(interval).await;
-        let all: Vec<Member> = members.lock().values().cloned().collect();
-        for Member { raft, is_silent } in all {
-            if leads(&raft) && !is_silent.load(Ordering::Acquire) {
+        let all: Vec<Raft> = members.lock().values().cloned().collect();
+        for raft in all {
+            if leads(&raft) {
                 // An error means that the engine has just stopped.
                 let _stopped = raft.trigger().heartbeat().await;
             }

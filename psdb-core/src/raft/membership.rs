@@ -1,14 +1,9 @@
-//! Changes the members of a group and its leader, one safe step at a time.
+//! Changes the members of a group, one safe step at a time.
 //!
 //! A change of members takes several steps. First a new member receives the log without a vote.
 //! Then a joint configuration replaces the old one (Raft, section 6), and the final one replaces
 //! the joint one. [`Group::reconfigure`] takes only the next step and returns. So if its caller
 //! stops between two steps, another caller can continue.
-//!
-//! To hand over the lead, the leader must wait for the end of the engine's leader lease, because
-//! members refuse to vote while they have recently heard from a leader. So the leader sends no
-//! heartbeats and makes new requests wait until the lease is over. Then the new leader starts an
-//! election.
 //!
 //! Invariants:
 //! 1. A member gets a vote only when it has answered and lacks at most [`CATCH_UP_ENTRIES`].
@@ -33,8 +28,8 @@ use crate::sorted::{Gather as _, SortedMap};
 use crate::transport::BoxFuture;
 use crate::types::{Address, Error, LogIndex, NodeId, Outcome};
 
-/// How many entries a new member may lack at most when it gets its vote.
-const CATCH_UP_ENTRIES: u64 = 500;
+/// How many entries a new member may lack at most when it gets its vote, or the lead.
+pub(super) const CATCH_UP_ENTRIES: u64 = 500;
 
 /// How far a change of members is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -127,59 +122,6 @@ impl<S: StateMachine> Group<S> {
         timeout: Duration,
     ) -> Result<Reconfigured, ProposeError> {
         self.0.reconfigure(members, timeout).await
-    }
-
-    /// Hands the lead over to the member `to`. Calls `take_over` when that member can be elected;
-    /// this must make it call [`Group::elect`].
-    ///
-    /// New proposals and reads wait meanwhile, for a little more than the longest election timeout.
-    /// If no other member leads after the same time again, this one continues to lead.
-    ///
-    /// # Errors
-    ///
-    /// [`ProposeError::NotLeader`] on any replica but the leader. [`ProposeError::Failed`] when
-    /// `to` lacks entries, or when a write that has begun takes too long.
-    pub async fn hand_over<F: Future<Output = ()>>(
-        &self,
-        to: NodeId,
-        take_over: impl FnOnce() -> F,
-    ) -> Result<(), ProposeError> {
-        if !self.leads() {
-            return Err(ProposeError::NotLeader(known_leader(self.raft())));
-        }
-        let lease = self.config().election_max;
-        let not_ready = |reason: String| {
-            let what = format!("handing over {}", group_name(self.id()));
-            ProposeError::Failed(Error::NotReady { what, reason })
-        };
-
-        // Stop new requests. A large write to slow members may take long, and reads must not wait
-        // for it, so this gives up then.
-        let Ok(pause) = self.env().timeout(lease, self.pause_requests()).await else {
-            return Err(not_ready("a write takes too long".into()));
-        };
-
-        // Without heartbeats the lease ends. Before that, the new leader must have all entries.
-        self.silence(true);
-        let mut status = self.watch();
-        let caught_up = status.until(|status| {
-            status.matched.get(&to).is_some_and(|matched| *matched >= status.last_log)
-        });
-        let caught_up = self.env().timeout(lease, caught_up).await;
-        if matches!(caught_up, Ok(Some(_))) {
-            self.env().sleep(lease + self.config().heartbeat).await;
-            take_over().await;
-            let deposed = status.until(|status| status.role != super::Role::Leader);
-            // If no member took over, the next heartbeat makes all of them follow this one again.
-            let _outcome = self.env().timeout(lease, deposed).await;
-        }
-
-        self.silence(false);
-        drop(pause);
-        match caught_up {
-            Ok(_) => Ok(()),
-            Err(_elapsed) => Err(not_ready(format!("{to} lacks entries of its log"))),
-        }
     }
 }
 

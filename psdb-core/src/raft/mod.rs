@@ -48,6 +48,8 @@ mod tests;
 mod witness;
 
 pub use config::RaftConfig;
+#[allow(unused_imports)]
+pub(crate) use election::Abstention;
 pub use engine::message::refuse;
 pub use group::{Applied, Group, GroupOptions};
 pub(crate) use group::{AppliedTogether, Commands};

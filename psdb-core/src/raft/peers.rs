@@ -7,8 +7,8 @@
 //! When a level has just been permitted, the leader asks at once and then more often for a moment:
 //! the last replica of a new group starts a little after the others have elected a leader.
 //!
-//! A candidate asks too. A restarted member learns from that who the members are now, and it may
-//! need this before it can vote (`probation`).
+//! A candidate asks too. A restarted member of release 0.1.1 learns only from that who the members
+//! are now, and it may need this before it can vote (`probation`).
 //!
 //! Invariant: a level is proposed only after every member, with or without a vote, has reported
 //! that it understands the level.

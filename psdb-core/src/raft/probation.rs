@@ -41,9 +41,10 @@ use tokio::sync::watch;
 
 use super::account::{self, Account, Inquiry, InquiryResult};
 use super::config::RaftConfig;
+use super::election::ElectionRequest;
 use super::engine::message::RaftRequest;
 use super::engine::network::Links;
-use super::engine::{LogId, Membership, Raft};
+use super::engine::{LogId, Membership};
 use super::log::store::LogStore;
 use super::proposer::group_name;
 use crate::env::{Env, Task};
@@ -105,11 +106,11 @@ impl Probation {
         Probation { standing: Arc::new(standing), named: watch::Sender::default(), _task: None }
     }
 
-    /// Begins the probation of a replica. Its engine must have been started without elections.
+    /// Begins the probation of a replica.
     pub(crate) fn begin(
         env: &Env,
         recovered: Recovered,
-        (raft, log, links): (Raft, LogStore, Links),
+        (log, links): (LogStore, Links),
         config: &RaftConfig,
     ) -> Probation {
         let standing = Arc::new(watch::channel(Standing::Asking).0);
@@ -118,7 +119,6 @@ impl Probation {
             named: named.subscribe(),
             env: env.clone(),
             recovered,
-            raft,
             log,
             links,
             ask_timeout: config.election_min,
@@ -146,6 +146,10 @@ impl Probation {
             (Standing::Limited { floor, term }, RaftRequest::Vote(request)) => {
                 request.vote.leader_id.term > *term && request.last_log_id >= *floor
             }
+            (
+                Standing::Limited { floor, .. },
+                RaftRequest::Election(ElectionRequest::PreVote { last, .. }),
+            ) => last >= floor,
             (Standing::Over { term }, RaftRequest::Vote(request)) => {
                 request.vote.leader_id.term > *term
             }
@@ -167,6 +171,14 @@ impl Probation {
         matches!(*self.standing.borrow(), Standing::Over { .. })
     }
 
+    /// Waits until the replica may lead its group.
+    pub(crate) async fn until_over(&self) {
+        let mut standing = self.standing.subscribe();
+        // The sender lives in `self`.
+        let _never_closed =
+            standing.wait_for(|standing| matches!(standing, Standing::Over { .. })).await;
+    }
+
     /// Waits until the replica is found to lack entries that it once had, and returns the error.
     pub(crate) async fn refused(&self) -> Error {
         let mut standing = self.standing.subscribe();
@@ -184,7 +196,6 @@ struct ProbationTask {
     named: watch::Receiver<Membership>,
     env: Env,
     recovered: Recovered,
-    raft: Raft,
     log: LogStore,
     links: Links,
     ask_timeout: Duration,
@@ -222,7 +233,7 @@ impl ProbationTask {
                 floor = Some(lowest);
                 if self.last() >= lowest {
                     self.standing.send_replace(Standing::Over { term: limit.term });
-                    return self.allow_leading(limit.is_led).await;
+                    return;
                 }
                 self.standing.send_replace(Standing::Limited { floor: lowest, term: limit.term });
             } else if !needs_more_answers && self.take_newer_members() {
@@ -246,16 +257,6 @@ impl ProbationTask {
             self.recovered.members = named.clone();
         }
         is_newer
-    }
-
-    /// Allows the engine to start elections. If this replica was the leader and there is none now,
-    /// it starts one at once.
-    async fn allow_leading(&self, is_led: bool) {
-        self.raft.runtime_config().elect(true);
-        if self.recovered.led && !is_led {
-            // An error means that the engine has stopped meanwhile.
-            let _stopped = self.raft.trigger().elect().await;
-        }
     }
 
     /// Returns the last entry in the log or in the page file.
@@ -335,7 +336,6 @@ impl ProbationTask {
 struct VoteLimit {
     floor: Option<LogId>,
     term: u64,
-    is_led: bool,
 }
 
 impl VoteLimit {
@@ -344,6 +344,6 @@ impl VoteLimit {
         let leader = accounts.clone().find(|account| account.leads && account.term == term);
         let longest = accounts.filter_map(|account| account.last).max();
         let floor = leader.map_or(longest, |leader| leader.committed);
-        VoteLimit { floor, term, is_led: leader.is_some() }
+        VoteLimit { floor, term }
     }
 }

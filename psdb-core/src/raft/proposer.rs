@@ -356,6 +356,20 @@ async fn beside<T>(other: &mut Option<BoxFuture<'static, ()>>, work: impl Future
 /// Writes a batch as one log entry, and answers its proposals.
 async fn write_entry(quorum: &QuorumWatch, mut batch: Vec<WaitingProposal>) {
     let QuorumWatch { env, group, raft, .. } = quorum;
+    if !leads(raft) {
+        // The batch has waited during a hand-over. An error of the engine would leave its outcome
+        // unknown.
+        let moved = Error::Unavailable {
+            what: group_name(*group),
+            reason: "this replica does not lead any more".into(),
+            outcome: Outcome::NotApplied,
+        };
+        for waiting in batch {
+            let _gave_up = waiting.answer.send(Err(moved.clone()));
+        }
+        return;
+    }
+
     let now = env.instant();
     let time = env.now();
     let deadline = batch.iter().map(|waiting| waiting.deadline).max().unwrap_or(now);

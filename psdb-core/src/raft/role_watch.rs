@@ -22,6 +22,8 @@ pub(crate) struct RoleStatus {
     pub(crate) leads: bool,
     pub(crate) is_candidate: bool,
     pub(crate) term: u64,
+    /// The leader of that term, if this replica knows it.
+    pub(crate) leader: Option<NodeId>,
     pub(crate) members: Arc<Membership>,
 }
 
@@ -31,6 +33,7 @@ impl RoleStatus {
             leads: metrics.state == ServerState::Leader,
             is_candidate: metrics.state == ServerState::Candidate,
             term: metrics.vote.leader_id.term,
+            leader: metrics.current_leader,
             members: metrics.membership_config.clone(),
         }
     }

@@ -15,7 +15,7 @@ use std::time::Duration;
 use openraft::SnapshotPolicy;
 
 use super::config::RaftConfig;
-use super::election::{TieBreaker, until_elected};
+use super::election::{ENGINE_LEASE, Elections, until_elected};
 use super::engine::append_size::Collector;
 use super::engine::network::Links;
 use super::engine::{Membership, Raft};
@@ -78,6 +78,7 @@ fn start(
             addresses: home.addresses().clone(),
             chunk_bytes: config.chunk_bytes,
             pause: config.heartbeat,
+            vote_timeout: config.election_min,
             retention,
         };
 
@@ -91,7 +92,7 @@ fn start(
         let end = log.last_index();
         let is_only_voter =
             past.is_none() && members_of(&log, &applier).voter_ids().eq([options.node]);
-        let engine = Arc::new(engine_config(group, config, past.is_none())?);
+        let engine = Arc::new(engine_config(group, config)?);
         recovered.engine_runs();
         let raft = Raft::new(options.node, engine, links.clone(), log.clone(), applier.clone())
             .await
@@ -153,9 +154,10 @@ fn run(
     let env = &options.env;
     let group = options.group;
     let config = &options.config;
-    let probation = past.map_or_else(Probation::none, |past| {
-        Probation::begin(env, past, (raft.clone(), log.clone(), links.clone()), config)
-    });
+    let has_led = past.as_ref().is_some_and(|past| past.led);
+    let probation = Arc::new(past.map_or_else(Probation::none, |past| {
+        Probation::begin(env, past, (log.clone(), links.clone()), config)
+    }));
 
     // Requests.
     let gate = Gate::default();
@@ -166,7 +168,9 @@ fn run(
 
     // Elections, and the upkeep of the log and of the page file.
     let heartbeats = home.heartbeat_timer().join(env, config.heartbeat, raft.clone());
-    let tie_breaker = TieBreaker::start(env, raft.clone(), config);
+    let engine = (raft.clone(), log.clone(), links.clone());
+    let (elections, campaigns) =
+        Elections::start(&options, engine, probation.clone(), gate, has_led);
     let purges = links.retention.start(raft.clone(), log.clone(), applier.snapshots());
     let checkpoints = env.spawn(checkpoint_when_due(applier.clone(), raft.clone()));
     let compactor = compact_when_roomy(env.clone(), applier.clone(), raft.clone());
@@ -199,11 +203,10 @@ fn run(
         barrier,
         receiver: Receiver::new(links.place),
         collector: Collector::default(),
-        gate,
-        heartbeats,
+        elections,
         wal: home.wal().clone(),
         is_stopping: AtomicBool::new(false),
-        _owned: (tie_breaker, [checkpoints, purges, compactor, peers]),
+        _owned: (heartbeats, [campaigns, checkpoints, purges, compactor, peers]),
     })
 }
 
@@ -262,19 +265,15 @@ fn past_of(options: &GroupOptions, log: &LogStore, applier: &Applier) -> Option<
     (!past.others().is_empty()).then_some(past)
 }
 
-fn engine_config(
-    group: GroupId,
-    config: &RaftConfig,
-    may_start_elections: bool,
-) -> Result<openraft::Config> {
+fn engine_config(group: GroupId, config: &RaftConfig) -> Result<openraft::Config> {
     let millis = |duration: Duration| duration.as_millis() as u64;
     let engine = openraft::Config {
         cluster_name: format!("group {group}"),
         heartbeat_interval: millis(config.heartbeat),
         // `HeartbeatTimer` requests them.
         enable_heartbeat: false,
-        // A restarted replica starts elections only after its probation.
-        enable_elect: may_start_elections,
+        // `Elections` starts them.
+        enable_elect: false,
         election_timeout_min: millis(config.election_min),
         election_timeout_max: millis(config.election_max),
         snapshot_policy: SnapshotPolicy::LogsSinceLast(config.snapshot_after),
@@ -283,7 +282,11 @@ fn engine_config(
         replication_lag_threshold: config.snapshot_after + config.keep_entries,
         ..openraft::Config::default()
     };
-    engine
+    let engine = engine
         .validate()
-        .map_err(|error| Error::InvalidRequest { reason: format!("Raft settings: {error}") })
+        .map_err(|error| Error::InvalidRequest { reason: format!("Raft settings: {error}") })?;
+
+    // The engine's own timeouts now only set its lease. Its check would refuse such a short one.
+    let election_timeout_max = millis(ENGINE_LEASE);
+    Ok(openraft::Config { election_timeout_min: 0, election_timeout_max, ..engine })
 }

@@ -7,7 +7,8 @@
 //! lost together, as in one packet.
 //!
 //! A lost message breaks its connection. The sender notices this only after some time without an
-//! answer, as on a real network.
+//! answer, as on a real network. A node that is unbound closes its connections, and the nodes that
+//! it can reach notice this at once.
 //!
 //! A cluster of one node needs no simulated network ([`Network::of_one`]). There the shards answer
 //! a client in the client's own task, which saves two wake-ups of threads.
@@ -25,7 +26,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use tokio::sync::oneshot;
+use tokio::sync::{Notify, oneshot};
 
 use super::bundle::Bundles;
 use super::fault::{Fate, Faults};
@@ -57,6 +58,8 @@ struct Shared {
     requests: Bundles<Request>,
     replies: Bundles<(Bytes, oneshot::Sender<CallResult>)>,
     traffic: Mutex<Traffic, rank::Traffic>,
+    /// Wakes all tasks that wait for the end of a connection.
+    has_unbound: Notify,
 }
 
 type CallResult = Result<Bytes, TransportError>;
@@ -81,6 +84,8 @@ struct State {
     handlers: SortedMap<Address, Arc<dyn Handler>>,
     /// Addresses that are not bound any more, and why. Their nodes send nothing.
     unbound: SortedMap<Address, String>,
+    /// How often each address was unbound.
+    ends: SortedMap<Address, u64>,
     /// Whether all nodes were unbound together ([`Network::unbind_all`]).
     is_closed: bool,
     faults: Faults,
@@ -112,6 +117,7 @@ impl Network {
             requests: Bundles::default(),
             replies: Bundles::default(),
             traffic: Mutex::default(),
+            has_unbound: Notify::new(),
         }))
     }
 
@@ -137,9 +143,11 @@ impl Network {
         let removed = state.handlers.remove(address);
         if removed.is_some() {
             state.unbound.insert(address.clone(), reason.to_owned());
+            *state.ends.entry(address.clone()).or_default() += 1;
         }
         drop(state);
         drop(removed);
+        self.0.has_unbound.notify_waiters();
     }
 
     /// Takes all nodes off the network. Call this when their owner ends: the handlers hold the
@@ -275,6 +283,27 @@ impl Transport for InProcess {
                 let reason = format!("no answer within {} ms", timeout.as_millis());
                 Err(TransportError::NoReply { to: to.clone(), reason })
             })
+        })
+    }
+
+    fn until_closed(&self, to: &Address) -> BoxFuture<'_, ()> {
+        let to = to.clone();
+        Box::pin(async move {
+            let Shared { env, state, has_unbound, .. } = &*self.network.0;
+            let ends = || state.lock().ends.get(&to).copied();
+            let mut known = ends();
+            loop {
+                let woken = has_unbound.notified();
+                if ends() == known {
+                    woken.await;
+                    continue;
+                }
+                known = ends();
+                let fate = state.lock().faults.fate(env, &to, &self.from);
+                if let Fate::Delivered { delay, .. } = fate {
+                    return wait_for_delay(env, delay).await;
+                }
+            }
         })
     }
 

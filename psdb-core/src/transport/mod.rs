@@ -103,6 +103,13 @@ pub trait Transport: Debug + Send + Sync + 'static {
     /// message.
     fn call(&self, to: &Address, message: Message) -> BoxFuture<'_, Result<Bytes, TransportError>>;
 
+    /// Waits until a connection to the node at `to` ends, as when its process is killed. Connects
+    /// if there is none. This is only a hint: the node may still run, and a node that fails
+    /// silently closes nothing. The default waits without end.
+    fn until_closed(&self, _to: &Address) -> BoxFuture<'_, ()> {
+        Box::pin(std::future::pending())
+    }
+
     /// Returns whether all replies come from this process. Then the documents in them need no
     /// check.
     fn is_within_process(&self) -> bool {

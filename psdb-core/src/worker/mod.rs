@@ -364,6 +364,12 @@ impl Worker {
         }
     }
 
+    /// Hands over the leads of this worker, which is about to stop, and takes no new ones.
+    pub(crate) async fn retire(&self) {
+        let replicas = self.core.replicas.all();
+        futures_util::future::join_all(replicas.values().map(Group::retire)).await;
+    }
+
     /// Stops the worker. Running requests fail with an unknown outcome.
     pub async fn shutdown(&self) {
         self.stop_duties().await;

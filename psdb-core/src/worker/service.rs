@@ -26,11 +26,9 @@ use crate::protocol::{
 use crate::query::{Bindings, BoundPrograms};
 use crate::raft::{Group, NEWEST_LEVEL, ProposeError, Reconfigured, ScopedId};
 use crate::shard::{Command, DatabaseView, Response, Shard, ShardView};
-use crate::transport::{Message, Service};
-use crate::types::{DatabaseId, DocumentId, Error, Feature, NodeId, Result, ShardId};
+use crate::transport::Message;
+use crate::types::{DatabaseId, DocumentId, Error, Feature, Result, ShardId};
 
-/// How long the request to a replica to start an election may take.
-const TAKE_OVER_TIMEOUT: Duration = Duration::from_millis(500);
 /// After how many bytes the answer to [`ShardRequest::GetFirst`] ends.
 const FIRST_BYTES: usize = 1 << 20;
 /// The most bytes of documents for a [`ShardRequest::Get`], which may name one id many times. No
@@ -197,7 +195,10 @@ impl Core {
                 let Reconfigured { done, behind } = reconfigured.await?;
                 Ok(ShardResponse::Reconfigured { done, behind })
             }
-            ShardRequest::HandOver { to } => Box::pin(self.hand_over(replica, to)).await,
+            ShardRequest::HandOver { to } => {
+                replica.pass_lead(Some(to)).await?;
+                Ok(ShardResponse::HandedOver)
+            }
             ShardRequest::TakeOver => {
                 replica.elect().await?;
                 Ok(ShardResponse::HandedOver)
@@ -340,28 +341,6 @@ impl Core {
             Some(answer) => answer,
             None => self.env.blocking(read).await,
         }
-    }
-
-    /// Makes another member of a shard's group the leader.
-    async fn hand_over(&self, replica: &Group<Shard>, to: NodeId) -> Answer<ShardResponse> {
-        let members = replica.status().voters;
-        let address = members.get(&to).cloned().ok_or_else(|| Error::NotReady {
-            what: "handing a shard over".into(),
-            reason: format!("replica {to} is not a voter of its group"),
-        })?;
-        let message = Message {
-            service: Service::Shard,
-            group: replica.id(),
-            timeout: TAKE_OVER_TIMEOUT,
-            body: frame::encode(&ShardRequest::TakeOver),
-        };
-        let take_over = || async {
-            if let Err(error) = self.transport.call(&address, message).await {
-                tracing::debug!(%address, %error, "could not ask a replica to take over");
-            }
-        };
-        replica.hand_over(to, take_over).await?;
-        Ok(ShardResponse::HandedOver)
     }
 }
 

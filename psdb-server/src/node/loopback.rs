@@ -55,4 +55,8 @@ impl Transport for Loopback {
             self.dialer.call(to, message)
         }
     }
+
+    fn until_closed(&self, to: &Address) -> BoxFuture<'_, ()> {
+        self.dialer.until_closed(to)
+    }
 }

@@ -45,12 +45,17 @@ use crate::{api, metrics, service_manager, signals};
 use local::Local;
 use loopback::Loopback;
 
+/// How long a stopping node tries to hand over its leads. This and the time for open requests end
+/// before [`signals::END_LIMIT`].
+const HAND_OVER_LIMIT: std::time::Duration = std::time::Duration::from_millis(750);
+
 /// Runs a master or a worker until it is asked to stop.
 pub(crate) async fn run(settings: &Settings) -> Result<(), Failure> {
     let tls = settings.tls.as_ref().map(|tls| Tls::start(tls, &settings.node_id)).transpose()?;
     let first_user = settings.protection.first_user.as_deref().map(FirstUser::read).transpose()?;
     let stop = signals::listen()?;
-    let stopping = stop.subscribe();
+    // The listeners stop later than the signal comes: a hand-over needs them.
+    let (close, stopping) = tokio::sync::watch::channel(false);
     let clients = bind(&settings.listen).await?;
     let peers = bind(&settings.peer_listen).await?;
     let scrapers = metrics::bind(settings).await?;
@@ -113,7 +118,7 @@ pub(crate) async fn run(settings: &Settings) -> Result<(), Failure> {
     let ended = tokio::select! {
         biased;
         never = following => match never {},
-        () = signals::stopped(stopping) => Ok(()),
+        () = signals::stopped(stop.subscribe()) => Ok(()),
         failure = wait_for_mismatch => Err(failure),
         failed = node.handler.failed() => Err(Failure::from(failed)),
     };
@@ -124,6 +129,10 @@ pub(crate) async fn run(settings: &Settings) -> Result<(), Failure> {
     }
     stop.send_replace(true);
     service_manager::stopping();
+    if ended.is_ok() {
+        let _elapsed = node.env.timeout(HAND_OVER_LIMIT, node.handler.retire()).await;
+    }
+    close.send_replace(true);
     // The heartbeats end before the role: they start and stop replicas, which must not happen while
     // the node is being closed.
     tokio::join!(node.handler.stop_duties(), serving.drain());

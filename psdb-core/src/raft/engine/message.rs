@@ -10,6 +10,7 @@ use serde::{Deserialize, Serialize};
 use super::append_size::Piece;
 use super::{Engine, SnapshotMeta, Vote};
 use crate::raft::account::{Account, Inquiry};
+use crate::raft::election::{Consent, ElectionRequest};
 use crate::types::NodeId;
 
 /// The beginning of the refusal when the receiver cannot read a message. This text must not change:
@@ -37,6 +38,8 @@ pub(crate) enum RaftRequest {
     Inquire(Inquiry),
     /// A part of a message with entries that is too large to be sent at once.
     Piece(Piece),
+    /// A pre-vote, or a step of a hand-over.
+    Election(ElectionRequest),
 }
 
 /// The answer to a [`RaftRequest`].
@@ -50,6 +53,7 @@ pub(crate) enum RaftReply {
     Account(Account),
     /// How many bytes of the message have arrived.
     Collected(u64),
+    Election(Consent),
 }
 
 /// A part of a snapshot file.

@@ -32,7 +32,7 @@ use openraft::{OptionalSend, RaftNetwork, RaftNetworkFactory};
 use super::append_size::Sender;
 use super::commit_notice::CommitNotices;
 use super::message::{RaftMessage, RaftReply, RaftRequest};
-use super::{Engine, Member, Snapshot, Vote};
+use super::{Engine, Member, Membership, Snapshot, Vote};
 use crate::codec::frame;
 use crate::env::Env;
 use crate::raft::addresses::Addresses;
@@ -51,6 +51,8 @@ pub(crate) struct Links {
     pub(crate) addresses: Addresses,
     pub(crate) chunk_bytes: usize,
     pub(crate) pause: Duration,
+    /// How long a request for a vote may take.
+    pub(crate) vote_timeout: Duration,
     pub(crate) retention: Arc<Retention>,
 }
 
@@ -86,6 +88,11 @@ impl Links {
     pub(crate) fn link(&self, to: NodeId, address: Address) -> Link {
         Link { links: self.clone(), to, address }
     }
+
+    /// Returns a link to the replica `to`, if it is one of `members`.
+    pub(crate) fn to_member(&self, members: &Membership, to: NodeId) -> Option<Link> {
+        Some(self.link(to, members.membership().get_node(&to)?.address()))
+    }
 }
 
 type CallError = RPCError<NodeId, Member, RaftError<NodeId>>;
@@ -104,6 +111,12 @@ impl Link {
     pub(crate) async fn pause(&self) {
         let pause = self.links.pause.mul_f64(0.5 + self.links.env.random_unit() / 2.0);
         self.links.env.sleep(pause).await;
+    }
+
+    /// Waits until a connection to the replica's node ends.
+    pub(crate) async fn until_closed(&self) {
+        let moved = self.links.addresses.moved(self.links.place.group, self.to, &self.address);
+        self.links.transport.until_closed(moved.as_ref().unwrap_or(&self.address)).await;
     }
 
     /// Sends one request and reads its reply.
@@ -155,8 +168,8 @@ impl Link {
         })
     }
 
-    async fn call(&self, request: RaftRequest, option: &RPCOption) -> Result<RaftReply, CallError> {
-        let failed = match self.request(request, option.hard_ttl()).await {
+    async fn call(&self, request: RaftRequest, timeout: Duration) -> Result<RaftReply, CallError> {
+        let failed = match self.request(request, timeout).await {
             Ok(RaftReply::Refused(reason)) => io::Error::other(reason),
             Ok(reply) => return Ok(reply),
             Err(error) => error,
@@ -206,9 +219,9 @@ impl RaftNetwork<Engine> for FollowerLink {
     async fn vote(
         &mut self,
         request: VoteRequest<NodeId>,
-        option: RPCOption,
+        _option: RPCOption,
     ) -> Result<VoteResponse<NodeId>, CallError> {
-        match self.link.call(RaftRequest::Vote(request), &option).await? {
+        match self.link.call(RaftRequest::Vote(request), self.link.links.vote_timeout).await? {
             RaftReply::Vote(response) => Ok(response),
             _ => Err(unexpected("the reply is not to a vote request")),
         }

@@ -1,7 +1,7 @@
 //! The engine's async runtime: tokio, with random numbers that depend on a seed.
 //!
-//! The engine takes its random election timeouts from [`openraft::AsyncRuntime::thread_rng`]. Its
-//! tasks may borrow the thread of a caller (`env::lending`). With a paused clock and a seeded
+//! The engine takes its random numbers from [`openraft::AsyncRuntime::thread_rng`]. Its tasks
+//! may borrow the thread of a caller (`env::lending`). With a paused clock and a seeded
 //! thread, the engine's behavior depends only on its input.
 //!
 //! **See also:** `env::random::seed_thread`, which a simulation calls at its start.
@@ -52,7 +52,9 @@ impl AsyncRuntime for SeededRuntime {
         duration: Duration,
         future: F,
     ) -> Self::Timeout<R, F> {
-        TokioRuntime::timeout(duration, future)
+        // The engine limits a request for a vote by its shortest election timeout. That must be
+        // below its lease, and so is zero. The link has the real limit.
+        TokioRuntime::timeout(if duration.is_zero() { Duration::MAX } else { duration }, future)
     }
 
     fn timeout_at<R, F: Future<Output = R> + OptionalSend>(

@@ -1,0 +1,217 @@
+//! Makes another replica the leader (Raft thesis, section 3.10).
+//!
+//! ```text
+//! offer the lead ─► new requests wait ─► the successor has the whole log ─► it starts an election
+//! ```
+//! Requests wait only after a successor has agreed. So a leader that finds none disturbs no client.
+//!
+//! Invariant: if the successor does not take over, the leader continues.
+
+use std::convert::Infallible;
+use std::future::Future;
+use std::sync::atomic::Ordering;
+
+use super::{Abstention, Consent, ElectionRequest, Elections, Heard, ask};
+use crate::codec::frame;
+use crate::protocol::ShardRequest;
+use crate::raft::group::Group;
+use crate::raft::membership::CATCH_UP_ENTRIES;
+use crate::raft::proposer::{ProposeError, group_name, known_leader, leads};
+use crate::raft::state::state_machine::StateMachine;
+use crate::raft::status::{GroupStatus, Role, StatusWatch};
+use crate::transport::{BoxFuture, Message, Service};
+use crate::types::{Address, Error, NodeId};
+
+impl<S: StateMachine> Group<S> {
+    /// Keeps this replica from leading until the result is dropped. It refuses to take over, and
+    /// starts no election. If it leads, it hands the lead over as soon as another voter takes it.
+    /// It still votes and receives the log.
+    ///
+    /// A bad leader is better than none: if the group has no leader for some election timeouts,
+    /// this replica stands all the same.
+    pub(crate) fn abstain(&self) -> Abstention {
+        let elections = &self.0.elections;
+        elections.abstentions.fetch_add(1, Ordering::AcqRel);
+        elections.has_abstained.notify_one();
+        Abstention(Some(elections.abstentions.clone()))
+    }
+
+    /// Hands the lead over to the voter `to`, or to any voter. When this returns, another replica
+    /// leads or is being elected, unless `to` is this replica.
+    ///
+    /// # Errors
+    ///
+    /// [`ProposeError::NotLeader`] on any replica but the leader. [`Error::NotReady`] when no
+    /// successor takes over; then this replica still leads.
+    pub(crate) async fn pass_lead(&self, to: Option<NodeId>) -> Result<(), ProposeError> {
+        self.0.elections.pass_lead(to).await
+    }
+
+    /// Prepares the end of this replica: it abstains from now on, and tries once to hand its lead
+    /// over.
+    pub(crate) async fn retire(&self) {
+        self.abstain().keep();
+        if let Err(ProposeError::Failed(error)) = self.pass_lead(None).await {
+            tracing::debug!(%error, "a leader stops without a successor");
+        }
+    }
+
+    /// Hands the lead over to the member `to`. Calls `take_over` when that member can be elected;
+    /// this must make it call [`Group::elect`].
+    ///
+    /// New proposals and reads wait meanwhile. If no other member leads after the longest election
+    /// timeout, this one continues to lead.
+    ///
+    /// # Errors
+    ///
+    /// [`ProposeError::NotLeader`] on any replica but the leader. [`ProposeError::Failed`] when
+    /// `to` lacks entries, or when a write that has begun takes too long.
+    pub async fn hand_over<F: Future<Output = ()>>(
+        &self,
+        to: NodeId,
+        take_over: impl FnOnce() -> F,
+    ) -> Result<(), ProposeError> {
+        let take_over = async {
+            take_over().await;
+            true
+        };
+        self.0.elections.hand_over(to, take_over).await
+    }
+}
+
+impl Elections {
+    /// Tries to hand the lead over, again and again, whenever the replica abstains.
+    pub(super) async fn hand_over_while_abstaining(&self) -> Infallible {
+        loop {
+            if self.abstains() {
+                let _tried_again = self.pass_lead(None).await;
+                self.env.sleep(self.config.election_max).await;
+            } else {
+                self.has_abstained.notified().await;
+            }
+        }
+    }
+
+    fn pass_lead(&self, to: Option<NodeId>) -> BoxFuture<'_, Result<(), ProposeError>> {
+        Box::pin(async move {
+            self.check_leads()?;
+            if to == Some(self.node) {
+                return Ok(());
+            }
+
+            let status = GroupStatus::of(&self.raft.metrics().borrow());
+            let term = status.term.0;
+            let timeout = self.config.election_min;
+            let mut reason = match to {
+                Some(_) => "that replica has no vote",
+                None => "there is no other voter",
+            }
+            .to_owned();
+            for (successor, address, lacks) in self.successors(&status, to) {
+                if lacks > CATCH_UP_ENTRIES {
+                    reason = format!("{address} lacks {lacks} entries of the log");
+                    continue;
+                }
+                reason = format!("{address} was not elected");
+                let link = self.links.link(successor, address.clone());
+                match ask(&link, ElectionRequest::Offer, timeout).await {
+                    Heard::Answer(Consent::Yes) => {
+                        let take_over = async {
+                            let heard = ask(&link, ElectionRequest::TakeOver { term }, timeout);
+                            heard.await != Heard::Answer(Consent::No)
+                        };
+                        self.hand_over(successor, take_over).await?;
+                    }
+                    Heard::OldRelease if self.group.shard().is_some() => {
+                        self.hand_over(successor, self.wake_old_worker(&address)).await?;
+                    }
+                    Heard::OldRelease => reason = format!("{address} has an older release"),
+                    Heard::Nothing => reason = format!("{address} does not answer"),
+                    Heard::Answer(_) => {
+                        reason = format!("{address} starts, stops, or has a problem");
+                    }
+                }
+                if !leads(&self.raft) {
+                    return Ok(());
+                }
+            }
+            Err(self.not_ready(reason))
+        })
+    }
+
+    /// Returns the voters that may follow this leader, with the number of entries that each lacks.
+    /// The best one is first. Equal ones are in an order that differs between groups.
+    fn successors(&self, status: &GroupStatus, to: Option<NodeId>) -> Vec<(NodeId, Address, u64)> {
+        let mut successors = Vec::new();
+        for (voter, address) in &status.voters {
+            if *voter != self.node && to.is_none_or(|to| to == *voter) {
+                let matched = status.matched.get(voter).map_or(0, |matched| matched.0);
+                let lacks = status.last_log.0.saturating_sub(matched);
+                successors.push((*voter, address.clone(), lacks));
+            }
+        }
+        let first = self.group.0 % successors.len().max(1) as u64;
+        successors.rotate_left(first as usize);
+        let best = (0..successors.len()).min_by_key(|at| successors[*at].2);
+        successors.rotate_left(best.unwrap_or(0));
+        successors
+    }
+
+    /// Asks a worker of release 0.1.1 to start an election.
+    async fn wake_old_worker(&self, address: &Address) -> bool {
+        let message = Message {
+            service: Service::Shard,
+            group: self.group,
+            timeout: self.config.election_min,
+            body: frame::encode(&ShardRequest::TakeOver),
+        };
+        self.links.transport.call(address, message).await.is_ok()
+    }
+
+    /// Holds requests back until `to` has the whole log and has been elected. `take_over` returns
+    /// whether it may have started an election.
+    async fn hand_over(
+        &self,
+        to: NodeId,
+        take_over: impl Future<Output = bool>,
+    ) -> Result<(), ProposeError> {
+        self.check_leads()?;
+        let limit = self.config.election_max;
+
+        // A large write to slow members may take long, and reads must not wait for it.
+        let Ok(_pause) = self.env.timeout(limit, self.gate.write()).await else {
+            return Err(self.not_ready("a write takes too long".into()));
+        };
+
+        let mut status = StatusWatch::new(self.raft.metrics());
+        let caught_up = status.until(|status| {
+            status.role != Role::Leader
+                || status.matched.get(&to).is_some_and(|matched| *matched >= status.last_log)
+        });
+        if self.env.timeout(limit, caught_up).await.is_err() {
+            return Err(self.not_ready("the successor lacks entries of the log".into()));
+        }
+
+        if leads(&self.raft) && take_over.await {
+            // The requests that wait then learn where to go.
+            let replaced = status.until(|status| {
+                status.leader.as_ref().is_some_and(|(leader, _)| *leader != self.node)
+            });
+            let _elapsed = self.env.timeout(limit, replaced).await;
+        }
+        Ok(())
+    }
+
+    fn check_leads(&self) -> Result<(), ProposeError> {
+        if leads(&self.raft) {
+            Ok(())
+        } else {
+            Err(ProposeError::NotLeader(known_leader(&self.raft)))
+        }
+    }
+
+    fn not_ready(&self, reason: String) -> ProposeError {
+        let what = format!("handing over the lead of {}", group_name(self.group));
+        ProposeError::Failed(Error::NotReady { what, reason })
+    }
+}
