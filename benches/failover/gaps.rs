@@ -40,10 +40,10 @@ impl Gaps {
         let shares = [("min", 0.0), ("median", 0.5), ("p90", 0.9), ("p99", 0.99), ("max", 1.0)];
         for (whose, gaps) in &self.0 {
             let at = |(name, share)| {
-                format!("{name} {:.2} s", self.quantile(whose, share).unwrap_or(f64::NAN))
+                format!("{name} {:.3} s", self.quantile(whose, share).unwrap_or(f64::NAN))
             };
             let distribution = shares.map(at).join(", ");
-            report.figure(format!("{whose}, {} kills", gaps.len()), distribution);
+            report.figure(format!("{whose}, {} failures", gaps.len()), distribution);
         }
     }
 }

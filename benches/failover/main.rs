@@ -3,13 +3,15 @@
 //!
 //! Several lanes run at the same time, because each of them mostly waits. A lane has a PSDB in this
 //! process, a PSDB of several processes, and an etcd, which take turns. One client writes without a
-//! pause, and the leader is killed. The gap is the time from the kill to the next acknowledged
-//! write. Then the node is started again, and the lane waits until the cluster has settled. In
-//! every other turn PSDB's leading master is killed too, while a client creates databases.
+//! pause, and the leader gets SIGKILL, SIGSTOP or SIGTERM. The gap is the longest time between two
+//! acknowledged writes. Then the node is started again, and the lane waits until the cluster has
+//! settled. In every other round PSDB's leading master is killed too, while a client creates
+//! databases.
 //!
-//! `--quick` kills less often. `--check` exits with 1 when a goal is missed. The last line is
-//! `goals met: N of M`. Only full runs write the page. `PSDB_SERVER` names the program of the
-//! processes. Without it, the program is built.
+//! `--rounds N` sets the number of rounds of each lane; 20 without it. `--quick` has two, and does
+//! not write the page. `--check` exits with 1 when a goal is missed. The last line is
+//! `goals met: N of M`. `PSDB_SERVER` names the program of the processes. Without it, the program
+//! is built.
 
 mod gaps;
 mod in_process;
@@ -28,17 +30,21 @@ const HEAD: &str = "# Failover
 heading.
 
 PSDB is three masters and three workers, in one process or as processes of `psdb-server`; etcd is
-three processes. All have default timers, and take turns in real time. A gap is the time from the kill
-of a leader to the next acknowledged write of a client that writes without pause. For *new databases*,
-the leading master is killed.
+three processes. All have default timers, and take turns in real time. The leader's process is killed
+(SIGKILL), frozen (SIGSTOP) or stopped (SIGTERM). A gap is the longest time between two acknowledged
+writes of a client that writes without pause. For *new databases*, the leading master is killed.
 ";
 
 /// How many clusters of each kind run at the same time.
 const LANES: usize = 5;
 
 const IN_PROCESS: &str = "writes to PSDB in one process";
-const PROCESSES: &str = "writes to PSDB";
-const ETCD: &str = "writes to etcd";
+/// The signal of each kind of failure, and the names of the gaps of PSDB and of etcd.
+const FAILURES: [(&str, &str, &str); 3] = [
+    ("KILL", "writes to PSDB after SIGKILL", "writes to etcd after SIGKILL"),
+    ("STOP", "writes to PSDB after SIGSTOP", "writes to etcd after SIGSTOP"),
+    ("TERM", "writes to PSDB after SIGTERM", "writes to etcd after SIGTERM"),
+];
 const DATABASES_IN_PROCESS: &str = "new databases of PSDB in one process";
 const DATABASES: &str = "new databases of PSDB";
 
@@ -46,7 +52,9 @@ const DATABASES: &str = "new databases of PSDB";
 async fn main() {
     let arguments: Vec<String> = std::env::args().skip(1).collect();
     let has = |flag: &str| arguments.iter().any(|argument| argument == flag);
-    let turns = if has("--quick") { 2 } else { 20 };
+    let rounds = arguments.iter().skip_while(|argument| *argument != "--rounds").nth(1);
+    let rounds = rounds.map(|rounds| rounds.parse().expect("--rounds takes a number"));
+    let turns = rounds.unwrap_or(if has("--quick") { 2 } else { 20 });
 
     let program = psdb_server();
     let etcd = Etcd::version();
@@ -86,9 +94,11 @@ async fn lane(turns: usize, program: &Path, with_etcd: bool) -> Gaps {
 
     for turn in 0..turns {
         gaps.add(IN_PROCESS, in_process.writes().await);
-        gaps.add(PROCESSES, processes::writes(&mut servers).await);
-        if let Some(etcd) = &mut etcd {
-            gaps.add(ETCD, processes::puts(etcd).await);
+        for (signal, ours, theirs) in FAILURES {
+            gaps.add(ours, processes::writes(&mut servers, signal).await);
+            if let Some(etcd) = &mut etcd {
+                gaps.add(theirs, processes::puts(etcd, signal).await);
+            }
         }
 
         if turn % 2 == 0 {
@@ -101,15 +111,20 @@ async fn lane(turns: usize, program: &Path, with_etcd: bool) -> Gaps {
 }
 
 fn compare(report: &mut Report, gaps: &Gaps) {
-    for whose in [IN_PROCESS, PROCESSES, DATABASES_IN_PROCESS, DATABASES] {
+    let [killed, frozen, stopped] = FAILURES;
+    for whose in [IN_PROCESS, killed.1, frozen.1, DATABASES_IN_PROCESS, DATABASES] {
         let p99 = gaps.quantile(whose, 0.99).expect("there were kills");
         report.at_most(&format!("p99 of the gap of {whose}, seconds"), p99, 3.0);
     }
 
     let median = |whose| gaps.quantile(whose, 0.5);
-    let ratio = match (median(PROCESSES), median(ETCD)) {
-        (Some(ours), Some(theirs)) => format!("{:.2}", ours / theirs),
-        _ => "etcd is not installed, so there is no rival in this run".to_owned(),
-    };
-    report.figure("median gap of writes to PSDB, times etcd's", ratio);
+    for ((_, whose, rival), goal) in [(killed, 0.4), (frozen, 1.0)] {
+        let what = format!("median gap of {whose}, times etcd's");
+        match (median(whose), median(rival)) {
+            (Some(ours), Some(theirs)) => report.ratio_at_most(&what, ours / theirs, goal),
+            _ => report.figure(what, "etcd is not installed, so there is no rival in this run"),
+        }
+    }
+    let gap = median(stopped.1).expect("there were stops");
+    report.at_most(&format!("median gap of {}, seconds", stopped.1), gap, 0.1);
 }

@@ -38,6 +38,16 @@ impl Process {
         }
     }
 
+    /// Returns a future that sends the signal with this name, such as `TERM`, to the process.
+    pub fn signal(&self, name: &str) -> impl Future<Output = ()> + use<> {
+        let mut kill = Command::new("kill");
+        kill.args(["-s", name, &self.child.as_ref().expect("it runs").id().to_string()]);
+        async move {
+            let sent = tokio::task::spawn_blocking(move || kill.status()).await.expect("no panic");
+            assert!(sent.expect("kill runs").success(), "the signal is sent");
+        }
+    }
+
     /// The processor time that the process has used so far.
     pub fn cpu_time(&self) -> Duration {
         cpu_time_of(&self.child.as_ref().expect("it runs").id().to_string())

@@ -545,18 +545,19 @@ pub(crate) const TOPICS: &[Topic] = &[
     ),
     topic(
         "master",
-        "master add ID=HOST:PORT | remove ID [--yes]",
-        "add a master, or remove one permanently",
+        "master add ID=HOST:PORT | remove ID [--yes] | lead ID",
+        "add a master, remove one permanently, or make one the leader",
         "Start the new master with --join first. HOST:PORT is its address for other nodes. 'add' \
          returns when the master votes. The name of a removed master cannot be used \
-         again.\n\n  master add m4=10.0.1.4:50060\n  master remove m1 --yes",
+         again.\n\n  master add m4=10.0.1.4:50060\n  master remove m1 --yes\n  master lead m2",
     ),
     topic(
         "shard",
-        "shard move SHARD FROM TO [--no-wait]",
-        "move one replica of a shard from a worker to another",
-        "It returns when the replica on TO votes and the one on FROM is deleted. Ctrl-C stops only \
-         the waiting.\n\n  shard move 7 w1 w4",
+        "shard move SHARD FROM TO [--no-wait] | lead SHARD WORKER",
+        "move one replica of a shard to another worker, or move its leader",
+        "'move' returns when the replica on TO votes and the one on FROM is deleted. Ctrl-C stops \
+         only the waiting. 'lead' makes a worker that has a replica the leader.\n\n  \
+         shard move 7 w1 w4\n  shard lead 7 w2",
     ),
     topic(
         "lock",

@@ -90,4 +90,8 @@ impl Administration {
     fn move_shard(&self, py: Python<'_>, shard: u32, from: String, to: String) -> PyResult<Call> {
         self.0.call(py, async move |it| Ok(it.move_shard(ShardId(shard), &from, &to).await?.into()))
     }
+
+    fn move_leader(&self, py: Python<'_>, shard: Option<u32>, to: String) -> PyResult<Call> {
+        self.0.call(py, async move |it| Ok(it.move_leader(shard.map(ShardId), &to).await?.into()))
+    }
 }

@@ -155,6 +155,7 @@ methods! {
         DrainWorker: DrainWorker = DrainWorkerRequest() [name, cancel];
         RemoveWorker: RemoveWorker = RemoveWorkerRequest() [name];
         MoveShard: MoveShard = MoveShardRequest() [shard, from, to];
+        MoveLeader: MoveLeader = MoveLeaderRequest() [shard, to];
     }
     AccessService {
         Login: Login = LoginRequest(on user);

@@ -70,6 +70,8 @@ master remove ID
 worker drain ID
 worker remove ID
 shard move 1 FROM TO
+shard lead 1 WORKER
+master lead ID
 user create NAME
 user list
 user passwd NAME
@@ -177,6 +179,9 @@ fn in_rust(operation: Operation) -> Cell {
         O::RemoveWorker => call!(|client: &Client| client.remove_worker(NAME)),
         O::MoveShard => {
             call!(|client: &Client, shard: ShardId| client.move_shard(shard, NAME, NAME))
+        }
+        O::MoveLeader => {
+            call!(|client: &Client, shard: Option<ShardId>| client.move_leader(shard, NAME))
         }
         O::Login => call!(|connector: Connector, password: &str| connector.user(NAME, password)),
         O::ListUsers => call!(|client: &Client| client.access()),
@@ -298,6 +303,7 @@ fn in_python(operation: Operation) -> Cell {
         O::DrainWorker => "client.drain_worker",
         O::RemoveWorker => "client.remove_worker",
         O::MoveShard => "client.move_shard",
+        O::MoveLeader => "client.move_leader",
         O::Login => "psdb.connect",
         O::CreateUser => "users.create",
         O::ListUsers => "users.list",

@@ -337,6 +337,8 @@ pub(crate) enum MemberChange {
     RemoveMaster { master: String, yes: bool },
     /// Moves one replica of a shard from one worker to another.
     MoveShard { shard: u32, from: String, to: String, wait: bool },
+    /// Makes a worker the leader of a shard, or a master that of the masters.
+    MoveLeader { shard: Option<u32>, to: String },
 }
 
 /// A fault that `psdb dev` causes in its cluster, or the end of one.

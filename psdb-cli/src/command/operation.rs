@@ -185,6 +185,7 @@ impl MemberChange {
             MemberChange::AddMaster { .. } => Operation::AddMaster,
             MemberChange::RemoveMaster { .. } => Operation::RemoveMaster,
             MemberChange::MoveShard { .. } => Operation::MoveShard,
+            MemberChange::MoveLeader { .. } => Operation::MoveLeader,
         }
     }
 }

@@ -27,7 +27,7 @@ impl Parser<'_> {
     }
 
     pub(super) fn master(&mut self) -> Parsed<MemberChange> {
-        let action = self.word("add or remove")?;
+        let action = self.word("add, remove or lead")?;
         match action.as_str() {
             "add" => {
                 let text = self.word("the master as ID=HOST:PORT")?;
@@ -43,17 +43,24 @@ impl Parser<'_> {
                 let (master, yes) = self.with_flag("the master's name", "--yes")?;
                 Ok(MemberChange::RemoveMaster { master, yes })
             }
-            other => Err(format!("unexpected '{other}'; a master is added or removed")),
+            "lead" => {
+                Ok(MemberChange::MoveLeader { shard: None, to: self.word("the master's name")? })
+            }
+            other => Err(format!("unexpected '{other}'; write add, remove or lead")),
         }
     }
 
     pub(super) fn shard(&mut self) -> Parsed<MemberChange> {
-        let action = self.word("move")?;
-        if action != "move" {
-            return Err(format!("unexpected '{action}'; a shard is moved"));
+        let action = self.word("move or lead")?;
+        if action != "move" && action != "lead" {
+            return Err(format!("unexpected '{action}'; write move or lead"));
         }
-        let shard = number("move", &self.word("the shard's number")?)?;
+        let shard = number(&action, &self.word("the shard's number")?)?;
         let shard = u32::try_from(shard).map_err(|_| format!("there is no shard {shard}"))?;
+        if action == "lead" {
+            let to = self.word("the worker that should lead")?;
+            return Ok(MemberChange::MoveLeader { shard: Some(shard), to });
+        }
         let from = self.word("the worker that has the replica")?;
         let (to, no_wait) = self.with_flag("the worker it goes to", "--no-wait")?;
         Ok(MemberChange::MoveShard { shard, from, to, wait: !no_wait })

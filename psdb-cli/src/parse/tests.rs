@@ -379,6 +379,8 @@ fn member_changes_have_their_flag_before_or_after_the_name() {
         ),
         ("master remove --yes m1", MemberChange::RemoveMaster { master: "m1".into(), yes: true }),
         ("shard move 7 w1 w4", moved(true)),
+        ("shard lead 7 w2", MemberChange::MoveLeader { shard: Some(7), to: "w2".into() }),
+        ("master lead m2", MemberChange::MoveLeader { shard: None, to: "m2".into() }),
         ("shard move 7 w1 w4 --no-wait", moved(false)),
     ] {
         assert_eq!(parsed(text), Command::Member(change), "{text}");
@@ -468,7 +470,7 @@ fn mistakes_about_locks_and_members_are_named() {
         ("worker drain", "needs the worker's name"),
         ("worker drain w1 w2", "unexpected 'w2'"),
         ("worker undrain w1 --no-wait", "unexpected '--no-wait'"),
-        ("master", "needs add or remove"),
+        ("master", "needs add, remove or lead"),
         ("master add m4", "'m4' is no master; write ID=HOST:PORT"),
         ("master add =h:1", "write ID=HOST:PORT"),
         ("master drain m1", "unexpected 'drain'"),

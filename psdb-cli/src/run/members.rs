@@ -53,6 +53,16 @@ impl Runner {
             MemberChange::MoveShard { shard, from, to, wait } => {
                 self.move_shard(ShardId(shard), &from, &to, wait).await
             }
+            MemberChange::MoveLeader { shard, to } => {
+                self.client().move_leader(shard.map(ShardId), &to).await?;
+                let Some(shard) = shard else {
+                    let text = format!("Master '{to}' leads the masters");
+                    return self.output.answer("master", &text, member("master", &to));
+                };
+                let text = format!("Worker '{to}' leads shard {shard}");
+                let fields = vec![("shard", u64::from(shard).into()), ("to", Json::text(&to))];
+                self.output.answer("shard", &text, fields)
+            }
         }
     }
 

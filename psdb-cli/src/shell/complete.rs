@@ -265,8 +265,8 @@ fn outside_of_lambdas(
         (Some("configure"), None) => owned(&["deny_full_scan=false", "deny_full_scan=true"]),
         (Some("lock"), None) => owned(&["acquire", "list", "release", "renew"]),
         (Some("worker"), None) => owned(&["drain", "remove", "undrain"]),
-        (Some("master"), None) => owned(&["add", "remove"]),
-        (Some("shard"), None) => owned(&["move"]),
+        (Some("master"), None) => owned(&["add", "lead", "remove"]),
+        (Some("shard"), None) => owned(&["lead", "move"]),
         (Some("set"), None) => owned(&["output", "pager", "rows"]),
         (Some("set"), Some("output")) => owned(&["csv", "json", "ndjson", "simple", "table"]),
         (Some("set"), Some("pager")) => owned(&["off", "on"]),
@@ -483,7 +483,7 @@ mod tests {
     fn actions_follow_members_of_the_cluster() {
         assert_eq!(words(false, "worker "), ["drain", "remove", "undrain"]);
         assert_eq!(words(false, "master a"), ["add"]);
-        assert_eq!(words(false, "shard "), ["move"]);
+        assert_eq!(words(false, "shard "), ["lead", "move"]);
         assert!(words(false, "worker drain ").is_empty());
     }
 

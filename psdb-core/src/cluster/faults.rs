@@ -27,6 +27,19 @@ impl Cluster {
         Ok(())
     }
 
+    /// Hands the leads of a node over to other nodes, as a server does before it stops. The node
+    /// takes no new leads until it is started again. Call [`Cluster::crash`] next.
+    ///
+    /// # Errors
+    ///
+    /// [`Error::NodeNotFound`]. Nothing happens to a node that does not run.
+    pub async fn retire(&self, node: &str) -> Result<()> {
+        if let Some(handler) = find(&*self.0.nodes.lock().await, node)?.handler() {
+            handler.retire().await;
+        }
+        Ok(())
+    }
+
     /// Crashes all nodes at the same moment, as a power cut of the whole room would.
     pub async fn crash_all(&self) {
         let mut nodes = self.0.nodes.lock().await;

@@ -1,4 +1,5 @@
-//! Adds and removes masters, drains and removes workers, and begins moves that a client requests.
+//! Adds and removes masters, drains and removes workers, and begins moves that a client requests:
+//! of replicas and of leaders.
 //!
 //! A master that is added runs already and waits for admission. It first learns the log and then
 //! gets its vote. A master that is removed loses its vote, and its name cannot be used again: an
@@ -171,6 +172,38 @@ impl Core {
         }
         let command = Command::BeginMove { shard, from: from_node, to: to_node };
         self.propose_naming(to, &command, timeout).await
+    }
+
+    /// Makes the worker called `to` the leader of a shard.
+    pub(super) async fn move_shard_leader(
+        &self,
+        metadata: &Metadata,
+        shard: ShardId,
+        to: &str,
+        timeout: Duration,
+    ) -> Answer<()> {
+        let Some(placement) = metadata.map().shards.get(&shard) else {
+            return Err(refused(format!("there is no shard {shard}")));
+        };
+        let worker = NodeId::from_name(to);
+        if metadata.worker(worker).is_none() {
+            return Err(Error::NodeNotFound { name: to.to_owned() }.into());
+        }
+        let Some(replica) = placement.replica_of(worker) else {
+            return Err(refused(format!("worker '{to}' has no replica of shard {shard}")));
+        };
+        // The client should get the reason before it gives up.
+        let timeout = timeout.mul_f64(0.8);
+        Ok(self.mover.hand_over(shard, placement, replica, timeout).await?)
+    }
+
+    /// Makes the master called `to` the leader of the masters.
+    pub(super) async fn move_master_leader(&self, to: &str) -> Answer<()> {
+        let master = NodeId::from_name(to);
+        if !self.group.status().voters.contains_key(&master) {
+            return Err(Error::NodeNotFound { name: to.to_owned() }.into());
+        }
+        self.group.pass_lead(Some(master)).await
     }
 
     /// Why a move would be cancelled as soon as it has begun; `None` if it would not.

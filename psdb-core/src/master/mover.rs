@@ -288,28 +288,35 @@ impl Mover {
         }
         self.state.lock().uneven_since = Some(now);
 
-        let placement = shards[&shard].clone();
+        let placement = &shards[&shard];
         let Some(to) = placement.replica_of(to) else { return };
-        let caller = self.shards.clone();
         // A group may not answer, so the tick does not wait for it.
-        let hand_over = async move {
-            let group = GroupId::of_shard(shard);
-            let what = format!("shard {shard}");
-            let replicas: Vec<Address> = placement.replicas.into_values().collect();
-            let request = ShardRequest::HandOver { to };
-            let answer = caller.call::<_, ShardResponse>(
-                &what,
-                Service::Shard,
-                group,
-                &replicas,
-                &request,
-                HAND_OVER_TIMEOUT,
-            );
-            if let Err(error) = answer.await {
+        let handed_over = self.hand_over(shard, placement, to, HAND_OVER_TIMEOUT);
+        let logged = async move {
+            if let Err(error) = handed_over.await {
                 tracing::debug!(%shard, %error, "a lead was not handed over");
             }
         };
-        self.env.spawn(hand_over).detach();
+        self.env.spawn(logged).detach();
+    }
+
+    /// Asks the leader of a shard to hand its lead over to the replica `to`.
+    pub(super) fn hand_over(
+        &self,
+        shard: ShardId,
+        placement: &Placement,
+        to: NodeId,
+        timeout: Duration,
+    ) -> crate::transport::BoxFuture<'static, crate::types::Result<()>> {
+        let caller = self.shards.clone();
+        let replicas: Vec<Address> = placement.replicas.values().cloned().collect();
+        Box::pin(async move {
+            let group = GroupId::of_shard(shard);
+            let what = format!("shard {shard}");
+            let request = ShardRequest::HandOver { to };
+            let answer = caller.call(&what, Service::Shard, group, &replicas, &request, timeout);
+            answer.await.map(|_: ShardResponse| ())
+        })
     }
 }
 

@@ -50,6 +50,10 @@ impl Core {
     }
 
     async fn answer(&self, request: MasterRequest, timeout: Duration) -> Answer<MasterResponse> {
+        if matches!(request, MasterRequest::WhoLeads) {
+            return Ok(MasterResponse::Leader(self.group.who_leads(timeout).await));
+        }
+
         // The barrier comes first: every decision below uses the state that it confirms.
         self.group.read_barrier(timeout).await?;
         let metadata = self.group.state();
@@ -99,6 +103,13 @@ impl Core {
                 self.move_shard(&metadata, shard, &from, &to, timeout).await?;
                 Ok(MasterResponse::Done)
             }
+            MasterRequest::MoveLeader { shard, to } => {
+                match shard {
+                    Some(shard) => self.move_shard_leader(&metadata, shard, &to, timeout).await?,
+                    None => self.move_master_leader(&to).await?,
+                }
+                Ok(MasterResponse::Done)
+            }
             MasterRequest::AddMaster { name, address } => {
                 self.add_master(&metadata, &name, address, timeout).await?;
                 Ok(MasterResponse::Done)
@@ -127,10 +138,11 @@ impl Core {
                 Ok(MasterResponse::Access(self.access(&metadata, request, owner, timeout).await?))
             }
             MasterRequest::ListProblems => Ok(MasterResponse::Problems(self.problems())),
-            // Every master answers the first two itself, so they are answered before
+            // Every master answers the first three itself, so they are answered before
             // (`Shared::master_message`). The owner was taken off above.
             MasterRequest::Introduce(_)
             | MasterRequest::GetRelease
+            | MasterRequest::WhoLeads
             | MasterRequest::Owned { .. } => Err(Error::unexpected_response("the metadata").into()),
         }
     }

@@ -437,10 +437,12 @@ impl MasterRequest {
             | MasterRequest::GetPageKey
             | MasterRequest::GetMap
             | MasterRequest::GetLevel
+            | MasterRequest::WhoLeads
             | MasterRequest::IndexBefore { .. } => (Operation::Route, ""),
             MasterRequest::DrainWorker { .. } => (Operation::DrainWorker, ""),
             MasterRequest::RemoveWorker { .. } => (Operation::RemoveWorker, ""),
             MasterRequest::MoveShard { .. } => (Operation::MoveShard, ""),
+            MasterRequest::MoveLeader { .. } => (Operation::MoveLeader, ""),
             MasterRequest::AddMaster { .. } => (Operation::AddMaster, ""),
             MasterRequest::RemoveMaster { .. } => (Operation::RemoveMaster, ""),
             MasterRequest::ListWorkers => (Operation::ListWorkers, ""),
@@ -599,7 +601,10 @@ impl ShardRequest {
             ShardRequest::Snapshot { .. } | ShardRequest::NextBlocks { .. } => {
                 return Some((Operation::Backup, Subject::AllDatabases));
             }
-            ShardRequest::ReadIndex | ShardRequest::Level | ShardRequest::IndexBefore { .. } => {
+            ShardRequest::ReadIndex
+            | ShardRequest::Level
+            | ShardRequest::WhoLeads
+            | ShardRequest::IndexBefore { .. } => {
                 return Some((Operation::Route, Subject::Nothing));
             }
             ShardRequest::OpenDatabase { .. }

@@ -386,6 +386,15 @@ pub enum MasterRequest {
         /// Those that it should have.
         wanted: Vec<IndexDefinition>,
     },
+    /// Makes another node the leader of a shard, or of the masters.
+    MoveLeader {
+        /// The shard; `None` for the masters.
+        shard: Option<ShardId>,
+        /// The name of the worker or master that should lead.
+        to: String,
+    },
+    /// As [`ShardRequest::WhoLeads`](super::ShardRequest::WhoLeads), for the masters.
+    WhoLeads,
 }
 
 /// The answer to a [`MasterRequest`], inside a [`super::Reply`].
@@ -430,4 +439,6 @@ pub enum MasterResponse {
     Access(AccessResponse),
     /// The release of the node that answers.
     Release(NodeRelease),
+    /// The answer to [`MasterRequest::WhoLeads`].
+    Leader(Option<Address>),
 }

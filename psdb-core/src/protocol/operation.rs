@@ -183,6 +183,8 @@ operations! {
     RemoveWorker: Cluster, Short, Administers;
     /// Moves a replica to another worker.
     MoveShard: Cluster, Short, Administers;
+    /// Makes another node the leader of a shard, or of the masters.
+    MoveLeader: Cluster, Short, Administers;
 
     /// Checks a password, and returns a token.
     Login: Nothing, Short, Administers;

@@ -283,6 +283,9 @@ pub enum ShardRequest {
         /// Whether to return only how the documents would be found.
         explain: bool,
     },
+    /// Returns the leader. Any replica answers. If its leader is silent, it first waits for a new
+    /// one.
+    WhoLeads,
 }
 
 impl ShardRequest {
@@ -824,6 +827,8 @@ pub enum ShardResponse {
     Constraint(ConstraintResponse),
     /// A part of the answer to [`ShardRequest::Pipeline`].
     Records(Box<RecordPage>),
+    /// The answer to [`ShardRequest::WhoLeads`].
+    Leader(Option<Address>),
 }
 
 impl ShardResponse {

@@ -4,6 +4,7 @@
 //! known leader ─► candidates in turn ─► pause ─► candidates again ... until the deadline
 //!       ▲ after the reply "not the leader, ask X", X is next
 //!       ▲ a leader with too many requests is asked again after a longer pause; no other node is
+//!       ▲ if another node has replaced one that does not answer, it is next (`successor`)
 //! ```
 //! Clients call masters and shards with it, workers call masters, and masters call shards.
 //!
@@ -14,6 +15,7 @@
 //!
 //! **See also:** request ids, which make a repeated write apply once (`raft::state::sessions`).
 
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -22,6 +24,7 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use super::BoxFuture;
+use super::successor::Successors;
 use super::{Message, Service, Transport, TransportError};
 use crate::codec::frame;
 use crate::env::lock::{Mutex, rank};
@@ -87,6 +90,7 @@ pub struct LeaderCaller {
     env: Env,
     transport: Arc<dyn Transport>,
     leaders: Arc<Mutex<SortedMap<GroupId, Address>, rank::KnownLeaders>>,
+    successors: Arc<Successors>,
 }
 
 /// The result of one attempt.
@@ -103,7 +107,8 @@ enum Step<T> {
 impl LeaderCaller {
     /// Returns a caller that knows no leader yet.
     pub fn new(env: Env, transport: Arc<dyn Transport>) -> LeaderCaller {
-        LeaderCaller { env, transport, leaders: Arc::default() }
+        let successors = Arc::new(Successors::new(env.clone(), transport.clone()));
+        LeaderCaller { env, transport, leaders: Arc::default(), successors }
     }
 
     /// Returns the transport that messages are sent through.
@@ -190,9 +195,32 @@ impl LeaderCaller {
                 let is_short = left < attempt && !queue.is_empty();
                 let attempt = if is_short { left / 2 } else { attempt };
 
-                let step = self.attempt(target, &next, body, deadline, attempt, attempts).await;
+                let sent = self.env.instant();
+                let patience = self.successors.patience();
+                let ended = {
+                    let mut step =
+                        pin!(self.attempt(target, &next, body, deadline, attempt, attempts));
+                    let replaced = async {
+                        self.env.sleep(patience).await;
+                        self.successors.until_replaced(target, &next, candidates, sent).await
+                    };
+                    tokio::select! {
+                        biased;
+                        step = &mut step => Ok(step),
+                        leader = replaced, if candidates.len() > 1 => Err(leader),
+                    }
+                };
+                let step = ended.unwrap_or_else(|leader| {
+                    attempts.uncertain |= !is_planted(PlantedBug::OutcomeDenied);
+                    attempts.reason = Some(format!("{next} does not answer"));
+                    attempts.overload = None;
+                    self.leaders.lock().insert(target.group, leader.clone());
+                    Step::Hint(leader)
+                });
+
                 match step {
                     Step::Done(answer) => {
+                        self.successors.note_answer(self.env.instant().elapsed_since(sent));
                         self.leaders.lock().insert(target.group, next.clone());
                         return Ok((next, answer));
                     }

@@ -9,6 +9,7 @@
 //! a slow receiver delays only its sender.
 //!
 //! - `leader_caller`: finds a group's leader among its replicas.
+//! - `successor`: notices that a silent leader was replaced.
 //! - `in_process`: a network inside one process.
 //! - `bundle`: messages of one moment, sent together.
 //! - `fault`: seeded loss, delay, duplication and partitions for that network.
@@ -27,6 +28,7 @@ mod bundle;
 mod fault;
 pub mod in_process;
 pub mod leader_caller;
+mod successor;
 
 pub use crate::protocol as message;
 pub use leader_caller as redirect;

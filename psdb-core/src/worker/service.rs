@@ -199,6 +199,7 @@ impl Core {
                 replica.pass_lead(Some(to)).await?;
                 Ok(ShardResponse::HandedOver)
             }
+            ShardRequest::WhoLeads => Ok(ShardResponse::Leader(replica.who_leads(timeout).await)),
             ShardRequest::TakeOver => {
                 replica.elect().await?;
                 Ok(ShardResponse::HandedOver)

@@ -17,6 +17,7 @@ mod databases;
 mod disk_full;
 mod document_limits;
 mod duplicates;
+mod elections;
 mod expiry;
 mod failover;
 mod group_and_select;

@@ -1,5 +1,5 @@
-//! Changes the cluster while others use it: a new worker and a new master, replicas that move, and
-//! workers that are emptied and used again.
+//! Changes the cluster while others use it: a new worker and a new master, replicas and leaders
+//! that move, nodes that are stopped and started, and workers that are emptied and used again.
 //!
 //! Each request may fail because of a fault. What counts is that the promises to clients hold.
 
@@ -36,12 +36,26 @@ async fn change(setting: Setting) {
     let any_worker = || format!("worker-{}", 1 + world.random_below(4));
     while !setting.is_over() {
         let shard = ShardId(world.random_below(2) as u32);
-        match world.random_below(3) {
+        let any_master = format!("master-{}", 1 + world.random_below(3));
+        match world.random_below(7) {
             0 => drop(client.drain_worker(&any_worker(), true).await),
             1 => drop(client.drain_worker(&any_worker(), false).await),
+            2 => drop(client.move_leader(Some(shard), &any_worker()).await),
+            3 => drop(client.move_leader(None, &any_master).await),
+            4 => stop_and_start(&setting, &any_worker()).await,
+            5 => stop_and_start(&setting, &any_master).await,
             _ => drop(client.move_shard(shard, &any_worker(), &any_worker()).await),
         }
-        setting.pause(4_000).await;
+        setting.pause(2_000).await;
+    }
+}
+
+/// Restarts a node as an operator would: it hands its leads over first.
+async fn stop_and_start(Setting { cluster, .. }: &Setting, node: &str) {
+    if cluster.nodes().await.iter().any(|state| state.name == node && state.running) {
+        drop(cluster.retire(node).await);
+        drop(cluster.crash(node).await);
+        drop(cluster.restart(node).await);
     }
 }
 

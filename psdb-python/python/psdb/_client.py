@@ -177,6 +177,10 @@ class Client(Scope):
         """Moves a replica from one worker to another."""
         return self._run(self._administration().move_shard(shard, source, target), nothing)
 
+    def move_leader(self, shard: int | None, target: str) -> None:
+        """Makes a worker the leader of a shard, or with `None` a master that of the masters."""
+        return self._run(self._administration().move_leader(shard, target), nothing)
+
     # This client
 
     @property

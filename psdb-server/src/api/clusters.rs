@@ -124,6 +124,23 @@ impl ClusterService for Api {
         Ok(Response::new(v1::RemoveWorkerResponse {}))
     }
 
+    async fn move_leader(
+        &self,
+        request: Request<v1::MoveLeaderRequest>,
+    ) -> Answer<v1::MoveLeaderResponse> {
+        let client = self.admit(&request).await?;
+        let v1::MoveLeaderRequest { shard, to } = request.into_inner();
+        match client.move_leader(shard.map(ShardId), &to).await {
+            Ok(()) => Ok(Response::new(v1::MoveLeaderResponse {})),
+            Err(error @ Error::InvalidRequest { .. }) => {
+                let shards = client.shards().await.unwrap_or_default();
+                let exists = shards.iter().any(|known| Some(known.shard.0) == shard);
+                Err(status::from_error_in(&error, Some(if exists { "to" } else { "shard" })))
+            }
+            Err(error) => Err(failed(error)),
+        }
+    }
+
     async fn move_shard(
         &self,
         request: Request<v1::MoveShardRequest>,

@@ -100,6 +100,10 @@ fn calls() -> BTreeMap<&'static str, Vec<u8>> {
             v1::MoveShardRequest { shard: 0, from: nobody(), to: nobody() }.encode_to_vec(),
         ),
         (
+            "ClusterService/MoveLeader",
+            v1::MoveLeaderRequest { shard: None, to: nobody() }.encode_to_vec(),
+        ),
+        (
             "DatabaseService/CreateDatabase",
             // A cluster has fewer shards, so nothing is created.
             v1::CreateDatabaseRequest { name: films(), shards: Some(9_999), ..Default::default() }
@@ -415,6 +419,8 @@ fn master_messages() -> Vec<(MasterRequest, &'static str)> {
         (MasterRequest::DrainWorker { worker: nobody(), draining: true }, "cluster"),
         (MasterRequest::RemoveWorker { worker: nobody() }, "cluster"),
         (MasterRequest::MoveShard { shard: ShardId(0), from: nobody(), to: nobody() }, "cluster"),
+        (MasterRequest::MoveLeader { shard: None, to: nobody() }, "cluster"),
+        (MasterRequest::WhoLeads, "all"),
         (MasterRequest::AddMaster { name: String::new(), address: address() }, "cluster"),
         (MasterRequest::RemoveMaster { name: nobody() }, "cluster"),
         (MasterRequest::ListWorkers, "cluster"),
@@ -523,6 +529,7 @@ fn shard_messages(database: DatabaseId) -> Vec<(ShardRequest, &'static str)> {
         (ShardRequest::HandOver { to: NodeId(0) }, ""),
         (ShardRequest::TakeOver, ""),
         (ShardRequest::IndexBefore { age: Duration::ZERO }, "all"),
+        (ShardRequest::WhoLeads, "all"),
         // The totals of one database are for its readers, the blocks for those of all databases.
         (ShardRequest::Snapshot { handle: 6, databases: vec![database], saved: vec![] }, readers),
         (ShardRequest::Snapshot { handle: 8, databases: vec![database; 2], saved: vec![] }, ""),

@@ -345,6 +345,20 @@ impl Client {
         self.order(MasterRequest::MoveShard { shard, from, to }).await
     }
 
+    /// Makes the worker called `to` the leader of `shard`. Without a shard, makes the master called
+    /// `to` the leader of the masters. Requests wait meanwhile, usually for some milliseconds.
+    ///
+    /// The masters move leaders again if some workers lead many more shards than others.
+    ///
+    /// # Errors
+    ///
+    /// [`crate::Error::NotReady`] when that node cannot lead now; then the leader stays.
+    /// [`crate::Error::InvalidRequest`] when it has no replica of the shard,
+    /// [`crate::Error::NodeNotFound`], [`crate::Error::Unavailable`].
+    pub async fn move_leader(&self, shard: Option<ShardId>, to: &str) -> Result<()> {
+        self.order(MasterRequest::MoveLeader { shard, to: to.to_owned() }).await
+    }
+
     /// Adds a master that runs at `address` and was started with `--join`; returns when it votes.
     ///
     /// # Errors

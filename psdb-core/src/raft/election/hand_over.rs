@@ -10,6 +10,7 @@
 use std::convert::Infallible;
 use std::future::Future;
 use std::sync::atomic::Ordering;
+use std::time::Duration;
 
 use super::{Abstention, Consent, ElectionRequest, Elections, Heard, ask};
 use crate::codec::frame;
@@ -45,6 +46,12 @@ impl<S: StateMachine> Group<S> {
     /// successor takes over; then this replica still leads.
     pub(crate) async fn pass_lead(&self, to: Option<NodeId>) -> Result<(), ProposeError> {
         self.0.elections.pass_lead(to).await
+    }
+
+    /// Returns the address of the leader. If that is silent or unknown, first waits for a new one,
+    /// for most of `timeout`.
+    pub(crate) fn who_leads(&self, timeout: Duration) -> BoxFuture<'_, Option<Address>> {
+        self.0.elections.who_leads(timeout)
     }
 
     /// Prepares the end of this replica: it abstains from now on, and tries once to hand its lead

@@ -37,8 +37,10 @@ use super::group::{GroupOptions, internal};
 use super::log::store::LogStore;
 use super::probation::Probation;
 use super::proposer::{Gate, group_name, leads};
+use super::role_watch::RoleWatch;
 use crate::env::{Env, Task};
-use crate::types::{Error, GroupId, NodeId, Result};
+use crate::transport::BoxFuture;
+use crate::types::{Address, Error, GroupId, NodeId, Result};
 use contact::Contact;
 
 /// The engine's leader lease, during which it refuses votes. It cannot be shorter.
@@ -158,6 +160,21 @@ impl Elections {
     /// Returns whether this replica has heard from no leader for the longest election timeout.
     pub(super) fn has_lost_leader(&self) -> bool {
         self.contact.silence() > self.config.election_max
+    }
+
+    fn who_leads(&self, timeout: Duration) -> BoxFuture<'_, Option<Address>> {
+        Box::pin(async move {
+            let mut roles = RoleWatch::new(&self.raft);
+            let mut role = roles.now();
+            let is_silent = self.contact.silence() > 2 * self.config.heartbeat;
+            if role.leader.is_none() || (is_silent && !role.leads) {
+                let before = (role.term, role.leader);
+                let elected =
+                    roles.until(|now| now.leader.is_some() && (now.term, now.leader) != before);
+                role = self.env.timeout(timeout.mul_f64(0.8), elected).await.ok()??;
+            }
+            Some(role.members.membership().get_node(&role.leader?)?.address())
+        })
     }
 
     /// Answers a candidate.
