@@ -5,7 +5,9 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::time::{Duration, Instant};
 
 use psdb_benches::until;
-use psdb_core::{Cluster, Database, Error};
+use psdb_core::{Database, Error};
+
+use crate::target::Target;
 
 /// How long a client waits for one write.
 const WRITE_TIMEOUT: Duration = Duration::from_secs(5);
@@ -30,10 +32,10 @@ struct Counts {
 
 /// Starts `clients` clients. When each has had a write acknowledged, counts their writes for
 /// `time`.
-pub async fn serve(cluster: &Cluster, clients: usize, time: Duration) -> Served {
+pub async fn serve(cluster: &Target, clients: usize, time: Duration) -> Served {
     let counts = Arc::new(Counts::default());
-    let client = |_| {
-        let notes = cluster.new_client().with_timeout(WRITE_TIMEOUT).database("notes");
+    let client = |writer| {
+        let notes = cluster.client(writer).with_timeout(WRITE_TIMEOUT).database("notes");
         tokio::spawn(insert(notes, counts.clone()))
     };
     let tasks: Vec<_> = (0..clients).map(client).collect();

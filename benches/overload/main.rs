@@ -6,17 +6,19 @@
 //! number of clients that gets nearly the most writes acknowledged. Then that number and 64 times
 //! as many take turns.
 //!
+//! `--processes` runs the nodes as processes of `PSDB_SERVER` instead, and does not write the page.
 //! `--quick` measures for a shorter time. `--check` exits with 1 when a goal is missed. The last
 //! line is `goals met: N of M`. Only full runs write the page.
 
 mod clients;
+mod target;
 
 use std::path::Path;
 use std::time::Duration;
 
 use clients::{Served, serve};
-use psdb_benches::{Report, TIMEOUT, load, machine, scratch};
-use psdb_core::Cluster;
+use psdb_benches::{Report, load, machine, scratch};
+use target::Target;
 
 const HEAD: &str = "# Overload
 
@@ -29,7 +31,8 @@ it ends with an error, after up to 5 seconds of retries.
 
 Phase 1 runs each number of clients once, to find the peak. In phase 2, the smallest number that
 reached 90 % of the peak takes turns with 64 times as many clients. Its figures are medians of five
-rounds, on the database that phase 1 has filled.
+rounds, on the database that phase 1 has filled. *Elections* are the new terms of all groups in all
+rounds; a leader that the masters move counts too.
 ";
 
 /// The numbers of clients that are tried, in ascending order.
@@ -48,8 +51,12 @@ async fn main() {
 
     let load_before = load();
     let directory = scratch();
-    let cluster = Cluster::builder().data_dir(directory.path()).start().await.expect("a cluster");
-    cluster.client().create_database("notes").await.expect("a database");
+    let cluster = if has("--processes") {
+        Target::processes().await
+    } else {
+        Target::in_process(directory.path()).await
+    };
+    cluster.client(0).create_database("notes").await.expect("a database");
 
     let mut report = Report::default();
 
@@ -67,16 +74,23 @@ async fn main() {
     // Phase 2: let the best number of clients and the overload take turns.
     let mut normal = Vec::new();
     let mut over = Vec::new();
+    let mut elections = 0;
     for _ in 0..rounds {
         normal.push(serve(&cluster, best, time).await);
+        let terms = cluster.terms().await;
         over.push(serve(&cluster, OVERLOAD * best, time).await);
-        cluster.settle(TIMEOUT).await.expect("a settled cluster");
+        cluster.settle().await;
+        elections += cluster.terms().await - terms;
     }
     let normal = median(normal);
     let over = median(over);
 
     report_served(&mut report, 2, best, normal);
     report_served(&mut report, 2, OVERLOAD * best, over);
+    report.figure(
+        format!("phase 2, elections with {} clients", OVERLOAD * best),
+        elections.to_string(),
+    );
 
     let what = format!("writes acknowledged for {} clients", OVERLOAD * best);
     let kept = over.acknowledged / normal.acknowledged;
@@ -84,8 +98,8 @@ async fn main() {
     report.ratio(&format!("{what}, times the peak of phase 1"), over.acknowledged / most);
     report.print_goals();
 
-    cluster.close().await.expect("a close");
-    if !has("--quick") {
+    cluster.close().await;
+    if !has("--quick") && !has("--processes") {
         let page = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/benchmarks/overload.md");
         report.write(&page, HEAD, &machine(&load_before));
     }

@@ -14,6 +14,7 @@ use crate::until::{TIMEOUT, until};
 
 const CLIENT_PORT: u16 = 5005;
 const PEER_PORT: u16 = 5006;
+const METRICS_PORT: u16 = 5007;
 
 /// Returns the program that `PSDB_SERVER` names. Without the variable, builds it from the sources.
 pub fn psdb_server() -> PathBuf {
@@ -35,6 +36,7 @@ pub struct Servers {
     pub client: Client,
     /// Where the workers serve gRPC.
     pub worker_urls: Vec<String>,
+    hosts: Vec<String>,
     shards: u64,
     _directory: tempfile::TempDir,
 }
@@ -54,6 +56,7 @@ impl Servers {
             command.arg(directory.path().join(name));
             command.args(["--listen", &format!("{host}:{CLIENT_PORT}")]);
             command.args(["--peer-listen", &format!("{host}:{PEER_PORT}")]);
+            command.args(["--metrics-listen", &format!("{host}:{METRICS_PORT}")]);
             command.args(flags.iter().flat_map(|(flag, value)| [*flag, value.as_str()]));
             let address = Address::from(format!("{host}:{PEER_PORT}"));
             nodes.insert(address, Process::start(command));
@@ -71,15 +74,11 @@ impl Servers {
             start(format!("w{n}"), worker, "worker", &[("--masters", reached.join(","))]);
         }
 
-        let seeds: Vec<_> = hosts.iter().map(|host| format!("{host}:{CLIENT_PORT}")).collect();
-        let options = ConnectOptions { connect_timeout: TIMEOUT, ..ConnectOptions::default() };
-        let client = psdb::connect_with(&format!("psdb://{}", seeds.join(",")), options).await;
-        let client = client.expect("a node answers");
-
+        let client = connect(&hosts).await;
         let worker_urls =
             workers.iter().map(|host| format!("http://{host}:{CLIENT_PORT}")).collect();
         let shards = shards.into();
-        let servers = Servers { nodes, client, worker_urls, shards, _directory: directory };
+        let servers = Servers { nodes, client, worker_urls, hosts, shards, _directory: directory };
         servers.settle().await;
         servers
     }
@@ -110,6 +109,29 @@ impl Servers {
         .await;
     }
 
+    /// Returns a client with connections of its own.
+    pub async fn new_client(&self) -> Client {
+        connect(&self.hosts).await
+    }
+
+    /// The sum of the terms of all groups, from the metrics. It grows with each election.
+    pub async fn terms(&self) -> u64 {
+        let http = reqwest::Client::builder().no_proxy().build().expect("a client");
+        let mut terms = BTreeMap::new();
+        for host in &self.hosts {
+            let answer = http.get(format!("http://{host}:{METRICS_PORT}/metrics")).send().await;
+            let page = answer.expect("the node answers").text().await.expect("a page");
+            for sample in page.lines().filter_map(|line| line.strip_prefix("psdb_raft_term{")) {
+                let (labels, term) = sample.split_once("} ").expect("labels and a value");
+                let shard = labels.split(',').find(|label| label.starts_with("shard="));
+                let known: &mut u64 = terms.entry(shard.map(str::to_owned)).or_default();
+                *known = term.parse::<u64>().expect("a term").max(*known);
+            }
+        }
+        assert_eq!(terms.len() as u64, self.shards + 1, "each shard and the masters have a term");
+        terms.values().sum()
+    }
+
     /// The master that leads the others.
     pub async fn leading_master(&self) -> Address {
         let masters = self.client.masters().await.expect("the masters answer");
@@ -131,4 +153,11 @@ impl Servers {
     pub fn cpu_time(&self) -> Duration {
         self.nodes.values().map(Process::cpu_time).sum()
     }
+}
+
+async fn connect(hosts: &[String]) -> Client {
+    let seeds: Vec<_> = hosts.iter().map(|host| format!("{host}:{CLIENT_PORT}")).collect();
+    let options = ConnectOptions { connect_timeout: TIMEOUT, ..ConnectOptions::default() };
+    let client = psdb::connect_with(&format!("psdb://{}", seeds.join(",")), options).await;
+    client.expect("a node answers")
 }
