@@ -37,6 +37,13 @@ groups:
         annotations:
           summary: "{{ $labels.node }} cannot run {{ $value }} replicas"
           action: "Its log says why. Move them to another worker with `psdb shard move`."
+      - alert: PsdbFileDamaged
+        expr: psdb_damaged_file > 0
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.file }} of {{ $labels.node }} is damaged"
+          action: "`psdb status` says why it is not rebuilt yet. Check that disk."
       - alert: PsdbClockWrong
         expr: abs(psdb_clock_ahead_seconds) > 5
         labels: { severity: warning }

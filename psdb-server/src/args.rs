@@ -126,6 +126,9 @@ pub(crate) struct Values {
     /// The size of the page cache in bytes; a quarter of the memory that the process may use.
     #[arg(long, value_name = "BYTES", env = "PSDB_CACHE_BYTES")]
     pub(crate) cache_bytes: Option<u64>,
+    /// The pause between two scrubs of a page file, which look for damage; 10m.
+    #[arg(long, value_name = "DURATION", env = "PSDB_SCRUB_PAUSE")]
+    pub(crate) scrub_pause: Option<String>,
     /// The memory of each sort or group, beyond which it spills to disk; 16 MiB.
     #[arg(long, value_name = "BYTES", env = "PSDB_SPILL_AFTER_BYTES")]
     pub(crate) spill_after_bytes: Option<u64>,
@@ -212,6 +215,7 @@ impl Values {
             workers: self.workers.or(file.workers),
             data_dir: self.data_dir.or(file.data_dir),
             cache_bytes: self.cache_bytes.or(file.cache_bytes),
+            scrub_pause: self.scrub_pause.or(file.scrub_pause),
             spill_after_bytes: self.spill_after_bytes.or(file.spill_after_bytes),
             spill_disk_bytes: self.spill_disk_bytes.or(file.spill_disk_bytes),
             shards: self.shards.or(file.shards),

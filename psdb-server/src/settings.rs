@@ -71,6 +71,8 @@ pub(crate) struct Settings {
     pub(crate) data_dir: Option<PathBuf>,
     /// The size of the page cache; `None` for a quarter of the memory.
     pub(crate) cache_bytes: Option<u64>,
+    /// The pause between two scrubs of a page file; `None` for the default.
+    pub(crate) scrub_pause: Option<Duration>,
     pub(crate) spill: SpillLimits,
     /// `None` without TLS.
     pub(crate) tls: Option<TlsSettings>,
@@ -142,6 +144,7 @@ fn of_other_roles(kind: &str, values: &Values) -> Vec<String> {
         ("shards", values.shards.is_some(), &["master", "dev"]),
         ("replicas", values.replicas.is_some(), &["master", "dev"]),
         ("replace-after", values.replace_after.is_some(), &["master", "dev"]),
+        ("scrub-pause", values.scrub_pause.is_some(), &["master", "worker"]),
         ("slow-query", values.slow_query.is_some(), &["worker"]),
         ("ca", values.ca.is_some(), &["master", "worker"]),
         ("first-user", values.first_user.is_some(), &["master", "worker"]),
@@ -257,6 +260,7 @@ fn node(role: Role, values: Values) -> Result<Settings, Failure> {
         metrics_listen: values.metrics_listen,
         data_dir: Some(required(values.data_dir, "--data-dir")?),
         cache_bytes: values.cache_bytes,
+        scrub_pause: values.scrub_pause.as_deref().map(scrub_pause).transpose()?,
         spill,
         tls,
         protection,
@@ -340,6 +344,7 @@ fn dev(values: Values) -> Result<Settings, Failure> {
         metrics_listen: values.metrics_listen,
         data_dir: values.data_dir,
         cache_bytes: values.cache_bytes,
+        scrub_pause: None,
         spill,
         tls,
         protection,
@@ -382,6 +387,14 @@ fn check_reachable(
             "other machines cannot connect to {listen} ({flag}); set {advertise_flag} too"
         ))),
         None => Ok(()),
+    }
+}
+
+fn scrub_pause(text: &str) -> Result<Duration, Failure> {
+    match duration::parse(text) {
+        Ok(pause) if pause >= Duration::from_millis(100) => Ok(pause),
+        Ok(_) => Err(Failure::usage("--scrub-pause must be at least 100ms")),
+        Err(wrong) => Err(Failure::usage(format!("--scrub-pause {wrong}"))),
     }
 }
 

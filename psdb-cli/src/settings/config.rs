@@ -64,6 +64,7 @@ struct File {
     workers: Option<IgnoredAny>,
     data_dir: Option<IgnoredAny>,
     cache_bytes: Option<IgnoredAny>,
+    scrub_pause: Option<IgnoredAny>,
     spill_after_bytes: Option<IgnoredAny>,
     spill_disk_bytes: Option<IgnoredAny>,
     shards: Option<IgnoredAny>,

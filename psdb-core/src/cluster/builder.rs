@@ -50,6 +50,7 @@ pub struct ClusterBuilder {
     queries: QueryBounds,
     replace_after: Duration,
     cache_bytes: Option<u64>,
+    scrub_pause: Duration,
     /// The environment to start in, and the list that the cluster is added to.
     place: Option<(Env, Roster)>,
     /// How long a message takes at most while there is no fault.
@@ -70,6 +71,7 @@ impl Default for ClusterBuilder {
             queries: QueryBounds::default(),
             replace_after: REPLACE_AFTER,
             cache_bytes: None,
+            scrub_pause: crate::raft::SCRUB_PAUSE,
             place: None,
             latency: Duration::ZERO,
             spill_limits: None,
@@ -153,6 +155,12 @@ impl ClusterBuilder {
     /// the machine's memory with real files, and 64 MiB otherwise.
     pub fn cache_bytes(mut self, bytes: u64) -> Self {
         self.cache_bytes = Some(bytes);
+        self
+    }
+
+    /// Sets the pause between two scrubs of a page file; 10 minutes by default.
+    pub fn scrub_pause(mut self, pause: Duration) -> Self {
+        self.scrub_pause = pause;
         self
     }
 
@@ -250,6 +258,7 @@ impl ClusterBuilder {
             raft: self.raft.clone(),
             queries: self.queries,
             replace_after: self.replace_after,
+            scrub_pause: self.scrub_pause,
             cache: PageCache::for_process(env, self.cache_bytes),
             root: self.data_dir.clone().unwrap_or_else(|| PathBuf::from("/psdb")),
             simulated_disks: self.data_dir.is_none(),

@@ -40,6 +40,7 @@ pub(super) fn start(
 ) -> BoxFuture<'_, Result<Cluster>> {
     Box::pin(async move {
         let settings = ClusterSettings {
+            scrub_pause: crate::raft::SCRUB_PAUSE,
             masters: BTreeMap::from([(NODE_NAME.to_owned(), Address::from(NODE_NAME))]),
             shards: EMBEDDED_SHARDS,
             replicas: 1,

@@ -193,6 +193,9 @@ impl Cluster {
         }
         let mut unused = 0;
         for (name, node) in self.0.nodes.lock().await.iter() {
+            if let Some(file) = node.handler().and_then(|it| it.repairs().damaged_files.pop()) {
+                return Some(format!("{} of {name} is damaged", file.display()));
+            }
             let Some(worker) = node.handler().and_then(|it| it.worker.as_ref()) else { continue };
             if let Some((shard, error)) = worker.unusable().pop_first() {
                 return Some(format!("{name} cannot run its replica of shard {shard}: {error}"));
@@ -334,7 +337,9 @@ fn leader_of(replicas: &[ReplicaState]) -> Option<&GroupStatus> {
 /// The states of all replicas on a node.
 fn observe_node(node: &str, handler: &NodeHandler) -> Vec<ReplicaState> {
     let mut replicas = Vec::new();
-    if let Some(group) = handler.master.as_ref().and_then(Master::group) {
+    if let Some(group) =
+        handler.master.as_ref().and_then(Master::group).filter(|it| !it.is_halted())
+    {
         let (applied, metadata) = group.state_at();
         replicas.push(ReplicaState {
             group: GroupId::METADATA,
@@ -350,7 +355,7 @@ fn observe_node(node: &str, handler: &NodeHandler) -> Vec<ReplicaState> {
         let Some(replica) = worker.replica(shard) else { continue };
         let (applied, hash) = replica.look(Shard::hash);
         // A storage failure can leave an entry half applied. Nothing reads this replica any more.
-        if replica.failure().is_some() {
+        if replica.failure().is_some() || replica.is_halted() {
             continue;
         }
         replicas.push(ReplicaState {

@@ -82,6 +82,8 @@ pub(super) struct ClusterSettings {
     pub(super) queries: QueryBounds,
     /// After this time the replicas of a dead worker are rebuilt elsewhere.
     pub(super) replace_after: Duration,
+    /// The pause between two scrubs of a page file.
+    pub(super) scrub_pause: Duration,
     /// The cache for the pages of all nodes.
     pub(super) cache: PageCache,
     /// The directory that has the nodes' directories. For an embedded node, it is the node's own.
@@ -372,6 +374,7 @@ impl Node {
         let options = WalOptions::default();
         let cache = settings.cache.clone();
         let home = LogHome::open_with(&self.env, &self.directory, options, cache).await?;
+        home.repairs().set_scrub_pause(settings.scrub_pause);
         let transport = network.transport(self.address.clone());
         let mut handler = NodeHandler::default();
         let env = self.env.clone();

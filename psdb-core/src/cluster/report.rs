@@ -10,7 +10,7 @@ use super::{Cluster, NodeHandler};
 use crate::master::Master;
 use crate::metadata::Metadata;
 use crate::protocol::{ShardStats, WorkerStatus};
-use crate::raft::{Group, GroupStatus, StateMachine};
+use crate::raft::{Group, GroupStatus, RepairFigures, Repairs, StateMachine};
 use crate::shard::Shard;
 use crate::types::GroupId;
 use crate::worker::Worker;
@@ -74,6 +74,13 @@ impl NodeHandler {
         }
         report
     }
+
+    /// Returns the figures about damage in the page files of this node.
+    pub fn repairs(&self) -> RepairFigures {
+        let of_master = self.master.as_ref().map(Master::repairs);
+        let repairs = of_master.or(self.worker.as_ref().map(Worker::repairs));
+        repairs.map(Repairs::figures).unwrap_or_default()
+    }
 }
 
 impl Cluster {
@@ -83,6 +90,14 @@ impl Cluster {
         let nodes = self.0.nodes.lock().await;
         let running = nodes.iter().filter_map(|(name, node)| Some((name, node.handler()?)));
         running.map(|(name, handler)| (name.clone(), handler.report())).collect()
+    }
+
+    /// Returns the figures about damage in the page files of every running node, by name.
+    #[cfg_attr(not(psdb_internals), doc(hidden))]
+    pub async fn repairs(&self) -> BTreeMap<String, RepairFigures> {
+        let nodes = self.0.nodes.lock().await;
+        let running = nodes.iter().filter_map(|(name, node)| Some((name, node.handler()?)));
+        running.map(|(name, handler)| (name.clone(), handler.repairs())).collect()
     }
 
     /// Returns what `ask` reads of every running worker, by name.

@@ -63,7 +63,10 @@ impl Core {
     }
 
     /// The problems of all nodes, sorted by node.
-    pub(super) fn problems(&self) -> Vec<NodeProblem> {
+    pub(super) async fn problems(&self) -> Vec<NodeProblem> {
+        let mut damaged = self.group.findings_of_peers().await;
+        let own = self.repairs.finding(self.group.id());
+        damaged.extend(own.map(|finding| (self.group.node(), finding.into())));
         let now = self.env.instant();
 
         // How far each node's clock is ahead of this master's.
@@ -85,7 +88,12 @@ impl Core {
                     .extend(reported.map(|problem| NodeProblem { node: name.clone(), problem }));
             }
         }
+        let named =
+            |(node, problem)| Some(NodeProblem { node: names.get(&node)?.clone(), problem });
+        problems.extend(damaged.into_iter().filter_map(named));
         problems.extend(wrong_clocks(&clocks));
+        // The master and the worker of one node may report the same.
+        problems.dedup();
         problems.sort_small_by(|a, b| a.node.cmp(&b.node));
         problems
     }

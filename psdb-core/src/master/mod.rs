@@ -48,7 +48,9 @@ use crate::env::lock::{Mutex, rank};
 use crate::env::{Env, Stop, Task};
 use crate::metadata::Metadata;
 use crate::protocol::{MasterRequest, MasterResponse, NodeRelease, Reply, ShardResponse};
-use crate::raft::{Group, GroupOptions, LogHome, Permitted, ProposeError, RaftConfig};
+use crate::raft::{
+    Group, GroupOptions, LogHome, Permitted, ProposeError, RaftConfig, Repairs, Replacement,
+};
 use crate::sorted::Gather as _;
 use crate::storage::Directory;
 use crate::transport::{BoxFuture, Handler, Message, Service, Transport};
@@ -170,6 +172,7 @@ struct Core {
     followers: Followers,
     /// The highest level that the groups of this process may be raised to.
     permitted: Permitted,
+    repairs: Repairs,
 }
 
 impl Master {
@@ -217,6 +220,7 @@ impl Master {
         transport: Arc<dyn Transport>,
     ) -> Result<Master> {
         options.raft.validate()?;
+        home.repairs().set_node(&options.name);
         let admission = Admission::open(&options, &env, &directory, &home, &transport).await?;
         let admission = Arc::new(admission);
         let (failure, _) = watch::channel(None);
@@ -249,6 +253,11 @@ impl Master {
     #[cfg_attr(not(psdb_internals), doc(hidden))]
     pub fn group(&self) -> Option<&Group<Metadata>> {
         self.shared.core.get().map(|core| &core.group)
+    }
+
+    /// The damage in the page files of this node, and its repair.
+    pub(crate) fn repairs(&self) -> &Repairs {
+        self.shared.home.repairs()
     }
 
     /// Why this master cannot continue; `None` as long as it can.
@@ -337,8 +346,7 @@ impl Shared {
             config: options.raft.clone(),
         };
         self.home.permitted().revoke();
-        let group: Group<Metadata> =
-            Group::start(group_options, &self.home, self.transport.clone()).await?;
+        let group = self.start_replica(group_options).await?;
         if start_mode == StartMode::Found && !group.is_initialized() {
             let masters = options.masters.iter();
             let members = masters.map(|(name, at)| (NodeId::from_name(name), at.clone())).gather();
@@ -365,8 +373,32 @@ impl Shared {
             conditions: Mutex::default(),
             followers: Followers::default(),
             permitted: self.home.permitted().clone(),
+            repairs: self.home.repairs().clone(),
         });
         Ok(self.core.get_or_init(|| core).clone())
+    }
+
+    /// Starts the replica. A damaged page file is first replaced by a copy from another master.
+    async fn start_replica(&self, options: GroupOptions) -> Result<Group<Metadata>> {
+        loop {
+            let error =
+                match Group::start(options.clone(), &self.home, self.transport.clone()).await {
+                    Ok(group) => return Ok(group),
+                    Err(error) => error,
+                };
+            let replacement = loop {
+                let node = (&self.home, self.transport.clone());
+                let voters = self.admission.voters();
+                let fetch = Replacement::fetch::<Metadata>(&options, node, voters, &error);
+                let Some(fetch) = fetch else { return Err(error) };
+                match self.stop.unless(fetch).await {
+                    Some(Some(replacement)) => break replacement,
+                    Some(None) => {}
+                    None => return Err(error),
+                }
+            };
+            replacement.put_in_place(&self.home).await?;
+        }
     }
 
     /// Waits for admission and then does the master's own work. Returns why the master cannot

@@ -137,7 +137,9 @@ impl Core {
             MasterRequest::Access(request) => {
                 Ok(MasterResponse::Access(self.access(&metadata, request, owner, timeout).await?))
             }
-            MasterRequest::ListProblems => Ok(MasterResponse::Problems(self.problems())),
+            MasterRequest::ListProblems => {
+                Ok(MasterResponse::Problems(Box::pin(self.problems()).await))
+            }
             // Every master answers the first three itself, so they are answered before
             // (`Shared::master_message`). The owner was taken off above.
             MasterRequest::Introduce(_)

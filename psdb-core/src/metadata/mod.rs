@@ -279,6 +279,10 @@ impl StateMachine for Metadata {
     type View = Metadata;
     type Inspector = ();
 
+    fn digest(&self) -> Option<u64> {
+        Some(self.hash())
+    }
+
     fn open(trees: &Snapshot) -> Result<Metadata, StateError> {
         match trees.get(TREE, KEY)? {
             Some(bytes) => Metadata::load(&mut &bytes[..]),

@@ -117,6 +117,12 @@ kinds! {
         StuckTransactions "stuck_transactions", "transactions cannot be decided":
             "start workers until every shard has a leader; each transaction is then completed or \
              undone",
+        Damaged "damaged_replica", "a replica is damaged":
+            "it is rebuilt by itself as soon as a whole replica of this release answers; if there \
+             is none, see docs/repair.md; check that disk",
+        Disputed "replicas_differ", "its replica differs":
+            "start all replicas of that group, so that a majority decides; if there is none, make \
+             a backup and see docs/repair.md",
         OpenPort "open_port", "others can use port":
             "give the node a certificate and the cluster users, or bind the port to loopback",
         Certificate "certificate", "a certificate in":

@@ -38,6 +38,7 @@ use super::probation::Probation;
 use super::proposer::{ProposeError, Proposer, Written, group_name, known_leader, leads};
 use super::raising::Raising;
 use super::read_barrier::ReadBarrier;
+use super::repair::Repair;
 use super::snapshot::transfer::Receiver;
 use super::state::applier::Applier;
 use super::state::level::{self, GroupCommand};
@@ -119,6 +120,7 @@ pub(super) struct Parts {
     pub(super) proposer: Arc<Proposer>,
     pub(super) barrier: ReadBarrier,
     pub(super) receiver: Receiver,
+    pub(super) repair: Repair,
     pub(super) collector: Collector,
     pub(super) elections: Arc<Elections>,
     pub(super) wal: Wal,
@@ -204,6 +206,7 @@ impl<S: StateMachine> Group<S> {
         if !leads(&self.0.raft) {
             return Err(ProposeError::NotLeader(known_leader(&self.0.raft)));
         }
+        self.check_fit()?;
         if S::grows(command)
             && let Err(full) = self.check_room()
         {
@@ -258,6 +261,7 @@ impl<S: StateMachine> Group<S> {
         if !leads(&self.0.raft) {
             return Err(ProposeError::NotLeader(known_leader(&self.0.raft)));
         }
+        self.check_fit()?;
 
         let has_scopes = self.supports(Feature::Scopes);
         let encode =
@@ -369,7 +373,9 @@ impl<S: StateMachine> Group<S> {
     /// [`ProposeError::NotLeader`] on any replica but the leader, [`ProposeError::Failed`] when no
     /// quorum confirms within `timeout`.
     pub async fn read_barrier(&self, timeout: Duration) -> Result<(), ProposeError> {
-        self.0.barrier.wait(timeout).await
+        self.0.barrier.wait(timeout).await?;
+        // A halted replica passes the barrier without applying anything.
+        self.check_fit()
     }
 
     /// Returns whether a linearizable read has to call [`Group::read_barrier`].
@@ -418,7 +424,12 @@ impl<S: StateMachine> Group<S> {
     pub(crate) fn whole_state_at(&self) -> Result<(LogIndex, S::View)> {
         let (index, view) = self.0.applier.view_at();
         if view.is_torn {
-            let cause = self.failure().map(|error| format!(": {error}")).unwrap_or_default();
+            let damage = || self.0.applier.integrity().damage().map(|damage| damage.error);
+            let cause = self
+                .failure()
+                .or_else(damage)
+                .map(|error| format!(": {error}"))
+                .unwrap_or_default();
             return Err(Error::Unavailable {
                 what: group_name(self.id()),
                 reason: format!("this replica has stopped{cause}"),
@@ -520,7 +531,7 @@ impl<S: StateMachine> Group<S> {
 
     /// Returns whether this replica leads, as far as it knows.
     pub fn leads(&self) -> bool {
-        leads(&self.0.raft)
+        leads(&self.0.raft) && self.check_fit().is_ok()
     }
 
     /// Returns whether this replica is the only member of its group.
@@ -620,6 +631,10 @@ impl Parts {
             RaftRequest::Election(request) => {
                 RaftReply::Election(Box::pin(self.elections.answer(request)).await)
             }
+            RaftRequest::Examine { with_digests } => {
+                RaftReply::Health(self.repair.health(with_digests))
+            }
+            RaftRequest::Fetch(fetch) => Box::pin(self.repair.serve(fetch)).await,
             RaftRequest::Inquire(Inquiry { from, time, members }) => {
                 self.probation.note_members(members);
                 let now = self.options.env.now();

@@ -141,7 +141,9 @@ impl Probation {
     /// Returns whether the engine may get this request now.
     pub(crate) fn admits(&self, request: &RaftRequest) -> bool {
         match (&*self.standing.borrow(), request) {
-            (_, RaftRequest::Inquire(_)) => true,
+            (_, RaftRequest::Inquire(_) | RaftRequest::Examine { .. } | RaftRequest::Fetch(_)) => {
+                true
+            }
             (Standing::Asking | Standing::Refused(_), _) => false,
             (Standing::Limited { floor, term }, RaftRequest::Vote(request)) => {
                 request.vote.leader_id.term > *term && request.last_log_id >= *floor

@@ -409,6 +409,8 @@ async fn write_entry(quorum: &QuorumWatch, mut batch: Vec<WaitingProposal>) {
             }
             return;
         }
+        // This replica has halted, and the others apply the entry.
+        Ok(Ok(response)) if response.data.0.is_empty() => stopped(*group, Outcome::Unknown),
         Ok(Ok(response)) => Error::Internal {
             reason: format!(
                 "{} answers came for {} requests of {}",

@@ -20,7 +20,7 @@ use super::engine::append_size::Collector;
 use super::engine::network::Links;
 use super::engine::{Membership, Raft};
 use super::group::{Group, GroupOptions, Parts, internal};
-use super::log::home::{LogHome, StartingLog};
+use super::log::home::{LogHome, StartingLog, begins_after};
 use super::log::retention::Retention;
 use super::log::store::{LogBounds, LogStore};
 use super::peers::{Accounts, Peers};
@@ -28,6 +28,7 @@ use super::probation::{Probation, Recovered};
 use super::proposer::{Gate, Proposer, group_name};
 use super::raising::Raising;
 use super::read_barrier::ReadBarrier;
+use super::repair::Repair;
 use super::snapshot::transfer::Receiver;
 use super::state::applier::Applier;
 use super::state::compactor::compact_when_roomy;
@@ -70,17 +71,8 @@ fn start(
         let config = &options.config;
         let (recovered, log, applier) = recover(kind, group, config, home).await?;
 
-        let retention = Retention::new(&options.env, (config.keep_entries, config.keep_bytes));
-        let links = Links {
-            env: options.env.clone(),
-            place: home.place(group),
-            transport,
-            addresses: home.addresses().clone(),
-            chunk_bytes: config.chunk_bytes,
-            pause: config.heartbeat,
-            vote_timeout: config.election_min,
-            retention,
-        };
+        let integrity = applier.integrity().clone();
+        let links = Links { integrity, ..links(&options, home, transport) };
 
         // A replica with other voters begins with a probation.
         let past = past_of(&options, &log, &applier);
@@ -93,11 +85,16 @@ fn start(
         let is_only_voter =
             past.is_none() && members_of(&log, &applier).voter_ids().eq([options.node]);
         let engine = Arc::new(engine_config(group, config)?);
+        let raft = Raft::new(options.node, engine, links.clone(), log.clone(), applier.clone());
+        let raft = raft.await;
+        // The engine replays the log before it writes to it, and may find a damaged page then.
+        if let (Err(_), Some(damage @ Error::Corrupt { .. })) = (&raft, applier.failure()) {
+            return Err(damage);
+        }
         recovered.engine_runs();
-        let raft = Raft::new(options.node, engine, links.clone(), log.clone(), applier.clone())
-            .await
-            // The engine replays the log, and may find damage in it.
-            .map_err(|fatal| applier.failure().unwrap_or_else(|| internal(group, &fatal)))?;
+        applier.engine_runs();
+        let raft =
+            raft.map_err(|fatal| applier.failure().unwrap_or_else(|| internal(group, &fatal)))?;
 
         if applier.entries_since_checkpoint() >= config.snapshot_after {
             // The engine counts entries only from now on. Without this checkpoint, each of several
@@ -111,8 +108,28 @@ fn start(
             }
             until_elected(&raft).await;
         }
-        Ok(run(options, home, (raft, log, applier, links), past, end))
+        Ok(run(options, home, (raft, log, applier, links), past, (kind, end)))
     })
+}
+
+/// Returns the links of a replica to the others.
+pub(super) fn links(
+    options: &GroupOptions,
+    home: &LogHome,
+    transport: Arc<dyn Transport>,
+) -> Links {
+    let config = &options.config;
+    Links {
+        env: options.env.clone(),
+        place: home.place(options.group),
+        transport,
+        addresses: home.addresses().clone(),
+        chunk_bytes: config.chunk_bytes,
+        pause: config.heartbeat,
+        vote_timeout: config.election_min,
+        retention: Retention::new(&options.env, (config.keep_entries, config.keep_bytes)),
+        integrity: Arc::default(),
+    }
 }
 
 /// Reads the log and the page file of a replica.
@@ -149,7 +166,7 @@ fn run(
     home: &LogHome,
     (raft, log, applier, links): (Raft, LogStore, Applier, Links),
     past: Option<Recovered>,
-    end: Option<u64>,
+    (kind, end): (MachineKind, Option<u64>),
 ) -> Arc<Parts> {
     let env = &options.env;
     let group = options.group;
@@ -191,7 +208,10 @@ fn run(
     };
     let peers = env.spawn(peers.run());
 
+    let repair = Repair::start((kind, &options), home, (&raft, &log, &applier, &links), &elections);
+
     Arc::new(Parts {
+        repair,
         options,
         raft,
         applier,
@@ -227,9 +247,7 @@ fn check_continuous(
     recovered: &crate::storage::RecoveredStream,
 ) -> Result<()> {
     let applied = applier.applied().0;
-    let first = recovered.entries.first_key_value().map(|(index, _)| *index);
-    let floor = recovered.floor.as_ref().map_or(0, |(index, _)| *index);
-    let begins_after = floor.max(first.map_or(0, |first| first.saturating_sub(1)));
+    let begins_after = begins_after(recovered).0;
     if begins_after <= applied {
         return Ok(());
     }

@@ -54,7 +54,7 @@ impl<S: StateMachine> Group<S> {
         if !leads(&self.0.raft) {
             return None;
         }
-        self.0.voters_to_confirm(term, limit).await
+        self.0.voters_to_confirm(term, limit).await.filter(|_| self.check_fit().is_ok())
     }
 }
 

@@ -372,6 +372,10 @@ impl StateMachine for Shard {
     type View = ShardView;
     type Inspector = ShardInspector;
 
+    fn digest(&self) -> Option<u64> {
+        Some(self.hash())
+    }
+
     fn grows(command: &Command) -> bool {
         command.grows()
     }

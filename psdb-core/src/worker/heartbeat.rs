@@ -63,6 +63,7 @@ impl Heartbeats {
     pub(super) async fn run(mut self) {
         let core = self.core.clone();
         let mut last_report = None;
+        let mut damage = Vec::new();
         let mut expiry_tasks = ExpiryTasks::new();
         let mut level_heartbeats = FIRST_LEVEL_HEARTBEATS;
         let is_settled = || core.permitted.get() == NEWEST_LEVEL;
@@ -79,7 +80,8 @@ impl Heartbeats {
 
             let now = core.env.instant();
             let every = if is_settled() { CONDITION_INTERVAL } else { Duration::ZERO };
-            if last_report.is_none_or(|last| now.elapsed_since(last) >= every) {
+            let before = std::mem::replace(&mut damage, core.replicas.repairs().findings());
+            if before != damage || last_report.is_none_or(|last| now.elapsed_since(last) >= every) {
                 last_report = Some(now);
                 if core.stop.unless(self.report_condition()).await.is_none() {
                     return;

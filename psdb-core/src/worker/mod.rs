@@ -15,7 +15,8 @@
 //!    with the members of the masters' placement.
 //! 2. A request that is refused before its proposal changes nothing.
 //! 3. A directory that was deleted or restored from an old copy never votes: the masters refuse it.
-//! 4. When a running replica fails or panics, the whole worker must be stopped
+//! 4. A replica with a damaged page is rebuilt from its peers, if it has any (`raft::repair`).
+//!    When a running replica fails in another way or panics, the whole worker must be stopped
 //!    ([`Worker::failed`]). The replicas share a log and memory. After a failure the log refuses
 //!    writes, and after a panic the memory may be inconsistent, so a restart of one replica is not
 //!    enough. The data on disk is intact, and a start of the whole node reads nothing else.
@@ -61,7 +62,7 @@ use crate::env::lock::{Mutex, RwLock, rank};
 use crate::env::{Env, Instant, Stop, Task};
 use crate::protocol::{MasterRequest, MasterResponse, NodeRelease, Reply, WorkerTraits};
 use crate::query::{Brief, BriefAnswer, Programs};
-use crate::raft::{Group, LogHome, Permitted, RaftConfig};
+use crate::raft::{Group, LogHome, Permitted, RaftConfig, Repairs};
 use crate::shard::Shard;
 use crate::storage::Directory;
 use crate::transport::{BoxFuture, Found, Handler, Message, Service, Transport};
@@ -205,6 +206,7 @@ impl Worker {
         let raft = options.raft.clone();
         let permitted = home.permitted().clone();
         permitted.revoke();
+        home.repairs().set_node(&options.name);
 
         let replicas = Replicas::new(
             env.clone(),
@@ -283,6 +285,11 @@ impl Worker {
     #[cfg_attr(not(psdb_internals), doc(hidden))]
     pub fn unusable(&self) -> BTreeMap<ShardId, Error> {
         self.core.replicas.unusable()
+    }
+
+    /// The damage in the page files of this node, and its repair.
+    pub(crate) fn repairs(&self) -> &Repairs {
+        self.core.replicas.repairs()
     }
 
     /// How many queries run here, and how many cursors wait for the next request of their clients.

@@ -15,8 +15,8 @@
 //! other when workers have started at other addresses than their logs have.
 //!
 //! If a replica cannot be started, the worker runs the others. After an error of the operating
-//! system, each heartbeat tries the start again, from the same log. After damage to a file it does
-//! not, because a repair needs the worker to be stopped.
+//! system, each heartbeat tries the start again, from the same log. A damaged page file is first
+//! replaced by a copy from another replica (`raft::repair`).
 //!
 //! One founder of each group is preferred, so that leaders are spread evenly. The others create the
 //! group only if that one does not. All create it with the same members, so it does not matter
@@ -46,7 +46,7 @@ use super::fence::Fence;
 use crate::env::lock::{RwLock, rank};
 use crate::env::{Env, Instant, Task};
 use crate::protocol::{Finding, Symptom};
-use crate::raft::{Group, GroupOptions, LogHome, RaftConfig};
+use crate::raft::{Group, GroupOptions, LogHome, RaftConfig, Repairs, Replacement};
 use crate::shard::Shard;
 use crate::sharding::ShardMap;
 use crate::sorted::{SortedMap, SortedSet};
@@ -75,7 +75,7 @@ pub(super) struct Replicas {
     /// The shards whose replicas are created at their first request.
     unused: RwLock<SortedSet<ShardId>, rank::UnusedShards>,
     /// Locked while replicas are started or removed.
-    changes: Mutex<()>,
+    changes: Mutex<Fetches>,
     /// Set when the worker shuts down. From then on no replica is started or removed.
     is_closed: AtomicBool,
     map: RwLock<Arc<ShardMap>, rank::ObeyedMap>,
@@ -87,6 +87,9 @@ pub(super) struct Replicas {
 
 /// The error of the first replica that has failed.
 pub(super) type Failure = Arc<watch::Sender<Option<Error>>>;
+
+/// The tasks that fetch page files for replicas that cannot start.
+type Fetches = SortedMap<ShardId, Task<Option<Replacement>>>;
 
 /// A replica, and the task that waits for its failure.
 struct Running {
@@ -171,7 +174,11 @@ impl Replicas {
     pub(super) fn problems(&self) -> Vec<Finding> {
         let full = Symptom::DiskFull.finding("and takes nothing but deletions");
         let full = self.home.is_disk_full().then_some(full);
-        full.into_iter().chain(self.lagging()).collect()
+        full.into_iter().chain(self.repairs().findings()).chain(self.lagging()).collect()
+    }
+
+    pub(super) fn repairs(&self) -> &Repairs {
+        self.home.repairs()
     }
 
     /// The replicas of other workers that lack many entries of the groups that lead here.
@@ -234,7 +241,7 @@ impl Replicas {
     /// Follows a heartbeat's answer: starts the replicas of the log that do not run yet, applies
     /// `map` if it is new, and creates groups.
     pub(super) async fn follow(&self, map: Option<ShardMap>) {
-        let _changes = self.changes.lock().await;
+        let mut fetches = self.changes.lock().await;
         let map = map.filter(|map| map.epoch >= self.epoch());
         // A replica asks the other members as soon as it starts.
         if let Some(newer) = &map {
@@ -251,7 +258,38 @@ impl Replicas {
             }
             None => {}
         }
+        self.replace_damaged(&mut fetches).await;
         self.found_groups().await;
+    }
+
+    /// Takes the next step for each replica that cannot start from its page file.
+    async fn replace_damaged(&self, fetches: &mut Fetches) {
+        let unusable = self.unusable();
+        fetches.retain(|shard, _| unusable.contains_key(shard));
+        let map = self.map();
+        for (shard, error) in unusable.into_iter().filter(|_| !self.is_closed()) {
+            let Some(placement) = map.shards.get(&shard) else { continue };
+            let Some(number) = placement.replica_of(self.node) else { continue };
+            if fetches.get(&shard).is_some_and(|fetch| !fetch.is_finished()) {
+                continue;
+            }
+
+            if let Some(fetch) = fetches.remove(&shard)
+                && let Ok(Some(replacement)) = fetch.await
+            {
+                match replacement.put_in_place(&self.home).await {
+                    Ok(()) => self.open(shard, number).await,
+                    Err(error) => report_failure(&self.failure, error),
+                }
+                continue;
+            }
+            let (options, node) =
+                (self.options(shard, number), (&self.home, self.transport.clone()));
+            let members = placement.members();
+            if let Some(fetch) = Replacement::fetch::<Shard>(&options, node, members, &error) {
+                fetches.insert(shard, self.env.spawn(fetch));
+            }
+        }
     }
 
     async fn restart_known(&self) {
@@ -329,17 +367,22 @@ impl Replicas {
 
     /// Starts a replica that is in the log, or records why that is not possible.
     async fn start(&self, shard: ShardId, number: NodeId) {
-        if self.is_damaged(shard) || self.is_closed() {
-            return;
+        if !self.is_damaged(shard) && !self.is_closed() {
+            self.open(shard, number).await;
         }
+    }
 
-        let options = GroupOptions {
+    fn options(&self, shard: ShardId, number: NodeId) -> GroupOptions {
+        GroupOptions {
             env: self.env.clone(),
             group: GroupId::of_shard(shard),
             node: number,
             config: self.config.clone(),
-        };
-        match Group::start(options, &self.home, self.transport.clone()).await {
+        }
+    }
+
+    async fn open(&self, shard: ShardId, number: NodeId) {
+        match Group::start(self.options(shard, number), &self.home, self.transport.clone()).await {
             Ok(group) => {
                 let watched =
                     wait_for_failure(group.clone(), self.directory.clone(), self.failure.clone());
@@ -407,7 +450,8 @@ impl Replicas {
     /// Stops all replicas, each after its last checkpoint.
     pub(super) async fn shutdown(&self) {
         self.is_closed.store(true, Ordering::Release);
-        let _changes = self.changes.lock().await;
+        let mut fetches = self.changes.lock().await;
+        fetches.clear();
         let running = std::mem::take(&mut *self.running.write());
         let stopping: Vec<Task<()>> = running
             .into_values()

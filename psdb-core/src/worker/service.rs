@@ -21,13 +21,13 @@ use crate::codec::frame;
 use crate::env::Instant;
 use crate::protocol::{
     IndexDefinition, MasterResponse, Ownable as _, Reads, Reply, ShardRequest, ShardResponse,
-    TransactionLock,
+    TransactionLock, TransactionRequest,
 };
 use crate::query::{Bindings, BoundPrograms};
 use crate::raft::{Group, NEWEST_LEVEL, ProposeError, Reconfigured, ScopedId};
 use crate::shard::{Command, DatabaseView, Response, Shard, ShardView};
 use crate::transport::Message;
-use crate::types::{DatabaseId, DocumentId, Error, Feature, Result, ShardId};
+use crate::types::{DatabaseId, DocumentId, Error, Feature, Outcome, Result, ShardId};
 
 /// After how many bytes the answer to [`ShardRequest::GetFirst`] ends.
 const FIRST_BYTES: usize = 1 << 20;
@@ -72,6 +72,9 @@ impl Core {
             let lock = match answer {
                 Ok(response) => break Reply::Done(response),
                 Err(ProposeError::NotLeader(leader)) => break Reply::NotLeader(leader),
+                Err(ProposeError::Failed(error)) if replica.can_get_around(&error) => {
+                    break Reply::Failed(ask_again(shard, &message.body, error));
+                }
                 Err(ProposeError::Failed(error)) => break Reply::Failed(error),
                 Err(ProposeError::PutOff(lock)) => lock,
             };
@@ -343,6 +346,23 @@ impl Core {
             None => self.env.blocking(read).await,
         }
     }
+}
+
+/// The error that makes a client get around a damaged page, which its request has met.
+fn ask_again(shard: ShardId, request: &[u8], damage: Error) -> Error {
+    let what = format!("shard {shard}");
+    let Ok(request) = frame::decode::<ShardRequest>(request) else { return damage };
+    let outcome = match request.split_owner().1 {
+        // Only this replica has the state that these read, so the client has to begin again.
+        ShardRequest::NextPage { .. } | ShardRequest::NextBlocks { .. } => return damage,
+        ShardRequest::Transaction(request) if matches!(*request, TransactionRequest::At { .. }) => {
+            return Error::CursorExpired { what };
+        }
+        ShardRequest::Transaction(_) => Outcome::Unknown,
+        request if request.written_database().is_some() => Outcome::Unknown,
+        _ => Outcome::NotApplied,
+    };
+    Error::Unavailable { what, reason: damage.to_string(), outcome }
 }
 
 /// Prepares a write with an idempotency key.

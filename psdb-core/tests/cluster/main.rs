@@ -13,6 +13,7 @@ mod claims;
 mod clocks;
 mod computed_changes;
 mod conditions;
+mod damage;
 mod databases;
 mod disk_full;
 mod document_limits;

@@ -15,6 +15,7 @@
 //! | `holders` | a lock has one holder at a time, and its tokens grow |
 //! | `catalog` | databases exist from their creation to their deletion |
 //! | `members` | all of that while workers, masters and replicas change; an old order changes nothing |
+//! | `flips` | all of that with damaged pages on a minority, and all replicas become whole |
 //! | `terms` | a master remembers its votes |
 //!
 //! `transactions` is a simulation of its own kind, for transactions and constraints.
@@ -25,6 +26,7 @@ mod catalog;
 mod claims;
 mod counter;
 mod documents;
+mod flips;
 mod holders;
 mod ledgers;
 mod long_run;
@@ -159,6 +161,11 @@ pub(crate) async fn mixed_workload(world: World) {
     let builder = if has_short_logs { builder.raft(short_logs()) } else { builder };
     let builder = if has_short_logs || has_full_cache { builder.cache_bytes(1) } else { builder };
 
+    // Only with short logs are there page files during the work. A scrub may be first, or a request.
+    let has_flips = has_short_logs && world.random_below(4) > 0;
+    let scrub_pause = Duration::from_secs(1 << world.random_below(6));
+    let builder = builder.scrub_pause(scrub_pause);
+
     // This waits until all groups have the newest level, whose promises the parts check.
     let cluster = builder.start().await.expect("starts without faults");
     if has_full_cache {
@@ -192,6 +199,7 @@ pub(crate) async fn mixed_workload(world: World) {
     let catalog = has_catalog.then(|| catalog::Catalog::start(&setting));
     let counter = counter::Counter::start(&setting).await;
     let terms = terms::start(&setting);
+    let flips = has_flips.then(|| flips::start(&setting));
     let first_map = members::map(&setting).await;
     let members = changes.then(|| members::start(&setting));
 
@@ -213,6 +221,9 @@ pub(crate) async fn mixed_workload(world: World) {
     world.sleep(Duration::from_secs(2)).await;
     cluster.settle(RECOVERY).await.expect("settles");
 
+    if let Some(flips) = flips {
+        flips::judge(&setting, flips).await;
+    }
     counter.judge(&setting).await;
     if let Some(registers) = registers {
         registers.judge(&setting).await;

@@ -9,7 +9,7 @@
 use std::time::Duration;
 
 use psdb::cluster::{GroupReport, NodeReport};
-use psdb::raft::Role;
+use psdb::raft::{RepairFigures, Role};
 use psdb::transport::VERSION;
 
 use super::Counts;
@@ -149,6 +149,7 @@ pub(super) fn write(sample: &Sample, counts: &Counts, uptime: Duration) -> Strin
 
     write_nodes(&mut page, sample);
     write_open_transactions(&mut page, sample);
+    write_repairs(&mut page, sample);
     write_memory_and_disk(&mut page, sample);
     write_traffic(&mut page, &counts.traffic);
     write_requests(&mut page, &counts.requests);
@@ -213,6 +214,26 @@ fn write_nodes(page: &mut Exposition, sample: &Sample) {
             page.sample(name, &[("node", node), ("status", status)], count);
         }
     }
+}
+
+fn write_repairs(page: &mut Exposition, sample: &Sample) {
+    let name = "psdb_damaged_file";
+    page.family(name, Kind::Gauge, "1 for each page file that is damaged now.");
+    for (node, figures) in &sample.repairs {
+        for file in &figures.damaged_files {
+            page.sample(name, &[("node", node), ("file", &file.display().to_string())], 1);
+        }
+    }
+
+    let mut count = |name, help, value: fn(&RepairFigures) -> u64| {
+        page.family(name, Kind::Counter, help);
+        for (node, figures) in &sample.repairs {
+            page.sample(name, &[("node", node)], value(figures));
+        }
+    };
+    count("psdb_repairs_total", "Damaged page files that became whole again.", |it| it.repaired);
+    count("psdb_scrubs_total", "Page files that a scrub has read to their end.", |it| it.scrubs);
+    count("psdb_scrubbed_pages_total", "Pages that scrubs have read.", |it| it.scrubbed_pages);
 }
 
 fn write_open_transactions(page: &mut Exposition, sample: &Sample) {

@@ -9,6 +9,7 @@ use std::sync::Arc;
 use psdb::Cluster;
 use psdb::cluster::{NodeHandler, NodeReport};
 use psdb::env::{DiskStats, Env, Space};
+use psdb::raft::RepairFigures;
 use psdb::storage::PageCache;
 use psdb::worker::{ExpiryFigures, TransactionFigures, Worker};
 
@@ -29,6 +30,7 @@ pub(super) struct Sample {
     /// By how many milliseconds the clock of each node is ahead of most others.
     pub(super) clocks_ahead: BTreeMap<String, i64>,
     pub(super) workers: BTreeMap<String, Figures>,
+    pub(super) repairs: BTreeMap<String, RepairFigures>,
     /// How many transactions of gRPC clients are open, and their memory in bytes.
     pub(super) open_transactions: (usize, usize),
     pub(super) disk: DiskStats,
@@ -93,6 +95,11 @@ impl Source {
             Source::Cluster { cluster, .. } => cluster.ask_workers(Figures::of).await,
         };
 
+        let repairs = match self {
+            Source::Node { name, handler, .. } => [(name.clone(), handler.repairs())].into(),
+            Source::Cluster { cluster, .. } => cluster.repairs().await,
+        };
+
         let space = match data_dir.cloned() {
             Some(path) => {
                 let disk = env.disk().clone();
@@ -108,6 +115,7 @@ impl Source {
             unusable,
             clocks_ahead,
             workers,
+            repairs,
             open_transactions: (0, 0),
             disk,
             space,

@@ -164,6 +164,9 @@ impl Node {
         let directory = Directory::open(&env, path, &settings.node_id).await?;
         let cache = PageCache::for_process(&env, settings.cache_bytes);
         let home = LogHome::open_with(&env, path, WalOptions::default(), cache.clone()).await?;
+        if let Some(pause) = settings.scrub_pause {
+            home.repairs().set_scrub_pause(pause);
+        }
 
         let (entry, masters) = identity(settings, clients, peers, &directory)?;
         let local = Arc::new(Local::new(entry.clone(), directory.clone(), &masters));

@@ -59,6 +59,7 @@ mod building;
 mod conformance;
 mod constraints;
 mod cost;
+mod damage;
 mod descriptors;
 mod docs;
 mod document_limits;

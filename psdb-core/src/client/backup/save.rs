@@ -562,7 +562,7 @@ fn write_block(
 
 /// Whether an error means that a snapshot is lost, and a new one may succeed.
 fn is_lost(error: &Error) -> bool {
-    matches!(error, Error::CursorExpired { .. }) || error.is_unavailable()
+    matches!(error, Error::CursorExpired { .. } | Error::Corrupt { .. }) || error.is_unavailable()
 }
 
 /// Checks that the blocks have what the shard had.

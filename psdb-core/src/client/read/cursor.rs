@@ -13,7 +13,11 @@
 //! 2. An error of any shard ends the cursor: results are never silently partial.
 //! 3. A cursor that is dropped before its end stops its query on the shards.
 //!
-//! **Not supported:** resuming after an error. Pages with tokens can do that (`paging`).
+//! A replica may meet a damaged page in the middle of its results. Then the query runs again, and
+//! the cursor continues with that run if it begins with exactly the results that were returned. So
+//! all results are those of one run.
+//!
+//! **Not supported:** resuming after other errors. Pages with tokens can do that (`paging`).
 
 use std::collections::VecDeque;
 use std::marker::PhantomData;
@@ -27,13 +31,15 @@ use futures_util::stream::{BoxStream, unfold};
 
 use super::scatter::ShardAnswer;
 use crate::client::document::FromDocument;
+use crate::client::route::long_poll::DAMAGED_REPLICAS;
 use crate::client::route::query_handle::QueryHandle;
 use crate::client::route::router::Router;
 use crate::client::transaction::OwnWrites;
-use crate::codec::EncodedDocument;
+use crate::codec::{EncodedDocument, frame};
 use crate::env::Task;
 use crate::protocol::{Page, Row, ShardResponse, SkippedDocuments};
 use crate::query::{BriefAnswer, Found, id_of, value_size};
+use crate::transport::BoxFuture;
 use crate::types::{Address, DocumentId, Error, Outcome, Result, ShardId, Value};
 
 /// One result.
@@ -81,6 +87,69 @@ pub(crate) struct Merge {
     /// What the transaction has written. Then the last part has the results among these documents,
     /// and those of the shards are left out.
     own: Option<Arc<OwnWrites>>,
+    /// `None` if the query cannot meet damage any more, or cannot run again.
+    rerun: Option<Box<Rerun>>,
+}
+
+/// Starts a query.
+pub(crate) type Start = Arc<dyn Fn() -> BoxFuture<'static, Result<Merge>> + Send + Sync>;
+
+/// What a query needs to run again.
+struct Rerun {
+    start: Start,
+    returned: Returned,
+    /// The new run, until it has reached the end of `returned`.
+    catching_up: Option<Task<Result<Merge>>>,
+}
+
+/// The results so far.
+#[derive(Clone, Default)]
+struct Returned {
+    count: u64,
+    checksum: crc32fast::Hasher,
+}
+
+impl Returned {
+    fn add(&mut self, item: &Item) {
+        self.count += 1;
+        match item {
+            Item::Document(document) => self.checksum.update(document.bytes()),
+            Item::Selected(id, value) => self.checksum.update(&frame::encode(&(id, value))),
+        }
+    }
+}
+
+/// Runs a query again, up to the end of the results that were returned before it met `damage`.
+async fn catch_up(start: Start, returned: Returned, mut damage: Error) -> Result<Merge> {
+    'runs: for _ in 0..DAMAGED_REPLICAS {
+        let mut merge = start().await?;
+        let mut again = Returned::default();
+        while again.count < returned.count {
+            match merge.next().await {
+                Ok(Some((_, item))) => again.add(&item),
+                Ok(None) => break,
+                Err(error @ Error::Corrupt { .. }) => {
+                    damage = error;
+                    continue 'runs;
+                }
+                Err(error) => return Err(error),
+            }
+        }
+        if again.count != returned.count
+            || again.checksum.finalize() != returned.checksum.clone().finalize()
+        {
+            let reason = format!("{damage}, and the results so far have changed since; repeat it");
+            let what = "the rest of a query".into();
+            return Err(Error::Unavailable { what, reason, outcome: Outcome::NotApplied });
+        }
+        // The damage must be behind it, or else it would run again without end.
+        match std::future::poll_fn(|context| merge.refill(context)).await {
+            Ok(()) => return Ok(merge),
+            Err(error @ Error::Corrupt { .. }) => damage = error,
+            Err(error) => return Err(error),
+        }
+    }
+    Err(damage)
 }
 
 /// Which of the results of the shards are returned, and in which order.
@@ -252,7 +321,16 @@ impl Merge {
         let left = limit.unwrap_or(u64::MAX);
         let parts = Vec::with_capacity(1);
         let age = Duration::ZERO;
-        Merge { router, timeout, handle: None, descending, skip, left, age, parts, own: None }
+        let (handle, own, rerun) = (None, None, None);
+        Merge { router, timeout, handle, descending, skip, left, age, parts, own, rerun }
+    }
+
+    /// Makes the query run again if a further page meets damage. `start` is only called then.
+    pub(crate) fn rerun_with(&mut self, start: impl FnOnce() -> Start) {
+        if self.parts.iter().any(|part| part.page.cursor.is_some()) {
+            let returned = Returned::default();
+            self.rerun = Some(Box::new(Rerun { start: start(), returned, catching_up: None }));
+        }
     }
 
     /// Adds all results of a shard. With `copies`, they keep no page of its tree in memory.
@@ -298,7 +376,35 @@ impl Merge {
     /// Not an `async fn`, which every application would compile again. A box for each result would
     /// cost time.
     fn poll_next(&mut self, context: &mut Context<'_>) -> Poll<Result<Option<KeyedItem>>> {
-        let next = ready!(self.advance(context));
+        let next = loop {
+            if let Some(task) = self.rerun.as_mut().and_then(|rerun| rerun.catching_up.as_mut()) {
+                match ready!(task.poll_unpin(context)) {
+                    Ok(Ok(merge)) => {
+                        let rerun = self.rerun.take().map(|it| Rerun { catching_up: None, ..*it });
+                        *self = Merge { rerun: rerun.map(Box::new), ..merge };
+                    }
+                    Ok(Err(error)) => break Err(error),
+                    Err(stopped) => {
+                        let reason = format!("running a query again was stopped: {stopped}");
+                        break Err(Error::Internal { reason, outcome: Outcome::NotApplied });
+                    }
+                }
+            }
+            // Results that `skip` leaves out are not returned, so a new run could meet the damage
+            // before its first result each time.
+            let may_rerun = self.skip == 0;
+            match (ready!(self.advance(context)), &mut self.rerun) {
+                (Err(damage @ Error::Corrupt { .. }), Some(rerun)) if may_rerun => {
+                    let again = catch_up(rerun.start.clone(), rerun.returned.clone(), damage);
+                    rerun.catching_up = Some(self.router.env().spawn(again));
+                }
+                (Ok(Some(next)), Some(rerun)) => {
+                    rerun.returned.add(&next.1);
+                    break Ok(Some(next));
+                }
+                (next, _) => break next,
+            }
+        };
         if !matches!(next, Ok(Some(_))) {
             self.end();
         }
@@ -312,6 +418,7 @@ impl Merge {
     /// Stops the query on all shards.
     pub(crate) fn end(&mut self) {
         self.handle = None;
+        self.rerun = None;
         self.left = 0;
     }
 

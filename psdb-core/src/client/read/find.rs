@@ -266,12 +266,9 @@ impl Find<Document> {
         let window = Window { descending, skip: spec.skip, limit: spec.limit };
         let parameter_bytes = spec.parameter_bytes();
         let query = Query { after, ..Query::of(spec) };
-        let new_merge = move |database: &Database| {
-            Merge::new(database.router().clone(), database.timeout(), window)
-        };
 
         if Brief::allows(query.lambdas(), parameter_bytes) {
-            let mut merge = new_merge(&database);
+            let mut merge = Merge::new(database.router().clone(), database.timeout(), window);
             let take = &mut |shard, answer| merge.add_all(shard, answer, keeps_bytes);
             if database.query_at_once(query.brief(&lambdas), take).is_some() {
                 return Ok(Started::Answered(merge));
@@ -285,15 +282,19 @@ impl Find<Document> {
             let more = own.as_ref().map_or(0, |own| own.after.len() as u64);
             let limit = query.limit.map(|limit| limit.saturating_add(more));
 
-            let handle = QueryHandle::new(database.router().clone(), database.timeout());
-            let asked = database.ask_all(max_age, Some(&handle), |info| {
-                let query = Query { deny_full_scan: info.deny_full_scan, limit, ..query.clone() };
-                ShardRequest::Query { database: info.id, handle: handle.number(), query }
-                    .bound(&bindings)
-            });
-            let answers = asked.await?;
-            let mut merge = new_merge(&database);
-            merge.begin(handle, answers)?;
+            let asked = Asked { database, query, bindings, limit, max_age, window };
+            let mut merge = asked.run().await?;
+            if own.is_none() {
+                merge.rerun_with(|| {
+                    let asked = Arc::new(asked);
+                    Arc::new(move || {
+                        let asked = asked.clone();
+                        Box::pin(async move { asked.run().await })
+                    })
+                });
+                return Ok(merge);
+            }
+            let Asked { database, query, .. } = asked;
             if let Some(own) = own {
                 let documents = own.after.clone();
                 let find = move |meter| {
@@ -305,6 +306,35 @@ impl Find<Document> {
             }
             Ok(merge)
         })))
+    }
+}
+
+/// A query as the shards get it.
+struct Asked {
+    database: Database,
+    query: Query,
+    bindings: Bindings,
+    /// How many results each shard returns at most.
+    limit: Option<u64>,
+    max_age: Option<Duration>,
+    window: Window,
+}
+
+impl Asked {
+    /// Requests the first page of all shards.
+    async fn run(&self) -> Result<Merge> {
+        let Asked { database, query, bindings, limit, max_age, window } = self;
+        let handle = QueryHandle::new(database.router().clone(), database.timeout());
+        let asked = database.ask_all(*max_age, Some(&handle), |info| {
+            let query =
+                Query { deny_full_scan: info.deny_full_scan, limit: *limit, ..query.clone() };
+            ShardRequest::Query { database: info.id, handle: handle.number(), query }
+                .bound(bindings)
+        });
+        let answers = asked.await?;
+        let mut merge = Merge::new(database.router().clone(), database.timeout(), *window);
+        merge.begin(handle, answers)?;
+        Ok(merge)
     }
 }
 

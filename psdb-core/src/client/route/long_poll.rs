@@ -27,6 +27,9 @@ use crate::types::{Address, Error, Outcome, Result, ShardId};
 /// this time. Workers keep an answer for longer.
 pub(crate) const SILENCE_TIMEOUT: Duration = ATTEMPT.saturating_mul(3);
 
+/// How often a query begins again, without getting further, because it has met a damaged page.
+pub(crate) const DAMAGED_REPLICAS: u32 = 2;
+
 /// The answer of one replica of a shard.
 pub(crate) struct ReplicaAnswer {
     pub(crate) response: ShardResponse,
@@ -58,6 +61,7 @@ impl RouterCore {
         deadline: Instant,
     ) -> BoxFuture<'a, Result<ReplicaAnswer>> {
         Box::pin(async move {
+            let mut damages = 0;
             loop {
                 let begun = self.env().instant();
                 let answer = match max_age {
@@ -83,6 +87,7 @@ impl RouterCore {
                     // The replica is gone, and its partial result too: start again on another one.
                     Err(Error::Unavailable { .. } | Error::CursorExpired { .. })
                         if !self.has_passed(deadline) => {}
+                    Err(Error::Corrupt { .. }) if damages < DAMAGED_REPLICAS => damages += 1,
                     Err(error) => return Err(error),
                 }
             }

@@ -163,6 +163,11 @@ impl Admission {
         names
     }
 
+    /// The voters of the masters' group, as they were last recorded.
+    pub(super) fn voters(&self) -> std::collections::BTreeMap<NodeId, Address> {
+        self.peer_records.voters()
+    }
+
     /// Answers the introduction of another master.
     pub(super) async fn answer(&self, who: &Introduction) -> Bytes {
         let reply = match self.peer_records.admit(who).await {

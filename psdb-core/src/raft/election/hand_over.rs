@@ -31,10 +31,7 @@ impl<S: StateMachine> Group<S> {
     /// A bad leader is better than none: if the group has no leader for some election timeouts,
     /// this replica stands all the same.
     pub(crate) fn abstain(&self) -> Abstention {
-        let elections = &self.0.elections;
-        elections.abstentions.fetch_add(1, Ordering::AcqRel);
-        elections.has_abstained.notify_one();
-        Abstention(Some(elections.abstentions.clone()))
+        self.0.elections.abstain()
     }
 
     /// Hands the lead over to the voter `to`, or to any voter. When this returns, another replica
@@ -87,6 +84,13 @@ impl<S: StateMachine> Group<S> {
 }
 
 impl Elections {
+    /// See [`Group::abstain`].
+    pub(crate) fn abstain(&self) -> Abstention {
+        self.abstentions.fetch_add(1, Ordering::AcqRel);
+        self.has_abstained.notify_one();
+        Abstention(Some(self.abstentions.clone()))
+    }
+
     /// Tries to hand the lead over, again and again, whenever the replica abstains.
     pub(super) async fn hand_over_while_abstaining(&self) -> Infallible {
         loop {

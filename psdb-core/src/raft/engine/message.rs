@@ -11,6 +11,8 @@ use super::append_size::Piece;
 use super::{Engine, SnapshotMeta, Vote};
 use crate::raft::account::{Account, Inquiry};
 use crate::raft::election::{Consent, ElectionRequest};
+use crate::raft::repair::fetch::{Fetch, Fetched};
+use crate::raft::repair::health::Health;
 use crate::types::NodeId;
 
 /// The beginning of the refusal when the receiver cannot read a message. This text must not change:
@@ -40,6 +42,10 @@ pub(crate) enum RaftRequest {
     Piece(Piece),
     /// A pre-vote, or a step of a hand-over.
     Election(ElectionRequest),
+    /// Requests a replica's health.
+    Examine { with_digests: bool },
+    /// A damaged replica requests a part of a snapshot.
+    Fetch(Fetch),
 }
 
 /// The answer to a [`RaftRequest`].
@@ -54,6 +60,8 @@ pub(crate) enum RaftReply {
     /// How many bytes of the message have arrived.
     Collected(u64),
     Election(Consent),
+    Health(Health),
+    Fetched(Fetched),
 }
 
 /// A part of a snapshot file.

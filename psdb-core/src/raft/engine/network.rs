@@ -38,6 +38,7 @@ use crate::env::Env;
 use crate::raft::addresses::Addresses;
 use crate::raft::log::retention::Retention;
 use crate::raft::snapshot::transfer;
+use crate::raft::state::integrity::Integrity;
 use crate::raft::state::replica::ReplicaPlace;
 use crate::transport::{BoxFuture, Message, Service, Transport};
 use crate::types::{Address, LogIndex, NodeId, PlantedBug, is_planted};
@@ -54,6 +55,7 @@ pub(crate) struct Links {
     /// How long a request for a vote may take.
     pub(crate) vote_timeout: Duration,
     pub(crate) retention: Arc<Retention>,
+    pub(crate) integrity: Arc<Integrity>,
 }
 
 /// A link to one other replica.
@@ -100,6 +102,10 @@ type CallError = RPCError<NodeId, Member, RaftError<NodeId>>;
 impl Link {
     pub(crate) fn env(&self) -> &Env {
         &self.links.env
+    }
+
+    pub(crate) fn integrity(&self) -> &Integrity {
+        &self.links.integrity
     }
 
     /// Returns where this replica's files are.

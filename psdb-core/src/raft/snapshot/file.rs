@@ -48,6 +48,22 @@ pub(crate) struct SnapshotFile {
     pub(crate) length: u64,
 }
 
+/// Removes an incomplete file when it is dropped, unless the file has got another name.
+pub(crate) struct Temporary {
+    pub(crate) disk: Arc<dyn Disk>,
+    pub(crate) path: PathBuf,
+}
+
+impl Drop for Temporary {
+    fn drop(&mut self) {
+        if self.disk.exists(&self.path)
+            && let Err(error) = self.disk.remove(&self.path)
+        {
+            tracing::debug!(%error, "could not remove a temporary file; a restart will");
+        }
+    }
+}
+
 /// Returns the name of a group's page file.
 pub(crate) fn page_file(group: GroupId) -> String {
     format!("g{}.psdb", group.0)
@@ -140,6 +156,13 @@ pub(crate) fn write(
 }
 
 impl SnapshotFile {
+    /// Reads at most `limit` bytes from `offset` on.
+    pub(crate) fn chunk(&self, offset: u64, limit: usize) -> io::Result<bytes::Bytes> {
+        let mut bytes = vec![0; self.length.saturating_sub(offset).min(limit as u64) as usize];
+        self.file.read_exact_at(&mut bytes, offset)?;
+        Ok(bytes.into())
+    }
+
     /// Verifies the whole file, then reads it. Returns its meta data and what `load` returns for
     /// the body.
     ///

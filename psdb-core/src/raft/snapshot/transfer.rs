@@ -19,6 +19,7 @@
 //! 2. The received file grows only at its end, and has bytes of only one transfer.
 //! 3. A snapshot is installed only if its checksum is right.
 //! 4. No file is written for a follower that does not answer.
+//! 5. A replica that is known to be damaged sends no snapshot.
 //!
 //! **Not supported:** to continue a transfer after the sender was restarted. The next transfer
 //! starts from the beginning.
@@ -33,9 +34,9 @@ use openraft::error::{Fatal, NetworkError, ReplicationClosed, StreamingError};
 use openraft::raft::SnapshotResponse;
 use tokio::sync::Mutex;
 
-use super::file::{self, SnapshotBody, SnapshotFile};
+use super::file::{self, SnapshotBody, SnapshotFile, Temporary};
 use super::tree_stream;
-use crate::env::{Disk, File, OpenMode};
+use crate::env::{File, OpenMode};
 use crate::raft::engine::message::{Chunk, ChunkReply, RaftReply, RaftRequest};
 use crate::raft::engine::network::Link;
 use crate::raft::engine::{Engine, Raft, Snapshot, SnapshotMeta, Vote};
@@ -60,11 +61,14 @@ pub(crate) async fn send(
 ) -> Result<SnapshotResponse<NodeId>, SendError> {
     let transfer = link.env().random_u64();
     let sent = async {
+        if let Some(damage) = link.integrity().damage() {
+            return Err(network_error(&damage.error));
+        }
         check_reachable(link, vote, &snapshot.meta, transfer)
             .await
             .map_err(|e| network_error(&e))?;
         let outgoing =
-            write_file(link, &snapshot, transfer).await.map_err(|e| network_error(&e))?;
+            write_file(link.place(), &snapshot, transfer).await.map_err(|e| network_error(&e))?;
         send_chunks(link, vote, snapshot.meta, (transfer, &outgoing.file), chunk_bytes).await
     };
     tokio::select! {
@@ -93,41 +97,33 @@ async fn check_reachable(
 }
 
 /// The file of a snapshot that is being sent. A temporary file is removed when this is dropped.
-struct Outgoing {
-    file: SnapshotFile,
-    disk: Arc<dyn Disk>,
-    is_temporary: bool,
-}
-
-impl Drop for Outgoing {
-    fn drop(&mut self) {
-        if self.is_temporary
-            && let Err(error) = self.disk.remove(&self.file.path)
-        {
-            tracing::debug!(%error, "could not remove a snapshot that was sent; a restart will");
-        }
-    }
+pub(crate) struct Outgoing {
+    pub(crate) file: SnapshotFile,
+    _temporary: Option<Temporary>,
 }
 
 /// Writes a snapshot into a temporary file, unless there is a file already.
-async fn write_file(link: &Link, snapshot: &Snapshot, transfer: u64) -> io::Result<Outgoing> {
-    let place = link.place().clone();
-    let meta = snapshot.meta.clone();
-    let disk = place.env.disk().clone();
+pub(crate) async fn write_file(
+    place: &ReplicaPlace,
+    snapshot: &Snapshot,
+    transfer: u64,
+) -> io::Result<Outgoing> {
     let trees = match &*snapshot.snapshot {
         SnapshotBody::Received(file) => {
-            return Ok(Outgoing { file: file.clone(), disk, is_temporary: false });
+            return Ok(Outgoing { file: file.clone(), _temporary: None });
         }
         SnapshotBody::Kept(trees) => trees.clone(),
     };
+    let meta = snapshot.meta.clone();
+    let path = place.part(&format!("{transfer:016x}.sending"));
+    let temporary = Temporary { disk: place.env.disk().clone(), path };
     let work = move || {
-        let part = place.dir.join(format!("g{}-{transfer:016x}.sending.part", place.group.0));
         let body =
             |sink: &mut dyn io::Write| tree_stream::save(&trees, sink).map_err(io::Error::other);
-        let file = file::write(&*disk, &part, &meta, body)?;
-        Ok(Outgoing { file, disk, is_temporary: true })
+        let file = file::write(&*temporary.disk, &temporary.path, &meta, body)?;
+        Ok(Outgoing { file, _temporary: Some(temporary) })
     };
-    link.place().env.blocking(work).await
+    place.env.blocking(work).await
 }
 
 /// Sends the file chunk by chunk, from the offsets that the follower requests.
@@ -142,8 +138,9 @@ async fn send_chunks(
     let mut failures = 0;
 
     loop {
-        let bytes =
-            read_chunk(link, file, offset, chunk_bytes).await.map_err(|e| network_error(&e))?;
+        let source = file.clone();
+        let bytes = link.env().blocking(move || source.chunk(offset, chunk_bytes)).await;
+        let bytes = bytes.map_err(|e| network_error(&e))?;
         let total = file.length;
         let chunk = Chunk { vote, meta: meta.clone(), transfer, offset, total, bytes };
 
@@ -179,28 +176,6 @@ async fn send_chunks(
 
 fn network_error(error: &(impl std::error::Error + 'static)) -> SendError {
     StreamingError::Network(NetworkError::new(error))
-}
-
-async fn read_chunk(
-    link: &Link,
-    file: &SnapshotFile,
-    offset: u64,
-    chunk_bytes: usize,
-) -> io::Result<Bytes> {
-    let wanted = (file.length - offset).min(chunk_bytes as u64) as usize;
-    let handle = file.file.clone();
-    let read = link.env().blocking(move || {
-        let mut bytes = vec![0; wanted];
-        let mut filled = 0;
-        while filled < wanted {
-            match handle.read_at(&mut bytes[filled..], offset + filled as u64)? {
-                0 => return Err(io::Error::from(io::ErrorKind::UnexpectedEof)),
-                n => filled += n,
-            }
-        }
-        Ok(Bytes::from(bytes))
-    });
-    read.await
 }
 
 /// The receiving half, one for each replica.

@@ -25,8 +25,9 @@
 //! - Some numbers are kept outside the lock ([`Applier::applied`], [`Applier::needs_compaction`]).
 //!
 //! Invariants:
-//! 1. An error of the state machine, of storage or of decoding stops the replica. No entry is
-//!    skipped.
+//! 1. An error of the state machine, of storage or of decoding stops the replica. But after a
+//!    damaged page, a replica with peers only *halts* (`integrity`): the engine goes on, and its
+//!    entries stay in the log until [`Applier::replace`] applies them to a new page file.
 //! 2. A snapshot is reported as built or installed only when its checkpoint is durable.
 //! 3. The log is purged only up to the older of the two checkpoints that recovery could choose.
 //! 4. One checkpoint is written at a time, and none while a snapshot is installed.
@@ -46,9 +47,10 @@ use openraft::{AnyError, OptionalSend, RaftSnapshotBuilder, StorageIOError};
 use tokio::sync::{Mutex as Turn, Notify, watch};
 
 use super::compactor::compact_closed;
+use super::integrity::{Grade, Integrity};
 use super::machine::{Machine, MachineKind, MachineView};
 use super::panic_guard::PanicGuard;
-use super::replica::{CompactionNeed, FrozenState, ReplicaPlace, ReplicaState, Round};
+use super::replica::{CompactionNeed, Digests, FrozenState, ReplicaPlace, ReplicaState, Round};
 use super::scope::ScopedId;
 use super::sessions::{Recall, SessionLimits};
 use super::state_machine::StateError;
@@ -60,6 +62,7 @@ use crate::raft::engine::{
 use crate::raft::log::home::HomeLock;
 use crate::raft::log::store::LogStore;
 use crate::raft::snapshot::file::SnapshotBody;
+use crate::storage::store::ScrubPosition;
 use crate::storage::{self, Claim, StorageError, Store};
 use crate::types::{Error, LogIndex, Timestamp};
 
@@ -106,6 +109,13 @@ struct Shared {
     /// Why the replica stopped, if its storage failed.
     failure: Mutex<Option<Error>, rank::ReplicaFailure>,
     panic_guard: PanicGuard,
+    integrity: Arc<Integrity>,
+    /// The last entry that the engine has passed, applied or not. Locked while entries are applied.
+    passed: Arc<Turn<Option<LogId>>>,
+    /// Whether the engine runs. Damage that is found before makes the start fail.
+    is_running: AtomicBool,
+    /// While this has clones, checkpoints let no more of the log go.
+    log_hold: Arc<()>,
 }
 
 /// Numbers of the replica after its last change, for readers without the lock.
@@ -210,7 +220,13 @@ impl Applier {
             numbers.changes_without_reads.store(CHANGES_WITHOUT_READS, Ordering::Relaxed);
         }
 
+        let integrity = Arc::<Integrity>::default();
+        integrity.begin_file(replica.trees());
         Ok(Applier(Arc::new(Shared {
+            integrity,
+            passed: Arc::new(Turn::new(replica.applied())),
+            is_running: AtomicBool::new(false),
+            log_hold: Arc::default(),
             replica: RwLock::new(replica),
             earlier_state: Mutex::new(None),
             had_reader: AtomicBool::new(false),
@@ -415,10 +431,122 @@ impl Applier {
         self.0.place.env.blocking(work).await
     }
 
-    /// Stores why this replica stops.
-    pub(crate) fn set_failure(&self, error: &StateError) {
+    /// Halts the replica after damage that its peers can repair, and returns true. Otherwise stores
+    /// why it stops.
+    pub(crate) fn note_error(&self, error: &StateError) -> bool {
+        let is_damage = match error {
+            StateError::Storage(StorageError::Corrupt { .. }) => true,
+            StateError::Storage(
+                StorageError::Poisoned | StorageError::Io { action: "read", .. },
+            ) => self.0.integrity.grade() != Grade::Whole,
+            _ => false,
+        };
         let error = public_error(&self.0.place, error);
-        self.0.failure.lock().get_or_insert(error);
+        let halts = is_damage
+            && self.0.is_running.load(Ordering::Relaxed)
+            && self.failure().is_none()
+            && self.opened().1.nodes().count() > 1;
+        if halts {
+            self.halt(error);
+        } else {
+            self.0.failure.lock().get_or_insert(error);
+        }
+        halts
+    }
+
+    /// Stops applying entries and answering requests, until the page file is replaced.
+    pub(crate) fn halt(&self, error: Error) {
+        self.0.change(|replica| {
+            self.0.integrity.halt(error);
+            replica.halt();
+        });
+    }
+
+    /// Notes that the engine has applied the log that it started with.
+    pub(crate) fn engine_runs(&self) {
+        self.0.is_running.store(true, Ordering::Relaxed);
+    }
+
+    pub(crate) fn integrity(&self) -> &Arc<Integrity> {
+        &self.0.integrity
+    }
+
+    /// Returns the digests of the present state and of some earlier ones.
+    pub(crate) fn digests(&self) -> Digests {
+        self.0.wait(|| self.0.replica.read()).digests()
+    }
+
+    /// Returns the last durable checkpoint.
+    pub(crate) fn last_checkpoint(&self) -> Option<(SnapshotMeta, storage::Snapshot)> {
+        self.0.last_checkpoint.lock().clone()
+    }
+
+    /// Takes one step of a scrub on the last checkpoint; see [`storage::Snapshot::scrub`].
+    pub(crate) async fn scrub(
+        &self,
+        from: ScrubPosition,
+        pages: u64,
+    ) -> Result<(u64, Option<ScrubPosition>), StorageError> {
+        let Some((_, trees)) = self.last_checkpoint() else { return Ok((0, None)) };
+        let shared = self.0.clone();
+        let work = move || shared.begin_file_use().and_then(|_use| trees.scrub(&from, pages));
+        self.0.place.env.blocking(work).await
+    }
+
+    /// Reads the superblocks and their lists, between two checkpoints.
+    pub(crate) async fn scrub_header(&self) -> Result<(), StorageError> {
+        let _turn = self.0.checkpoint_turn.lock().await;
+        let Some((_, trees)) = self.last_checkpoint() else { return Ok(()) };
+        let shared = self.0.clone();
+        let work = move || shared.begin_file_use().and_then(|_use| trees.scrub_header());
+        self.0.place.env.blocking(work).await
+    }
+
+    /// Keeps the log that is there now, until the result is dropped.
+    pub(crate) fn hold_log(&self) -> Arc<()> {
+        self.0.log_hold.clone()
+    }
+
+    /// Applies this replica's log to a state from another replica, and then replaces the page file
+    /// and the state with it. The engine must have passed the last entry of `new`. It sees nothing
+    /// of this, because the new state ends at the entry that it has passed last.
+    pub(crate) async fn replace(&self, mut new: ReplicaState) -> Result<(), StateError> {
+        let env = &self.0.place.env;
+
+        // Most entries are applied while the engine goes on, and only the last ones while it waits.
+        let passed = *self.0.passed.lock().await;
+        new = self.catch_up(new, passed).await?;
+        let passed = self.0.passed.clone().lock_owned().await;
+        new = self.catch_up(new, *passed).await?;
+
+        let turn = self.0.checkpoint_turn.clone().lock_owned().await;
+        let shared = self.0.clone();
+        let work = move || {
+            let _turns = (passed, turn);
+            let _file_use = shared.begin_file_use()?;
+            shared.switch_to(new)
+        };
+        env.blocking(work).await
+    }
+
+    /// Applies the entries of the log up to `last` to a state that is not the replica's yet.
+    async fn catch_up(
+        &self,
+        mut new: ReplicaState,
+        last: Option<LogId>,
+    ) -> Result<ReplicaState, StateError> {
+        while new.applied() != last {
+            let next = new.applied().map_or(0, |id| id.index + 1);
+            let entries = self.0.log.committed_entries(next..index_of(last).0 + 1).await;
+            if entries.first().is_none_or(|first| first.log_id.index != next) {
+                let reason = format!("the log lacks entry {next}, which follows the snapshot");
+                return Err(StorageError::Refused { reason }.into());
+            }
+            let limits = self.0.limits;
+            let work = move || new.apply(entries, limits).map(|_answers| new).map_err(|(_, it)| it);
+            new = self.0.place.env.blocking(work).await?;
+        }
+        Ok(new)
     }
 }
 
@@ -536,7 +664,9 @@ impl Shared {
         });
         self.disk_claim.lock().set(unallocated_bytes);
         self.numbers.set_checkpointed(checkpointed?);
-        self.log.allow_purge(purgeable?)?;
+        if Arc::strong_count(&self.log_hold) == 1 {
+            self.log.allow_purge(purgeable?)?;
+        }
         Ok(())
     }
 
@@ -639,22 +769,32 @@ impl Shared {
         let _file_use = self.begin_file_use()?;
 
         // Make the new page file, and remove the received one.
-        let mut replica = ReplicaState::install(self.kind, &self.place, meta, received)?;
-        replica.trees().leave_surplus();
+        let replica = ReplicaState::load(self.kind, (&self.place, "installing"), meta, received)?;
         let disk = self.place.env.disk();
         if let Err(error) = disk.remove(&received.path) {
             tracing::debug!(%error, "could not remove an installed snapshot; a restart will");
         }
 
-        // Replace the old state in memory.
+        self.switch_to(replica)?;
+        self.snapshots.send_replace(index_of(meta.last_log_id));
+        Ok(())
+    }
+
+    /// Replaces the page file, and then the state in memory. The caller has the turn.
+    fn switch_to(&self, mut replica: ReplicaState) -> Result<(), StateError> {
+        replica.publish()?;
+        replica.trees().leave_surplus();
+
         let opened_at = replica.opened_at();
         let purgeable = replica.purgeable_up_to()?;
         let checkpointed = replica.checkpointed()?;
         let former = std::mem::replace(&mut *self.last_checkpoint.lock(), opened_at);
         drop(former);
-        let old = self.change(|present| std::mem::replace(present, replica));
+        let old = self.change(|present| {
+            self.integrity.begin_file(replica.trees());
+            std::mem::replace(present, replica)
+        });
         self.numbers.set_checkpointed(checkpointed);
-        self.snapshots.send_replace(index_of(meta.last_log_id));
         if let Some(Err(error)) = old.draft.map(storage::Draft::discard) {
             tracing::debug!(%error, "could not remove a page file; a restart will");
         }
@@ -702,6 +842,15 @@ impl RaftStateMachine<Engine> for Applier {
         I::IntoIter: OptionalSend,
     {
         let entries: Vec<Entry> = entries.into_iter().collect();
+        let mut passed = self.0.passed.lock().await;
+        *passed = entries.last().map(|entry| entry.log_id).or(*passed);
+        // The proposer takes an entry without answers for one with an unknown outcome.
+        let count = entries.len();
+        let unanswered = || Ok(vec![Answers::default(); count]);
+        if self.0.integrity.grade() == Grade::Halted {
+            return unanswered();
+        }
+
         let is_brief = self.0.is_likely_in_memory() || self.0.suits_lender(&entries);
         let mut round = Round::new(entries);
 
@@ -717,11 +866,13 @@ impl RaftStateMachine<Engine> for Applier {
             }
             begun => begun.map(|()| round),
         };
-        let applied = applied.map(Round::into_answers);
-        applied.map_err(|(log_id, error)| {
-            self.set_failure(&error);
-            StorageIOError::apply(log_id, AnyError::new(&error)).into()
-        })
+        match applied {
+            Ok(round) => Ok(round.into_answers()),
+            Err((_, error)) if self.note_error(&error) => unanswered(),
+            Err((log_id, error)) => {
+                Err(StorageIOError::apply(log_id, AnyError::new(&error)).into())
+            }
+        }
     }
 
     async fn get_snapshot_builder(&mut self) -> Applier {
@@ -738,6 +889,8 @@ impl RaftStateMachine<Engine> for Applier {
         meta: &SnapshotMeta,
         received: Box<SnapshotBody>,
     ) -> Result<(), EngineError> {
+        let mut passed = self.0.passed.lock().await;
+        *passed = meta.last_log_id;
         let turn = self.0.checkpoint_turn.clone().lock_owned().await;
         let shared = self.0.clone();
         let received_meta = meta.clone();
@@ -746,7 +899,7 @@ impl RaftStateMachine<Engine> for Applier {
             shared.install(&received_meta, &received)
         };
         self.0.place.env.blocking(work).await.map_err(|error| {
-            self.set_failure(&error);
+            self.0.failure.lock().get_or_insert(public_error(&self.0.place, &error));
             StorageIOError::write_snapshot(Some(meta.signature()), AnyError::new(&error)).into()
         })
     }
@@ -760,16 +913,17 @@ impl RaftStateMachine<Engine> for Applier {
 
 impl RaftSnapshotBuilder<Engine> for Applier {
     async fn build_snapshot(&mut self) -> Result<Snapshot, EngineError> {
-        let built = self.checkpoint(ReplicaState::freeze).await;
-        let last = self.0.last_checkpoint.lock().clone();
-        let built = built.and_then(|()| {
-            let reason = "there is nothing to take a snapshot of".to_owned();
-            last.ok_or(StorageError::Refused { reason }.into())
-        });
-        let (meta, trees) = built.map_err(|error| {
-            self.set_failure(&error);
-            StorageIOError::write_snapshot(None, AnyError::new(&error))
-        })?;
+        let is_halted = || self.0.integrity.grade() == Grade::Halted;
+        if !is_halted()
+            && let Err(error) = self.checkpoint(ReplicaState::freeze).await
+            && !self.note_error(&error)
+        {
+            return Err(StorageIOError::write_snapshot(None, AnyError::new(&error)).into());
+        }
+
+        // A halted replica has no new checkpoint, or none at all. The engine ignores such a one.
+        let none = || (SnapshotMeta::default(), self.0.change(|it| it.trees().snapshot()));
+        let (meta, trees) = self.last_checkpoint().unwrap_or_else(none);
         self.0.snapshots.send_replace(index_of(meta.last_log_id));
         Ok(Snapshot { meta, snapshot: Box::new(SnapshotBody::Kept(trees)) })
     }

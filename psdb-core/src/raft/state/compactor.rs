@@ -60,7 +60,7 @@ pub(crate) async fn compact_when_roomy(env: Env, applier: Applier, raft: Raft) {
         }
 
         if let Err(error) = compact(&applier).await {
-            applier.set_failure(&error);
+            applier.note_error(&error);
         }
         // This lets the log of the deleted data go. If the compaction has failed, the engine gets
         // the error of the checkpoint.

@@ -71,6 +71,8 @@ pub(crate) trait Machine: Any + Send + Sync {
 
     fn has_deadlines(&self) -> bool;
 
+    fn digest(&self) -> Option<u64>;
+
     fn view(&self, trees: &Store) -> MachineView;
 }
 
@@ -141,6 +143,10 @@ impl<S: StateMachine> Machine for S {
 
     fn has_deadlines(&self) -> bool {
         StateMachine::has_deadlines(self)
+    }
+
+    fn digest(&self) -> Option<u64> {
+        StateMachine::digest(self)
     }
 
     fn view(&self, trees: &Store) -> MachineView {

@@ -42,6 +42,15 @@ const FREED_PER_ROUND: usize = 64;
 /// A checkpoint is due after this many bytes of log.
 const CHECKPOINT_BYTES: u64 = 32 << 20;
 
+/// A replica keeps its digest after each entry whose index is a multiple of this. So replicas that
+/// are never at the same entry can be compared, too.
+const DIGEST_INTERVAL: u64 = 1_024;
+/// How many such digests it keeps.
+const KEPT_DIGESTS: usize = 8;
+
+/// Digests of a state, each with its log index.
+pub(crate) type Digests = Vec<(u64, u64)>;
+
 /// Where a group's page file is.
 #[derive(Clone, Debug)]
 pub(crate) struct ReplicaPlace {
@@ -60,8 +69,12 @@ impl ReplicaPlace {
     /// Makes an empty page file without its final name. `ending` tells the purposes of such files
     /// apart.
     pub(crate) fn draft(&self, ending: &str) -> Result<(Store, Draft), StorageError> {
-        let part = self.dir.join(format!("g{}-{ending}.part", self.group.0));
-        Store::draft(self.env.disk(), &part, &self.path(), self.cache.clone())
+        Store::draft(self.env.disk(), &self.part(ending), &self.path(), self.cache.clone())
+    }
+
+    /// Returns the path of an incomplete file of the group. The next start removes it.
+    pub(crate) fn part(&self, ending: &str) -> PathBuf {
+        self.dir.join(format!("g{}-{ending}.part", self.group.0))
     }
 }
 
@@ -88,6 +101,7 @@ pub(crate) struct ReplicaState {
     is_broken: bool,
     /// Whether an entry has failed or is under way, so that it may be applied in part.
     is_torn: bool,
+    digests: Digests,
     /// The present state, if there was a reader since the last change.
     view: Mutex<Option<MachineView>, rank::ReplicaView>,
 }
@@ -144,23 +158,23 @@ impl ReplicaState {
         ReplicaState::assemble(kind, trees, None)
     }
 
-    /// Makes a page file from a snapshot of another replica, and replaces the group's page file
-    /// with it. The new file is durable when this returns.
-    pub(crate) fn install(
+    /// Makes a page file from a snapshot of another replica. It has the name for `ending` until
+    /// [`ReplicaState::publish`].
+    pub(crate) fn load(
         kind: MachineKind,
-        place: &ReplicaPlace,
+        (place, ending): (&ReplicaPlace, &str),
         meta: &SnapshotMeta,
         received: &SnapshotFile,
     ) -> Result<ReplicaState, StateError> {
         // Load the trees, and check that they are the state that the snapshot promises.
-        let (mut trees, draft) = place.draft("installing")?;
+        let (mut trees, draft) = place.draft(ending)?;
         let mut inspector = (kind.inspector)();
         let mut inspect =
             |tree: &[u8], key: &[u8], value: &Bytes| inspector.entry(tree, key, value);
         let read = received.read_body(|body| tree_stream::load(body, &mut trees, &mut inspect));
         let (_, loaded) = read.map_err(|source| StateError::Snapshot { action: "read", source })?;
         loaded?;
-        let mut replica = ReplicaState::assemble(kind, trees, None)?;
+        let mut replica = ReplicaState::assemble(kind, trees, Some(draft))?;
         inspector.finish(&*replica.machine)?;
         if replica.raft_state.applied != meta.last_log_id {
             let reason =
@@ -168,12 +182,18 @@ impl ReplicaState {
             return Err(StateError::Decode { what: "a snapshot", reason });
         }
 
-        // Two checkpoints: then neither superblock needs the log before the snapshot.
         let note = replica.raft_state.note();
         replica.trees.checkpoint(&note)?;
-        replica.trees.checkpoint(&note)?;
-        draft.publish()?;
         Ok(replica)
+    }
+
+    /// Replaces the group's page file with the loaded one, durably and in one step.
+    pub(crate) fn publish(&mut self) -> Result<(), StateError> {
+        // With two checkpoints of this state, neither superblock needs the log before it.
+        while let Some(frozen) = self.freeze()? {
+            frozen.checkpoint.write()?;
+        }
+        Ok(self.draft.take().map_or(Ok(()), |draft| draft.publish())?)
     }
 
     /// Builds the state that is in `trees`.
@@ -196,6 +216,7 @@ impl ReplicaState {
             command_bytes: 0,
             is_broken: false,
             is_torn: false,
+            digests: Digests::new(),
             view: Mutex::new(None),
         })
     }
@@ -250,9 +271,18 @@ impl ReplicaState {
             let log_id = entry.log_id;
             self.check_usable().map_err(|error| (log_id, error))?;
             self.is_torn = true;
+            let before = self.raft_state.applied;
             let applied = self.run_or_break(|replica| replica.apply_entry(entry, limits));
+            if applied.is_err() {
+                // No reader may conclude that the state has all of this entry.
+                self.raft_state.applied = before;
+            }
             round.answers.push(applied.map_err(|error| (log_id, error))?);
             self.is_torn = false;
+            if log_id.index.is_multiple_of(DIGEST_INTERVAL) {
+                self.digests = self.digests();
+                self.digests.drain(..self.digests.len().saturating_sub(KEPT_DIGESTS));
+            }
             if must_pause(&self.trees) {
                 break;
             }
@@ -320,6 +350,9 @@ impl ReplicaState {
         request: &ScopedId,
         recall: Recall,
     ) -> Result<Option<(LogId, Bytes)>, StateError> {
+        if self.is_torn {
+            return Ok(None);
+        }
         let answer = self.raft_state.answer_to(&self.trees, request, recall)?;
         Ok(self.raft_state.applied.zip(answer))
     }
@@ -442,6 +475,21 @@ impl ReplicaState {
     pub(crate) fn is_checkpoint_due(&self) -> bool {
         let most_pages = (CHECKPOINT_BYTES / PAGE_BYTES as u64).max(self.trees.dirty_share());
         self.command_bytes >= CHECKPOINT_BYTES || self.trees.changed_pages() >= most_pages
+    }
+
+    /// Returns the digests that were kept, and that of the present state.
+    pub(crate) fn digests(&self) -> Digests {
+        if self.is_torn {
+            return Digests::new();
+        }
+        let present = self.raft_state.applied.map(|id| id.index).zip(self.machine.digest());
+        self.digests.iter().copied().chain(present).collect()
+    }
+
+    /// As [`ReplicaState::close`], and no request is answered from this state any more.
+    pub(crate) fn halt(&mut self) {
+        self.is_broken = true;
+        self.is_torn = true;
     }
 
     /// After this, no entry is applied and no checkpoint is begun any more.

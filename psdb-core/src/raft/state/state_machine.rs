@@ -180,6 +180,12 @@ pub trait StateMachine: Sized + Send + Sync + 'static {
         false
     }
 
+    /// Returns a number that is equal on all replicas that have applied the same entries. Replicas
+    /// compare it, and one that differs from a majority is rebuilt. By default there is none.
+    fn digest(&self) -> Option<u64> {
+        None
+    }
+
     /// Returns the present state, in O(1).
     fn view(&self, trees: &Store) -> Self::View;
 }

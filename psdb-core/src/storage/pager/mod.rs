@@ -24,6 +24,7 @@
 //! 1. The pager returns a page only if it is the one that the pointer means.
 //! 2. After a failed write or sync nothing is written any more (fail-stop).
 //! 3. No lock that a reader needs is held while the file is written or synced.
+//! 4. The owner learns of each page that is damaged or cannot be read ([`Pager::on_damage`]).
 //!
 //! **See also:** `freelist` for which pages are free; `checkpoint` and `store` for when pages are
 //! written.
@@ -68,6 +69,15 @@ struct Remembered {
     checksum: u32,
 }
 
+/// Tells the owner of a file about damage.
+pub(super) struct Alarm(pub(super) Box<dyn Fn(&StorageError) + Send + Sync>);
+
+impl std::fmt::Debug for Alarm {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str("Alarm")
+    }
+}
+
 /// The pages of one file.
 #[derive(Debug)]
 pub(super) struct Pager {
@@ -79,6 +89,7 @@ pub(super) struct Pager {
     remembered: Mutex<HashMap<PageId, Remembered>, rank::PageChecksums>,
     failure: Mutex<Option<StorageError>, rank::PagerFailure>,
     has_failed: AtomicBool,
+    alarm: OnceLock<std::panic::AssertUnwindSafe<Alarm>>,
     /// Held while pages are written.
     write_lock: Mutex<(), rank::PageWriting>,
     /// The length of the file, in bytes.
@@ -104,6 +115,7 @@ impl Pager {
             remembered: Mutex::default(),
             failure: Mutex::default(),
             has_failed: AtomicBool::new(false),
+            alarm: OnceLock::new(),
             write_lock: Mutex::default(),
             end,
             written_end: AtomicU64::new(0),
@@ -203,6 +215,22 @@ impl Pager {
 
     /// Reads a page from the file and checks that it is the one that `pointer` means.
     pub(super) fn read(&self, pointer: Pointer) -> Result<Page, StorageError> {
+        self.read_quietly(pointer).inspect_err(|error| match error {
+            StorageError::Io { source, .. } if source.kind() == io::ErrorKind::WouldBlock => {}
+            damage => self.sound_alarm(damage),
+        })
+    }
+
+    /// As [`Pager::read`], without the alarm. Damage counts only if the file shows it twice.
+    pub(super) fn read_quietly(&self, pointer: Pointer) -> Result<Page, StorageError> {
+        match self.read_once(pointer) {
+            Err(StorageError::Corrupt { .. }) => self.read_once(pointer),
+            read => read,
+        }
+    }
+
+    fn read_once(&self, pointer: Pointer) -> Result<Page, StorageError> {
+        let corrupt = |reason| StorageError::corrupt(&self.path, pointer.id.offset(), reason);
         let mut bytes = [0; PAGE_BYTES];
         self.pages_read.fetch_add(1, Ordering::Relaxed);
         let offset = pointer.id.offset();
@@ -217,20 +245,31 @@ impl Pager {
         match read {
             Ok(()) => {}
             Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => {
-                return Err(
-                    self.corrupt(pointer.id, format!("the file ends before {}", pointer.id))
-                );
+                return Err(corrupt(format!("the file ends before {}", pointer.id)));
             }
             Err(error) => return Err(StorageError::io("read", &self.path, error)),
         }
 
         let known = Pointer { checksum: pointer.checksum.or(self.checksum(pointer)), ..pointer };
-        Page::decode(&bytes, known).map_err(|reason| self.corrupt(pointer.id, reason))
+        Page::decode(&bytes, known).map_err(corrupt)
     }
 
     /// Returns the error for a damaged page.
     pub(super) fn corrupt(&self, id: PageId, reason: impl Into<String>) -> StorageError {
-        StorageError::corrupt(&self.path, id.offset(), reason)
+        let damage = StorageError::corrupt(&self.path, id.offset(), reason);
+        self.sound_alarm(&damage);
+        damage
+    }
+
+    /// Sets what is called when a reader or the writer finds damage. Only the first call counts.
+    pub(super) fn on_damage(&self, alarm: Alarm) {
+        let _second = self.alarm.set(std::panic::AssertUnwindSafe(alarm));
+    }
+
+    fn sound_alarm(&self, damage: &StorageError) {
+        if let Some(alarm) = self.alarm.get() {
+            (alarm.0.0)(damage);
+        }
     }
 
     /// Adds a page that is not on disk yet.

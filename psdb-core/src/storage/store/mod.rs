@@ -24,7 +24,7 @@
 //! - `insert`, `remove`: the writer's walks. `copy_on_write`: which pages it may change in place.
 //! - `value`: chains of overflow pages. `read`, `cursor`: lookups and ranges.
 //! - `snapshot_tracker`, `snapshot`: what readers see. `check`: verifying everything. `salvage`:
-//!   reading and repairing damaged files.
+//!   reading and repairing damaged files. `scrub`: finding damage in a file that is in use.
 //!
 //! Invariants:
 //! 1. A page is changed only while no other thread can see it.
@@ -53,6 +53,7 @@ mod open;
 mod read;
 mod remove;
 mod salvage;
+mod scrub;
 mod snapshot;
 mod snapshot_tracker;
 mod value;
@@ -86,6 +87,7 @@ pub use estimate::Estimate;
 pub use leaves::{Chain, Leaf, LeafValue, Leaves};
 pub use open::Opened;
 pub use salvage::Repaired;
+pub(crate) use scrub::ScrubPosition;
 pub use snapshot::{Snapshot, Tree};
 use snapshot_tracker::SnapshotTracker;
 pub(super) use snapshot_tracker::{Era, EraGuard, Lifetime};

@@ -40,6 +40,10 @@ impl Snapshot {
         &self.0.shared.pager
     }
 
+    pub(super) fn shared(&self) -> &Shared {
+        &self.0.shared
+    }
+
     pub(super) fn root(&self, tree: &[u8]) -> Root {
         self.0.catalog.get(tree).copied().unwrap_or_default()
     }

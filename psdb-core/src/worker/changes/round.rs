@@ -126,7 +126,7 @@ impl Round {
                 self.long.push(waiting);
             }
             Ok(Step::Refused(error, _))
-                if error.code() == Code::Unavailable
+                if matches!(error.code(), Code::Unavailable | Code::DataLoss)
                     || (waiting.is_confirmed && is_planted(PlantedBug::ErrorBeforeEntry)) =>
             {
                 waiting.answer(Err(error.into()));

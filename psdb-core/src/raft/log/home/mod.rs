@@ -45,6 +45,7 @@ use crate::env::lock::{Mutex, rank};
 use crate::env::{Disk, Env};
 use crate::raft::addresses::Addresses;
 use crate::raft::heartbeats::HeartbeatTimer;
+use crate::raft::repair::register::Repairs;
 use crate::raft::snapshot::file;
 use crate::raft::state::level::Permitted;
 use crate::raft::state::raft_state::RaftState;
@@ -72,6 +73,7 @@ pub struct LogHome {
     heartbeat_timer: HeartbeatTimer,
     permitted: Permitted,
     addresses: Addresses,
+    repairs: Repairs,
 }
 
 /// A replica that this node has.
@@ -143,6 +145,7 @@ impl LogHome {
             heartbeat_timer: HeartbeatTimer::default(),
             permitted: Permitted::default(),
             addresses: Addresses::default(),
+            repairs: Repairs::default(),
         };
 
         // A crash may have happened between the record of a removal and the removal itself.
@@ -171,12 +174,31 @@ impl LogHome {
     ///
     /// [`crate::Error::Storage`] when the disk refuses, [`crate::Error::Corrupt`].
     pub async fn reached(&self, group: GroupId) -> Result<Option<LogIndex>> {
-        let checkpoint = self.checkpointed(group).await?;
+        let checkpoint = self.checkpointed(group).await;
         let replicas = self.replicas.lock();
         let log = replicas.get(&group).and_then(|known| known.log.as_ref());
         let last = log.and_then(|log| log.entries.last_key_value()).map(|(last, _)| *last);
         let floor = log.and_then(|log| log.floor.as_ref()).map(|(floor, _)| *floor);
-        Ok(last.max(floor).map(LogIndex).max(checkpoint))
+        let logged = last.max(floor).map(LogIndex);
+        match checkpoint {
+            // The start of the replica finds the damage again, and may repair it.
+            Err(Error::Corrupt { .. }) if logged.is_some() => Ok(logged),
+            checkpoint => Ok(logged.max(checkpoint?)),
+        }
+    }
+
+    /// Returns the entry after which the log of `group` begins, if its start has failed with
+    /// `error` and another page file would help.
+    pub(crate) fn needs_page_file(&self, group: GroupId, error: &Error) -> Option<LogIndex> {
+        let own = self.place(group).path().display().to_string();
+        let replicas = self.replicas.lock();
+        let log = replicas.get(&group)?.log.as_ref()?;
+        matches!(error, Error::Corrupt { path, .. } if *path == own).then(|| begins_after(log))
+    }
+
+    /// Returns what is known about damage in the page files, and about its repair.
+    pub fn repairs(&self) -> &Repairs {
+        &self.repairs
     }
 
     /// Prepares a new replica of `group`. Its number in Raft is `number`, or else the node's
@@ -212,6 +234,7 @@ impl LogHome {
     pub async fn forget(&self, group: GroupId) -> Result<()> {
         self.wal.write(vec![Record::Forget { stream: group.0 }]).await?;
         self.replicas.lock().remove(&group);
+        self.repairs.clear(group);
         self.remove_given_up(group).await
     }
 
@@ -245,7 +268,7 @@ impl LogHome {
     }
 
     /// Runs `work` on the page files on a blocking thread, with the home's lock.
-    async fn with_files<T: Send + 'static, E: From<StorageError> + Send + 'static>(
+    pub(crate) async fn with_files<T: Send + 'static, E: From<StorageError> + Send + 'static>(
         &self,
         work: impl FnOnce(&dyn Disk) -> std::result::Result<T, E> + Send + 'static,
     ) -> std::result::Result<T, E> {
@@ -355,6 +378,15 @@ pub(crate) struct StartingLog {
 }
 
 impl StartingLog {
+    /// Removes the entries from `from` on, durably.
+    pub(crate) async fn truncate(&mut self, from: u64) -> Result<()> {
+        self.home.wal.write(vec![Record::Truncate { stream: self.group.0, from }]).await?;
+        if let Some(log) = &mut self.log {
+            log.entries.split_off(&from);
+        }
+        Ok(())
+    }
+
     /// Drops this copy of the log. From now on the engine writes to the log, and the copy is old.
     pub(crate) fn engine_runs(mut self) {
         self.log = None;
@@ -376,6 +408,12 @@ impl Drop for StartingLog {
             known.log = Some(log);
         }
     }
+}
+
+/// Returns the last entry that a page file must have, because the log does not.
+pub(crate) fn begins_after(log: &RecoveredStream) -> LogIndex {
+    let first = log.entries.first_key_value().map_or(0, |(first, _)| first.saturating_sub(1));
+    LogIndex(log.floor.as_ref().map_or(0, |(index, _)| *index).max(first))
 }
 
 fn internal_error(group: GroupId, reason: &str) -> Error {

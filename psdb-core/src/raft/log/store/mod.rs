@@ -198,6 +198,17 @@ impl LogStore {
         self.purge_if_allowed()
     }
 
+    /// Returns the last entry that is purged, or may be purged at any moment.
+    pub(crate) fn may_begin_after(&self) -> LogIndex {
+        let log = self.log.lock();
+        LogIndex(log.purged.max(log.purge_allowed).map_or(0, |id| id.index))
+    }
+
+    /// Returns the first entries of a range, as many as one message has; none after an error.
+    pub(crate) async fn committed_entries(&self, range: Range<u64>) -> Vec<Entry> {
+        self.entries(range, self.bounds.message).await.unwrap_or_default()
+    }
+
     /// Purges all entries that no checkpoint needs. The engine must have stopped.
     pub(crate) fn purge_all(&self) -> Result<(), StorageError> {
         {

@@ -1,0 +1,339 @@
+//! Finds damage in the state of a replica, and rebuilds that state from a peer.
+//!
+//! ```text
+//! whole     pause ─► scrub the page file ─► compare digests with the other voters ─► pause ...
+//! damaged   leave the lead to a better replica, and meanwhile:
+//!           fetch a peer's state ─► apply the own log to it ─► rename it over the damaged file
+//! ```
+//! Votes and entries are in the log, and the page file only follows from them. So the engine runs
+//! all the time: a damaged replica votes and acknowledges, and its group loses no member.
+//!
+//! Invariants:
+//! 1. The damaged file stays until a whole one is durable, which has all its entries. So after a
+//!    crash at any step, the replica starts from one of the two.
+//! 2. A damaged replica serves requests only if no better one can lead.
+//!
+//! **See also:** `state::integrity` for the grades; `at_start` for a replica that cannot start.
+
+pub(super) mod at_start;
+pub(super) mod fetch;
+pub(super) mod health;
+pub(super) mod register;
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use super::election::Elections;
+use super::engine::Raft;
+use super::engine::message::RaftReply;
+use super::engine::network::Links;
+use super::group::{Group, GroupOptions};
+use super::log::home::LogHome;
+use super::log::store::LogStore;
+use super::proposer::{ProposeError, group_name, leads};
+use super::role_watch::RoleWatch;
+use super::state::applier::Applier;
+use super::state::integrity::{Damage, Grade};
+use super::state::machine::MachineKind;
+use super::state::state_machine::StateMachine;
+use super::status::{GroupStatus, StatusWatch};
+use crate::env::{Env, Task};
+use crate::protocol::Symptom;
+use crate::storage::store::ScrubPosition;
+use crate::storage::{PAGE_BYTES, StorageError, Wal};
+use crate::types::{Address, Error, NodeId};
+use fetch::{Fetch, Fetcher, Source, text};
+use health::{Health, Peer, Verdict, examine, judge};
+use register::Repairs;
+
+/// How many bytes the scrubs of a node read in a second at most.
+const SCRUB_BYTES_PER_SECOND: u64 = 4 << 20;
+/// How many pages one step of a scrub reads.
+const SCRUB_STEP_PAGES: u64 = 32;
+/// The pause after the first attempt to rebuild has failed; it doubles from there.
+const FIRST_RETRY_PAUSE: Duration = Duration::from_millis(250);
+/// The longest such pause.
+const LONGEST_RETRY_PAUSE: Duration = Duration::from_secs(16);
+/// How long a copy waits until this replica knows that its last entry is committed.
+const COMMIT_TIMEOUT: Duration = Duration::from_secs(30);
+/// After how many election timeouts without a successor a damaged leader serves again. The better
+/// replicas may lack entries that only it has.
+const SUCCESSOR_TIMEOUTS: u32 = 3;
+
+/// The repair of one replica.
+pub(super) struct Repair {
+    doctor: Arc<Doctor>,
+    source: Source,
+    _task: Task<()>,
+}
+
+/// What the task works with.
+struct Doctor {
+    env: Env,
+    node: NodeId,
+    kind: MachineKind,
+    election_max: Duration,
+    elections: Arc<Elections>,
+    raft: Raft,
+    log: LogStore,
+    applier: Applier,
+    links: Links,
+    wal: Wal,
+    repairs: Repairs,
+}
+
+impl Repair {
+    pub(super) fn start(
+        (kind, options): (MachineKind, &GroupOptions),
+        home: &LogHome,
+        (raft, log, applier, links): (&Raft, &LogStore, &Applier, &Links),
+        elections: &Arc<Elections>,
+    ) -> Repair {
+        let doctor = Arc::new(Doctor {
+            env: options.env.clone(),
+            node: options.node,
+            kind,
+            election_max: options.config.election_max,
+            elections: elections.clone(),
+            raft: raft.clone(),
+            log: log.clone(),
+            applier: applier.clone(),
+            links: links.clone(),
+            wal: home.wal().clone(),
+            repairs: home.repairs().clone(),
+        });
+        let task = options.env.spawn(doctor.clone().run());
+        Repair { doctor, source: Source::default(), _task: task }
+    }
+
+    /// Returns this replica's report to another one.
+    pub(super) fn health(&self, with_digests: bool) -> Health {
+        let Doctor { applier, repairs, .. } = &*self.doctor;
+        Health {
+            grade: applier.integrity().grade(),
+            finding: repairs.finding(applier.place().group).map(String::from),
+            applied: applier.applied(),
+            digests: if with_digests { applier.digests() } else { Vec::new() },
+        }
+    }
+
+    /// Answers a damaged replica's request for a part of a snapshot.
+    pub(super) async fn serve(&self, fetch: Fetch) -> RaftReply {
+        let served = self.source.serve(fetch, &self.doctor.applier, self.doctor.links.chunk_bytes);
+        served.await.map_or_else(RaftReply::Refused, RaftReply::Fetched)
+    }
+}
+
+impl<S: StateMachine> Group<S> {
+    /// Refuses a request that this replica must not serve because it is damaged.
+    pub(super) fn check_fit(&self) -> Result<(), ProposeError> {
+        match self.0.applier.integrity().damage() {
+            Some(damage) if self.0.repair.doctor.defers(&damage) => {
+                Err(ProposeError::NotLeader(None))
+            }
+            Some(Damage { grade: Grade::Halted, error, .. }) => Err(error.into()),
+            _ => Ok(()),
+        }
+    }
+
+    /// Returns whether `error` comes from a damaged page here, and another attempt can succeed:
+    /// another replica takes over, or this one has been rebuilt.
+    pub(crate) fn can_get_around(&self, error: &Error) -> bool {
+        let integrity = self.0.applier.integrity();
+        match (error, integrity.damage()) {
+            (Error::Corrupt { .. } | Error::Storage { .. }, Some(damage)) => {
+                self.0.repair.doctor.defers(&damage)
+            }
+            (Error::Corrupt { .. }, None) => integrity.has_new_file(),
+            _ => false,
+        }
+    }
+
+    /// Returns whether this replica applies no entries until it is rebuilt.
+    pub(crate) fn is_halted(&self) -> bool {
+        self.0.applier.integrity().grade() == Grade::Halted
+    }
+
+    /// Asks the other voters for the problems of their page files.
+    pub(crate) async fn findings_of_peers(&self) -> Vec<(NodeId, String)> {
+        let peers = self.0.repair.doctor.examine(false).await;
+        peers.into_iter().filter_map(|peer| Some((peer.node, peer.health?.finding?))).collect()
+    }
+}
+
+impl Doctor {
+    async fn run(self: Arc<Self>) {
+        tokio::select! {
+            biased;
+            () = RoleWatch::new(&self.raft).ended() => {}
+            () = self.watch_and_repair() => {}
+        }
+    }
+
+    async fn watch_and_repair(&self) {
+        let integrity = self.applier.integrity();
+        // A node that is restarted often still scrubs, and its replicas do not all begin at once.
+        let mut pause = self.repairs.scrub_pause().mul_f64(0.1 + 0.9 * self.env.random_unit());
+        loop {
+            let check = async {
+                self.env.sleep(pause).await;
+                if self.scrub().await {
+                    self.compare().await;
+                }
+            };
+            tokio::select! {
+                biased;
+                () = integrity.until(true) => {}
+                () = check => {}
+            }
+            pause = self.repairs.scrub_pause();
+
+            let Some(damage) = integrity.damage() else { continue };
+            self.repairs.damaged(self.applier.place(), &damage.error, None);
+            tokio::select! {
+                biased;
+                () = integrity.until(false) => {}
+                () = self.keep_from_leading() => {}
+                () = self.rebuild(&damage.error) => {}
+                () = self.until_damage_is_gone() => integrity.acquit(),
+            }
+            if integrity.grade() == Grade::Whole {
+                self.repairs.repaired(self.applier.place());
+            }
+        }
+    }
+
+    /// Reads the whole page file, slowly. Returns whether it is whole.
+    async fn scrub(&self) -> bool {
+        if let Err(damage @ StorageError::Corrupt { .. }) = self.applier.scrub_header().await {
+            // Everything in these pages is in memory, too.
+            self.repairs.damaged(self.applier.place(), &damage.into(), None);
+            if let Err(error) = self.applier.checkpoint_again(2).await {
+                self.applier.note_error(&error);
+                return false;
+            }
+            self.repairs.repaired(self.applier.place());
+        }
+
+        let mut next = Some(ScrubPosition::default());
+        while let Some(from) = next {
+            let _turn = self.repairs.scrub_turn().lock().await;
+            // The pager reports the damage.
+            let Ok((pages, rest)) = self.applier.scrub(from, SCRUB_STEP_PAGES).await else {
+                return false;
+            };
+            self.repairs.scrubbed(pages, rest.is_none());
+            let micros = pages * PAGE_BYTES as u64 * 1_000_000 / SCRUB_BYTES_PER_SECOND;
+            self.env.sleep(Duration::from_micros(micros)).await;
+            next = rest;
+        }
+        true
+    }
+
+    /// Compares the digests of this replica with those of the other voters.
+    async fn compare(&self) {
+        let peers = self.examine(true).await;
+        if peers.is_empty() {
+            return;
+        }
+        let place = self.applier.place();
+        let others: Vec<&Peer> = peers.iter().collect();
+        match judge(&self.applier.digests(), &others, self.status().voters.len()) {
+            Verdict::Unknown => {}
+            Verdict::Agreed => self.repairs.clear(place.group),
+            Verdict::Disputed(index) => {
+                let (group, file) = (group_name(place.group), place.path());
+                let text = format!(
+                    "from another one of {group} at entry {index}, and no majority agrees: {}",
+                    file.display()
+                );
+                self.repairs.report(place, &Symptom::Disputed.finding(text));
+            }
+            Verdict::Outvoted(index) => self.applier.halt(Error::Corrupt {
+                path: place.path().display().to_string(),
+                offset: 0,
+                reason: format!("at entry {index} its digest differs from that of most replicas"),
+            }),
+        }
+    }
+
+    /// Returns when a scrub finds no damage any more: the page was deleted, or written again.
+    async fn until_damage_is_gone(&self) {
+        loop {
+            self.env.sleep(self.repairs.scrub_pause()).await;
+            if self.applier.integrity().grade() == Grade::Damaged && self.scrub().await {
+                return;
+            }
+        }
+    }
+
+    /// Leaves the lead to a better replica, as long as there is one that can take it.
+    async fn keep_from_leading(&self) {
+        let integrity = self.applier.integrity();
+        let patience = self.election_max * SUCCESSOR_TIMEOUTS;
+        let mut leads_since = self.env.instant();
+        let mut abstention = Some(self.elections.abstain());
+        loop {
+            let peers = self.examine(false).await;
+            let now = self.env.instant();
+            if !leads(&self.raft) {
+                leads_since = now;
+            }
+            let has_better = peers.iter().any(|peer| peer.grade() < integrity.grade());
+            abstention =
+                has_better.then(|| abstention.take().unwrap_or_else(|| self.elections.abstain()));
+            integrity.set_last_resort(!has_better || now.elapsed_since(leads_since) > patience);
+            self.env.sleep(self.election_max / 2).await;
+        }
+    }
+
+    /// Tries to rebuild the state until that succeeds.
+    async fn rebuild(&self, error: &Error) {
+        let mut pause = FIRST_RETRY_PAUSE;
+        while let Err(obstacle) = self.try_to_rebuild().await {
+            self.repairs.damaged(self.applier.place(), error, Some(&obstacle));
+            self.env.sleep(pause).await;
+            pause = (pause * 2).min(LONGEST_RETRY_PAUSE);
+        }
+    }
+
+    async fn try_to_rebuild(&self) -> Result<(), String> {
+        if self.others().is_empty() {
+            return Err("there is no other replica".into());
+        }
+        let _hold = self.applier.hold_log();
+        let peers = self.examine(true).await;
+        let (kind, node, at_least) = (self.kind, self.node, self.log.may_begin_after());
+        let fetcher = Fetcher { kind, node, links: &self.links, wal: &self.wal, at_least };
+        let copy = fetcher.copy(&peers, self.applier.digests(), self.status().voters.len()).await?;
+
+        // Only then is it certain that the log here continues the copy.
+        let last = copy.state.applied().map_or(0, |id| id.index);
+        let mut status = StatusWatch::new(self.raft.metrics());
+        let passed = status.until(|status| status.applied.0 >= last);
+        let passed = self.env.timeout(COMMIT_TIMEOUT, passed).await;
+        passed.map_err(|_| "it waits for the entries of a leader")?;
+        self.applier.replace(copy.state).await.map_err(text)
+    }
+
+    /// Returns whether a replica with this damage leaves all requests to the others.
+    fn defers(&self, damage: &Damage) -> bool {
+        !damage.is_last_resort && !self.others().is_empty()
+    }
+
+    async fn examine(&self, with_digests: bool) -> Vec<Peer> {
+        examine(&self.links, &self.others(), with_digests).await
+    }
+
+    fn status(&self) -> GroupStatus {
+        GroupStatus::of(&self.raft.metrics().borrow())
+    }
+
+    /// Returns the other voters.
+    fn others(&self) -> BTreeMap<NodeId, Address> {
+        let mut voters = self.status().voters;
+        voters.remove(&self.node);
+        voters
+    }
+}

@@ -1,0 +1,207 @@
+//! Proves that a damaged replica costs no request and is rebuilt, wherever the damage is found, and
+//! that the last copy stays.
+
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use psdb_core::cluster::invariants::{Invariants, check_trees};
+use psdb_core::env::{Disk, Fault, OpenMode, SimDisk};
+use psdb_core::raft::{RaftConfig, Role};
+use psdb_core::{Cluster, Database, Document, Error, ShardId};
+use serde_json::json;
+
+use crate::{TIMEOUT, eventually, heal_and_check, restart_everything, three_and_three};
+
+const DOCUMENTS: usize = 1_500;
+const WORKERS: [&str; 3] = ["worker-1", "worker-2", "worker-3"];
+const NEVER: Duration = Duration::from_hours(100);
+
+/// One shard, whose documents are on the disks and not in the cache.
+async fn filled(seed: u64, scrub_pause: Duration) -> (Cluster, Database) {
+    let raft = RaftConfig { snapshot_after: 5, keep_entries: 1, ..RaftConfig::default() };
+    let builder = three_and_three(seed).shards(1).raft(raft).scrub_pause(scrub_pause);
+    let cluster = builder.start().await.expect("starts");
+    let notes = cluster.client().create_database("notes").await.expect("creates");
+    let note = |n| json!({"_id": format!("{n:04}"), "text": format!("mark-{n:04}-{:900}", "")});
+    notes.insert_all((0..DOCUMENTS).map(note)).await.expect("inserts");
+    for n in 0..20 {
+        notes.update_one(&"0000".into(), &json!({"n": n})).await.expect("updates");
+    }
+    restart_everything(&cluster).await;
+    cluster.settle(TIMEOUT).await.expect("settles");
+    (cluster, notes)
+}
+
+fn page_file(node: &str) -> PathBuf {
+    let name = if node.starts_with("master") { "g0.psdb" } else { "g1.psdb" };
+    Path::new("/psdb").join(node).join("groups").join(name)
+}
+
+/// Overwrites a text wherever it is in the page file of a node.
+async fn damage(cluster: &Cluster, node: &str, text: &str) {
+    let disk = cluster.fail_disk(node).await.expect("exists");
+    let file = disk.open(&page_file(node), OpenMode::Write).expect("opens");
+    let mut bytes = vec![0; file.len().expect("has a length") as usize];
+    file.read_exact_at(&mut bytes, 0).expect("reads");
+    let places = bytes.windows(text.len()).enumerate().filter(|(_, it)| *it == text.as_bytes());
+    let written = places.map(|(at, _)| file.write_at(b"XXXX", at as u64).expect("writes"));
+    assert!(written.count() > 0, "{node} has no '{text}'");
+    file.sync().expect("syncs");
+}
+
+async fn leader(cluster: &Cluster) -> String {
+    cluster.settle(TIMEOUT).await.expect("settles");
+    let statuses = cluster.shard_status(ShardId(0)).await;
+    statuses.into_iter().find(|(_, status)| status.role == Role::Leader).expect("one leads").0
+}
+
+async fn until_repaired(cluster: &Cluster, node: &str) {
+    let is_repaired = || async { cluster.repairs().await[node].repaired > 0 };
+    eventually(cluster, &format!("the repair of {node}"), is_repaired).await;
+    heal_and_check(cluster, &mut Invariants::default()).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn no_request_sees_a_damaged_page_of_the_leader() {
+    for request in ["read", "update", "delete", "count", "cursor", "backup"] {
+        let (cluster, notes) = filled(1, NEVER).await;
+        let hurt = leader(&cluster).await;
+        damage(&cluster, &hurt, "mark-1400-").await;
+
+        let id = "1400".into();
+        match request {
+            "read" => assert!(notes.get(&id).await.expect("reads").is_some()),
+            "update" => drop(notes.update_one(&id, &json!({"n": 1})).await.expect("updates")),
+            "delete" => drop(notes.delete_one(&id).await.expect("deletes")),
+            "count" => {
+                let counted = notes.count("lambda d: 'mark' in d['text']").await.expect("counts");
+                assert_eq!(counted.count, DOCUMENTS as u64);
+            }
+            "cursor" => {
+                let found = notes.find_all().await.expect("finds");
+                let found: Vec<Document> = found.try_collect().await.expect("reads on");
+                let ids = found.iter().map(|document| document.id().to_string());
+                assert!(ids.eq((0..DOCUMENTS).map(|n| format!("{n:04}"))));
+            }
+            _ => {
+                let disk = std::sync::Arc::new(SimDisk::new());
+                let saved = cluster.client().backup_to("/saved").on_disk(disk).await;
+                assert_eq!(saved.expect("saves").documents, DOCUMENTS as u64);
+            }
+        }
+        until_repaired(&cluster, &hurt).await;
+        check_trees(&cluster).await.expect(request);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_scrub_finds_damage_on_two_of_three_replicas_and_in_superblocks() {
+    let (cluster, _notes) = filled(2, Duration::from_secs(5)).await;
+    let hurt = [
+        ("worker-1", "mark-0700-"),
+        ("worker-2", "mark-0900-"),
+        ("worker-3", "PSDBPAGE"),
+        ("master-1", "notes"),
+    ];
+    for (node, text) in hurt {
+        damage(&cluster, node, text).await;
+    }
+    for (node, _) in hurt {
+        until_repaired(&cluster, node).await;
+    }
+
+    restart_everything(&cluster).await;
+    cluster.settle(TIMEOUT).await.expect("settles");
+    check_trees(&cluster).await.expect("all are whole");
+    assert!(cluster.repairs().await.values().all(|figures| figures.repaired == 0));
+}
+
+#[tokio::test(start_paused = true)]
+async fn replicas_that_cannot_start_are_rebuilt_without_a_majority() {
+    let (cluster, notes) = filled(3, NEVER).await;
+    let hurt = ["worker-1", "worker-2", "master-1"];
+    for node in hurt {
+        cluster.crash(node).await.expect("crashes");
+    }
+    for node in hurt {
+        damage(&cluster, node, "PSDBPAGE").await;
+        cluster.restart(node).await.expect("starts");
+    }
+    for node in hurt {
+        until_repaired(&cluster, node).await;
+    }
+    assert_eq!(notes.count_all().await.expect("counts").count, DOCUMENTS as u64);
+    check_trees(&cluster).await.expect("all are whole");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_power_loss_during_a_repair_loses_nothing() {
+    let (cluster, notes) = filled(4, Duration::from_secs(1)).await;
+    for operation in (1..60).step_by(4) {
+        damage(&cluster, "worker-2", "mark-0700-").await;
+        let disk = cluster.fail_disk("worker-2").await.expect("exists");
+        disk.fail_at(operation, Fault::PowerLoss);
+        let id = "0700".into();
+        notes.update_one(&id, &json!({"n": operation})).await.expect("updates");
+        cluster.env().sleep(Duration::from_secs(3)).await;
+
+        cluster.crash("worker-2").await.expect("crashes");
+        disk.clear_faults();
+        cluster.restart("worker-2").await.expect("starts");
+        eventually(&cluster, "a scrub", || async {
+            cluster.repairs().await["worker-2"].scrubs > 0
+        })
+        .await;
+        heal_and_check(&cluster, &mut Invariants::default()).await;
+    }
+    check_trees(&cluster).await.expect("all are whole");
+}
+
+#[tokio::test(start_paused = true)]
+async fn if_all_replicas_are_damaged_they_serve_what_they_can_and_say_so() {
+    let (cluster, notes) = filled(5, Duration::from_secs(1)).await;
+    for node in WORKERS {
+        damage(&cluster, node, "mark-0700-").await;
+    }
+    eventually(&cluster, "three reports", || async {
+        let problems = cluster.client().status().await.expect("answers").problems;
+        WORKERS.iter().all(|node| {
+            let file = page_file(node).display().to_string();
+            let mut texts = problems.iter().map(|it| (it.kind().as_str(), it.to_string()));
+            texts.any(|(kind, text)| kind == "damaged_replica" && text.contains(&file))
+        })
+    })
+    .await;
+
+    let refused = notes.get(&"0700".into()).await.expect_err("no replica has it");
+    assert!(matches!(refused, Error::Corrupt { .. }), "{refused}");
+    assert!(notes.get(&"0100".into()).await.expect("reads").is_some());
+    notes.insert_one(&json!({"_id": "new"})).await.expect("inserts");
+    assert!(cluster.repairs().await.values().all(|figures| figures.repaired == 0));
+}
+
+/// The page file of another cluster with the same history has right checksums, and other documents.
+#[tokio::test(start_paused = true)]
+async fn a_replica_that_differs_from_the_majority_is_rebuilt() {
+    let raft = RaftConfig { snapshot_after: 1, ..RaftConfig::default() };
+    let mut clusters = Vec::new();
+    for text in ["right", "wrong"] {
+        let builder = three_and_three(6).shards(1).raft(raft.clone());
+        let cluster = builder.scrub_pause(Duration::from_secs(5)).start().await.expect("starts");
+        let notes = cluster.client().create_database("notes").await.expect("creates");
+        notes.insert_one(&json!({"_id": "a", "text": text})).await.expect("inserts");
+        cluster.env().sleep(Duration::from_secs(1)).await;
+        cluster.crash("worker-3").await.expect("crashes");
+        clusters.push((cluster.fail_disk("worker-3").await.expect("exists"), cluster));
+    }
+    let [(disk, cluster), (other, _)] = &clusters[..] else { panic!("there are two") };
+    let from = other.open(&page_file("worker-3"), OpenMode::Read).expect("opens");
+    let mut bytes = vec![0; from.len().expect("has a length") as usize];
+    from.read_exact_at(&mut bytes, 0).expect("reads");
+    let to = disk.open(&page_file("worker-3"), OpenMode::Write).expect("opens");
+    to.write_at(&bytes, 0).and_then(|()| to.sync()).expect("writes");
+
+    cluster.restart("worker-3").await.expect("starts");
+    until_repaired(cluster, "worker-3").await;
+    assert_eq!(cluster.repairs().await.values().map(|it| it.repaired).sum::<u64>(), 1);
+}
