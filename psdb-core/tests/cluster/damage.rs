@@ -101,7 +101,7 @@ async fn the_scrub_finds_damage_on_two_of_three_replicas_and_in_superblocks() {
         ("worker-1", "mark-0700-"),
         ("worker-2", "mark-0900-"),
         ("worker-3", "PSDBPAGE"),
-        ("master-1", "notes"),
+        ("master-1", "worker-1"),
     ];
     for (node, text) in hurt {
         damage(&cluster, node, text).await;
