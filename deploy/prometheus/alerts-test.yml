@@ -32,4 +32,4 @@ tests:
           - exp_labels: { severity: critical, instance: w1 }
             exp_annotations:
               summary: "5% of the disk of w1 is free"
-              action: "Delete documents, enlarge the disk, or drain the worker."
+              action: "Remove other files, enlarge the disk, delete documents, or drain the worker."

@@ -81,7 +81,7 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: "{{ $value | humanizePercentage }} of the disk of {{ $labels.instance }} is free"
-          action: "Delete documents, enlarge the disk, or drain the worker."
+          action: "Remove other files, enlarge the disk, delete documents, or drain the worker."
       - alert: PsdbRequestsFail
         expr: rate(psdb_grpc_requests_total{code=~"UNAVAILABLE|INTERNAL|DATA_LOSS|RESOURCE_EXHAUSTED"}[5m]) > 0
         for: 5m

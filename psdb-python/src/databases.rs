@@ -106,14 +106,21 @@ impl Databases {
             if unique {
                 create = create.unique();
             }
-            index(&if background { create.background() } else { create }.await?)
+            index(&if background { create.background() } else { create }.await?, None)
         })
     }
 
     fn indexes(&self, py: Python<'_>, database: String) -> PyResult<Call> {
         self.0.call(py, async move |client| {
             let indexes = client.database(&database).list_indexes().await?;
-            indexes.iter().map(index).collect::<Result<_, _>>().map(Reply::List)
+            let is_building = indexes.iter().any(|it| it.state == IndexState::Building);
+            let full =
+                if is_building { client.database(&database).lack_of_space().await } else { None };
+            indexes
+                .iter()
+                .map(|it| index(it, full.as_ref()))
+                .collect::<Result<_, _>>()
+                .map(Reply::List)
         })
     }
 
@@ -162,12 +169,15 @@ fn texts(fields: Vec<Text>) -> psdb::Result<Vec<String>> {
     fields.iter().map(|field| Lambda::to_text(&field.0)).collect()
 }
 
-fn index(index: &IndexInfo) -> Answer {
+/// `full` is the error for which indexes wait that are being built.
+fn index(index: &IndexInfo, full: Option<&psdb::Error>) -> Answer {
+    let is_ready = index.state == IndexState::Ready;
     Ok(data!({
         "name": index.name.as_str(),
         "fields": index.fields,
-        "ready": index.state == IndexState::Ready,
+        "ready": is_ready,
         "entries": index.entries,
+        "waits_for_space": full.filter(|_| !is_ready).map(ToString::to_string),
     }))
 }
 

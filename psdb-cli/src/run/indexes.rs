@@ -2,14 +2,16 @@
 //! every document.
 //!
 //! The shards build a new index by themselves. `index create` asks for their progress until all
-//! have finished. Ctrl-C stops only the waiting. A unique index is different: the client claims
-//! the values that exist, so the command has to run to its end.
+//! have finished. Ctrl-C stops only the waiting, and so does a nearly full disk after the time
+//! limit. A unique index is different: the client claims the values that exist, so the command has
+//! to run to its end.
 
 use std::time::Duration;
 
 use psdb::client::{CreateIndex, IndexInfo, UniqueIndex};
 use psdb::protocol::IndexState;
 use psdb::{Error, FieldPath};
+use tokio::time::Instant;
 
 use super::{Done, Runner};
 use crate::command::Index;
@@ -84,13 +86,22 @@ impl Runner {
     ) -> Done {
         let unique = self.constraints_of(database).await?.map(|all| all.unique).unwrap_or_default();
         let unique_of = |index: &IndexInfo| unique.iter().find(|found| found.name == index.name);
+        let is_building = indexes.iter().any(|index| index.state == IndexState::Building);
+        let indexed = self.client().database(database);
+        let full = if is_building { indexed.lack_of_space().await } else { None };
+        let waits = |index: &IndexInfo| full.is_some() && index.state == IndexState::Building;
+        if let Some(full) = &full {
+            self.output.note(&format!("note: an index waits for space: {full}"));
+        }
 
         let text = text.unwrap_or_else(|| {
-            let rows: Vec<_> = indexes.iter().map(|index| row(index, unique_of(index))).collect();
+            let rows: Vec<_> =
+                indexes.iter().map(|index| row(index, unique_of(index), waits(index))).collect();
             let head = ["index", "fields", "state", "entries", "unique"];
             table(if unique.is_empty() { &head[..4] } else { &head }, &rows)
         });
-        let objects = indexes.iter().map(|index| object(index, unique_of(index))).collect();
+        let objects =
+            indexes.iter().map(|index| object(index, unique_of(index), waits(index))).collect();
         self.output.answer("index", &text, vec![("indexes", Json::List(objects))])
     }
 
@@ -107,6 +118,7 @@ impl Runner {
         let name = created.name.as_str();
         let mut intervals = PROGRESS_INTERVALS.into_iter();
         let mut interval = PROGRESS_INTERVALS[0];
+        let mut full_since = None;
 
         loop {
             let indexes = indexed.list_indexes().await.map_err(still_in_effect)?;
@@ -124,6 +136,20 @@ impl Runner {
                     IndexState::Building => format!("Index '{name}' is being built"),
                 };
                 return self.index_answer(database, Some(text), &indexes).await;
+            }
+
+            let full = if intervals.len() == 0 { indexed.lack_of_space().await } else { None };
+            if let Some(error) = full {
+                let since = *full_since.get_or_insert_with(|| {
+                    self.output.note(&format!("note: index '{name}' waits for space: {error}"));
+                    Instant::now()
+                });
+                if since.elapsed() >= self.client().timeout() {
+                    let hint = Some("the index stays, and is built when there is room");
+                    return Err(Failure::Database { error, lambda: None, hint, is_write: true });
+                }
+            } else {
+                full_since = None;
             }
 
             self.output.progress(&format!(
@@ -175,7 +201,7 @@ pub(super) fn field_list(fields: &[String]) -> String {
     fields.iter().map(path).collect::<Vec<_>>().join(",")
 }
 
-fn row(index: &IndexInfo, unique: Option<&UniqueIndex>) -> Vec<String> {
+fn row(index: &IndexInfo, unique: Option<&UniqueIndex>, waits: bool) -> Vec<String> {
     let progress = match index.state {
         IndexState::Ready => String::new(),
         IndexState::Building => format!(" ({} of {})", index.documents_done, index.documents),
@@ -189,13 +215,13 @@ fn row(index: &IndexInfo, unique: Option<&UniqueIndex>) -> Vec<String> {
     vec![
         index.name.to_string(),
         field_list(&index.fields),
-        state(index) + &progress,
+        state(index) + &progress + if waits { ", waits for space" } else { "" },
         index.entries.to_string(),
         unique,
     ]
 }
 
-fn object(index: &IndexInfo, unique: Option<&UniqueIndex>) -> Json {
+fn object(index: &IndexInfo, unique: Option<&UniqueIndex>, waits: bool) -> Json {
     let mut fields = vec![
         ("name", Json::text(index.name.as_str())),
         ("fields", Json::List(index.fields.iter().map(Json::text).collect())),
@@ -204,6 +230,7 @@ fn object(index: &IndexInfo, unique: Option<&UniqueIndex>) -> Json {
         ("documents_done", index.documents_done.into()),
         ("documents", index.documents.into()),
     ];
+    fields.extend(waits.then_some(("waits_for_space", Json::Bool(true))));
     // Most indexes are not unique, and do not have these fields.
     if let Some(unique) = unique {
         fields.push(("unique", Json::Bool(unique.is_ready)));

@@ -131,6 +131,11 @@ impl Client {
         Client { timeout, ..self.clone() }
     }
 
+    /// The time limit of each request of this client.
+    pub fn timeout(&self) -> Duration {
+        self.timeout
+    }
+
     /// The same client for one write, which is sent under an idempotency key of the caller.
     ///
     /// A write is applied once, however often the client retries it. With a key this is also true

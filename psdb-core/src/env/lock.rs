@@ -146,6 +146,8 @@ order_of_locks! {
     Beats: "The intervals at which groups send heartbeats.",
     BeatMembers: "The groups that send heartbeats at one interval.",
     MemberAccounts: "What the members of a group have reported about themselves.",
+    MemberRoom: "Which members of a group have room on their disks.",
+    Intake: "What a follower with little room knows of the needs of its leader.",
     MemberAddresses: "The present addresses of the members of groups.",
     KnownGroups: "What a process knows of the replicas that share its log.",
     PageFileUse + DURING_IO: "Whether the page file of a replica may still be used.",

@@ -79,7 +79,13 @@ impl Core {
         let mut clocks: SortedMap<String, i64> = masters.collect();
         clocks.insert(self.options.name.clone(), 0);
 
-        let mut problems = Vec::new();
+        let accounts = self.group.accounts().into_iter().filter(|(_, it)| it.account.is_full);
+        let own = self.group.is_disk_full().then_some(&self.options.name);
+        let full = accounts.filter_map(|(node, _)| names.get(&node)).chain(own);
+        let problem =
+            String::from(Symptom::DiskFull.finding("and has little room for the metadata"));
+        let mut problems: Vec<_> =
+            full.map(|node| NodeProblem { node: node.clone(), problem: problem.clone() }).collect();
         for (name, report) in &*self.conditions.lock() {
             if now.elapsed_since(report.at) < REPORT_LIFETIME {
                 clocks.insert(name.clone(), report.ahead_millis);

@@ -566,7 +566,9 @@ impl ShardRequest {
             ShardRequest::Count { database, .. } => (Operation::Count, database),
             ShardRequest::Explain { database, .. } => (Operation::Explain, database),
             ShardRequest::Stats { database } => (Operation::GetDatabase, database),
-            ShardRequest::Indexes { database } => (Operation::ListIndexes, database),
+            ShardRequest::Indexes { database } | ShardRequest::IndexRoom { database } => {
+                (Operation::ListIndexes, database)
+            }
             ShardRequest::Constraint { database, request: ConstraintRequest::Backlog } => {
                 (Operation::ListConstraints, database)
             }

@@ -107,6 +107,12 @@ kinds! {
         DiskFull "disk_full", "its disk is nearly full":
             "remove other files from that disk, enlarge it, delete documents, or replace the node; \
              it catches up by itself when it has room",
+        IndexWaits "index_waits", "an index waits for space":
+            "make room on the disks that are nearly full, or drop the index; it is built as soon \
+             as there is room",
+        SnapshotWaits "snapshot_waits", "a replica has no room to catch up":
+            "free three times the size of that shard on its disk, or move the replica with 'shard \
+             move'",
         Lagging "replicas_behind", "the replicas at":
             "look for a slow disk or network there, and stop no other worker until they have \
              caught up",

@@ -286,6 +286,12 @@ pub enum ShardRequest {
     /// Returns the leader. Any replica answers. If its leader is silent, it first waits for a new
     /// one.
     WhoLeads,
+    /// Fails with `DiskFull` if an index of the database waits for space. Workers before release
+    /// 0.1.2 cannot read it.
+    IndexRoom {
+        /// The database.
+        database: DatabaseId,
+    },
 }
 
 impl ShardRequest {
@@ -829,6 +835,8 @@ pub enum ShardResponse {
     Records(Box<RecordPage>),
     /// The answer to [`ShardRequest::WhoLeads`].
     Leader(Option<Address>),
+    /// No index of the database waits for space.
+    IndexRoom,
 }
 
 impl ShardResponse {

@@ -32,6 +32,7 @@ use super::engine::append_size::Collector;
 use super::engine::message::{RaftMessage, RaftReply, RaftRequest, UNREADABLE};
 use super::engine::{Answer, LogId, Member, Raft, Request};
 use super::heartbeats::Heartbeats;
+use super::intake::Intake;
 use super::log::store::LogStore;
 use super::peers::{Accounts, MemberAccount};
 use super::probation::Probation;
@@ -39,6 +40,7 @@ use super::proposer::{ProposeError, Proposer, Written, group_name, known_leader,
 use super::raising::Raising;
 use super::read_barrier::ReadBarrier;
 use super::repair::Repair;
+use super::room::{Room, RoomTask};
 use super::snapshot::transfer::Receiver;
 use super::state::applier::Applier;
 use super::state::level::{self, GroupCommand};
@@ -124,6 +126,9 @@ pub(super) struct Parts {
     pub(super) collector: Collector,
     pub(super) elections: Arc<Elections>,
     pub(super) wal: Wal,
+    pub(super) intake: Intake,
+    pub(super) room: Arc<Room>,
+    pub(super) room_task: RoomTask,
     /// Whether it is being shut down.
     pub(super) is_stopping: AtomicBool,
     pub(super) _owned: (Heartbeats, [Task<()>; 5]),
@@ -164,8 +169,8 @@ impl<S: StateMachine> Group<S> {
     ///
     /// [`ProposeError::NotLeader`] when nothing was proposed. [`ProposeError::Failed`] otherwise;
     /// its outcome is unknown unless the error says more. After [`Error::DiskFull`] this call has
-    /// proposed nothing: commands that make the state grow are refused while the disk of any member
-    /// is nearly full. An earlier attempt of the same request may still have been applied.
+    /// proposed nothing: commands that make the state grow are refused while no majority has room.
+    /// An earlier attempt of the same request may still have been applied.
     pub async fn propose(
         &self,
         request: Option<RequestId>,
@@ -342,28 +347,9 @@ impl<S: StateMachine> Group<S> {
         Ok(Applied { term: Term(log_id.leader_id.term), index: LogIndex(log_id.index), response })
     }
 
-    /// Fails when the disk of any member is so full that only deletions are allowed. A write that a
-    /// member cannot store would stop that member. The other members report their disks once a
-    /// second.
+    /// Fails while only deletions are allowed, because disks are nearly full (`room`).
     pub(crate) fn check_room(&self) -> Result<()> {
-        self.0.wal.check_room()?;
-
-        let full = self
-            .0
-            .accounts
-            .lock()
-            .iter()
-            .find_map(|(node, said)| said.account.is_full.then_some(*node));
-        let Some(full) = full else { return Ok(()) };
-
-        let metrics = self.0.raft.metrics();
-        let metrics = metrics.borrow();
-        // The report may be from a node that has left the group.
-        let Some(member) = metrics.membership_config.membership().get_node(&full) else {
-            return Ok(());
-        };
-        let path = format!("node {}", member.address());
-        Err(Error::DiskFull { path, free_bytes: 0, reserve_bytes: 0 })
+        self.0.check_room()
     }
 
     /// Waits until this replica's state shows every write that was acknowledged before this call.
@@ -616,18 +602,17 @@ impl Parts {
             );
         }
         match request {
-            RaftRequest::Append(request) => match raft.append_entries(request).await {
-                Ok(response) => RaftReply::Append(response),
-                Err(error) => refused(&error),
-            },
+            RaftRequest::Append(request) => self.append(request).await,
             RaftRequest::Vote(request) => match Box::pin(self.elections.vote(request)).await {
                 Ok(response) => RaftReply::Vote(response),
                 Err(error) => refused(&error),
             },
-            RaftRequest::Chunk(chunk) => {
-                RaftReply::Chunk(Box::pin(self.receiver.take(chunk, raft)).await)
+            RaftRequest::Chunk(chunk) => Box::pin(self.take_chunk(chunk)).await,
+            RaftRequest::Piece(piece) => Box::pin(self.collector.take(piece, self)).await,
+            RaftRequest::UseReserve { last } => {
+                self.use_reserve(last);
+                RaftReply::Noted
             }
-            RaftRequest::Piece(piece) => Box::pin(self.collector.take(piece, raft)).await,
             RaftRequest::Election(request) => {
                 RaftReply::Election(Box::pin(self.elections.answer(request)).await)
             }
@@ -637,6 +622,7 @@ impl Parts {
             RaftRequest::Fetch(fetch) => Box::pin(self.repair.serve(fetch)).await,
             RaftRequest::Inquire(Inquiry { from, time, members }) => {
                 self.probation.note_members(members);
+                Box::pin(self.forget_old_snapshot()).await;
                 let now = self.options.env.now();
                 if let Some(usual) = time {
                     self.options.env.note_clock(now.0.wrapping_sub(usual.0) as i64);

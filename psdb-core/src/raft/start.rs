@@ -20,6 +20,7 @@ use super::engine::append_size::Collector;
 use super::engine::network::Links;
 use super::engine::{Membership, Raft};
 use super::group::{Group, GroupOptions, Parts, internal};
+use super::intake::Intake;
 use super::log::home::{LogHome, StartingLog, begins_after};
 use super::log::retention::Retention;
 use super::log::store::{LogBounds, LogStore};
@@ -29,6 +30,7 @@ use super::proposer::{Gate, Proposer, group_name};
 use super::raising::Raising;
 use super::read_barrier::ReadBarrier;
 use super::repair::Repair;
+use super::room::RoomTask;
 use super::snapshot::transfer::Receiver;
 use super::state::applier::Applier;
 use super::state::compactor::compact_when_roomy;
@@ -54,8 +56,10 @@ impl<S: StateMachine> Group<S> {
         home: &LogHome,
         transport: Arc<dyn Transport>,
     ) -> Result<Group<S>> {
-        let parts = start(MachineKind::of::<S>(), options, home, transport).await?;
-        Ok(Group(parts, PhantomData))
+        let (parts, links) = start(MachineKind::of::<S>(), options, home, transport).await?;
+        let group = Group(parts, PhantomData);
+        group.watch_room(links);
+        Ok(group)
     }
 }
 
@@ -64,7 +68,7 @@ fn start(
     options: GroupOptions,
     home: &LogHome,
     transport: Arc<dyn Transport>,
-) -> BoxFuture<'_, Result<Arc<Parts>>> {
+) -> BoxFuture<'_, Result<(Arc<Parts>, Links)>> {
     Box::pin(async move {
         options.config.validate()?;
         let group = options.group;
@@ -108,7 +112,7 @@ fn start(
             }
             until_elected(&raft).await;
         }
-        Ok(run(options, home, (raft, log, applier, links), past, (kind, end)))
+        Ok((run(options, home, (raft, log, applier, links.clone()), past, (kind, end)), links))
     })
 }
 
@@ -129,6 +133,7 @@ pub(super) fn links(
         vote_timeout: config.election_min,
         retention: Retention::new(&options.env, (config.keep_entries, config.keep_bytes)),
         integrity: Arc::default(),
+        room: Arc::default(),
     }
 }
 
@@ -225,6 +230,9 @@ fn run(
         collector: Collector::default(),
         elections,
         wal: home.wal().clone(),
+        intake: Intake::new(kind.stores, home.wal().claim_room()),
+        room: links.room,
+        room_task: RoomTask::new(),
         is_stopping: AtomicBool::new(false),
         _owned: (heartbeats, [campaigns, checkpoints, purges, compactor, peers]),
     })

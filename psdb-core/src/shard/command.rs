@@ -106,6 +106,13 @@ impl Command {
         }
     }
 
+    /// As [`Command::grows`], but also for the vote on a transaction that writes documents.
+    pub(super) fn stores(&self) -> bool {
+        let Command::Transaction(step) = self else { return self.grows() };
+        let TransactionStep::Prepare { part, .. } = &**step else { return false };
+        part.commits().any(Commit::grows)
+    }
+
     /// About how many bytes the documents in this command take.
     pub(super) fn size_bytes(&self) -> usize {
         match self {

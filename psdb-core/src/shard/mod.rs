@@ -380,6 +380,10 @@ impl StateMachine for Shard {
         command.grows()
     }
 
+    fn stores(command: &Command) -> bool {
+        command.stores()
+    }
+
     fn size_bytes(command: &Command) -> usize {
         command.size_bytes()
     }

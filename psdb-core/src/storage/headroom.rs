@@ -37,6 +37,14 @@ pub(super) fn is_scarce(disk: &dyn Disk, dir: &Path, bytes: u64) -> bool {
         .is_ok_and(|space| space.free_bytes.saturating_sub(bytes) <= space.reserve_bytes())
 }
 
+/// Whether more than the *floor*, a quarter of the reserve, stays free and unclaimed after `bytes`
+/// more are written. A replica that catches up may use the reserve down to there.
+pub(crate) fn fits_above_floor(disk: &dyn Disk, dir: &Path, bytes: u64) -> bool {
+    let bytes = bytes.saturating_add(disk.claimed().load(Ordering::Relaxed));
+    let space = disk.space(dir).ok();
+    space.is_none_or(|space| space.free_bytes.saturating_sub(bytes) > space.reserve_bytes() / 4)
+}
+
 /// An answer of the system, and when it was given.
 #[derive(Clone, Debug)]
 struct DiskAnswer {
@@ -86,6 +94,11 @@ impl Headroom {
         let claimed = env.disk().claimed();
         let last = Mutex::default();
         Headroom { env: env.clone(), dir: dir.to_owned(), claimed, last }
+    }
+
+    /// See [`fits_above_floor`].
+    pub(super) fn fits(&self, bytes: u64) -> bool {
+        fits_above_floor(&**self.env.disk(), &self.dir, bytes)
     }
 
     /// Returns a claim of 0 bytes.

@@ -36,7 +36,7 @@ mod pager;
 mod superblock;
 
 pub(crate) use directory::{Reserve, lock_existing};
-pub(crate) use headroom::Claim;
+pub(crate) use headroom::{Claim, fits_above_floor};
 #[cfg_attr(not(psdb_internals), doc(hidden))]
 pub use memory_tree as btree;
 pub use memory_tree::{BPlusTree, NotAscending};

@@ -34,6 +34,8 @@ pub(crate) enum Feature {
     Constraints,
     /// Lambdas compute with times, and have `now`, `math` and more of `re`.
     Functions,
+    /// A majority goes on without the replicas whose disks are nearly full.
+    FullMinority,
     /// Shards run the first steps of pipelines.
     Pipelines,
     /// Fencing tokens can skip to a floor.
@@ -59,6 +61,7 @@ impl Feature {
             | Feature::Lookups
             | Feature::Transactions
             | Feature::Constraints
+            | Feature::FullMinority
             | Feature::Functions
             | Feature::Pipelines => 4,
         }
@@ -84,6 +87,7 @@ impl Feature {
             Feature::Pipelines => "a pipeline",
             Feature::TokenFloors => "skipping fencing tokens",
             Feature::Withdrawals => "withdrawing a claim to a lock",
+            Feature::FullMinority => "writing while one disk is nearly full",
             Feature::Transactions => "a transaction or a snapshot",
             Feature::Constraints => "a unique index, expiry or a rule",
             Feature::Functions => {

@@ -17,8 +17,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::Core;
-use crate::raft::Group;
+use crate::protocol::{IndexState, ShardResponse};
+use crate::raft::{Group, ProposeError};
 use crate::shard::Shard;
+use crate::types::DatabaseId;
 
 /// The fewest documents that one batch adds. Writes wait while it is applied, about 1 ms.
 const MIN_BATCH_DOCUMENTS: u64 = 2_000;
@@ -37,6 +39,20 @@ const MIN_PAUSE: Duration = Duration::from_millis(1);
 /// Builds until the worker stops. A stop may interrupt a batch: a later leader proposes it again.
 pub(super) async fn run(core: Arc<Core>) {
     let _stopped = core.stop.unless(build(&core)).await;
+}
+
+/// Fails if an index of the database is not complete, and the shard has no room to build it.
+pub(super) async fn check_room(
+    replica: &Group<Shard>,
+    database: DatabaseId,
+    timeout: Duration,
+) -> Result<ShardResponse, ProposeError> {
+    replica.read_barrier(timeout).await?;
+    let indexes = replica.look(|shard| shard.indexes(database)).1?;
+    if indexes.iter().any(|index| index.state == IndexState::Building) {
+        replica.check_room()?;
+    }
+    Ok(ShardResponse::IndexRoom)
 }
 
 async fn build(core: &Core) {

@@ -172,9 +172,45 @@ impl Replicas {
 
     /// Problems of this worker that no other node can detect, each in one sentence.
     pub(super) fn problems(&self) -> Vec<Finding> {
-        let full = Symptom::DiskFull.finding("and takes nothing but deletions");
+        let full = Symptom::DiskFull.finding("and takes no new documents");
         let full = self.home.is_disk_full().then_some(full);
-        full.into_iter().chain(self.repairs().findings()).chain(self.lagging()).collect()
+        full.into_iter()
+            .chain(self.repairs().findings())
+            .chain(self.waiting_indexes())
+            .chain(self.left_behind())
+            .chain(self.lagging())
+            .collect()
+    }
+
+    /// The shards that lead here, and have no room for an index that they have to build.
+    fn waiting_indexes(&self) -> Option<Finding> {
+        let waits = |group: &Group<Shard>| {
+            group.leads()
+                && matches!(group.check_room(), Err(Error::DiskFull { .. }))
+                && group.look(|shard| shard.next_build(1).is_some()).1
+        };
+        let waiting = self.all().into_iter().filter(|(_, group)| waits(group));
+        let shards: Vec<String> = waiting.map(|(shard, _)| shard.to_string()).collect();
+        (!shards.is_empty())
+            .then(|| Symptom::IndexWaits.finding(format!("(shards {})", shards.join(", "))))
+    }
+
+    /// The replicas of other workers that refuse a snapshot although their disk is not nearly full.
+    fn left_behind(&self) -> Option<Finding> {
+        let mut found = Vec::new();
+        for (shard, group) in self.all() {
+            for (node, said) in group.accounts() {
+                if !said.account.is_full && group.lacks_room(node) {
+                    let address = group.status().voters.get(&node).map(ToString::to_string);
+                    found.push(format!(
+                        "shard {shard} at {}",
+                        address.as_deref().unwrap_or("its new worker")
+                    ));
+                }
+            }
+        }
+        (!found.is_empty())
+            .then(|| Symptom::SnapshotWaits.finding(format!("({})", found.join(", "))))
     }
 
     pub(super) fn repairs(&self) -> &Repairs {
@@ -191,6 +227,7 @@ impl Replicas {
                 // A replica without a vote is on its way to a new worker.
                 if let Some(address) = status.voters.get(node)
                     && lacks > LAGGING_ENTRIES
+                    && !group.lacks_room(*node)
                 {
                     behind.entry(address.clone()).or_default().push(shard.to_string());
                 }

@@ -166,6 +166,9 @@ impl Core {
                     self.state_for((shard, replica), request, Caller::Plain, timeout).await?;
                 self.read(replica, state, request).await
             }
+            ShardRequest::IndexRoom { database } => {
+                Box::pin(super::index_builder::check_room(replica, database, timeout)).await
+            }
             ShardRequest::ReadIndex => {
                 // `status` asks this, and a new shard is ready only with all its features.
                 Box::pin(replica.finish_raise()).await;

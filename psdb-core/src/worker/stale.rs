@@ -61,6 +61,9 @@ impl Core {
 
         let at = self.env.instant();
         let reached = self.ask_leader(shard, replica, timeout).await?;
+        if replica.applied() < reached && replica.is_disk_full() {
+            return Err(unavailable(shard, "this replica is behind, and its disk is nearly full"));
+        }
         let mut status = replica.watch();
         let applied = status.until(|status| status.applied >= reached);
         if !matches!(self.env.timeout(timeout, applied).await, Ok(Some(_))) {

@@ -10,7 +10,7 @@ use std::time::Duration;
 use super::network::NetworkFault;
 use super::{FaultClass, Faults, World};
 use crate::cluster::Cluster;
-use crate::env::{Fault, Instant, SimDisk, Stop};
+use crate::env::{Disk as _, Fault, Instant, SimDisk, Stop};
 use crate::types::Result;
 
 /// The size of a disk that is full, or will be soon.
@@ -143,6 +143,8 @@ impl Disturbance {
                 let disk = cluster.fail_disk(&node).await.ok()?;
                 if class == FaultClass::SlowDisk {
                     disk.set_latency(self.up_to(LONGEST_LATENCY));
+                } else if self.below(2) == 0 {
+                    leave_only_reserve(&disk);
                 } else {
                     disk.set_capacity(Some(SMALL_DISK_BYTES));
                 }
@@ -254,6 +256,15 @@ impl Disturbance {
         {
             self.world.env().trace(|| format!("{node} does not start: {error}"));
         }
+    }
+}
+
+/// Makes a disk nearly full: a twentieth is free, and the reserve is a sixteenth.
+fn leave_only_reserve(disk: &SimDisk) {
+    disk.set_capacity(Some(u64::MAX));
+    if let Ok(space) = disk.space(std::path::Path::new("/")) {
+        let used_bytes = space.total_bytes - space.free_bytes;
+        disk.set_capacity(Some(used_bytes + used_bytes / 19));
     }
 }
 

@@ -26,7 +26,7 @@ pub enum FaultClass {
     Duplication,
     /// The disk of a node is slow.
     SlowDisk,
-    /// The disk of a node is full.
+    /// The disk of a node is full, or nearly full.
     FullDisk,
     /// A sync fails, and it is not known what is on the disk.
     FailedSync,

@@ -1,17 +1,17 @@
 //! Proves that a worker with a nearly full disk refuses writes that make its data grow. The error
 //! is certain and has the numbers. Reads, deletions and clearing still work, and after enough
-//! deletions the worker accepts writes again on the same disk. The same holds if the disk of a
-//! follower is nearly full.
+//! deletions the worker accepts writes again on the same disk. `full_minority` has the cases
+//! with replicas.
 
 use std::path::Path;
 use std::time::Duration;
 
 use psdb_core::env::{Disk, Env, OpenMode, SimDisk, random};
-use psdb_core::raft::{RaftConfig, Role};
+use psdb_core::raft::RaftConfig;
 use psdb_core::{Cluster, Code, Error, Outcome};
 use serde_json::json;
 
-use crate::{eventually, three_and_three};
+use crate::eventually;
 
 /// How large the worker's disk is.
 const CAPACITY: u64 = 64 << 20;
@@ -107,46 +107,6 @@ async fn room_is_kept_for_pages_that_are_not_written_yet() {
 
     assert_eq!(cluster.failure("worker-1").await.expect("exists"), None);
     assert_eq!(notes.count_all().await.expect("reads").count, 200);
-}
-
-/// A follower that cannot store an entry would stop. So the leader refuses the write, even if its
-/// own disk has room.
-#[tokio::test(start_paused = true)]
-async fn a_leader_refuses_what_a_follower_with_a_nearly_full_disk_cannot_store() {
-    let cluster = three_and_three(13).shards(1).start().await.expect("starts");
-    let notes = cluster.client().create_database("notes").await.expect("creates");
-    let body = json!({"text": "x".repeat(20_000)});
-    let first = notes.insert_one(&body).await.expect("inserts");
-
-    let statuses = cluster.shard_status(first.shard).await;
-    let follower = statuses.iter().find(|(_, status)| status.role != Role::Leader);
-    let follower = follower.expect("there are two").0.clone();
-    limit_disk(&cluster, &follower, CAPACITY).await;
-
-    let mut ids = vec![first.id];
-    let refusal = loop {
-        match notes.insert_one(&body).await {
-            Ok(written) => ids.push(written.id),
-            Err(error) => break error,
-        }
-        // The leader asks the follower once a second how full its disk is.
-        cluster.env().sleep(Duration::from_millis(20)).await;
-        assert!(ids.len() < 4_000, "the disk is never full");
-    };
-    assert_eq!((refusal.code(), refusal.outcome()), (Code::ResourceExhausted, Outcome::NotApplied));
-    assert!(refusal.to_string().contains(&format!("the disk of node {follower} ")), "{refusal}");
-
-    for id in ids.drain(ids.len() / 4..) {
-        notes.delete_one(&id).await.expect("deletions go on");
-    }
-
-    eventually(&cluster, "a write", || async { notes.insert_one(&body).await.is_ok() }).await;
-
-    for node in cluster.nodes().await {
-        assert_eq!(cluster.failure(&node.name).await.expect("exists"), None, "{}", node.name);
-    }
-
-    assert_eq!(notes.count_all().await.expect("reads").count, ids.len() as u64 + 1);
 }
 
 /// Other files fill the disk to the last byte. The database can still be opened, so that the user

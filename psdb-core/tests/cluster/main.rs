@@ -21,6 +21,7 @@ mod duplicates;
 mod elections;
 mod expiry;
 mod failover;
+mod full_minority;
 mod group_and_select;
 mod health;
 mod idempotency_keys;

@@ -23,12 +23,13 @@ class FieldInfo(TypedDict):
 
 
 class IndexInfo(TypedDict):
-    """An index. Queries use it when it is ready."""
+    """An index. Queries use it when it is ready. `waits_for_space` names a nearly full disk."""
 
     name: str
     fields: list[str]
     ready: bool
     entries: int
+    waits_for_space: str | None
 
 
 class UniqueInfo(TypedDict):

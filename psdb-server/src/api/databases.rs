@@ -149,7 +149,14 @@ impl DatabaseService for Api {
         let database = client.database(&request.into_inner().database);
         let indexes = database.list_indexes().await.map_err(fields::failed)?;
         let constraints = database.constraints().await.map_err(fields::failed)?;
-        let indexes = database::from_indexes(&indexes, &constraints);
+        let mut indexes = database::from_indexes(&indexes, &constraints);
+        let is_building = |index: &v1::Index| index.state() == v1::IndexState::Building;
+        if indexes.iter().any(is_building) {
+            let full = database.lack_of_space().await.map(|full| full.to_string());
+            for index in indexes.iter_mut().filter(|index| is_building(index)) {
+                index.waits_for_space.clone_from(&full);
+            }
+        }
         Ok(Response::new(v1::ListIndexesResponse { indexes }))
     }
 

@@ -520,6 +520,7 @@ fn shard_messages(database: DatabaseId) -> Vec<(ShardRequest, &'static str)> {
         ),
         (ShardRequest::EnsureIndexes { database, version: 0, definitions: Vec::new() }, ""),
         (ShardRequest::Indexes { database }, readers),
+        (ShardRequest::IndexRoom { database }, readers),
         (ShardRequest::ReadIndex, "all"),
         (
             ShardRequest::Stale { max_age: Duration::from_secs(9), request: Box::new(stale) },

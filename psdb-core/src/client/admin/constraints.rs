@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use futures_util::future::try_join_all;
 
-use super::indexes::{FIRST_PAUSE, LONGEST_PAUSE};
+use super::indexes::BuildWait;
 use crate::client::Database;
 use crate::client::document::FromDocument;
 use crate::client::route::map_cache::Route;
@@ -290,10 +290,9 @@ impl Database {
         Box::pin(async move {
             let name = IndexDefinition::expiry_name();
             let mut is_built = self.define(&name, expiry.as_ref()).await?;
-            let mut pause = FIRST_PAUSE;
+            let mut wait = BuildWait::new();
             while !is_built {
-                self.router().env().sleep(pause).await;
-                pause = (pause * 2).min(LONGEST_PAUSE);
+                wait.pause(self).await?;
                 is_built = self.await_shards(&name).await?;
             }
             Ok(())

@@ -15,8 +15,10 @@ use std::time::Duration;
 use super::quoted_fields::clarify_error;
 use crate::client::database::Database;
 use crate::client::document::{Document, FromDocument};
+use crate::env::Instant;
 use crate::protocol::{
-    DatabaseInfo, IndexDefinition, IndexState, MasterRequest, MasterResponse, without_marks,
+    DatabaseInfo, IndexDefinition, IndexState, MasterRequest, MasterResponse, ShardRequest,
+    without_marks,
 };
 use crate::query::{Lambda, Predicate, index_lambda};
 use crate::types::{Error, IndexName, Outcome, Result};
@@ -139,7 +141,7 @@ impl CreateIndex {
         created.map_err(clarify_error)?;
 
         // Ask the shards until all have built their parts.
-        let mut pause = FIRST_PAUSE;
+        let mut wait = BuildWait::new();
         loop {
             let mut found =
                 self.database.list_indexes().await.map_err(still_in_effect)?.into_iter();
@@ -153,9 +155,42 @@ impl CreateIndex {
             if self.background || found.state == IndexState::Ready {
                 return Ok(found);
             }
-            self.database.router().env().sleep(pause).await;
-            pause = (pause * 2).min(LONGEST_PAUSE);
+            wait.pause(&self.database).await?;
         }
+    }
+}
+
+/// The pauses of a caller that waits until an index is built.
+pub(super) struct BuildWait {
+    pause: Duration,
+    /// When the caller gives up, while the index waits for space.
+    deadline: Option<Instant>,
+}
+
+impl BuildWait {
+    pub(super) fn new() -> BuildWait {
+        BuildWait { pause: FIRST_PAUSE, deadline: None }
+    }
+
+    /// Waits before the next question. Fails when the index has waited for space for the time
+    /// limit of the client.
+    pub(super) async fn pause(&mut self, database: &Database) -> Result<()> {
+        let router = database.router();
+        let full = if self.pause == LONGEST_PAUSE { database.lack_of_space().await } else { None };
+        if let Some(full) = full {
+            let deadline = *self.deadline.get_or_insert_with(|| {
+                tracing::warn!(database = database.name(), "an index waits for space: {full}");
+                router.deadline(database.timeout())
+            });
+            if router.has_passed(deadline) {
+                return Err(full);
+            }
+        } else {
+            self.deadline = None;
+        }
+        router.env().sleep(self.pause).await;
+        self.pause = (self.pause * 2).min(LONGEST_PAUSE);
+        Ok(())
     }
 }
 
@@ -202,7 +237,8 @@ impl<T: FromDocument> Database<T> {
     /// [`Error::DatabaseNotFound`], [`Error::IndexNotFound`] when another client drops it
     /// meanwhile, [`Error::NotReady`] for a name in quotes while a node of an older release holds a
     /// replica, and [`Error::Unavailable`] when a node does not answer in time; then the index may
-    /// still be built.
+    /// still be built. [`Error::DiskFull`] when it has waited for space for the time limit of the
+    /// client; the index stays, and is built when there is room.
     ///
     /// # Examples
     ///
@@ -296,6 +332,15 @@ impl<T: FromDocument> Database<T> {
             sum
         });
         Ok(indexes.collect())
+    }
+
+    /// Returns the [`Error::DiskFull`] for which the indexes that are being built wait. `None` if
+    /// they do not wait for space, or if the shards do not say so in time.
+    pub async fn lack_of_space(&self) -> Option<Error> {
+        let database = self.untyped();
+        let asked =
+            database.ask_all(None, None, |info| ShardRequest::IndexRoom { database: info.id });
+        asked.await.err().filter(|error| matches!(error, Error::DiskFull { .. }))
     }
 
     /// Refuses queries that would read every document of the database, or allows them again.

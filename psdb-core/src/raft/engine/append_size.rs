@@ -30,8 +30,9 @@ use tokio::sync::Mutex;
 
 use super::message::{RaftReply, RaftRequest, UNREADABLE};
 use super::network::Link;
-use super::{Engine, EntrySize, LogId, Raft, Vote};
+use super::{Engine, EntrySize, LogId, Vote};
 use crate::codec::frame;
+use crate::raft::group::Parts;
 use crate::types::NodeId;
 
 /// The size of a message before the speed of the connection is known.
@@ -198,6 +199,10 @@ impl Sender {
                     return append_whole(link, request, limit).await;
                 }
                 RaftReply::Refused(reason) => return Err(io::Error::other(reason)),
+                RaftReply::NoRoom => {
+                    self.outgoing = None;
+                    return Err(io::ErrorKind::StorageFull.into());
+                }
                 _ => return Err(unexpected_reply()),
             }
 
@@ -239,6 +244,7 @@ async fn append_whole(link: &Link, request: Request, limit: Duration) -> io::Res
     match link.request(RaftRequest::Append(request), limit).await? {
         RaftReply::Append(response) => Ok(response),
         RaftReply::Refused(reason) => Err(io::Error::other(reason)),
+        RaftReply::NoRoom => Err(io::ErrorKind::StorageFull.into()),
         _ => Err(unexpected_reply()),
     }
 }
@@ -266,7 +272,7 @@ impl Collected {
 
 impl Collector {
     /// Takes one piece. After the last one, the engine gets the message.
-    pub(crate) async fn take(&self, piece: Piece, raft: &Raft) -> RaftReply {
+    pub(in crate::raft) async fn take(&self, piece: Piece, replica: &Parts) -> RaftReply {
         // Held until the end, so that the pieces are taken one after another.
         let mut slot = self.0.lock().await;
 
@@ -277,7 +283,7 @@ impl Collector {
             entries: Vec::new(),
             leader_commit: piece.committed,
         };
-        match raft.append_entries(heartbeat).await {
+        match replica.raft.append_entries(heartbeat).await {
             Ok(Response::Success) => {}
             Ok(other) => return RaftReply::Append(other),
             Err(error) => return RaftReply::Refused(error.to_string()),
@@ -312,13 +318,9 @@ impl Collector {
                 return RaftReply::Refused(format!("a message in pieces is damaged: {error}"));
             }
         };
-        match raft.append_entries(request).await {
-            Ok(response) => {
-                collected.is_taken = matches!(response, Response::Success);
-                collected.bytes = Vec::new();
-                RaftReply::Append(response)
-            }
-            Err(error) => RaftReply::Refused(error.to_string()),
-        }
+        let reply = replica.append(request).await;
+        collected.is_taken = matches!(reply, RaftReply::Append(Response::Success));
+        collected.bytes = Vec::new();
+        reply
     }
 }

@@ -46,6 +46,11 @@ pub(crate) enum RaftRequest {
     Examine { with_digests: bool },
     /// A damaged replica requests a part of a snapshot.
     Fetch(Fetch),
+    /// No majority has room, so the leader needs this replica although its disk is nearly full.
+    UseReserve {
+        /// The index at which the leader's log ends.
+        last: u64,
+    },
 }
 
 /// The answer to a [`RaftRequest`].
@@ -62,6 +67,10 @@ pub(crate) enum RaftReply {
     Election(Consent),
     Health(Health),
     Fetched(Fetched),
+    /// The replica follows the sender, but its disk has no room for the entries or the snapshot.
+    NoRoom,
+    /// The request needs no other answer.
+    Noted,
 }
 
 /// A part of a snapshot file.

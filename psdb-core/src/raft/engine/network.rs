@@ -37,6 +37,7 @@ use crate::codec::frame;
 use crate::env::Env;
 use crate::raft::addresses::Addresses;
 use crate::raft::log::retention::Retention;
+use crate::raft::room::Room;
 use crate::raft::snapshot::transfer;
 use crate::raft::state::integrity::Integrity;
 use crate::raft::state::replica::ReplicaPlace;
@@ -56,6 +57,7 @@ pub(crate) struct Links {
     pub(crate) vote_timeout: Duration,
     pub(crate) retention: Arc<Retention>,
     pub(crate) integrity: Arc<Integrity>,
+    pub(crate) room: Arc<Room>,
 }
 
 /// A link to one other replica.
@@ -132,10 +134,14 @@ impl Link {
         timeout: Duration,
     ) -> io::Result<RaftReply> {
         let body = frame::encode(&RaftMessage { to: self.to, request });
-        match self.links.addresses.moved(self.links.place.group, self.to, &self.address) {
+        self.links.room.asking(self.to, self.env().instant());
+        let reply = match self.links.addresses.moved(self.links.place.group, self.to, &self.address)
+        {
             None => self.send(&self.address, body, timeout).await,
             Some(moved) => Box::pin(self.send_to_both(&moved, body, timeout)).await,
-        }
+        }?;
+        self.links.room.answered(self.to, &reply, self.env().instant());
+        Ok(reply)
     }
 
     /// Sends a request to `moved` and to the address in the log. Returns the first answer of the
@@ -208,6 +214,18 @@ impl RaftNetwork<Engine> for FollowerLink {
         let heartbeat = option.hard_ttl();
         if self.notices.may_leave_out(&request, self.link.env().instant(), heartbeat) {
             return Ok(AppendEntriesResponse::Success);
+        }
+
+        if !request.entries.is_empty()
+            && self.link.links.room.has_just_refused(self.link.to, self.link.env().instant())
+        {
+            let request = AppendEntriesRequest { entries: Vec::new(), ..request };
+            return match self.pieces.append(&self.link, request, heartbeat).await {
+                Ok(AppendEntriesResponse::Success) | Err(_) => {
+                    Err(self.link.failed(&io::ErrorKind::StorageFull.into()).await)
+                }
+                Ok(response) => Ok(response),
+            };
         }
 
         let last = request.entries.last().map(|entry| (request.vote, entry.log_id));

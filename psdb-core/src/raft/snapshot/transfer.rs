@@ -41,6 +41,7 @@ use crate::raft::engine::message::{Chunk, ChunkReply, RaftReply, RaftRequest};
 use crate::raft::engine::network::Link;
 use crate::raft::engine::{Engine, Raft, Snapshot, SnapshotMeta, Vote};
 use crate::raft::state::replica::ReplicaPlace;
+use crate::storage::fits_above_floor;
 use crate::types::NodeId;
 
 /// How long one chunk may take. The last one includes the installation.
@@ -92,6 +93,7 @@ async fn check_reachable(
         RaftReply::Chunk(ChunkReply::Failed(reason)) | RaftReply::Refused(reason) => {
             Err(io::Error::other(reason))
         }
+        RaftReply::NoRoom => Err(io::ErrorKind::StorageFull.into()),
         _ => Ok(()),
     }
 }
@@ -117,7 +119,12 @@ pub(crate) async fn write_file(
     let meta = snapshot.meta.clone();
     let path = place.part(&format!("{transfer:016x}.sending"));
     let temporary = Temporary { disk: place.env.disk().clone(), path };
+    let dir = place.dir.clone();
     let work = move || {
+        // A page file that is not at least half used is compacted.
+        if !fits_above_floor(&*temporary.disk, &dir, trees.file_bytes() / 2) {
+            return Err(io::ErrorKind::StorageFull.into());
+        }
         let body =
             |sink: &mut dyn io::Write| tree_stream::save(&trees, sink).map_err(io::Error::other);
         let file = file::write(&*temporary.disk, &temporary.path, &meta, body)?;
@@ -154,6 +161,9 @@ async fn send_chunks(
             }
             Ok(RaftReply::Chunk(ChunkReply::Failed(reason)) | RaftReply::Refused(reason)) => {
                 return Err(network_error(&io::Error::other(reason)));
+            }
+            Ok(RaftReply::NoRoom) => {
+                return Err(network_error(&io::Error::from(io::ErrorKind::StorageFull)));
             }
             Ok(_) => return Err(network_error(&io::Error::other("the reply is not to a chunk"))),
             Err(error) => {
@@ -256,6 +266,12 @@ impl Receiver {
         let vote = install(&self.place, raft, chunk.vote, file).await?;
         incoming.installed = Some(vote);
         Ok(ChunkReply::Installed(vote))
+    }
+
+    /// Ends the transfer in progress, if there is one.
+    pub(crate) async fn abandon(&self) {
+        let mut incoming = self.incoming.lock().await;
+        self.discard(incoming.take()).await;
     }
 
     /// Removes the file of a transfer that will not be finished.

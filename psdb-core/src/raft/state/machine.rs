@@ -29,6 +29,8 @@ use crate::types::{Feature, Timestamp};
 pub(crate) struct MachineKind {
     pub(crate) open: fn(&Snapshot) -> Result<Box<dyn Machine>, StateError>,
     pub(crate) inspector: fn() -> Box<dyn MachineInspector>,
+    /// [`StateMachine::stores`] of an encoded command.
+    pub(crate) stores: fn(&[u8]) -> bool,
 }
 
 impl MachineKind {
@@ -36,6 +38,12 @@ impl MachineKind {
         MachineKind {
             open: |trees| Ok(Box::new(S::open(trees)?)),
             inspector: || Box::new(InspectorOf::<S>(S::Inspector::default())),
+            stores: |command| match GroupCommand::decode(command) {
+                Ok(GroupCommand::Plain(command) | GroupCommand::Scoped(_, command)) => {
+                    S::stores(&command)
+                }
+                Ok(GroupCommand::Raise(_)) | Err(_) => false,
+            },
         }
     }
 }

@@ -107,6 +107,12 @@ pub trait StateMachine: Sized + Send + Sync + 'static {
         false
     }
 
+    /// Returns whether a follower with a nearly full disk leaves `command` to the others. By
+    /// default these are the commands for which [`StateMachine::grows`] is true.
+    fn stores(command: &Self::Command) -> bool {
+        Self::grows(command)
+    }
+
     /// Returns about how many bytes a command takes, if it can be long. This only makes encoding
     /// faster.
     fn size_bytes(_command: &Self::Command) -> usize {

@@ -44,6 +44,11 @@ impl Snapshot {
         &self.0.shared
     }
 
+    /// The present length of the page file; 0 if it is not known.
+    pub(crate) fn file_bytes(&self) -> u64 {
+        self.pager().file().len().unwrap_or(0)
+    }
+
     pub(super) fn root(&self, tree: &[u8]) -> Root {
         self.0.catalog.get(tree).copied().unwrap_or_default()
     }

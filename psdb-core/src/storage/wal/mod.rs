@@ -444,6 +444,11 @@ impl Wal {
         self.handle.shared.headroom.check(written)
     }
 
+    /// Whether `bytes` more leave a quarter of the reserve free. Each call asks the system.
+    pub(crate) fn fits(&self, bytes: u64) -> bool {
+        self.handle.shared.headroom.fits(bytes)
+    }
+
     /// A claim for room on the disk of the log, for a page file on the same disk.
     pub(crate) fn claim_room(&self) -> Claim {
         self.handle.shared.headroom.claim()

@@ -1,0 +1,223 @@
+//! What a leader does when disks of its group are nearly full.
+//!
+//! | a majority of the voters has room and answers | the leader |
+//! |---|---|
+//! | yes, and its own disk has room | goes on; the others fall behind, as if they were down |
+//! | yes, but its own disk is nearly full | hands its lead to a voter with room |
+//! | no | refuses growth, and tells the full voters to use their reserve for deletions |
+//!
+//! It learns who has room from the answers to all its messages. Before the group has
+//! [`Feature::FullMinority`], a member takes every entry, so one nearly full disk refuses growth.
+//!
+//! Invariant: a follower without room holds no entries in the leader's log (`log::retention`),
+//! because the engine sees its refusals as failed messages.
+//!
+//! **See also:** `intake`, the follower's side.
+
+use std::sync::{Arc, OnceLock, Weak};
+use std::time::Duration;
+
+use tokio::sync::Notify;
+
+use super::engine::Membership;
+use super::engine::message::{RaftReply, RaftRequest};
+use super::engine::network::Links;
+use super::group::{Group, Parts};
+use super::proposer::group_name;
+use super::role_watch::{RoleStatus, RoleWatch};
+use super::state::state_machine::StateMachine;
+use crate::env::lock::{Mutex, rank};
+use crate::env::{Instant, Task};
+use crate::sorted::SortedMap;
+use crate::types::{Error, Feature, NodeId, Outcome, Result};
+
+/// How often a leader looks at the disks, and offers entries to a follower that has refused them.
+const CHECK_INTERVAL: Duration = Duration::from_millis(500);
+/// A member that has refused a message has no room for this long.
+const REFUSAL_LIFETIME: Duration = Duration::from_millis(1_500);
+/// A member that leaves messages unanswered for this long does not count for a majority.
+const SILENCE: Duration = Duration::from_secs(2);
+
+/// What a replica knows of the room of the other members.
+#[derive(Default)]
+pub(crate) struct Room {
+    members: Mutex<SortedMap<NodeId, Heard>, rank::MemberRoom>,
+    /// Notified when a write has found the leader's own disk nearly full.
+    is_full: Notify,
+}
+
+/// The task that acts for a leader. It is started after its replica.
+pub(super) type RoomTask = OnceLock<Task<()>>;
+
+#[derive(Clone, Copy, Default)]
+struct Heard {
+    /// Whether its last account says that its disk is nearly full.
+    is_full: bool,
+    refused_at: Option<Instant>,
+    unanswered_since: Option<Instant>,
+}
+
+impl Heard {
+    fn refused_within(&self, time: Duration, now: Instant) -> bool {
+        self.refused_at.is_some_and(|at| now.elapsed_since(at) < time)
+    }
+
+    fn lacks_room(&self, now: Instant) -> bool {
+        self.is_full || self.refused_within(REFUSAL_LIFETIME, now)
+    }
+
+    fn is_silent(&self, now: Instant) -> bool {
+        self.unanswered_since.is_some_and(|at| now.elapsed_since(at) > SILENCE)
+    }
+}
+
+impl Room {
+    /// Notes that a message goes to a member.
+    pub(crate) fn asking(&self, to: NodeId, now: Instant) {
+        self.members.lock().entry(to).or_default().unanswered_since.get_or_insert(now);
+    }
+
+    /// Notes the reply of a member.
+    pub(crate) fn answered(&self, from: NodeId, reply: &RaftReply, now: Instant) {
+        let mut members = self.members.lock();
+        let heard = members.entry(from).or_default();
+        match reply {
+            RaftReply::Refused(_) => return,
+            RaftReply::NoRoom => heard.refused_at = Some(now),
+            RaftReply::Account(account) => heard.is_full = account.is_full,
+            _ => {}
+        }
+        heard.unanswered_since = None;
+    }
+
+    /// Whether a member has refused entries so recently that it gets only heartbeats.
+    pub(crate) fn has_just_refused(&self, node: NodeId, now: Instant) -> bool {
+        self.of(node).refused_within(CHECK_INTERVAL, now)
+    }
+
+    fn of(&self, node: NodeId) -> Heard {
+        self.members.lock().get(&node).copied().unwrap_or_default()
+    }
+}
+
+impl Parts {
+    /// Fails if this leader must not propose a command that makes the state grow.
+    pub(super) fn check_room(&self) -> Result<()> {
+        let own = self.wal.check_room();
+        let now = self.options.env.instant();
+        if own.is_ok() && !self.room.members.lock().values().any(|it| it.lacks_room(now)) {
+            return Ok(());
+        }
+
+        let members = RoleWatch::new(&self.raft).now().members;
+        let goes_on = Feature::FullMinority.exists_at(self.applier.level())
+            && self.majority_has_room(&members, own.is_ok());
+        match own {
+            Ok(()) if goes_on => Ok(()),
+            Ok(()) => {
+                // What was heard may be from a node that has left the group.
+                let full = members.nodes().find(|(node, _)| self.room.of(**node).lacks_room(now));
+                let Some((_, member)) = full else { return Ok(()) };
+                let path = format!("node {}", member.address());
+                Err(Error::DiskFull { path, free_bytes: 0, reserve_bytes: 0 })
+            }
+            Err(full) if goes_on => {
+                self.room.is_full.notify_one();
+                Err(Error::Unavailable {
+                    what: group_name(self.options.group),
+                    reason: format!("it gets another leader, because {full}"),
+                    outcome: Outcome::NotApplied,
+                })
+            }
+            Err(full) => Err(full.into()),
+        }
+    }
+
+    /// Whether the voters that have room and answer can commit an entry.
+    fn majority_has_room(&self, members: &Membership, has_room_here: bool) -> bool {
+        let has_room = |node: &&NodeId| {
+            if **node == self.options.node { has_room_here } else { self.is_able(**node) }
+        };
+        let mut voters = members.membership().get_joint_config().iter();
+        voters.all(|voters| voters.iter().filter(has_room).count() > voters.len() / 2)
+    }
+
+    /// Whether another member has room and answers.
+    fn is_able(&self, node: NodeId) -> bool {
+        let now = self.options.env.instant();
+        let heard = self.room.of(node);
+        !heard.lacks_room(now) && !heard.is_silent(now)
+    }
+}
+
+impl<S: StateMachine> Group<S> {
+    /// Returns whether the disk of this replica is nearly full.
+    pub(crate) fn is_disk_full(&self) -> bool {
+        self.0.log.is_disk_full()
+    }
+
+    /// Returns whether another member has reported that it has no room.
+    pub(crate) fn lacks_room(&self, node: NodeId) -> bool {
+        self.0.room.of(node).lacks_room(self.env().instant())
+    }
+
+    /// Starts the task that acts while this replica leads other voters.
+    pub(super) fn watch_room(&self, links: Links) {
+        let task = watch::<S>(Arc::downgrade(&self.0), RoleWatch::new(self.raft()), links);
+        self.0.room_task.get_or_init(|| self.env().spawn(task));
+    }
+
+    async fn act_on_room(&self, members: &Membership, links: &Links) {
+        let is_member = |node: &NodeId| members.membership().get_node(node).is_some();
+        self.0.room.members.lock().retain(|node, _| is_member(node));
+        let is_full = self.is_disk_full();
+        let has_majority = self.0.majority_has_room(members, !is_full);
+        if has_majority && !is_full {
+            return;
+        }
+
+        let status = self.status();
+        let others = status.voters.iter().filter(|(node, _)| **node != self.node());
+        if !has_majority {
+            let tell = others.filter(|(node, _)| self.lacks_room(**node)).map(|(node, address)| {
+                let link = links.link(*node, address.clone());
+                let request = RaftRequest::UseReserve { last: status.last_log.0 };
+                async move { link.request(request, CHECK_INTERVAL).await }
+            });
+            // The next round repeats a message that is lost.
+            futures_util::future::join_all(tell).await;
+            return;
+        }
+
+        if !self.supports(Feature::FullMinority) {
+            return;
+        }
+        for (to, address) in others.filter(|(node, _)| self.0.is_able(**node)) {
+            match self.pass_lead(Some(*to)).await {
+                Ok(()) => {
+                    let group = self.id();
+                    tracing::warn!(%group, %address, "the disk is nearly full: another one leads");
+                    return;
+                }
+                Err(error) => tracing::debug!(%error, "the lead was not handed over yet"),
+            }
+        }
+    }
+}
+
+async fn watch<S: StateMachine>(parts: Weak<Parts>, mut role: RoleWatch, links: Links) {
+    let leads_others = |role: &RoleStatus| role.leads && role.members.voter_ids().count() > 1;
+    while let Some(now) = role.until(leads_others).await {
+        let Some(parts) = parts.upgrade() else { return };
+        let group = Group::<S>(parts, std::marker::PhantomData);
+        let ended = RoleWatch::new(group.raft()).ended();
+        tokio::select! {
+            biased;
+            () = ended => return,
+            () = group.act_on_room(&now.members, &links) => {}
+        }
+        drop(group);
+
+        let _elapsed = links.env.timeout(CHECK_INTERVAL, links.room.is_full.notified()).await;
+    }
+}

@@ -1,0 +1,187 @@
+//! Proves that a majority goes on without a replica whose disk is nearly full, that this replica
+//! neither ends nor leads, and that it catches up. Without a majority that has room, writes are
+//! refused with the cause, deletions work, and an index says that it waits.
+
+use std::path::Path;
+use std::time::Duration;
+
+use psdb_core::client::{Database, IndexState};
+use psdb_core::env::{Disk, OpenMode, SimDisk};
+use psdb_core::protocol::ProblemKind;
+use psdb_core::raft::{RaftConfig, Role};
+use psdb_core::{Cluster, Error, ShardId};
+use serde_json::{Value, json};
+
+use crate::disk_full::limit_disk;
+use crate::{eventually, leading_master, three_and_three};
+
+const SHARD: ShardId = ShardId(0);
+/// The size of a disk. Its reserve is 2 MiB.
+const CAPACITY: u64 = 32 << 20;
+/// Free space between the reserve and the floor.
+const NEARLY_FULL: u64 = 3 << 19;
+/// Free space below the floor.
+const ALMOST_NONE: u64 = 1 << 18;
+
+fn note() -> Value {
+    json!({"k": 1, "text": "x".repeat(20_000)})
+}
+
+/// One shard on three workers that keep little log, and its database with the document `first`.
+async fn start(seed: u64) -> (Cluster, Database) {
+    let raft = RaftConfig { snapshot_after: 50, keep_entries: 10, ..RaftConfig::default() };
+    let cluster = three_and_three(seed).shards(1).raft(raft).start().await.expect("starts");
+    let notes = cluster.client().create_database("notes").await.expect("creates");
+    notes.insert_one(&json!({"_id": "first", "k": 0})).await.expect("inserts");
+    (cluster, notes)
+}
+
+/// The names of the workers, the leader first.
+async fn workers(cluster: &Cluster) -> Vec<String> {
+    let mut all: Vec<_> = cluster.shard_status(SHARD).await.into_iter().collect();
+    all.sort_by_key(|(_, status)| status.role != Role::Leader);
+    all.into_iter().map(|(name, _)| name).collect()
+}
+
+/// Lets another file fill the disk of a node until `free_bytes` are left.
+async fn leave(cluster: &Cluster, node: &str, free_bytes: u64) -> SimDisk {
+    let disk = cluster.fail_disk(node).await.expect("a simulated disk");
+    disk.set_capacity(Some(CAPACITY));
+    let other = disk.open(Path::new("/other"), OpenMode::Create).expect("creates");
+    other.set_len(0).expect("shrinks");
+    let free = disk.space(Path::new("/")).expect("has a size").free_bytes;
+    other.write_at(&vec![1; (free - free_bytes) as usize], 0).expect("it fits");
+    limit_disk(cluster, node, CAPACITY).await
+}
+
+async fn reports(cluster: &Cluster, kind: ProblemKind) {
+    eventually(cluster, kind.as_str(), || async {
+        let status = cluster.client().status().await.expect("a master leads");
+        status.problems.iter().any(|problem| problem.kind() == kind)
+    })
+    .await;
+}
+
+async fn catches_up(cluster: &Cluster, node: &str) {
+    let last = cluster.shard_status(SHARD).await.values().map(|status| status.applied).max();
+    eventually(cluster, "catching up", || async {
+        Some(cluster.shard_status(SHARD).await[node].applied) >= last
+    })
+    .await;
+    for node in cluster.nodes().await {
+        assert_eq!(cluster.failure(&node.name).await.expect("exists"), None, "{}", node.name);
+    }
+}
+
+/// The writes themselves fill the disk, without a pause in which the leader could ask.
+#[tokio::test(start_paused = true)]
+async fn a_follower_stops_in_time_and_waits_for_room_for_its_snapshot() {
+    let (cluster, notes) = start(13).await;
+    let [leader, full, _] = &workers(&cluster).await[..] else { panic!("three workers") };
+    let term = cluster.shard_status(SHARD).await[leader].term;
+    let disk = leave(&cluster, full, 4 << 20).await;
+    for _ in 0..400 {
+        notes.insert_one(&note()).await.expect("the majority goes on");
+    }
+    reports(&cluster, ProblemKind::DiskFull).await;
+    eventually(&cluster, "a log that is not kept for it", || async {
+        let all = cluster.shard_status(SHARD).await;
+        all[leader].purged > all[full].last_log
+    })
+    .await;
+
+    // There is room for entries, but not for the snapshot of 8 MB.
+    disk.set_capacity(Some(CAPACITY + (6 << 20)));
+    reports(&cluster, ProblemKind::SnapshotWaits).await;
+    notes.insert_one(&note()).await.expect("the majority goes on");
+
+    disk.set_capacity(None);
+    catches_up(&cluster, full).await;
+    assert_eq!(cluster.shard_status(SHARD).await[leader].term, term, "there was no election");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_leader_hands_over_and_no_kind_of_write_fails() {
+    for kind in 0..3 {
+        let (cluster, notes) = start(14).await;
+        let full = workers(&cluster).await.remove(0);
+        let disk = cluster.fail_disk(&full).await.expect("a simulated disk");
+        disk.set_capacity(Some(u64::MAX));
+        let used = u64::MAX - disk.space(Path::new("/")).expect("has a size").free_bytes;
+        disk.set_capacity(Some(used + used / 19));
+        cluster.env().sleep(Duration::from_millis(60)).await;
+
+        match kind {
+            0 => drop(notes.insert_one(&note()).await.expect("inserts")),
+            1 => {
+                drop(notes.update_many("lambda d: True", &json!({"k": 2})).await.expect("updates"));
+            }
+            _ => drop(notes.create_index("k").await.expect("is built")),
+        }
+        assert_ne!(workers(&cluster).await[0], full);
+        disk.set_capacity(None);
+        catches_up(&cluster, &full).await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn with_a_full_disk_and_a_dead_worker_only_deletions_work() {
+    let (cluster, notes) = start(15).await;
+    let [_, full, dead] = &workers(&cluster).await[..] else { panic!("three workers") };
+    leave(&cluster, full, NEARLY_FULL).await;
+    for _ in 0..5 {
+        notes.insert_one(&note()).await.expect("the majority goes on");
+    }
+
+    cluster.crash(dead).await.expect("crashes");
+    let cause = format!("the disk of node {full} is nearly full");
+    eventually(&cluster, "a refusal with the cause", || async {
+        notes.insert_one(&json!({})).await.is_err_and(|error| error.to_string().contains(&cause))
+    })
+    .await;
+    notes.delete_one(&"first".into()).await.expect("it has caught up within its reserve");
+
+    cluster.restart(dead).await.expect("restarts");
+    eventually(&cluster, "a write", || async { notes.insert_one(&note()).await.is_ok() }).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn without_room_anywhere_deletions_work_and_an_index_says_that_it_waits() {
+    let (cluster, notes) = start(16).await;
+    notes.insert_one(&note()).await.expect("inserts");
+    let mut disks = Vec::new();
+    for worker in workers(&cluster).await {
+        disks.push(leave(&cluster, &worker, ALMOST_NONE).await);
+    }
+    reports(&cluster, ProblemKind::DiskFull).await;
+    assert!(matches!(notes.insert_one(&note()).await, Err(Error::DiskFull { .. })));
+    notes.delete_one(&"first".into()).await.expect("deletes");
+
+    assert_eq!(notes.lack_of_space().await, None);
+    let created = notes.create_index("k").await;
+    assert!(matches!(created, Err(Error::DiskFull { .. })), "{created:?}");
+    assert!(notes.lack_of_space().await.is_some());
+    reports(&cluster, ProblemKind::IndexWaits).await;
+
+    // Two of three are enough.
+    disks[0].set_capacity(None);
+    disks[1].set_capacity(None);
+    eventually(&cluster, "the index", || async {
+        notes.list_indexes().await.expect("lists")[0].state == IndexState::Ready
+    })
+    .await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_master_with_a_full_disk_is_named_and_does_not_lead() {
+    let (cluster, _) = start(17).await;
+    let full = leading_master(&cluster).await;
+    leave(&cluster, &full, ALMOST_NONE).await;
+    eventually(&cluster, "another leader", || async { leading_master(&cluster).await != full })
+        .await;
+    reports(&cluster, ProblemKind::DiskFull).await;
+    for n in 0..20 {
+        cluster.client().create_database(&format!("d{n}")).await.expect("the majority goes on");
+    }
+    assert_eq!(cluster.failure(&full).await.expect("exists"), None);
+}
