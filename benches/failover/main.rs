@@ -30,9 +30,10 @@ const HEAD: &str = "# Failover
 heading.
 
 PSDB is three masters and three workers, in one process or as processes of `psdb-server`; etcd is
-three processes. All have default timers, and take turns in real time. The leader's process is killed
-(SIGKILL), frozen (SIGSTOP) or stopped (SIGTERM). A gap is the longest time between two acknowledged
-writes of a client that writes without pause. For *new databases*, the leading master is killed.
+three processes. All have default timers, and take turns in real time. The leader's process is
+killed (SIGKILL), frozen (SIGSTOP) or stopped (SIGTERM). A gap is the longest time between two
+acknowledged writes of a client that writes without pause. For *new databases*, the leading master
+is killed.
 ";
 
 /// How many clusters of each kind run at the same time.

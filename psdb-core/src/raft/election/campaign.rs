@@ -9,8 +9,8 @@
 //! A pre-vote changes no term (Raft thesis, section 9.6). So a replica that was cut off cannot
 //! depose a leader that the others still hear.
 //!
-//! The pre-vote also goes to the leader. On a busy machine heartbeats are late, but the leader still
-//! answers, and keeps its lead. It cannot do that for long, because its engine may hang.
+//! The pre-vote also goes to the leader. On a busy machine heartbeats are late, but the leader
+//! still answers, and keeps its lead. It cannot do that for long, because its engine may hang.
 //!
 //! All followers see a closed connection at the same moment. They take turns, so that they do not
 //! split the vote. A candidate that has not won waits for a new random time, which doubles while
