@@ -132,7 +132,7 @@ fn read_file(path: &Path) -> Result<Values, Failure> {
 
 /// Returns a warning for each setting in `values` that this kind of process does not use.
 fn of_other_roles(kind: &str, values: &Values) -> Vec<String> {
-    let settings: [(&str, bool, &[&str]); 14] = [
+    let settings: [(&str, bool, &[&str]); 15] = [
         ("peer-listen", values.peer_listen.is_some(), &["master", "worker"]),
         ("peer-advertise", values.peer_advertise.is_some(), &["master", "worker"]),
         ("peers", values.peers.is_some(), &["master"]),

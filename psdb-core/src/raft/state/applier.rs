@@ -846,9 +846,9 @@ impl RaftStateMachine<Engine> for Applier {
         *passed = entries.last().map(|entry| entry.log_id).or(*passed);
         // The proposer takes an entry without answers for one with an unknown outcome.
         let count = entries.len();
-        let unanswered = || Ok(vec![Answers::default(); count]);
+        let unanswered = || vec![Answers::default(); count];
         if self.0.integrity.grade() == Grade::Halted {
-            return unanswered();
+            return Ok(unanswered());
         }
 
         let is_brief = self.0.is_likely_in_memory() || self.0.suits_lender(&entries);
@@ -868,7 +868,7 @@ impl RaftStateMachine<Engine> for Applier {
         };
         match applied {
             Ok(round) => Ok(round.into_answers()),
-            Err((_, error)) if self.note_error(&error) => unanswered(),
+            Err((_, error)) if self.note_error(&error) => Ok(unanswered()),
             Err((log_id, error)) => {
                 Err(StorageIOError::apply(log_id, AnyError::new(&error)).into())
             }
