@@ -75,8 +75,8 @@ const GROUPS: [(&str, &[&str]); 10] = [
     (
         "Cluster",
         &[
-            "status", "masters", "workers", "shards", "worker", "master", "shard", "lock", "user",
-            "verify",
+            "status", "masters", "workers", "shards", "worker", "master", "shard", "upgrade",
+            "lock", "user", "verify",
         ],
     ),
     ("Faults", &["kill", "restart", "pause", "partition", "drop", "heal"]),
@@ -550,6 +550,14 @@ pub(crate) const TOPICS: &[Topic] = &[
         "Start the new master with --join first. HOST:PORT is its address for other nodes. 'add' \
          returns when the master votes. The name of a removed master cannot be used \
          again.\n\n  master add m4=10.0.1.4:50060\n  master remove m1 --yes\n  master lead m2",
+    ),
+    topic(
+        "upgrade",
+        "upgrade finish [--yes]",
+        "close the way back from an upgrade that is held",
+        "Masters with --hold-upgrade keep the data readable for the earlier release. This command \
+         ends that permanently, and the new features become available. It is refused while a node \
+         has the earlier release or does not answer.\n\n  upgrade finish --yes",
     ),
     topic(
         "shard",

@@ -10,6 +10,7 @@ use serde::{Deserialize, Deserializer, Serialize};
 
 use crate::access::AuditMode;
 use crate::init::InitArguments;
+use crate::rescue::{RecoverArguments, ResetArguments};
 use crate::tls::certs::CertsArguments;
 
 /// Runs a node of PSDB.
@@ -32,6 +33,10 @@ pub(crate) enum RoleArguments {
     Init(InitArguments),
     /// Makes an authority, and certificates of nodes and clients.
     Certs(CertsArguments),
+    /// Makes a stopped master the only one, after most masters were lost permanently.
+    Recover(RecoverArguments),
+    /// Gives a user a new password, through the directory of a stopped master.
+    ResetPassword(ResetArguments),
 }
 
 /// The format of log lines.
@@ -107,6 +112,9 @@ pub(crate) struct Values {
     /// Joins an existing cluster: waits until the master is added to it (master).
     #[arg(long, num_args = 0, default_missing_value = "true")]
     pub(crate) join: Option<bool>,
+    /// Keeps the way back to the earlier release open until `psdb upgrade finish` (master).
+    #[arg(long, num_args = 0, default_missing_value = "true", env = "PSDB_HOLD_UPGRADE")]
+    pub(crate) hold_upgrade: Option<bool>,
     /// The peer addresses of the masters (worker), or the number of masters (dev).
     #[arg(long, value_name = "HOST:PORT,...|N", value_delimiter = ',', env = "PSDB_MASTER_PEERS")]
     pub(crate) masters: Option<Vec<String>>,
@@ -209,6 +217,7 @@ impl Values {
             metrics_listen: self.metrics_listen.or(file.metrics_listen),
             peers: self.peers.or(file.peers),
             join: self.join.or(file.join),
+            hold_upgrade: self.hold_upgrade.or(file.hold_upgrade),
             masters: self.masters.or(file.masters),
             zone: self.zone.or(file.zone),
             capacity: self.capacity.or(file.capacity),

@@ -78,7 +78,7 @@ pub(crate) fn make(arguments: &InitArguments) -> Result<String, Failure> {
     psdb::validate_database_name(&arguments.admin).map_err(|_| {
         Failure::usage(format!("--admin '{}': use A-Z a-z 0-9 _ -", arguments.admin))
     })?;
-    let password = password(arguments)?;
+    let password = password(arguments.password_file.as_deref(), &arguments.admin)?;
     let hash = hash_password(&password.0).map_err(|error| Failure::usage(error.to_string()))?;
 
     let hosts = nodes.iter().filter_map(|node| Some(node.clients.rsplit_once(':')?.0));
@@ -197,8 +197,9 @@ fn next_steps(directory: &Path, nodes: &[Node]) -> String {
     text
 }
 
-fn password(arguments: &InitArguments) -> Result<Hidden<String>, Failure> {
-    if let Some(file) = &arguments.password_file {
+/// Reads the new password of `user`: from the file, the environment or the terminal.
+pub(crate) fn password(file: Option<&Path>, user: &str) -> Result<Hidden<String>, Failure> {
+    if let Some(file) = file {
         let Hidden(text) = psdb::access::read_secret(file).map_err(|error| failed(file, &error))?;
         return Ok(Hidden(text.lines().next().unwrap_or_default().to_owned()));
     }
@@ -210,7 +211,7 @@ fn password(arguments: &InitArguments) -> Result<Hidden<String>, Failure> {
             Failure::usage("there is no terminal to ask for a password; use --password-file")
         })
     };
-    let password = ask(format!("New password of {}: ", arguments.admin))?;
+    let password = ask(format!("New password of {user}: "))?;
     if ask("The same again: ".into())? != password {
         return Err(Failure::usage("the two passwords differ"));
     }

@@ -21,6 +21,7 @@ mod init;
 mod log;
 mod metrics;
 mod node;
+mod rescue;
 mod serve;
 mod service_manager;
 mod settings;
@@ -48,6 +49,8 @@ fn main() -> ExitCode {
         RoleArguments::Worker(arguments) => start("worker", arguments),
         RoleArguments::Dev(arguments) => start("dev", arguments),
         RoleArguments::Init(arguments) => init::make(&arguments).map(|made| print!("{made}")),
+        RoleArguments::Recover(arguments) => rescue::recover(&arguments),
+        RoleArguments::ResetPassword(arguments) => rescue::reset_password(&arguments),
         RoleArguments::Certs(arguments) => {
             tls::certs::make(&arguments).map(|made| print!("{made}"))
         }

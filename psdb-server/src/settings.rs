@@ -25,6 +25,7 @@ pub(crate) enum Role {
     Master {
         peers: BTreeMap<String, Address>,
         join: bool,
+        hold_upgrade: bool,
         shards: u32,
         replicas: u32,
         replace_after: Duration,
@@ -137,6 +138,7 @@ fn of_other_roles(kind: &str, values: &Values) -> Vec<String> {
         ("peer-advertise", values.peer_advertise.is_some(), &["master", "worker"]),
         ("peers", values.peers.is_some(), &["master"]),
         ("join", values.join.is_some(), &["master"]),
+        ("hold-upgrade", values.hold_upgrade.is_some(), &["master"]),
         ("masters", values.masters.is_some(), &["worker", "dev"]),
         ("workers", values.workers.is_some(), &["dev"]),
         ("zone", values.zone.is_some(), &["worker"]),
@@ -286,7 +288,9 @@ fn master(mut values: Values) -> Result<Settings, Failure> {
     let join = values.join.unwrap_or(false);
     let peers = parse_peers(&values.peers.take().unwrap_or_default())?;
     let replace_after = replace_after(&values)?;
-    let role = Role::Master { peers: peers.clone(), join, shards, replicas, replace_after };
+    let hold_upgrade = values.hold_upgrade.unwrap_or(false);
+    let role =
+        Role::Master { peers: peers.clone(), join, hold_upgrade, shards, replicas, replace_after };
     let settings = node(role, values)?;
 
     if join && peers.len() < 2 {
@@ -413,7 +417,7 @@ mod tests {
             RoleArguments::Master(arguments) => ("master", arguments),
             RoleArguments::Worker(arguments) => ("worker", arguments),
             RoleArguments::Dev(arguments) => ("dev", arguments),
-            RoleArguments::Certs(_) | RoleArguments::Init(_) => panic!("{line} is no node"),
+            _ => panic!("{line} is no node"),
         };
         Settings::resolve(kind, arguments)
     }
@@ -434,6 +438,7 @@ mod tests {
             Role::Master {
                 peers: BTreeMap::new(),
                 join: false,
+                hold_upgrade: false,
                 shards: 4,
                 replicas: 3,
                 replace_after: Duration::from_mins(2),

@@ -67,6 +67,7 @@ workers
 shards
 master add ID=HOST:1
 master remove ID
+upgrade finish
 worker drain ID
 worker remove ID
 shard move 1 FROM TO
@@ -88,6 +89,7 @@ restore DIR";
 
 const NO_PATHS: &str = "only clients read and write files";
 const INSIDE_CLIENT: &str = "the client does this itself";
+const BY_HAND: &str = "a step of an upgrade, for the shell";
 const AS_CODE: &str = "a transaction runs the steps";
 const NO_KEYS: &str = "the shell retries by itself, and has no keys";
 
@@ -175,6 +177,7 @@ fn in_rust(operation: Operation) -> Cell {
         O::ListShards => call!(|client: &Client| client.shards()),
         O::AddMaster => call!(|client: &Client, at: Address| client.add_master(NAME, at)),
         O::RemoveMaster => call!(|client: &Client| client.remove_master(NAME)),
+        O::FinishUpgrade => call!(|client: &Client| client.finish_upgrade()),
         O::DrainWorker => call!(|client: &Client| client.drain_worker(NAME, true)),
         O::RemoveWorker => call!(|client: &Client| client.remove_worker(NAME)),
         O::MoveShard => {
@@ -226,6 +229,7 @@ fn in_grpc(operation: Operation) -> Cell {
         O::BeginReadOnly => fields!(BeginTransactionRequest.read_only),
         O::PipelineInto => in_grpc(O::Pipeline),
         O::Route => Err("any node answers"),
+        O::FinishUpgrade => Err(BY_HAND),
         O::Import | O::Export | O::Backup | O::BackupUsers | O::Restore | O::RestoreUsers => {
             Err(NO_PATHS)
         }
@@ -319,6 +323,7 @@ fn in_python(operation: Operation) -> Cell {
         O::Backup | O::BackupUsers => "client.backup",
         O::Restore | O::RestoreUsers => "client.restore",
         O::Batch => return Err(AS_CODE),
+        O::FinishUpgrade => return Err(BY_HAND),
         O::Route => return Err(INSIDE_CLIENT),
         _ => panic!("Python has no method for {operation:?}, and no reason why not"),
     };

@@ -335,6 +335,8 @@ pub(crate) enum MemberChange {
     AddMaster { master: String, address: String },
     /// Removes a master permanently.
     RemoveMaster { master: String, yes: bool },
+    /// Closes the way back from an upgrade that is held.
+    FinishUpgrade { yes: bool },
     /// Moves one replica of a shard from one worker to another.
     MoveShard { shard: u32, from: String, to: String, wait: bool },
     /// Makes a worker the leader of a shard, or a master that of the masters.

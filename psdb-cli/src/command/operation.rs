@@ -182,6 +182,7 @@ impl MemberChange {
                 Operation::DrainWorker
             }
             MemberChange::RemoveWorker { .. } => Operation::RemoveWorker,
+            MemberChange::FinishUpgrade { .. } => Operation::FinishUpgrade,
             MemberChange::AddMaster { .. } => Operation::AddMaster,
             MemberChange::RemoveMaster { .. } => Operation::RemoveMaster,
             MemberChange::MoveShard { .. } => Operation::MoveShard,

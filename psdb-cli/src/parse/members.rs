@@ -1,4 +1,4 @@
-//! Parses `worker`, `master` and `shard`, which change the members of a cluster.
+//! Parses `worker`, `master`, `shard` and `upgrade`, which change the members of a cluster.
 //!
 //! The masters check whether a node of that name exists.
 
@@ -47,6 +47,13 @@ impl Parser<'_> {
                 Ok(MemberChange::MoveLeader { shard: None, to: self.word("the master's name")? })
             }
             other => Err(format!("unexpected '{other}'; write add, remove or lead")),
+        }
+    }
+
+    pub(super) fn upgrade(&mut self) -> Parsed<MemberChange> {
+        match self.with_flag("finish", "--yes")? {
+            (action, yes) if action == "finish" => Ok(MemberChange::FinishUpgrade { yes }),
+            (other, _) => Err(format!("unexpected '{other}'; an upgrade is finished")),
         }
     }
 

@@ -180,6 +180,7 @@ impl Parser<'_> {
             "shards" => Command::Shards,
             "status" => Command::Status { check: self.flag("--check")? },
             "worker" => Command::Member(self.worker()?),
+            "upgrade" => Command::Member(self.upgrade()?),
             "master" => Command::Member(self.master()?),
             "shard" => Command::Member(self.shard()?),
             "lock" => Command::Lock(self.lock()?),

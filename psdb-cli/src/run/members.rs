@@ -38,6 +38,11 @@ impl Runner {
                 let text = format!("Worker '{worker}' removed");
                 self.output.answer("worker", &text, member("worker", &worker))
             }
+            MemberChange::FinishUpgrade { .. } => {
+                self.client().finish_upgrade().await?;
+                let text = "The upgrade is finished; no node can go back any more";
+                self.output.answer("upgrade", text, Vec::new())
+            }
             MemberChange::AddMaster { master, address } => {
                 self.client().add_master(&master, address.as_str().into()).await?;
                 let text = format!("Master '{master}' added");

@@ -58,6 +58,7 @@ struct File {
     metrics_listen: Option<IgnoredAny>,
     peers: Option<IgnoredAny>,
     join: Option<IgnoredAny>,
+    hold_upgrade: Option<IgnoredAny>,
     masters: Option<IgnoredAny>,
     zone: Option<IgnoredAny>,
     capacity: Option<IgnoredAny>,

@@ -267,6 +267,7 @@ fn outside_of_lambdas(
         (Some("worker"), None) => owned(&["drain", "remove", "undrain"]),
         (Some("master"), None) => owned(&["add", "lead", "remove"]),
         (Some("shard"), None) => owned(&["lead", "move"]),
+        (Some("upgrade"), None) => owned(&["finish"]),
         (Some("set"), None) => owned(&["output", "pager", "rows"]),
         (Some("set"), Some("output")) => owned(&["csv", "json", "ndjson", "simple", "table"]),
         (Some("set"), Some("pager")) => owned(&["off", "on"]),

@@ -61,6 +61,9 @@ pub(crate) fn question(command: &Command, database: Option<&str>) -> Option<Stri
         (Command::Member(MemberChange::RemoveMaster { master, yes: false }), _) => Some(format!(
             "Remove master '{master}' permanently? Its name cannot be used again. [y/N] "
         )),
+        (Command::Member(MemberChange::FinishUpgrade { yes: false }), _) => {
+            Some("Finish the upgrade? No node can go back after that. [y/N] ".into())
+        }
         (Command::User(User::Delete { name, yes: false }), _) => {
             Some(format!("Delete user '{name}' with its tokens? [y/N] "))
         }

@@ -102,6 +102,7 @@ order_of_locks! {
     WorkerConditions: "The problems that workers have reported.",
     AccessFollowers: "The nodes that follow the rules for users.",
     LeaseCount: "Since when a master counts the time of leases.",
+    RecoveryNews: "What a surviving master has heard, and what it waits for.",
     Introduction: "The progress of a master in joining the other masters.",
     RollPage: "What a master knows of the other masters.",
 

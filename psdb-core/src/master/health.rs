@@ -78,6 +78,12 @@ impl Health {
         self.record.lock().heartbeats.insert(node, last);
     }
 
+    /// Whether a worker has sent this leader no heartbeat yet, or none for a while.
+    pub(super) fn is_silent(&self, worker: &WorkerRecord) -> bool {
+        worker.status != WorkerStatus::Alive
+            || !self.record.lock().heartbeats.contains_key(&worker.node)
+    }
+
     /// What each worker's replicas carry, by its last heartbeat or else by the metadata.
     pub(super) fn loads(&self, metadata: &Metadata) -> SortedMap<NodeId, Loads> {
         let record = self.record.lock();

@@ -1,4 +1,7 @@
-//! Makes a request to the masters wait for the feature that it needs.
+//! Makes a request to the masters wait for the feature that it needs, and finishes a held upgrade.
+//!
+//! A hold is a setting of a master and no part of the metadata, which the earlier release must be
+//! able to open. Its end needs no record either: once the group is raised, a hold has no effect.
 //!
 //! **See also:** `raft::state::level` for the levels; `master/conditions.rs`, which permits a level
 //! when all workers understand it.
@@ -7,8 +10,9 @@ use std::time::Duration;
 
 use super::Core;
 use super::service::Answer;
-use crate::raft::Obstacle;
-use crate::types::Feature;
+use crate::protocol::{MasterRequest, MasterResponse};
+use crate::raft::{NEWEST_LEVEL, Obstacle};
+use crate::types::{Error, Feature, Outcome};
 
 impl Core {
     /// Waits until the masters' group has `feature`, for a request that may take `timeout`.
@@ -24,6 +28,10 @@ impl Core {
         if let Some(older @ Obstacle::Older(_)) = self.worker_obstacle(level) {
             return Err(older.refusal(what));
         }
+        if self.permitted.is_held() {
+            let reason = "the upgrade is held; 'upgrade finish' ends that".into();
+            return Err(Error::NotReady { what: what.into(), reason }.into());
+        }
         // Before the first worker has joined, no report permits a level. That worker may be of an
         // earlier release, so the group goes only as far as this request needs.
         if self.group.state().workers().next().is_none() {
@@ -36,6 +44,46 @@ impl Core {
             Err(obstacle) => Some(obstacle),
         };
         Err(obstacle.unwrap_or(Obstacle::Unconfirmed).refusal(what))
+    }
+
+    /// Ends the holds of all masters, and waits until their group has the newest level.
+    pub(super) async fn finish_upgrade(&self, timeout: Duration) -> Answer<()> {
+        const WHAT: &str = "finishing the upgrade";
+        if self.group.level() == NEWEST_LEVEL {
+            return Ok(());
+        }
+
+        // No hold ends while a node is in the way: the upgrade would finish by itself later.
+        let obstacle = match self.worker_obstacle(NEWEST_LEVEL) {
+            None => self.end_holds(true).await,
+            obstacle => obstacle,
+        };
+        if let Some(obstacle) = obstacle {
+            return Err(obstacle.refusal(WHAT));
+        }
+
+        self.permitted.allow(NEWEST_LEVEL);
+        self.permitted.hold(false);
+        self.end_holds(false).await;
+        self.group.reach_level(NEWEST_LEVEL, timeout).await.map_err(|_obstacle| {
+            let reason = "not all masters have confirmed it yet".into();
+            Error::Unavailable { what: WHAT.into(), reason, outcome: Outcome::Unknown }.into()
+        })
+    }
+
+    /// Asks the other masters to end their holds. Returns the first one that cannot.
+    async fn end_holds(&self, is_trial: bool) -> Option<Obstacle> {
+        let mut others = self.group.status().voters;
+        others.remove(&self.group.node());
+        for at in others.values() {
+            let name = format!("the master at {at}");
+            match self.ask_node(at, &MasterRequest::EndHold { is_trial }).await {
+                Some(Ok(MasterResponse::Level(level))) if level >= NEWEST_LEVEL => {}
+                Some(_) => return Some(Obstacle::Older(name)),
+                None => return Some(Obstacle::Silent(name)),
+            }
+        }
+        None
     }
 
     /// Returns the worker that keeps the cluster from `level`, an older one before a silent one.

@@ -33,7 +33,9 @@ mod mover;
 pub mod placement;
 pub mod rebalance;
 mod reconciler;
+mod recovery;
 mod service;
+mod stopped;
 
 use std::collections::BTreeMap;
 use std::convert::Infallible;
@@ -62,9 +64,13 @@ use health::Health;
 use locks::LeaseClock;
 use mover::Mover;
 use reconciler::{Finishing, Reconciler};
+pub use stopped::{PasswordReset, StoppedMaster};
 
 /// How long a shutdown waits for the master's own tasks.
 const TASKS_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// How long another node may take for an answer of its own.
+const NODE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The settings of a master.
 #[derive(Clone, Debug)]
@@ -157,7 +163,9 @@ struct Core {
     homes: Homes,
     env: Env,
     directory: Directory,
+    transport: Arc<dyn Transport>,
     admission: Arc<Admission>,
+    recovery: Mutex<recovery::News, rank::RecoveryNews>,
     group: Group<Metadata>,
     health: Health,
     reconciler: Arc<Reconciler>,
@@ -260,6 +268,13 @@ impl Master {
         self.shared.home.repairs()
     }
 
+    /// Whether this master keeps the way back from an upgrade open ([`LogHome::hold_upgrade`]).
+    #[cfg_attr(not(psdb_internals), doc(hidden))]
+    pub fn holds_upgrade(&self) -> bool {
+        let is_open = |group: &Group<Metadata>| group.level() < crate::raft::NEWEST_LEVEL;
+        self.shared.home.permitted().is_held() && self.group().is_some_and(is_open)
+    }
+
     /// Why this master cannot continue; `None` as long as it can.
     pub fn failure(&self) -> Option<Error> {
         self.shared.failure.borrow().clone()
@@ -321,6 +336,16 @@ impl Shared {
     async fn master_message(&self, message: &Message) -> Bytes {
         let request = frame::decode::<MasterRequest>(&message.body);
         match (request, self.core.get()) {
+            // A refusal would end masters that may still be the majority.
+            (Ok(MasterRequest::Introduce(_)), Some(core)) if core.is_recovering() => {
+                frame::encode(&Reply::<MasterResponse>::NotLeader(None))
+            }
+            (Ok(MasterRequest::EndHold { is_trial }), _) => {
+                if !is_trial {
+                    self.home.permitted().hold(false);
+                }
+                frame::encode(&Reply::Done(MasterResponse::Level(crate::raft::NEWEST_LEVEL)))
+            }
             (Ok(MasterRequest::Introduce(who)), _) => self.admission.answer(&who).await,
             (Ok(MasterRequest::GetRelease), _) => {
                 let release = NodeRelease::own(&self.options.name);
@@ -362,7 +387,9 @@ impl Shared {
             homes: self.homes,
             env,
             directory: self.directory.clone(),
+            transport: self.transport.clone(),
             admission: self.admission.clone(),
+            recovery: Mutex::default(),
             group,
             health,
             reconciler,
@@ -460,8 +487,12 @@ async fn run_until_stopped(shared: Arc<Shared>) {
 /// leader.
 async fn run_ticks(core: Arc<Core>) {
     let mut finishing = Finishing::new();
+    let mut surveys = recovery::Surveys::default();
     loop {
-        if core.group.leads() {
+        if core.is_recovering() {
+            core.recover(&mut surveys).await;
+        } else if core.group.leads() {
+            core.look_for_successors(&mut surveys);
             core.lead(&mut finishing).await;
         } else {
             finishing.clear();
@@ -494,6 +525,21 @@ impl Core {
         self.reconciler.draw_page_key().await?;
         self.reconciler.place(&self.options).await?;
         Ok(cluster)
+    }
+
+    /// Asks one node for an answer of its own; `None` if none arrives in time.
+    async fn ask_node(
+        &self,
+        at: &Address,
+        request: &MasterRequest,
+    ) -> Option<Result<MasterResponse>> {
+        let (service, group, body) = (Service::Master, GroupId::METADATA, frame::encode(request));
+        let message = Message { service, group, timeout: NODE_TIMEOUT, body };
+        match frame::decode(&self.transport.call(at, message).await.ok()?).ok()? {
+            Reply::Done(response) => Some(Ok(response)),
+            Reply::Failed(error) => Some(Err(error)),
+            Reply::NotLeader(_) | Reply::NotHere => Some(Err(Error::unexpected_response("a node"))),
+        }
     }
 
     /// Does one tick of the leader's work.

@@ -59,6 +59,9 @@ impl Core {
         let metadata = self.group.state();
         let (owner, request) = request.split_owner();
         let owner = owner.unwrap_or_default();
+        if let Some(answer) = self.answer_for_recovery(&metadata, &request) {
+            return answer;
+        }
 
         match request {
             request @ (MasterRequest::CreateDatabase { .. }
@@ -118,6 +121,10 @@ impl Core {
                 self.remove_master(&metadata, &name, timeout).await?;
                 Ok(MasterResponse::Done)
             }
+            MasterRequest::FinishUpgrade => {
+                self.finish_upgrade(timeout).await?;
+                Ok(MasterResponse::Done)
+            }
             MasterRequest::ListWorkers => Ok(MasterResponse::Workers(self.workers(&metadata))),
             MasterRequest::ListMasters => Ok(MasterResponse::Masters(self.masters())),
             MasterRequest::ListShards => Ok(MasterResponse::Shards(self.shards(&metadata))),
@@ -140,11 +147,13 @@ impl Core {
             MasterRequest::ListProblems => {
                 Ok(MasterResponse::Problems(Box::pin(self.problems()).await))
             }
-            // Every master answers the first three itself, so they are answered before
-            // (`Shared::master_message`). The owner was taken off above.
+            // Every master answers the first four itself (`Shared::master_message`), and workers
+            // the fifth. The owner was taken off above.
             MasterRequest::Introduce(_)
             | MasterRequest::GetRelease
             | MasterRequest::WhoLeads
+            | MasterRequest::EndHold { .. }
+            | MasterRequest::Survey { .. }
             | MasterRequest::Owned { .. } => Err(Error::unexpected_response("the metadata").into()),
         }
     }
@@ -194,14 +203,7 @@ impl Core {
                 && worker.traits == heartbeat.traits
         });
         if !is_registered {
-            let command = Command::RegisterWorker(Registration {
-                name: heartbeat.name.clone(),
-                address: heartbeat.address.clone(),
-                directory: heartbeat.directory,
-                incarnation: heartbeat.incarnation,
-                start: heartbeat.start,
-                traits: heartbeat.traits.clone(),
-            });
+            let command = Command::RegisterWorker(registration(&heartbeat));
             self.propose(&command, timeout).await?;
             self.worker_joined.notify_one();
         } else if known.is_some_and(Health::revives) {
@@ -284,6 +286,18 @@ impl Core {
             }
         };
         map.shards.iter().map(info).collect()
+    }
+}
+
+/// What a heartbeat says about the identity of its worker.
+pub(super) fn registration(heartbeat: &Heartbeat) -> Registration {
+    Registration {
+        name: heartbeat.name.clone(),
+        address: heartbeat.address.clone(),
+        directory: heartbeat.directory,
+        incarnation: heartbeat.incarnation,
+        start: heartbeat.start,
+        traits: heartbeat.traits.clone(),
     }
 }
 

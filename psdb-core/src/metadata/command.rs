@@ -200,6 +200,8 @@ pub enum Command {
         /// The definitions that it gets.
         wanted: Vec<IndexDefinition>,
     },
+    /// Ends a recovery from one surviving master. From level 4 on. Repeatable.
+    Resume(Box<super::Resumption>),
 }
 
 /// What a worker reports of itself when it starts.

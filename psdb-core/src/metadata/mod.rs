@@ -26,6 +26,7 @@
 //! - `locks`, `lock_command`: leases with fencing tokens.
 //! - `snapshot`: the state as bytes.
 //! - `lost_log`: how a single node continues after its log was lost.
+//! - `resumption`: how a surviving master continues after the others were lost.
 //!
 //! Invariants:
 //! 1. Each database id and each clear token is used once; both only grow.
@@ -48,6 +49,7 @@ mod lock_command;
 mod locks;
 mod lost_log;
 mod moves;
+mod resumption;
 mod shards;
 mod snapshot;
 #[cfg(test)]
@@ -73,6 +75,8 @@ pub use indexes::IndexNews;
 pub use lock_command::{LockAnswer, LockCommand};
 pub use locks::ClaimState;
 pub(crate) use locks::PRESENCE_MILLIS;
+pub(crate) use resumption::FoundDatabase;
+pub use resumption::Resumption;
 pub use shards::{ShardSummary, moving_of};
 pub use workers::WorkerRecord;
 
@@ -244,6 +248,7 @@ impl Metadata {
                 Ok(Response::Done)
             }
             Command::ChangeAccess { change, key } => self.change_access(time, change, key),
+            Command::Resume(found) => self.resume(time, *found),
             Command::LogWasLost => {
                 self.log_was_lost();
                 Ok(Response::Done)

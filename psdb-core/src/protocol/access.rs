@@ -445,6 +445,7 @@ impl MasterRequest {
             MasterRequest::MoveLeader { .. } => (Operation::MoveLeader, ""),
             MasterRequest::AddMaster { .. } => (Operation::AddMaster, ""),
             MasterRequest::RemoveMaster { .. } => (Operation::RemoveMaster, ""),
+            MasterRequest::FinishUpgrade => (Operation::FinishUpgrade, ""),
             MasterRequest::ListWorkers => (Operation::ListWorkers, ""),
             MasterRequest::ListMasters => (Operation::ListMasters, ""),
             MasterRequest::ListProblems
@@ -456,6 +457,8 @@ impl MasterRequest {
             MasterRequest::Owned { request, .. } => return request.operation(),
             MasterRequest::Heartbeat(_)
             | MasterRequest::Introduce(_)
+            | MasterRequest::Survey { .. }
+            | MasterRequest::EndHold { .. }
             | MasterRequest::ReportCondition(_)
             | MasterRequest::Access(AccessRequest::Follow { .. }) => return None,
         })

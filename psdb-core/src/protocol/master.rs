@@ -13,6 +13,7 @@ use super::introduction::{Introduction, Stage};
 use super::lock::{LockRequest, LockResponse};
 use super::owner::RequestOwner;
 use super::release::NodeRelease;
+use super::survey::{Recovery, WorkerSurvey};
 use crate::codec::PageKey;
 use crate::sharding::{RingSpec, ShardMap};
 use crate::types::{
@@ -395,6 +396,18 @@ pub enum MasterRequest {
     },
     /// As [`ShardRequest::WhoLeads`](super::ShardRequest::WhoLeads), for the masters.
     WhoLeads,
+    /// A master asks a worker what it has, and which recovery it follows. The worker answers.
+    Survey {
+        /// The recovery that the worker should follow from now on, if it is free to.
+        adopt: Option<Recovery>,
+    },
+    /// Ends the hold of an upgrade on all masters, and waits until they have the newest level.
+    FinishUpgrade,
+    /// Ends the hold of the master that is asked. It answers with the level that it understands.
+    EndHold {
+        /// Whether it only answers, and changes nothing.
+        is_trial: bool,
+    },
 }
 
 /// The answer to a [`MasterRequest`], inside a [`super::Reply`].
@@ -441,4 +454,6 @@ pub enum MasterResponse {
     Release(NodeRelease),
     /// The answer to [`MasterRequest::WhoLeads`].
     Leader(Option<Address>),
+    /// What a worker has.
+    Survey(Box<WorkerSurvey>),
 }

@@ -22,6 +22,7 @@ mod problem;
 mod release;
 mod saved_users;
 mod shard;
+mod survey;
 mod token_floor;
 mod transaction;
 
@@ -62,6 +63,7 @@ pub use shard::{
     Row, Selection, ShardRequest, ShardResponse, ShardStats, SkippedDocuments, WriteOp,
     WriteReceipt, Written,
 };
+pub use survey::{Recovery, ShardSurvey, WorkerSurvey};
 #[cfg_attr(not(psdb_internals), doc(hidden))]
 pub use token_floor::TokenMark;
 pub(crate) use token_floor::clock_floor;

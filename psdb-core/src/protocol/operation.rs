@@ -177,6 +177,8 @@ operations! {
     AddMaster: Cluster, Short, Administers;
     /// Removes a master.
     RemoveMaster: Cluster, Short, Administers;
+    /// Closes the way back from an upgrade that is held.
+    FinishUpgrade: Cluster, Short, Administers;
     /// Moves all replicas off a worker, or ends that.
     DrainWorker: Cluster, Short, Administers;
     /// Removes an empty worker.

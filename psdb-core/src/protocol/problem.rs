@@ -129,6 +129,9 @@ kinds! {
         Disputed "replicas_differ", "its replica differs":
             "start all replicas of that group, so that a majority decides; if there is none, make \
              a backup and see docs/repair.md",
+        UpgradeHeld "upgrade_held", "it holds the upgrade":
+            "when all nodes run well with the new release, close the way back with 'upgrade \
+             finish'",
         OpenPort "open_port", "others can use port":
             "give the node a certificate and the cluster users, or bind the port to loopback",
         Certificate "certificate", "a certificate in":

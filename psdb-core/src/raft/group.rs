@@ -43,11 +43,12 @@ use super::repair::Repair;
 use super::room::{Room, RoomTask};
 use super::snapshot::transfer::Receiver;
 use super::state::applier::Applier;
-use super::state::level::{self, GroupCommand};
+use super::state::level::GroupCommand;
 use super::state::scope::ScopedId;
 use super::state::sessions::Recall;
 use super::state::state_machine::StateMachine;
 use super::status::{EngineEnd, GroupStatus, Role, StatusWatch};
+use super::survivor;
 use crate::codec::frame;
 use crate::env::{Env, Task};
 use crate::sorted::{Gather as _, SortedMap};
@@ -595,6 +596,9 @@ impl Parts {
     async fn answer(&self, request: RaftRequest) -> RaftReply {
         let raft = &self.raft;
         let refused = |error: &dyn std::error::Error| RaftReply::Refused(error.to_string());
+        if self.options.group == GroupId::METADATA && survivor::is_outlived(&request, &self.log) {
+            return RaftReply::Refused("the cluster was recovered without the sender".into());
+        }
         self.elections.note(&request);
         if !self.probation.admits(&request) {
             return RaftReply::Refused(
@@ -627,7 +631,8 @@ impl Parts {
                 if let Some(usual) = time {
                     self.options.env.note_clock(now.0.wrapping_sub(usual.0) as i64);
                 }
-                RaftReply::Account(Account::of(raft, &self.log, level::NEWEST, now, from))
+                let level = self.raising.permitted.accepted(self.applier.level());
+                RaftReply::Account(Account::of(raft, &self.log, level, now, from))
             }
         }
     }

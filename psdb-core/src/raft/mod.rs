@@ -46,6 +46,7 @@ pub(crate) mod snapshot;
 mod start;
 mod state;
 mod status;
+mod survivor;
 #[cfg(test)]
 mod tests;
 mod witness;
@@ -69,3 +70,4 @@ pub(crate) use state::scope::ScopedId;
 pub(crate) use state::sessions::Recall;
 pub use state::state_machine::{Inspector, Position, RESERVED_TREES, StateError, StateMachine};
 pub use status::{GroupStatus, Role, StatusWatch};
+pub(crate) use survivor::LogEnd;

@@ -81,9 +81,9 @@ pub struct Salvaged<S: StateMachine> {
 
 /// The data directory of a node that does not run. It is locked until this is dropped.
 pub struct Offline {
-    env: Env,
-    dir: PathBuf,
-    cache: PageCache,
+    pub(super) env: Env,
+    pub(super) dir: PathBuf,
+    pub(super) cache: PageCache,
     _lock: Box<dyn Send + Sync>,
 }
 

@@ -159,6 +159,17 @@ impl Shard {
         Ok(same || version < database.indexes_version)
     }
 
+    /// The definitions of each open database, with their version.
+    pub(crate) fn definitions(&self) -> Vec<(DatabaseId, (u64, Vec<IndexDefinition>))> {
+        let visible = self.databases.iter().filter(|(id, _)| !id.is_hidden());
+        let defined = visible.map(|(id, database)| {
+            let rules = database.rules.iter().map(|rule| &rule.definition);
+            let all = database.definitions().chain(rules).cloned().collect();
+            (*id, (database.indexes_version, all))
+        });
+        defined.collect()
+    }
+
     /// The command that builds the next part of the first incomplete index, from at most
     /// `max_documents` documents; `None` if all indexes are complete.
     pub fn next_build(&self, max_documents: u32) -> Option<Command> {

@@ -251,6 +251,15 @@ impl Directory {
         self.write_locked(name, note).await
     }
 
+    /// Removes the note `name` durably.
+    pub(crate) async fn remove_note(&self, name: &'static str) -> Result<()> {
+        let disk = self.env.disk().clone();
+        let path = self.path.clone();
+        let remove = move || disk.remove(&path.join(name)).and_then(|()| disk.sync_dir(&path));
+        let removed = self.env.blocking(remove).await;
+        removed.map_err(|error| failed(&format!("remove '{name}' in"), &self.path, &error))
+    }
+
     /// As [`Directory::write_note`]. The caller holds `write_lock`.
     async fn write_locked<T: Serialize>(&self, name: &'static str, note: &T) -> Result<()> {
         let env = self.env.clone();
@@ -292,9 +301,7 @@ fn open(env: &Env, path: &Path, node: &str) -> Result<Opened> {
 
     // Nothing is changed in a directory that this build or this node must not use.
     check_formats(&**disk, path)?;
-    if let Some(reason) = read::<String>(&**disk, path, DISCARDED)? {
-        return Err(Error::WrongIdentity { path: path.display().to_string(), reason, stale: true });
-    }
+    check_not_discarded(env, path)?;
 
     let known: Option<Identity> = read(&**disk, path, IDENTITY)?;
     let mut identity = match known {
@@ -339,6 +346,26 @@ pub(crate) fn lock_existing(
     })?;
     check_formats(disk, path)?;
     Ok(lock)
+}
+
+/// Reads the note `name` of a directory that the caller has locked.
+pub(crate) fn read_note<T>(env: &Env, path: &Path, name: &str) -> Result<Option<T>>
+where
+    T: DeserializeOwned,
+{
+    Ok(read(&**env.disk(), path, name)?)
+}
+
+/// Writes the note `name` durably into a directory that the caller has locked.
+pub(crate) fn write_note(env: &Env, path: &Path, name: &str, note: &impl Serialize) -> Result<()> {
+    let written = write(env, path, name, &frame::encode(note));
+    written.map_err(|error| failed(&format!("write '{name}' in"), path, &error))
+}
+
+/// Refuses a directory that was recognized as an outdated copy.
+pub(crate) fn check_not_discarded(env: &Env, path: &Path) -> Result<()> {
+    let Some(reason) = read_note(env, path, DISCARDED)? else { return Ok(()) };
+    Err(Error::WrongIdentity { path: path.display().to_string(), reason, stale: true })
 }
 
 /// Writes the identity with its new incarnation. On a full disk the reserved space is used for it.

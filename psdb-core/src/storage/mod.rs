@@ -35,7 +35,7 @@ mod page;
 mod pager;
 mod superblock;
 
-pub(crate) use directory::{Reserve, lock_existing};
+pub(crate) use directory::{Reserve, check_not_discarded, lock_existing, read_note, write_note};
 pub(crate) use headroom::{Claim, fits_above_floor};
 #[cfg_attr(not(psdb_internals), doc(hidden))]
 pub use memory_tree as btree;

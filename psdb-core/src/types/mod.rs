@@ -17,6 +17,7 @@ mod counted;
 mod error;
 mod feature;
 mod field_path;
+mod generation;
 mod ids;
 mod limits;
 mod nesting;
@@ -30,6 +31,8 @@ pub(crate) use error::{CANCELLED, NO_ROOM, TOO_LONG};
 pub use error::{Code, Error, Outcome, Result};
 pub(crate) use feature::Feature;
 pub use field_path::FieldPath;
+#[cfg_attr(not(psdb_internals), doc(hidden))]
+pub use generation::Generation;
 pub use ids::{Address, DocumentId, IndexName, ShardId};
 pub use limits::Limits;
 pub(crate) use limits::{read_field_path, validate_defined_path, validate_rule_name};

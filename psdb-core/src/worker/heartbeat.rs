@@ -23,7 +23,7 @@ use super::Core;
 use super::expiry::ExpiryTasks;
 use super::replicas::Replicas;
 use crate::protocol::{
-    Condition, Heartbeat, HeartbeatReply, MasterRequest, MasterResponse, ShardLoad,
+    Condition, Heartbeat, HeartbeatReply, MasterRequest, MasterResponse, Recovery, ShardLoad,
 };
 use crate::raft::{Group, NEWEST_LEVEL};
 use crate::shard::Shard;
@@ -31,7 +31,7 @@ use crate::sharding::ShardMap;
 use crate::sorted::Gather as _;
 use crate::transport::Service;
 use crate::transport::leader_caller::LeaderCaller;
-use crate::types::{Address, Error, GroupId, Result, ShardId};
+use crate::types::{Address, Error, Generation, GroupId, Result, ShardId};
 
 /// How often a worker without a map sends a heartbeat.
 const FIRST_MAP_INTERVAL: Duration = Duration::from_millis(25);
@@ -114,18 +114,8 @@ impl Heartbeats {
 
     /// Sends a heartbeat and returns the masters' answer.
     async fn send_heartbeat(&self) -> Result<HeartbeatReply> {
-        let identity = self.core.directory.identity();
-        let heartbeat = Heartbeat {
-            name: self.core.options.name.clone(),
-            address: self.core.options.address.clone(),
-            directory: identity.directory,
-            incarnation: identity.incarnation,
-            start: self.core.start,
-            traits: self.core.options.traits.clone(),
-            epoch: self.core.replicas.epoch(),
-            shards: loads(&self.core.replicas),
-        };
-        self.send(heartbeat).await
+        self.core.follow_recovery(Recovery::default()).await?;
+        self.send(self.core.heartbeat()).await
     }
 
     /// Reports to the masters the problems of this node, its clock, and the newest level of rules
@@ -169,7 +159,11 @@ impl Heartbeats {
         *self.core.heard.lock() = Some(self.core.env.instant());
         self.core.directory.join(reply.cluster).await?;
         self.learn_masters(reply.masters);
-        Ok(reply.map)
+
+        let Some(map) = reply.map else { return Ok(None) };
+        let generation = Generation::of(map.epoch.0);
+        let followed = self.core.follow_recovery(Recovery { generation, id: 0 }).await?;
+        Ok((followed.generation == generation).then_some(map))
     }
 
     /// Puts the current masters first. The configured ones stay in the list, for the case that all
@@ -215,6 +209,23 @@ impl Heartbeats {
             tracing::error!(%error, "the directory could not be marked as an older copy");
         }
         self.core.refusal.send_replace(Some(error));
+    }
+}
+
+impl Core {
+    /// What this worker tells the masters about itself.
+    pub(super) fn heartbeat(&self) -> Heartbeat {
+        let identity = self.directory.identity();
+        Heartbeat {
+            name: self.options.name.clone(),
+            address: self.options.address.clone(),
+            directory: identity.directory,
+            incarnation: identity.incarnation,
+            start: self.start,
+            traits: self.options.traits.clone(),
+            epoch: self.replicas.epoch().max(self.allegiance.first_epoch()),
+            shards: loads(&self.replicas),
+        }
     }
 }
 

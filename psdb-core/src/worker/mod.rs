@@ -25,6 +25,7 @@
 //!
 //! **See also:** `master::placement` decides which worker holds which replica.
 
+mod allegiance;
 mod backup;
 mod changes;
 mod commits;
@@ -153,6 +154,7 @@ struct Core {
     masters: RwLock<Vec<Address>, rank::WorkerMasters>,
     /// When the masters last accepted a heartbeat.
     heard: Mutex<Option<Instant>, rank::WorkerHeard>,
+    allegiance: allegiance::Allegiance,
     /// Whether it has followed a map: each of its replicas runs, or is unusable or unused.
     has_joined: watch::Sender<bool>,
     /// The reason why the masters refuse this worker permanently, if they do.
@@ -221,6 +223,7 @@ impl Worker {
         let masters = RwLock::new(options.masters.clone());
         let (refusal, _) = watch::channel(None);
         let core = Arc::new(Core {
+            allegiance: allegiance::Allegiance::new(env.instant()),
             options,
             env,
             directory,
@@ -402,7 +405,7 @@ impl Handler for Worker {
                 Box::pin(async move { core.raft_message(message.group, &message.body).await })
             }
             Service::Shard => Box::pin(async move { core.shard_message(&message).await }),
-            Service::Master => Box::pin(async move { core.master_message(&message.body) }),
+            Service::Master => Box::pin(async move { core.master_message(&message.body).await }),
         }
     }
 
@@ -433,11 +436,18 @@ impl Handler for Worker {
 }
 
 impl Core {
-    /// Answers a request to the masters. A worker can only tell its own release.
-    fn master_message(&self, body: &[u8]) -> Bytes {
-        let Ok(MasterRequest::GetRelease) = frame::decode(body) else { return self.not_a_master() };
-        let release = NodeRelease::own(&self.options.name);
-        frame::encode(&Reply::Done(MasterResponse::Release(release)))
+    /// Answers a request to the masters. A worker can only tell about itself.
+    async fn master_message(&self, body: &[u8]) -> Bytes {
+        let answer = match frame::decode(body) {
+            Ok(MasterRequest::GetRelease) => {
+                Ok(MasterResponse::Release(NodeRelease::own(&self.options.name)))
+            }
+            Ok(MasterRequest::Survey { adopt }) => {
+                self.survey(adopt).await.map(|survey| MasterResponse::Survey(Box::new(survey)))
+            }
+            _ => return self.not_a_master(),
+        };
+        frame::encode(&answer.map_or_else(Reply::Failed, Reply::Done))
     }
 
     async fn raft_message(&self, group: GroupId, body: &[u8]) -> Bytes {

@@ -137,6 +137,12 @@ impl Replicas {
         running.iter().map(|(shard, running)| (*shard, running.group.clone())).collect()
     }
 
+    /// The Raft ids of the replicas in the log, whether they run or not.
+    pub(super) fn ids_in_log(&self) -> BTreeMap<ShardId, NodeId> {
+        let known = self.home.known_groups().into_iter();
+        known.filter_map(|(group, id)| Some((group.shard()?, id.unwrap_or(self.node)))).collect()
+    }
+
     /// The replicas that could not be started, with the reasons.
     pub(super) fn unusable(&self) -> BTreeMap<ShardId, Error> {
         self.unusable.read().clone()

@@ -196,6 +196,7 @@ impl Core {
                 Ok(ShardResponse::CursorClosed)
             }
             ShardRequest::Reconfigure { epoch, members } => {
+                self.allegiance.admit(epoch)?;
                 self.replicas.admit(shard, epoch, &members)?;
                 let reconfigured = Box::pin(replica.reconfigure(&members, timeout));
                 let Reconfigured { done, behind } = reconfigured.await?;

@@ -53,6 +53,7 @@ mod placement;
 mod power_loss;
 mod quoted_fields;
 mod reads;
+mod recovery;
 mod released;
 mod releases;
 mod repairs;

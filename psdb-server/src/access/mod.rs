@@ -16,6 +16,7 @@
 //! - `layer`: finds the user of each request, and refuses requests without one.
 //! - `logins`: checks passwords, and slows down those who guess them.
 //! - `messages`: checks the messages of Rust clients.
+//! - `password_reset`: sets a password that an operator has left in a master's directory.
 //! - `rules`: keeps the copy.
 //! - `targets`: says what a request works on.
 //!
@@ -33,6 +34,7 @@ mod first_user;
 mod layer;
 mod logins;
 mod messages;
+mod password_reset;
 mod rules;
 mod targets;
 
@@ -51,6 +53,7 @@ pub(crate) use exposure::Exposure;
 pub(crate) use first_user::FirstUser;
 pub(crate) use layer::AccessLayer;
 pub(crate) use messages::{Checked, WaitingClaim};
+pub(crate) use password_reset::apply_password_reset;
 pub(crate) use rules::Origin;
 pub(crate) use targets::describe;
 

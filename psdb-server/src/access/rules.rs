@@ -12,9 +12,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use psdb::Client;
+use psdb::cluster::NodeHandler;
 use psdb::env::lock::Mutex;
 use psdb::env::{Disk as _, Instant, OpenMode, RealDisk};
-use psdb::protocol::AccessRules;
+use psdb::master::Master;
+use psdb::protocol::{AccessRules, Symptom};
 use tokio::sync::watch;
 
 use super::logins::Logins;
@@ -46,12 +48,14 @@ pub(crate) struct Origin<'a> {
     pub(crate) exposure: Option<Exposure>,
     /// The certificates to warn of before they expire.
     pub(crate) tls: Option<Arc<Tls>>,
+    /// The roles of the node, to warn of an upgrade that its master holds.
+    pub(crate) roles: Option<Arc<NodeHandler>>,
 }
 
 impl Access {
     /// Starts to follow the rules.
     pub(crate) fn start(origin: Origin<'_>) -> Arc<Access> {
-        let Origin { client, node, directory, is_strict, audit, exposure, tls } = origin;
+        let Origin { client, node, directory, is_strict, audit, exposure, tls, roles } = origin;
         let marker = directory.map(|directory| directory.join(MARKER));
         let had_no_users = marker.as_ref().is_some_and(|marker| marker.exists());
         let (sender, rules) = watch::channel(None);
@@ -60,7 +64,7 @@ impl Access {
         }
 
         let node = node.to_owned();
-        tokio::spawn(follow(client.clone(), node, marker, exposure.clone(), tls, sender));
+        tokio::spawn(follow(client.clone(), node, marker, exposure.clone(), tls, roles, sender));
         Access::with(rules, is_strict, client, audit, exposure)
     }
 
@@ -111,6 +115,7 @@ async fn follow(
     marker: Option<PathBuf>,
     exposure: Option<Exposure>,
     tls: Option<Arc<Tls>>,
+    roles: Option<Arc<NodeHandler>>,
     rules: watch::Sender<Option<Arc<AccessRules>>>,
 ) {
     let mut warned = Vec::new();
@@ -121,6 +126,11 @@ async fn follow(
             _ => Vec::new(),
         };
         warnings.extend(tls.as_ref().and_then(|tls| tls.expiry().warning()));
+        let master = roles.as_ref().and_then(|roles| roles.master.as_ref());
+        if master.is_some_and(Master::holds_upgrade) {
+            let rest = "open: nodes can go back, and new features wait for 'upgrade finish'";
+            warnings.push(Symptom::UpgradeHeld.finding(rest));
+        }
         if warnings != warned {
             for warning in &warnings {
                 tracing::warn!("{warning}");

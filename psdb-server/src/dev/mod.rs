@@ -63,6 +63,7 @@ pub(crate) async fn run(settings: &Settings) -> Result<(), Failure> {
         audit: settings.protection.audit,
         exposure: settings.exposure(vec![(Callers::Clients, serve::bound(&clients)?)]),
         tls: tls.clone(),
+        roles: None,
     });
     let api = api::Api::new(
         cluster.env().clone(),

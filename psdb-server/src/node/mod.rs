@@ -36,7 +36,7 @@ use psdb::worker::{Worker, WorkerOptions};
 use psdb::{Address, Client, ClientOptions};
 use tokio::net::TcpListener;
 
-use crate::access::{Access, FirstUser, Origin};
+use crate::access::{Access, FirstUser, Origin, apply_password_reset};
 use crate::exit::Failure;
 use crate::serve::{self, Callers, Services, bind};
 use crate::settings::{Role, Settings};
@@ -82,7 +82,11 @@ pub(crate) async fn run(settings: &Settings) -> Result<(), Failure> {
             (Callers::Nodes, serve::bound(&peers)?),
         ]),
         tls: tls.clone(),
+        roles: Some(node.handler.clone()),
     });
+    if node.handler.master.is_some() {
+        tokio::spawn(apply_password_reset(node.directory.clone(), node.client.clone()));
+    }
     if let Some(first_user) = first_user {
         tokio::spawn(first_user.create(access.clone(), node.client.clone()));
     }
@@ -258,7 +262,11 @@ async fn start_role(
     let home = home.clone();
     let mut handler = NodeHandler::default();
     match &settings.role {
-        Role::Master { peers, join, shards, replicas, replace_after } => {
+        Role::Master { peers, join, hold_upgrade, shards, replicas, replace_after } => {
+            // A new cluster has no release to go back to.
+            if *hold_upgrade && (*join || directory.identity().cluster.is_some()) {
+                home.hold_upgrade();
+            }
             let mut masters = peers.clone();
             masters.entry(entry.name.clone()).or_insert(entry.peer);
             let options = MasterOptions {

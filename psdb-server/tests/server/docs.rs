@@ -62,7 +62,7 @@ fn a_role_warns_of_the_settings_of_other_roles() {
 
     for role in ["master", "worker", "dev"] {
         let value = |option: &str| match option {
-            "--join" | "--insecure" => None,
+            "--join" | "--hold-upgrade" | "--insecure" => None,
             "--node-id" => Some("n1"),
             "--peers" => Some("n1=127.0.0.1:1,n2=127.0.0.1:2"),
             "--masters" if role == "dev" => Some("1"),

@@ -40,6 +40,7 @@
 //! - `unopened` proves that no data is lost when a page file cannot be opened or a log is missing.
 //! - `upgrade` proves that a cluster is upgraded node by node while it serves, and back.
 //! - `upgrade_changes` proves that no computed change is lost or doubled meanwhile.
+//! - `ways_back` proves the recoveries and the held upgrade, with the commands of the manual.
 //! - `slow_queries` proves that slow queries are logged with their plans and requests.
 //! - `traces` proves that an OpenTelemetry collector gets the spans of requests.
 //! - `document_limits` proves that connections carry every document that can be stored.
@@ -96,3 +97,4 @@ mod unopened;
 mod upgrade;
 mod upgrade_changes;
 mod waiting;
+mod ways_back;

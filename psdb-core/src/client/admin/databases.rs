@@ -379,6 +379,27 @@ impl Client {
         self.order(MasterRequest::RemoveMaster { name: name.to_owned() }).await
     }
 
+    /// Closes the way back from an upgrade that masters hold with `--hold-upgrade`. Returns when
+    /// the masters have the features of this release. If they have them, nothing changes.
+    ///
+    /// # Errors
+    ///
+    /// [`crate::Error::NotReady`] while a node has an older release or does not answer; the way
+    /// back then stays open. [`crate::Error::Unavailable`].
+    pub async fn finish_upgrade(&self) -> Result<()> {
+        match self.order(MasterRequest::FinishUpgrade).await {
+            // Only a leader of an older release cannot read the request.
+            Err(Error::InvalidRequest { .. }) if self.scope.check_alone("").is_ok() => {
+                Err(Error::NotReady {
+                    what: "finishing the upgrade".into(),
+                    reason: "the leading master is of an older release; upgrade all nodes first"
+                        .into(),
+                })
+            }
+            finished => finished,
+        }
+    }
+
     async fn order(&self, request: MasterRequest) -> Result<()> {
         self.scope.check_alone("changing the cluster")?;
         let deadline = self.router.deadline(self.timeout);

@@ -193,6 +193,8 @@ impl RouterCore {
 }
 
 pub(crate) fn not_ready(feature: Feature) -> Error {
-    let reason = "it needs release 0.1.2 on all nodes; 'status' shows their releases".into();
+    let reason = "it needs release 0.1.2 on all nodes; 'status' shows their releases, and whether \
+                  the upgrade is held"
+        .into();
     Error::NotReady { what: feature.what().into(), reason }
 }

@@ -32,6 +32,7 @@
 
 pub(super) mod peer_records;
 
+use std::collections::BTreeSet;
 use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
@@ -88,7 +89,7 @@ pub(super) struct Admission {
     start: u64,
     peer_records: PeerRecords,
     progress: Mutex<Progress, rank::Introduction>,
-    /// Set when the peer records could not be written.
+    /// Set when the peer records could not be written, or when this master was replaced.
     failure: watch::Sender<Option<Error>>,
 }
 
@@ -136,7 +137,10 @@ impl Admission {
             Stage::New
         };
 
+        // The settings may still name removed masters. They have no say any more.
+        let removed = peer_records.removed();
         let others = options.masters.iter().filter(|(name, _)| **name != options.name);
+        let others = others.filter(|(name, _)| !removed.contains(&NodeId::from_name(name)));
         let configured_peers = others.map(|(_, address)| address.clone()).collect();
 
         let reached = reached.unwrap_or(LogIndex(0));
@@ -184,8 +188,18 @@ impl Admission {
         frame::encode(&reply)
     }
 
-    /// Waits until a write of the peer records fails, and returns the error. The state of the disk
-    /// is then unknown, so this master has to stop.
+    /// The numbers of the masters that were removed.
+    pub(super) fn removed(&self) -> BTreeSet<NodeId> {
+        self.peer_records.removed()
+    }
+
+    /// Ends this master, because it must not be one any more.
+    pub(super) fn withdraw(&self, reason: Error) {
+        self.failure.send_replace(Some(reason));
+    }
+
+    /// Waits until this master has to stop, and returns why: it has withdrawn, or a write of the
+    /// peer records has failed, so that the state of the disk is unknown.
     pub(super) async fn failed(&self) -> Error {
         let mut failure = self.failure.subscribe();
         match failure.wait_for(Option::is_some).await.map(|error| error.clone()) {

@@ -12,7 +12,7 @@
 //! A group can get a new replica on any worker at any time. So it is not enough that its present
 //! members understand a level. A node may return to its earlier release until the masters raise
 //! their group. After that the earlier release cannot read the frames, and refuses to start
-//! ([`frame::GROUP_VERSION`]).
+//! ([`frame::GROUP_VERSION`]). A master that *holds* the upgrade does not agree to step 2.
 //!
 //! | level | rules |
 //! |---|---|
@@ -27,7 +27,7 @@
 //! **See also:** `types::feature`, which names what each level brings.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU32, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 
 use bytes::Bytes;
 use serde::de::DeserializeOwned;
@@ -43,28 +43,47 @@ pub(crate) const NEWEST: u32 = 4;
 /// The highest level to which the groups of one node may be raised. Without masters this is the
 /// newest level.
 #[derive(Clone, Debug)]
-pub(crate) struct Permitted(Arc<AtomicU32>);
+pub(crate) struct Permitted {
+    level: Arc<AtomicU32>,
+    /// Whether the operator keeps the groups at their present levels.
+    is_held: Arc<AtomicBool>,
+}
 
 impl Default for Permitted {
     fn default() -> Permitted {
-        Permitted(Arc::new(AtomicU32::new(NEWEST)))
+        Permitted { level: Arc::new(AtomicU32::new(NEWEST)), is_held: Arc::default() }
     }
 }
 
 impl Permitted {
     /// Permits no level above 0 until [`Permitted::allow`] is called.
     pub(crate) fn revoke(&self) {
-        self.0.store(0, Ordering::Relaxed);
+        self.level.store(0, Ordering::Relaxed);
     }
 
     /// Permits `level`: all nodes of the cluster understand it.
     pub(crate) fn allow(&self, level: u32) {
-        self.0.fetch_max(level, Ordering::Relaxed);
+        self.level.fetch_max(level, Ordering::Relaxed);
+    }
+
+    /// Begins or ends a hold, in which this node neither raises a group nor agrees to that.
+    pub(crate) fn hold(&self, is_held: bool) {
+        self.is_held.store(is_held, Ordering::Relaxed);
+    }
+
+    /// Returns whether this node holds its groups at their levels.
+    pub(crate) fn is_held(&self) -> bool {
+        self.is_held.load(Ordering::Relaxed)
     }
 
     /// Returns the highest level that is permitted and that this build understands.
     pub(crate) fn get(&self) -> u32 {
-        self.0.load(Ordering::Relaxed).min(NEWEST)
+        if self.is_held() { 0 } else { self.level.load(Ordering::Relaxed).min(NEWEST) }
+    }
+
+    /// Returns the highest level to which this node agrees for a group that has `present`.
+    pub(crate) fn accepted(&self, present: u32) -> u32 {
+        if self.is_held() { present } else { NEWEST }
     }
 }
 

@@ -26,13 +26,15 @@
 //! to admit it.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::path::Path;
 
 use serde::{Deserialize, Serialize};
 
+use crate::env::Env;
 use crate::env::lock::{Mutex, rank};
 use crate::protocol::{Introduction, Stage};
 use crate::sorted::{SortedMap, SortedSet};
-use crate::storage::Directory;
+use crate::storage::{Directory, read_note, write_note};
 use crate::types::{Address, Error, LogIndex, NodeId, Result};
 
 /// The file of the records, in the data directory.
@@ -101,6 +103,11 @@ impl PeerRecords {
         known.chain(records.voters.values().cloned()).collect()
     }
 
+    /// The numbers of the names that were removed from the group.
+    pub(crate) fn removed(&self) -> BTreeSet<NodeId> {
+        self.records.lock().removed.clone()
+    }
+
     /// The names of the masters, by their numbers.
     pub(crate) fn names(&self) -> SortedMap<NodeId, String> {
         let records = self.records.lock();
@@ -148,9 +155,7 @@ impl PeerRecords {
         removed: &BTreeSet<NodeId>,
     ) -> Result<()> {
         self.change(|records| {
-            records.voters.clone_from(voters);
-            records.removed.clone_from(removed);
-            records.peers.retain(|name, _| !removed.contains(&NodeId::from_name(name)));
+            records.follow(voters, removed);
             Ok(())
         })
         .await
@@ -168,6 +173,36 @@ impl PeerRecords {
         }
         Ok(())
     }
+}
+
+impl StoredRecords {
+    fn follow(&mut self, voters: &BTreeMap<NodeId, Address>, removed: &BTreeSet<NodeId>) {
+        self.voters.clone_from(voters);
+        self.removed.extend(removed);
+        self.peers.retain(|name, _| !self.removed.contains(&NodeId::from_name(name)));
+    }
+}
+
+/// Notes in the directory of the stopped master `own` that all other masters are removed: the
+/// `members` of its log, and those that it has met.
+pub(crate) fn remove_all_others(
+    (env, path): (&Env, &Path),
+    own: NodeId,
+    members: &BTreeMap<NodeId, Address>,
+) -> Result<()> {
+    let mut records: StoredRecords = read_note(env, path, FILE_NAME)?.unwrap_or_default();
+    let met = records.peers.keys().map(|name| NodeId::from_name(name));
+    let known = members.keys().chain(records.voters.keys()).copied().chain(met);
+    let others = known.filter(|node| *node != own).collect();
+    let mut voters = members.clone();
+    voters.retain(|node, _| *node == own);
+    if members.len() == 1 && records.voters == voters {
+        // It is done. A master that it has met since then waits to be added.
+        return Ok(());
+    }
+    records.follow(&voters, &others);
+    records.awaited.clear();
+    write_note(env, path, FILE_NAME, &records)
 }
 
 /// Checks by the records whether a master that introduces itself may be one.

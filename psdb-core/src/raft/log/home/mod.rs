@@ -161,6 +161,12 @@ impl LogHome {
         self.replicas.lock().iter().map(|(group, known)| (*group, known.number)).gather()
     }
 
+    /// Keeps the groups of this node at their levels, so that the earlier release can still open
+    /// them. Call it before a master starts.
+    pub fn hold_upgrade(&self) {
+        self.permitted.hold(true);
+    }
+
     /// Returns the groups that have a page file here.
     pub(crate) async fn groups_with_files(&self) -> Result<Vec<GroupId>> {
         let dir = self.groups.clone();

@@ -1,0 +1,137 @@
+//! Brings the metadata of a surviving master up to what the workers have.
+//!
+//! The survivor may have missed changes, and its last entries may never have been committed. The
+//! shards know better in both cases:
+//!
+//! | the metadata have | the shards have | result |
+//! |---|---|---|
+//! | a database, in any state | it is on all its shards | it is ready, with the shards' indexes |
+//! | a database | one of its shards lacks it | it was deleted or never complete, and is deleted |
+//! | nothing | a database | it gets the name `recovered-ID` |
+//!
+//! Invariants:
+//! 1. No database loses documents unless a shard shows that its deletion had begun.
+//! 2. All counters continue in the range of the new generation, and fencing tokens above all that
+//!    the lost masters can have granted.
+//!
+//! **See also:** `master::recovery`, which asks the workers.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use serde::{Deserialize, Serialize};
+
+use super::shards::check_complete;
+use super::{DatabaseRecord, IndexNews, Metadata, Registration, Response, WorkerRecord};
+use crate::protocol::{DatabaseInfo, DatabaseState, IndexDefinition, TokenMark, WorkerStatus};
+use crate::sharding::{Placement, RingSpec, ShardMap};
+use crate::types::{DatabaseId, Epoch, Generation, NodeId, Result, ShardId, Timestamp};
+
+/// What a surviving master has learned from the workers.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct Resumption {
+    pub(crate) generation: Generation,
+    /// The masters that are lost.
+    pub(crate) lost: BTreeSet<NodeId>,
+    /// The workers that have answered.
+    pub(crate) workers: Vec<Registration>,
+    /// Where the replicas are. Each is on a worker of the metadata or of `workers`.
+    pub(crate) placements: BTreeMap<ShardId, Placement>,
+    pub(crate) databases: BTreeMap<DatabaseId, FoundDatabase>,
+}
+
+/// A database, as the shards have it.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub(crate) struct FoundDatabase {
+    pub(crate) shards: Vec<ShardId>,
+    /// The newest definitions, and their version.
+    pub(crate) definitions: (u64, Vec<IndexDefinition>),
+}
+
+impl Metadata {
+    /// The generation in which the map was made.
+    pub(crate) fn generation(&self) -> Generation {
+        Generation::of(self.map.epoch.0)
+    }
+
+    pub(super) fn resume(&mut self, time: Timestamp, found: Resumption) -> Result<Response> {
+        let Resumption { generation, lost, workers, placements, databases } = found;
+        if generation <= self.generation() {
+            return Ok(Response::Done);
+        }
+        check_complete(&placements, self.founded()?)?;
+
+        let first = generation.first();
+        self.last_database = first;
+        self.last_token = first;
+        self.locks.last_token = TokenMark { token: self.locks.last_token, time }.floor(time);
+        if self.access.version > 0 {
+            Arc::make_mut(&mut self.access).version = first;
+        }
+        self.retired_masters.extend(lost);
+
+        // Workers report the first epoch until they have a map.
+        self.map = Arc::new(ShardMap { epoch: Epoch(first + 1), shards: placements });
+        for Registration { name, address, directory, incarnation, start, traits } in workers {
+            let node = NodeId::from_name(&name);
+            let record = WorkerRecord {
+                name,
+                node,
+                address,
+                directory,
+                incarnation,
+                start,
+                traits,
+                draining: self.worker(node).is_some_and(|known| known.draining),
+                status: WorkerStatus::Alive,
+                since: time,
+                loads: BTreeMap::new(),
+            };
+            self.workers.insert(node, Arc::new(record));
+        }
+
+        self.resume_databases(time, first, databases);
+        Ok(Response::Done)
+    }
+
+    fn resume_databases(
+        &mut self,
+        time: Timestamp,
+        version: u64,
+        mut found: BTreeMap<DatabaseId, FoundDatabase>,
+    ) {
+        let index_news = IndexNews { version, pending: Some(version) };
+        let known: Vec<_> = self.databases.iter().map(|(_, record)| record.clone()).collect();
+        for record in known {
+            let mut record = DatabaseRecord { pending_clear: None, ..(*record).clone() };
+            let found = found.remove(&record.info.id).unwrap_or_default();
+            if record.info.shards.iter().all(|shard| found.shards.contains(shard)) {
+                record.info.state = DatabaseState::Ready;
+                record.info.indexes = found.definitions.1;
+                record.index_news = index_news;
+            } else {
+                record.info.state = DatabaseState::Deleting;
+            }
+            self.put(record);
+        }
+
+        for (id, FoundDatabase { shards, definitions: (_, indexes) }) in found {
+            let mut name = format!("recovered-{id}");
+            while self.names.get(name.as_str()).is_some() {
+                name.push('_');
+            }
+            self.names.insert(name.as_str().into(), id);
+            let (state, ring) = (DatabaseState::Ready, RingSpec::default());
+            let info =
+                DatabaseInfo { name, id, state, shards, ring, indexes, deny_full_scan: false };
+            let (pending_clear, last_clear) = (None, None);
+            self.put(DatabaseRecord {
+                info,
+                created_at: time,
+                pending_clear,
+                last_clear,
+                index_news,
+            });
+        }
+    }
+}

@@ -1,0 +1,47 @@
+//! Sets the password that `psdb-server reset-password` has left in the directory of this master.
+//!
+//! It is an ordinary change of users, sent with the node's own rights. So all masters apply it, and
+//! no request exists with which a client could do the same.
+//!
+//! Invariants:
+//! 1. The file is removed before the change is sent. So no later start undoes a later password.
+//! 2. The audit log has a line before the change is sent, and one with its result.
+
+use std::time::Duration;
+
+use psdb::master::PasswordReset;
+use psdb::protocol::AccessChange;
+use psdb::storage::Directory;
+use psdb::{Client, Error};
+
+use super::AuditMode;
+use super::audit::{self, Record};
+
+/// The pause between two attempts to reach the masters.
+const PAUSE: Duration = Duration::from_millis(200);
+
+/// Sets the password that waits in `directory`, if there is one.
+pub(crate) async fn apply_password_reset(directory: Directory, client: Client) {
+    if let Err(error) = apply(&directory, &client).await {
+        tracing::error!(%error, "the password may not be reset; repeat reset-password");
+    }
+}
+
+async fn apply(directory: &Directory, client: &Client) -> Result<(), Error> {
+    let Some(PasswordReset { user, password }) = PasswordReset::waiting_in(directory).await? else {
+        return Ok(());
+    };
+    while client.masters().await.is_err() {
+        tokio::time::sleep(PAUSE).await;
+    }
+    PasswordReset::remove_from(directory).await?;
+
+    let master = directory.identity().node;
+    let action = format!("ResetPassword of user '{user}' from the disk of master '{master}'");
+    let record = Record { mode: AuditMode::Admin, action, ..Record::default() };
+    audit::write(AuditMode::Admin, &record, None, "BEGUN");
+    let changed = client.change_access(AccessChange::SetPassword { name: user, password }).await;
+    let result = changed.as_ref().map_or_else(|error| error.code().as_str(), |()| "OK");
+    audit::write(AuditMode::Admin, &record, None, result);
+    changed
+}

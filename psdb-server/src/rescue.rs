@@ -1,0 +1,146 @@
+//! `recover` and `reset-password`: the ways back that need the directory of a stopped master.
+//!
+//! Each prints what it will do and what may be lost, and acts only after a confirmation.
+//!
+//! **See also:** `psdb::master::StoppedMaster`, which changes the directory.
+
+use std::io::{IsTerminal as _, Write as _};
+use std::path::PathBuf;
+
+use clap::Args;
+use psdb::access::hash_password;
+use psdb::env::Env;
+use psdb::master::{PasswordReset, StoppedMaster};
+use psdb::protocol::Need;
+
+use crate::exit::Failure;
+use crate::init;
+
+/// How many names of a list are shown.
+const NAMES_SHOWN: usize = 20;
+
+#[derive(Debug, Args)]
+pub(crate) struct RecoverArguments {
+    /// The data directory of the surviving master.
+    #[arg(long, value_name = "DIR")]
+    data_dir: PathBuf,
+    /// Replaces recovery N, whose masters are lost too. The master names N if it is needed.
+    #[arg(long, value_name = "N", default_value_t = 0, hide_default_value = true)]
+    after: u32,
+    /// Acts without asking.
+    #[arg(long)]
+    yes: bool,
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct ResetArguments {
+    /// The data directory of one of the masters.
+    #[arg(long, value_name = "DIR")]
+    data_dir: PathBuf,
+    /// The user whose password is lost.
+    #[arg(long, value_name = "NAME")]
+    user: String,
+    /// Reads the new password from the first line of FILE. Without this option it is in
+    /// PSDB_PASSWORD, or it is asked for.
+    #[arg(long, value_name = "FILE")]
+    #[allow(clippy::doc_markdown)]
+    password_file: Option<PathBuf>,
+    /// Acts without asking.
+    #[arg(long)]
+    yes: bool,
+}
+
+/// Makes a stopped master the only one of its cluster.
+pub(crate) fn recover(arguments: &RecoverArguments) -> Result<(), Failure> {
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
+    let runtime = runtime.map_err(|error| Failure::io(format!("could not start: {error}")))?;
+    let _inside = runtime.enter();
+    let master = StoppedMaster::open(&Env::real(), &arguments.data_dir)?;
+    let name = master.name().to_owned();
+    if master.is_recovered(arguments.after) {
+        // The last run may have been interrupted before its last step.
+        runtime.block_on(master.recover(arguments.after))?;
+        println!("Master '{name}' is recovered already. Start it.");
+        return Ok(());
+    }
+
+    let metadata = master.metadata();
+    let rules = metadata.access();
+    let others = listed(master.others().iter().map(psdb::Address::as_str));
+    let databases = listed(metadata.databases().map(|record| record.info.name.as_str()));
+    let workers = listed(metadata.workers().map(|worker| worker.name.as_str()));
+    let users = listed(rules.users.keys().map(String::as_str));
+    let required = if rules.is_required { "required" } else { "NOT required" };
+    let time = master.last_change();
+    println!(
+        "Master '{name}' becomes the only master. These are removed permanently: {others}
+Its last change is of {time}. It knows:
+  databases  {databases}
+  workers    {workers}
+  users      {users} ({required})
+Documents, indexes and the places of replicas are kept. Later changes of these may be lost:
+  - users, passwords, rights and tokens: those that were revoked are valid again
+  - locks: a holder may lose its lock; new fencing tokens are higher than all earlier ones
+  - names of databases: a database that this master does not know is called recovered-ID
+  - drains of workers, and deny_full_scan
+All nodes need this release afterwards. Recover only one master."
+    );
+    confirm(arguments.yes)?;
+
+    runtime.block_on(master.recover(arguments.after))?;
+    println!("Master '{name}' is the only master now. Start it, and then add masters.");
+    Ok(())
+}
+
+/// Leaves a new password in the directory of a stopped master.
+pub(crate) fn reset_password(arguments: &ResetArguments) -> Result<(), Failure> {
+    let master = StoppedMaster::open(&Env::real(), &arguments.data_dir)?;
+    let (name, user) = (master.name(), &arguments.user);
+    let rules = master.metadata().access();
+    if !rules.users.contains_key(user) {
+        let all = rules.users.keys().map(String::as_str);
+        let known = listed(all.filter(|user| rules.allows(user, Need::Cluster)));
+        return Err(Failure::usage(format!(
+            "master '{name}' knows no user '{user}'; these have the right 'cluster': {known}"
+        )));
+    }
+
+    let tokens = rules.tokens.values().filter(|token| token.user == *user);
+    let tokens = listed(tokens.map(|token| token.name.as_str()));
+    println!(
+        "User '{user}' gets a new password at the next start of master '{name}'.
+Its old password is lost, and its logins end. Its rights stay, and so do its tokens: {tokens}"
+    );
+    confirm(arguments.yes)?;
+
+    let password = init::password(arguments.password_file.as_deref(), user)?;
+    let password = hash_password(&password.0).map_err(|error| Failure::usage(error.to_string()))?;
+    master.reset_password(&PasswordReset { user: user.clone(), password })?;
+    println!(
+        "Start master '{name}' now. It sets the password when a majority of the masters runs."
+    );
+    Ok(())
+}
+
+fn confirm(yes: bool) -> Result<(), Failure> {
+    let mut answer = String::new();
+    if !yes && std::io::stdin().is_terminal() {
+        print!("Continue? [y/N] ");
+        let asked =
+            std::io::stdout().flush().and_then(|()| std::io::stdin().read_line(&mut answer));
+        asked.map_err(|error| Failure::io(format!("could not ask: {error}")))?;
+    }
+    if yes || ["y", "yes"].contains(&answer.trim()) {
+        return Ok(());
+    }
+    Err(Failure::usage("nothing was changed; --yes confirms it"))
+}
+
+fn listed<'a>(names: impl Iterator<Item = &'a str>) -> String {
+    let names: Vec<&str> = names.collect();
+    match names.len() {
+        0 => "none".to_owned(),
+        1..=NAMES_SHOWN => names.join(", "),
+        all => format!("{} and {} more", names[..NAMES_SHOWN].join(", "), all - NAMES_SHOWN),
+    }
+}

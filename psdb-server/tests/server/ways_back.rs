@@ -1,0 +1,232 @@
+//! Proves each way back with the commands of the manual: from one surviving master, from a lost
+//! password, and from an upgrade that is held. Only the addresses in the commands are replaced.
+
+use std::collections::VecDeque;
+use std::path::{Path, PathBuf};
+use std::process::{Command, Output};
+
+use psdb::Client;
+use psdb::protocol::{AccessChange, ProblemKind};
+use serde_json::json;
+
+use super::support::deadline::eventually;
+use super::support::processes::{BINARY, Process, Processes, READY_TIMEOUT, free_ports};
+use super::support::released::Released;
+use super::support::users::{PASSWORD, create_user};
+
+/// The commands of a section of the manual, and the place where they run.
+struct Manual {
+    text: String,
+    commands: VecDeque<String>,
+    /// The lines that set variables.
+    exports: Vec<String>,
+    directory: PathBuf,
+}
+
+impl Manual {
+    fn section(page: &str, heading: &str, cluster: &Processes) -> Manual {
+        let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs").join(page);
+        let page = std::fs::read_to_string(path).expect("the page exists");
+        let (_, rest) = page.split_once(&format!("\n## {heading}\n")).expect("it has the section");
+        let mut text = rest.split("\n#").next().unwrap_or(rest).replace("\\\n", "");
+        text = text.replace("10.0.1.1:50050", &cluster.clients["m1"]);
+        text = text.replace("10.0.1.1:50060", &cluster.peers["m1"]);
+        let others = ["10.0.1.4:50050", "10.0.1.4:50060", "10.0.1.5:50050", "10.0.1.5:50060"];
+        for (address, port) in others.into_iter().zip(free_ports(4)) {
+            text = text.replace(address, &format!("127.0.0.1:{port}"));
+        }
+        assert!(!text.contains("10.0."), "an address is not on loopback: {text}");
+
+        let blocks = text.split("```").skip(1).step_by(2);
+        let lines = blocks.flat_map(|block| block.lines().skip(1)).map(str::to_owned);
+        let (mut exports, commands): (Vec<_>, Vec<_>) =
+            lines.partition(|line| line.starts_with("export "));
+        let programs = Path::new(BINARY).parent().expect("it is in a directory").display();
+        exports.push(format!("export PATH='{programs}':$PATH"));
+        let directory = cluster.directory().to_owned();
+        Manual { text, commands: commands.into(), exports, directory }
+    }
+
+    fn next(&mut self) -> String {
+        self.commands.pop_front().expect("the manual has another command")
+    }
+
+    fn script(&self, command: &str) -> String {
+        format!("cd '{}'; {}; exec {command}", self.directory.display(), self.exports.join("; "))
+    }
+
+    fn run(&self, command: &str) -> Output {
+        Command::new("sh").args(["-c", &self.script(command)]).output().expect("it runs")
+    }
+
+    /// Runs a command that has to succeed, and returns all that it prints.
+    fn done(&self, command: &str) -> String {
+        let output = self.run(command);
+        let printed =
+            String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
+        assert!(output.status.success(), "{command}: {printed}");
+        printed
+    }
+
+    async fn start(&self, command: &str) -> Process {
+        let words = vec!["sh".into(), "-c".into(), self.script(command)];
+        let mut process = Process::new(words, self.directory.join("new.err"));
+        process.start().await;
+        process
+    }
+}
+
+/// Waits until the cluster is healthy. Returns how many masters hold the upgrade.
+async fn healthy(client: &Client) -> usize {
+    eventually("the cluster is healthy", 2 * READY_TIMEOUT, || async {
+        let status = client.status().await.map_err(|error| error.to_string())?;
+        let held = status.warnings.iter().filter(|it| it.kind() == ProblemKind::UpgradeHeld);
+        if status.is_healthy() { Ok(held.count()) } else { Err(format!("{:?}", status.problems)) }
+    })
+    .await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_cluster_continues_from_one_master() {
+    let mut cluster = Processes::start(3, 3, 2).await;
+    let client = cluster.serving(&["m1"], |client| client.create_database("notes")).await;
+    client.database("notes").insert_one(&json!({"_id": "a"})).await.expect("inserts");
+    let token = client.lock("door").acquire().await.expect("is free").token();
+    healthy(&client).await;
+    for master in ["m2", "m3", "m1"] {
+        cluster.node(master).kill();
+    }
+
+    let mut manual = Manual::section("recovery.md", "Most masters are lost", &cluster);
+    let recover = manual.next();
+    let asked = manual.run(&recover.replace(" --yes", ""));
+    assert_eq!(asked.status.code(), Some(2));
+    assert!(String::from_utf8_lossy(&asked.stdout).contains("may be lost"));
+    assert!(manual.done(&recover).contains("is the only master now"));
+    assert!(manual.done(&recover).contains("recovered already"));
+    cluster.node("m1").start().await;
+    assert_eq!(manual.run(&recover).status.code(), Some(75));
+    let client = cluster.client(&["m1"]).await;
+    healthy(&client).await;
+
+    let mut added = Vec::new();
+    let mut printed = String::new();
+    while let Some(command) = manual.commands.pop_front() {
+        if command.starts_with("psdb-server") {
+            added.push(manual.start(&command).await);
+        } else {
+            printed = manual.done(&command);
+        }
+    }
+    assert!(printed.contains("healthy") && !printed.contains("unhealthy"), "{printed}");
+    assert_eq!(client.masters().await.expect("answers").len(), 3);
+    assert_eq!(client.database("notes").count_all().await.expect("counts").count, 1);
+    assert!(client.lock("gate").acquire().await.expect("is free").token() > token + 1_000);
+
+    cluster.node("m2").start().await;
+    assert_eq!(cluster.node("m2").end().await.code(), Some(78));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_password_is_reset_once_through_a_disk() {
+    let mut cluster = Processes::start(3, 1, 1).await;
+    let client = cluster.serving(&["m1"], |client| client.create_database("notes")).await;
+    create_user(&client, "admin", "cluster").await;
+    client.change_access(AccessChange::Require(true)).await.expect("there is an administrator");
+    std::fs::write(cluster.directory().join("new-password"), "another horse\n").expect("writes");
+    std::fs::write(cluster.directory().join("old-password"), PASSWORD).expect("writes");
+
+    let mut manual = Manual::section("recovery.md", "A password is lost", &cluster);
+    let (reset, login) = (manual.next(), manual.next());
+    assert_eq!(manual.run(&reset).status.code(), Some(75));
+    cluster.node("m1").stop("-TERM").await;
+    let unknown = manual.run(&reset.replace("admin", "root"));
+    assert!(String::from_utf8_lossy(&unknown.stderr).contains("'cluster': admin"));
+    manual.done(&reset);
+    manual.done(&reset);
+    cluster.node("m1").start().await;
+
+    let master = &cluster.nodes["m1"];
+    eventually("the reset is audited", READY_TIMEOUT, || async {
+        let log = master.errors();
+        let is_done = log.lines().any(|line| line.contains("ResetPassword") && line.contains("OK"));
+        if is_done { Ok(()) } else { Err(log) }
+    })
+    .await;
+    assert!(manual.done(&login).contains("admin"));
+    manual.done(&login.replace(&cluster.clients["m1"], &cluster.clients["m3"]));
+    assert!(!manual.run(&login.replace("new-password", "old-password")).status.success());
+    assert!(!cluster.directory().join("m1/password-reset").exists());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_held_upgrade_goes_back_until_it_is_finished() {
+    const HOLD: &str = "--hold-upgrade";
+    let released = match Released::unpack("16d7c18") {
+        Ok(released) => released,
+        Err(reason) => return println!("SKIPPED the held upgrade: {reason}"),
+    };
+    let mut cluster = Processes::describe(3, 1, 1);
+    for node in cluster.nodes.values_mut() {
+        node.replace_program(&released.server);
+    }
+    cluster.start_all().await;
+    let client = cluster.serving(&["m1", "m2"], |client| client.create_database("notes")).await;
+    create_user(&client, "ada", "read").await;
+    let mut manual = Manual::section("upgrade.md", "Keep the way back open", &cluster);
+    assert!(manual.text.contains(HOLD));
+    manual.exports.push(format!("export PSDB_MASTERS={}", cluster.clients["m1"]));
+    let (status, finish) = (manual.next(), manual.next());
+
+    let mut replace = async |name: &str, program: &str| {
+        let node = cluster.node(name);
+        assert_eq!(node.stop("-TERM").await.code(), Some(0), "{}", node.errors());
+        node.replace_program(program);
+        // One master that holds is enough, whether it leads or not.
+        match (name, program == BINARY) {
+            ("m2", true) => node.add_flags(&[HOLD]),
+            ("m2", false) => node.remove_arguments(&[HOLD]),
+            _ => {}
+        }
+        node.start().await;
+        healthy(&client).await;
+    };
+    for name in ["m2", "m1", "m3", "w1"] {
+        replace(name, BINARY).await;
+    }
+    eventually("status shows the hold", READY_TIMEOUT, || async {
+        if healthy(&client).await == 1 { Ok(()) } else { Err("it does not") }
+    })
+    .await;
+    assert!(manual.done(&status).contains("it holds the upgrade open"));
+
+    // New nodes write all kinds of entries, and old ones read them.
+    let more = client.create_database("more").await.expect("creates");
+    more.insert_one(&json!({"_id": "a", "n": 1})).await.expect("inserts");
+    more.create_index("n").await.expect("creates");
+    more.update_one(&"a".into(), &json!({"n": 2})).await.expect("updates");
+    client.lock("door").acquire().await.expect("is free");
+    create_user(&client, "eve", "read").await;
+    let waits = more.set_rule("any", "lambda d: True").await.expect_err("it is a new feature");
+    assert!(matches!(waits, psdb::Error::NotReady { .. }), "{waits}");
+    for name in ["w1", "m3"] {
+        replace(name, &released.server).await;
+        assert!(!manual.run(&finish).status.success());
+        assert_eq!(more.count("lambda d: d['n'] == 2").await.expect("counts").count, 1);
+        replace(name, BINARY).await;
+    }
+
+    eventually("the upgrade is finished", READY_TIMEOUT, || async {
+        let output = manual.run(&finish);
+        if output.status.success() { Ok(()) } else { Err(output) }
+    })
+    .await;
+    eventually("new features work", READY_TIMEOUT, || async {
+        more.set_rule("any", "lambda d: True").await
+    })
+    .await;
+    let master = cluster.node("m1");
+    master.stop("-TERM").await;
+    master.replace_program(&released.server);
+    assert!(matches!(master.run().status.code(), Some(74 | 78)));
+}
