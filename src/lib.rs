@@ -49,6 +49,8 @@ pub mod duration;
 pub mod files;
 pub mod operations;
 pub mod proto;
+#[cfg_attr(not(psdb_internals), doc(hidden))]
+pub mod relative_to;
 #[cfg(unix)]
 mod shared;
 #[cfg_attr(not(psdb_internals), doc(hidden))]

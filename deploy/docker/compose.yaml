@@ -5,7 +5,8 @@
 # by its name, so they run inside of the network, as above.
 x-node: &node
   image: psdb
-  build: { context: ../.., dockerfile: deploy/docker/Dockerfile }
+  # Only master-1 builds the image: several builds of one name would conflict.
+  pull_policy: never
   restart: on-failure
   stop_grace_period: 10s
   ulimits: { nofile: 65536 }
@@ -26,6 +27,7 @@ x-worker: &worker
 services:
   master-1:
     <<: *node
+    build: { context: ../.., dockerfile: deploy/docker/Dockerfile }
     command: [master]
     environment: { <<: *master, PSDB_NODE_ID: m1, PSDB_ADVERTISE: "master-1:50050", PSDB_PEER_ADVERTISE: "master-1:50060" }
     volumes: ["master-1:/var/lib/psdb"]

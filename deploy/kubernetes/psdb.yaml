@@ -1,21 +1,28 @@
-# Three masters and three workers. Build the image first (deploy/docker/Dockerfile), then:
-#   kubectl apply -f deploy/kubernetes/psdb.yaml
-#   kubectl exec psdb-worker-0 -- psdb --masters localhost:50050 status
+# Three masters and three workers, with TLS and users. docs/kubernetes.md has all steps:
+#   psdb-server init cluster --kubernetes NAMESPACE     (then create the secrets that it names)
+#   kubectl -n NAMESPACE apply -f deploy/kubernetes/psdb.yaml
+#   kubectl -n NAMESPACE scale statefulset psdb-worker --replicas 5
 #
-# To use fewer workers, set `workers` in the ConfigMap first, and wait a minute until the pods have
-# it. Then scale the StatefulSet: a worker that is not wanted any more moves its data to the others
-# before it stops. A worker that only restarts keeps its data.
+# A worker that stops reads the size of its set, to tell a restart from a scale-down. Its account
+# may do nothing else.
 apiVersion: v1
-kind: ConfigMap
-metadata: { name: psdb, labels: { app: psdb } }
-data:
-  workers: "3"
-  stop: |
-    #!/bin/sh
-    # Runs before a worker stops.
-    number=${HOSTNAME##*-}
-    [ "$number" -lt "$(cat /etc/psdb/workers)" ] && exit 0
-    psdb --masters localhost:50050 worker drain "$HOSTNAME"
+kind: ServiceAccount
+metadata: { name: psdb-worker, labels: { app: psdb } }
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: Role
+metadata: { name: psdb-worker, labels: { app: psdb } }
+rules:
+  - apiGroups: [apps]
+    resources: [statefulsets/scale]
+    resourceNames: [psdb-worker]
+    verbs: [get]
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: RoleBinding
+metadata: { name: psdb-worker, labels: { app: psdb } }
+roleRef: { apiGroup: rbac.authorization.k8s.io, kind: Role, name: psdb-worker }
+subjects: [{ kind: ServiceAccount, name: psdb-worker }]
 ---
 apiVersion: v1
 kind: Service
@@ -65,11 +72,24 @@ spec:
   replicas: 3
   # At the first start all masters have to run.
   podManagementPolicy: Parallel
+  # A node that has restarted catches up before the next one stops.
+  minReadySeconds: 10
   selector: { matchLabels: { app: psdb, role: master } }
   template:
     metadata: { labels: { app: psdb, role: master } }
     spec:
-      securityContext: { runAsNonRoot: true, runAsUser: 999, fsGroup: 999 }
+      automountServiceAccountToken: false
+      # Two masters on one machine would be lost together, and with them the majority.
+      affinity:
+        podAntiAffinity:
+          requiredDuringSchedulingIgnoredDuringExecution:
+            - topologyKey: kubernetes.io/hostname
+              labelSelector: { matchLabels: { app: psdb, role: master } }
+      securityContext:
+        runAsNonRoot: true
+        runAsUser: 999
+        fsGroup: 999
+        seccompProfile: { type: RuntimeDefault }
       containers:
         - name: psdb
           image: psdb
@@ -78,22 +98,47 @@ spec:
           env:
             - name: PSDB_NODE_ID
               valueFrom: { fieldRef: { fieldPath: metadata.name } }
+            - name: NAMESPACE
+              valueFrom: { fieldRef: { fieldPath: metadata.namespace } }
+            - { name: PSDB_CERT, value: "/etc/psdb/$(PSDB_NODE_ID).pem" }
+            - { name: PSDB_KEY, value: "/etc/psdb/$(PSDB_NODE_ID)-key.pem" }
+            - { name: PSDB_CA, value: /etc/psdb/ca.pem }
+            - { name: PSDB_USERS, value: required }
             - { name: PSDB_LISTEN, value: "0.0.0.0:50050" }
             - { name: PSDB_PEER_LISTEN, value: "0.0.0.0:50060" }
             - { name: PSDB_METRICS_LISTEN, value: "0.0.0.0:9100" }
-            - { name: PSDB_ADVERTISE, value: "$(PSDB_NODE_ID).psdb-master:50050" }
-            - { name: PSDB_PEER_ADVERTISE, value: "$(PSDB_NODE_ID).psdb-master:50060" }
+            - { name: PSDB_ADVERTISE, value: "$(PSDB_NODE_ID).psdb-master.$(NAMESPACE).svc:50050" }
+            - { name: PSDB_PEER_ADVERTISE, value: "$(PSDB_NODE_ID).psdb-master.$(NAMESPACE).svc:50060" }
+            - { name: PSDB_FIRST_USER, value: /etc/psdb/first-user }
             - name: PSDB_PEERS
-              value: "psdb-master-0=psdb-master-0.psdb-master:50060,psdb-master-1=psdb-master-1.psdb-master:50060,psdb-master-2=psdb-master-2.psdb-master:50060"
+              value: "psdb-master-0=psdb-master-0.psdb-master.$(NAMESPACE).svc:50060,psdb-master-1=psdb-master-1.psdb-master.$(NAMESPACE).svc:50060,psdb-master-2=psdb-master-2.psdb-master.$(NAMESPACE).svc:50060"
           ports:
             - { name: grpc, containerPort: 50050 }
             - { name: peers, containerPort: 50060 }
             - { name: metrics, containerPort: 9100 }
           # A node that was killed reads its log before it serves.
-          startupProbe: { grpc: { port: 50050 }, periodSeconds: 5, failureThreshold: 60 }
-          livenessProbe: { grpc: { port: 50050 }, periodSeconds: 10 }
-          readinessProbe: { grpc: { port: 50050, service: ready }, periodSeconds: 5 }
-          volumeMounts: [{ name: data, mountPath: /var/lib/psdb }]
+          startupProbe:
+            httpGet: { path: /health, port: grpc }
+            periodSeconds: 2
+            failureThreshold: 300
+            terminationGracePeriodSeconds: 10
+          livenessProbe:
+            httpGet: { path: /health, port: grpc }
+            periodSeconds: 10
+            timeoutSeconds: 5
+            terminationGracePeriodSeconds: 10
+          readinessProbe:
+            httpGet: { path: /ready, port: grpc }
+            periodSeconds: 5
+            timeoutSeconds: 5
+          securityContext:
+            allowPrivilegeEscalation: false
+            readOnlyRootFilesystem: true
+            capabilities: { drop: [ALL] }
+          volumeMounts:
+            - { name: data, mountPath: /var/lib/psdb }
+            - { name: secrets, mountPath: /etc/psdb, readOnly: true }
+      volumes: [{ name: secrets, secret: { secretName: psdb-master, defaultMode: 0440 } }]
   volumeClaimTemplates:
     - metadata: { name: data }
       spec:
@@ -107,13 +152,20 @@ spec:
   serviceName: psdb-worker
   replicas: 3
   podManagementPolicy: Parallel
+  # A node that has restarted catches up before the next one stops.
+  minReadySeconds: 10
   selector: { matchLabels: { app: psdb, role: worker } }
   template:
     metadata: { labels: { app: psdb, role: worker } }
     spec:
+      serviceAccountName: psdb-worker
       # How long a worker may take to move its data away.
       terminationGracePeriodSeconds: 3600
-      securityContext: { runAsNonRoot: true, runAsUser: 999, fsGroup: 999 }
+      securityContext:
+        runAsNonRoot: true
+        runAsUser: 999
+        fsGroup: 999
+        seccompProfile: { type: RuntimeDefault }
       affinity:
         podAntiAffinity:
           preferredDuringSchedulingIgnoredDuringExecution:
@@ -129,26 +181,48 @@ spec:
           env:
             - name: PSDB_NODE_ID
               valueFrom: { fieldRef: { fieldPath: metadata.name } }
+            - name: NAMESPACE
+              valueFrom: { fieldRef: { fieldPath: metadata.namespace } }
+            - { name: PSDB_CERT, value: "/etc/psdb/$(PSDB_NODE_ID).pem" }
+            - { name: PSDB_KEY, value: "/etc/psdb/$(PSDB_NODE_ID)-key.pem" }
+            - { name: PSDB_CA, value: /etc/psdb/ca.pem }
+            - { name: PSDB_USERS, value: required }
             - { name: PSDB_LISTEN, value: "0.0.0.0:50050" }
             - { name: PSDB_PEER_LISTEN, value: "0.0.0.0:50060" }
             - { name: PSDB_METRICS_LISTEN, value: "0.0.0.0:9100" }
-            - { name: PSDB_ADVERTISE, value: "$(PSDB_NODE_ID).psdb-worker:50050" }
-            - { name: PSDB_PEER_ADVERTISE, value: "$(PSDB_NODE_ID).psdb-worker:50060" }
+            - { name: PSDB_ADVERTISE, value: "$(PSDB_NODE_ID).psdb-worker.$(NAMESPACE).svc:50050" }
+            - { name: PSDB_PEER_ADVERTISE, value: "$(PSDB_NODE_ID).psdb-worker.$(NAMESPACE).svc:50060" }
+            - { name: PSDB_KUBERNETES_API, value: "kubernetes.default.svc:443" }
+            - { name: PSDB_SERVICE_ACCOUNT, value: /var/run/secrets/kubernetes.io/serviceaccount }
             - name: PSDB_MASTER_PEERS
-              value: "psdb-master-0.psdb-master:50060,psdb-master-1.psdb-master:50060,psdb-master-2.psdb-master:50060"
+              value: "psdb-master-0.psdb-master.$(NAMESPACE).svc:50060,psdb-master-1.psdb-master.$(NAMESPACE).svc:50060,psdb-master-2.psdb-master.$(NAMESPACE).svc:50060"
           ports:
             - { name: grpc, containerPort: 50050 }
             - { name: peers, containerPort: 50060 }
             - { name: metrics, containerPort: 9100 }
-          lifecycle: { preStop: { exec: { command: [sh, /etc/psdb/stop] } } }
-          startupProbe: { grpc: { port: 50050 }, periodSeconds: 5, failureThreshold: 60 }
-          livenessProbe: { grpc: { port: 50050 }, periodSeconds: 10 }
-          readinessProbe: { grpc: { port: 50050, service: ready }, periodSeconds: 5 }
+          startupProbe:
+            httpGet: { path: /health, port: grpc }
+            periodSeconds: 2
+            failureThreshold: 300
+            terminationGracePeriodSeconds: 10
+          livenessProbe:
+            httpGet: { path: /health, port: grpc }
+            periodSeconds: 10
+            timeoutSeconds: 5
+            terminationGracePeriodSeconds: 10
+          readinessProbe:
+            httpGet: { path: /ready, port: grpc }
+            periodSeconds: 5
+            timeoutSeconds: 5
+          securityContext:
+            allowPrivilegeEscalation: false
+            readOnlyRootFilesystem: true
+            capabilities: { drop: [ALL] }
           resources: { requests: { cpu: "1", memory: 2Gi }, limits: { memory: 4Gi } }
           volumeMounts:
             - { name: data, mountPath: /var/lib/psdb }
-            - { name: settings, mountPath: /etc/psdb }
-      volumes: [{ name: settings, configMap: { name: psdb } }]
+            - { name: secrets, mountPath: /etc/psdb, readOnly: true }
+      volumes: [{ name: secrets, secret: { secretName: psdb-worker, defaultMode: 0440 } }]
   volumeClaimTemplates:
     - metadata: { name: data }
       spec:

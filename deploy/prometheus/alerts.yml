@@ -90,7 +90,9 @@ groups:
           summary: "{{ $labels.method }} fails with {{ $labels.code }} on {{ $labels.instance }}"
           action: "Run `psdb status`. docs/errors.md explains the code."
       - alert: PsdbCertificateExpires
-        expr: psdb_certificate_expiry_timestamp_seconds - time() < 14 * 24 * 3600
+        expr: >-
+          (psdb_certificate_expiry_timestamp_seconds - time())
+          and (psdb_certificate_renewal_timestamp_seconds < time())
         labels: { severity: warning }
         annotations:
           summary: "A certificate of {{ $labels.instance }} expires in {{ $value | humanizeDuration }}"

@@ -12,6 +12,7 @@ use crate::access::AuditMode;
 use crate::init::InitArguments;
 use crate::rescue::{RecoverArguments, ResetArguments};
 use crate::tls::certs::CertsArguments;
+use crate::tls::renew::RenewArguments;
 
 /// Runs a node of PSDB.
 #[derive(Debug, Parser)]
@@ -31,6 +32,8 @@ pub(crate) enum RoleArguments {
     Dev(NodeArguments),
     /// Prepares a new cluster with TLS and users: a directory for each node.
     Init(InitArguments),
+    /// Renews the certificates that `init` or `certs` has made, with the same hosts and keys.
+    Renew(RenewArguments),
     /// Makes an authority, and certificates of nodes and clients.
     Certs(CertsArguments),
     /// Makes a stopped master the only one, after most masters were lost permanently.
@@ -161,6 +164,12 @@ pub(crate) struct Values {
     /// The private key of the certificate, in PEM.
     #[arg(long, value_name = "FILE", env = "PSDB_KEY")]
     pub(crate) key: Option<PathBuf>,
+    /// The certificate that clients see instead of --cert, such as one of a public authority.
+    #[arg(long, value_name = "FILE", env = "PSDB_LISTEN_CERT")]
+    pub(crate) listen_cert: Option<PathBuf>,
+    /// The private key of that certificate, in PEM.
+    #[arg(long, value_name = "FILE", env = "PSDB_LISTEN_KEY")]
+    pub(crate) listen_key: Option<PathBuf>,
     /// The authority of the nodes' certificates; that of --client-ca (master, worker).
     #[arg(long, value_name = "FILE", env = "PSDB_CA")]
     pub(crate) ca: Option<PathBuf>,
@@ -186,9 +195,20 @@ pub(crate) struct Values {
     /// writes (master).
     #[arg(long, value_name = "FILE", env = "PSDB_FIRST_USER")]
     pub(crate) first_user: Option<PathBuf>,
+    /// The API server of Kubernetes. On SIGTERM the worker asks it whether its stateful set was
+    /// scaled down, and if so it moves its data away and leaves the cluster (worker).
+    #[arg(long, value_name = "HOST:PORT", env = "PSDB_KUBERNETES_API")]
+    pub(crate) kubernetes_api: Option<String>,
+    /// The directory with the pod's token, ca.crt and namespace for that server (worker).
+    #[arg(long, value_name = "DIR", env = "PSDB_SERVICE_ACCOUNT")]
+    pub(crate) service_account: Option<PathBuf>,
     /// The format of log lines.
     #[arg(long, value_enum, env = "PSDB_LOG_FORMAT")]
     pub(crate) log_format: Option<LogFormat>,
+    /// Where the relative paths of the file begin.
+    #[arg(skip)]
+    #[serde(skip_serializing)]
+    pub(crate) relative_to: Option<String>,
     /// The part of the file that is for the shell.
     #[arg(skip)]
     #[serde(skip_serializing)]
@@ -233,6 +253,10 @@ impl Values {
             slow_query: self.slow_query.or(file.slow_query),
             cert: self.cert.or(file.cert),
             key: self.key.or(file.key),
+            listen_cert: self.listen_cert.or(file.listen_cert),
+            listen_key: self.listen_key.or(file.listen_key),
+            kubernetes_api: self.kubernetes_api.or(file.kubernetes_api),
+            service_account: self.service_account.or(file.service_account),
             ca: self.ca.or(file.ca),
             client_ca: self.client_ca.or(file.client_ca),
             tls: self.tls.or(file.tls),
@@ -241,6 +265,7 @@ impl Values {
             insecure: self.insecure.or(file.insecure),
             first_user: self.first_user.or(file.first_user),
             log_format: self.log_format.or(file.log_format),
+            relative_to: None,
             client: None,
         }
     }

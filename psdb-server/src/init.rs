@@ -6,8 +6,11 @@
 //!                  also first-user
 //! DIR/client/      psdb.toml and ca.pem for the shell
 //! ```
-//! Each directory can be copied to its machine. Files are named relative to it, so the node is
-//! started there.
+//! Each directory can be copied to its machine. Its `psdb.toml` names files relative to itself, so
+//! the node can be started from anywhere.
+//!
+//! For Kubernetes there are `DIR/masters/` and `DIR/workers/` instead of the nodes' directories.
+//! Each becomes a secret, since all pods of a role mount the same files.
 //!
 //! Invariant: the nodes refuse clients without a user from their first start on, so no stranger can
 //! take a new cluster before its administrator.
@@ -24,6 +27,16 @@ use crate::tls::certs::{self, CertsArguments};
 
 /// The first port for clients, and the first one for nodes.
 const FIRST_PORTS: [u16; 2] = [50050, 50150];
+/// The directory of the authority.
+pub(crate) const AUTHORITY: &str = "authority";
+/// The certificate and the key in the directory of a node.
+const NODE_FILES: [&str; 2] = ["cert.pem", "key.pem"];
+/// The first line of each `psdb.toml`.
+const RELATIVE: &str = "relative-to = \"file\"\n";
+/// For Kubernetes: the directory of each secret, its stateful set, and how many pods get a
+/// certificate.
+const SECRETS: [(&str, &str, u32); 2] =
+    [("masters", "psdb-master", 3), ("workers", "psdb-worker", 64)];
 
 /// The nodes of the new cluster.
 #[derive(Clone, Debug, Args)]
@@ -50,6 +63,10 @@ pub(crate) struct InitArguments {
     /// The first port for clients and the first one for nodes; nodes of one host get the next ones.
     #[arg(long, value_name = "PORT,PORT", value_delimiter = ',', num_args = 1)]
     pub(crate) ports: Option<Vec<u16>>,
+    /// Writes the secrets of deploy/kubernetes/psdb.yaml for this namespace, instead of a directory
+    /// for each node.
+    #[arg(long, value_name = "NAMESPACE", conflicts_with_all = ["masters", "workers", "ports"])]
+    pub(crate) kubernetes: Option<String>,
     /// The first user, who may do everything.
     #[arg(long, value_name = "NAME", default_value = "admin")]
     pub(crate) admin: String,
@@ -81,46 +98,122 @@ pub(crate) fn make(arguments: &InitArguments) -> Result<String, Failure> {
     let password = password(arguments.password_file.as_deref(), &arguments.admin)?;
     let hash = hash_password(&password.0).map_err(|error| Failure::usage(error.to_string()))?;
 
+    let first_user = format!("{}\n{}\n", arguments.admin, hash.0);
+    let (seeds, next_steps) = match &arguments.kubernetes {
+        Some(namespace) => write_secrets(directory, namespace, &first_user)?,
+        None => write_nodes(directory, &nodes, &first_user)?,
+    };
+
+    let client = directory.join("client");
+    create(&client)?;
+    copy(&directory.join(AUTHORITY).join("ca.pem"), &client.join("ca.pem"))?;
+    let settings = format!(
+        "{RELATIVE}\n[client]\nmasters = [{}]\nca = \"ca.pem\"\nuser = \"{}\"\n",
+        quoted(seeds.into_iter()),
+        arguments.admin
+    );
+    write(&client.join("psdb.toml"), &settings)?;
+    Ok(next_steps)
+}
+
+/// The directory of `init` to which this authority belongs, if its name says so.
+pub(crate) fn cluster_of(authority: &Path) -> Option<PathBuf> {
+    let authority = authority.canonicalize().ok()?;
+    let cluster = authority.parent().filter(|_| authority.ends_with(AUTHORITY))?;
+    Some(cluster.to_owned())
+}
+
+/// The certificates and keys that `init` has written for a node beside this authority.
+pub(crate) fn files_of_node(authority: &Path, name: &str) -> Vec<[PathBuf; 2]> {
+    let Some(cluster) = cluster_of(authority) else { return Vec::new() };
+    let in_secret = |secret| certs::files_of(name).map(|file| cluster.join(secret).join(file));
+    let own = NODE_FILES.map(|file| cluster.join(name).join(file));
+    let places = SECRETS.iter().map(|(secret, ..)| in_secret(secret)).chain([own]);
+    places.filter(|files| files.iter().all(|file| file.exists())).collect()
+}
+
+/// Writes the directory of each secret. Returns the addresses for clients, and the next steps.
+fn write_secrets(
+    directory: &Path,
+    namespace: &str,
+    first_user: &str,
+) -> Result<(Vec<String>, String), Failure> {
+    let is_valid = |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit() || byte == b'-';
+    if !(1..=63).contains(&namespace.len()) || !namespace.bytes().all(is_valid) {
+        return Err(Failure::usage(format!("--kubernetes '{namespace}': 1 to 63 of a-z 0-9 -")));
+    }
+
+    let authority = directory.join(AUTHORITY);
+    let mut next_steps = "Create the secrets, and then apply the manifest:\n\n".to_owned();
+    for (secret, set, pods) in SECRETS {
+        let names: Vec<String> = (0..pods).map(|number| format!("{set}-{number}")).collect();
+        let qualified = [format!("*.{set}.{namespace}.svc"), format!("psdb.{namespace}.svc")];
+        let mut hosts: Vec<String> =
+            qualified.iter().map(|host| format!("{host}.cluster.local")).collect();
+        hosts.extend(qualified);
+        hosts.extend([format!("psdb.{namespace}"), "psdb".into(), "localhost".into()]);
+        make_certificates(&authority, names.clone(), hosts)?;
+
+        let place = directory.join(secret);
+        create_private(&place)?;
+        copy(&authority.join("ca.pem"), &place.join("ca.pem"))?;
+        for file in names.iter().flat_map(|name| certs::files_of(name)) {
+            rename(&authority.join(&file), &place.join(&file))?;
+        }
+        // Writing to a String cannot fail.
+        let _ = writeln!(
+            next_steps,
+            "  kubectl -n {namespace} create secret generic {set} --from-file={}",
+            place.display()
+        );
+    }
+    write_secret(&directory.join("masters/first-user"), first_user)?;
+    Ok((vec![format!("psdb.{namespace}.svc:50050")], next_steps))
+}
+
+fn make_certificates(
+    authority: &Path,
+    nodes: Vec<String>,
+    hosts: Vec<String>,
+) -> Result<(), Failure> {
+    let directory = authority.to_owned();
+    let arguments =
+        CertsArguments { directory, nodes, clients: Vec::new(), hosts: Some(hosts), days: 365 };
+    certs::make(&arguments).map(|_report| ())
+}
+
+/// Writes the directory of each node. Returns the addresses for clients, and the next steps.
+fn write_nodes(
+    directory: &Path,
+    nodes: &[Node],
+    first_user: &str,
+) -> Result<(Vec<String>, String), Failure> {
     let hosts = nodes.iter().filter_map(|node| Some(node.clients.rsplit_once(':')?.0));
     // A certificate has IPv6 addresses without brackets.
     let hosts = hosts.map(|host| host.trim_start_matches('[').trim_end_matches(']').to_owned());
     let mut hosts: Vec<String> = hosts.chain(["localhost".into(), "127.0.0.1".into()]).collect();
     hosts.sort();
     hosts.dedup();
-    let authority = directory.join("authority");
-    certs::make(&CertsArguments {
-        directory: authority.clone(),
-        nodes: nodes.iter().map(|node| node.name.clone()).collect(),
-        clients: Vec::new(),
-        hosts,
-        days: 365,
-    })?;
+    let authority = directory.join(AUTHORITY);
+    make_certificates(&authority, nodes.iter().map(|node| node.name.clone()).collect(), hosts)?;
 
-    for node in &nodes {
+    for node in nodes {
         let place = directory.join(&node.name);
         create_private(&place)?;
-        write(&place.join("psdb.toml"), &settings_of(node, &nodes))?;
+        write(&place.join("psdb.toml"), &settings_of(node, nodes))?;
         copy(&authority.join("ca.pem"), &place.join("ca.pem"))?;
-        copy(&authority.join(format!("{}.pem", node.name)), &place.join("cert.pem"))?;
+        let [cert, key] = certs::files_of(&node.name).map(|file| authority.join(file));
+        let [own_cert, own_key] = NODE_FILES.map(|file| place.join(file));
+        copy(&cert, &own_cert)?;
         // The key is needed only on the machine of its node.
-        let key = authority.join(format!("{}-key.pem", node.name));
-        std::fs::rename(&key, place.join("key.pem")).map_err(|error| failed(&key, &error))?;
+        rename(&key, &own_key)?;
         if node.is_master {
-            write_secret(&place.join("first-user"), &format!("{}\n{}\n", arguments.admin, hash.0))?;
+            write_secret(&place.join("first-user"), first_user)?;
         }
     }
 
-    let client = directory.join("client");
-    create(&client)?;
-    copy(&authority.join("ca.pem"), &client.join("ca.pem"))?;
     let masters = nodes.iter().filter(|node| node.is_master).map(|node| node.clients.clone());
-    let masters = quoted(masters);
-    let settings = format!(
-        "[client]\nmasters = [{masters}]\nca = \"ca.pem\"\nuser = \"{}\"\n",
-        arguments.admin
-    );
-    write(&client.join("psdb.toml"), &settings)?;
-    Ok(next_steps(directory, &nodes))
+    Ok((masters.collect(), next_steps(directory, nodes)))
 }
 
 /// Reads the names and hosts, and gives each node its ports.
@@ -137,7 +230,7 @@ fn nodes(arguments: &InitArguments) -> Result<Vec<Node>, Failure> {
         let wrong = |what: &str| Failure::usage(format!("'{text}': {what}"));
         let (name, host) = text.split_once('=').ok_or_else(|| wrong("write ID=HOST"))?;
         psdb::validate_database_name(name).map_err(|_| wrong("an ID has A-Z a-z 0-9 _ -"))?;
-        if nodes.iter().any(|node| node.name == name) || ["authority", "client"].contains(&name) {
+        if nodes.iter().any(|node| node.name == name) || [AUTHORITY, "client"].contains(&name) {
             return Err(wrong("this ID is taken"));
         }
 
@@ -171,7 +264,7 @@ fn settings_of(node: &Node, nodes: &[Node]) -> String {
     };
     let Node { name, clients, peers, .. } = node;
     format!(
-        "node-id = \"{name}\"\nlisten = \"{clients}\"\npeer-listen = \"{peers}\"\n{own}\
+        "{RELATIVE}node-id = \"{name}\"\nlisten = \"{clients}\"\npeer-listen = \"{peers}\"\n{own}\
          data-dir = \"data\"\ncert = \"cert.pem\"\nkey = \"key.pem\"\nca = \"ca.pem\"\n\
          users = \"required\"\n"
     )
@@ -183,17 +276,14 @@ fn quoted(texts: impl Iterator<Item = String>) -> String {
 
 fn next_steps(directory: &Path, nodes: &[Node]) -> String {
     let directory = directory.display();
-    let mut text = format!("{directory} has a directory for each node. Start each one there:\n\n");
+    let mut text = format!("{directory} has a directory for each node. Start them:\n\n");
     for node in nodes {
         let role = if node.is_master { "master" } else { "worker" };
         let name = &node.name;
         // Writing to a String cannot fail.
-        let _ = writeln!(
-            text,
-            "  (cd {directory}/{name} && exec psdb-server {role} --config psdb.toml) &"
-        );
+        let _ = writeln!(text, "  psdb-server {role} --config {directory}/{name}/psdb.toml &");
     }
-    let _ = write!(text, "\nThen log in:\n\n  cd {directory}/client && psdb status\n");
+    let _ = write!(text, "\nThen log in:\n\n  psdb --config {directory}/client/psdb.toml status\n");
     text
 }
 
@@ -239,6 +329,10 @@ fn copy(from: &Path, to: &Path) -> Result<(), Failure> {
     std::fs::copy(from, to).map(|_| ()).map_err(|error| failed(to, &error))
 }
 
+fn rename(from: &Path, to: &Path) -> Result<(), Failure> {
+    std::fs::rename(from, to).map_err(|error| failed(from, &error))
+}
+
 fn write(path: &Path, text: &str) -> Result<(), Failure> {
     std::fs::write(path, text).map_err(|error| failed(path, &error))
 }
@@ -278,6 +372,7 @@ mod tests {
             masters: vec!["m1=127.0.0.1".into()],
             workers: vec!["w1=[::1]".into()],
             ports: None,
+            kubernetes: None,
             admin: "admin".into(),
             password_file: Some(password),
         };

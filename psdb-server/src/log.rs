@@ -17,6 +17,8 @@ pub(crate) fn start(format: LogFormat) {
     let filter =
         EnvFilter::try_from_env("PSDB_LOG").unwrap_or_else(|_| EnvFilter::new(DEFAULT_FILTER));
     let lines = tracing_subscriber::fmt().with_env_filter(filter).with_writer(std::io::stderr);
+    // A node outlives its terminal. The report that a line could not be written would panic then.
+    let lines = lines.log_internal_errors(false);
     match format {
         LogFormat::Text => lines.with_ansi(false).init(),
         LogFormat::Json => lines.json().init(),

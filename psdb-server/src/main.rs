@@ -48,6 +48,9 @@ fn main() -> ExitCode {
         RoleArguments::Master(arguments) => start("master", arguments),
         RoleArguments::Worker(arguments) => start("worker", arguments),
         RoleArguments::Dev(arguments) => start("dev", arguments),
+        RoleArguments::Renew(arguments) => {
+            tls::renew::renew(&arguments).map(|made| print!("{made}"))
+        }
         RoleArguments::Init(arguments) => init::make(&arguments).map(|made| print!("{made}")),
         RoleArguments::Recover(arguments) => rescue::recover(&arguments),
         RoleArguments::ResetPassword(arguments) => rescue::reset_password(&arguments),
@@ -94,7 +97,7 @@ fn run(settings: &Settings) -> Result<(), Failure> {
     // `block_on` would compile a future of a known type three times.
     let work: LocalBoxFuture<'_, _> = Box::pin(async {
         #[cfg(feature = "opentelemetry")]
-        let _exporter = traces::Exporter::start(&settings.node_id)?;
+        let _exporter = traces::Exporter::start(&settings.node_id);
         match settings.role {
             Role::Dev { .. } => dev::run(settings).await,
             Role::Master { .. } | Role::Worker { .. } => node::run(settings).await,

@@ -16,8 +16,9 @@ use psdb::{Address, duration, validate_database_name};
 use crate::access::{AuditMode, Exposure};
 use crate::args::{LogFormat, NodeArguments, TlsMode, UsersMode, Values};
 use crate::exit::Failure;
+use crate::node::KubernetesSettings;
 use crate::serve::Callers;
-use crate::tls::TlsSettings;
+use crate::tls::{ListenCertificate, TlsSettings};
 
 /// The kind of process, with the settings that only this kind has.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -35,6 +36,8 @@ pub(crate) enum Role {
         traits: WorkerTraits,
         /// A query that takes longer is logged.
         slow_query: Duration,
+        /// `None` unless the worker follows the size of its stateful set.
+        kubernetes: Option<KubernetesSettings>,
     },
     Dev {
         masters: u32,
@@ -127,13 +130,27 @@ fn read_file(path: &Path) -> Result<Values, Failure> {
     let text = std::fs::read_to_string(path).map_err(|error| {
         Failure::configuration(format!("could not read {}: {error}", path.display()))
     })?;
-    toml::from_str(&text)
-        .map_err(|error| Failure::configuration(format!("{}: {error}", path.display())))
+    let wrong = |reason: String| Failure::configuration(format!("{}: {reason}", path.display()));
+    let mut values: Values = toml::from_str(&text).map_err(|error| wrong(error.to_string()))?;
+
+    let paths = [
+        &mut values.data_dir,
+        &mut values.cert,
+        &mut values.key,
+        &mut values.listen_cert,
+        &mut values.listen_key,
+        &mut values.ca,
+        &mut values.client_ca,
+        &mut values.first_user,
+        &mut values.service_account,
+    ];
+    psdb::relative_to::resolve(values.relative_to.as_deref(), path, paths).map_err(wrong)?;
+    Ok(values)
 }
 
 /// Returns a warning for each setting in `values` that this kind of process does not use.
 fn of_other_roles(kind: &str, values: &Values) -> Vec<String> {
-    let settings: [(&str, bool, &[&str]); 15] = [
+    let settings: [(&str, bool, &[&str]); _] = [
         ("peer-listen", values.peer_listen.is_some(), &["master", "worker"]),
         ("peer-advertise", values.peer_advertise.is_some(), &["master", "worker"]),
         ("peers", values.peers.is_some(), &["master"]),
@@ -148,6 +165,8 @@ fn of_other_roles(kind: &str, values: &Values) -> Vec<String> {
         ("replace-after", values.replace_after.is_some(), &["master", "dev"]),
         ("scrub-pause", values.scrub_pause.is_some(), &["master", "worker"]),
         ("slow-query", values.slow_query.is_some(), &["worker"]),
+        ("kubernetes-api", values.kubernetes_api.is_some(), &["worker"]),
+        ("service-account", values.service_account.is_some(), &["worker"]),
         ("ca", values.ca.is_some(), &["master", "worker"]),
         ("first-user", values.first_user.is_some(), &["master", "worker"]),
     ];
@@ -198,8 +217,20 @@ fn required<T>(value: Option<T>, flag: &str) -> Result<T, Failure> {
 fn tls(values: &Values, has_peers: bool) -> Result<Option<TlsSettings>, Failure> {
     let Values { cert, key, ca, client_ca, tls, .. } = values.clone();
     let ca = ca.filter(|_| has_peers);
+    let for_clients = match (values.listen_cert.clone(), values.listen_key.clone()) {
+        (Some(cert), Some(key)) => {
+            let advertised = values.advertise.clone().or_else(|| values.listen.clone());
+            Some(ListenCertificate {
+                cert,
+                key,
+                advertised: required(advertised, "--listen")?.into(),
+            })
+        }
+        (None, None) => None,
+        _ => return Err(Failure::usage("give both --listen-cert and --listen-key, or none")),
+    };
     let (Some(cert), Some(key)) = (cert, key) else {
-        let given = [&values.cert, &values.key, &ca, &values.client_ca];
+        let given = [&values.cert, &values.key, &ca, &values.client_ca, &values.listen_cert];
         if given.iter().any(|file| file.is_some()) || tls.is_some() {
             return Err(Failure::usage("TLS needs both --cert and --key"));
         }
@@ -215,6 +246,7 @@ fn tls(values: &Values, has_peers: bool) -> Result<Option<TlsSettings>, Failure>
     Ok(Some(TlsSettings {
         cert,
         key,
+        for_clients,
         authority: authority.filter(|_| has_peers),
         client_authority: client_ca,
         is_required: tls.unwrap_or_default() == TlsMode::Required,
@@ -315,7 +347,16 @@ fn worker(mut values: Values) -> Result<Settings, Failure> {
     let slow_query = required(values.slow_query.as_deref(), "--slow-query")?;
     let slow_query = duration::parse(slow_query)
         .map_err(|wrong| Failure::usage(format!("--slow-query {wrong}")))?;
-    node(Role::Worker { masters, traits, slow_query }, values)
+    let kubernetes = match (values.kubernetes_api.take(), values.service_account.take()) {
+        (Some(api), Some(account)) => Some(KubernetesSettings { api: api.into(), account }),
+        (None, None) => None,
+        _ => {
+            return Err(Failure::usage(
+                "give both --kubernetes-api and --service-account, or none",
+            ));
+        }
+    };
+    node(Role::Worker { masters, traits, slow_query, kubernetes }, values)
 }
 
 fn replace_after(values: &Values) -> Result<Duration, Failure> {
@@ -462,6 +503,8 @@ mod tests {
                 node.replace("127.0.0.1:0 --data", "0.0.0.0:1 --data").replacen("", "master ", 1),
                 "--peer-advertise",
             ),
+            ("dev --listen-cert c.pem".to_owned(), "both --listen-cert and --listen-key"),
+            (format!("worker {node} --masters h:1 --kubernetes-api h:1"), "--service-account"),
             ("dev --masters x".to_owned(), "how many"),
             ("dev --cert c.pem".to_owned(), "both --cert and --key"),
             (format!("master {node} --tls optional"), "both --cert and --key"),

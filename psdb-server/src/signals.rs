@@ -8,20 +8,27 @@
 //! of its machine. A node that ends before it is closed loses nothing: it recovers from its log at
 //! the next start.
 //!
+//! A worker that may have to leave its cluster first takes the signal itself ([`defer`]). SIGHUP
+//! never stops the process: it asks for the certificates to be read again.
+//!
 //! Invariant: the limit holds whatever the node does, since a separate thread measures the time.
 
 use std::io;
-use std::sync::atomic::{AtomicU8, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU8, Ordering};
 use std::time::Duration;
 
 use tokio::runtime;
-use tokio::sync::watch;
+use tokio::sync::{Notify, watch};
 
 use crate::exit::Failure;
 
 /// The exit code if the time limit or a second signal ends the process: that of the node's failure,
 /// or 0 if it has not failed.
 static EXIT_CODE: AtomicU8 = AtomicU8::new(0);
+/// Whether the first signal only goes to [`asked`].
+static IS_DEFERRED: AtomicBool = AtomicBool::new(false);
+static ASKED: Notify = Notify::const_new();
+static HANGUP: Notify = Notify::const_new();
 
 /// How long the process may take to stop.
 pub(crate) const END_LIMIT: Duration = Duration::from_millis(5_500);
@@ -43,11 +50,41 @@ fn start(stop: watch::Sender<bool>) -> io::Result<()> {
     let runtime = runtime::Builder::new_current_thread().enable_all().build()?;
     let signals = {
         let _inside = runtime.enter();
+        #[cfg(unix)]
+        forward_hangups()?;
         StopSignals::new()?
     };
     let keep_time = move || runtime.block_on(end_in_time(signals, stop));
     std::thread::Builder::new().name("signals".into()).spawn(keep_time)?;
     Ok(())
+}
+
+/// Catches SIGHUP from now on, with or without a task that waits for it.
+#[cfg(unix)]
+fn forward_hangups() -> io::Result<()> {
+    let mut hangups = tokio::signal::unix::signal(tokio::signal::unix::SignalKind::hangup())?;
+    tokio::spawn(async move {
+        while hangups.recv().await.is_some() {
+            HANGUP.notify_one();
+        }
+    });
+    Ok(())
+}
+
+/// Waits for SIGHUP.
+pub(crate) async fn hangup() {
+    HANGUP.notified().await;
+}
+
+/// From now on the first signal does not stop the process. The caller waits for it with [`asked`],
+/// and stops the process when it is ready. A second signal stops it at once.
+pub(crate) fn defer() {
+    IS_DEFERRED.store(true, Ordering::Relaxed);
+}
+
+/// Waits for the signal that [`defer`] has deferred.
+pub(crate) async fn asked() {
+    ASKED.notified().await;
 }
 
 /// Notes the exit code of a node that has failed.
@@ -57,23 +94,21 @@ pub(crate) fn failed(failure: &Failure) {
 
 /// Waits until the process has to stop, and ends it if it has not ended within [`END_LIMIT`].
 async fn end_in_time(mut signals: StopSignals, stop: watch::Sender<bool>) {
+    let signalled = async {
+        signals.wait().await;
+        if IS_DEFERRED.load(Ordering::Relaxed) {
+            ASKED.notify_one();
+            second_signal(&mut signals).await;
+        }
+    };
     tokio::select! {
         biased;
         () = stopped(stop.subscribe()) => {}
-        () = signals.wait() => {}
+        () = signalled => {}
     }
     stop.send_replace(true);
 
-    let second_signal = async {
-        let repeated = async {
-            loop {
-                signals.wait().await;
-            }
-        };
-        let _elapsed = tokio::time::timeout(REPEATED_SIGNAL_WINDOW, repeated).await;
-        signals.wait().await;
-    };
-    let why = match tokio::time::timeout(END_LIMIT, second_signal).await {
+    let why = match tokio::time::timeout(END_LIMIT, second_signal(&mut signals)).await {
         Ok(()) => "a second signal came",
         Err(_elapsed) => "the time to stop was over",
     };
@@ -88,6 +123,17 @@ async fn end_in_time(mut signals: StopSignals, stop: watch::Sender<bool>) {
     });
     tokio::time::sleep(LAST_LOG_TIMEOUT).await;
     std::process::exit(EXIT_CODE.load(Ordering::Relaxed).into());
+}
+
+/// Waits for a signal that is no repetition of the last one.
+async fn second_signal(signals: &mut StopSignals) {
+    let repeated = async {
+        loop {
+            signals.wait().await;
+        }
+    };
+    let _elapsed = tokio::time::timeout(REPEATED_SIGNAL_WINDOW, repeated).await;
+    signals.wait().await;
 }
 
 /// Waits until `stopping` is `true`.

@@ -227,7 +227,11 @@ async fn tcp(address: &Address) -> io::Result<TcpStream> {
 }
 
 /// The host in an address, which the certificate has to be for.
-fn server_name(address: &Address) -> io::Result<ServerName<'static>> {
+///
+/// # Errors
+///
+/// When it is neither a valid name nor an IP address.
+pub fn server_name(address: &Address) -> io::Result<ServerName<'static>> {
     let host = address.as_str().rsplit_once(':').map_or(address.as_str(), |(host, _)| host);
     let host = host.trim_start_matches('[').trim_end_matches(']');
     ServerName::try_from(host.to_owned())

@@ -1,4 +1,4 @@
-//! Reads certificates and keys from PEM files.
+//! Reads certificates from PEM files.
 //!
 //! Invariant: what these functions return can be used. A certificate that no client would accept is
 //! an error that names the file and says what to do.
@@ -8,28 +8,56 @@ use std::time::Duration;
 
 use rustls::RootCertStore;
 use rustls::pki_types::pem::PemObject as _;
-use rustls::pki_types::{CertificateDer, PrivateKeyDer, UnixTime};
+use rustls::pki_types::{CertificateDer, UnixTime};
 use rustls::sign::CertifiedKey;
 
-use super::provider;
+use super::read_private_key;
+
+/// The first and the last moment at which a certificate is valid.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Validity {
+    /// The first moment.
+    pub not_before: UnixTime,
+    /// The last moment.
+    pub not_after: UnixTime,
+}
+
+impl Validity {
+    /// The dates of a certificate; `None` if they cannot be read.
+    pub fn of(certificate: &CertificateDer<'_>) -> Option<Validity> {
+        // The library reports these times only in the errors of checks that come too early or late.
+        let certificate = webpki::EndEntityCert::try_from(certificate).ok()?;
+        let refusal = |time| {
+            let usage = webpki::KeyUsage::server_auth();
+            certificate.verify_for_usage(&[], &[], &[], time, usage, None, None).err()
+        };
+
+        let never = UnixTime::since_unix_epoch(Duration::MAX);
+        let webpki::Error::CertExpired { not_after, .. } = refusal(never)? else { return None };
+        let epoch = UnixTime::since_unix_epoch(Duration::ZERO);
+        let not_before = match refusal(epoch) {
+            Some(webpki::Error::CertNotValidYet { not_before, .. }) => not_before,
+            _ => epoch,
+        };
+        Some(Validity { not_before, not_after })
+    }
+}
 
 /// Reads a certificate, with the certificates between it and its authority, and its private key.
 ///
 /// # Errors
 ///
 /// A sentence that names the file, when one cannot be read, when the certificate is not of version
-/// 3, or when the key belongs to another certificate.
+/// 3, or when the key cannot be used or belongs to another certificate.
 pub fn read_own_certificate(cert: &Path, key: &Path) -> Result<CertifiedKey, String> {
-    let chain = read_certificates(cert)?;
-    let private = PrivateKeyDer::from_pem_file(key)
-        .map_err(|error| format!("{} has no private key in PEM: {error}", key.display()))?;
-
-    CertifiedKey::from_der(chain, private, &provider()).map_err(|error| match error {
+    let certified = CertifiedKey::new(read_certificates(cert)?, read_private_key(key)?);
+    certified.keys_match().map_err(|error| match error {
         rustls::Error::InconsistentKeys(_) => {
             format!("the key in {} does not belong to {}", key.display(), cert.display())
         }
         error => format!("{} and {} cannot be used: {error}", cert.display(), key.display()),
-    })
+    })?;
+    Ok(certified)
 }
 
 /// Reads the certificates of the authorities that may sign the other side's certificate.
@@ -69,19 +97,17 @@ pub fn system_authorities() -> Result<RootCertStore, String> {
 ///
 /// A sentence that names the file.
 pub fn read_expiry(path: &Path) -> Result<UnixTime, String> {
-    // The library reports this time only in the error of a check that comes too late.
-    let never = UnixTime::since_unix_epoch(Duration::MAX);
-    let expiry = |certificate| {
-        let certificate = webpki::EndEntityCert::try_from(certificate).ok()?;
-        let usage = webpki::KeyUsage::server_auth();
-        match certificate.verify_for_usage(&[], &[], &[], never, usage, None, None) {
-            Err(webpki::Error::CertExpired { not_after, .. }) => Some(not_after),
-            _ => None,
-        }
-    };
-    let certificates = read_certificates(path)?;
-    let first = certificates.iter().filter_map(expiry).min();
-    first.ok_or_else(|| format!("{} has no certificate with valid dates", path.display()))
+    let ends = read_validities(path)?.into_iter().map(|validity| validity.not_after);
+    ends.min().ok_or_else(|| format!("{} has no certificate with valid dates", path.display()))
+}
+
+/// The dates of the certificates in a file, as far as they can be read.
+///
+/// # Errors
+///
+/// A sentence that names the file.
+pub fn read_validities(path: &Path) -> Result<Vec<Validity>, String> {
+    Ok(read_certificates(path)?.iter().filter_map(Validity::of).collect())
 }
 
 fn read_certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, String> {

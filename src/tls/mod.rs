@@ -7,7 +7,7 @@
 //! each other by name instead, since hosts change more often than names: the certificate of a node
 //! has the URI `psdb://node/NAME` among its alternative names.
 //!
-//! - `files`: reads certificates and keys.
+//! - `files`, `private_key`: read certificates and keys.
 //! - `dialer`: begins an encrypted connection.
 //! - `node_name`: which node a certificate is for.
 //! - `reasons`: says in plain words why a connection was refused.
@@ -18,6 +18,7 @@
 mod dialer;
 mod files;
 mod node_name;
+mod private_key;
 mod reasons;
 mod stream;
 
@@ -25,9 +26,13 @@ use std::sync::Arc;
 
 use rustls::crypto::CryptoProvider;
 
-pub use dialer::{TlsDialer, config_for_clients, config_for_nodes};
-pub use files::{read_authorities, read_expiry, read_own_certificate, system_authorities};
+pub use dialer::{TlsDialer, config_for_clients, config_for_nodes, server_name};
+pub use files::{
+    Validity, read_authorities, read_expiry, read_own_certificate, read_validities,
+    system_authorities,
+};
 pub use node_name::{node_name_in, node_uri};
+pub use private_key::read_private_key;
 pub(crate) use reasons::with_sources;
 pub use reasons::{TlsFailure, explain_certificate};
 pub use stream::Stream;

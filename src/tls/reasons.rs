@@ -4,6 +4,8 @@ use std::io;
 
 use rustls::{AlertDescription, CertificateError, Error, InvalidMessage};
 
+use super::private_key::SUPPORTED;
+
 /// Why a connection could not begin.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TlsFailure {
@@ -71,6 +73,11 @@ pub fn explain_certificate(error: &CertificateError) -> String {
             if presented.is_empty() { "no host".to_owned() } else { presented.join(", ") }
         ),
         CertificateError::NotValidForName => "its certificate is for another name".into(),
+        CertificateError::UnsupportedSignatureAlgorithmContext { .. }
+        | CertificateError::UnsupportedSignatureAlgorithmForPublicKeyContext { .. } => format!(
+            "its certificate is signed with a curve or an algorithm that is not supported: the \
+             key of an authority must be {SUPPORTED}"
+        ),
         error => format!("its certificate is not valid: {error}"),
     }
 }

@@ -50,6 +50,7 @@ pub(crate) struct Config {
 #[allow(dead_code, reason = "only the names of a node's settings are checked")]
 struct File {
     client: Option<Config>,
+    relative_to: Option<String>,
     node_id: Option<IgnoredAny>,
     listen: Option<IgnoredAny>,
     peer_listen: Option<IgnoredAny>,
@@ -77,6 +78,10 @@ struct File {
     key: Option<IgnoredAny>,
     ca: Option<IgnoredAny>,
     client_ca: Option<IgnoredAny>,
+    listen_cert: Option<IgnoredAny>,
+    listen_key: Option<IgnoredAny>,
+    kubernetes_api: Option<IgnoredAny>,
+    service_account: Option<IgnoredAny>,
     tls: Option<IgnoredAny>,
     users: Option<IgnoredAny>,
     audit: Option<IgnoredAny>,
@@ -107,7 +112,11 @@ impl Config {
         let mistake = |reason: &str| Failure::usage(format!("{}: {reason}", path.display()));
         let file: File =
             toml::from_str(text).map_err(|error| mistake(error.to_string().trim_end()))?;
-        let config = file.client.unwrap_or_default();
+        let mut config = file.client.unwrap_or_default();
+        let Config { data_dir, ca, cert, key, password_file, token_file, .. } = &mut config;
+        let paths = [data_dir, ca, cert, key, password_file, token_file];
+        psdb::relative_to::resolve(file.relative_to.as_deref(), path, paths)
+            .map_err(|reason| mistake(&reason))?;
         if config.masters.is_some() && config.data_dir.is_some() {
             return Err(mistake("[client] has both masters and data-dir; give one of them"));
         }
@@ -152,6 +161,18 @@ mod tests {
         for name in names {
             assert_eq!(parse(&format!("{name} = 1\n")), Ok(Config::default()), "{name}");
         }
+    }
+
+    #[test]
+    fn paths_are_relative_to_the_file_only_if_it_says_so() {
+        let file = std::env::temp_dir().join("nowhere/p.toml");
+        let ca = |first: &str| {
+            let text = format!("{first}\n[client]\nca = \"ca.pem\"\n");
+            Config::parse(&text, &file).map(|config| config.ca).map_err(|wrong| wrong.message())
+        };
+        assert_eq!(ca(""), Ok(Some("ca.pem".into())));
+        assert_eq!(ca("relative-to = \"file\""), Ok(Some(file.with_file_name("ca.pem"))));
+        assert!(ca("relative-to = \"home\"").is_err_and(|said| said.contains("not 'home'")));
     }
 
     #[test]

@@ -125,7 +125,7 @@ async fn follow(
             (Some(exposure), Some(rules)) => exposure.warnings(rules),
             _ => Vec::new(),
         };
-        warnings.extend(tls.as_ref().and_then(|tls| tls.expiry().warning()));
+        warnings.extend(tls.iter().flat_map(|tls| tls.warnings()));
         let master = roles.as_ref().and_then(|roles| roles.master.as_ref());
         if master.is_some_and(Master::holds_upgrade) {
             let rest = "open: nodes can go back, and new features wait for 'upgrade finish'";

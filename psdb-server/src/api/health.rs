@@ -59,7 +59,7 @@ pub(super) type Readiness = Arc<Mutex<Option<(Instant, bool)>>>;
 
 /// What a request asks for.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Subject {
+pub(crate) enum Subject {
     Serving,
     Ready,
 }
@@ -114,6 +114,11 @@ impl Health for Api {
 impl Api {
     fn is_stopping(&self) -> bool {
         *self.stopping.borrow()
+    }
+
+    /// The same answer for a probe over HTTP.
+    pub(crate) async fn passes_probe(&self, subject: Subject) -> bool {
+        self.health_of(subject, STATUS_TIMEOUT).await == ServingStatus::Serving
     }
 
     async fn health_of(&self, subject: Subject, timeout: Duration) -> ServingStatus {

@@ -54,6 +54,7 @@ use tonic_health::pb::health_server::HealthServer;
 
 use crate::access::Access;
 use crate::guard::time_left;
+pub(crate) use health::Subject;
 use open_transactions::OpenTransactions;
 
 /// How long a request without a deadline may take.

@@ -27,9 +27,9 @@ pub(crate) async fn run(settings: &Settings) -> Result<(), Failure> {
         return Err(Failure::usage("this is not a dev cluster"));
     };
 
-    let tls = settings.tls.as_ref().map(|tls| Tls::start(tls, &settings.node_id)).transpose()?;
     let stop = signals::listen()?;
     let stopping = stop.subscribe();
+    let tls = Tls::start(settings.tls.as_ref(), &settings.node_id, &stopping).await?;
     let clients = bind(&settings.listen).await?;
     let scrapers = metrics::bind(settings).await?;
     let address = settings.advertise.clone().map_or_else(|| serve::bound(&clients), Ok)?;
@@ -72,9 +72,6 @@ pub(crate) async fn run(settings: &Settings) -> Result<(), Failure> {
         &settings.node_id,
         stopping.clone(),
     );
-    if let Some(tls) = &tls {
-        tokio::spawn(tls.clone().keep_current());
-    }
     let counts = Arc::default();
     let services = Services { api, target, counts, stopping: stopping.clone(), tls };
     let mut serving = serve::start(&services, clients, None);

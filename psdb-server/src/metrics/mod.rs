@@ -83,7 +83,7 @@ pub(crate) fn start(
         let source = source.clone();
         let counts = counts.clone();
         let api = api.clone();
-        let expiry = tls.as_ref().map(|tls| tls.expiry().at_seconds);
+        let expiry = tls.as_ref().and_then(|tls| tls.expiry_seconds().zip(tls.renewal_seconds()));
         let ticket = under_way.begin();
         async move {
             let _under_way = ticket;

@@ -142,9 +142,11 @@ pub(super) fn write(sample: &Sample, counts: &Counts, uptime: Duration) -> Strin
 
     let help = "How many ports of this process others can use without TLS or without a user.";
     page.single("psdb_unprotected_ports", Kind::Gauge, help, sample.unprotected_ports);
-    if let Some(expiry) = sample.certificate_expiry {
+    if let Some((expiry, renewal)) = sample.certificate_expiry {
         let help = "When the first certificate of this node or of its authorities expires.";
         page.single("psdb_certificate_expiry_timestamp_seconds", Kind::Gauge, help, expiry);
+        let help = "When the first of these certificates is so old that it should be renewed.";
+        page.single("psdb_certificate_renewal_timestamp_seconds", Kind::Gauge, help, renewal);
     }
 
     write_nodes(&mut page, sample);

@@ -40,8 +40,9 @@ pub(super) struct Sample {
     pub(super) cache_budget_bytes: usize,
     /// How many ports others can misuse.
     pub(super) unprotected_ports: usize,
-    /// When the first certificate expires, in seconds since 1970; `None` without TLS.
-    pub(super) certificate_expiry: Option<u64>,
+    /// When the first certificate expires, and when the first should be renewed, in seconds since
+    /// 1970; `None` without TLS.
+    pub(super) certificate_expiry: Option<(u64, u64)>,
 }
 
 /// What happens on the shards that a worker leads.

@@ -19,9 +19,11 @@
 //! **See also:** `dev`, for a whole cluster in one process.
 
 mod cluster_check;
+mod departure;
 mod local;
 mod loopback;
 mod membership;
+mod stateful_set;
 
 use std::path::Path;
 use std::sync::Arc;
@@ -44,6 +46,8 @@ use crate::tls::Tls;
 use crate::{api, metrics, service_manager, signals};
 use local::Local;
 use loopback::Loopback;
+pub(crate) use stateful_set::KubernetesSettings;
+use stateful_set::StatefulSet;
 
 /// How long a stopping node tries to hand over its leads. This and the time for open requests end
 /// before [`signals::END_LIMIT`].
@@ -51,11 +55,15 @@ const HAND_OVER_LIMIT: std::time::Duration = std::time::Duration::from_millis(75
 
 /// Runs a master or a worker until it is asked to stop.
 pub(crate) async fn run(settings: &Settings) -> Result<(), Failure> {
-    let tls = settings.tls.as_ref().map(|tls| Tls::start(tls, &settings.node_id)).transpose()?;
     let first_user = settings.protection.first_user.as_deref().map(FirstUser::read).transpose()?;
     let stop = signals::listen()?;
     // The listeners stop later than the signal comes: a hand-over needs them.
     let (close, stopping) = tokio::sync::watch::channel(false);
+    let tls = Tls::start(settings.tls.as_ref(), &settings.node_id, &stop.subscribe()).await?;
+    let set = StatefulSet::of(settings)?;
+    if set.is_some() {
+        signals::defer();
+    }
     let clients = bind(&settings.listen).await?;
     let peers = bind(&settings.peer_listen).await?;
     let scrapers = metrics::bind(settings).await?;
@@ -112,9 +120,6 @@ pub(crate) async fn run(settings: &Settings) -> Result<(), Failure> {
     println!("{ready_line}");
     service_manager::ready();
 
-    if let Some(tls) = &tls {
-        tokio::spawn(tls.clone().keep_current());
-    }
     let dialer = tls.as_ref().and_then(|tls| tls.dialer());
     let wait_for_mismatch =
         cluster_check::wait_for_mismatch(&node.local, &settings.role, dialer.as_ref());
@@ -123,6 +128,7 @@ pub(crate) async fn run(settings: &Settings) -> Result<(), Failure> {
         biased;
         never = following => match never {},
         () = signals::stopped(stop.subscribe()) => Ok(()),
+        () = departure::until_stop(&node, set.as_ref()) => Ok(()),
         failure = wait_for_mismatch => Err(failure),
         failed = node.handler.failed() => Err(Failure::from(failed)),
     };
@@ -130,6 +136,9 @@ pub(crate) async fn run(settings: &Settings) -> Result<(), Failure> {
     // A node that has failed is closed in the same way: first its listeners, then its role.
     if let Err(failure) = &ended {
         signals::failed(failure);
+        if set.is_some() {
+            departure::free_name(&node).await;
+        }
     }
     stop.send_replace(true);
     service_manager::stopping();
@@ -280,7 +289,7 @@ async fn start_role(
             let master = Master::start(options, env, directory, home, transport).await?;
             handler.master = Some(master);
         }
-        Role::Worker { masters, traits, slow_query } => {
+        Role::Worker { masters, traits, slow_query, .. } => {
             let options = WorkerOptions {
                 traits: traits.clone(),
                 ..WorkerOptions::new(entry.name, entry.peer, masters.clone())

@@ -2,7 +2,7 @@
 //!
 //! | listener | services |
 //! |---|---|
-//! | clients | `psdb.v1`, health, reflection, and the transport without Raft's messages |
+//! | clients | `psdb.v1`, health, probes, reflection, and the transport without Raft's messages |
 //! | peers | the transport |
 //!
 //! Both answer a caller that does not speak gRPC with one line about this port. With TLS they
@@ -18,6 +18,7 @@ mod exchange;
 mod gathering;
 mod incoming;
 mod plain_http;
+mod probes;
 mod target;
 #[cfg(test)]
 mod tests;
@@ -51,6 +52,7 @@ use crate::tls::{Caller, Gate, GateLayer, Tls, with_tls};
 pub(crate) use authority::Connection;
 pub(crate) use incoming::{Callers, incoming};
 use plain_http::PlainHttpLayer;
+use probes::ProbesLayer;
 pub(crate) use target::{Refusal, Target};
 use transport_service::{Listener, NodeService};
 pub(crate) use under_way::UnderWay;
@@ -120,6 +122,7 @@ pub(crate) fn start(
     let tls = &services.tls;
     let layers = |callers, guard, line| Layers {
         under_way: UnderWayLayer(under_way.clone()),
+        probes: ProbesLayer((callers == Callers::Clients).then(|| services.api.clone().into())),
         plain_http: PlainHttpLayer { line },
         count: CountLayer(services.counts.requests.clone()),
         gate: GateLayer(tls.as_ref().map_or(Gate::Open, |tls| tls.gate(callers))),
@@ -239,6 +242,7 @@ fn public_routes(services: &Services, under_way: &UnderWay) -> Routes {
 /// What a request passes before its service, from the outermost layer to the innermost.
 struct Layers {
     under_way: UnderWayLayer,
+    probes: ProbesLayer,
     plain_http: PlainHttpLayer,
     /// Requests that the next layers refuse are counted too.
     count: CountLayer,
@@ -263,6 +267,7 @@ async fn serve(
         .http2_keepalive_interval(Some(KEEPALIVE_INTERVAL))
         .http2_keepalive_timeout(Some(KEEPALIVE_TIMEOUT))
         .layer(layers.under_way)
+        .layer(layers.probes)
         .layer(layers.plain_http)
         .layer(layers.count)
         .layer(layers.gate)

@@ -13,6 +13,7 @@
 //! Invariants:
 //! 1. Neither file is ever replaced. Running nodes load `ca.pem` when it changes.
 //! 2. A node that trusts `ca.pem` accepts each certificate that [`Authority::sign`] returns.
+//! 3. Only a certificate that this authority has signed is renewed.
 
 #![allow(
     clippy::redundant_closure_for_method_calls,
@@ -21,21 +22,22 @@
 
 use std::fs::OpenOptions;
 use std::io::{ErrorKind, Write as _};
+use std::net::IpAddr;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
-use psdb::tls::{provider, read_authorities, read_expiry};
+use psdb::tls::{Validity, provider, read_authorities, read_expiry, read_private_key};
 use rcgen::{
     BasicConstraints, CertificateParams, DnType, IsCa, Issuer, KeyIdMethod, KeyPair,
     KeyUsagePurpose, PublicKeyData, SignatureAlgorithm, SigningKey,
 };
-use tokio_rustls::rustls::SignatureScheme;
 use tokio_rustls::rustls::pki_types::pem::PemObject as _;
-use tokio_rustls::rustls::pki_types::{CertificateDer, PrivateKeyDer, UnixTime};
+use tokio_rustls::rustls::pki_types::{CertificateDer, UnixTime};
 use tokio_rustls::rustls::server::WebPkiClientVerifier;
 use tokio_rustls::rustls::server::danger::ClientCertVerifier;
 use tokio_rustls::rustls::sign::Signer;
+use tokio_rustls::rustls::{RootCertStore, SignatureScheme};
 use yasna::{ASN1Error, ASN1ErrorKind, ASN1Result, Tag};
 
 use crate::exit::Failure;
@@ -50,23 +52,29 @@ pub(super) const CLOCK_MARGIN: Duration = Duration::from_hours(1);
 const VALIDITY: Duration = Duration::from_hours(3_650 * 24);
 
 /// The positions of fields in the signed part of a certificate of version 3 (RFC 5280, 4.1).
+const SERIAL_NUMBER: usize = 1;
 const ISSUER: usize = 3;
+const DATES: usize = 4;
 const SUBJECT: usize = 5;
 const PUBLIC_KEY: usize = 6;
 
 /// The object identifiers of extensions (RFC 5280, 4.2.1).
 const KEY_IDENTIFIER: [u64; 4] = [2, 5, 29, 14];
 const KEY_USAGE: [u64; 4] = [2, 5, 29, 15];
+const ALTERNATIVE_NAMES: [u64; 4] = [2, 5, 29, 17];
 const BASIC_CONSTRAINTS: [u64; 4] = [2, 5, 29, 19];
 /// The bit `keyCertSign` in the first byte of a key usage.
 const SIGNS_CERTIFICATES: u8 = 0x04;
+/// The tags of the alternative names that are hosts.
+const DNS_NAME: u64 = 2;
+const IP_ADDRESS: u64 = 7;
 
 /// An authority that can sign.
 pub(super) struct Authority {
     certificate: Certificate,
     signer: Box<dyn Signer>,
     algorithm: &'static SignatureAlgorithm,
-    /// Checks certificates as a node does.
+    /// Checks certificates as a node does that trusts only this authority.
     verifier: Arc<dyn ClientCertVerifier>,
     /// A time at which each new certificate is valid, even one of 0 days.
     opened_at: UnixTime,
@@ -99,21 +107,11 @@ impl Authority {
 
     fn read(certificate_file: &Path, key_file: &Path) -> Result<Authority, String> {
         let (shown, shown_key) = (certificate_file.display(), key_file.display());
-        let trusted = Arc::new(read_authorities(certificate_file)?);
-        let verifier = WebPkiClientVerifier::builder_with_provider(trusted, provider())
-            .build()
-            .map_err(|error| format!("{shown}: {error}"))?;
+        // Nodes must be able to read the whole file.
+        read_authorities(certificate_file)?;
 
-        let key = PrivateKeyDer::from_pem_file(key_file).map_err(|error| {
-            format!("{shown_key} has no private key in PEM without a password: {error}")
-        })?;
-        let unsupported = || {
-            format!(
-                "the key in {shown_key} cannot be used; it must be RSA of 2048 to 4096 bits, P-256, \
-                 P-384 or Ed25519"
-            )
-        };
-        let key = provider().key_provider.load_private_key(key).map_err(|_| unsupported())?;
+        let key = read_private_key(key_file)?;
+        let unsupported = || format!("the key in {shown_key} cannot sign certificates");
         let algorithms = [
             (SignatureScheme::ECDSA_NISTP256_SHA256, &rcgen::PKCS_ECDSA_P256_SHA256),
             (SignatureScheme::ECDSA_NISTP384_SHA384, &rcgen::PKCS_ECDSA_P384_SHA384),
@@ -128,9 +126,10 @@ impl Authority {
         let public_key = key.public_key().ok_or_else(unsupported)?;
         let all = CertificateDer::pem_file_iter(certificate_file)
             .map_err(|error| format!("{shown}: {error}"))?;
-        let certificate = all
-            .filter_map(|der| Certificate::read(&der.ok()?).ok())
-            .find(|certificate| certificate.public_key == public_key.as_ref())
+        let (certificate, der) = all
+            .flatten()
+            .filter_map(|der| Some((Certificate::read(&der).ok()?, der)))
+            .find(|(certificate, _)| certificate.public_key == public_key.as_ref())
             .ok_or_else(|| format!("the key in {shown_key} does not belong to {shown}"))?;
         if !certificate.may_sign {
             return Err(format!(
@@ -138,6 +137,12 @@ impl Authority {
                  it has a key usage"
             ));
         }
+
+        let mut trusted = RootCertStore::empty();
+        trusted.add(der).map_err(|error| format!("{shown}: {error}"))?;
+        let verifier = WebPkiClientVerifier::builder_with_provider(trusted.into(), provider())
+            .build()
+            .map_err(|error| format!("{shown}: {error}"))?;
 
         let opened_at = UnixTime::now();
         if read_expiry(certificate_file)? < opened_at {
@@ -147,11 +152,41 @@ impl Authority {
     }
 
     /// Returns a certificate for `key`, as PEM.
-    pub(super) fn sign(
+    pub(super) fn sign(&self, params: CertificateParams, key: &KeyPair) -> Result<String, Failure> {
+        let (fields, algorithm) = self.draft(params, key)?;
+        self.finish(&fields, algorithm)
+    }
+
+    /// Whether this is a certificate of a node or a client that this authority has signed. It may
+    /// have expired.
+    pub(super) fn has_signed(&self, certificate: &CertificateDer<'_>) -> bool {
+        Validity::of(certificate).is_some_and(|dates| {
+            self.verifier.verify_client_cert(certificate, &[], dates.not_before).is_ok()
+        })
+    }
+
+    /// Returns the same certificate with the dates of `params` and a new serial number, as PEM.
+    /// [`Authority::has_signed`] must have accepted it.
+    pub(super) fn renew(
+        &self,
+        certificate: &CertificateDer<'_>,
+        params: CertificateParams,
+    ) -> Result<String, Failure> {
+        let [signed, ..] = parts(certificate).map_err(not_made)?;
+        let mut fields = elements(&signed).map_err(not_made)?;
+
+        // rcgen derives the serial number from the key, so the draft gets a random one.
+        let (draft, algorithm) = self.draft(params, &KeyPair::generate().map_err(not_made)?)?;
+        fields[SERIAL_NUMBER..=DATES].clone_from_slice(&draft[SERIAL_NUMBER..=DATES]);
+        self.finish(&fields, algorithm)
+    }
+
+    /// The fields of a certificate, and the algorithm of its signature, each as DER.
+    fn draft(
         &self,
         mut params: CertificateParams,
         key: &KeyPair,
-    ) -> Result<String, Failure> {
+    ) -> Result<(Vec<Vec<u8>>, Vec<u8>), Failure> {
         let mut issuer = CertificateParams::default();
         let identifier = self.certificate.key_identifier.clone();
         params.use_authority_key_identifier_extension = identifier.is_some();
@@ -162,7 +197,12 @@ impl Authority {
         let [signed, algorithm, _] = parts(draft.der()).map_err(not_made)?;
         let mut fields = elements(&signed).map_err(not_made)?;
         fields[ISSUER].clone_from(&self.certificate.subject);
-        let signed = sequence(&fields);
+        Ok((fields, algorithm))
+    }
+
+    /// Signs the fields of a certificate, and returns it as PEM.
+    fn finish(&self, fields: &[Vec<u8>], algorithm: Vec<u8>) -> Result<String, Failure> {
+        let signed = sequence(fields);
         let signature = self.signer.sign(&signed).map_err(not_made)?;
         let signature = yasna::construct_der(|writer| {
             writer.write_bitvec_bytes(&signature, 8 * signature.len());
@@ -241,6 +281,27 @@ impl SigningKey for Unsigned {
     fn sign(&self, _message: &[u8]) -> Result<Vec<u8>, rcgen::Error> {
         Ok(Vec::new())
     }
+}
+
+/// The hosts and IP addresses that a certificate names; `None` if its names cannot be read.
+pub(super) fn hosts_in(certificate: &[u8]) -> Option<Vec<String>> {
+    let [signed, ..] = parts(certificate).ok()?;
+    let extensions = extensions(elements(&signed).ok()?.last()?).ok()?;
+    let (_, names) = extensions.iter().find(|(id, _)| *id == ALTERNATIVE_NAMES)?;
+    let names = yasna::parse_der(names, |reader| {
+        reader.collect_sequence_of(|reader| reader.read_tagged_der())
+    });
+
+    let host = |name: &yasna::models::TaggedDerValue| match name.tag().tag_number {
+        DNS_NAME => String::from_utf8(name.value().to_vec()).ok(),
+        IP_ADDRESS => {
+            let v4 = <[u8; 4]>::try_from(name.value()).map(IpAddr::from);
+            let address = v4.or_else(|_| <[u8; 16]>::try_from(name.value()).map(IpAddr::from));
+            address.ok().map(|address| address.to_string())
+        }
+        _ => None,
+    };
+    Some(names.ok()?.iter().filter_map(host).collect())
 }
 
 /// Whether a file exists. A link counts even if its target is away.

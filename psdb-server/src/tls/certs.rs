@@ -4,15 +4,18 @@
 //! ca.pem  ca-key.pem          the authority; used if it is there, and never replaced
 //! NAME.pem  NAME-key.pem      the certificate and the key of a node or a client
 //! ```
+//! A node that has a certificate keeps its hosts, unless others are given. In the authority of
+//! `psdb-server init`, the files that the node reads are replaced too.
+//!
 //! Invariant: only the owner of a key file can read it.
 //!
 //! **Not supported:** lists of revoked certificates.
 //!
-//! **See also:** `authority`, which signs.
+//! **See also:** `authority`, which signs; `renew`, which changes only the dates.
 
 use std::collections::BTreeSet;
 use std::fs::OpenOptions;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
 
 use clap::Args;
@@ -21,11 +24,18 @@ use psdb::validate_database_name;
 use rcgen::{
     CertificateParams, DnType, ExtendedKeyUsagePurpose, KeyPair, KeyUsagePurpose, SanType,
 };
+use tokio_rustls::rustls::pki_types::CertificateDer;
+use tokio_rustls::rustls::pki_types::pem::PemObject as _;
 
-use super::authority::{Authority, CERTIFICATE_FILE, CLOCK_MARGIN, KEY_FILE, not_made, write};
+use super::authority::{
+    Authority, CERTIFICATE_FILE, CLOCK_MARGIN, KEY_FILE, hosts_in, not_made, write,
+};
 use crate::exit::Failure;
+use crate::init;
 
 const DAY: Duration = Duration::from_hours(24);
+/// The hosts of a node that had no certificate.
+const DEFAULT_HOSTS: [&str; 3] = ["localhost", "127.0.0.1", "::1"];
 
 /// What to make.
 #[derive(Clone, Debug, Args)]
@@ -39,21 +49,17 @@ pub(crate) struct CertsArguments {
     /// The clients that get a certificate.
     #[arg(long, value_name = "NAME,...", value_delimiter = ',', default_value = "client")]
     pub(crate) clients: Vec<String>,
-    /// The hosts and IP addresses at which clients reach the nodes.
-    #[arg(
-        long,
-        value_name = "HOST,...",
-        value_delimiter = ',',
-        default_value = "localhost,127.0.0.1,::1"
-    )]
-    pub(crate) hosts: Vec<String>,
+    /// The hosts and IP addresses at which clients reach the nodes. Without this option a node
+    /// keeps those of its certificate [default: localhost,127.0.0.1,::1]
+    #[arg(long, value_name = "HOST,...", value_delimiter = ',')]
+    pub(crate) hosts: Option<Vec<String>>,
     /// How many days the certificates are valid.
     #[arg(long, value_name = "N", default_value_t = 365, value_parser = days())]
     pub(crate) days: u32,
 }
 
 /// The numbers of days that a certificate can have. Its dates end with the year 9999.
-fn days() -> clap::builder::RangedI64ValueParser<u32> {
+pub(super) fn days() -> clap::builder::RangedI64ValueParser<u32> {
     clap::value_parser!(u32).range(..=2_900_000)
 }
 
@@ -70,10 +76,13 @@ pub(crate) fn make(arguments: &CertsArguments) -> Result<String, Failure> {
     let mut signed = Vec::new();
     for name in names.clone() {
         let is_node = nodes.contains(name);
-        let hosts = if is_node { hosts.clone() } else { Vec::new() };
-        let mut params = CertificateParams::new(hosts).map_err(not_made)?;
-        params.not_before = (SystemTime::now() - CLOCK_MARGIN).into();
-        params.not_after = (SystemTime::now() + DAY * *days).into();
+        let places = places_of(directory, name, is_node);
+        let hosts = match hosts {
+            _ if !is_node => Vec::new(),
+            Some(hosts) => hosts.clone(),
+            None => present_hosts(&places),
+        };
+        let mut params = valid_for(*days, hosts)?;
         params.distinguished_name.push(DnType::CommonName, name.as_str());
         params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
         params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ClientAuth];
@@ -84,7 +93,7 @@ pub(crate) fn make(arguments: &CertsArguments) -> Result<String, Failure> {
         }
 
         let key = KeyPair::generate().map_err(not_made)?;
-        signed.push((name, authority.sign(params, &key)?, key));
+        signed.push((places, authority.sign(params, &key)?, key));
     }
 
     let mut public = OpenOptions::new();
@@ -92,10 +101,11 @@ pub(crate) fn make(arguments: &CertsArguments) -> Result<String, Failure> {
     let mut private = public.clone();
     #[cfg(unix)]
     std::os::unix::fs::OpenOptionsExt::mode(&mut private, 0o600);
-    for (name, certificate, key) in signed {
-        let [certificate_file, key_file] = files_of(name).map(|file| directory.join(file));
-        write(&private, &key_file, &key.serialize_pem())?;
-        write(&public, &certificate_file, &certificate)?;
+    for (places, certificate, key) in signed {
+        for [certificate_file, key_file] in places {
+            write(&private, &key_file, &key.serialize_pem())?;
+            write(&public, &certificate_file, &certificate)?;
+        }
     }
 
     let made: Vec<&str> = names.map(String::as_str).collect();
@@ -106,8 +116,29 @@ pub(crate) fn make(arguments: &CertsArguments) -> Result<String, Failure> {
     ))
 }
 
+/// The settings for a certificate that is valid from now on.
+pub(super) fn valid_for(days: u32, hosts: Vec<String>) -> Result<CertificateParams, Failure> {
+    let mut params = CertificateParams::new(hosts).map_err(not_made)?;
+    params.not_before = (SystemTime::now() - CLOCK_MARGIN).into();
+    params.not_after = (SystemTime::now() + DAY * days).into();
+    Ok(params)
+}
+
+/// Where a certificate and its key are written. The files that a node reads come first.
+fn places_of(directory: &Path, name: &str, is_node: bool) -> Vec<[PathBuf; 2]> {
+    let mut places = if is_node { init::files_of_node(directory, name) } else { Vec::new() };
+    places.push(files_of(name).map(|file| directory.join(file)));
+    places
+}
+
+/// The hosts in the first certificate that exists.
+fn present_hosts(places: &[[PathBuf; 2]]) -> Vec<String> {
+    let hosts = |[file, _]: &[PathBuf; 2]| hosts_in(&CertificateDer::from_pem_file(file).ok()?);
+    places.iter().find_map(hosts).unwrap_or_else(|| DEFAULT_HOSTS.map(str::to_owned).into())
+}
+
 /// The files of a node or a client: its certificate and its key.
-fn files_of(name: &str) -> [String; 2] {
+pub(crate) fn files_of(name: &str) -> [String; 2] {
     [format!("{name}.pem"), format!("{name}-key.pem")]
 }
 

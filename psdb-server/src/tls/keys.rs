@@ -1,7 +1,9 @@
-//! The certificates and keys of a node, read from files and read again when these change.
+//! The certificates and keys of a node, read from files, and read again when these change or on
+//! SIGHUP.
 //!
 //! New connections use the new files, open ones continue. If new files cannot be used, the node
-//! goes on with what it has, and says so in its log.
+//! goes on with what it has, says so in its log once, and keeps trying them: they may be from a
+//! machine whose clock is ahead.
 //!
 //! Invariant: a node starts only with a certificate that the other nodes accept.
 
@@ -9,14 +11,17 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
+use psdb::Address;
+use psdb::protocol::{Finding, Symptom};
 use psdb::tls::{
     HTTP2, TlsDialer, config_for_nodes, explain_certificate, node_name_in, node_uri, provider,
-    read_authorities, read_own_certificate,
+    read_authorities, read_own_certificate, read_validities, server_name,
 };
 use tokio::sync::watch;
+use tokio_rustls::rustls::client::verify_server_name;
 use tokio_rustls::rustls::pki_types::{CertificateDer, UnixTime};
-use tokio_rustls::rustls::server::WebPkiClientVerifier;
 use tokio_rustls::rustls::server::danger::ClientCertVerifier;
+use tokio_rustls::rustls::server::{ParsedCertificate, WebPkiClientVerifier};
 use tokio_rustls::rustls::sign::{CertifiedKey, SingleCertAndKey};
 use tokio_rustls::rustls::{ClientConfig, Error, ServerConfig};
 
@@ -26,21 +31,45 @@ use super::expiry::Expiry;
 use super::gate::Gate;
 use crate::exit::Failure;
 use crate::serve::Callers;
+use crate::signals;
 
 /// How often the files are compared with what was read.
 const CHECK_INTERVAL: Duration = Duration::from_secs(2);
+/// Public authorities issue neither `clientAuth` nor URIs.
+const ADVICE: &str = " (a certificate of a public authority belongs in --listen-cert)";
 
 /// The files of a node, and how strict it is.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct TlsSettings {
     pub(crate) cert: PathBuf,
     pub(crate) key: PathBuf,
+    /// What clients are shown instead of `cert`.
+    pub(crate) for_clients: Option<ListenCertificate>,
     /// The authorities of nodes; `None` only for a `dev` cluster, which has no port for nodes.
     pub(crate) authority: Option<PathBuf>,
     /// The authorities of clients; `None` if clients need no certificate.
     pub(crate) client_authority: Option<PathBuf>,
     /// Whether connections without TLS are refused.
     pub(crate) is_required: bool,
+}
+
+/// A separate certificate for the ports of clients, which any authority may have signed.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct ListenCertificate {
+    pub(crate) cert: PathBuf,
+    pub(crate) key: PathBuf,
+    /// The address at which clients are told to reach this node.
+    pub(crate) advertised: Address,
+}
+
+/// The content of all files; `None` for one that cannot be read.
+type Contents = Vec<Option<Vec<u8>>>;
+
+/// Why the files cannot be used.
+enum Unusable {
+    /// A certificate in this file is not valid yet.
+    Early(PathBuf),
+    Wrong(String),
 }
 
 /// What was read from the files.
@@ -50,7 +79,10 @@ pub(super) struct Keys {
     nodes: Option<Arc<dyn ClientCertVerifier>>,
     clients: Option<Arc<dyn ClientCertVerifier>>,
     dialing: Option<Arc<ClientConfig>>,
-    expiry: Expiry,
+    expiries: Vec<Expiry>,
+    /// The warning that the certificate for clients does not name the advertised host.
+    wrong_host: Option<Finding>,
+    contents: Contents,
 }
 
 /// The TLS of a node.
@@ -63,16 +95,39 @@ pub(crate) struct Tls {
 }
 
 impl Tls {
-    /// Reads the files of the node called `name`.
+    /// Reads the files of the node called `name`, and keeps reading them in a task. Waits while a
+    /// certificate is not valid yet, since a service manager does not try again after code 78.
     ///
     /// # Errors
     ///
-    /// Code 78, with the file that cannot be used.
-    pub(crate) fn start(settings: &TlsSettings, name: &str) -> Result<Arc<Tls>, Failure> {
-        let keys = Keys::read(settings, name).map_err(Failure::configuration)?;
+    /// Code 78, with the file that cannot be used. This is also the end of a wait that `stopping`
+    /// interrupts.
+    pub(crate) async fn start(
+        settings: Option<&TlsSettings>,
+        name: &str,
+        stopping: &watch::Receiver<bool>,
+    ) -> Result<Option<Arc<Tls>>, Failure> {
+        let Some(settings) = settings else { return Ok(None) };
+        let mut has_warned = false;
+        let keys = loop {
+            match Keys::read(settings, name) {
+                Ok(keys) => break keys,
+                Err(early @ Unusable::Early(_)) if !*stopping.borrow() => {
+                    if !std::mem::replace(&mut has_warned, true) {
+                        tracing::warn!(reason = early.reason(), "the node waits before it starts");
+                    }
+                    let stopped = signals::stopped(stopping.clone());
+                    let _elapsed = tokio::time::timeout(CHECK_INTERVAL, stopped).await;
+                }
+                Err(unusable) => return Err(Failure::configuration(unusable.reason())),
+            }
+        };
+
         let dialing = keys.dialing.clone().map(watch::Sender::new);
         let keys = watch::Sender::new(Arc::new(keys));
-        Ok(Arc::new(Tls { name: name.to_owned(), settings: settings.clone(), keys, dialing }))
+        let tls = Arc::new(Tls { name: name.into(), settings: settings.clone(), keys, dialing });
+        tokio::spawn(tls.clone().keep_current());
+        Ok(Some(tls))
     }
 
     /// The keys for new connections.
@@ -80,9 +135,22 @@ impl Tls {
         self.keys.borrow().clone()
     }
 
-    /// The certificate in use that expires first.
-    pub(crate) fn expiry(&self) -> Expiry {
-        self.keys.borrow().expiry.clone()
+    /// When the first certificate in use expires, in seconds since 1970.
+    pub(crate) fn expiry_seconds(&self) -> Option<u64> {
+        self.keys().expiries.iter().map(|expiry| expiry.at_seconds).min()
+    }
+
+    /// When the first one should have been renewed.
+    pub(crate) fn renewal_seconds(&self) -> Option<u64> {
+        self.keys().expiries.iter().map(|expiry| expiry.renewal_seconds).min()
+    }
+
+    /// Sentences for the log and for `status`: about the host, and about the next expiry.
+    pub(crate) fn warnings(&self) -> Vec<Finding> {
+        let keys = self.keys();
+        let now = UnixTime::now().as_secs();
+        let expiry = keys.expiries.iter().find_map(|expiry| expiry.warning(now));
+        keys.wrong_host.iter().cloned().chain(expiry).collect()
     }
 
     /// The rules for a port.
@@ -100,63 +168,133 @@ impl Tls {
         Some(if self.settings.is_required { dialer } else { dialer.or_plain() })
     }
 
-    /// Reads the files again whenever they have changed.
-    pub(crate) async fn keep_current(self: Arc<Self>) {
-        let mut known = self.fingerprint().await;
+    /// Reads the files again on SIGHUP, and while they differ from those in use.
+    async fn keep_current(self: Arc<Self>) {
         let mut failed = None;
+        let mut reported = None;
         loop {
-            tokio::time::sleep(CHECK_INTERVAL).await;
-            let now = self.fingerprint().await;
-            if now == known {
-                continue;
-            }
+            let is_asked = tokio::time::timeout(CHECK_INTERVAL, signals::hangup()).await.is_ok();
+            let tls = self.clone();
+            let read = tokio::task::spawn_blocking(move || {
+                let contents = tls.settings.contents();
+                let is_due = is_asked || contents != tls.keys().contents;
+                is_due.then(|| (contents, Keys::read(&tls.settings, &tls.name)))
+            });
 
-            match Keys::read(&self.settings, &self.name) {
-                Ok(keys) => {
+            match read.await {
+                Ok(Some((_, Ok(keys)))) => {
                     if let (Some(sender), Some(dialing)) = (&self.dialing, &keys.dialing) {
                         sender.send_replace(dialing.clone());
                     }
                     self.keys.send_replace(Arc::new(keys));
-                    known = now;
-                    failed = None;
                     tracing::info!("new connections use the new certificate");
                 }
                 // A certificate and its key are two files, so for a moment they may not fit. What
                 // is still wrong at the next look is an error.
-                Err(reason) if failed.as_ref() == Some(&now) => {
-                    tracing::error!(
-                        reason,
-                        "the new certificate cannot be used; the old one stays"
-                    );
-                    known = now;
+                Ok(Some((contents, Err(unusable)))) => {
+                    let contents = Some(contents);
+                    if is_asked || (failed == contents && reported != contents) {
+                        let reason = unusable.reason();
+                        tracing::error!(
+                            reason,
+                            "the new certificate cannot be used; the old one stays until it can"
+                        );
+                        reported.clone_from(&contents);
+                    }
+                    failed = contents;
                 }
-                Err(_) => failed = Some(now),
+                Ok(None) | Err(_) => (failed, reported) = (None, None),
             }
         }
     }
+}
 
-    /// The content of all files.
-    async fn fingerprint(&self) -> Vec<Option<Vec<u8>>> {
-        let TlsSettings { cert, key, authority, client_authority, .. } = self.settings.clone();
-        let files = [Some(cert), Some(key), authority, client_authority];
-        let read = move || files.iter().map(|file| std::fs::read(file.as_deref()?).ok()).collect();
-        tokio::task::spawn_blocking(read).await.unwrap_or_default()
+impl TlsSettings {
+    /// The files with the certificates that this node shows.
+    fn own_certificates(&self) -> impl Iterator<Item = &PathBuf> {
+        std::iter::once(&self.cert).chain(self.for_clients.as_ref().map(|other| &other.cert))
+    }
+
+    /// The files with certificates, also those of authorities.
+    fn certificates(&self) -> impl Iterator<Item = &PathBuf> {
+        self.own_certificates().chain(&self.authority).chain(&self.client_authority)
+    }
+
+    fn contents(&self) -> Contents {
+        let files = self.certificates().chain([&self.key]);
+        let files = files.chain(self.for_clients.as_ref().map(|other| &other.key));
+        files.map(|file| std::fs::read(file).ok()).collect()
+    }
+}
+
+impl ListenCertificate {
+    /// Also returns a warning if clients refuse it at the advertised address. That is no error:
+    /// clients of gRPC may know the node by another name.
+    fn read(&self) -> Result<(CertifiedKey, Option<Finding>), String> {
+        let file = self.cert.display();
+        let certified = read_own_certificate(&self.cert, &self.key)?;
+        if read_validities(&self.cert)?.first().is_none_or(|own| own.not_after < UnixTime::now()) {
+            return Err(format!("the certificate in {file} has expired: renew it"));
+        }
+
+        let own = certified.end_entity_cert().and_then(ParsedCertificate::try_from);
+        let own = own.map_err(|error| format!("{file}: {error}"))?;
+        let host = server_name(&self.advertised);
+        let fits = host.is_ok_and(|host| verify_server_name(&own, &host).is_ok());
+        let warning = (!fits).then(|| {
+            Symptom::Certificate.finding(format!(
+                "{file} does not name the host of {}, at which the shell and clients in Rust and \
+                 Python reach this node; set --advertise to a host that it names",
+                self.advertised
+            ))
+        });
+        Ok((certified, warning))
+    }
+}
+
+impl Unusable {
+    fn reason(self) -> String {
+        match self {
+            Unusable::Early(file) => {
+                format!("a certificate in {} is not valid yet: compare the clocks", file.display())
+            }
+            Unusable::Wrong(reason) => reason,
+        }
+    }
+}
+
+impl From<String> for Unusable {
+    fn from(reason: String) -> Unusable {
+        Unusable::Wrong(reason)
     }
 }
 
 impl Keys {
-    fn read(settings: &TlsSettings, name: &str) -> Result<Keys, String> {
+    fn read(settings: &TlsSettings, name: &str) -> Result<Keys, Unusable> {
+        // First, so that a file that changes meanwhile is read again.
+        let contents = settings.contents();
         let certified = read_own_certificate(&settings.cert, &settings.key)?;
+        let (shown, wrong_host) = match &settings.for_clients {
+            Some(other) => other.read()?,
+            None => (certified.clone(), None),
+        };
+        for file in settings.own_certificates() {
+            if read_validities(file)?.iter().any(|dates| dates.not_before > UnixTime::now()) {
+                return Err(Unusable::Early(file.clone()));
+            }
+        }
+
         let nodes = settings.authority.as_deref().map(verifier).transpose()?;
         let clients = settings.client_authority.as_deref().map(verifier).transpose()?;
         if let Some(nodes) = &nodes {
             check_own(settings, name, &certified, nodes)?;
         }
 
-        let mut expiry = Expiry::read(&settings.cert)?;
-        for authority in settings.authority.iter().chain(&settings.client_authority) {
-            expiry = expiry.min(Expiry::read(authority)?);
+        let mut expiries = Vec::new();
+        for file in settings.certificates() {
+            expiries.extend(Expiry::read(file)?);
         }
+        expiries.sort_by_key(|expiry| expiry.at_seconds);
 
         let dialing = match &settings.authority {
             Some(file) => {
@@ -165,12 +303,14 @@ impl Keys {
             None => None,
         };
         Ok(Keys {
-            for_clients: server_config(&certified, clients.is_some())?,
+            for_clients: server_config(&shown, clients.is_some())?,
             for_nodes: server_config(&certified, true)?,
             nodes,
             clients,
             dialing,
-            expiry,
+            expiries,
+            wrong_host,
+            contents,
         })
     }
 
@@ -239,7 +379,7 @@ fn check_own(
         return Err(format!("{file} has no certificate"));
     };
     nodes.verify_client_cert(own, others, UnixTime::now()).map_err(|error| {
-        format!("other nodes would not accept this one with {file}: {}", explain(&error))
+        format!("other nodes would not accept this one with {file}: {}{ADVICE}", explain(&error))
     })?;
 
     match node_name_in(own) {
@@ -251,7 +391,9 @@ fn check_own(
         }
         None => {
             let uri = node_uri(name);
-            return Err(format!("{file} is not the certificate of a node: it needs the URI {uri}"));
+            return Err(format!(
+                "{file} is not the certificate of a node: it needs the URI {uri}{ADVICE}"
+            ));
         }
     }
     Ok(())

@@ -8,7 +8,7 @@
 //! refuses each of their requests. So the other side gets a status that says what to do, whatever
 //! library it uses. A refusal inside TLS would only end the connection.
 //!
-//! Invariant: no service sees a request that [`Gate`] refuses.
+//! Invariant: no service sees a request that [`Gate`] refuses. Only probes are answered before it.
 //!
 //! **See also:** `psdb::tls`, which begins connections.
 
@@ -19,8 +19,9 @@ pub(crate) mod certs;
 mod expiry;
 mod gate;
 mod keys;
+pub(crate) mod renew;
 
 pub(crate) use accept::with_tls;
 pub(crate) use caller::Caller;
 pub(crate) use gate::{Gate, GateLayer};
-pub(crate) use keys::{Tls, TlsSettings};
+pub(crate) use keys::{ListenCertificate, Tls, TlsSettings};

@@ -25,3 +25,9 @@ authority p384 p384 '/CN=Another authority' 04:04:04:04
 authority ed25519 ed25519 '/CN=No key identifier' none
 authority no-usage p384 '/CN=Signs no certificates' hash -addext keyUsage=digitalSignature
 authority limited p384 '/CN=Limited' hash -addext 'nameConstraints=permitted;DNS:example.org'
+
+# Keys that cannot be used.
+openssl pkey -in p384-key.pem -aes128 -passout pass:secret -out encrypted-key.pem
+openssl ec -in p384-key.pem -aes128 -passout pass:secret -out encrypted-sec1-key.pem
+openssl genpkey -algorithm EC -pkeyopt ec_paramgen_curve:P-521 -out p521-key.pem
+openssl ecparam -name secp256k1 -genkey -out secp256k1-key.pem

@@ -225,22 +225,3 @@ async fn certificates_are_renewed_while_the_node_runs() {
     eventually("the new certificate is used", Duration::from_secs(30), || with(&renewed)).await;
     assert_eq!(cluster.node("m1").try_end(), None, "it still runs");
 }
-
-/// `status` warns of a certificate that expires soon, until it is renewed.
-#[tokio::test]
-async fn status_warns_before_a_certificate_expires() {
-    let certificates = Certificates::make();
-    certificates.add(&["--nodes", "w1", "--clients", "", "--days", "5"]);
-    let cluster = cluster(&certificates).await;
-    let client = certificates.connector(&cluster.clients["m1"]).connect().await.expect("connects");
-    let warnings = async |count| {
-        let warnings = client.status().await.map_err(|error| error.to_string())?.warnings;
-        if warnings.len() == count { Ok(warnings) } else { Err(format!("{warnings:?}")) }
-    };
-
-    let warning = eventually("a warning", Duration::from_mins(1), || warnings(1)).await.remove(0);
-    assert!(warning.to_string().contains("w1.pem expires within 5 days"), "{warning}");
-
-    certificates.add(&["--nodes", "w1", "--clients", ""]);
-    eventually("the warning ends", Duration::from_mins(1), || warnings(0)).await;
-}

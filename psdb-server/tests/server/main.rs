@@ -14,6 +14,8 @@
 //! - `transactions` proves the same of transactions, and that each has one user and one outcome.
 //! - `constraints` proves the same of unique indexes, expiry and rules.
 //! - `encryption` proves that connections use TLS, and that each refusal says what to do.
+//! - `certificates` proves that certificates are renewed, reloaded, and separate for clients.
+//! - `kubernetes` proves that probes need no TLS, and that workers follow their stateful set.
 //! - `cost` measures what TLS and users cost, if you ask for it.
 //! - `building` proves that an index whose builders were killed is completed.
 //! - `conformance` proves that a database behaves the same in one process and in a cluster.
@@ -57,6 +59,7 @@ mod audit;
 mod authorities;
 mod backups;
 mod building;
+mod certificates;
 mod conformance;
 mod constraints;
 mod cost;
@@ -69,6 +72,7 @@ mod health;
 mod idempotency_keys;
 mod import_under_crashes;
 mod indexing;
+mod kubernetes;
 mod members;
 mod metrics;
 mod options;

@@ -1,4 +1,5 @@
-//! Proves that a collector gets the span of a request, as a part of its caller's trace.
+//! Proves that a collector gets the span of a request, as a part of its caller's trace, and that a
+//! node serves without its collector.
 
 use std::time::Duration;
 
@@ -16,7 +17,8 @@ use tonic::transport::Server;
 use tonic::transport::server::TcpIncoming;
 use tonic::{Request, Response, Status};
 
-use super::support::processes::{BINARY, Process, channel};
+use super::support::deadline::eventually;
+use super::support::processes::{BINARY, Process, channel, free_ports};
 
 struct Collector(mpsc::Sender<ExportTraceServiceRequest>);
 
@@ -67,4 +69,28 @@ async fn a_request_is_a_span_in_the_trace_of_its_caller() {
     assert_eq!(value("psdb.request"), Some(Value::StringValue("0badcafe".into())));
     assert_eq!(value("rpc.grpc.status_code"), Some(Value::IntValue(5)));
     assert!(node.stop("-TERM").await.success());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_bad_endpoint_is_logged_once_and_the_node_serves() {
+    let closed = format!("http://127.0.0.1:{}", free_ports(1)[0]);
+    for (endpoint, said) in [("not a URL", "cannot be used"), (&*closed, "could not be exported")] {
+        let directory = tempfile::tempdir().expect("a directory for the test");
+        let endpoint = format!("OTEL_EXPORTER_OTLP_TRACES_ENDPOINT={endpoint}");
+        let each_span = "OTEL_BSP_MAX_EXPORT_BATCH_SIZE=1";
+        let command = ["env", &endpoint, each_span, BINARY, "dev", "--listen", "127.0.0.1:0"];
+        let mut node =
+            Process::new(command.map(str::to_owned).into(), directory.path().join("log"));
+        node.start().await;
+
+        let mut documents = DocumentServiceClient::new(channel(&node.address("clients")).await);
+        for _ in 0..20 {
+            documents.get_document(GetDocumentRequest::default()).await.expect_err("it is empty");
+        }
+        let is_logged =
+            || async { node.errors().contains(said).then_some(()).ok_or(node.errors()) };
+        eventually(said, Duration::from_mins(1), is_logged).await;
+        assert!(node.stop("-TERM").await.success());
+        assert_eq!(node.errors().matches(said).count(), 1, "{}", node.errors());
+    }
 }

@@ -1,0 +1,141 @@
+//! Asks Kubernetes how many workers the stateful set of this one should have.
+//!
+//! A pod gets the same SIGTERM for a restart and for its end. Only the API server knows which it
+//! is. The one request reads the `scale` of the set, so the pod's account needs no other right.
+//!
+//! Invariant: the token goes only to a server that `ca.crt` of the account has certified.
+
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
+
+use psdb::Address;
+use psdb::tls::{config_for_clients, read_authorities, server_name};
+use serde_json::Value;
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+use tokio::net::TcpStream;
+use tokio_rustls::TlsConnector;
+
+use crate::exit::Failure;
+use crate::settings::{Role, Settings};
+
+/// How long one request may take.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
+/// The longest answer that is read.
+const MAX_ANSWER_BYTES: u64 = 64 << 10;
+
+/// How a worker reaches the API server.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct KubernetesSettings {
+    pub(crate) api: Address,
+    /// The directory with `token`, `ca.crt` and `namespace`.
+    pub(crate) account: PathBuf,
+}
+
+/// The stateful set of this worker.
+pub(super) struct StatefulSet {
+    settings: KubernetesSettings,
+    name: String,
+    /// The number of this worker in the set. The set has it while it is larger than this.
+    pub(super) ordinal: u64,
+}
+
+impl StatefulSet {
+    /// The set that the name of the worker implies; `None` outside of Kubernetes.
+    pub(super) fn of(settings: &Settings) -> Result<Option<StatefulSet>, Failure> {
+        let Role::Worker { kubernetes: Some(kubernetes), .. } = &settings.role else {
+            return Ok(None);
+        };
+        let parts = settings.node_id.rsplit_once('-');
+        let parts = parts.and_then(|(name, number)| Some((name.to_owned(), number.parse().ok()?)));
+        let (name, ordinal) = parts.ok_or_else(|| {
+            Failure::usage("with --kubernetes-api, --node-id is the name of the pod: SET-NUMBER")
+        })?;
+        Ok(Some(StatefulSet { settings: kubernetes.clone(), name, ordinal }))
+    }
+
+    /// How many pods the set should have; 0 if it was deleted.
+    pub(super) async fn size(&self) -> Result<u64, String> {
+        let answer = match tokio::time::timeout(REQUEST_TIMEOUT, self.ask()).await {
+            Ok(answer) => answer.map_err(|error| error.to_string()),
+            Err(_elapsed) => Err("it did not answer in time".to_owned()),
+        };
+        let size = answer.and_then(|answer| size_in(&String::from_utf8_lossy(&answer)));
+        size.map_err(|reason| format!("the API server at {}: {reason}", self.settings.api))
+    }
+
+    async fn ask(&self) -> Result<Vec<u8>, Box<dyn std::error::Error>> {
+        let KubernetesSettings { api, account } = &self.settings;
+        // Kubernetes replaces the token from time to time, so it is read for each request.
+        let read = |name: &str| {
+            let file = account.join(name);
+            let text = std::fs::read_to_string(&file).map(|text| text.trim().to_owned());
+            text.map_err(|error| format!("could not read {}: {error}", file.display()))
+        };
+        // With HTTP/1.0 the answer has no chunks, and ends with the connection.
+        let request = format!(
+            "GET /apis/apps/v1/namespaces/{}/statefulsets/{}/scale HTTP/1.0\r\nHost: {api}\r\n\
+             Accept: application/json\r\nAuthorization: Bearer {}\r\n\r\n",
+            read("namespace")?,
+            self.name,
+            read("token")?,
+        );
+        let mut config = config_for_clients(read_authorities(&account.join("ca.crt"))?, None)?;
+        config.alpn_protocols.clear();
+
+        let host = server_name(api)?;
+        let tcp = TcpStream::connect(api.as_str()).await?;
+        let mut stream = TlsConnector::from(Arc::new(config)).connect(host, tcp).await?;
+        stream.write_all(request.as_bytes()).await?;
+        stream.flush().await?;
+
+        // A server may close without the last message of TLS. A part of an answer is no JSON.
+        let mut answer = Vec::new();
+        match stream.take(MAX_ANSWER_BYTES).read_to_end(&mut answer).await {
+            Err(error) if answer.is_empty() => Err(error.into()),
+            _ => Ok(answer),
+        }
+    }
+}
+
+/// The size of the set in an answer of the API server.
+fn size_in(answer: &str) -> Result<u64, String> {
+    let (head, body) = answer.split_once("\r\n\r\n").unwrap_or((answer, ""));
+    let body: Value = serde_json::from_str(body).unwrap_or_default();
+    match head.split(' ').nth(1).and_then(|status| status.parse::<u16>().ok()) {
+        // Kubernetes leaves out a number that is 0.
+        Some(200) if body["kind"] == "Scale" => Ok(body["spec"]["replicas"].as_u64().unwrap_or(0)),
+        Some(404) => Ok(0),
+        Some(status @ (401 | 403)) => Err(format!(
+            "it refuses with status {status}; the account needs 'get' on 'statefulsets/scale'"
+        )),
+        Some(status) => Err(format!("its answer with status {status} has no scale")),
+        None => Err("its answer is not HTTP".to_owned()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    //! Proves that only a whole answer counts as a size.
+
+    use super::*;
+
+    #[test]
+    fn a_refusal_or_a_part_of_an_answer_is_no_size() {
+        for (status, body, size) in [
+            (
+                "200 OK",
+                r#"{"kind":"Scale","spec":{"replicas":3},"status":{"replicas":5}}"#,
+                Some(3),
+            ),
+            ("200 OK", r#"{"kind":"Scale","spec":{},"status":{"replicas":5}}"#, Some(0)),
+            ("404 Not Found", r#"{"kind":"Status"}"#, Some(0)),
+            ("200 OK", r#"{"kind":"Scale","spec":{"replicas":1"#, None),
+            ("403 Forbidden", r#"{"kind":"Status"}"#, None),
+            ("", "", None),
+        ] {
+            let answer = format!("HTTP/1.0 {status}\r\nAudit-Id: 1\r\n\r\n{body}");
+            assert_eq!(size_in(&answer).ok(), size, "{answer}");
+        }
+    }
+}

@@ -1,0 +1,96 @@
+//! `psdb-server renew DIR`: gives new dates to the certificates that `init` or `certs` has made.
+//!
+//! Each certificate keeps its names, its hosts and its key. So no key is needed here but that of
+//! the authority, and only public files have to be copied to the machines.
+//!
+//! Invariant: a file that the authority has not signed is not changed.
+//!
+//! **Not supported:** renewing the authority itself.
+
+use std::fmt::Write as _;
+use std::fs::OpenOptions;
+use std::path::{Path, PathBuf};
+
+use clap::Args;
+use tokio_rustls::rustls::pki_types::CertificateDer;
+use tokio_rustls::rustls::pki_types::pem::PemObject as _;
+
+use super::authority::{Authority, CERTIFICATE_FILE, write};
+use super::certs::{days, valid_for};
+use crate::exit::Failure;
+use crate::init;
+
+/// What to renew.
+#[derive(Clone, Debug, Args)]
+pub(crate) struct RenewArguments {
+    /// The directory that `init` or `certs` has made.
+    #[arg(value_name = "DIR")]
+    directory: PathBuf,
+    /// How many days the certificates are valid.
+    #[arg(long, value_name = "N", default_value_t = 365, value_parser = days())]
+    days: u32,
+}
+
+/// Renews the certificates, and returns which files it has written.
+pub(crate) fn renew(arguments: &RenewArguments) -> Result<String, Failure> {
+    let RenewArguments { directory, days } = arguments;
+    let shown = directory.display();
+    let places = [directory.join(init::AUTHORITY), directory.clone()];
+    let place = places.iter().find(|place| place.join(CERTIFICATE_FILE).exists());
+    let place = place.ok_or_else(|| {
+        Failure::usage(format!("{shown} has no authority; name the directory of init or certs"))
+    })?;
+    let authority = Authority::open(place)?;
+    let directories = match init::cluster_of(place) {
+        Some(cluster) => entries(&cluster)?,
+        None => vec![place.clone()],
+    };
+
+    // Sign all certificates first, so that a refusal changes none.
+    let mut renewed = Vec::new();
+    for directory in directories.iter().filter(|entry| entry.is_dir()) {
+        for file in entries(directory)? {
+            if let Some(old) = single_certificate(&file)?.filter(|old| authority.has_signed(old)) {
+                renewed.push((file, authority.renew(&old, valid_for(*days, Vec::new())?)?));
+            }
+        }
+    }
+    if renewed.is_empty() {
+        return Err(Failure::usage(format!("{shown} has no certificate of its authority")));
+    }
+
+    let mut text = format!("These certificates are now valid for {days} days:\n\n");
+    for (file, certificate) in renewed {
+        // In place, so that the file keeps its owner and its permissions.
+        write(OpenOptions::new().write(true).truncate(true), &file, &certificate)?;
+        // Writing to a String cannot fail.
+        let _ = writeln!(text, "  {}", file.display());
+    }
+    text.push_str("\nCopy them to the nodes that run elsewhere. No node needs a restart.\n");
+    Ok(text)
+}
+
+/// The certificate in a PEM file that has nothing else, which a renewal would delete.
+fn single_certificate(file: &Path) -> Result<Option<CertificateDer<'static>>, Failure> {
+    let is_key = file.to_string_lossy().ends_with("key.pem");
+    if is_key || file.extension().is_none_or(|extension| extension != "pem") {
+        return Ok(None);
+    }
+    let text = std::fs::read(file).map_err(|error| unreadable(file, &error))?;
+    let is_single = pem::parse_many(&text).is_ok_and(|sections| sections.len() == 1);
+    Ok(CertificateDer::from_pem_slice(&text).ok().filter(|_| is_single))
+}
+
+/// What a directory has, sorted by name.
+fn entries(directory: &Path) -> Result<Vec<PathBuf>, Failure> {
+    let found = std::fs::read_dir(directory).and_then(|found| {
+        found.map(|entry| entry.map(|entry| entry.path())).collect::<Result<Vec<_>, _>>()
+    });
+    let mut found = found.map_err(|error| unreadable(directory, &error))?;
+    found.sort();
+    Ok(found)
+}
+
+fn unreadable(path: &Path, error: &std::io::Error) -> Failure {
+    Failure::io(format!("could not read {}: {error}", path.display()))
+}
