@@ -205,7 +205,7 @@ async fn a_held_upgrade_goes_back_until_it_is_finished() {
     more.insert_one(&json!({"_id": "a", "n": 1})).await.expect("inserts");
     more.create_index("n").await.expect("creates");
     more.update_one(&"a".into(), &json!({"n": 2})).await.expect("updates");
-    client.lock("door").acquire().await.expect("is free");
+    let _held = client.lock("door").acquire().await.expect("is free");
     create_user(&client, "eve", "read").await;
     let waits = more.set_rule("any", "lambda d: True").await.expect_err("it is a new feature");
     assert!(matches!(waits, psdb::Error::NotReady { .. }), "{waits}");
