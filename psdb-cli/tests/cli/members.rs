@@ -91,6 +91,11 @@ fn a_worker_is_emptied_and_removed_and_a_replica_moved() {
     shell.done("worker remove worker-1 --yes");
     assert_eq!(list(&shell.done("workers"), "workers").len(), 3);
 
+    shell.done("master lead master-2");
+    let masters = shell.done("masters");
+    let leader = list(&masters, "masters").iter().find(|master| master["role"] == "leader");
+    assert_eq!(leader.expect("one leads")["id"], "master-2", "{masters}");
+
     // Remove a master. The others still accept changes.
     shell.done("master remove master-3");
     assert_eq!(list(&shell.done("masters"), "masters").len(), 2);
@@ -111,6 +116,8 @@ fn impossible_changes_are_refused() {
         ("shard move 0 worker-1 missing", 3, "'missing'"),
         ("shard move 99 worker-1 worker-2", 2, "no shard 99"),
         ("shard move 0 worker-1 worker-2", 2, "worker 'worker-2' holds a replica"),
+        ("shard lead 0 missing", 3, "'missing'"),
+        ("shard lead 99 worker-1", 2, "no shard 99"),
         ("master remove master-1", 2, "the last master"),
         ("worker remove worker-1", 4, "it still holds 2 replicas"),
         ("worker drain", 2, "usage: worker drain ID"),

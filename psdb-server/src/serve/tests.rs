@@ -140,6 +140,24 @@ async fn serve(listen: &str, peer: Option<&str>) -> Served {
     Served { address: Address::from(address), target, _stop: stop, _serving: serving }
 }
 
+/// A follower learns in this way that its leader is gone, without sending a message.
+#[tokio::test]
+async fn the_end_of_a_connection_is_noticed() {
+    let served = serve("127.0.0.1:0", None).await;
+    let dialer = dialer(7, Lanes::Two);
+    let mut closed = dialer.until_closed(&served.address);
+    tokio::select! {
+        biased;
+        () = &mut closed => panic!("the connection is open"),
+        echo = dialer.call(&served.address, message(Service::Raft, "ping")) => {
+            assert_eq!(echo.expect("it answers"), "ping");
+        }
+    }
+
+    drop(served);
+    tokio::time::timeout(Duration::from_secs(20), closed).await.expect("it is noticed");
+}
+
 #[tokio::test]
 async fn small_and_large_messages_come_back_as_they_were() {
     let echo = serve("127.0.0.1:0", None).await;

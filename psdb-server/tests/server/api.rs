@@ -458,6 +458,9 @@ async fn wrong_options_of_members(mut api: ClusterServiceClient<Channel>) {
         let request = v1::MoveShardRequest { shard, from: "w1".into(), to: "w1".into() };
         assert_eq!(wrong_field(api.move_shard(request).await), field);
     }
+    let lead = |shard, to: &str| v1::MoveLeaderRequest { shard, to: to.into() };
+    assert_eq!(wrong_field(api.move_leader(lead(Some(99), "w1")).await), "shard");
+    assert_eq!(refused(api.move_leader(lead(None, "w1")).await).code(), Code::NotFound);
     for (from, to) in [("w9", "w1"), ("w1", "w9")] {
         let request = v1::MoveShardRequest { shard: 0, from: from.into(), to: to.into() };
         let status = refused(api.move_shard(request).await);
