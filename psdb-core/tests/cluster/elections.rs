@@ -55,7 +55,7 @@ async fn writes_go_on_soon_after_each_kind_of_failure() {
 
             cluster.crash(&leader).await.expect("crashes");
             assert_eq!(roles(&cluster).await.1, Term(term.0 + 1), "one election after a {failure}");
-            assert_eq!(notes.count_all().await.expect("counts"), 2);
+            assert_eq!(notes.count_all().await.expect("counts").count, 2);
         }
     }
 }
