@@ -161,7 +161,7 @@ pub(crate) async fn mixed_workload(world: World) {
     let builder = if has_short_logs { builder.raft(short_logs()) } else { builder };
     let builder = if has_short_logs || has_full_cache { builder.cache_bytes(1) } else { builder };
 
-    // Only with short logs are there page files during the work. A scrub may be first, or a request.
+    // Only with short logs are there page files during the work. A scrub or a request is first.
     let has_flips = has_short_logs && world.random_below(4) > 0;
     let scrub_pause = Duration::from_secs(1 << world.random_below(6));
     let builder = builder.scrub_pause(scrub_pause);
