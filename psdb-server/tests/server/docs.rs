@@ -68,7 +68,7 @@ fn a_role_warns_of_the_settings_of_other_roles() {
             "--masters" if role == "dev" => Some("1"),
             "--workers" | "--capacity" | "--shards" | "--replicas" | "--cache-bytes" => Some("1"),
             "--spill-after-bytes" | "--spill-disk-bytes" => Some("1000000"),
-            "--replace-after" | "--slow-query" => Some("1s"),
+            "--replace-after" | "--slow-query" | "--scrub-pause" => Some("1s"),
             "--tls" | "--users" => Some("optional"),
             "--audit" => Some("all"),
             "--log-format" => Some("text"),
