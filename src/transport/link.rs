@@ -4,9 +4,9 @@
 //! ```text
 //!          wanted            connected
 //!  Idle ───────────► Dialing ─────────► Open
-//!   ▲                  │ ▲                │ lost
-//!   │           failed ▼ │ wanted, after  │
-//!   │               Failed  a pause       │
+//!   ▲                  │ failed           │ lost
+//!   │   after a pause  ▼                  │
+//!   ├─────────────── Failed               │
 //!   └─────────────────────────────────────┘
 //! ```
 //! Callers wait while the link connects. After a failure there is a pause, in which callers fail at
@@ -143,7 +143,9 @@ impl Link {
             match &*state.borrow_and_update() {
                 State::Open(connection) => return Ok(connection.clone()),
                 State::Failed(reason) => return Err(reason.clone()),
-                State::Idle | State::Dialing => {}
+                // This caller may have missed the result of an attempt.
+                State::Idle => self.wanted.notify_one(),
+                State::Dialing => {}
             }
             if state.changed().await.is_err() {
                 return Err(DialFailure::from("the process is stopping".to_owned()));
@@ -185,6 +187,8 @@ impl Driver {
                     let pause = (FIRST_PAUSE * 2_u32.pow(failures.min(10))).min(LONGEST_PAUSE);
                     failures = failures.saturating_add(1);
                     self.env.sleep(pause.mul_f64(0.5 + self.env.random_unit() / 2.0)).await;
+                    // The next caller may come much later, when the node runs again.
+                    self.state.send_replace(State::Idle);
                 }
             }
         }

@@ -104,6 +104,7 @@ async fn a_follower_that_was_cut_off_does_not_depose_the_leader() {
 async fn a_leader_moves_on_request_and_no_write_is_lost() {
     let (cluster, notes) = start(6, 3).await;
     let client = cluster.client();
+    client.clear_database("notes").await.expect("clears");
     cluster.delay(DELAY);
     let writers = Writers::start(&cluster, "notes", 4);
     for number in [1, 2, 2, 3, 1] {

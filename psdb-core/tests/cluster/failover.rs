@@ -70,7 +70,7 @@ async fn each_worker_may_crash_in_turn() {
 }
 
 /// Candidates with equal election timeouts split the votes, but one of them becomes leader in the
-/// end. The engine draws a replica's timeout only once, and with seed 4 two of them are equal.
+/// end. All members of a new group stand at the same moment.
 #[tokio::test(start_paused = true)]
 async fn candidates_that_split_the_votes_elect_a_leader_in_the_end() {
     for seed in 0..24 {
@@ -114,9 +114,9 @@ async fn documents_are_written_while_the_leading_master_is_down() {
 }
 
 /// How long a client may wait at most when its shard's leader crashes, with the default timers.
-const LONGEST_GAP: Duration = Duration::from_secs(3);
+const LONGEST_GAP: Duration = Duration::from_millis(400);
 
-/// After a shard's leader crashes, the shard accepts writes again within three seconds.
+/// After a shard's leader crashes, the shard accepts writes again before any election timeout.
 #[tokio::test(start_paused = true)]
 async fn a_shard_accepts_writes_soon_after_its_leader_has_crashed() {
     let mut gaps = Vec::new();
@@ -150,9 +150,6 @@ async fn a_shard_accepts_writes_soon_after_its_leader_has_crashed() {
 
     gaps.sort_unstable();
     assert!(gaps.last().is_some_and(|longest| *longest <= LONGEST_GAP), "{gaps:?}");
-    // No replica becomes a candidate before the shortest timeout is over. A shorter wait would mean
-    // that no leader crashed.
-    assert!(gaps.first().is_some_and(|gap| *gap > Duration::from_millis(300)), "{gaps:?}");
 }
 
 /// A disk error stops the whole node, whichever of its replicas gets the error. The other nodes go
