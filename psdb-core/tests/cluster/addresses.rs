@@ -103,6 +103,10 @@ async fn workers_start_at_other_addresses_during_moves_and_after_them() {
 async fn an_old_map_does_not_hide_a_new_address() {
     let cluster = three_and_three(1_011).start().await.expect("starts");
     filled(&cluster).await;
+    // The masters can tell the new address only to a leader that they reach.
+    for shard in (0..4).map(ShardId) {
+        cluster.client().move_leader(Some(shard), "worker-3").await.expect("moves");
+    }
     cluster.partition(&["worker-1"], &["master-1", "master-2", "master-3"]);
     move_workers(&cluster, &[("worker-2", "b")]).await;
     for shard in (0..4).map(ShardId) {
