@@ -56,8 +56,14 @@ async fn leader(cluster: &Cluster) -> String {
 }
 
 async fn until_repaired(cluster: &Cluster, node: &str) {
-    let is_repaired = || async { cluster.repairs().await[node].repaired > 0 };
-    eventually(cluster, &format!("the repair of {node}"), is_repaired).await;
+    let deadline = cluster.env().instant() + TIMEOUT;
+    while cluster.repairs().await[node].repaired == 0 {
+        if cluster.env().instant() > deadline {
+            let problems = cluster.client().status().await.map(|status| status.problems);
+            panic!("{node} is not repaired: {problems:?}");
+        }
+        cluster.env().sleep(Duration::from_millis(20)).await;
+    }
     heal_and_check(cluster, &mut Invariants::default()).await;
 }
 
@@ -66,6 +72,7 @@ async fn no_request_sees_a_damaged_page_of_the_leader() {
     for request in ["read", "update", "delete", "count", "cursor", "backup"] {
         let (cluster, notes) = filled(1, NEVER).await;
         let hurt = leader(&cluster).await;
+        println!("{request} on {hurt}");
         damage(&cluster, &hurt, "mark-1400-").await;
 
         let id = "1400".into();

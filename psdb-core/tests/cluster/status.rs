@@ -120,8 +120,8 @@ async fn damage(cluster: &Cluster, node: &str, shard: ShardId) {
     file.sync().expect("syncs");
 }
 
-/// A replica with a damaged page file is named in the status. It can be moved to another worker,
-/// and then the cluster is healthy.
+/// A damaged replica that reaches no peer is named in the status. It can be moved to another
+/// worker, and then the cluster is healthy.
 #[tokio::test(start_paused = true)]
 async fn a_replica_that_cannot_run_is_named_and_may_be_moved_away() {
     let raft = RaftConfig { snapshot_after: 20, keep_entries: 2, ..RaftConfig::default() };
@@ -144,17 +144,24 @@ async fn a_replica_that_cannot_run_is_named_and_may_be_moved_away() {
 
     cluster.crash(&at).await.expect("crashes");
     damage(&cluster, &at, shard.shard).await;
+    let peers: Vec<&str> = shard.replicas[1..].iter().map(psdb_core::Address::as_str).collect();
+    cluster.partition(&[&at], &peers);
     cluster.restart(&at).await.expect("goes on without that replica");
 
     let unusable = Problem::Unusable { worker: at.clone(), shards: vec![shard.shard] };
     let at_risk = Problem::ShardsAtRisk { shards: vec![shard.shard] };
     eventually(&cluster, "the problem", || async {
-        status(&cluster).await.problems == [unusable.clone(), at_risk.clone()]
+        let problems = status(&cluster).await.problems;
+        let is_damage = |it: &Problem| it.to_string().contains("not rebuilt: no whole replica");
+        problems.contains(&unusable)
+            && problems.contains(&at_risk)
+            && problems.iter().any(is_damage)
     })
     .await;
 
     let moved = cluster.client().move_shard(shard.shard, &at, &spare).await;
     moved.expect("that repairs the shard");
+    cluster.heal();
     eventually(&cluster, "health", || is_healthy(&cluster)).await;
 
     let replicas = status(&cluster).await.shards[0].replicas.clone();

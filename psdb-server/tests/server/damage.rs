@@ -73,7 +73,7 @@ async fn flips_under_load_cost_no_request() {
     }
     // A clean stop writes the pages.
     for worker in workers {
-        cluster.node(worker).stop("TERM").await;
+        cluster.node(worker).stop("-TERM").await;
         cluster.node(worker).start().await;
     }
 
