@@ -27,8 +27,16 @@ async fn filled(seed: u64, scrub_pause: Duration) -> (Cluster, Database) {
     for n in 0..20 {
         notes.update_one(&"0000".into(), &json!({"n": n})).await.expect("updates");
     }
+    // A snapshot for a replica that is behind would bring all pages into the cache.
+    cluster.settle(TIMEOUT).await.expect("settles");
+    cluster.env().sleep(Duration::from_secs(1)).await;
     restart_everything(&cluster).await;
     cluster.settle(TIMEOUT).await.expect("settles");
+    assert!(
+        cluster.cached_bytes() < DOCUMENTS * 900,
+        "{} bytes are cached",
+        cluster.cached_bytes()
+    );
     (cluster, notes)
 }
 
