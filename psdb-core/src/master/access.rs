@@ -105,12 +105,6 @@ impl Core {
         match request {
             AccessRequest::List => Ok(AccessResponse::Rules(without_secrets(metadata.access()))),
             AccessRequest::Save => Ok(AccessResponse::Saved(SavedUsers::of(metadata.access()))),
-            AccessRequest::RightsOn { database } => {
-                // A node of an earlier release would pass the answer on without a check.
-                let is_checked = self.group.supports(Feature::Scopes);
-                let rights = is_checked.then(|| metadata.access().rights_on(&database));
-                Ok(AccessResponse::Rights(rights.unwrap_or_default()))
-            }
             AccessRequest::ListWarnings => {
                 Ok(AccessResponse::Warnings(self.followers.warnings(self.env.instant())))
             }

@@ -24,7 +24,7 @@ use crate::protocol::{
 use crate::raft::{ProposeError, ScopedId};
 use crate::sharding::Placement;
 use crate::sorted::{Gather as _, SortedMap};
-use crate::types::{Error, LogIndex, NodeId, Outcome, Result, ShardId};
+use crate::types::{Error, Feature, LogIndex, NodeId, Outcome, Result, ShardId};
 
 pub(super) type Answer<T> = std::result::Result<T, ProposeError>;
 
@@ -130,6 +130,21 @@ impl Core {
             MasterRequest::ListShards => Ok(MasterResponse::Shards(self.shards(&metadata))),
             MasterRequest::Lock(request) => {
                 Ok(MasterResponse::Lock(self.lock(&metadata, request, owner, timeout).await?))
+            }
+            MasterRequest::GetTokenMark => Ok(MasterResponse::TokenMark(self.token_mark())),
+            MasterRequest::SkipTokens { floor, database } => {
+                self.skip_tokens(floor, database.is_some(), timeout).await?;
+                Ok(MasterResponse::Done)
+            }
+            MasterRequest::WithdrawClaim { request, name } => {
+                self.withdraw_claim(ScopedId::new(request, owner, None), name, timeout).await?;
+                Ok(MasterResponse::Done)
+            }
+            MasterRequest::RightsOn { database } => {
+                // A node of an earlier release would pass the answer on without a check.
+                let is_checked = self.group.supports(Feature::Scopes);
+                let rights = is_checked.then(|| metadata.access().rights_on(&database));
+                Ok(MasterResponse::Rights(rights.unwrap_or_default()))
             }
             MasterRequest::ReportCondition(condition) => {
                 self.note_condition(condition, &metadata);

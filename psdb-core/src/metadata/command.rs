@@ -12,8 +12,8 @@ use super::Settings;
 use super::lock_command::{LockAnswer, LockCommand};
 use crate::codec::PageKey;
 use crate::protocol::{
-    AccessChange, DatabaseInfo, Hidden, IndexDefinition, ShardLoad, WorkerInfo, WorkerStatus,
-    WorkerTraits,
+    AccessChange, DatabaseInfo, Hidden, IndexDefinition, LockClaim, ShardLoad, WorkerInfo,
+    WorkerStatus, WorkerTraits,
 };
 use crate::sharding::{Placement, RingSpec, ShardMap};
 use crate::types::{Address, DatabaseId, Epoch, Error, IndexName, NodeId, ShardId, Timestamp};
@@ -202,6 +202,20 @@ pub enum Command {
     },
     /// Ends a recovery from one surviving master. From level 4 on. Repeatable.
     Resume(Box<super::Resumption>),
+    /// Makes all later fencing tokens larger than `floor`. From level 4 on. Repeatable.
+    SkipTokens {
+        /// The number, already checked.
+        floor: u64,
+    },
+    /// Ends the wait or the lease of a claim. From level 4 on. Repeatable.
+    WithdrawClaim {
+        /// The lease time, if the leader measures it.
+        time: Option<Timestamp>,
+        /// The lock.
+        name: String,
+        /// The claim.
+        claim: LockClaim,
+    },
 }
 
 /// What a worker reports of itself when it starts.

@@ -49,18 +49,6 @@ pub enum LockCommand {
     },
     /// Ends every lease and every wait that is over. Repeatable.
     Expire,
-    /// Makes all later tokens larger than `floor`. Repeatable. From level 4 on.
-    SkipTokens {
-        /// The number, already checked.
-        floor: u64,
-    },
-    /// Ends the wait or the lease of a claim. Repeatable. From level 4 on.
-    Withdraw {
-        /// The lock.
-        name: String,
-        /// The claim.
-        claim: LockClaim,
-    },
 }
 
 /// The answer to a [`LockCommand`].

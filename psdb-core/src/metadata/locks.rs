@@ -118,6 +118,16 @@ impl Metadata {
         self.locks.last_token
     }
 
+    /// Returns the lease time of an entry of the date `time`, and keeps one that was `measured`.
+    pub(super) fn advance_leases(
+        &mut self,
+        measured: Option<Timestamp>,
+        time: Timestamp,
+    ) -> Timestamp {
+        self.lease_time = self.lease_time.max(measured);
+        self.lease_time.unwrap_or(time)
+    }
+
     /// The earliest end of a lease or of a wait.
     pub fn next_lock_due(&self) -> Option<Timestamp> {
         self.locks.by_due.first().map(|((due, _), ())| *due)
@@ -142,11 +152,6 @@ impl Locks {
                 self.expire(now);
                 Ok(LockAnswer::Done)
             }
-            LockCommand::SkipTokens { floor } => {
-                self.last_token = self.last_token.max(floor);
-                Ok(LockAnswer::Done)
-            }
-            LockCommand::Withdraw { name, claim } => Ok(self.withdraw(now, &name, claim)),
         };
         answer.unwrap_or_else(LockAnswer::Failed)
     }
@@ -208,7 +213,8 @@ impl Locks {
         Ok(LockAnswer::Done)
     }
 
-    fn withdraw(&mut self, now: Timestamp, name: &str, claim: LockClaim) -> LockAnswer {
+    /// Ends the wait or the lease of a claim.
+    pub(super) fn withdraw(&mut self, now: Timestamp, name: &str, claim: LockClaim) {
         self.end_overdue(now, name);
         match self.copy(name) {
             Some(record) if record.claim == claim => self.pass_on(now, record),
@@ -218,7 +224,6 @@ impl Locks {
             }
             None => {}
         }
-        LockAnswer::Done
     }
 
     fn expire(&mut self, now: Timestamp) {

@@ -230,13 +230,21 @@ impl Metadata {
             Command::ReportLoad { worker, shards } => self.report_load(worker, shards),
             Command::PlaceShards { placements } => self.place_shards(placements),
             Command::Lock(command) => {
-                let time = self.lease_time.unwrap_or(time);
+                let time = self.advance_leases(None, time);
                 Ok(Response::Lock(self.locks.apply(time, command)))
             }
-            Command::LockAt { time, command } => {
-                let time = self.lease_time.map_or(time, |last| last.max(time));
-                self.lease_time = Some(time);
+            Command::LockAt { time: measured, command } => {
+                let time = self.advance_leases(Some(measured), time);
                 Ok(Response::Lock(self.locks.apply(time, command)))
+            }
+            Command::WithdrawClaim { time: measured, name, claim } => {
+                let time = self.advance_leases(measured, time);
+                self.locks.withdraw(time, &name, claim);
+                Ok(Response::Done)
+            }
+            Command::SkipTokens { floor } => {
+                self.locks.last_token = self.locks.last_token.max(floor);
+                Ok(Response::Done)
             }
             Command::BeginMove { shard, from, to } => self.begin_move(shard, from, to),
             Command::EndMove { shard, birth } => self.end_move(shard, birth),

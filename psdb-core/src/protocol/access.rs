@@ -366,11 +366,6 @@ pub enum AccessRequest {
     },
     /// Returns all users and tokens with their hashes, for a backup.
     Save,
-    /// Returns the rights that name a database. A user without [`Role::Cluster`] gets only its own.
-    RightsOn {
-        /// The name of the database, which need not exist.
-        database: String,
-    },
 }
 
 /// The answer to an [`AccessRequest`].
@@ -386,8 +381,6 @@ pub enum AccessResponse {
     Warnings(Vec<NodeProblem>),
     /// All users and tokens with their hashes.
     Saved(SavedUsers),
-    /// Rights, each with its user.
-    Rights(Vec<(String, Right)>),
 }
 
 /// The database to which a lock belongs: the name before the first `/`.
@@ -404,8 +397,7 @@ impl MasterRequest {
     /// The operation that this is a part of, and its subject; `None` if only nodes send it.
     pub fn operation(&self) -> Option<(Operation, &str)> {
         Some(match self {
-            MasterRequest::GetDatabase { name }
-            | MasterRequest::Access(AccessRequest::RightsOn { database: name }) => {
+            MasterRequest::GetDatabase { name } | MasterRequest::RightsOn { database: name } => {
                 (Operation::GetDatabase, name)
             }
             MasterRequest::CreateDatabase { name, .. } => (Operation::CreateDatabase, name),
@@ -423,13 +415,12 @@ impl MasterRequest {
                 (Operation::AcquireLock, name)
             }
             MasterRequest::Lock(LockRequest::Renew { name, .. }) => (Operation::RenewLock, name),
-            MasterRequest::Lock(LockRequest::SkipTokens { database, .. }) => {
+            MasterRequest::SkipTokens { database, .. } => {
                 (Operation::Restore, database.as_deref().unwrap_or_default())
             }
-            MasterRequest::Lock(
-                LockRequest::Release { name, .. } | LockRequest::Withdraw { name, .. },
-            ) => (Operation::ReleaseLock, name),
-            MasterRequest::Lock(LockRequest::List | LockRequest::GetMark) => {
+            MasterRequest::Lock(LockRequest::Release { name, .. })
+            | MasterRequest::WithdrawClaim { name, .. } => (Operation::ReleaseLock, name),
+            MasterRequest::Lock(LockRequest::List) | MasterRequest::GetTokenMark => {
                 (Operation::ListLocks, "")
             }
             // The sizes of shards are filtered. The others have no names of users or databases.

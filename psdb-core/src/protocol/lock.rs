@@ -10,7 +10,6 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use super::TokenMark;
 use crate::types::{ClientId, RequestId, Timestamp};
 
 /// The permanent id of one claim to a lock.
@@ -92,24 +91,6 @@ pub enum LockRequest {
     },
     /// Returns every lock that is held.
     List,
-    /// Returns the last token. Masters before release 0.1.2 cannot read this and the next two.
-    GetMark,
-    /// Makes all later tokens larger than a number. Repeatable.
-    SkipTokens {
-        /// The number.
-        floor: u64,
-        /// The database that is restored, if the right for it has to be enough. The floor must not
-        /// be ahead of the masters' clock then, so that its user cannot use up the tokens.
-        database: Option<String>,
-    },
-    /// Ends a claim whose user has lost its right, whether it waits or was just granted.
-    /// Repeatable.
-    Withdraw {
-        /// The id of the claim.
-        request: RequestId,
-        /// The lock.
-        name: String,
-    },
 }
 
 /// The answer to a [`LockRequest`].
@@ -126,6 +107,4 @@ pub enum LockResponse {
     Released,
     /// Every lock that is held, by name.
     Locks(Vec<LockInfo>),
-    /// The last token, after any that were skipped.
-    Mark(TokenMark),
 }

@@ -7,13 +7,13 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use super::IndexDefinition;
-use super::access::{AccessRequest, AccessResponse};
+use super::access::{AccessRequest, AccessResponse, Right};
 use super::introduction::{Introduction, Stage};
 use super::lock::{LockRequest, LockResponse};
 use super::owner::RequestOwner;
 use super::release::NodeRelease;
 use super::survey::{Recovery, WorkerSurvey};
+use super::{IndexDefinition, TokenMark};
 use crate::codec::PageKey;
 use crate::sharding::{RingSpec, ShardMap};
 use crate::types::{
@@ -408,6 +408,29 @@ pub enum MasterRequest {
         /// Whether it only answers, and changes nothing.
         is_trial: bool,
     },
+    /// Returns the last fencing token.
+    GetTokenMark,
+    /// Makes all later fencing tokens larger than a number. Repeatable.
+    SkipTokens {
+        /// The number.
+        floor: u64,
+        /// The database that is restored, if the right for it has to be enough. The floor must not
+        /// be ahead of the masters' clock then, so that its user cannot use up the tokens.
+        database: Option<String>,
+    },
+    /// Ends a claim whose user has lost its right, whether it waits or was just granted.
+    /// Repeatable.
+    WithdrawClaim {
+        /// The id of the claim.
+        request: RequestId,
+        /// The lock.
+        name: String,
+    },
+    /// Returns the rights that name a database. A user without `cluster` gets only its own.
+    RightsOn {
+        /// The name of the database, which need not exist.
+        database: String,
+    },
 }
 
 /// The answer to a [`MasterRequest`], inside a [`super::Reply`].
@@ -456,4 +479,8 @@ pub enum MasterResponse {
     Leader(Option<Address>),
     /// What a worker has.
     Survey(Box<WorkerSurvey>),
+    /// The last fencing token.
+    TokenMark(TokenMark),
+    /// Rights, each with its user.
+    Rights(Vec<(String, Right)>),
 }

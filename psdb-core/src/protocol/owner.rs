@@ -90,10 +90,7 @@ impl Ownable for MasterRequest {
     fn has_request_id(&self) -> bool {
         match self {
             MasterRequest::Owned { request, .. } => request.has_request_id(),
-            MasterRequest::Lock(request) => !matches!(
-                request,
-                LockRequest::List | LockRequest::GetMark | LockRequest::SkipTokens { .. }
-            ),
+            MasterRequest::Lock(request) => !matches!(request, LockRequest::List),
             request => matches!(
                 request,
                 MasterRequest::CreateDatabase { .. }
@@ -103,6 +100,7 @@ impl Ownable for MasterRequest {
                     | MasterRequest::DropIndex { .. }
                     | MasterRequest::Redefine { .. }
                     | MasterRequest::ConfigureDatabase { .. }
+                    | MasterRequest::WithdrawClaim { .. }
                     | MasterRequest::Access(AccessRequest::Change { .. })
             ),
         }

@@ -1,10 +1,14 @@
 //! Proves how soon a group has a new leader after each kind of failure, and that a working leader
 //! stays.
 
+use std::sync::Arc;
 use std::time::Duration;
 
+use bytes::Bytes;
+use psdb_core::codec::frame;
 use psdb_core::raft::Role;
-use psdb_core::{Cluster, Database, Error, ShardId, Term};
+use psdb_core::transport::{BoxFuture, Message, Transport, TransportError};
+use psdb_core::{Address, Client, ClientOptions, Cluster, Database, Error, ShardId, Term};
 
 use crate::support::writers::{DELAY, Writers};
 use crate::{TIMEOUT, leading_master, three_and_three};
@@ -152,4 +156,27 @@ async fn a_replica_that_abstains_leads_if_no_other_can() {
     cluster.crash(&leader).await.expect("crashes");
     let gap = millis_of(&cluster, async { notes.insert_json("{}").await.expect("inserts") }).await;
     assert!((2_500..5_000).contains(&gap), "{gap} ms");
+}
+
+/// Replaces each request by one that no release knows.
+#[derive(Debug)]
+struct Unknown(Arc<dyn Transport>);
+
+impl Transport for Unknown {
+    fn call(&self, to: &Address, message: Message) -> BoxFuture<'_, Result<Bytes, TransportError>> {
+        self.0.call(to, Message { body: frame::encode(&u32::MAX), ..message })
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_master_that_does_not_know_an_order_is_called_older() {
+    let (cluster, _) = start(1, 3).await;
+    let transport = Arc::new(Unknown(cluster.transport("newer")));
+    let masters = vec![Address::from("master-1")];
+    let client = Client::new(cluster.env().clone(), transport, masters, ClientOptions::default());
+
+    for refused in [client.move_leader(None, "master-2").await, client.finish_upgrade().await] {
+        let Err(Error::NotReady { reason, .. }) = refused else { panic!("{refused:?}") };
+        assert!(reason.contains("older release"), "{reason}");
+    }
 }

@@ -15,9 +15,9 @@ use std::time::Duration;
 use bytes::Bytes;
 use psdb::env::lock::{Mutex, rank};
 use psdb::protocol::{
-    AccessRequest, AccessResponse, AccessRules, Framed, LockRequest, LockResponse, MasterRequest,
-    MasterResponse, Need, Operation, Ownable, Reply, RequestOwner, Role, ShardNeed, ShardRequest,
-    ShardResponse, TransactionId, TransactionRequest, TransactionResponse,
+    AccessRequest, AccessRules, Framed, LockRequest, LockResponse, MasterRequest, MasterResponse,
+    Need, Operation, Ownable, Reply, RequestOwner, Role, ShardNeed, ShardRequest, ShardResponse,
+    TransactionId, TransactionRequest, TransactionResponse,
 };
 use psdb::transport::{Message, Service};
 use psdb::{DatabaseId, Error};
@@ -113,7 +113,7 @@ impl WaitingClaim {
         let MasterRequest::Lock(LockRequest::Acquire { request, name, wait, .. }) = request else {
             return None;
         };
-        let withdraw = MasterRequest::Lock(LockRequest::Withdraw { request, name: name.clone() });
+        let withdraw = MasterRequest::WithdrawClaim { request, name: name.clone() };
         let body = withdraw.with_owner(owner.unwrap_or_default()).to_frame();
         let withdrawal = Message { body, timeout: WITHDRAWAL_TIMEOUT, ..message.clone() };
         (!wait.is_zero()).then_some(WaitingClaim { lock: name, withdrawal })
@@ -237,7 +237,7 @@ impl Access {
                         request,
                         MasterRequest::ListDatabases
                             | MasterRequest::ListOwnDatabases
-                            | MasterRequest::Access(AccessRequest::RightsOn { .. })
+                            | MasterRequest::RightsOn { .. }
                             | MasterRequest::ListShards
                             | MasterRequest::Lock(LockRequest::List)
                     );
@@ -376,7 +376,7 @@ impl Access {
             MasterResponse::Databases(databases) => {
                 databases.retain(|found| rules.shows_database(user, &found.name));
             }
-            MasterResponse::Access(AccessResponse::Rights(rights)) => {
+            MasterResponse::Rights(rights) => {
                 rights.retain(|(holder, _)| rules.allows(user, Need::Own(holder)));
             }
             MasterResponse::Lock(LockResponse::Locks(locks)) => {

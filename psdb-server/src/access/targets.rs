@@ -5,7 +5,7 @@
 
 use std::fmt::{Debug, Write as _};
 
-use psdb::protocol::{AccessRequest, IndexDefinition, LockRequest, MasterRequest, Operation};
+use psdb::protocol::{AccessRequest, IndexDefinition, MasterRequest, Operation};
 
 /// The longest text of a user in a line, in characters. No valid name is longer.
 const LONGEST: usize = 300;
@@ -44,7 +44,7 @@ pub(super) fn describe_message(request: &MasterRequest) -> String {
             let details: [(&str, &dyn Debug); 2] = [("sets", &set), ("drops", &dropped)];
             format!("Redefine {}", describe(operation, subject, &details))
         }
-        MasterRequest::Lock(request @ LockRequest::SkipTokens { .. }) => format!("{request:?}"),
+        MasterRequest::SkipTokens { .. } => format!("{request:?}"),
         // The fields of these messages are their targets, such as the name of a worker.
         _ if subject.is_empty() => format!("{request:?}"),
         _ => with(&[]),

@@ -81,8 +81,8 @@ impl Client {
     ///
     /// [`Error::PermissionDenied`] without a right for the database, [`Error::Unavailable`].
     pub async fn rights_on(&self, database: &str) -> Result<Vec<(String, Right)>> {
-        match self.ask_about_access(AccessRequest::RightsOn { database: database.into() }).await {
-            Ok(AccessResponse::Rights(rights)) => Ok(rights),
+        match self.ask(&MasterRequest::RightsOn { database: database.into() }).await {
+            Ok(MasterResponse::Rights(rights)) => Ok(rights),
             Ok(_) => Err(Error::unexpected_response("the masters")),
             Err(Error::InvalidRequest { .. }) => Ok(Vec::new()),
             Err(error) => Err(error),

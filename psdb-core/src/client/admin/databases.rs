@@ -8,6 +8,7 @@ use std::pin::Pin;
 use super::own_databases::hide_own;
 use super::quoted_fields::clarify_error;
 use crate::client::{Client, Database};
+use crate::codec::frame::UNKNOWN_PAYLOAD;
 use crate::protocol::{
     DatabaseInfo, IndexDefinition, MasterInfo, MasterRequest, MasterResponse, NodeProblem,
     ShardInfo, ShardStats, WorkerInfo,
@@ -387,26 +388,24 @@ impl Client {
     /// [`crate::Error::NotReady`] while a node has an older release or does not answer; the way
     /// back then stays open. [`crate::Error::Unavailable`].
     pub async fn finish_upgrade(&self) -> Result<()> {
-        match self.order(MasterRequest::FinishUpgrade).await {
-            // Only a leader of an older release cannot read the request.
-            Err(Error::InvalidRequest { .. }) if self.scope.check_alone("").is_ok() => {
-                Err(Error::NotReady {
-                    what: "finishing the upgrade".into(),
-                    reason: "the leading master is of an older release; upgrade all nodes first"
-                        .into(),
-                })
-            }
-            finished => finished,
-        }
+        self.order(MasterRequest::FinishUpgrade).await
     }
 
     async fn order(&self, request: MasterRequest) -> Result<()> {
         self.scope.check_alone("changing the cluster")?;
         let deadline = self.router.deadline(self.timeout);
         let mut attempts = Attempts::default();
-        match self.router.command_masters(&request, deadline, &mut attempts).await? {
-            MasterResponse::Done => Ok(()),
-            _ => Err(Error::unexpected_response("the masters")),
+        match self.router.command_masters(&request, deadline, &mut attempts).await {
+            Ok(MasterResponse::Done) => Ok(()),
+            Ok(_) => Err(Error::unexpected_response("the masters")),
+            Err(Error::InvalidRequest { reason }) if reason.starts_with(UNKNOWN_PAYLOAD) => {
+                Err(Error::NotReady {
+                    what: "this change of the cluster".into(),
+                    reason: "the leading master is of an older release; upgrade all nodes first"
+                        .into(),
+                })
+            }
+            Err(error) => Err(error),
         }
     }
 

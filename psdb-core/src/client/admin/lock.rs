@@ -181,8 +181,9 @@ impl Lock {
             answer = self.claim_in_session(&mut id) => return answer,
         };
 
-        let withdraw = LockRequest::Withdraw { request: id.request, name: self.name.clone() };
-        if let Err(error) = self.client.ask(&id.owned(MasterRequest::Lock(withdraw))).await {
+        let withdraw =
+            MasterRequest::WithdrawClaim { request: id.request, name: self.name.clone() };
+        if let Err(error) = self.client.ask(&id.owned(withdraw)).await {
             tracing::warn!(lock = self.name, %error, "a claim was not withdrawn");
         }
         Err(refusal)

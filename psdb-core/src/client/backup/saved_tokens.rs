@@ -10,9 +10,7 @@ use super::save::cluster_number;
 use super::unfinished_restore::denied_as;
 use crate::backup::SavedBackup;
 use crate::client::Client;
-use crate::protocol::{
-    LockRequest, LockResponse, MasterRequest, MasterResponse, TokenMark, clock_floor,
-};
+use crate::protocol::{MasterRequest, MasterResponse, TokenMark, clock_floor};
 use crate::types::{Error, Result};
 
 /// Reads the mark for a backup; `None` if the cluster still counts from 1.
@@ -46,7 +44,7 @@ pub(super) async fn continue_above(
 
     let is_ahead = floor > clock_floor(present.time);
     let database = single.filter(|_| !is_ahead).map(str::to_owned);
-    match client.ask(&MasterRequest::Lock(LockRequest::SkipTokens { floor, database })).await {
+    match client.ask(&MasterRequest::SkipTokens { floor, database }).await {
         Ok(_) => Ok(true),
         Err(Error::NotReady { .. }) => Ok(false),
         Err(error) if is_ahead => {
@@ -60,8 +58,8 @@ pub(super) async fn continue_above(
 
 /// The last token of the cluster; `None` if the leading master is of an earlier release.
 async fn last(client: &Client) -> Result<Option<TokenMark>> {
-    match client.ask(&MasterRequest::Lock(LockRequest::GetMark)).await {
-        Ok(MasterResponse::Lock(LockResponse::Mark(mark))) => Ok(Some(mark)),
+    match client.ask(&MasterRequest::GetTokenMark).await {
+        Ok(MasterResponse::TokenMark(mark)) => Ok(Some(mark)),
         Ok(_) => Err(Error::unexpected_response("the masters")),
         Err(Error::InvalidRequest { .. }) => Ok(None),
         Err(error) => Err(error),

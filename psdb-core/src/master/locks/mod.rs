@@ -133,26 +133,41 @@ impl Core {
                 };
                 Ok(LockResponse::Locks(metadata.locks().map(with_dates).collect()))
             }
-            LockRequest::GetMark => Ok(self.token_mark()),
-            LockRequest::SkipTokens { floor, database } => {
-                check_floor(floor, database.is_some().then(|| self.env.now()))?;
-                self.require(Feature::TokenFloors, timeout).await?;
-                self.change_locks(None, LockCommand::SkipTokens { floor }, timeout).await?;
-                Ok(self.token_mark())
-            }
-            LockRequest::Withdraw { request, name } => {
-                validate_lock_name(&name)?;
-                self.require(Feature::Withdrawals, timeout).await?;
-                let claim = self.claim_of(metadata, &name, &scoped(request));
-                self.change_locks(None, LockCommand::Withdraw { name, claim }, timeout).await?;
-                Ok(LockResponse::Released)
-            }
         }
     }
 
-    fn token_mark(&self) -> LockResponse {
-        let token = self.group.state().last_lock_token();
-        LockResponse::Mark(TokenMark { token, time: self.env.now() })
+    /// The last fencing token, and the date.
+    pub(super) fn token_mark(&self) -> TokenMark {
+        TokenMark { token: self.group.state().last_lock_token(), time: self.env.now() }
+    }
+
+    /// Makes all later tokens larger than `floor`. For the restore of one database, it must not be
+    /// ahead of the clock.
+    pub(super) async fn skip_tokens(
+        &self,
+        floor: u64,
+        is_for_one: bool,
+        timeout: Duration,
+    ) -> Answer<()> {
+        check_floor(floor, is_for_one.then(|| self.env.now()))?;
+        self.require(Feature::TokenFloors, timeout).await?;
+        self.propose(&Command::SkipTokens { floor }, timeout).await?;
+        Ok(())
+    }
+
+    /// Ends the claim of `request` to the lock `name`.
+    pub(super) async fn withdraw_claim(
+        &self,
+        request: ScopedId,
+        name: String,
+        timeout: Duration,
+    ) -> Answer<()> {
+        validate_lock_name(&name)?;
+        self.require(Feature::Withdrawals, timeout).await?;
+        let claim = self.claim_of(&self.group.state(), &name, &request);
+        let time = self.measured_lease_time();
+        self.propose(&Command::WithdrawClaim { time, name, claim }, timeout).await?;
+        Ok(())
     }
 
     /// The claim that a request makes to the lock `name`. It belongs to the request's user, unless

@@ -3,6 +3,7 @@
 //! its error.
 
 use proptest::collection::vec;
+use proptest::option::weighted;
 use proptest::prelude::*;
 
 use crate::metadata::lock_command::{LockAnswer, LockCommand};
@@ -35,8 +36,6 @@ pub(crate) fn lock_command() -> impl Strategy<Value = LockCommand> {
             .prop_map(|(name, token, ttl_millis)| LockCommand::Renew { name, token, ttl_millis }),
         2 => (name(), 0..12_u64).prop_map(|(name, token)| LockCommand::Release { name, token }),
         2 => Just(LockCommand::Expire),
-        1 => (0..12_u64).prop_map(|floor| LockCommand::SkipTokens { floor }),
-        1 => (name(), claim()).prop_map(|(name, claim)| LockCommand::Withdraw { name, claim }),
     ]
 }
 
@@ -149,12 +148,6 @@ impl Model {
                     self.pass_on(name, now);
                 }
             }
-            LockCommand::SkipTokens { floor } => self.tokens = self.tokens.max(*floor),
-            LockCommand::Withdraw { name, claim } => {
-                self.end_overdue(name, now);
-                self.claims.retain(|(at, known, ..)| (at, known) != (name, claim));
-                self.pass_on(name, now);
-            }
             LockCommand::Expire => {
                 // The lock with the earliest end comes first, since that decides the order of the
                 // tokens.
@@ -169,18 +162,28 @@ impl Model {
             }
         }
     }
+
+    fn withdraw(&mut self, now: u64, name: &str, claim: LockClaim) {
+        self.end_overdue(name, now);
+        self.claims.retain(|(at, known, ..)| (at.as_str(), *known) != (name, claim));
+        self.pass_on(name, now);
+    }
 }
 
 proptest! {
     #[test]
     fn locks_behave_like_a_list_of_claims(
-        commands in vec((0..25_u64, lock_command()), 1..80),
+        commands in vec((0..25_u64, weighted(0.1, ("[xy]", claim())), lock_command()), 1..80),
     ) {
         let mut locks = Locks::default();
         let mut model = Model::default();
         let mut now = 1_000;
-        for (pause, command) in commands {
+        for (pause, withdrawn, command) in commands {
             now += pause;
+            if let Some((name, claim)) = withdrawn {
+                locks.withdraw(Timestamp(now), &name, claim);
+                model.withdraw(now, &name, claim);
+            }
             let answer = locks.apply(Timestamp(now), command.clone());
             model.apply(now, &command);
             prop_assert_eq!(locks.last_token, model.tokens);

@@ -108,6 +108,7 @@ fn command() -> impl Strategy<Value = Command> {
             .prop_map(|(worker, shards)| Command::ReportLoad { worker, shards }),
         3 => place(),
         8 => lock_command().prop_map(Command::Lock),
+        1 => (0..12_u64).prop_map(|floor| Command::SkipTokens { floor }),
     ]
 }
 
