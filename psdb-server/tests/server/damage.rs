@@ -40,13 +40,14 @@ async fn load(kind: u64, notes: Database, is_over: Arc<AtomicBool>) -> u64 {
     sent
 }
 
-/// Overwrites a text wherever it is in a file.
-fn damage(path: &Path, text: &str) {
+/// Overwrites texts wherever they are in a file. It is opened once: a repair may replace it
+/// meanwhile, and the new file must stay whole.
+fn damage(path: &Path, texts: &[String]) {
     let mut file = OpenOptions::new().read(true).write(true).open(path).expect("opens");
     let mut bytes = Vec::new();
     file.read_to_end(&mut bytes).expect("reads");
-    let places = bytes.windows(text.len()).enumerate().filter(|(_, it)| *it == text.as_bytes());
-    for (at, _) in places {
+    let has_text = |at: &usize| texts.iter().any(|text| bytes[*at..].starts_with(text.as_bytes()));
+    for at in (0..bytes.len()).filter(has_text) {
         file.seek(SeekFrom::Start(at as u64))
             .and_then(|_| file.write_all(b"XXXX"))
             .expect("writes");
@@ -89,9 +90,8 @@ async fn flips_under_load_cost_no_request() {
         let repairs = || node.errors().matches(WHOLE_AGAIN).count();
         let before = repairs();
         // Writes may replace the first page before anything reads it.
-        for name in ["busy", "still"] {
-            damage(&file, &format!("{name}-mark-{:04}", flip * 613 % DOCUMENTS));
-        }
+        let mark = |name| format!("{name}-mark-{:04}", flip * 613 % DOCUMENTS);
+        damage(&file, &["busy", "still"].map(mark));
         eventually("a repair", Duration::from_mins(1), || async {
             if repairs() > before { Ok(()) } else { Err(node.errors()) }
         })
