@@ -12,6 +12,7 @@ mod server {
     pub(crate) mod guard;
     pub(crate) mod init;
     pub(crate) mod metrics;
+    pub(crate) mod rescue;
     pub(crate) mod serve;
     pub(crate) mod settings;
     pub(crate) mod signals;

@@ -16,7 +16,6 @@ use psdb::{Address, duration, validate_database_name};
 use crate::access::{AuditMode, Exposure};
 use crate::args::{LogFormat, NodeArguments, TlsMode, UsersMode, Values};
 use crate::exit::Failure;
-use crate::node::KubernetesSettings;
 use crate::serve::Callers;
 use crate::tls::{ListenCertificate, TlsSettings};
 
@@ -46,6 +45,14 @@ pub(crate) enum Role {
         replicas: u32,
         replace_after: Duration,
     },
+}
+
+/// How a worker reaches the API server.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct KubernetesSettings {
+    pub(crate) api: Address,
+    /// The directory with `token`, `ca.crt` and `namespace`.
+    pub(crate) account: PathBuf,
 }
 
 /// How clients are checked.

@@ -46,7 +46,6 @@ use crate::tls::Tls;
 use crate::{api, metrics, service_manager, signals};
 use local::Local;
 use loopback::Loopback;
-pub(crate) use stateful_set::KubernetesSettings;
 use stateful_set::StatefulSet;
 
 /// How long a stopping node tries to hand over its leads. This and the time for open requests end

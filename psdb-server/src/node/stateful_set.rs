@@ -5,11 +5,9 @@
 //!
 //! Invariant: the token goes only to a server that `ca.crt` of the account has certified.
 
-use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use psdb::Address;
 use psdb::tls::{config_for_clients, read_authorities, server_name};
 use serde_json::Value;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
@@ -17,20 +15,12 @@ use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 
 use crate::exit::Failure;
-use crate::settings::{Role, Settings};
+use crate::settings::{KubernetesSettings, Role, Settings};
 
 /// How long one request may take.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 /// The longest answer that is read.
 const MAX_ANSWER_BYTES: u64 = 64 << 10;
-
-/// How a worker reaches the API server.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct KubernetesSettings {
-    pub(crate) api: Address,
-    /// The directory with `token`, `ca.crt` and `namespace`.
-    pub(crate) account: PathBuf,
-}
 
 /// The stateful set of this worker.
 pub(super) struct StatefulSet {
