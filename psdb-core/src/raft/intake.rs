@@ -19,8 +19,8 @@ use std::time::Duration;
 use openraft::EntryPayload;
 use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse};
 
+use super::engine::Engine;
 use super::engine::message::{Chunk, ChunkReply, RaftReply};
-use super::engine::{Engine, Vote};
 use super::group::Parts;
 use crate::env::Instant;
 use crate::env::lock::{Mutex, rank};
@@ -92,6 +92,17 @@ impl Parts {
     /// Stores a chunk of a snapshot, if the whole snapshot fits. The sender first asks with an
     /// empty chunk, and writes no file if that is refused.
     pub(super) async fn take_chunk(&self, chunk: Chunk) -> RaftReply {
+        // Each chunk is also a heartbeat. The engine of a deposed leader goes on sending until it
+        // gets a higher vote, and its transfer would replace that of the leader again and again.
+        let (vote, entries) = (chunk.vote, Vec::new());
+        let heartbeat = Append { vote, prev_log_id: None, entries, leader_commit: None };
+        if let Ok(AppendEntriesResponse::HigherVote(own)) =
+            self.raft.append_entries(heartbeat).await
+            && own > vote
+        {
+            return RaftReply::Chunk(ChunkReply::Installed(own));
+        }
+
         let is_question = chunk.bytes.is_empty();
         let (remembered, claimed) = {
             let mut known = self.intake.known.lock();
@@ -107,7 +118,7 @@ impl Parts {
         // The claim of a transfer may itself make the disk nearly full.
         let is_spared = claimed == 0 && self.spares_reserve() && self.needed_up_to().is_none();
         if is_spared || !self.wal.fits(wanted.saturating_sub(claimed)) {
-            return self.refuse_snapshot(chunk.vote).await;
+            return self.refuse_snapshot().await;
         }
 
         if !is_question {
@@ -132,14 +143,9 @@ impl Parts {
         }
     }
 
-    async fn refuse_snapshot(&self, vote: Vote) -> RaftReply {
+    async fn refuse_snapshot(&self) -> RaftReply {
         self.receiver.abandon().await;
         self.intake.claim(0);
-
-        // The engine of the leader sends no heartbeats while it tries to send a snapshot.
-        let heartbeat =
-            Append { vote, prev_log_id: None, entries: Vec::new(), leader_commit: None };
-        let _stopped = self.raft.append_entries(heartbeat).await;
         if Feature::FullMinority.exists_at(self.applier.level()) {
             RaftReply::NoRoom
         } else {

@@ -15,7 +15,8 @@
 //! snapshots after duplicate and late chunks (decision 0001).
 //!
 //! Invariants:
-//! 1. A follower has at most one transfer under way. A newer one replaces it.
+//! 1. A follower has at most one transfer under way. A newer one replaces it, unless it is of a
+//!    deposed leader (`intake`).
 //! 2. The received file grows only at its end, and has bytes of only one transfer.
 //! 3. A snapshot is installed only if its checksum is right.
 //! 4. No file is written for a follower that does not answer.

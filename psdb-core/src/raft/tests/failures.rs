@@ -15,7 +15,7 @@ use crate::types::{Address, Error, GroupId, NodeId, Outcome};
 const TIMEOUT: Duration = Duration::from_secs(20);
 
 /// A state machine that fails or panics on command.
-struct Fragile;
+pub(super) struct Fragile;
 
 impl StateMachine for Fragile {
     type Command = String;
@@ -47,7 +47,7 @@ impl StateMachine for Fragile {
     fn view(&self, _trees: &Store) {}
 }
 
-async fn single(disk: &SimDisk) -> (Env, Group<Fragile>) {
+pub(super) async fn single(disk: &SimDisk) -> (Env, Group<Fragile>) {
     let env = Env::memory().with_disk(Arc::new(disk.clone()));
     let home = LogHome::open(&env, Path::new("/data"), WalOptions::default()).await.expect("opens");
     let node = NodeId(1);
