@@ -533,7 +533,13 @@ pub(crate) const TOPICS: &[Topic] = &[
     ),
     topic("workers", "workers", "show the workers and how much data they have", ""),
     topic("masters", "masters", "show the masters, and which one is the leader", ""),
-    topic("shards", "shards", "show the shards, their leaders and replicas", ""),
+    topic(
+        "shards",
+        "shards [--names]",
+        "show the shards, their leaders and replicas",
+        "Workers are shown by address. With --names they are shown by name, as 'shard move'\n\
+         takes them.\n\n  shards\n  shards --names",
+    ),
     topic(
         "worker",
         "worker drain ID [--no-wait] | undrain ID | remove ID [--yes]",

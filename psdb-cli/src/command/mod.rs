@@ -132,7 +132,10 @@ pub(crate) enum Command {
     Backup(Backup),
     Workers,
     Masters,
-    Shards,
+    Shards {
+        /// Whether workers are shown by their names, and not by their addresses.
+        by_name: bool,
+    },
     /// With `check`, the exit code says whether the cluster is healthy.
     Status {
         check: bool,

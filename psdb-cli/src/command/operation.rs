@@ -51,7 +51,7 @@ impl Command {
             Command::Backup(Backup::Restore { .. } | Backup::Abandon { .. }) => Operation::Restore,
             Command::Workers => Operation::ListWorkers,
             Command::Masters => Operation::ListMasters,
-            Command::Shards => Operation::ListShards,
+            Command::Shards { .. } => Operation::ListShards,
             Command::Status { .. } => Operation::Status,
             Command::Lock(lock) => lock.operation(),
             Command::User(user) => user.operation(),

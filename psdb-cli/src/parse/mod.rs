@@ -177,7 +177,7 @@ impl Parser<'_> {
             "restore" => Command::Backup(self.restore()?),
             "workers" => Command::Workers,
             "masters" => Command::Masters,
-            "shards" => Command::Shards,
+            "shards" => Command::Shards { by_name: self.flag("--names")? },
             "status" => Command::Status { check: self.flag("--check")? },
             "worker" => Command::Member(self.worker()?),
             "upgrade" => Command::Member(self.upgrade()?),

@@ -258,7 +258,8 @@ fn the_rest_of_the_commands() {
     for (text, command) in [
         ("workers", Command::Workers),
         ("masters", Command::Masters),
-        ("shards", Command::Shards),
+        ("shards", Command::Shards { by_name: false }),
+        ("shards --names", Command::Shards { by_name: true }),
         ("status", Command::Status { check: false }),
         ("status --check", Command::Status { check: true }),
         ("help", Command::Help { topic: None }),

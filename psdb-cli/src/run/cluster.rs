@@ -83,58 +83,44 @@ impl Runner {
         self.output.answer("masters", &table(&head, &rows), vec![("masters", Json::List(objects))])
     }
 
-    pub(super) async fn shards(&mut self) -> Done {
+    pub(super) async fn shards(&mut self, by_name: bool) -> Done {
         let shards = self.client().shards().await?;
         let (workers, refusal) = match self.client().workers().await {
             // Every user may list the shards, but not the workers.
             Err(refusal @ psdb::Error::PermissionDenied { .. }) => (Vec::new(), Some(refusal)),
             workers => (workers?, None),
         };
-        let name = |address: &Address| match refusal {
-            Some(_) => address.to_string(),
-            None => name_at(&workers, address).unwrap_or(NO_NAME).to_owned(),
+        let shown = |address: &Address| {
+            if by_name && refusal.is_none() {
+                name_at(&workers, address).unwrap_or(NO_NAME).to_owned()
+            } else {
+                address.to_string()
+            }
         };
         let rows: Vec<Vec<String>> = shards
             .iter()
             .map(|shard| {
-                let replicas = replicas(shard);
-                let moving_names =
-                    shard.moving.as_ref().map(|(from, to)| format!("{}>{}", name(from), name(to)));
                 vec![
                     shard.shard.to_string(),
-                    shard.leader.as_ref().map_or("-".to_string(), ToString::to_string),
-                    replicas.iter().copied().map(Address::as_str).collect::<Vec<_>>().join(","),
-                    moving(shard),
+                    shard.leader.as_ref().map_or("-".to_string(), shown),
+                    replicas(shard).into_iter().map(shown).collect::<Vec<_>>().join(","),
+                    moving(shard, shown),
                     shard.term.to_string(),
                     shard.databases.to_string(),
                     shard.documents.to_string(),
                     bytes(shard.bytes),
-                    shard.leader.as_ref().map_or("-".to_string(), name),
-                    replicas.into_iter().map(name).collect::<Vec<_>>().join(","),
-                    moving_names.unwrap_or("-".to_string()),
                 ]
             })
             .collect();
-        let head = [
-            "shard",
-            "leader",
-            "replicas",
-            "moving",
-            "term",
-            "databases",
-            "documents",
-            "size",
-            "leader_name",
-            "replica_names",
-            "moving_names",
-        ];
+        let head =
+            ["shard", "leader", "replicas", "moving", "term", "databases", "documents", "size"];
         let objects = shards.iter().map(|shard| shard_object(shard, &workers)).collect();
         self.output.answer(
             "shards",
             &table(&head, &rows),
             vec![("shards", Json::List(objects))],
         )?;
-        if let Some(refusal) = refusal {
+        if let Some(refusal) = refusal.filter(|_| by_name) {
             self.output.note(&format!("note: workers are shown without their names: {refusal}"));
         }
         Ok(())
@@ -452,10 +438,10 @@ fn name_at<'a>(workers: &'a [WorkerInfo], address: &Address) -> Option<&'a str> 
 }
 
 /// The move of one replica as `FROM>TO`, with the number of log entries that the new replica lacks.
-fn moving(shard: &ShardInfo) -> String {
+fn moving(shard: &ShardInfo, shown: impl Fn(&Address) -> String) -> String {
     let Some((from, to)) = &shard.moving else { return "-".to_string() };
     let behind = shard.behind.map_or(String::new(), |behind| format!(",behind {behind}"));
-    format!("{from}>{to}{behind}")
+    format!("{}>{}{behind}", shown(from), shown(to))
 }
 
 /// The status of a worker, and whether it is draining.

@@ -199,7 +199,7 @@ impl Runner {
             Command::Backup(backup) => self.backup(backup).await,
             Command::Workers => self.workers().await,
             Command::Masters => self.masters().await,
-            Command::Shards => self.shards().await,
+            Command::Shards { by_name } => self.shards(by_name).await,
             Command::Status { check } => self.status(check).await,
             Command::Lock(lock) => self.lock(&lock).await,
             Command::User(user) => self.user(user).await,

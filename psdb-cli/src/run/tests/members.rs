@@ -277,7 +277,10 @@ async fn shards_have_the_names_of_their_workers() {
     let ran = stage.run(&["-o", "simple"], "shards").await;
     let row: Vec<&str> = ran.out.lines().nth(1).expect("a row").split_whitespace().collect();
     assert_eq!(row[..4], ["0", "b:1", "a:1,b:1,d:1", "a:1>c:1"]);
-    assert_eq!(row[row.len() - 3..], ["w1", "w2,w1,?", "w2>w3"]);
+
+    let ran = stage.run(&["-o", "simple"], "shards --names").await;
+    let row: Vec<&str> = ran.out.lines().nth(1).expect("a row").split_whitespace().collect();
+    assert_eq!(row[..4], ["0", "w1", "w2,w1,?", "w2>w3"]);
 
     let ran = stage.run(&["-o", "json"], "shards").await;
     for part in [
@@ -298,9 +301,9 @@ async fn shards_are_shown_to_a_user_who_may_not_list_workers() {
     stage.on_master(move |request| {
         matches!(request, MasterRequest::ListWorkers).then(|| Err(refusal.clone()))
     });
-    let ran = stage.run(&["-o", "simple"], "shards").await;
+    let ran = stage.run(&["-o", "simple"], "shards --names").await;
     let row: Vec<&str> = ran.out.lines().nth(1).expect("a row").split_whitespace().collect();
-    assert_eq!(row[row.len() - 2], "worker-1,worker-2", "the addresses: {}", ran.out);
+    assert_eq!(row[2], "worker-1,worker-2", "the addresses: {}", ran.out);
     assert!(ran.err.contains(&format!("without their names: {denied}")), "{}", ran.err);
 
     let ran = stage.run(&["-o", "json"], "shards").await;
@@ -330,8 +333,8 @@ async fn the_state_of_the_cluster_is_shown() {
     let expected = "\
 worker    address   status   zone  shards  leaders  documents  size     release
 worker-1  worker-1  suspect  -          4        2          7  2.0 KiB  unknown
-shard  leader  replicas           moving  term  databases  documents  size     leader_name  replica_names  moving_names
-    0  -       worker-1,worker-2  -          1          1          7  2.0 KiB  -            worker-1,?     -
+shard  leader  replicas           moving  term  databases  documents  size
+    0  -       worker-1,worker-2  -          1          1          7  2.0 KiB
 unhealthy
 masters    1, alive 1, leader node-1
 workers    1, alive 0
