@@ -40,6 +40,7 @@ use tokio_rustls::rustls::sign::Signer;
 use tokio_rustls::rustls::{RootCertStore, SignatureScheme};
 use yasna::{ASN1Error, ASN1ErrorKind, ASN1Result, Tag};
 
+use super::replacement::not_written;
 use crate::exit::Failure;
 
 /// The file with the certificate of the authority.
@@ -335,9 +336,9 @@ fn create(certificate_file: &Path, key_file: &Path) -> Result<(), Failure> {
 }
 
 /// Opens a file with these options, and writes `text` to it.
-pub(super) fn write(options: &OpenOptions, path: &Path, text: &str) -> Result<(), Failure> {
+fn write(options: &OpenOptions, path: &Path, text: &str) -> Result<(), Failure> {
     let written = options.open(path).and_then(|mut file| file.write_all(text.as_bytes()));
-    written.map_err(|error| Failure::io(format!("could not write {}: {error}", path.display())))
+    written.map_err(|error| not_written(path, &error))
 }
 
 /// The failure for a certificate that cannot be made, for example because of a name in it.

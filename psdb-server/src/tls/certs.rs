@@ -14,7 +14,6 @@
 //! **See also:** `authority`, which signs; `renew`, which changes only the dates.
 
 use std::collections::BTreeSet;
-use std::fs::OpenOptions;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
 
@@ -27,9 +26,8 @@ use rcgen::{
 use tokio_rustls::rustls::pki_types::CertificateDer;
 use tokio_rustls::rustls::pki_types::pem::PemObject as _;
 
-use super::authority::{
-    Authority, CERTIFICATE_FILE, CLOCK_MARGIN, KEY_FILE, hosts_in, not_made, write,
-};
+use super::authority::{Authority, CERTIFICATE_FILE, CLOCK_MARGIN, KEY_FILE, hosts_in, not_made};
+use super::replacement::{Readers, Replacement};
 use crate::exit::Failure;
 use crate::init;
 
@@ -96,17 +94,14 @@ pub(crate) fn make(arguments: &CertsArguments) -> Result<String, Failure> {
         signed.push((places, authority.sign(params, &key)?, key));
     }
 
-    let mut public = OpenOptions::new();
-    public.write(true).create(true).truncate(true);
-    let mut private = public.clone();
-    #[cfg(unix)]
-    std::os::unix::fs::OpenOptionsExt::mode(&mut private, 0o600);
+    let mut replacement = Replacement::default();
     for (places, certificate, key) in signed {
         for [certificate_file, key_file] in places {
-            write(&private, &key_file, &key.serialize_pem())?;
-            write(&public, &certificate_file, &certificate)?;
+            replacement.add(&key_file, &key.serialize_pem(), Readers::Owner)?;
+            replacement.add(&certificate_file, &certificate, Readers::All)?;
         }
     }
+    replacement.finish()?;
 
     let made: Vec<&str> = names.map(String::as_str).collect();
     Ok(format!(

@@ -20,6 +20,7 @@ mod expiry;
 mod gate;
 mod keys;
 pub(crate) mod renew;
+mod replacement;
 
 pub(crate) use accept::with_tls;
 pub(crate) use caller::Caller;

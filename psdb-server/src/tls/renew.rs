@@ -8,15 +8,15 @@
 //! **Not supported:** renewing the authority itself.
 
 use std::fmt::Write as _;
-use std::fs::OpenOptions;
 use std::path::{Path, PathBuf};
 
 use clap::Args;
 use tokio_rustls::rustls::pki_types::CertificateDer;
 use tokio_rustls::rustls::pki_types::pem::PemObject as _;
 
-use super::authority::{Authority, CERTIFICATE_FILE, write};
+use super::authority::{Authority, CERTIFICATE_FILE};
 use super::certs::{days, valid_for};
+use super::replacement::{Readers, Replacement};
 use crate::exit::Failure;
 use crate::init;
 
@@ -60,12 +60,13 @@ pub(crate) fn renew(arguments: &RenewArguments) -> Result<String, Failure> {
     }
 
     let mut text = format!("These certificates are now valid for {days} days:\n\n");
+    let mut replacement = Replacement::default();
     for (file, certificate) in renewed {
-        // In place, so that the file keeps its owner and its permissions.
-        write(OpenOptions::new().write(true).truncate(true), &file, &certificate)?;
+        replacement.add(&file, &certificate, Readers::All)?;
         // Writing to a String cannot fail.
         let _ = writeln!(text, "  {}", file.display());
     }
+    replacement.finish()?;
     text.push_str("\nCopy them to the nodes that run elsewhere. No node needs a restart.\n");
     Ok(text)
 }

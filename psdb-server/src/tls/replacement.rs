@@ -1,0 +1,129 @@
+//! Replaces certificates and keys that a node may be reading.
+//!
+//! All new files are written beside the old ones first, and are then renamed. A symbolic link
+//! stays, and a file keeps its owner and its permissions.
+//!
+//! Invariant: a failed write changes no file, and after a crash each file is the old or the new one.
+
+use std::fs::{self, File};
+use std::io::{self, Write as _};
+use std::path::{Path, PathBuf};
+
+use crate::exit::Failure;
+
+/// Who may read a file that does not exist yet.
+#[derive(Clone, Copy, PartialEq)]
+pub(super) enum Readers {
+    All,
+    Owner,
+}
+
+/// New files that wait beside their targets. Those that are left are removed on drop.
+#[derive(Default)]
+pub(super) struct Replacement {
+    /// Each new file, and its target.
+    waiting: Vec<(PathBuf, PathBuf)>,
+}
+
+impl Replacement {
+    /// Writes the next content of `file`, without changing it yet.
+    pub(super) fn add(&mut self, file: &Path, text: &str, readers: Readers) -> Result<(), Failure> {
+        let target = fs::canonicalize(file).unwrap_or_else(|_| file.to_owned());
+        let new = target.with_added_extension(format!("{}.partial", std::process::id()));
+        // Several links may lead to one file.
+        self.waiting.retain(|(_, other)| *other != target);
+        self.waiting.push((new.clone(), target));
+
+        let existing = fs::metadata(file).ok();
+        write(&new, text, readers, existing.as_ref()).map_err(|error| not_written(file, &error))
+    }
+
+    /// Gives all files their new content.
+    pub(super) fn finish(self) -> Result<(), Failure> {
+        for (new, target) in &self.waiting {
+            fs::rename(new, target).map_err(|error| not_written(target, &error))?;
+        }
+        Ok(())
+    }
+}
+
+impl Drop for Replacement {
+    fn drop(&mut self) {
+        for (new, _) in &self.waiting {
+            // It has been renamed, or another error is reported already.
+            let _ = fs::remove_file(new);
+        }
+    }
+}
+
+fn write(
+    path: &Path,
+    text: &str,
+    readers: Readers,
+    existing: Option<&fs::Metadata>,
+) -> io::Result<()> {
+    let mut options = File::options();
+    if readers == Readers::Owner {
+        #[cfg(unix)]
+        std::os::unix::fs::OpenOptionsExt::mode(&mut options, 0o600);
+    }
+    let mut file = options.write(true).create(true).truncate(true).open(path)?;
+
+    if let Some(existing) = existing {
+        // With another owner, the node might not be able to read the file any more.
+        #[cfg(unix)]
+        {
+            use std::os::unix::fs::{MetadataExt, fchown};
+            fchown(&file, Some(existing.uid()), Some(existing.gid()))?;
+        }
+        file.set_permissions(existing.permissions())?;
+    }
+    file.write_all(text.as_bytes())?;
+    file.sync_all()
+}
+
+pub(super) fn not_written(path: &Path, error: &io::Error) -> Failure {
+    Failure::io(format!("could not write {}: {error}", path.display()))
+}
+
+#[cfg(all(test, unix))]
+mod tests {
+    //! Proves that all files are replaced or none, and that links and permissions stay.
+
+    use std::os::unix::fs::{PermissionsExt, symlink};
+
+    use super::*;
+
+    #[test]
+    fn a_file_that_cannot_be_written_leaves_all_as_they_were() {
+        let directory = tempfile::tempdir().expect("a directory");
+        let first = directory.path().join("first.pem");
+        fs::write(&first, "old").expect("writes");
+
+        let mut replacement = Replacement::default();
+        replacement.add(&first, "new", Readers::All).expect("writes");
+        assert!(replacement.add(&directory.path().join("no/such.pem"), "", Readers::All).is_err());
+        drop(replacement);
+
+        assert_eq!(fs::read_to_string(&first).expect("reads"), "old");
+        assert_eq!(fs::read_dir(directory.path()).expect("lists").count(), 1);
+    }
+
+    #[test]
+    fn links_and_permissions_stay_and_a_new_key_is_private() {
+        let directory = tempfile::tempdir().expect("a directory");
+        let [link, real, key] = ["link", "real", "key"].map(|name| directory.path().join(name));
+        fs::write(&real, "old").and_then(|()| symlink(&real, &link)).expect("writes");
+        fs::set_permissions(&real, fs::Permissions::from_mode(0o640)).expect("its owner may");
+
+        let mut replacement = Replacement::default();
+        for file in [&real, &link, &key] {
+            replacement.add(file, "new", Readers::Owner).expect("writes");
+        }
+        replacement.finish().expect("renames");
+
+        let mode = |file| fs::metadata(file).expect("exists").permissions().mode() & 0o777;
+        assert_eq!((mode(&real), mode(&key), link.is_symlink()), (0o640, 0o600, true));
+        assert_eq!(fs::read_to_string(&real).expect("reads"), "new");
+    }
+}
