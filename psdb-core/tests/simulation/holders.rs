@@ -1,4 +1,5 @@
-//! Clients take a lock in turns, and some of them do not release it.
+//! Clients take a lock in turns, and some of them do not release it. Some withdraw their claim
+//! while they wait, and some make the tokens skip, as a restore does.
 //!
 //! A lease lasts its time from the moment at which it was granted, which is after the call. So a
 //! client that counts from its call never relies on a lease that has ended, whatever the clocks
@@ -9,8 +10,10 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 use psdb_core::env::{Instant, Task};
+use psdb_core::protocol::MasterRequest;
+use psdb_core::{Error, Lock, LockGuard};
 
-use crate::Setting;
+use crate::{Setting, assert_no_mistake};
 
 const CLIENTS: usize = 4;
 const LEASE: Duration = Duration::from_secs(2);
@@ -21,6 +24,8 @@ struct Protected {
     /// Each holder's token, and until when it relies on its lease.
     inside: Vec<(u64, Instant)>,
     last_token: u64,
+    /// The highest floor for tokens that the masters have acknowledged.
+    floor: u64,
 }
 
 impl Protected {
@@ -49,7 +54,10 @@ impl Holders {
             setting.world.clone().spawn(async move {
                 let client = setting.new_client();
                 while !setting.is_over() {
-                    hold(&setting, &client.lock("the/lock").ttl(LEASE), &protected).await;
+                    hold(&setting, client.lock("the/lock").ttl(LEASE), &protected).await;
+                    if setting.world.random_below(10) == 0 {
+                        skip_tokens(&setting, &protected).await;
+                    }
                     setting.pause(200).await;
                 }
             })
@@ -64,11 +72,35 @@ impl Holders {
     }
 }
 
-/// Takes the lock once, if it is free, and works for a while.
-async fn hold(setting: &Setting, lock: &psdb_core::Lock, protected: &Mutex<Protected>) {
+async fn skip_tokens(setting: &Setting, protected: &Mutex<Protected>) {
+    // This may be below the last token, which must not go back.
+    let floor = (protected.lock().last_token + setting.world.random_below(100)).saturating_sub(10);
+    let request = MasterRequest::SkipTokens { floor, database: None };
+    if setting.ask_masters(&request, LEASE).await.inspect_err(assert_no_mistake).is_ok() {
+        let mut protected = protected.lock();
+        protected.floor = protected.floor.max(floor);
+    }
+}
+
+/// Takes the lock if it is free, or waits for it and perhaps gives up.
+async fn acquire(setting: &Setting, lock: Lock) -> Result<LockGuard, Error> {
+    if setting.world.random_below(3) > 0 {
+        return lock.acquire().await;
+    }
+    let refusal = async {
+        setting.pause(600).await;
+        Error::PermissionDenied { user: "holder".into(), action: "acquire a lock".into() }
+    };
+    lock.wait(LEASE).acquire_unless(Box::pin(refusal)).await
+}
+
+/// Tries once to take the lock, and works for a while.
+async fn hold(setting: &Setting, lock: Lock, protected: &Mutex<Protected>) {
     let env = setting.world.env();
     let until = env.instant() + LEASE;
-    let Ok(guard) = lock.acquire().await else { return };
+    let floor = protected.lock().floor;
+    let Ok(guard) = acquire(setting, lock).await else { return };
+    assert!(guard.token() > floor, "token {} after a skip to {floor}", guard.token());
     let now = env.instant();
     if now >= until {
         return;

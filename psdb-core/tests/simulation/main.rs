@@ -12,7 +12,7 @@
 //! | `sweeps` | a named `update_many` or `delete_many` changes each document once, beside writers |
 //! | `queries` | an index returns what a scan returns |
 //! | `lookups` | a find by index, or a read of a busy client, shows no old version |
-//! | `holders` | a lock has one holder at a time, and its tokens grow |
+//! | `holders` | a lock has one holder at a time, and its tokens grow, also with withdrawals and skips |
 //! | `catalog` | databases exist from their creation to their deletion |
 //! | `members` | all of that while workers, masters and replicas change; an old order changes nothing |
 //! | `flips` | all of that with damaged pages on a minority, and all replicas become whole |
@@ -46,10 +46,14 @@ use std::time::Duration;
 
 use psdb_core::cluster::invariants::{Invariants, check_trees};
 use psdb_core::env::Instant;
+use psdb_core::protocol::{MasterRequest, MasterResponse};
 use psdb_core::raft::RaftConfig;
 use psdb_core::testing::simulation::each_seed;
+use psdb_core::transport::Service;
+use psdb_core::transport::leader_caller::LeaderCaller;
 use psdb_core::{
-    Client, Cluster, Code, Database, Document, DocumentId, Error, Value, World, simulate,
+    Address, Client, Cluster, Code, Database, Document, DocumentId, Error, GroupId, Value, World,
+    simulate,
 };
 use serde_json::json;
 
@@ -80,6 +84,18 @@ impl Setting {
         // Partitions put `client` on one side. Others reach the old and the new leader.
         let name = ["client", "outside", "outside"][self.world.random_below(3) as usize];
         self.cluster.client_named(name).with_timeout(timeout)
+    }
+
+    /// Sends a request to the leader of the masters.
+    pub(crate) async fn ask_masters(
+        &self,
+        request: &MasterRequest,
+        timeout: Duration,
+    ) -> Result<MasterResponse, Error> {
+        let caller = LeaderCaller::new(self.world.env().clone(), self.cluster.transport("client"));
+        let masters = ["master-1", "master-2", "master-3"].map(Address::from);
+        let group = GroupId::METADATA;
+        caller.call("the masters", Service::Master, group, &masters, request, timeout).await
     }
 
     /// Waits for a random time, so that clients do not work in step.

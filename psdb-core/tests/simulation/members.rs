@@ -9,9 +9,8 @@ use psdb_core::codec::frame;
 use psdb_core::env::Task;
 use psdb_core::protocol::{MasterRequest, MasterResponse, Reply, ShardRequest, ShardResponse};
 use psdb_core::sharding::ShardMap;
-use psdb_core::transport::leader_caller::LeaderCaller;
 use psdb_core::transport::{Message, Service};
-use psdb_core::{Address, GroupId, ShardId};
+use psdb_core::{GroupId, ShardId};
 
 use crate::{RECOVERY, Setting};
 
@@ -37,13 +36,14 @@ async fn change(setting: Setting) {
     while !setting.is_over() {
         let shard = ShardId(world.random_below(2) as u32);
         let any_master = format!("master-{}", 1 + world.random_below(3));
-        match world.random_below(7) {
+        match world.random_below(8) {
             0 => drop(client.drain_worker(&any_worker(), true).await),
             1 => drop(client.drain_worker(&any_worker(), false).await),
             2 => drop(client.move_leader(Some(shard), &any_worker()).await),
             3 => drop(client.move_leader(None, &any_master).await),
             4 => stop_and_start(&setting, &any_worker()).await,
             5 => stop_and_start(&setting, &any_master).await,
+            6 => drop(client.finish_upgrade().await),
             _ => drop(client.move_shard(shard, &any_worker(), &any_worker()).await),
         }
         setting.pause(2_000).await;
@@ -61,12 +61,7 @@ async fn stop_and_start(Setting { cluster, .. }: &Setting, node: &str) {
 
 /// The present map of the masters.
 pub(crate) async fn map(setting: &Setting) -> ShardMap {
-    let caller =
-        LeaderCaller::new(setting.world.env().clone(), setting.cluster.transport("client"));
-    let masters = ["master-1", "master-2", "master-3"].map(Address::from);
-    let request = MasterRequest::GetMap;
-    let group = GroupId::METADATA;
-    match caller.call("the masters", Service::Master, group, &masters, &request, RECOVERY).await {
+    match setting.ask_masters(&MasterRequest::GetMap, RECOVERY).await {
         Ok(MasterResponse::Map(map, _)) => map,
         other => panic!("no map: {other:?}"),
     }
