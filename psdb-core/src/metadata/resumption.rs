@@ -23,7 +23,7 @@ use serde::{Deserialize, Serialize};
 
 use super::shards::check_complete;
 use super::{DatabaseRecord, IndexNews, Metadata, Registration, Response, WorkerRecord};
-use crate::protocol::{DatabaseInfo, DatabaseState, IndexDefinition, TokenMark, WorkerStatus};
+use crate::protocol::{DatabaseInfo, DatabaseState, IndexDefinition, TokenMark};
 use crate::sharding::{Placement, RingSpec, ShardMap};
 use crate::types::{DatabaseId, Epoch, Generation, NodeId, Result, ShardId, Timestamp};
 
@@ -72,22 +72,10 @@ impl Metadata {
 
         // Workers report the first epoch until they have a map.
         self.map = Arc::new(ShardMap { epoch: Epoch(first + 1), shards: placements });
-        for Registration { name, address, directory, incarnation, start, traits } in workers {
-            let node = NodeId::from_name(&name);
-            let record = WorkerRecord {
-                name,
-                node,
-                address,
-                directory,
-                incarnation,
-                start,
-                traits,
-                draining: self.worker(node).is_some_and(|known| known.draining),
-                status: WorkerStatus::Alive,
-                since: time,
-                loads: BTreeMap::new(),
-            };
-            self.workers.insert(node, Arc::new(record));
+        for registration in workers {
+            let mut record = WorkerRecord::new(registration, time);
+            record.draining = self.worker(record.node).is_some_and(|known| known.draining);
+            self.workers.insert(record.node, Arc::new(record));
         }
 
         self.resume_databases(time, first, databases);

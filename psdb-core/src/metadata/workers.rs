@@ -53,6 +53,26 @@ pub struct WorkerRecord {
     pub loads: BTreeMap<ShardId, ShardLoad>,
 }
 
+impl WorkerRecord {
+    /// The record of a worker that has been alive since `time`.
+    pub(super) fn new(registration: Registration, time: Timestamp) -> WorkerRecord {
+        let Registration { name, address, directory, incarnation, start, traits } = registration;
+        WorkerRecord {
+            node: NodeId::from_name(&name),
+            name,
+            address,
+            directory,
+            incarnation,
+            start,
+            traits,
+            draining: false,
+            status: WorkerStatus::Alive,
+            since: time,
+            loads: BTreeMap::new(),
+        }
+    }
+}
+
 impl Metadata {
     /// The worker with this number.
     pub fn worker(&self, node: NodeId) -> Option<&WorkerRecord> {
@@ -104,33 +124,20 @@ impl Metadata {
         registration: Registration,
     ) -> Result<Response> {
         let node = NodeId::from_name(&registration.name);
-        let (draining, loads) = match self.worker(node) {
-            None => (false, BTreeMap::new()),
-            Some(known) => {
-                check_same_directory(known, &registration)?;
-                check_same_worker(known, &registration)?;
-                (known.draining, known.loads.clone())
-            }
-        };
+        let known = self.worker(node);
+        if let Some(known) = known {
+            check_same_directory(known, &registration)?;
+            check_same_worker(known, &registration)?;
+        }
 
-        let Registration { name, address, directory, incarnation, start, traits } = registration;
-        let (status, since) = match self.worker(node) {
-            Some(known) if known.incarnation == incarnation => (known.status, known.since),
-            _ => (WorkerStatus::Alive, time),
-        };
-        let record = WorkerRecord {
-            name,
-            node,
-            address,
-            directory,
-            incarnation,
-            start,
-            traits,
-            draining,
-            status,
-            since,
-            loads,
-        };
+        let mut record = WorkerRecord::new(registration, time);
+        if let Some(known) = known {
+            record.draining = known.draining;
+            record.loads = known.loads.clone();
+            if known.incarnation == record.incarnation {
+                (record.status, record.since) = (known.status, known.since);
+            }
+        }
 
         self.update_address(node, &record.address);
         let leads = self.leaders().values().filter(|(_, leader)| *leader == node).count();

@@ -124,11 +124,11 @@ kinds! {
             "start workers until every shard has a leader; each transaction is then completed or \
              undone",
         Damaged "damaged_replica", "a replica is damaged":
-            "it is rebuilt by itself as soon as a whole replica of this release answers; if there \
-             is none, see docs/repair.md; check that disk",
+            "it is rebuilt by itself as soon as a whole replica of this release answers; if it \
+             stays damaged, see docs/repair.md; check that disk",
         Disputed "replicas_differ", "its replica differs":
-            "start all replicas of that group, so that a majority decides; if there is none, make \
-             a backup and see docs/repair.md",
+            "start all replicas of that group, so that a majority decides; if all of them run, \
+             make a backup and see docs/repair.md",
         UpgradeHeld "upgrade_held", "it holds the upgrade":
             "when all nodes run well with the new release, close the way back with 'upgrade \
              finish'",

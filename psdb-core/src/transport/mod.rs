@@ -106,8 +106,8 @@ pub trait Transport: Debug + Send + Sync + 'static {
     fn call(&self, to: &Address, message: Message) -> BoxFuture<'_, Result<Bytes, TransportError>>;
 
     /// Waits until a connection to the node at `to` ends, as when its process is killed. Connects
-    /// if there is none. This is only a hint: the node may still run, and a node that fails
-    /// silently closes nothing. The default waits without end.
+    /// first if necessary. This is only a hint: the node may still run, and a node that fails
+    /// silently closes nothing. The default never returns.
     fn until_closed(&self, _to: &Address) -> BoxFuture<'_, ()> {
         Box::pin(std::future::pending())
     }

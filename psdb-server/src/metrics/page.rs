@@ -145,7 +145,7 @@ pub(super) fn write(sample: &Sample, counts: &Counts, uptime: Duration) -> Strin
     if let Some((expiry, renewal)) = sample.certificate_expiry {
         let help = "When the first certificate of this node or of its authorities expires.";
         page.single("psdb_certificate_expiry_timestamp_seconds", Kind::Gauge, help, expiry);
-        let help = "When the first of these certificates is so old that it should be renewed.";
+        let help = "When the first of these certificates is due for renewal.";
         page.single("psdb_certificate_renewal_timestamp_seconds", Kind::Gauge, help, renewal);
     }
 

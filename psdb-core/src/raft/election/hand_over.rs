@@ -118,11 +118,13 @@ impl Elections {
                 None => "there is no other voter",
             }
             .to_owned();
+
             for (successor, address, lacks) in self.successors(&status, to) {
                 if lacks > CATCH_UP_ENTRIES {
                     reason = format!("{address} lacks {lacks} entries of the log");
                     continue;
                 }
+
                 reason = format!("{address} was not elected");
                 let link = self.links.link(successor, address.clone());
                 match ask(&link, ElectionRequest::Offer, timeout).await {
@@ -142,6 +144,7 @@ impl Elections {
                         reason = format!("{address} starts, stops, or has a problem");
                     }
                 }
+
                 if !leads(&self.raft) {
                     return Ok(());
                 }

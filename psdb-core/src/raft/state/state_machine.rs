@@ -187,7 +187,7 @@ pub trait StateMachine: Sized + Send + Sync + 'static {
     }
 
     /// Returns a number that is equal on all replicas that have applied the same entries. Replicas
-    /// compare it, and one that differs from a majority is rebuilt. By default there is none.
+    /// compare it, and one that differs from a majority is rebuilt. The default is `None`.
     fn digest(&self) -> Option<u64> {
         None
     }
