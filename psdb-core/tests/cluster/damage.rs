@@ -77,7 +77,7 @@ async fn until_repaired(cluster: &Cluster, node: &str) {
 
 #[tokio::test(start_paused = true)]
 async fn no_request_sees_a_damaged_page_of_the_leader() {
-    for request in ["read", "update", "delete", "count", "cursor", "backup"] {
+    for request in ["read", "update", "delete", "count", "cursor", "skip", "pipeline", "backup"] {
         let (cluster, notes) = filled(1, NEVER).await;
         let hurt = leader(&cluster).await;
         println!("{request} on {hurt}");
@@ -97,6 +97,19 @@ async fn no_request_sees_a_damaged_page_of_the_leader() {
                 let found: Vec<Document> = found.try_collect().await.expect("reads on");
                 let ids = found.iter().map(|document| document.id().to_string());
                 assert!(ids.eq((0..DOCUMENTS).map(|n| format!("{n:04}"))));
+            }
+            "skip" => {
+                let found = notes.find_all().skip(1_490).await.expect("finds");
+                let found: Vec<Document> = found.try_collect().await.expect("reads on");
+                let ids = found.iter().map(|document| document.id().to_string());
+                assert!(ids.eq((1_490..DOCUMENTS).map(|n| n.to_string())));
+            }
+            "pipeline" => {
+                let texts = notes.pipeline().select("lambda d: d['text']").typed::<String>();
+                let texts = texts.await.expect("starts");
+                let texts: Vec<_> = texts.try_collect().await.expect("reads on");
+                let numbers = texts.iter().map(|text| &text[5..9]);
+                assert!(numbers.eq((0..DOCUMENTS).map(|n| format!("{n:04}"))));
             }
             _ => {
                 let disk = std::sync::Arc::new(SimDisk::new());

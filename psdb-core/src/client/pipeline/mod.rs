@@ -1,7 +1,8 @@
 //! A pipeline with its steps, before it runs.
 //!
 //! - `prepare`: checks it, and decides how each join finds its documents. `explain`: shows that.
-//! - `shards`: merges what the shards return. `stages`: the steps that run in the client.
+//! - `shards`: merges what the shards return. `rerun`: asks them again after damage.
+//! - `stages`: the steps that run in the client.
 //! - `cursor`: the results. `insert`: writes them to a database.
 //!
 //! **See also:** `query::pipeline`, which has the steps themselves.
@@ -10,6 +11,7 @@ mod cursor;
 mod explain;
 mod insert;
 mod prepare;
+mod rerun;
 mod shards;
 mod stages;
 

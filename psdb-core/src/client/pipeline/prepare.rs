@@ -12,7 +12,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::cursor::Results;
-use super::shards::Shards;
+use super::rerun::Rerunning;
 use super::stages::{Computing, Reducing, Stage, Window};
 use crate::client::database::Database;
 use crate::client::document::Document;
@@ -175,8 +175,9 @@ impl Reader {
     pub(super) async fn start(&self, mut plan: Plan) -> Result<Results> {
         let (env, timeout) = (self.database.router().env(), self.database.timeout());
         let segment = plan.next_segment(true);
-        let (shards, age) = Shards::ask(self, &segment).await?;
-        let mut last = after_end(Box::new(shards), segment.end);
+        let end = segment.end.clone();
+        let (shards, age) = Rerunning::ask(self, segment).await?;
+        let mut last = after_end(Box::new(shards), end);
 
         while let Some((label, step)) = plan.steps.front() {
             let (skip, limit) = match step {

@@ -13,9 +13,8 @@
 //! 2. An error of any shard ends the cursor: results are never silently partial.
 //! 3. A cursor that is dropped before its end stops its query on the shards.
 //!
-//! A replica may meet a damaged page in the middle of its results. Then the query runs again, and
-//! the cursor continues with that run if it begins with exactly the results that were returned. So
-//! all results are those of one run.
+//! A replica may meet a damaged page in the middle of its results. Then the query runs again
+//! (`returned`).
 //!
 //! **Not supported:** resuming after other errors. Pages with tokens can do that (`paging`).
 
@@ -29,9 +28,9 @@ use futures_util::FutureExt as _;
 use futures_util::StreamExt as _;
 use futures_util::stream::{BoxStream, unfold};
 
+use super::returned::Returned;
 use super::scatter::ShardAnswer;
 use crate::client::document::FromDocument;
-use crate::client::route::long_poll::DAMAGED_REPLICAS;
 use crate::client::route::query_handle::QueryHandle;
 use crate::client::route::router::Router;
 use crate::client::transaction::OwnWrites;
@@ -102,54 +101,16 @@ struct Rerun {
     catching_up: Option<Task<Result<Merge>>>,
 }
 
-/// The results so far.
-#[derive(Clone, Default)]
-struct Returned {
-    count: u64,
-    checksum: crc32fast::Hasher,
-}
-
-impl Returned {
-    fn add(&mut self, item: &Item) {
-        self.count += 1;
-        match item {
-            Item::Document(document) => self.checksum.update(document.bytes()),
-            Item::Selected(id, value) => self.checksum.update(&frame::encode(&(id, value))),
-        }
-    }
-}
-
 /// Runs a query again, up to the end of the results that were returned before it met `damage`.
-async fn catch_up(start: Start, returned: Returned, mut damage: Error) -> Result<Merge> {
-    'runs: for _ in 0..DAMAGED_REPLICAS {
-        let mut merge = start().await?;
-        let mut again = Returned::default();
-        while again.count < returned.count {
-            match merge.next().await {
-                Ok(Some((_, item))) => again.add(&item),
-                Ok(None) => break,
-                Err(error @ Error::Corrupt { .. }) => {
-                    damage = error;
-                    continue 'runs;
-                }
-                Err(error) => return Err(error),
-            }
-        }
-        if again.count != returned.count
-            || again.checksum.finalize() != returned.checksum.clone().finalize()
-        {
-            let reason = format!("{damage}, and the results so far have changed since; repeat it");
-            let what = "the rest of a query".into();
-            return Err(Error::Unavailable { what, reason, outcome: Outcome::NotApplied });
-        }
-        // The damage must be behind it, or else it would run again without end.
-        match std::future::poll_fn(|context| merge.refill(context)).await {
-            Ok(()) => return Ok(merge),
-            Err(error @ Error::Corrupt { .. }) => damage = error,
-            Err(error) => return Err(error),
-        }
+async fn catch_up(start: Start, returned: Returned, damage: Error) -> Result<Merge> {
+    let mut merge = start().await?;
+    let mut again = Returned::default();
+    while again.is_behind(&returned) {
+        let Some((_, item)) = merge.next().await? else { break };
+        item.add_to(&mut again);
     }
-    Err(damage)
+    returned.check_rerun(&again, &damage)?;
+    Ok(merge)
 }
 
 /// Which of the results of the shards are returned, and in which order.
@@ -377,38 +338,42 @@ impl Merge {
     /// cost time.
     fn poll_next(&mut self, context: &mut Context<'_>) -> Poll<Result<Option<KeyedItem>>> {
         let next = loop {
-            if let Some(task) = self.rerun.as_mut().and_then(|rerun| rerun.catching_up.as_mut()) {
-                match ready!(task.poll_unpin(context)) {
-                    Ok(Ok(merge)) => {
-                        let rerun = self.rerun.take().map(|it| Rerun { catching_up: None, ..*it });
-                        *self = Merge { rerun: rerun.map(Box::new), ..merge };
-                    }
-                    Ok(Err(error)) => break Err(error),
-                    Err(stopped) => {
-                        let reason = format!("running a query again was stopped: {stopped}");
-                        break Err(Error::Internal { reason, outcome: Outcome::NotApplied });
-                    }
-                }
-            }
-            // Results that `skip` leaves out are not returned, so a new run could meet the damage
-            // before its first result each time.
-            let may_rerun = self.skip == 0;
-            match (ready!(self.advance(context)), &mut self.rerun) {
-                (Err(damage @ Error::Corrupt { .. }), Some(rerun)) if may_rerun => {
+            let next = match ready!(self.poll_rerun(context)) {
+                Ok(()) => ready!(self.advance(context)),
+                Err(error) => Err(error),
+            };
+            let Some(rerun) = &mut self.rerun else { break next };
+            match next {
+                Err(damage @ Error::Corrupt { .. }) if rerun.returned.begin_rerun() => {
                     let again = catch_up(rerun.start.clone(), rerun.returned.clone(), damage);
                     rerun.catching_up = Some(self.router.env().spawn(again));
                 }
-                (Ok(Some(next)), Some(rerun)) => {
-                    rerun.returned.add(&next.1);
+                Ok(Some(next)) => {
+                    next.1.add_to(&mut rerun.returned);
                     break Ok(Some(next));
                 }
-                (next, _) => break next,
+                next => break next,
             }
         };
         if !matches!(next, Ok(Some(_))) {
             self.end();
         }
         Poll::Ready(next)
+    }
+
+    /// Continues with the new run, if there is one, when it has caught up.
+    fn poll_rerun(&mut self, context: &mut Context<'_>) -> Poll<Result<()>> {
+        let Some(rerun) = &mut self.rerun else { return Poll::Ready(Ok(())) };
+        let Some(task) = &mut rerun.catching_up else { return Poll::Ready(Ok(())) };
+        let caught_up = ready!(task.poll_unpin(context));
+        rerun.catching_up = None;
+
+        let merge = caught_up.map_err(|stopped| Error::Internal {
+            reason: format!("running a query again was stopped: {stopped}"),
+            outcome: Outcome::NotApplied,
+        })??;
+        *self = Merge { rerun: self.rerun.take(), ..merge };
+        Poll::Ready(Ok(()))
     }
 
     pub(crate) fn skipped(&self) -> SkippedDocuments {
@@ -532,6 +497,13 @@ impl DecodedPage {
 }
 
 impl Item {
+    fn add_to(&self, returned: &mut Returned) {
+        match self {
+            Item::Document(document) => returned.add(document.bytes()),
+            Item::Selected(id, value) => returned.add(&frame::encode(&(id, value))),
+        }
+    }
+
     /// The approximate size in bytes.
     pub(crate) fn size(&self) -> usize {
         match self {

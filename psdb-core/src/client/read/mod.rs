@@ -8,5 +8,6 @@ pub(super) mod group;
 mod legacy_groups;
 pub(super) mod page_token;
 pub(super) mod paging;
+pub(super) mod returned;
 pub(super) mod scatter;
 pub(super) mod stale;
