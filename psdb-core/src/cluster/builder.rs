@@ -11,7 +11,7 @@ use tokio::sync::{Mutex, watch};
 use super::node::{ClusterSettings, Node, NodeRole};
 use super::{Cluster, Inner, REPLACE_AFTER, Roster};
 use crate::client::{Client, ClientOptions};
-use crate::env::{Env, SimDisk, SpillLimits, random};
+use crate::env::{Env, SimDisk, SpillLimits, random, wake_order};
 use crate::raft::{NEWEST_LEVEL, RaftConfig};
 use crate::sorted::{Gather as _, SortedMap};
 use crate::storage::PageCache;
@@ -241,6 +241,7 @@ impl ClusterBuilder {
         match (self.seed, &self.data_dir) {
             (Some(seed), _) => {
                 random::seed_thread(seed);
+                wake_order::begin();
                 Env::simulated(seed, SimDisk::volatile())
             }
             (None, Some(_)) => Env::real(),

@@ -64,7 +64,7 @@ mod system;
 mod trace;
 mod uuid;
 mod wait;
-mod wake_order;
+pub(crate) mod wake_order;
 pub(crate) mod wall_clock;
 mod work;
 

@@ -3,6 +3,9 @@
 //! Tokio wakes the receivers of a `watch` channel in a random order, which no seed reaches. So
 //! while a task runs, the tasks that it wakes are only collected. When it stops, they are woken in
 //! the order in which they were started.
+//!
+//! The body of a `#[tokio::test]` is not such a task. After [`begin`], a short task sorts what
+//! that body wakes.
 
 use std::cell::{Cell, RefCell};
 use std::future::Future;
@@ -10,11 +13,52 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, Wake, Waker};
 
+use tokio::sync::mpsc::{UnboundedSender, unbounded_channel};
+
+use super::task::{RuntimeId, has_runtime, runtime_id};
+
 thread_local! {
     /// How many tasks this thread has started in its simulation; 0 without a simulation.
     static STARTED: Cell<u64> = const { Cell::new(0) };
     /// The tasks that the running task has woken; `None` between two tasks.
     static WOKEN: RefCell<Option<Vec<Arc<Numbered>>>> = const { RefCell::new(None) };
+    /// The runtime for which [`begin`] was called.
+    static SORTED_RUNTIME: Cell<Option<RuntimeId>> = const { Cell::new(None) };
+    /// The way to the last task that was started to sort.
+    static SORTER: RefCell<Option<UnboundedSender<Arc<Numbered>>>> = const { RefCell::new(None) };
+}
+
+/// Orders the tasks that this thread starts from now on, on a runtime that the caller has built.
+pub(crate) fn begin() {
+    STARTED.set(STARTED.get().max(1));
+    SORTED_RUNTIME.set(Some(runtime_id()));
+    SORTER.set(None);
+}
+
+/// Wakes a task after the caller has stopped, with the others that it wakes until then.
+fn wake_later(task: &Arc<Numbered>) {
+    let send = |sorter: &UnboundedSender<_>| sorter.send(task.clone()).is_ok();
+    if SORTER.with_borrow(Option::clone).as_ref().is_some_and(send) {
+        return;
+    }
+
+    let (sorter, mut later) = unbounded_channel();
+    SORTER.set(Some(sorter));
+    let mut woken = vec![task.clone()];
+    tokio::spawn(async move {
+        later.close();
+        while let Some(task) = later.recv().await {
+            woken.push(task);
+        }
+        wake_in_order(woken);
+    });
+}
+
+fn wake_in_order(mut tasks: Vec<Arc<Numbered>>) {
+    tasks.sort_unstable_by_key(|task| task.number);
+    for task in tasks {
+        task.waker.wake_by_ref();
+    }
 }
 
 /// The future of a task in a simulation.
@@ -25,7 +69,7 @@ pub(super) struct Ordered<F: ?Sized> {
     waker: Option<Waker>,
 }
 
-/// Whether this thread has begun a simulation, with its first [`Ordered`].
+/// Whether this thread has begun a simulation, with [`begin`] or its first [`Ordered`].
 pub(super) fn is_simulating() -> bool {
     STARTED.get() > 0
 }
@@ -66,10 +110,13 @@ struct Numbered {
 
 impl Wake for Numbered {
     fn wake(self: Arc<Self>) {
-        if WOKEN.with_borrow(Option::is_none) {
-            return self.waker.wake_by_ref();
+        if WOKEN.with_borrow(Option::is_some) {
+            WOKEN.with_borrow_mut(|woken| woken.get_or_insert_default().push(self));
+        } else if SORTED_RUNTIME.get().is_some_and(|id| has_runtime() && id == runtime_id()) {
+            wake_later(&self);
+        } else {
+            self.waker.wake_by_ref();
         }
-        WOKEN.with_borrow_mut(|woken| woken.get_or_insert_default().push(self));
     }
 }
 
@@ -84,9 +131,12 @@ impl Turn {
 
 impl Drop for Turn {
     fn drop(&mut self) {
-        let mut woken = WOKEN.replace(self.0.take()).unwrap_or_default();
-        woken.sort_unstable_by_key(|task| task.number);
-        woken.into_iter().for_each(Wake::wake);
+        let mut woken = WOKEN.take().unwrap_or_default();
+        if let Some(mut interrupted) = self.0.take() {
+            interrupted.append(&mut woken);
+            WOKEN.set(Some(interrupted));
+        }
+        wake_in_order(woken);
     }
 }
 
@@ -100,23 +150,30 @@ mod tests {
 
     use crate::env::{sleep, task, virtual_time};
 
+    async fn wake_twenty_receivers() {
+        let changes = watch::Sender::new(());
+        let (sender, mut order) = mpsc::unbounded_channel();
+        for number in 0..20 {
+            let sender = sender.clone();
+            let mut changes = changes.subscribe();
+            task::spawn(async move { (changes.changed().await, sender.send(number)) }).detach();
+        }
+        sleep(Duration::from_secs(1)).await;
+
+        changes.send_replace(());
+        for number in 0..20 {
+            assert_eq!(order.recv().await, Some(number));
+        }
+    }
+
     #[test]
     fn receivers_of_a_watch_have_one_order() {
-        let run = virtual_time::run(Duration::from_mins(1), || async {
-            let changes = watch::Sender::new(());
-            let (sender, mut order) = mpsc::unbounded_channel();
-            for number in 0..20 {
-                let sender = sender.clone();
-                let mut changes = changes.subscribe();
-                task::spawn(async move { (changes.changed().await, sender.send(number)) }).detach();
-            }
-            sleep(Duration::from_secs(1)).await;
+        virtual_time::run(Duration::from_mins(1), wake_twenty_receivers).expect("it ends");
+    }
 
-            changes.send_replace(());
-            for number in 0..20 {
-                assert_eq!(order.recv().await, Some(number));
-            }
-        });
-        run.expect("it ends");
+    #[tokio::test(start_paused = true)]
+    async fn the_body_of_a_test_wakes_them_in_that_order_too() {
+        super::begin();
+        wake_twenty_receivers().await;
     }
 }

@@ -152,7 +152,12 @@ async fn a_planned_change_spares_the_successor_of_its_document() {
         let writers = ids.iter().map(async |id| {
             let [deleter, inserter] = [(); 2].map(|()| cluster.new_client().database("notes"));
             let mut checked = 0;
-            for _ in 0..20 {
+            for round in 0.. {
+                // A successor is rare, so go on until there were some.
+                if round >= 20 && checked >= 3 {
+                    break;
+                }
+                assert!(round < 1_000, "{call}: {id} had only {checked} successors");
                 if succeed(&deleter, &inserter, id).await {
                     cluster.env().sleep(4 * DELAY).await;
                     let new = notes.get(id).await.expect("reads");
@@ -161,16 +166,13 @@ async fn a_planned_change_spares_the_successor_of_its_document() {
                     checked += 1;
                 }
             }
-            checked
         });
         let writers = async {
-            let checked: u32 = join_all(writers).await.into_iter().sum();
+            join_all(writers).await;
             is_over.set(true);
-            checked
         };
 
-        let (checked, _) = join(writers, join_all(changers)).await;
-        assert!(checked >= 5, "{call}: only {checked} documents had a successor");
+        join(writers, join_all(changers)).await;
     }
 }
 

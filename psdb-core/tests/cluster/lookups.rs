@@ -154,9 +154,9 @@ async fn busy_reads_share_requests_and_each_has_its_own_result() {
     assert_eq!(long.expect("counts").count, 1);
 
     // Only the first calls have their own rounds. Two parts are sent again, and the failed query
-    // may be closed.
+    // may be closed. The client is busy after three reads, and a get among these goes alone.
     let (lookups, others) = counting.take();
-    assert!(lookups <= 5 * WORKERS.len() && others <= 3, "{lookups} and {others} requests");
+    assert!(lookups <= 5 * WORKERS.len() && others <= 3 + 3, "{lookups} and {others} requests");
 }
 
 /// The old leader does not know that it was replaced, and the client still reaches it.

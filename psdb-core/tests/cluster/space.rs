@@ -22,6 +22,13 @@ async fn page_bytes(cluster: &Cluster, worker: &str) -> u64 {
     files.map(|name| open(name).len().expect("has a length")).sum()
 }
 
+/// Waits until a worker that may be behind has more than `least` bytes of page files. Returns them.
+async fn grows(cluster: &Cluster, least: u64) -> u64 {
+    let bytes = || page_bytes(cluster, "worker-1");
+    eventually(cluster, "large page files", || async { bytes().await > least }).await;
+    bytes().await
+}
+
 /// Waits until each worker's page files have at most `most` bytes. Meanwhile clients write.
 async fn shrinks(cluster: &Cluster, most: u64) {
     let busy = cluster.client().database("busy");
@@ -61,8 +68,7 @@ async fn a_deleted_database_and_deleted_documents_free_their_space() {
         kept.insert_one(&document).await.expect("inserts");
     }
 
-    let full = page_bytes(&cluster, "worker-1").await;
-    assert!(full > 10_000_000, "{full} bytes hold 500 documents of 20,000 bytes or more");
+    let full = grows(&cluster, 10_000_000).await;
 
     client.delete_database("doomed").await.expect("deletes");
     for n in 50..300 {
@@ -89,8 +95,7 @@ async fn a_dropped_index_frees_its_space() {
         notes.insert_one(&json!({"_id": format!("{n:04}"), "tags": tags})).await.expect("inserts");
     }
 
-    let full = page_bytes(&cluster, "worker-1").await;
-    assert!(full > 5_000_000, "{full} bytes hold 150,000 entries");
+    let full = grows(&cluster, 5_000_000).await;
 
     notes.drop_index("tags").await.expect("drops");
     shrinks(&cluster, full / 2).await;
