@@ -115,7 +115,7 @@ Its old password is lost, and its logins end. Its rights stay, and so do its tok
 
     let password = init::password(arguments.password_file.as_deref(), user)?;
     let password = hash_password(&password.0).map_err(|error| Failure::usage(error.to_string()))?;
-    master.reset_password(&PasswordReset { user: user.clone(), password })?;
+    master.reset_password(PasswordReset { user: user.clone(), password })?;
     println!(
         "Start master '{name}' now. It sets the password when a majority of the masters runs."
     );

@@ -103,7 +103,7 @@ impl Routed {
     ///
     /// # Errors
     ///
-    /// The refusal, if all seeds have refused this client.
+    /// The refusal, if no seed answers and another attempt cannot help.
     pub(super) async fn find_masters(&self) -> Result<Vec<Address>, Error> {
         loop {
             self.refresh().await;
@@ -118,16 +118,14 @@ impl Routed {
         }
     }
 
-    /// The error if all seeds have refused this client. Other attempts would end in the same way.
+    /// The error if other attempts would end in the same way: one seed has refused the user, or all
+    /// have refused the connection. Repeating a wrong password would lock its user out.
     fn refusal(&self) -> Option<Error> {
         let failures = self.failures.lock().clone();
-        let refused = |seed| failures.get(seed).filter(|failure| failure.is_final);
-        let refused: Vec<_> = self.seeds.iter().map_while(refused).collect();
-        if refused.len() < self.seeds.len() {
-            return None;
-        }
-        let refusal = refused.into_iter().find_map(|failure| failure.refusal.clone());
-        Some(refusal.unwrap_or_else(|| self.unavailable()))
+        let failures = self.seeds.iter().map(|seed| failures.get(seed));
+        let refusal = failures.clone().flatten().find_map(|failure| failure.refusal.clone());
+        let is_final = failures.into_iter().all(|failure| failure.is_some_and(|it| it.is_final));
+        refusal.or_else(|| is_final.then(|| self.unavailable()))
     }
 
     /// The error with the failure of each seed.

@@ -16,7 +16,7 @@ use crate::env::Env;
 use crate::metadata::Metadata;
 use crate::protocol::{Hidden, Recovery};
 use crate::raft::{LogEnd, Offline};
-use crate::storage::{Directory, Identity, check_not_discarded, write_note};
+use crate::storage::{Directory, Identity, check_not_discarded, read_note, write_note};
 use crate::types::{Address, Error, Generation, GroupId, NodeId, Result, Timestamp};
 
 /// The directory of a master that does not run. It is locked until this is dropped.
@@ -133,29 +133,34 @@ impl StoppedMaster {
         remove_all_others((&self.env, &self.path), node, &self.end.members)
     }
 
-    /// Leaves a new password for the next start of the node, in place of one that waits.
+    /// Leaves a new password for the next start of the node, in place of one that waits for the
+    /// same user.
     ///
     /// # Errors
     ///
-    /// [`Error::Storage`].
-    pub fn reset_password(&self, reset: &PasswordReset) -> Result<()> {
-        write_note(&self.env, &self.path, PasswordReset::FILE_NAME, reset)
+    /// [`Error::Corrupt`], [`Error::Storage`].
+    pub fn reset_password(&self, reset: PasswordReset) -> Result<()> {
+        let waiting = read_note(&self.env, &self.path, PasswordReset::FILE_NAME)?;
+        let mut waiting: Vec<PasswordReset> = waiting.unwrap_or_default();
+        waiting.retain(|other| other.user != reset.user);
+        waiting.push(reset);
+        write_note(&self.env, &self.path, PasswordReset::FILE_NAME, &waiting)
     }
 }
 
 impl PasswordReset {
     const FILE_NAME: &str = "password-reset";
 
-    /// Returns the reset that waits in a directory.
+    /// Returns the resets that wait in a directory.
     ///
     /// # Errors
     ///
     /// [`Error::Corrupt`], [`Error::Storage`].
-    pub async fn waiting_in(directory: &Directory) -> Result<Option<PasswordReset>> {
-        directory.read_note(PasswordReset::FILE_NAME).await
+    pub async fn waiting_in(directory: &Directory) -> Result<Vec<PasswordReset>> {
+        Ok(directory.read_note(PasswordReset::FILE_NAME).await?.unwrap_or_default())
     }
 
-    /// Removes the reset from a directory, durably.
+    /// Removes the resets from a directory, durably.
     ///
     /// # Errors
     ///

@@ -1,4 +1,4 @@
-//! Sets the password that `psdb-server reset-password` has left in the directory of this master.
+//! Sets the passwords that `psdb-server reset-password` has left in the directory of this master.
 //!
 //! It is an ordinary change of users, sent with the node's own rights. So all masters apply it, and
 //! no request exists with which a client could do the same.
@@ -20,7 +20,7 @@ use super::audit::{self, Record};
 /// The pause between two attempts to reach the masters.
 const PAUSE: Duration = Duration::from_millis(200);
 
-/// Sets the password that waits in `directory`, if there is one.
+/// Sets the passwords that wait in `directory`.
 pub(crate) async fn apply_password_reset(directory: Directory, client: Client) {
     if let Err(error) = apply(&directory, &client).await {
         tracing::error!(%error, "the password may not be reset; repeat reset-password");
@@ -28,15 +28,24 @@ pub(crate) async fn apply_password_reset(directory: Directory, client: Client) {
 }
 
 async fn apply(directory: &Directory, client: &Client) -> Result<(), Error> {
-    let Some(PasswordReset { user, password }) = PasswordReset::waiting_in(directory).await? else {
+    let waiting = PasswordReset::waiting_in(directory).await?;
+    if waiting.is_empty() {
         return Ok(());
-    };
+    }
     while client.masters().await.is_err() {
         tokio::time::sleep(PAUSE).await;
     }
     PasswordReset::remove_from(directory).await?;
 
-    let master = directory.identity().node;
+    let mut result = Ok(());
+    for reset in waiting {
+        result = result.and(set(reset, &directory.identity().node, client).await);
+    }
+    result
+}
+
+async fn set(reset: PasswordReset, master: &str, client: &Client) -> Result<(), Error> {
+    let PasswordReset { user, password } = reset;
     let action = format!("ResetPassword of user '{user}' from the disk of master '{master}'");
     let record = Record { mode: AuditMode::Admin, action, ..Record::default() };
     audit::write(AuditMode::Admin, &record, None, "BEGUN");

@@ -3,7 +3,7 @@
 //! All new files are written beside the old ones first, and are then renamed. A symbolic link
 //! stays, and a file keeps its owner and its permissions.
 //!
-//! Invariant: a failed write changes no file, and after a crash each file is the old or the new one.
+//! Invariant: a failed write changes no file, and a crash leaves each file old or new.
 
 use std::fs::{self, File};
 use std::io::{self, Write as _};
