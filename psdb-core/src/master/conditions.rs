@@ -54,7 +54,7 @@ impl Core {
         let levels = metadata
             .workers()
             .map(|worker| conditions.get(&worker.name).map(|report| report.level));
-        self.permitted.allow(levels.min().flatten().unwrap_or(0));
+        self.permitted.allow_only(levels.min().flatten().unwrap_or(0).max(self.group.level()));
     }
 
     /// The highest level that a worker understands, if it has reported that.
@@ -89,7 +89,9 @@ impl Core {
         for (name, report) in &*self.conditions.lock() {
             if now.elapsed_since(report.at) < REPORT_LIFETIME {
                 clocks.insert(name.clone(), report.ahead_millis);
-                let reported = report.problems.iter().cloned();
+                let is_old = report.level < self.group.level();
+                let old = is_old.then(|| Symptom::OldRelease.finding("the cluster needs").into());
+                let reported = report.problems.iter().cloned().chain(old);
                 problems
                     .extend(reported.map(|problem| NodeProblem { node: name.clone(), problem }));
             }

@@ -25,9 +25,7 @@ impl Core {
             return Ok(());
         }
         let (level, what) = (feature.level(), feature.what());
-        if let Some(older @ Obstacle::Older(_)) = self.worker_obstacle(level) {
-            return Err(older.refusal(what));
-        }
+        self.refuse_older_workers(level, what)?;
         if self.permitted.is_held() {
             let reason = "the upgrade is held; 'upgrade finish' ends that".into();
             return Err(Error::NotReady { what: what.into(), reason }.into());
@@ -49,15 +47,17 @@ impl Core {
     /// Ends the holds of all masters, and waits until their group has the newest level.
     pub(super) async fn finish_upgrade(&self, timeout: Duration) -> Answer<()> {
         const WHAT: &str = "finishing the upgrade";
+        self.refuse_older_workers(NEWEST_LEVEL, WHAT)?;
         if self.group.level() == NEWEST_LEVEL {
             return Ok(());
         }
 
         // No hold ends while a node is in the way: the upgrade would finish by itself later.
-        let obstacle = match self.worker_obstacle(NEWEST_LEVEL) {
-            None => self.end_holds(true).await,
-            obstacle => obstacle,
-        };
+        let mut obstacle = self.worker_obstacle(NEWEST_LEVEL);
+        if obstacle.is_none() {
+            let (worker, master) = tokio::join!(self.ask_workers(), self.end_holds(true));
+            obstacle = worker.or(master);
+        }
         if let Some(obstacle) = obstacle {
             return Err(obstacle.refusal(WHAT));
         }
@@ -84,6 +84,27 @@ impl Core {
             }
         }
         None
+    }
+
+    /// Returns the first worker that does not answer as a new one. Its last report is not enough: it
+    /// may have been stopped since, to go back.
+    async fn ask_workers(&self) -> Option<Obstacle> {
+        for worker in self.group.state().workers() {
+            let name = format!("worker '{}'", worker.name);
+            match self.ask_node(&worker.address, &MasterRequest::GetRelease).await {
+                Some(Ok(_)) => {}
+                Some(Err(_)) => return Some(Obstacle::Older(name)),
+                None => return Some(Obstacle::Silent(name)),
+            }
+        }
+        None
+    }
+
+    fn refuse_older_workers(&self, level: u32, what: &str) -> Answer<()> {
+        match self.worker_obstacle(level) {
+            Some(older @ Obstacle::Older(_)) => Err(older.refusal(what)),
+            _ => Ok(()),
+        }
     }
 
     /// Returns the worker that keeps the cluster from `level`, an older one before a silent one.

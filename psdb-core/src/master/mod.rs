@@ -370,7 +370,7 @@ impl Shared {
             node: NodeId::from_name(&options.name),
             config: options.raft.clone(),
         };
-        self.home.permitted().revoke();
+        self.home.permitted().allow_only(0);
         let group = self.start_replica(group_options).await?;
         if start_mode == StartMode::Found && !group.is_initialized() {
             let masters = options.masters.iter();

@@ -207,7 +207,7 @@ impl Worker {
         let failure = Failure::new(watch::channel(None).0);
         let raft = options.raft.clone();
         let permitted = home.permitted().clone();
-        permitted.revoke();
+        permitted.allow_only(0);
         home.repairs().set_node(&options.name);
 
         let replicas = Replicas::new(

@@ -132,6 +132,7 @@ async fn a_password_is_reset_once_through_a_disk() {
     let mut cluster = Processes::start(3, 1, 1).await;
     let client = cluster.serving(&["m1"], |client| client.create_database("notes")).await;
     create_user(&client, "admin", "cluster").await;
+    create_user(&client, "ada", "cluster").await;
     client.change_access(AccessChange::Require(true)).await.expect("there is an administrator");
     std::fs::write(cluster.directory().join("new-password"), "another horse\n").expect("writes");
     std::fs::write(cluster.directory().join("old-password"), PASSWORD).expect("writes");
@@ -141,19 +142,28 @@ async fn a_password_is_reset_once_through_a_disk() {
     assert_eq!(manual.run(&reset).status.code(), Some(75));
     cluster.node("m1").stop("-TERM").await;
     let unknown = manual.run(&reset.replace("admin", "root"));
-    assert!(String::from_utf8_lossy(&unknown.stderr).contains("'cluster': admin"));
+    assert!(String::from_utf8_lossy(&unknown.stderr).contains("'cluster': ada, admin"));
+
+    // While a node is down, a wrong password is tried only once, and locks nobody out.
+    let nodes = format!("{},{}", cluster.clients["m1"], cluster.clients["m2"]);
+    let with_two = login.replace(&cluster.clients["m1"], &nodes);
+    assert_eq!(manual.run(&with_two).status.code(), Some(6));
+    manual.done(&with_two.replace("new-password", "old-password"));
+
     manual.done(&reset);
+    manual.done(&reset.replace("admin", "ada"));
     manual.done(&reset);
     cluster.node("m1").start().await;
 
     let master = &cluster.nodes["m1"];
     eventually("the reset is audited", READY_TIMEOUT, || async {
         let log = master.errors();
-        let is_done = log.lines().any(|line| line.contains("ResetPassword") && line.contains("OK"));
-        if is_done { Ok(()) } else { Err(log) }
+        let done = log.lines().filter(|line| line.contains("ResetPassword") && line.contains("OK"));
+        if done.count() == 2 { Ok(()) } else { Err(log) }
     })
     .await;
     assert!(manual.done(&login).contains("admin"));
+    manual.done(&login.replace("admin", "ada"));
     manual.done(&login.replace(&cluster.clients["m1"], &cluster.clients["m3"]));
     assert!(!manual.run(&login.replace("new-password", "old-password")).status.success());
     assert!(!cluster.directory().join("m1/password-reset").exists());
@@ -216,17 +226,85 @@ async fn a_held_upgrade_goes_back_until_it_is_finished() {
         replace(name, BINARY).await;
     }
 
+    // It has just reported its release, and may have been stopped to go back.
+    cluster.node("w1").stop("-TERM").await;
+    assert!(!manual.run(&finish).status.success());
+    cluster.node("w1").start().await;
+
     eventually("the upgrade is finished", READY_TIMEOUT, || async {
         let output = manual.run(&finish);
         if output.status.success() { Ok(()) } else { Err(output) }
     })
     .await;
-    eventually("new features work", READY_TIMEOUT, || async {
-        more.set_rule("any", "lambda d: True").await
-    })
-    .await;
+    more.set_rule("any", "lambda d: True").await.expect("new features work at once");
     let master = cluster.node("m1");
     master.stop("-TERM").await;
     master.replace_program(&released.server);
     assert!(matches!(master.run().status.code(), Some(74 | 78)));
+}
+
+/// The masters count on a worker's last report of its release, and the worker goes back.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_worker_that_goes_back_at_the_last_moment_gets_no_constraint() {
+    let released = match Released::unpack("16d7c18") {
+        Ok(released) => released,
+        Err(reason) => return println!("SKIPPED the late rollback: {reason}"),
+    };
+    let mut cluster = Processes::describe(3, 1, 1);
+    for node in cluster.nodes.values_mut() {
+        node.replace_program(&released.server);
+    }
+    cluster.start_all().await;
+    let client = cluster.serving(&["m1", "m2"], |client| client.create_database("notes")).await;
+    let notes = client.database("notes");
+    let is_refused_for = async |cause: &str| {
+        eventually(cause, READY_TIMEOUT, || async {
+            match notes.set_rule("any", "lambda d: True").await {
+                Err(error) if error.to_string().contains(cause) => Ok(()),
+                answer => Err(answer.expect_err("no rule may be set")),
+            }
+        })
+        .await;
+    };
+
+    for name in ["m1", "m2", "w1"] {
+        restart_with(&mut cluster, name, BINARY).await;
+        healthy(&client).await;
+    }
+    cluster.node("m3").stop("-TERM").await;
+    is_refused_for("the node at").await;
+
+    // A worker that has gone back keeps the masters at their level.
+    restart_with(&mut cluster, "w1", &released.server).await;
+    is_refused_for("worker 'w1' is of an older release").await;
+    cluster.node("m3").replace_program(BINARY);
+    cluster.node("m3").start().await;
+    healthy(&client).await;
+    is_refused_for("worker 'w1' is of an older release").await;
+
+    // One that is down does not, if it has just reported the new release.
+    cluster.node("m3").stop("-TERM").await;
+    restart_with(&mut cluster, "w1", BINARY).await;
+    is_refused_for("the node at").await;
+    cluster.node("w1").stop("-KILL").await;
+    cluster.node("m3").start().await;
+    eventually("the masters are raised", READY_TIMEOUT, || client.require_transactions()).await;
+    cluster.node("w1").replace_program(&released.server);
+    cluster.node("w1").start().await;
+
+    is_refused_for("it needs release").await;
+    eventually("status names the worker", READY_TIMEOUT, || async {
+        let problems = client.status().await.map(|status| status.problems).unwrap_or_default();
+        let is_named = problems.iter().any(|problem| problem.kind().as_str() == "old_release");
+        if is_named { Ok(()) } else { Err(problems) }
+    })
+    .await;
+    assert!(matches!(client.finish_upgrade().await, Err(psdb::Error::NotReady { .. })));
+}
+
+async fn restart_with(cluster: &mut Processes, name: &str, program: &str) {
+    let node = cluster.node(name);
+    assert_eq!(node.stop("-TERM").await.code(), Some(0), "{}", node.errors());
+    node.replace_program(program);
+    node.start().await;
 }

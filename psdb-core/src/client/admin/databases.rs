@@ -381,14 +381,20 @@ impl Client {
     }
 
     /// Closes the way back from an upgrade that masters hold with `--hold-upgrade`. Returns when
-    /// the masters have the features of this release. If they have them, nothing changes.
+    /// the masters and all shards have the features of this release. If they have them, nothing
+    /// changes.
     ///
     /// # Errors
     ///
     /// [`crate::Error::NotReady`] while a node has an older release or does not answer; the way
     /// back then stays open. [`crate::Error::Unavailable`].
     pub async fn finish_upgrade(&self) -> Result<()> {
-        self.order(MasterRequest::FinishUpgrade).await
+        let deadline = self.router.deadline(self.timeout);
+        self.order(MasterRequest::FinishUpgrade).await?;
+        for ShardInfo { shard, .. } in self.shards().await? {
+            self.router.await_newest_level(shard, deadline).await?;
+        }
+        Ok(())
     }
 
     async fn order(&self, request: MasterRequest) -> Result<()> {

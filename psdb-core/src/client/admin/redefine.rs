@@ -17,6 +17,7 @@
 use super::indexes::{FIRST_PAUSE, LONGEST_PAUSE};
 use super::quoted_fields::needs_upgrade;
 use crate::client::Database;
+use crate::env::Instant;
 use crate::protocol::{
     IndexDefinition, IndexState, IndexStatus, MasterRequest, MasterResponse, ShardRequest,
     ShardResponse,
@@ -87,6 +88,9 @@ impl Database {
             if wanted == known && has_asked {
                 return Ok(known);
             }
+            if wanted.iter().any(|it| it.is_constraint() && !known.contains(it)) {
+                self.require_of_shards(deadline).await?;
+            }
 
             let request = |request| MasterRequest::Redefine {
                 request,
@@ -102,6 +106,19 @@ impl Database {
             router.learn(info);
             has_asked = true;
         }
+    }
+
+    /// Refuses a new constraint while a shard is behind the masters' level. It may have a worker of
+    /// an earlier release, which would take the constraint for an ordinary index.
+    async fn require_of_shards(&self, deadline: Instant) -> Result<()> {
+        let (router, feature) = (self.router(), Feature::Constraints);
+        // Otherwise the masters refuse it, and say which node is in the way.
+        if router.supports(GroupId::METADATA, feature, deadline).await? {
+            for shard in &router.route(self.name(), deadline).await?.info.shards {
+                router.require(*shard, feature, deadline).await?;
+            }
+        }
+        Ok(())
     }
 
     /// Returns `answer`, or a clearer error if a node could not read the request.

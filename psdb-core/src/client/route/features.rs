@@ -11,13 +11,16 @@ use super::router::RouterCore;
 use crate::env::Instant;
 use crate::env::lock::{Mutex, rank};
 use crate::protocol::{MasterRequest, MasterResponse, ShardRequest, ShardResponse};
+use crate::raft::NEWEST_LEVEL;
 use crate::sorted::SortedMap;
 use crate::transport::BoxFuture;
 use crate::transport::leader_caller::means_older;
-use crate::types::{Error, Feature, GroupId, Result, ShardId};
+use crate::types::{Error, Feature, GroupId, Outcome, Result, ShardId};
 
 /// For how long a level that is too low is used.
 const LOW_LEVEL_AGE: Duration = Duration::from_secs(1);
+/// The pause between two questions to a shard whose level is about to rise.
+const RAISE_PAUSE: Duration = Duration::from_millis(100);
 
 /// The last known level of each group, and when its leader was asked.
 #[derive(Default)]
@@ -45,6 +48,23 @@ impl RouterCore {
             return Ok(());
         }
         Err(not_ready(feature))
+    }
+
+    /// Waits until a shard has followed the masters to the newest level.
+    pub(crate) async fn await_newest_level(&self, shard: ShardId, deadline: Instant) -> Result<()> {
+        while self.ask_level(GroupId::of_shard(shard), deadline).await? < NEWEST_LEVEL {
+            if self.time_left(deadline) < 2 * RAISE_PAUSE {
+                let reason = "the masters have finished it; start all workers with the new \
+                              program, and repeat the command";
+                return Err(Error::Unavailable {
+                    what: format!("the upgrade of shard {shard}"),
+                    reason: reason.into(),
+                    outcome: Outcome::Unknown,
+                });
+            }
+            self.env().sleep(RAISE_PAUSE).await;
+        }
+        Ok(())
     }
 
     /// Refuses a request that needs a feature which not all nodes know yet.

@@ -11,8 +11,9 @@
 //! ```
 //! A group can get a new replica on any worker at any time. So it is not enough that its present
 //! members understand a level. A node may return to its earlier release until the masters raise
-//! their group. After that the earlier release cannot read the frames, and refuses to start
-//! ([`frame::GROUP_VERSION`]). A master that *holds* the upgrade does not agree to step 2.
+//! their group. The earlier release cannot read the frames of a raised group, and refuses to start
+//! ([`frame::GROUP_VERSION`]). A worker that returns to it between steps 2 and 3 keeps its shards at
+//! their level. A master that *holds* the upgrade does not agree to step 2.
 //!
 //! | level | rules |
 //! |---|---|
@@ -56,14 +57,14 @@ impl Default for Permitted {
 }
 
 impl Permitted {
-    /// Permits no level above 0 until [`Permitted::allow`] is called.
-    pub(crate) fn revoke(&self) {
-        self.level.store(0, Ordering::Relaxed);
-    }
-
     /// Permits `level`: all nodes of the cluster understand it.
     pub(crate) fn allow(&self, level: u32) {
         self.level.fetch_max(level, Ordering::Relaxed);
+    }
+
+    /// Permits `level` and no higher one, also if one was permitted before.
+    pub(crate) fn allow_only(&self, level: u32) {
+        self.level.store(level, Ordering::Relaxed);
     }
 
     /// Begins or ends a hold, in which this node neither raises a group nor agrees to that.
