@@ -86,8 +86,8 @@ impl Core {
         None
     }
 
-    /// Returns the first worker that does not answer as a new one. Its last report is not enough: it
-    /// may have been stopped since, to go back.
+    /// Returns the first worker that does not answer as a new one. Its last report is not enough:
+    /// it may have been stopped since, to go back.
     async fn ask_workers(&self) -> Option<Obstacle> {
         for worker in self.group.state().workers() {
             let name = format!("worker '{}'", worker.name);

@@ -259,9 +259,9 @@ async fn a_worker_that_goes_back_at_the_last_moment_gets_no_constraint() {
     let notes = client.database("notes");
     let is_refused_for = async |cause: &str| {
         eventually(cause, READY_TIMEOUT, || async {
-            match notes.set_rule("any", "lambda d: True").await {
+            match notes.set_expiry(psdb::client::Expiry::at("ends")).await {
                 Err(error) if error.to_string().contains(cause) => Ok(()),
-                answer => Err(answer.expect_err("no rule may be set")),
+                answer => Err(answer.expect_err("no expiry may be set")),
             }
         })
         .await;
@@ -293,6 +293,8 @@ async fn a_worker_that_goes_back_at_the_last_moment_gets_no_constraint() {
     cluster.node("w1").start().await;
 
     is_refused_for("it needs release").await;
+    let rule = notes.set_rule("any", "lambda d: True").await;
+    assert!(matches!(rule, Err(psdb::Error::NotReady { .. })), "{rule:?}");
     eventually("status names the worker", READY_TIMEOUT, || async {
         let problems = client.status().await.map(|status| status.problems).unwrap_or_default();
         let is_named = problems.iter().any(|problem| problem.kind().as_str() == "old_release");

@@ -124,10 +124,11 @@ impl Database {
     /// Returns `answer`, or a clearer error if a node could not read the request.
     pub(super) async fn unless_older<T>(&self, answer: Result<T>) -> Result<T> {
         let deadline = self.router().deadline(self.timeout());
-        if let Err(Error::InvalidRequest { .. }) = answer
-            && !self.router().supports(GroupId::METADATA, Feature::Constraints, deadline).await?
-        {
-            return Err(needs_upgrade(Feature::Constraints, "a node"));
+        if let Err(Error::InvalidRequest { .. }) = answer {
+            if !self.router().supports(GroupId::METADATA, Feature::Constraints, deadline).await? {
+                return Err(needs_upgrade(Feature::Constraints, "a node"));
+            }
+            self.require_of_shards(deadline).await?;
         }
         answer
     }

@@ -12,8 +12,8 @@
 //! A group can get a new replica on any worker at any time. So it is not enough that its present
 //! members understand a level. A node may return to its earlier release until the masters raise
 //! their group. The earlier release cannot read the frames of a raised group, and refuses to start
-//! ([`frame::GROUP_VERSION`]). A worker that returns to it between steps 2 and 3 keeps its shards at
-//! their level. A master that *holds* the upgrade does not agree to step 2.
+//! ([`frame::GROUP_VERSION`]). A worker that returns to it between steps 2 and 3 keeps its shards
+//! at their level. A master that *holds* the upgrade does not agree to step 2.
 //!
 //! | level | rules |
 //! |---|---|
