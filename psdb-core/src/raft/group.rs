@@ -643,6 +643,7 @@ impl Parts {
                 biased;
                 () = self.applier.panicked() => EngineEnd::WithoutError,
                 end = EngineEnd::of(&self.raft) => end,
+                () = self.applier.failed_unseen() => EngineEnd::Storage("no checkpoint".into()),
                 refusal = self.probation.refused() => return refusal,
             };
             if self.is_stopping.load(Ordering::Acquire) {

@@ -108,6 +108,8 @@ struct Shared {
     home_lock: HomeLock,
     /// Why the replica stopped, if its storage failed.
     failure: Mutex<Option<Error>, rank::ReplicaFailure>,
+    /// Whether that has happened in work that the engine does not see.
+    has_failed_unseen: watch::Sender<bool>,
     panic_guard: PanicGuard,
     integrity: Arc<Integrity>,
     /// The last entry that the engine has passed, applied or not. Locked while entries are applied.
@@ -246,6 +248,7 @@ impl Applier {
             log,
             home_lock,
             failure: Mutex::new(None),
+            has_failed_unseen: watch::Sender::new(false),
             panic_guard: PanicGuard::default(),
         })))
     }
@@ -452,6 +455,20 @@ impl Applier {
             self.0.failure.lock().get_or_insert(error);
         }
         halts
+    }
+
+    /// As [`Applier::note_error`], for work that the engine does not see. In an idle group the
+    /// engine would never stop.
+    pub(crate) fn note_unseen_error(&self, error: &StateError) {
+        if !self.note_error(error) {
+            self.0.has_failed_unseen.send_replace(true);
+        }
+    }
+
+    /// Waits until [`Applier::note_unseen_error`] has stored a failure.
+    pub(crate) async fn failed_unseen(&self) {
+        // The sender lives in `self`.
+        let _open = self.0.has_failed_unseen.subscribe().wait_for(|failed| *failed).await.is_ok();
     }
 
     /// Stops applying entries and answering requests, until the page file is replaced.
