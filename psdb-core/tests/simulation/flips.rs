@@ -8,11 +8,12 @@
 use std::collections::BTreeMap;
 use std::io::Write as _;
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 use psdb_core::env::{Disk, OpenMode, SimDisk, Task};
 use psdb_core::storage::{PageCache, Store};
 
-use crate::{Setting, eventually};
+use crate::{RECOVERY, Setting, check_trees, eventually};
 
 /// Flips bytes until the clients stop. Returns the number of flips, and the repairs by node.
 pub(crate) fn start(setting: &Setting) -> Task<(u64, Repairs)> {
@@ -56,6 +57,23 @@ pub(crate) async fn judge(setting: &Setting, flips: Task<(u64, Repairs)>) {
         let log = std::fs::OpenOptions::new().create(true).append(true).open(path);
         let line = format!("{flips} {}\n", repairs.total);
         log.and_then(|mut log| log.write_all(line.as_bytes())).expect("the log can be written");
+    }
+}
+
+/// Checks the trees of all replicas. A scrub reads only checkpoints, so this may be the first to
+/// read a newer page that has flipped. That replica must then be repaired, and pass the check.
+pub(crate) async fn check(setting: &Setting) -> Result<(), String> {
+    let mut found = Vec::new();
+    loop {
+        match check_trees(&setting.cluster).await {
+            Err(damage) if damage.contains(": checksum ") && !found.contains(&damage) => {
+                found.push(damage);
+                // The replica reports the damage when its task runs.
+                setting.world.sleep(Duration::from_millis(20)).await;
+                setting.cluster.settle(RECOVERY).await.expect("the replica is repaired");
+            }
+            checked => return checked,
+        }
     }
 }
 

@@ -274,7 +274,8 @@ pub(crate) async fn mixed_workload(world: World) {
 
     cluster.settle(RECOVERY).await.expect("settles");
     invariants.check(&cluster).await.expect("holds afterwards");
-    check_trees(&cluster).await.expect("every index has the entries of its documents");
+    let trees = if has_flips { flips::check(&setting).await } else { check_trees(&cluster).await };
+    trees.expect("every index has the entries of its documents");
 }
 
 /// A few seeds of the mixed workload. `scripts/simulate` runs many.
@@ -287,10 +288,11 @@ fn promises_hold_under_random_faults() {
 }
 
 /// In 641 a log fails while nothing waits for it. In 837 all other replicas of a shard are replaced
-/// while one is down.
+/// while one is down. In 520 a page flips before its first checkpoint. In 951 the checkpoint of a
+/// scrub fails in an idle group.
 #[test]
 fn seeds_that_found_faults_pass() {
-    simulate([225, 641, 837], mixed_workload);
+    simulate([225, 520, 641, 837, 951], mixed_workload);
 }
 
 /// Two runs of a seed are equal in every message, and different seeds have different runs.

@@ -180,6 +180,8 @@ fn is_expected(error: &Error) -> bool {
     // A new cluster refuses an index on a lambda until all nodes have reported their release.
     matches!(error, Error::DiskFull { .. } | Error::NotReady { .. })
         || matches!(error, Error::QueryLimit { limit } if limit.contains("cannot spill"))
+        // The worker with the further results was restarted, or has lost its replica.
+        || matches!(error, Error::CursorExpired { .. })
         || error.is_not_found()
         || error.is_conflict()
         || error.is_retryable()
