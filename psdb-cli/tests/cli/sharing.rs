@@ -69,6 +69,17 @@ fn until(what: &str, is_reached: impl Fn() -> bool) {
     }
 }
 
+/// Sends SIGSTOP, and waits for its effect. On a busy machine a thread may answer before that.
+fn stop(shell: &Conversation) {
+    shell.signal("STOP");
+    until("all threads are stopped", || {
+        let threads = fs::read_dir(format!("/proc/{}/task", shell.id())).expect("it runs");
+        let mut states =
+            threads.flatten().flat_map(|it| fs::read_to_string(it.path().join("stat")));
+        states.all(|state| state.contains(") T "))
+    });
+}
+
 /// Plays an owner: has its lock and its socket, and does nothing else.
 fn mock_owner(path: &str) -> (fs::File, UnixListener) {
     fs::create_dir_all(path).expect("a directory");
@@ -245,7 +256,7 @@ fn a_stopped_owner_is_not_replaced_and_a_stopped_client_delays_no_other() {
     let patient = application.client().with_timeout(PATIENCE).database("c");
     patient.insert_one(&json!({})).wait().unwrap();
 
-    owner.signal("STOP");
+    stop(&owner);
     let error = psdb::open_with(&path, impatient()).wait().unwrap_err();
     assert!(error.to_string().contains("may be stopped"), "{error}");
     let error = notes.insert_one(&json!({"_id": "a"})).wait().unwrap_err();
@@ -257,8 +268,8 @@ fn a_stopped_owner_is_not_replaced_and_a_stopped_client_delays_no_other() {
     let mut stopped = shell(&path);
     stopped.done("begin");
     stopped.done(r#"update b {"text": ""}"#);
-    stopped.send("find");
-    stopped.signal("STOP");
+    stopped.send("query lambda d: True");
+    stop(&stopped);
     owner.done("list");
     assert_eq!(owner.end().code, 0);
     assert_eq!(patient.update_one(&id("b"), &json!({"n": 1})).wait().unwrap().version, 2);
