@@ -177,8 +177,13 @@ fn make_certificates(
     hosts: Vec<String>,
 ) -> Result<(), Failure> {
     let directory = authority.to_owned();
-    let arguments =
-        CertsArguments { directory, nodes, clients: Vec::new(), hosts: Some(hosts), days: 365 };
+    let arguments = CertsArguments {
+        directory,
+        nodes: Some(nodes),
+        clients: Some(Vec::new()),
+        hosts: Some(hosts),
+        days: 365,
+    };
     certs::make(&arguments).map(|_report| ())
 }
 

@@ -79,6 +79,7 @@ pub(super) struct Authority {
     verifier: Arc<dyn ClientCertVerifier>,
     /// A time at which each new certificate is valid, even one of 0 days.
     opened_at: UnixTime,
+    validity: Option<Validity>,
 }
 
 impl Authority {
@@ -139,6 +140,7 @@ impl Authority {
             ));
         }
 
+        let validity = Validity::of(&der);
         let mut trusted = RootCertStore::empty();
         trusted.add(der).map_err(|error| format!("{shown}: {error}"))?;
         let verifier = WebPkiClientVerifier::builder_with_provider(trusted.into(), provider())
@@ -149,7 +151,19 @@ impl Authority {
         if read_expiry(certificate_file)? < opened_at {
             return Err(format!("a certificate in {shown} has expired; renew or remove it"));
         }
-        Ok(Authority { certificate, signer, algorithm, verifier, opened_at })
+        Ok(Authority { certificate, signer, algorithm, verifier, opened_at, validity })
+    }
+
+    /// A line for the user, if this authority expires before a certificate of so many days.
+    pub(super) fn warning_for(&self, days: u32) -> Option<String> {
+        let seconds = self.validity?.not_after.as_secs().saturating_sub(self.opened_at.as_secs());
+        let left = seconds.div_ceil(Duration::from_hours(24).as_secs());
+        (left < u64::from(days)).then(|| {
+            format!(
+                "Warning: the authority ({CERTIFICATE_FILE}) expires within {left} days, before \
+                 these certificates. Clients may refuse them from then on.\n"
+            )
+        })
     }
 
     /// Returns a certificate for `key`, as PEM.

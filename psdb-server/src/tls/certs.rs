@@ -7,13 +7,16 @@
 //! A node that has a certificate keeps its hosts, unless others are given. In the authority of
 //! `psdb-server init`, the files that the node reads are replaced too.
 //!
-//! Invariant: only the owner of a key file can read it.
+//! Invariants:
+//! 1. Only the owner of a key file can read it.
+//! 2. A command that names nodes or clients replaces the files of no others.
 //!
 //! **Not supported:** lists of revoked certificates.
 //!
 //! **See also:** `authority`, which signs; `renew`, which changes only the dates.
 
 use std::collections::BTreeSet;
+use std::fmt::Write as _;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
 
@@ -32,6 +35,8 @@ use crate::exit::Failure;
 use crate::init;
 
 const DAY: Duration = Duration::from_hours(24);
+const DEFAULT_NODES: [&str; 6] = ["m1", "m2", "m3", "w1", "w2", "w3"];
+const DEFAULT_CLIENTS: [&str; 1] = ["client"];
 /// The hosts of a node that had no certificate.
 const DEFAULT_HOSTS: [&str; 3] = ["localhost", "127.0.0.1", "::1"];
 
@@ -41,50 +46,63 @@ pub(crate) struct CertsArguments {
     /// The directory for the files. An authority in it is used, and never replaced.
     #[arg(value_name = "DIR")]
     pub(crate) directory: PathBuf,
-    /// The nodes that get a certificate.
-    #[arg(long, value_name = "ID,...", value_delimiter = ',', default_value = "m1,m2,m3,w1,w2,w3")]
-    pub(crate) nodes: Vec<String>,
-    /// The clients that get a certificate.
-    #[arg(long, value_name = "NAME,...", value_delimiter = ',', default_value = "client")]
-    pub(crate) clients: Vec<String>,
+    /// The nodes that get a new key and certificate. With only --clients, existing nodes keep
+    /// theirs [default: m1,m2,m3,w1,w2,w3]
+    #[arg(long, value_name = "ID,...", value_delimiter = ',')]
+    pub(crate) nodes: Option<Vec<String>>,
+    /// The clients that get a new key and certificate. With only --nodes, existing clients keep
+    /// theirs [default: client]
+    #[arg(long, value_name = "NAME,...", value_delimiter = ',')]
+    pub(crate) clients: Option<Vec<String>>,
     /// The hosts and IP addresses at which clients reach the nodes. Without this option a node
     /// keeps those of its certificate [default: localhost,127.0.0.1,::1]
     #[arg(long, value_name = "HOST,...", value_delimiter = ',')]
     pub(crate) hosts: Option<Vec<String>>,
     /// How many days the certificates are valid.
-    #[arg(long, value_name = "N", default_value_t = 365, value_parser = days())]
+    #[arg(long, value_name = "N", default_value_t = 365, value_parser = days_from(0))]
     pub(crate) days: u32,
 }
 
+/// A node or a client, and the files for its certificate and its key.
+struct Holder {
+    name: String,
+    is_node: bool,
+    places: Vec<[PathBuf; 2]>,
+}
+
+impl Holder {
+    /// One file is enough, since a key is often moved to its machine.
+    fn exists(&self) -> bool {
+        self.places.iter().flatten().any(|file| file.symlink_metadata().is_ok())
+    }
+}
+
 /// The numbers of days that a certificate can have. Its dates end with the year 9999.
-pub(super) fn days() -> clap::builder::RangedI64ValueParser<u32> {
-    clap::value_parser!(u32).range(..=2_900_000)
+pub(super) fn days_from(least: i64) -> clap::builder::RangedI64ValueParser<u32> {
+    clap::value_parser!(u32).range(least..=2_900_000)
 }
 
 /// Makes the files, and returns what it has made.
 pub(crate) fn make(arguments: &CertsArguments) -> Result<String, Failure> {
-    let CertsArguments { directory, nodes, clients, hosts, days } = arguments;
-    let names = nodes.iter().chain(clients).filter(|name| !name.is_empty());
-    check_names(names.clone())?;
+    let CertsArguments { directory, hosts, days, .. } = arguments;
+    let holders = holders(arguments)?;
     std::fs::create_dir_all(directory)
         .map_err(|error| Failure::io(format!("could not make {}: {error}", directory.display())))?;
 
     // Sign all certificates first, so that a refusal changes none.
     let authority = Authority::open(directory)?;
     let mut signed = Vec::new();
-    for name in names.clone() {
-        let is_node = nodes.contains(name);
-        let places = places_of(directory, name, is_node);
+    for Holder { name, is_node, places } in &holders {
         let hosts = match hosts {
             _ if !is_node => Vec::new(),
             Some(hosts) => hosts.clone(),
-            None => present_hosts(&places),
+            None => present_hosts(places),
         };
         let mut params = valid_for(*days, hosts)?;
         params.distinguished_name.push(DnType::CommonName, name.as_str());
         params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
         params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ClientAuth];
-        if is_node {
+        if *is_node {
             params.extended_key_usages.push(ExtendedKeyUsagePurpose::ServerAuth);
             let uri = node_uri(name).try_into().map_err(not_made)?;
             params.subject_alt_names.push(SanType::URI(uri));
@@ -94,21 +112,57 @@ pub(crate) fn make(arguments: &CertsArguments) -> Result<String, Failure> {
         signed.push((places, authority.sign(params, &key)?, key));
     }
 
+    let replaced = listed(holders.iter().filter(|holder| holder.exists()));
     let mut replacement = Replacement::default();
     for (places, certificate, key) in signed {
         for [certificate_file, key_file] in places {
-            replacement.add(&key_file, &key.serialize_pem(), Readers::Owner)?;
-            replacement.add(&certificate_file, &certificate, Readers::All)?;
+            replacement.add(key_file, &key.serialize_pem(), Readers::Owner)?;
+            replacement.add(certificate_file, &certificate, Readers::All)?;
         }
     }
     replacement.finish()?;
 
-    let made: Vec<&str> = names.map(String::as_str).collect();
-    Ok(format!(
-        "{} has the authority (ca.pem) and certificates for {}, valid for {days} days\n",
-        directory.display(),
-        made.join(", ")
-    ))
+    let made = match listed(holders.iter()) {
+        Some(names) => format!("certificates for {names}, valid for {days} days"),
+        None => "no new certificate".to_owned(),
+    };
+    let mut text = format!("{} has the authority (ca.pem) and {made}\n", directory.display());
+    if let Some(names) = replaced {
+        // Writing to a String cannot fail.
+        let _ = writeln!(text, "The keys of {names} are replaced: copy each with its certificate.");
+    }
+    text.extend(authority.warning_for(*days));
+    Ok(text)
+}
+
+/// The nodes and clients that get a certificate.
+fn holders(arguments: &CertsArguments) -> Result<Vec<Holder>, Failure> {
+    let CertsArguments { directory, nodes, clients, .. } = arguments;
+    let or_default = |given: &Option<Vec<String>>, default: &[&str], is_node| {
+        let default = || default.iter().map(|name| (*name).to_owned()).collect();
+        let names = given.clone().unwrap_or_else(default);
+        let holder =
+            |name: String| Holder { places: places_of(directory, &name, is_node), name, is_node };
+        names.into_iter().filter(|name| !name.is_empty()).map(holder).collect::<Vec<_>>()
+    };
+    let mut holders = or_default(nodes, &DEFAULT_NODES, true);
+    holders.extend(or_default(clients, &DEFAULT_CLIENTS, false));
+    check_names(holders.iter().map(|holder| &holder.name))?;
+
+    // Without any name, the command is about the default names, and scripts renew them this way.
+    if nodes.is_some() || clients.is_some() {
+        holders.retain(|holder| {
+            let is_named = if holder.is_node { nodes.is_some() } else { clients.is_some() };
+            is_named || !holder.exists()
+        });
+    }
+    Ok(holders)
+}
+
+/// The names with commas between them; `None` if there are none.
+fn listed<'h>(holders: impl Iterator<Item = &'h Holder>) -> Option<String> {
+    let names: Vec<_> = holders.map(|holder| holder.name.as_str()).collect();
+    (!names.is_empty()).then(|| names.join(", "))
 }
 
 /// The settings for a certificate that is valid from now on.

@@ -11,11 +11,12 @@ use std::fmt::Write as _;
 use std::path::{Path, PathBuf};
 
 use clap::Args;
+use psdb::tls::Validity;
 use tokio_rustls::rustls::pki_types::CertificateDer;
 use tokio_rustls::rustls::pki_types::pem::PemObject as _;
 
 use super::authority::{Authority, CERTIFICATE_FILE};
-use super::certs::{days, valid_for};
+use super::certs::{days_from, valid_for};
 use super::replacement::{Readers, Replacement};
 use crate::exit::Failure;
 use crate::init;
@@ -27,7 +28,7 @@ pub(crate) struct RenewArguments {
     #[arg(value_name = "DIR")]
     directory: PathBuf,
     /// How many days the certificates are valid.
-    #[arg(long, value_name = "N", default_value_t = 365, value_parser = days())]
+    #[arg(long, value_name = "N", default_value_t = 365, value_parser = days_from(1))]
     days: u32,
 }
 
@@ -48,15 +49,29 @@ pub(crate) fn renew(arguments: &RenewArguments) -> Result<String, Failure> {
 
     // Sign all certificates first, so that a refusal changes none.
     let mut renewed = Vec::new();
+    let mut skipped = Vec::new();
     for directory in directories.iter().filter(|entry| entry.is_dir()) {
         for file in entries(directory)? {
-            if let Some(old) = single_certificate(&file)?.filter(|old| authority.has_signed(old)) {
+            let Some((old, is_alone)) = first_certificate(&file)? else { continue };
+            if !authority.has_signed(&old) {
+                skipped.push(format!(
+                    "Not renewed: {} is not a node or client of this authority.\n",
+                    file.display()
+                ));
+            } else if is_alone {
                 renewed.push((file, authority.renew(&old, valid_for(*days, Vec::new())?)?));
+            } else {
+                // A renewal would delete the rest.
+                skipped.push(format!(
+                    "Not renewed: {} has more than its certificate.\n",
+                    file.display()
+                ));
             }
         }
     }
     if renewed.is_empty() {
-        return Err(Failure::usage(format!("{shown} has no certificate of its authority")));
+        let text = format!("{shown} has no certificate to renew\n{}", skipped.concat());
+        return Err(Failure::usage(text.trim_end()));
     }
 
     let mut text = format!("These certificates are now valid for {days} days:\n\n");
@@ -68,18 +83,32 @@ pub(crate) fn renew(arguments: &RenewArguments) -> Result<String, Failure> {
     }
     replacement.finish()?;
     text.push_str("\nCopy them to the nodes that run elsewhere. No node needs a restart.\n");
+    text.extend(skipped);
+    text.extend(authority.warning_for(*days));
     Ok(text)
 }
 
-/// The certificate in a PEM file that has nothing else, which a renewal would delete.
-fn single_certificate(file: &Path) -> Result<Option<CertificateDer<'static>>, Failure> {
-    let is_key = file.to_string_lossy().ends_with("key.pem");
-    if is_key || file.extension().is_none_or(|extension| extension != "pem") {
+/// The first certificate in a file, and whether the file has nothing else. Returns `None` for the
+/// authority, and for files that are not for certificates.
+fn first_certificate(file: &Path) -> Result<Option<(CertificateDer<'static>, bool)>, Failure> {
+    // Keys are known by their names, since this user may have no right to read them.
+    let name = file.file_name().unwrap_or_default().to_string_lossy();
+    let is_key =
+        ["key.pem", "privkey.pem"].contains(&name.rsplit(['-', '_']).next().unwrap_or_default());
+    if is_key || name == CERTIFICATE_FILE || file.extension().is_none_or(|ending| ending != "pem") {
         return Ok(None);
     }
+
     let text = std::fs::read(file).map_err(|error| unreadable(file, &error))?;
-    let is_single = pem::parse_many(&text).is_ok_and(|sections| sections.len() == 1);
-    Ok(CertificateDer::from_pem_slice(&text).ok().filter(|_| is_single))
+    let sections = pem::parse_many(&text).map_or(0, |sections| sections.len());
+    let first = CertificateDer::from_pem_slice(&text).ok();
+    if sections == 0 || first.as_ref().is_some_and(|first| Validity::of(first).is_none()) {
+        return Err(Failure::configuration(format!(
+            "{} is empty or damaged, so nothing was renewed; restore or remove it",
+            file.display()
+        )));
+    }
+    Ok(first.map(|first| (first, sections == 1)))
 }
 
 /// What a directory has, sorted by name.
