@@ -3,7 +3,7 @@
 //! | name in the request | SERVING |
 //! |---|---|
 //! | none, or a service of `psdb.v1` | from the ready line until the node is asked to stop |
-//! | `ready` | while this node can accept writes, see [`accepts_writes`] |
+//! | `ready` | while its certificates are valid and it can accept writes, see [`accepts_writes`] |
 //!
 //! Invariant: the node answers the first row without other nodes, so the answer is right under any
 //! load.
@@ -33,6 +33,7 @@ use super::{
 };
 use crate::guard::time_left;
 use crate::signals::stopped;
+use crate::tls::Tls;
 
 /// The name that asks whether the node can accept writes.
 const READY: &str = "ready";
@@ -54,8 +55,19 @@ const READINESS_MAX_AGE: Duration = Duration::from_millis(500);
 /// How often a `Watch` request checks for changes.
 const WATCH_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Whether writes were possible at the last check, and the time of that check.
-pub(super) type Readiness = Arc<Mutex<Option<(Instant, bool)>>>;
+/// What a node knows about its readiness.
+#[derive(Clone, Default)]
+pub(super) struct Readiness {
+    /// The time of the last check, and whether writes were possible.
+    last_check: Arc<Mutex<Option<(Instant, bool)>>>,
+    tls: Option<Arc<Tls>>,
+}
+
+impl std::fmt::Debug for Readiness {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Readiness").field("last_check", &self.last_check).finish_non_exhaustive()
+    }
+}
 
 /// What a request asks for.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -112,6 +124,12 @@ impl Health for Api {
 }
 
 impl Api {
+    /// Makes readiness depend on these certificates.
+    pub(crate) fn with_tls(mut self, tls: Option<Arc<Tls>>) -> Api {
+        self.readiness.tls = tls;
+        self
+    }
+
     fn is_stopping(&self) -> bool {
         *self.stopping.borrow()
     }
@@ -143,7 +161,12 @@ impl Api {
 
     /// Whether this node can accept writes. The result may be [`READINESS_MAX_AGE`] old.
     async fn is_ready(&self, timeout: Duration) -> bool {
-        let mut last_check = self.readiness.lock().await;
+        // Open connections outlive a certificate, so the masters may still answer.
+        if self.readiness.tls.as_deref().is_some_and(Tls::has_expired) {
+            return false;
+        }
+
+        let mut last_check = self.readiness.last_check.lock().await;
         if let Some((at, ready)) = *last_check
             && Instant::now().elapsed_since(at) < READINESS_MAX_AGE
         {

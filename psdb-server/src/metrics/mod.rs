@@ -84,6 +84,7 @@ pub(crate) fn start(
         let counts = counts.clone();
         let api = api.clone();
         let expiry = tls.as_ref().and_then(|tls| tls.expiry_seconds().zip(tls.renewal_seconds()));
+        let has_refused_files = tls.as_ref().is_some_and(|tls| tls.has_refused_files());
         let ticket = under_way.begin();
         async move {
             let _under_way = ticket;
@@ -103,6 +104,7 @@ pub(crate) fn start(
                     sample.unprotected_ports = api.access().unprotected_ports();
                     sample.open_transactions = api.open_transactions();
                     sample.certificate_expiry = expiry;
+                    sample.has_refused_certificate = has_refused_files;
                     response(StatusCode::OK, page::write(&sample, &counts, uptime))
                 }
             })

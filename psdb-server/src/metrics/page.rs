@@ -147,6 +147,9 @@ pub(super) fn write(sample: &Sample, counts: &Counts, uptime: Duration) -> Strin
         page.single("psdb_certificate_expiry_timestamp_seconds", Kind::Gauge, help, expiry);
         let help = "When the first of these certificates is due for renewal.";
         page.single("psdb_certificate_renewal_timestamp_seconds", Kind::Gauge, help, renewal);
+        let help = "1 while changed certificates or keys cannot be used, and the old ones stay.";
+        let refused = u8::from(sample.has_refused_certificate);
+        page.single("psdb_certificate_reload_failed", Kind::Gauge, help, refused);
     }
 
     write_nodes(&mut page, sample);

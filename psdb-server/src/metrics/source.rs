@@ -43,6 +43,8 @@ pub(super) struct Sample {
     /// When the first certificate expires, and when the first should be renewed, in seconds since
     /// 1970; `None` without TLS.
     pub(super) certificate_expiry: Option<(u64, u64)>,
+    /// Whether files of certificates have changed and cannot be used.
+    pub(super) has_refused_certificate: bool,
 }
 
 /// What happens on the shards that a worker leads.
@@ -124,6 +126,7 @@ impl Source {
             cache_budget_bytes,
             unprotected_ports: 0,
             certificate_expiry: None,
+            has_refused_certificate: false,
         }
     }
 }

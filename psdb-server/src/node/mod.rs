@@ -104,7 +104,8 @@ pub(crate) async fn run(settings: &Settings) -> Result<(), Failure> {
             access,
             &settings.node_id,
             stopping.clone(),
-        ),
+        )
+        .with_tls(tls.clone()),
         target: node.local.clone(),
         counts: Arc::default(),
         stopping: stopping.clone(),

@@ -68,11 +68,7 @@ async fn begin(tcp: TcpStream, tls: &Tls, callers: Callers) -> Option<(tls::Stre
             return Ok(plain(tcp));
         }
 
-        let config = match callers {
-            Callers::Clients => keys.for_clients.clone(),
-            Callers::Nodes => keys.for_nodes.clone(),
-        };
-        let stream = TlsAcceptor::from(config).accept(tcp).await?;
+        let stream = TlsAcceptor::from(keys.config(callers)).accept(tcp).await?;
         let stream = tls::Stream::Encrypted(Box::new(TlsStream::Server(stream)));
         let certificate = keys.check(callers, stream.certificates());
         Ok((stream, Caller { address, is_encrypted: true, certificate }))

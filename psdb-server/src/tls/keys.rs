@@ -2,41 +2,35 @@
 //! SIGHUP.
 //!
 //! New connections use the new files, open ones continue. If new files cannot be used, the node
-//! goes on with what it has, says so in its log once, and keeps trying them: they may be from a
-//! machine whose clock is ahead.
+//! goes on with what it has, reports that in its log, in `status` and in a metric, and keeps trying
+//! them: they may be from a machine whose clock is ahead.
 //!
 //! Invariant: a node starts only with a certificate that the other nodes accept.
+//!
+//! **See also:** `parts`, which checks the files.
 
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
 use psdb::Address;
 use psdb::protocol::{Finding, Symptom};
-use psdb::tls::{
-    HTTP2, TlsDialer, config_for_nodes, explain_certificate, node_name_in, node_uri, provider,
-    read_authorities, read_own_certificate, read_validities, server_name,
-};
+use psdb::tls::{TlsDialer, node_name_in};
 use tokio::sync::watch;
-use tokio_rustls::rustls::client::verify_server_name;
 use tokio_rustls::rustls::pki_types::{CertificateDer, UnixTime};
 use tokio_rustls::rustls::server::danger::ClientCertVerifier;
-use tokio_rustls::rustls::server::{ParsedCertificate, WebPkiClientVerifier};
-use tokio_rustls::rustls::sign::{CertifiedKey, SingleCertAndKey};
-use tokio_rustls::rustls::{ClientConfig, Error, ServerConfig};
+use tokio_rustls::rustls::{ClientConfig, ServerConfig};
 
-use super::accept::AnyCertificate;
 use super::caller::Certificate;
 use super::expiry::Expiry;
 use super::gate::Gate;
+use super::parts::{ClientAuthority, Loaded, Own, Public, Unusable, explain};
 use crate::exit::Failure;
 use crate::serve::Callers;
 use crate::signals;
 
 /// How often the files are compared with what was read.
 const CHECK_INTERVAL: Duration = Duration::from_secs(2);
-/// Public authorities issue neither `clientAuth` nor URIs.
-const ADVICE: &str = " (a certificate of a public authority belongs in --listen-cert)";
 
 /// The files of a node, and how strict it is.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -62,27 +56,12 @@ pub(crate) struct ListenCertificate {
     pub(crate) advertised: Address,
 }
 
-/// The content of all files; `None` for one that cannot be read.
-type Contents = Vec<Option<Vec<u8>>>;
-
-/// Why the files cannot be used.
-enum Unusable {
-    /// A certificate in this file is not valid yet.
-    Early(PathBuf),
-    Wrong(String),
-}
-
 /// What was read from the files.
+#[derive(Clone)]
 pub(super) struct Keys {
-    pub(super) for_clients: Arc<ServerConfig>,
-    pub(super) for_nodes: Arc<ServerConfig>,
-    nodes: Option<Arc<dyn ClientCertVerifier>>,
-    clients: Option<Arc<dyn ClientCertVerifier>>,
-    dialing: Option<Arc<ClientConfig>>,
-    expiries: Vec<Expiry>,
-    /// The warning that the certificate for clients does not name the advertised host.
-    wrong_host: Option<Finding>,
-    contents: Contents,
+    own: Loaded<Own>,
+    public: Loaded<Option<Public>>,
+    clients: Loaded<ClientAuthority>,
 }
 
 /// The TLS of a node.
@@ -92,6 +71,8 @@ pub(crate) struct Tls {
     keys: watch::Sender<Arc<Keys>>,
     /// The configuration for connections to other nodes.
     dialing: Option<watch::Sender<Arc<ClientConfig>>>,
+    /// Why changed files are not in use.
+    refusals: watch::Sender<Vec<String>>,
 }
 
 impl Tls {
@@ -100,32 +81,21 @@ impl Tls {
     ///
     /// # Errors
     ///
-    /// Code 78, with the file that cannot be used. This is also the end of a wait that `stopping`
-    /// interrupts.
+    /// Code 78, with the file that cannot be used. Code 0 if `stopping` ends the wait.
     pub(crate) async fn start(
         settings: Option<&TlsSettings>,
         name: &str,
         stopping: &watch::Receiver<bool>,
     ) -> Result<Option<Arc<Tls>>, Failure> {
         let Some(settings) = settings else { return Ok(None) };
-        let mut has_warned = false;
-        let keys = loop {
-            match Keys::read(settings, name) {
-                Ok(keys) => break keys,
-                Err(early @ Unusable::Early(_)) if !*stopping.borrow() => {
-                    if !std::mem::replace(&mut has_warned, true) {
-                        tracing::warn!(reason = early.reason(), "the node waits before it starts");
-                    }
-                    let stopped = signals::stopped(stopping.clone());
-                    let _elapsed = tokio::time::timeout(CHECK_INTERVAL, stopped).await;
-                }
-                Err(unusable) => return Err(Failure::configuration(unusable.reason())),
-            }
-        };
-
-        let dialing = keys.dialing.clone().map(watch::Sender::new);
-        let keys = watch::Sender::new(Arc::new(keys));
-        let tls = Arc::new(Tls { name: name.into(), settings: settings.clone(), keys, dialing });
+        let keys = Keys::wait_for(settings, name, stopping).await?;
+        let tls = Arc::new(Tls {
+            name: name.into(),
+            settings: settings.clone(),
+            dialing: keys.own.part.dialing.clone().map(watch::Sender::new),
+            keys: watch::Sender::new(Arc::new(keys)),
+            refusals: watch::Sender::default(),
+        });
         tokio::spawn(tls.clone().keep_current());
         Ok(Some(tls))
     }
@@ -137,20 +107,39 @@ impl Tls {
 
     /// When the first certificate in use expires, in seconds since 1970.
     pub(crate) fn expiry_seconds(&self) -> Option<u64> {
-        self.keys().expiries.iter().map(|expiry| expiry.at_seconds).min()
+        self.keys().expiries().map(|expiry| expiry.at_seconds).min()
     }
 
     /// When the first one should have been renewed.
     pub(crate) fn renewal_seconds(&self) -> Option<u64> {
-        self.keys().expiries.iter().map(|expiry| expiry.renewal_seconds).min()
+        self.keys().expiries().map(|expiry| expiry.renewal_seconds).min()
     }
 
-    /// Sentences for the log and for `status`: about the host, and about the next expiry.
+    /// Whether a certificate that this node shows has expired, so that new connections fail.
+    pub(crate) fn has_expired(&self) -> bool {
+        self.keys().end() < UnixTime::now()
+    }
+
+    /// Whether files have changed and cannot be used.
+    pub(crate) fn has_refused_files(&self) -> bool {
+        !self.refusals.borrow().is_empty()
+    }
+
+    /// Sentences for the log and for `status`: about the host, the next expiry, and refused files.
     pub(crate) fn warnings(&self) -> Vec<Finding> {
         let keys = self.keys();
+        let wrong_host = keys.public.part.as_ref().and_then(|public| public.wrong_host.clone());
+
         let now = UnixTime::now().as_secs();
-        let expiry = keys.expiries.iter().find_map(|expiry| expiry.warning(now));
-        keys.wrong_host.iter().cloned().chain(expiry).collect()
+        let due = keys.expiries().filter(|expiry| expiry.renewal_seconds <= now);
+        let expiry = due.min_by_key(|expiry| expiry.at_seconds).and_then(|next| next.warning(now));
+
+        let refusals = self.refusals.borrow();
+        let refused = refusals.iter().map(|reason| {
+            // The sentence of this symptom begins with "a certificate in".
+            Symptom::Certificate.finding(format!("use was not replaced: {reason}"))
+        });
+        wrong_host.into_iter().chain(expiry).chain(refused).collect()
     }
 
     /// The rules for a port.
@@ -170,148 +159,113 @@ impl Tls {
 
     /// Reads the files again on SIGHUP, and while they differ from those in use.
     async fn keep_current(self: Arc<Self>) {
-        let mut failed = None;
-        let mut reported = None;
+        let mut failed = Vec::new();
         loop {
             let is_asked = tokio::time::timeout(CHECK_INTERVAL, signals::hangup()).await.is_ok();
             let tls = self.clone();
-            let read = tokio::task::spawn_blocking(move || {
-                let contents = tls.settings.contents();
-                let is_due = is_asked || contents != tls.keys().contents;
-                is_due.then(|| (contents, Keys::read(&tls.settings, &tls.name)))
-            });
+            let reloaded = tokio::task::spawn_blocking(move || tls.reload(is_asked, &failed));
+            failed = reloaded.await.unwrap_or_default();
+        }
+    }
 
-            match read.await {
-                Ok(Some((_, Ok(keys)))) => {
-                    if let (Some(sender), Some(dialing)) = (&self.dialing, &keys.dialing) {
-                        sender.send_replace(dialing.clone());
-                    }
-                    self.keys.send_replace(Arc::new(keys));
-                    tracing::info!("new connections use the new certificate");
-                }
-                // A certificate and its key are two files, so for a moment they may not fit. What
-                // is still wrong at the next look is an error.
-                Ok(Some((contents, Err(unusable)))) => {
-                    let contents = Some(contents);
-                    if is_asked || (failed == contents && reported != contents) {
-                        let reason = unusable.reason();
-                        tracing::error!(
-                            reason,
-                            "the new certificate cannot be used; the old one stays until it can"
-                        );
-                        reported.clone_from(&contents);
-                    }
-                    failed = contents;
-                }
-                Ok(None) | Err(_) => (failed, reported) = (None, None),
+    /// Replaces each part whose new files can be used. Returns why the others cannot; `failed` is
+    /// the result of the last call.
+    fn reload(&self, is_asked: bool, failed: &[String]) -> Vec<String> {
+        let Tls { name, settings, .. } = self;
+        let mut keys = Keys::clone(&self.keys());
+        let results = [
+            ("--cert", keys.own.reload(settings, name, is_asked)),
+            ("--listen-cert", keys.public.reload(settings, name, is_asked)),
+            ("--client-ca", keys.clients.reload(settings, name, is_asked)),
+        ];
+        if let (Some(sender), Some(dialing)) = (&self.dialing, &keys.own.part.dialing) {
+            sender.send_replace(dialing.clone());
+        }
+        self.keys.send_replace(Arc::new(keys));
+
+        let mut reasons = Vec::new();
+        for (option, result) in results {
+            match result {
+                Ok(false) => {}
+                Ok(true) => tracing::info!(option, "new connections use the new certificate"),
+                Err(unusable) => reasons.push(unusable.to_string()),
             }
         }
-    }
-}
 
-impl TlsSettings {
-    /// The files with the certificates that this node shows.
-    fn own_certificates(&self) -> impl Iterator<Item = &PathBuf> {
-        std::iter::once(&self.cert).chain(self.for_clients.as_ref().map(|other| &other.cert))
-    }
-
-    /// The files with certificates, also those of authorities.
-    fn certificates(&self) -> impl Iterator<Item = &PathBuf> {
-        self.own_certificates().chain(&self.authority).chain(&self.client_authority)
-    }
-
-    fn contents(&self) -> Contents {
-        let files = self.certificates().chain([&self.key]);
-        let files = files.chain(self.for_clients.as_ref().map(|other| &other.key));
-        files.map(|file| std::fs::read(file).ok()).collect()
-    }
-}
-
-impl ListenCertificate {
-    /// Also returns a warning if clients refuse it at the advertised address. That is no error:
-    /// clients of gRPC may know the node by another name.
-    fn read(&self) -> Result<(CertifiedKey, Option<Finding>), String> {
-        let file = self.cert.display();
-        let certified = read_own_certificate(&self.cert, &self.key)?;
-        if read_validities(&self.cert)?.first().is_none_or(|own| own.not_after < UnixTime::now()) {
-            return Err(format!("the certificate in {file} has expired: renew it"));
+        // A certificate and its key are two files, so for a moment they may not fit. What is still
+        // wrong at the next look is an error.
+        let mut lasting = reasons.clone();
+        lasting.retain(|reason| is_asked || failed.contains(reason));
+        let reported = self.refusals.send_replace(lasting.clone());
+        for reason in lasting.iter().filter(|reason| is_asked || !reported.contains(reason)) {
+            tracing::error!(
+                reason,
+                "the new certificate cannot be used; the old one stays until it can"
+            );
         }
-
-        let own = certified.end_entity_cert().and_then(ParsedCertificate::try_from);
-        let own = own.map_err(|error| format!("{file}: {error}"))?;
-        let host = server_name(&self.advertised);
-        let fits = host.is_ok_and(|host| verify_server_name(&own, &host).is_ok());
-        let warning = (!fits).then(|| {
-            Symptom::Certificate.finding(format!(
-                "{file} does not name the host of {}, at which the shell and clients in Rust and \
-                 Python reach this node; set --advertise to a host that it names",
-                self.advertised
-            ))
-        });
-        Ok((certified, warning))
-    }
-}
-
-impl Unusable {
-    fn reason(self) -> String {
-        match self {
-            Unusable::Early(file) => {
-                format!("a certificate in {} is not valid yet: compare the clocks", file.display())
-            }
-            Unusable::Wrong(reason) => reason,
-        }
-    }
-}
-
-impl From<String> for Unusable {
-    fn from(reason: String) -> Unusable {
-        Unusable::Wrong(reason)
+        reasons
     }
 }
 
 impl Keys {
     fn read(settings: &TlsSettings, name: &str) -> Result<Keys, Unusable> {
-        // First, so that a file that changes meanwhile is read again.
-        let contents = settings.contents();
-        let certified = read_own_certificate(&settings.cert, &settings.key)?;
-        let (shown, wrong_host) = match &settings.for_clients {
-            Some(other) => other.read()?,
-            None => (certified.clone(), None),
-        };
-        for file in settings.own_certificates() {
-            if read_validities(file)?.iter().any(|dates| dates.not_before > UnixTime::now()) {
-                return Err(Unusable::Early(file.clone()));
+        let clients = Loaded::read(settings, name)?;
+        match (Loaded::read(settings, name), Loaded::read(settings, name)) {
+            // Waiting for one certificate does not repair the other.
+            (Err(Unusable::Early(_)), Err(unusable)) => Err(unusable),
+            (own, public) => Ok(Keys { own: own?, public: public?, clients }),
+        }
+    }
+
+    /// Reads the files as soon as their certificates are valid. Once the node waits, wrong files do
+    /// not end it: they may be half of a copy.
+    async fn wait_for(
+        settings: &TlsSettings,
+        name: &str,
+        stopping: &watch::Receiver<bool>,
+    ) -> Result<Keys, Failure> {
+        let mut reported = None;
+        loop {
+            let reason = match Keys::read(settings, name) {
+                Ok(keys) => return Ok(keys),
+                Err(Unusable::Wrong(reason)) if reported.is_none() => {
+                    return Err(Failure::configuration(reason));
+                }
+                Err(unusable) => unusable.to_string(),
+            };
+            if reported.as_ref() != Some(&reason) {
+                tracing::warn!(reason, "the node waits before it starts");
+                reported = Some(reason);
+            }
+
+            tokio::select! {
+                biased;
+                () = signals::stopped(stopping.clone()) => {
+                    let message = "stopped while it waited for its certificate".into();
+                    return Err(Failure { code: 0, message });
+                }
+                _ = tokio::time::timeout(CHECK_INTERVAL, signals::hangup()) => {}
             }
         }
+    }
 
-        let nodes = settings.authority.as_deref().map(verifier).transpose()?;
-        let clients = settings.client_authority.as_deref().map(verifier).transpose()?;
-        if let Some(nodes) = &nodes {
-            check_own(settings, name, &certified, nodes)?;
+    /// How a port accepts connections.
+    pub(super) fn config(&self, callers: Callers) -> Arc<ServerConfig> {
+        match (callers, &self.public.part) {
+            (Callers::Nodes, _) => self.own.part.for_nodes.clone(),
+            (Callers::Clients, None) => self.own.part.for_clients.clone(),
+            (Callers::Clients, Some(public)) => public.for_clients.clone(),
         }
+    }
 
-        let mut expiries = Vec::new();
-        for file in settings.certificates() {
-            expiries.extend(Expiry::read(file)?);
-        }
-        expiries.sort_by_key(|expiry| expiry.at_seconds);
+    fn expiries(&self) -> impl Iterator<Item = &Expiry> {
+        self.own.expiries.iter().chain(&self.public.expiries).chain(&self.clients.expiries)
+    }
 
-        let dialing = match &settings.authority {
-            Some(file) => {
-                Some(config_for_nodes(read_authorities(file)?, certified.clone())?.into())
-            }
-            None => None,
-        };
-        Ok(Keys {
-            for_clients: server_config(&shown, clients.is_some())?,
-            for_nodes: server_config(&certified, true)?,
-            nodes,
-            clients,
-            dialing,
-            expiries,
-            wrong_host,
-            contents,
-        })
+    /// The last moment at which both nodes and clients can connect.
+    fn end(&self) -> UnixTime {
+        let own = self.own.part.end;
+        self.public.part.as_ref().map_or(own, |public| own.min(public.end))
     }
 
     /// Checks the certificate that the other side has shown.
@@ -322,12 +276,12 @@ impl Keys {
             verifier.verify_client_cert(own, others, now).map(|_valid| ())
         };
 
-        let as_node = self.nodes.as_ref().map(checked);
+        let as_node = self.own.part.nodes.as_ref().map(checked);
         if let (Some(Ok(())), Some(name)) = (&as_node, node_name_in(own)) {
             return Certificate::OfNode(name.into());
         }
         let verdict = match callers {
-            Callers::Clients => self.clients.as_ref().map(checked),
+            Callers::Clients => self.clients.part.0.as_ref().map(checked),
             Callers::Nodes => as_node,
         };
         match verdict {
@@ -338,63 +292,111 @@ impl Keys {
     }
 }
 
-fn explain(error: &Error) -> String {
-    match error {
-        Error::InvalidCertificate(error) => explain_certificate(error),
-        error => error.to_string(),
+#[cfg(test)]
+mod tests {
+    //! Proves which certificates a node refuses, and that a refusal holds back no other file.
+
+    use rcgen::ExtendedKeyUsagePurpose::{self, ClientAuth, ServerAuth};
+    use rcgen::{CertificateParams, CertifiedIssuer, DnType, KeyPair, SanType, date_time_ymd};
+
+    use super::*;
+
+    const BOTH: &[ExtendedKeyUsagePurpose] = &[ClientAuth, ServerAuth];
+
+    struct Files {
+        directory: tempfile::TempDir,
+        root: CertifiedIssuer<'static, KeyPair>,
+        settings: TlsSettings,
     }
-}
 
-fn verifier(authorities: &Path) -> Result<Arc<dyn ClientCertVerifier>, String> {
-    let roots = Arc::new(read_authorities(authorities)?);
-    let verifier = WebPkiClientVerifier::builder_with_provider(roots, provider()).build();
-    verifier.map_err(|error| format!("{}: {error}", authorities.display()))
-}
+    fn key() -> KeyPair {
+        KeyPair::generate().expect("a key")
+    }
 
-fn server_config(certified: &CertifiedKey, asks: bool) -> Result<Arc<ServerConfig>, String> {
-    let builder = ServerConfig::builder_with_provider(provider())
-        .with_safe_default_protocol_versions()
-        .map_err(|error| error.to_string())?;
-    let builder = if asks {
-        builder.with_client_cert_verifier(Arc::new(AnyCertificate::new()))
-    } else {
-        builder.with_no_client_auth()
-    };
-    let mut config =
-        builder.with_cert_resolver(Arc::new(SingleCertAndKey::from(certified.clone())));
-    // Prometheus and browsers may use HTTP/1.1.
-    config.alpn_protocols = vec![HTTP2.to_vec(), b"http/1.1".to_vec()];
-    Ok(Arc::new(config))
-}
+    fn authority(name: &str, last_year: i32) -> CertificateParams {
+        let mut params = CertificateParams::default();
+        params.distinguished_name.push(DnType::CommonName, name);
+        params.is_ca = rcgen::IsCa::Ca(rcgen::BasicConstraints::Unconstrained);
+        params.not_after = date_time_ymd(last_year, 1, 1);
+        params
+    }
 
-/// Checks the node's own certificate as the other nodes will.
-fn check_own(
-    settings: &TlsSettings,
-    name: &str,
-    certified: &CertifiedKey,
-    nodes: &Arc<dyn ClientCertVerifier>,
-) -> Result<(), String> {
-    let file = settings.cert.display();
-    let Some((own, others)) = certified.cert.split_first() else {
-        return Err(format!("{file} has no certificate"));
-    };
-    nodes.verify_client_cert(own, others, UnixTime::now()).map_err(|error| {
-        format!("other nodes would not accept this one with {file}: {}{ADVICE}", explain(&error))
-    })?;
+    impl Files {
+        fn new() -> Files {
+            let directory = tempfile::tempdir().expect("a directory");
+            let path = |file| directory.path().join(file);
+            let root = CertifiedIssuer::self_signed(authority("root", 4000), key()).expect("signs");
+            std::fs::write(path("ca"), root.pem()).expect("writes");
+            let advertised = Address::from("localhost:1");
+            let public =
+                ListenCertificate { cert: path("public"), key: path("public"), advertised };
+            let settings = TlsSettings {
+                cert: path("own"),
+                key: path("own"),
+                for_clients: Some(public),
+                authority: Some(path("ca")),
+                client_authority: None,
+                is_required: true,
+            };
 
-    match node_name_in(own) {
-        Some(certified) if certified == name => {}
-        Some(certified) => {
-            return Err(format!(
-                "{file} is the certificate of node '{certified}', not of '{name}'"
-            ));
+            let files = Files { directory, root, settings };
+            files.issue("own", BOTH, [3000, 3000]);
+            files.issue("public", &[ServerAuth], [3000, 3000]);
+            files
         }
-        None => {
-            let uri = node_uri(name);
-            return Err(format!(
-                "{file} is not the certificate of a node: it needs the URI {uri}{ADVICE}"
-            ));
+
+        /// Writes a key, its certificate and an intermediate authority, which end in these years.
+        fn issue(&self, file: &str, purposes: &[ExtendedKeyUsagePurpose], years: [i32; 2]) {
+            let issuer = CertifiedIssuer::signed_by(authority("next", years[1]), key(), &self.root);
+            let issuer = issuer.expect("signs");
+            let mut params = CertificateParams::new(["localhost".into()]).expect("a host");
+            params
+                .subject_alt_names
+                .push(SanType::URI("psdb://node/m1".try_into().expect("a URI")));
+            params.extended_key_usages = purposes.to_vec();
+            params.not_after = date_time_ymd(years[0], 1, 1);
+
+            let key = key();
+            let own = params.signed_by(&key, &issuer).expect("signs");
+            let text = [key.serialize_pem(), own.pem(), issuer.pem()].concat();
+            std::fs::write(self.directory.path().join(file), text).expect("writes");
+        }
+
+        async fn start(&self) -> Result<Arc<Tls>, Failure> {
+            let started = Tls::start(Some(&self.settings), "m1", &watch::channel(false).1).await;
+            started.map(|tls| tls.expect("it has settings"))
         }
     }
-    Ok(())
+
+    #[tokio::test]
+    async fn what_clients_would_refuse_is_refused_and_the_other_certificate_is_renewed() {
+        for (wrong, other) in [("own", "public"), ("public", "own")] {
+            for (purposes, years, said) in [
+                (&[ClientAuth][..], [2400, 3000], "it needs serverAuth"),
+                (BOTH, [2001, 3000], "has expired: renew it"),
+                (BOTH, [2400, 2001], "certificate 2 of the chain"),
+            ] {
+                let files = Files::new();
+                let tls = files.start().await.expect("the files are right");
+                files.issue(wrong, purposes, years);
+                files.issue(other, BOTH, [3000, 2500]);
+
+                let Failure { code, message } = files.start().await.err().expect(said);
+                assert!(code == 78 && message.contains(said), "{message}");
+                assert!(!message.contains("--listen-cert"), "{message}");
+
+                let failed = tls.reload(false, &[]);
+                let end = date_time_ymd(2500, 1, 1).unix_timestamp().unsigned_abs();
+                assert_eq!(tls.keys().end().as_secs(), end, "{wrong}: {said}");
+                assert!(!tls.has_refused_files(), "it may be half of a copy");
+                let failed = tls.reload(false, &failed);
+                assert!(tls.has_refused_files() && tls.warnings()[0].to_string().contains(said));
+
+                // A certificate that lists no purposes is valid for all.
+                files.issue(wrong, &[], [3000, 3000]);
+                tls.reload(false, &failed);
+                assert!(!tls.has_refused_files() && tls.warnings().is_empty(), "{wrong}: {said}");
+            }
+        }
+    }
 }

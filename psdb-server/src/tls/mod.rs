@@ -1,8 +1,9 @@
 //! TLS on the ports of a node, and who is on the other side.
 //!
 //! ```text
-//! files ─► keys ─┬─► accept: a TCP connection ─► Connection with its Caller ─► gate ─► services
-//!     renew ─────┘└► a dialer for connections to other nodes
+//! files ─► parts ─► keys ─┬─► accept: a Connection with its Caller ─► gate ─► services
+//!   ▲                     └─► a dialer for connections to other nodes
+//! certs, renew
 //! ```
 //! A port accepts connections with and without TLS, and those with a wrong certificate, and then
 //! refuses each of their requests. So the other side gets a status that says what to do, whatever
@@ -19,6 +20,7 @@ pub(crate) mod certs;
 mod expiry;
 mod gate;
 mod keys;
+mod parts;
 pub(crate) mod renew;
 mod replacement;
 
