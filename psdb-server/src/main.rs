@@ -44,6 +44,12 @@ use settings::{Role, Settings};
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 fn main() -> ExitCode {
+    // A reload may follow the start of a node at once. Other commands end with their terminal.
+    let command = std::env::args_os().nth(1).unwrap_or_default();
+    if matches!(command.to_str(), Some("master" | "worker" | "dev")) {
+        signals::ignore_hangups();
+    }
+
     let ended = match args::Arguments::parse().role {
         RoleArguments::Master(arguments) => start("master", arguments),
         RoleArguments::Worker(arguments) => start("worker", arguments),

@@ -38,6 +38,17 @@ const REPEATED_SIGNAL_WINDOW: Duration = Duration::from_secs(1);
 /// How long the last log line may take. It blocks when no process reads standard error.
 const LAST_LOG_TIMEOUT: Duration = Duration::from_millis(100);
 
+/// Keeps SIGHUP from ending the process before [`listen`], which also reports a failure of this.
+/// No request is lost: the certificates have not been read yet.
+pub(crate) fn ignore_hangups() {
+    #[cfg(unix)]
+    if let Ok(runtime) = runtime::Builder::new_current_thread().enable_io().build() {
+        // Tokio never removes a handler, so it outlives this runtime.
+        let _inside = runtime.enter();
+        let _unused = tokio::signal::unix::signal(tokio::signal::unix::SignalKind::hangup());
+    }
+}
+
 /// Starts to wait for signals. The returned channel becomes `true` when the process has to stop.
 pub(crate) fn listen() -> Result<watch::Sender<bool>, Failure> {
     let (stop, _) = watch::channel(false);
