@@ -15,9 +15,9 @@ use std::time::Duration;
 use bytes::Bytes;
 use psdb::env::lock::{Mutex, rank};
 use psdb::protocol::{
-    AccessRequest, AccessRules, Framed, LockRequest, LockResponse, MasterRequest, MasterResponse,
-    Need, Operation, Ownable, Reply, RequestOwner, Role, ShardNeed, ShardRequest, ShardResponse,
-    TransactionId, TransactionRequest, TransactionResponse,
+    AccessRequest, AccessRules, ConstraintRequest, Framed, LockRequest, LockResponse,
+    MasterRequest, MasterResponse, Need, Operation, Ownable, Reply, RequestOwner, Role, ShardNeed,
+    ShardRequest, ShardResponse, TransactionId, TransactionRequest, TransactionResponse,
 };
 use psdb::transport::{Message, Service};
 use psdb::{DatabaseId, Error};
@@ -127,7 +127,10 @@ fn denied(user: Option<&str>) -> Error {
 /// Says in a record what a request to a shard does, and returns its database. A transaction is
 /// described by its first step.
 fn describe(request: &ShardRequest, record: &mut Record) -> Option<DatabaseId> {
-    let operation = request.operation()?;
+    let Some(operation) = request.operation() else {
+        record.action = Need::Node.action();
+        return None;
+    };
     let main = match request.need() {
         ShardNeed::Database(_, database) => Some((operation, database)),
         _ => request.steps().first().copied(),
@@ -136,10 +139,20 @@ fn describe(request: &ShardRequest, record: &mut Record) -> Option<DatabaseId> {
     if let Some((operation, database)) = main
         && let Need::Database(role, _) = operation.need("")
     {
-        record.action = format!("{} database {}", role.as_str(), database.visible());
+        let verb = match operation {
+            Operation::Restore => "Restore documents into",
+            Operation::SetRule => "SetRule check the documents of",
+            _ => role.as_str(),
+        };
+        record.action = format!("{verb} database {}", database.visible());
     }
     match request {
         ShardRequest::Transaction(request) => note_transaction(request, record),
+        // The check of a large shard takes many further steps, which only read.
+        ShardRequest::Constraint {
+            request: ConstraintRequest::Violators { after: Some(_), .. },
+            ..
+        } => record.mode = AuditMode::All,
         _ if main.is_none() => record.action = format!("{operation:?}"),
         _ => {}
     }
@@ -259,6 +272,9 @@ impl Access {
                     && let Ok(Ok(Some(name))) = timeout(NAME_TIMEOUT, self.name_of(database)).await
                 {
                     record.action = format!("{} '{name}'", record.action);
+                }
+                if let Some(shard) = message.group.shard().filter(|_| has_line) {
+                    record.action = format!("{}, shard {shard}", record.action);
                 }
                 allowed.map(|()| false)
             }

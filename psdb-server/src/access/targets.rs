@@ -1,60 +1,201 @@
-//! Says for the audit log what a request works on.
+//! Says for the audit log what a request does and what it works on, in plain text.
 //!
 //! Invariant: each text of a user is shortened by itself, so it cannot push another one out of the
 //! line. The log escapes the whole action, so no text can end the line or add a field.
 
+use std::collections::BTreeSet;
 use std::fmt::{Debug, Write as _};
 
-use psdb::protocol::{AccessRequest, IndexDefinition, MasterRequest, Operation};
+use psdb::protocol::{
+    AccessChange, AccessRequest, IndexDefinition, MasterRequest, Need, Operation,
+};
 
 /// The longest text of a user in a line, in characters. No valid name is longer.
 const LONGEST: usize = 300;
+/// How the core marks a constraint while the documents are checked against it.
+const PENDING: &str = "\0\0pending ";
+
+/// Fields of a request, by name.
+type Details<'r> = [(&'r str, &'r dyn Debug)];
 
 /// Describes an operation on a subject, with further fields of its request.
-pub(crate) fn describe(
-    operation: Operation,
-    subject: &str,
-    details: &[(&str, &dyn Debug)],
-) -> String {
+pub(crate) fn describe(operation: Operation, subject: &str, details: &Details<'_>) -> String {
     let mut text = operation.audit_text(shortened(subject));
     for (name, value) in details {
-        let value = format!("{value:?}");
-        write!(text, ", {name} {}", shortened(&value)).expect("a string accepts every write");
+        let value = plain(shortened(&format!("{value:?}")));
+        write!(text, ", {name} {value}").expect("a string accepts every write");
     }
     text
 }
 
 /// Describes a message of a Rust client to the masters.
 pub(super) fn describe_message(request: &MasterRequest) -> String {
-    let Some((operation, subject)) = request.operation() else { return format!("{request:?}") };
-    let with = |details: &[(&str, &dyn Debug)]| {
-        format!("{operation:?} {}", describe(operation, subject, details))
+    let Some((operation, subject)) = request.operation() else { return Need::Node.action() };
+    let named = |method: &str, details: &Details<'_>| {
+        format!("{method} {}", describe(operation, subject, details))
     };
+    let with = |details: &Details<'_>| named(&format!("{operation:?}"), details);
     match request {
-        MasterRequest::Access(AccessRequest::Change { change, .. }) => format!("{change:?}"),
+        MasterRequest::Access(AccessRequest::Change { change, .. }) => {
+            format!("{operation:?} {}", describe_change(change))
+        }
         MasterRequest::ConfigureDatabase { deny_full_scan, .. } => {
             with(&[("deny_full_scan", deny_full_scan)])
         }
-        MasterRequest::CreateIndex { index, .. } => with(&[("name", &index.name.as_str())]),
-        MasterRequest::DropIndex { index, .. } => with(&[("name", &index.as_str())]),
-        MasterRequest::Redefine { known, wanted, .. } => {
-            let set: Vec<_> = wanted.iter().filter(|it| !known.contains(it)).map(name).collect();
-            let is_gone = |old: &&IndexDefinition| wanted.iter().all(|it| it.name != old.name);
-            let dropped: Vec<_> = known.iter().filter(is_gone).map(name).collect();
-            let details: [(&str, &dyn Debug); 2] = [("sets", &set), ("drops", &dropped)];
-            format!("Redefine {}", describe(operation, subject, &details))
+        MasterRequest::CreateIndex { index: IndexDefinition { name, .. }, .. }
+        | MasterRequest::DropIndex { index: name, .. } => {
+            format!("{}, {}", with(&[]), definition(name.as_str()))
         }
-        MasterRequest::SkipTokens { .. } => format!("{request:?}"),
-        // The fields of these messages are their targets, such as the name of a worker.
-        _ if subject.is_empty() => format!("{request:?}"),
+        MasterRequest::Redefine { known, wanted, .. } => {
+            named("Redefine", &[]) + &differences(known, wanted)
+        }
+        MasterRequest::DrainWorker { worker, draining } => {
+            with(&[("name", worker), ("cancel", &!draining)])
+        }
+        MasterRequest::RemoveWorker { worker: name } | MasterRequest::RemoveMaster { name } => {
+            with(&[("name", name)])
+        }
+        MasterRequest::AddMaster { name, address } => {
+            with(&[("name", name), ("address", &address.as_str())])
+        }
+        MasterRequest::MoveShard { shard, from, to } => {
+            with(&[("shard", &shard.0), ("from", from), ("to", to)])
+        }
+        MasterRequest::MoveLeader { shard: Some(shard), to } => {
+            with(&[("shard", &shard.0), ("to", to)])
+        }
+        MasterRequest::MoveLeader { shard: None, to } => with(&[("of the masters, to", to)]),
+        MasterRequest::SkipTokens { floor, database: None } => {
+            format!("SkipTokens administer all databases, floor {floor}")
+        }
+        MasterRequest::SkipTokens { floor, .. } => named("SkipTokens", &[("floor", floor)]),
         _ => with(&[]),
     }
 }
 
-fn name(definition: &IndexDefinition) -> &str {
-    definition.name.as_str()
+/// Describes a change of users, without its secrets.
+pub(crate) fn describe_change(change: &AccessChange) -> String {
+    let user = format!("user '{}'", shortened(change.operation().1));
+    match change {
+        AccessChange::CreateUser { rights, .. } => {
+            let rights: Vec<_> = rights.iter().map(ToString::to_string).collect();
+            format!("{user}, rights [{}]", rights.join(", "))
+        }
+        AccessChange::SetPassword { .. } | AccessChange::DeleteUser { .. } => user,
+        AccessChange::Grant { right, .. } | AccessChange::Revoke { right, .. } => {
+            format!("{user}, right {right}")
+        }
+        AccessChange::Require(is_required) => if *is_required { "on" } else { "off" }.into(),
+        AccessChange::CreateToken { name, lifetime, .. } => {
+            format!("{user}, token '{}', for {} seconds", shortened(name), lifetime.as_secs())
+        }
+        AccessChange::RevokeToken { name, .. } => format!("{user}, token '{}'", shortened(name)),
+        AccessChange::Restore(saved) => {
+            let names: Vec<_> = saved.users.iter().map(|user| shortened(&user.name)).collect();
+            format!("{} tokens, users [{}]", saved.tokens.len(), names.join(", "))
+        }
+    }
+}
+
+/// Says how the indexes and constraints of a database change. A new constraint takes two steps.
+fn differences(known: &[IndexDefinition], wanted: &[IndexDefinition]) -> String {
+    let is_pending = |it: &IndexDefinition| it.fields.iter().any(|mark| mark.starts_with(PENDING));
+    let mut changes = Vec::new();
+    let mut changed = BTreeSet::new();
+    for new in wanted.iter().filter(|new| !known.contains(new)) {
+        let target = definition(new.name.as_str());
+        changes.push(format!(", {} {target}", if is_pending(new) { "begins" } else { "sets" }));
+        changed.insert(target);
+    }
+
+    for old in known.iter().filter(|old| wanted.iter().all(|new| new.name != old.name)) {
+        let target = definition(old.name.as_str());
+        if !is_pending(old) {
+            changes.push(format!(", drops {target}"));
+        } else if !changed.contains(&target) {
+            changes.push(format!(", withdraws {target}"));
+        }
+    }
+    changes.concat()
+}
+
+/// Names a definition. The core keeps rules and expiry as indexes with reserved names.
+fn definition(name: &str) -> String {
+    match name.strip_prefix("\0rule ").or(name.strip_prefix("\0new rule ")) {
+        Some(rule) => format!("rule '{}'", shortened(rule)),
+        None if name == "\0expiry" => "expiry".into(),
+        None => format!("index '{}'", shortened(name)),
+    }
+}
+
+/// Removes Rust's syntax from the debug text of a field, the only text that generated messages
+/// have: `Some(Rule { name: "r" })` becomes `(name 'r')`.
+fn plain(debug: &str) -> String {
+    let mut text = String::new();
+    let mut rest = debug.chars().peekable();
+    while let Some(next) = rest.next() {
+        match next {
+            '"' => {
+                text.push('\'');
+                while let Some(inner) = rest.next().filter(|inner| *inner != '"') {
+                    let escaped = rest.next_if(|it| inner == '\\' && matches!(it, '"' | '\\'));
+                    text.push(escaped.unwrap_or(inner));
+                }
+                text.push('\'');
+            }
+            'A'..='Z' => {
+                let tail = std::iter::from_fn(|| rest.next_if(char::is_ascii_alphanumeric));
+                let word: String = std::iter::once(next).chain(tail).collect();
+                rest.next_if_eq(&' ');
+                let is_type = matches!(rest.peek(), Some('(' | '{'));
+                if !is_type {
+                    text.push_str(&word.to_lowercase());
+                }
+            }
+            '{' => {
+                rest.next_if_eq(&' ');
+                text.push('(');
+            }
+            '}' => text.push(')'),
+            ' ' if rest.peek() == Some(&'}') => {}
+            '(' | ')' | ':' => {}
+            other => text.push(other),
+        }
+    }
+    text
 }
 
 fn shortened(text: &str) -> &str {
     text.char_indices().nth(LONGEST).map_or(text, |(end, _)| &text[..end])
+}
+
+#[cfg(test)]
+mod tests {
+    //! Proves that fields and messages are described without Rust's syntax.
+
+    use psdb::ShardId;
+    use psdb::proto::v1;
+
+    use super::*;
+
+    #[test]
+    fn fields_are_plain_text() {
+        let expiry = Some(v1::Expiry { field: "Some(\"a\") \\".into(), age_millis: None });
+        assert_eq!(
+            describe(Operation::SetExpiry, "films", &[("shard", &Some(1)), ("expiry", &expiry)]),
+            "administer database 'films', shard 1, expiry (field 'Some(\"a\") \\', age_millis none)"
+        );
+    }
+
+    #[test]
+    fn messages_name_their_action_and_their_target() {
+        for (shard, target) in [(Some(ShardId(1)), "shard 1"), (None, "of the masters")] {
+            assert_eq!(
+                describe_message(&MasterRequest::MoveLeader { shard, to: "n2".into() }),
+                format!("MoveLeader administer the cluster, {target}, to 'n2'")
+            );
+        }
+        let change = AccessChange::RevokeToken { user: "ada".into(), name: "nightly".into() };
+        assert_eq!(describe_change(&change), "user 'ada', token 'nightly'");
+    }
 }

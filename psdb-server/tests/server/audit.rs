@@ -181,9 +181,13 @@ async fn lines_name_their_targets_and_keep_texts_inside_the_action() {
     films.set_rule("has_title", "lambda d: 'title' in d").await.expect("sets");
     let _held = admin.lock("films/export").acquire().await.expect("it is free");
     client(&served, 1).await.database("films").insert_one(&json!({})).await.expect_err("reads");
-    for (action, target) in
-        [("Redefine", "has_title"), ("AcquireLock", "films/export"), ("write database", "'films'")]
-    {
+    for (action, target) in [
+        ("Redefine", "'films', begins rule 'has_title'\""),
+        ("SetRule", "'films', shard "),
+        ("Redefine", "'films', sets rule 'has_title'\""),
+        ("AcquireLock", "films/export"),
+        ("write database", "'films', shard "),
+    ] {
         eventually(target, Duration::from_secs(20), || async {
             let lines = lines(&served, action).await;
             if lines.iter().any(|line| line.contains(target)) { Ok(()) } else { Err(lines) }
