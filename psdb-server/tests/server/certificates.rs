@@ -3,13 +3,14 @@
 
 use std::fs;
 use std::path::Path;
-use std::process::Command;
+use std::process::{Child, Command};
 use std::time::{Duration, SystemTime};
 
 use psdb::Connector;
 use psdb::tls::{read_expiry, read_own_certificate};
 use rcgen::{CertificateParams, CertifiedIssuer, ExtendedKeyUsagePurpose, KeyPair};
 
+use super::metrics::fetch;
 use super::support::certificates::Certificates;
 use super::support::deadline::eventually;
 use super::support::processes::{BINARY, Process, Processes, READY_TIMEOUT, free_ports};
@@ -62,11 +63,26 @@ impl Public {
     }
 }
 
-fn run(directory: &Path, line: &str) {
+/// A process that ends with its test, also one that never gets ready.
+struct Running(Child);
+
+impl Drop for Running {
+    fn drop(&mut self) {
+        let _ended = self.0.kill().and_then(|()| self.0.wait());
+    }
+}
+
+/// Runs a command that has to end with `code`, and returns all that it has printed.
+fn ends_with(code: i32, directory: &Path, line: &str) -> String {
     let mut command = Command::new(BINARY);
     command.current_dir(directory).env("PSDB_PASSWORD", "correct horse");
     let ran = command.args(line.split(' ')).output().expect("the binary starts");
-    assert!(ran.status.success(), "{line}: {ran:?}");
+    assert_eq!(ran.status.code(), Some(code), "{line}: {ran:?}");
+    String::from_utf8_lossy(&[ran.stdout, ran.stderr].concat()).into_owned()
+}
+
+fn run(directory: &Path, line: &str) -> String {
+    ends_with(0, directory, line)
 }
 
 async fn logs(node: &Process, text: &str) {
@@ -122,6 +138,64 @@ async fn a_certificate_that_is_not_valid_yet_is_tried_again() {
 }
 
 #[tokio::test]
+async fn a_waiting_node_outlasts_half_a_copy_and_stops_without_an_error() {
+    let public = Public::new();
+    public.issue("127.0.0.1", SystemTime::now() + HOUR, SystemTime::now() + 2 * HOUR);
+    let mut command = Command::new(BINARY);
+    command.args("dev --listen 127.0.0.1:0 --cert cert.pem --key key.pem".split(' '));
+    command
+        .current_dir(&public.directory)
+        .stderr(fs::File::create(public.path("log")).expect("it is created"));
+    let mut node = Running(command.spawn().expect("the binary starts"));
+    let id = node.0.id().to_string();
+    let signal = |name: &str| Command::new("kill").args([name, &id]).status().expect("it is sent");
+    let has_logged = async |text| {
+        let log = fs::read_to_string(public.path("log")).expect("it exists");
+        log.contains(text).then_some(()).ok_or(log)
+    };
+
+    eventually("it waits", READY_TIMEOUT, || has_logged("not valid yet")).await;
+    fs::write(public.path("key.pem"), "").expect("it is written");
+    signal("-HUP");
+    eventually("it reads again", READY_TIMEOUT, || has_logged("has no private key")).await;
+    signal("-TERM");
+    assert_eq!(node.0.wait().expect("it ends").code(), Some(0));
+}
+
+#[tokio::test]
+async fn a_node_is_not_ready_while_its_certificate_has_expired() {
+    let own = Certificates::make();
+    let public = Public::new();
+    public.issue("127.0.0.1", SystemTime::now(), SystemTime::now() + HOUR);
+    let cluster = public.cluster(&own).await;
+    let probe = async |path, status: &str| {
+        let (head, _) = fetch(&cluster.clients["m1"], "GET", path).await;
+        head.starts_with(&format!("HTTP/1.1 {status}")).then_some(()).ok_or(head)
+    };
+    let renew = |left| {
+        public.issue("127.0.0.1", SystemTime::now(), SystemTime::now() + left);
+        cluster.nodes["m1"].signal("-HUP");
+    };
+    eventually("it is ready", READY_TIMEOUT, || probe("/ready", "200")).await;
+
+    // A slow node may read the certificate only after its end, and then needs another.
+    eventually("it has a short certificate", READY_TIMEOUT, || async {
+        let log = cluster.nodes["m1"].errors();
+        if log.contains("option=\"--listen-cert\"") {
+            return Ok(());
+        }
+        renew(Duration::from_secs(1));
+        Err(log)
+    })
+    .await;
+    eventually("it is not ready", READY_TIMEOUT, || probe("/ready", "503")).await;
+    probe("/health", "200").await.expect("a restart would not help");
+
+    renew(HOUR);
+    eventually("it is ready again", READY_TIMEOUT, || probe("/ready", "200")).await;
+}
+
+#[tokio::test]
 async fn sighup_reads_the_certificates_again_and_ends_no_node() {
     let certificates = Certificates::make();
     let mut cluster = Processes::describe(1, 1, 1);
@@ -170,6 +244,62 @@ fn a_renewal_keeps_hosts_and_keys_and_writes_the_files_of_nodes() {
         }
     }
     assert!(unchanged.map(|file| fs::read(path(file)).expect("it exists")) == before);
+}
+
+#[test]
+fn naming_a_node_or_a_client_replaces_no_other() {
+    let place = tempfile::tempdir().expect("a directory for the test");
+    let read = |file| fs::read(place.path().join(file)).expect("it exists");
+    run(place.path(), "certs . --clients client");
+    fs::remove_file(place.path().join("m2-key.pem")).expect("it has moved to its machine");
+    let kept = ["m1.pem", "m1-key.pem", "m2.pem", "client.pem", "client-key.pem"];
+    let before = kept.map(read);
+
+    assert!(run(place.path(), "certs . --clients shop").contains("for shop, valid"));
+    assert!(run(place.path(), "certs . --nodes w1,w4").contains("keys of w1 are replaced"));
+    assert!(kept.map(read) == before);
+}
+
+#[test]
+fn a_renewal_says_what_it_cannot_do() {
+    let place = tempfile::tempdir().expect("a directory for the test");
+    let path = |file| place.path().join(file);
+    run(place.path(), "certs . --nodes monkey");
+    ends_with(2, place.path(), "renew . --days 0");
+    assert!(run(place.path(), "renew . --days 3651").contains("expires within 3650 days"));
+    let said = run(place.path(), "renew . --days 3650");
+    assert!(said.contains("monkey.pem") && said.ends_with("needs a restart.\n"), "{said}");
+
+    let whole = fs::read_to_string(path("client.pem")).expect("it exists");
+    fs::write(path("client.pem"), whole.repeat(2)).expect("it is written");
+    assert!(run(place.path(), "renew .").contains("client.pem has more than its certificate"));
+    for length in [0, 100] {
+        fs::write(path("client.pem"), &whole[..length]).expect("it is written");
+        assert!(ends_with(78, place.path(), "renew .").contains("client.pem is empty or damaged"));
+    }
+}
+
+#[test]
+fn the_error_names_the_size_of_an_rsa_key() {
+    let file = tempfile::NamedTempFile::new().expect("a file for the test");
+    for (bytes, said) in [
+        (64, "RSA of 512 bits"),
+        (128, "RSA of 1024 bits"),
+        (320, "RSA of 2560 bits"),
+        (384, "damaged"),
+    ] {
+        // The beginning of a key of PKCS #1: its version and its modulus.
+        let key = yasna::construct_der(|writer| {
+            writer.write_sequence(|writer| {
+                writer.next().write_u8(0);
+                writer.next().write_bigint_bytes(&vec![0xff; bytes], true);
+            });
+        });
+        fs::write(&file, pem::encode(&pem::Pem::new("RSA PRIVATE KEY", key)))
+            .expect("it is written");
+        let error = psdb::tls::read_private_key(file.path()).expect_err(said);
+        assert!(error.contains(said), "{error}");
+    }
 }
 
 #[test]
