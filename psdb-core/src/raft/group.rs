@@ -643,7 +643,7 @@ impl Parts {
                 biased;
                 () = self.applier.panicked() => EngineEnd::WithoutError,
                 end = EngineEnd::of(&self.raft) => end,
-                () = self.applier.failed_unseen() => EngineEnd::Storage("no checkpoint".into()),
+                error = self.applier.failed() => EngineEnd::Storage(error.to_string()),
                 refusal = self.probation.refused() => return refusal,
             };
             if self.is_stopping.load(Ordering::Acquire) {

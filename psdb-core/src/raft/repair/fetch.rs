@@ -147,7 +147,7 @@ async fn prepare(fetch: Fetch, applier: &Applier) -> Attempt<Outgoing> {
         return Err("its disk is nearly full".into());
     }
     if let Err(error) = applier.checkpoint_again(1).await {
-        applier.note_unseen_error(&error);
+        applier.note_error(&error);
         return Err(text(error));
     }
     let last = applier.last_checkpoint();

@@ -210,7 +210,7 @@ impl Doctor {
             // Everything in these pages is in memory, too.
             self.repairs.damaged(self.applier.place(), &damage.into(), None);
             if let Err(error) = self.applier.checkpoint_again(2).await {
-                self.applier.note_unseen_error(&error);
+                self.applier.note_error(&error);
                 return false;
             }
             self.repairs.repaired(self.applier.place());

@@ -107,9 +107,7 @@ struct Shared {
     disk_claim: Mutex<Claim, rank::RoomClaim>,
     home_lock: HomeLock,
     /// Why the replica stopped, if its storage failed.
-    failure: Mutex<Option<Error>, rank::ReplicaFailure>,
-    /// Whether that has happened in work that the engine does not see.
-    has_failed_unseen: watch::Sender<bool>,
+    failure: watch::Sender<Option<Error>>,
     panic_guard: PanicGuard,
     integrity: Arc<Integrity>,
     /// The last entry that the engine has passed, applied or not. Locked while entries are applied.
@@ -247,8 +245,7 @@ impl Applier {
             disk_claim: Mutex::new(log.claim_room()),
             log,
             home_lock,
-            failure: Mutex::new(None),
-            has_failed_unseen: watch::Sender::new(false),
+            failure: watch::Sender::new(None),
             panic_guard: PanicGuard::default(),
         })))
     }
@@ -337,7 +334,14 @@ impl Applier {
 
     /// Returns why the replica stopped, if its storage failed.
     pub(crate) fn failure(&self) -> Option<Error> {
-        self.0.failure.lock().clone()
+        self.0.failure.borrow().clone()
+    }
+
+    /// Waits for [`Applier::failure`]. The engine of an idle group would not notice it.
+    pub(crate) async fn failed(&self) -> Error {
+        let mut failure = self.0.failure.subscribe();
+        let failure = failure.wait_for(Option::is_some).await.ok().and_then(|it| it.clone());
+        failure.expect("the sender lives in `self`")
     }
 
     /// Waits for a panic of the state machine.
@@ -452,23 +456,16 @@ impl Applier {
         if halts {
             self.halt(error);
         } else {
-            self.0.failure.lock().get_or_insert(error);
+            self.fail(error);
         }
         halts
     }
 
-    /// As [`Applier::note_error`], for work that the engine does not see. In an idle group the
-    /// engine would never stop.
-    pub(crate) fn note_unseen_error(&self, error: &StateError) {
-        if !self.note_error(error) {
-            self.0.has_failed_unseen.send_replace(true);
-        }
-    }
-
-    /// Waits until [`Applier::note_unseen_error`] has stored a failure.
-    pub(crate) async fn failed_unseen(&self) {
-        // The sender lives in `self`.
-        let _open = self.0.has_failed_unseen.subscribe().wait_for(|failed| *failed).await.is_ok();
+    /// Stores why the replica stops. The first reason stays.
+    fn fail(&self, error: Error) {
+        self.0.failure.send_modify(|failure| {
+            failure.get_or_insert(error);
+        });
     }
 
     /// Stops applying entries and answering requests, until the page file is replaced.
@@ -916,7 +913,7 @@ impl RaftStateMachine<Engine> for Applier {
             shared.install(&received_meta, &received)
         };
         self.0.place.env.blocking(work).await.map_err(|error| {
-            self.0.failure.lock().get_or_insert(public_error(&self.0.place, &error));
+            self.fail(public_error(&self.0.place, &error));
             StorageIOError::write_snapshot(Some(meta.signature()), AnyError::new(&error)).into()
         })
     }

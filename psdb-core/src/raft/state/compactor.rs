@@ -62,8 +62,7 @@ pub(crate) async fn compact_when_roomy(env: Env, applier: Applier, raft: Raft) {
         if let Err(error) = compact(&applier).await {
             applier.note_error(&error);
         }
-        // This lets the log of the deleted data go. If the compaction has failed, the engine gets
-        // the error of the checkpoint.
+        // This lets the log of the deleted data go.
         if raft.trigger().snapshot().await.is_err() {
             return;
         }
