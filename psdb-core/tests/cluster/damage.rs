@@ -57,6 +57,14 @@ async fn damage(cluster: &Cluster, node: &str, text: &str) {
     file.sync().expect("syncs");
 }
 
+fn copy(from: (&SimDisk, &Path), to: (&SimDisk, &Path)) {
+    let from = from.0.open(from.1, OpenMode::Read).expect("opens");
+    let mut bytes = vec![0; from.len().expect("has a length") as usize];
+    from.read_exact_at(&mut bytes, 0).expect("reads");
+    let to = to.0.open(to.1, OpenMode::Write).expect("opens");
+    to.write_at(&bytes, 0).and_then(|()| to.sync()).expect("writes");
+}
+
 async fn leader(cluster: &Cluster) -> String {
     cluster.settle(TIMEOUT).await.expect("settles");
     let statuses = cluster.shard_status(ShardId(0)).await;
@@ -223,13 +231,29 @@ async fn a_replica_that_differs_from_the_majority_is_rebuilt() {
         clusters.push((cluster.fail_disk("worker-3").await.expect("exists"), cluster));
     }
     let [(disk, cluster), (other, _)] = &clusters[..] else { panic!("there are two") };
-    let from = other.open(&page_file("worker-3"), OpenMode::Read).expect("opens");
-    let mut bytes = vec![0; from.len().expect("has a length") as usize];
-    from.read_exact_at(&mut bytes, 0).expect("reads");
-    let to = disk.open(&page_file("worker-3"), OpenMode::Write).expect("opens");
-    to.write_at(&bytes, 0).and_then(|()| to.sync()).expect("writes");
+    copy((other, &page_file("worker-3")), (disk, &page_file("worker-3")));
 
     cluster.restart("worker-3").await.expect("starts");
     until_repaired(cluster, "worker-3").await;
     assert_eq!(cluster.repairs().await.values().map(|it| it.repaired).sum::<u64>(), 1);
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_page_file_of_another_shard_is_never_served() {
+    let raft = RaftConfig { snapshot_after: 1, ..RaftConfig::default() };
+    let builder = three_and_three(7).shards(2).raft(raft).scrub_pause(NEVER);
+    let cluster = builder.start().await.expect("starts");
+    let notes = cluster.client().create_database("notes").shards(2).await.expect("creates");
+    notes.insert_all((0..41).map(|n| json!({"n": n}))).await.expect("inserts");
+    cluster.env().sleep(Duration::from_secs(1)).await;
+
+    cluster.crash("worker-1").await.expect("crashes");
+    let disk = cluster.fail_disk("worker-1").await.expect("exists");
+    let own = page_file("worker-1");
+    copy((&disk, &own.with_file_name("g2.psdb")), (&disk, &own));
+    cluster.restart("worker-1").await.expect("starts");
+
+    until_repaired(&cluster, "worker-1").await;
+    cluster.client().move_leader(Some(ShardId(0)), "worker-1").await.expect("moves");
+    assert_eq!(notes.count_all().await.expect("counts").count, 41);
 }

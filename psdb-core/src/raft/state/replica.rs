@@ -23,7 +23,7 @@ use openraft::EntryPayload;
 
 use super::compactor::{ONE_HALF, ONE_SIXTEENTH};
 use super::machine::{Machine, MachineKind, MachineView};
-use super::raft_state::{RaftState, applied_of};
+use super::raft_state::{RaftState, applied_of, check_group};
 use super::scope::ScopedId;
 use super::sessions::{Recall, SessionLimits};
 use super::state_machine::{Position, StateError};
@@ -90,6 +90,7 @@ pub(crate) enum CompactionNeed {
 
 /// The state of one replica.
 pub(crate) struct ReplicaState {
+    group: GroupId,
     machine: Box<dyn Machine>,
     raft_state: RaftState,
     trees: Store,
@@ -147,7 +148,7 @@ impl ReplicaState {
             .map_err(|error| StorageError::io("remove leftovers in", &place.dir, error))?;
         if !file::has_page_file(&**disk, &place.dir, place.group)? {
             let (trees, draft) = place.draft("new")?;
-            return ReplicaState::assemble(kind, trees, Some(draft));
+            return ReplicaState::assemble(kind, place, trees, Some(draft));
         }
 
         let path = place.path();
@@ -155,7 +156,7 @@ impl ReplicaState {
         for damage in &opened.damage {
             tracing::warn!(group = %place.group, %damage, "recovery skipped a damaged checkpoint");
         }
-        ReplicaState::assemble(kind, trees, None)
+        ReplicaState::assemble(kind, place, trees, None)
     }
 
     /// Makes a page file from a snapshot of another replica. It has the name for `ending` until
@@ -174,7 +175,7 @@ impl ReplicaState {
         let read = received.read_body(|body| tree_stream::load(body, &mut trees, &mut inspect));
         let (_, loaded) = read.map_err(|source| StateError::Snapshot { action: "read", source })?;
         loaded?;
-        let mut replica = ReplicaState::assemble(kind, trees, Some(draft))?;
+        let mut replica = ReplicaState::assemble(kind, place, trees, Some(draft))?;
         inspector.finish(&*replica.machine)?;
         if replica.raft_state.applied != meta.last_log_id {
             let reason =
@@ -199,16 +200,19 @@ impl ReplicaState {
     /// Builds the state that is in `trees`.
     pub(crate) fn assemble(
         kind: MachineKind,
+        place: &ReplicaPlace,
         trees: Store,
         draft: Option<Draft>,
     ) -> Result<ReplicaState, StateError> {
         let snapshot = trees.snapshot();
+        check_group(&snapshot, place)?;
         let mut machine = (kind.open)(&snapshot)?;
         let raft_state = RaftState::open(&snapshot)?;
         if raft_state.level > 0 {
             machine.raise(raft_state.level, raft_state.time);
         }
         Ok(ReplicaState {
+            group: place.group,
             machine,
             raft_state,
             trees,
@@ -434,7 +438,7 @@ impl ReplicaState {
     fn freeze_now(&mut self) -> Result<FrozenState, StateError> {
         self.trees.free_dropped(FREED_PER_ROUND)?;
         self.machine.flush(&mut self.trees)?;
-        self.raft_state.flush(&mut self.trees)?;
+        self.raft_state.flush(&mut self.trees, self.group)?;
         let checkpoint = self.trees.begin_checkpoint(&self.raft_state.note())?;
         self.command_bytes = 0;
         Ok(FrozenState { meta: self.meta(), checkpoint, trees: self.trees.snapshot() })
