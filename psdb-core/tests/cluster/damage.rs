@@ -257,3 +257,45 @@ async fn the_page_file_of_another_shard_is_never_served() {
     cluster.client().move_leader(Some(ShardId(0)), "worker-1").await.expect("moves");
     assert_eq!(notes.count_all().await.expect("counts").count, 41);
 }
+
+#[tokio::test(start_paused = true)]
+async fn page_files_that_are_deleted_on_all_replicas_are_written_again() {
+    for scrub_pause in [Duration::from_secs(5), NEVER] {
+        let (cluster, notes) = filled(8, scrub_pause).await;
+        for node in WORKERS {
+            let disk = cluster.fail_disk(node).await.expect("exists");
+            disk.remove(&page_file(node)).expect("removes");
+            disk.sync_dir(page_file(node).parent().expect("has one")).expect("syncs");
+        }
+        notes.insert_one(&json!({})).await.expect("inserts");
+
+        for node in WORKERS {
+            if scrub_pause == NEVER {
+                cluster.stop(node).await.expect("stops");
+            } else {
+                until_repaired(&cluster, node).await;
+            }
+        }
+        restart_everything(&cluster).await;
+        cluster.settle(TIMEOUT).await.expect("settles");
+        assert_eq!(notes.count_all().await.expect("counts").count, DOCUMENTS as u64 + 1);
+        check_trees(&cluster).await.expect("all are whole");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_truncated_file_is_repaired_once_and_soon_after_a_source_returns() {
+    let (cluster, _notes) = filled(9, Duration::from_secs(5)).await;
+    cluster.crash("worker-2").await.expect("crashes");
+    cluster.crash("worker-3").await.expect("crashes");
+    let disk = cluster.fail_disk("worker-1").await.expect("exists");
+    let file = disk.open(&page_file("worker-1"), OpenMode::Write).expect("opens");
+    file.set_len(100_000).expect("truncates");
+    cluster.env().sleep(Duration::from_secs(40)).await;
+    assert_eq!(cluster.repairs().await["worker-1"].repaired, 0);
+
+    cluster.restart("worker-2").await.expect("starts");
+    cluster.restart("worker-3").await.expect("starts");
+    cluster.env().sleep(Duration::from_secs(5)).await;
+    assert_eq!(cluster.repairs().await["worker-1"].repaired, 1);
+}

@@ -177,6 +177,7 @@ pub(super) struct Fetcher<'a> {
 impl Fetcher<'_> {
     /// Copies the state of the first of these peers that can be a source.
     pub(super) async fn copy(&self, peers: &[Peer], own: Digests, voters: usize) -> Attempt<Copy> {
+        self.check_room()?;
         let mut obstacle = "no whole replica of this release answers".to_owned();
         for peer in sources(peers, own, voters) {
             let link = self.links.link(peer.node, peer.address.clone());
@@ -186,6 +187,10 @@ impl Fetcher<'_> {
             }
         }
         Err(obstacle)
+    }
+
+    fn check_room(&self) -> Attempt<()> {
+        self.wal.check_room().map_err(|_| "this disk has no room for the copy".into())
     }
 
     async fn copy_from(&self, link: &Link) -> Attempt<Copy> {
@@ -239,7 +244,7 @@ impl Fetcher<'_> {
 
             // The rest of this file needs room, and the new page file about as much as all of it.
             claim.set(total.saturating_mul(2).saturating_sub(offset));
-            self.wal.check_room().map_err(|_| "this disk has no room for the copy")?;
+            self.check_room()?;
 
             let (target, at) = (file.clone(), offset);
             (offset, failures) = (offset + bytes.len() as u64, 0);

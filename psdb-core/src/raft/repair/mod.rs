@@ -51,8 +51,11 @@ use register::Repairs;
 const SCRUB_BYTES_PER_SECOND: u64 = 4 << 20;
 /// How many pages one step of a scrub reads.
 const SCRUB_STEP_PAGES: u64 = 32;
-/// The pause after the first attempt to rebuild has failed; it doubles from there.
-const FIRST_RETRY_PAUSE: Duration = Duration::from_millis(250);
+/// After an attempt to rebuild has failed, the pause is this many times as long as the attempt. So
+/// a source that returns is found soon, and a long copy is not repeated all the time.
+const RETRY_FACTOR: u32 = 4;
+/// The shortest such pause.
+const SHORTEST_RETRY_PAUSE: Duration = Duration::from_millis(500);
 /// The longest such pause.
 const LONGEST_RETRY_PAUSE: Duration = Duration::from_secs(16);
 /// How long a copy waits until this replica knows that its last entry is committed.
@@ -178,6 +181,7 @@ impl Doctor {
         loop {
             let check = async {
                 self.env.sleep(pause).await;
+                self.restore_deleted_file().await;
                 if self.scrub().await {
                     self.compare().await;
                 }
@@ -204,16 +208,29 @@ impl Doctor {
         }
     }
 
+    /// Writes the page file again if it was deleted. The system keeps its content only until this
+    /// process ends. The only replica of a group may be deleted on purpose, with its directory.
+    async fn restore_deleted_file(&self) {
+        if self.others().is_empty() || !self.applier.is_file_deleted().await {
+            return;
+        }
+        let place = self.applier.place();
+        let error = StorageError::corrupt(&place.path(), 0, "the file was deleted").into();
+        self.repairs.damaged(place, &error, None);
+        while let Err(obstacle) = self.applier.restore_file().await {
+            self.repairs.damaged(place, &error, Some(&text(obstacle)));
+            self.env.sleep(LONGEST_RETRY_PAUSE).await;
+        }
+        self.repairs.repaired(place);
+    }
+
     /// Reads the whole page file, slowly. Returns whether it is whole.
     async fn scrub(&self) -> bool {
-        if let Err(damage @ StorageError::Corrupt { .. }) = self.applier.scrub_header().await {
-            // Everything in these pages is in memory, too.
-            self.repairs.damaged(self.applier.place(), &damage.into(), None);
-            if let Err(error) = self.applier.checkpoint_again(2).await {
-                self.applier.note_error(&error);
-                return false;
-            }
-            self.repairs.repaired(self.applier.place());
+        // Pages that were written ahead belong to no checkpoint yet.
+        let is_outdated =
+            self.applier.entries_since_checkpoint() > 0 && !self.applier.is_disk_full();
+        if is_outdated && !self.checkpoint(1).await {
+            return false;
         }
 
         let mut next = Some(ScrubPosition::default());
@@ -228,7 +245,23 @@ impl Doctor {
             self.env.sleep(Duration::from_micros(micros)).await;
             next = rest;
         }
+
+        if let Err(damage @ StorageError::Corrupt { .. }) = self.applier.scrub_header().await {
+            // Everything in these pages is in memory, too.
+            self.repairs.damaged(self.applier.place(), &damage.into(), None);
+            if !self.checkpoint(2).await {
+                return false;
+            }
+            self.repairs.repaired(self.applier.place());
+        }
         true
+    }
+
+    /// Takes checkpoints. Returns whether that has worked.
+    async fn checkpoint(&self, times: usize) -> bool {
+        let Err(error) = self.applier.checkpoint_again(times).await else { return true };
+        self.applier.note_error(&error);
+        false
     }
 
     /// Compares the digests of this replica with those of the other voters.
@@ -290,11 +323,12 @@ impl Doctor {
 
     /// Tries to rebuild the state until that succeeds.
     async fn rebuild(&self, error: &Error) {
-        let mut pause = FIRST_RETRY_PAUSE;
-        while let Err(obstacle) = self.try_to_rebuild().await {
+        loop {
+            let begun = self.env.instant();
+            let Err(obstacle) = self.try_to_rebuild().await else { return };
             self.repairs.damaged(self.applier.place(), error, Some(&obstacle));
-            self.env.sleep(pause).await;
-            pause = (pause * 2).min(LONGEST_RETRY_PAUSE);
+            let pause = self.env.instant().elapsed_since(begun) * RETRY_FACTOR;
+            self.env.sleep(pause.clamp(SHORTEST_RETRY_PAUSE, LONGEST_RETRY_PAUSE)).await;
         }
     }
 

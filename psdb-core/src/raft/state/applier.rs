@@ -61,9 +61,9 @@ use crate::raft::engine::{
 };
 use crate::raft::log::home::HomeLock;
 use crate::raft::log::store::LogStore;
-use crate::raft::snapshot::file::SnapshotBody;
+use crate::raft::snapshot::file::{SnapshotBody, Temporary};
 use crate::storage::store::ScrubPosition;
-use crate::storage::{self, Claim, StorageError, Store};
+use crate::storage::{self, Claim, StorageError, Store, fits_above_floor};
 use crate::types::{Error, LogIndex, Timestamp};
 
 /// After this many changes in a row that read no page, the next change probably reads none.
@@ -516,6 +516,20 @@ impl Applier {
         self.0.place.env.blocking(work).await
     }
 
+    /// Returns whether the page file was deleted while this replica has it open.
+    pub(crate) async fn is_file_deleted(&self) -> bool {
+        let shared = self.0.clone();
+        self.0.place.env.blocking(move || shared.is_file_deleted()).await
+    }
+
+    /// Writes a deleted page file again, from the one that is still open.
+    pub(crate) async fn restore_file(&self) -> Result<(), StateError> {
+        let _hold = self.hold_log();
+        let shared = self.0.clone();
+        let (copy, _file) = self.0.place.env.blocking(move || shared.copy("restoring")).await?;
+        self.replace(copy).await
+    }
+
     /// Keeps the log that is there now, until the result is dropped.
     pub(crate) fn hold_log(&self) -> Arc<()> {
         self.0.log_hold.clone()
@@ -690,6 +704,11 @@ impl Shared {
     fn last_checkpoints(&self) -> Result<(), StateError> {
         self.checkpoint(ReplicaState::freeze)?;
         if self.replica.read().membership().nodes().count() != 1 {
+            if self.is_file_deleted() {
+                let (mut copy, _file) = self.copy("closing")?;
+                let _file_use = self.begin_file_use()?;
+                copy.publish()?;
+            }
             return Ok(());
         }
         self.checkpoint(ReplicaState::freeze)?;
@@ -700,6 +719,24 @@ impl Shared {
         drop(last);
         let _file_use = self.begin_file_use()?;
         self.change(|replica| replica.move_pages(compact_closed)).map(drop)
+    }
+
+    fn is_file_deleted(&self) -> bool {
+        let had_name = self.last_checkpoint.lock().is_some();
+        had_name && !self.place.env.disk().exists(&self.place.path())
+    }
+
+    /// Copies the last checkpoint into a new page file, which is removed unless it gets its name.
+    fn copy(&self, ending: &str) -> Result<(ReplicaState, Temporary), StateError> {
+        let _file_use = self.begin_file_use()?;
+        let (_, trees) = self.last_checkpoint.lock().clone().ok_or(StorageError::Closed)?;
+        let disk = self.place.env.disk().clone();
+        if !fits_above_floor(&*disk, &self.place.dir, trees.file_bytes()) {
+            let reason = "this disk has no room for the copy".to_owned();
+            return Err(StorageError::Refused { reason }.into());
+        }
+        let file = Temporary { disk, path: self.place.part(ending) };
+        Ok((ReplicaState::copy(self.kind, (&self.place, ending), &trees)?, file))
     }
 
     /// Returns whether entries can probably be applied without waiting for the disk.

@@ -188,6 +188,22 @@ impl ReplicaState {
         Ok(replica)
     }
 
+    /// As [`ReplicaState::load`], from a checkpoint of this replica.
+    pub(crate) fn copy(
+        kind: MachineKind,
+        (place, ending): (&ReplicaPlace, &str),
+        checkpoint: &Snapshot,
+    ) -> Result<ReplicaState, StateError> {
+        let (mut trees, draft) = place.draft(ending)?;
+        for tree in checkpoint.trees() {
+            for entry in checkpoint.iter(tree) {
+                let (key, value) = entry?;
+                trees.insert(tree, &key, &value)?;
+            }
+        }
+        ReplicaState::assemble(kind, place, trees, Some(draft))
+    }
+
     /// Replaces the group's page file with the loaded one, durably and in one step.
     pub(crate) fn publish(&mut self) -> Result<(), StateError> {
         // With two checkpoints of this state, neither superblock needs the log before it.
