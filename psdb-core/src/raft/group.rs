@@ -214,7 +214,8 @@ impl<S: StateMachine> Group<S> {
         }
         self.check_fit()?;
         if S::grows(command)
-            && let Err(full) = self.check_room()
+            && let Err(full) =
+                self.check_room().and_then(|()| self.0.check_fits(S::size_bytes(command)))
         {
             return self.answered_in_scope(request, full, timeout).await;
         }
@@ -274,6 +275,8 @@ impl<S: StateMachine> Group<S> {
             move |(id, command): NamedCommand<S::Command>| Self::encode(id, &command, has_scopes);
         let written = match commands {
             Commands::Ready(commands) => {
+                let growing = commands.iter().filter(|(_, command)| S::grows(command));
+                self.0.check_fits(growing.map(|(_, command)| S::size_bytes(command)).sum())?;
                 let requests = commands.into_iter().map(encode).collect();
                 self.0.proposer.propose_together(requests, timeout).await?
             }

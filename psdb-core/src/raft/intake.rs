@@ -8,7 +8,8 @@
 //!
 //! A follower is *needed* while its leader says that no majority has room (`room`). The leader then
 //! proposes nothing that grows, so the reserve is used only to reach the deletions in the log.
-//! A snapshot is taken only if its file and the new page file fit above the floor.
+//! A snapshot is taken only if its file and the new page file fit above the floor. On a small disk
+//! one entry can be larger than the reserve; one that would reach the floor counts as being there.
 //!
 //! Invariants:
 //! 1. A refused message still counts as a heartbeat, so the follower starts no election.
@@ -19,8 +20,8 @@ use std::time::Duration;
 use openraft::EntryPayload;
 use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse};
 
-use super::engine::Engine;
 use super::engine::message::{Chunk, ChunkReply, RaftReply};
+use super::engine::{Engine, EntrySize};
 use super::group::Parts;
 use crate::env::Instant;
 use crate::env::lock::{Mutex, rank};
@@ -155,7 +156,12 @@ impl Parts {
 
     /// Returns how many of the first entries of a message this replica takes.
     fn count_taken(&self, request: &Append) -> usize {
-        if request.entries.is_empty() || !self.spares_reserve() {
+        if request.entries.is_empty() || !Feature::FullMinority.exists_at(self.applier.level()) {
+            return request.entries.len();
+        }
+        let is_full = self.log.is_disk_full();
+        let all_bytes = request.entries.iter().map(EntrySize::size_bytes).sum();
+        if !is_full && self.check_fits(all_bytes).is_ok() {
             return request.entries.len();
         }
 
@@ -179,11 +185,16 @@ impl Parts {
                 return needed.is_some() || self.wal.fits(bytes);
             }
 
+            if !is_full && self.wal.fits(bytes) {
+                return true;
+            }
+
             // An entry that was proposed before the leader knew would block all deletions.
             let is_blocking = |last| index <= last && Some(entry.log_id) > request.leader_commit;
             growing += 1;
             growing <= GROWING_AT_ONCE
                 && needed.is_some_and(|last| is_blocking(last) || self.wal.fits(bytes))
+                && self.space().is_none_or(|space| bytes < space.free_bytes)
         });
         taken.count()
     }

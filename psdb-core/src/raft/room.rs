@@ -27,7 +27,7 @@ use super::proposer::group_name;
 use super::role_watch::{RoleStatus, RoleWatch};
 use super::state::state_machine::StateMachine;
 use crate::env::lock::{Mutex, rank};
-use crate::env::{Instant, Task};
+use crate::env::{Instant, Space, Task};
 use crate::sorted::SortedMap;
 use crate::types::{Error, Feature, NodeId, Outcome, Result};
 
@@ -37,6 +37,8 @@ const CHECK_INTERVAL: Duration = Duration::from_millis(500);
 const REFUSAL_LIFETIME: Duration = Duration::from_millis(1_500);
 /// A member that leaves messages unanswered for this long does not count for a majority.
 const SILENCE: Duration = Duration::from_secs(2);
+/// Smaller commands fit into the reserve of any disk, so the system is not asked for each.
+const LARGE_BYTES: usize = 256 << 10;
 
 /// What a replica knows of the room of the other members.
 #[derive(Default)]
@@ -131,6 +133,26 @@ impl Parts {
             }
             Err(full) => Err(full.into()),
         }
+    }
+
+    /// Fails if commands of this size would fill the disk beyond its reserve, down to the floor.
+    pub(super) fn check_fits(&self, size_bytes: usize) -> Result<()> {
+        // Once in the log, and once in the page file.
+        let bytes = 2 * size_bytes as u64;
+        if size_bytes < LARGE_BYTES || self.wal.fits(bytes) {
+            return Ok(());
+        }
+        let Some(space) = self.space() else { return Ok(()) };
+        Err(Error::DiskFull {
+            path: self.applier.place().dir.display().to_string(),
+            free_bytes: space.free_bytes,
+            reserve_bytes: bytes + space.reserve_bytes(),
+        })
+    }
+
+    /// Asks the system for the size of the disk.
+    pub(super) fn space(&self) -> Option<Space> {
+        self.options.env.disk().space(&self.applier.place().dir).ok()
     }
 
     /// Whether the voters that have room and answer can commit an entry.

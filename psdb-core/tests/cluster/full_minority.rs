@@ -185,3 +185,24 @@ async fn a_master_with_a_full_disk_is_named_and_does_not_lead() {
     }
     assert_eq!(cluster.failure(&full).await.expect("exists"), None);
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_document_that_is_larger_than_the_free_space_ends_no_node() {
+    let (cluster, notes) = start(18).await;
+    let [leader, follower, _] = &workers(&cluster).await[..] else { panic!("three workers") };
+    let large = json!({"text": "x".repeat(6 << 20)});
+
+    let disk = leave(&cluster, leader, 3 << 20).await;
+    let inserted = notes.insert_one(&large).await.map(drop);
+    let updated = notes.update_one(&"first".into(), &large).await.map(drop);
+    for refused in [inserted, updated] {
+        assert!(matches!(refused, Err(Error::DiskFull { .. })), "{refused:?}");
+    }
+    disk.set_capacity(None);
+
+    let disk = leave(&cluster, follower, 3 << 20).await;
+    notes.insert_one(&large).await.expect("the majority goes on");
+    reports(&cluster, ProblemKind::SnapshotWaits).await;
+    disk.set_capacity(None);
+    catches_up(&cluster, follower).await;
+}
