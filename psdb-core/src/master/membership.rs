@@ -186,11 +186,11 @@ impl Core {
             return Err(refused(format!("there is no shard {shard}")));
         };
         let worker = NodeId::from_name(to);
-        if metadata.worker(worker).is_none() {
+        if metadata.worker(worker).is_none() && !self.group.status().voters.contains_key(&worker) {
             return Err(Error::NodeNotFound { name: to.to_owned() }.into());
         }
         let Some(replica) = placement.replica_of(worker) else {
-            return Err(refused(format!("worker '{to}' has no replica of shard {shard}")));
+            return Err(refused(format!("node '{to}' has no replica of shard {shard}")));
         };
         // The client should get the reason before it gives up.
         let timeout = timeout.mul_f64(0.8);

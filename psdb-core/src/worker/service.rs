@@ -208,7 +208,7 @@ impl Core {
             }
             ShardRequest::WhoLeads => Ok(ShardResponse::Leader(replica.who_leads(timeout).await)),
             ShardRequest::TakeOver => {
-                replica.elect().await?;
+                replica.take_over().await?;
                 Ok(ShardResponse::HandedOver)
             }
             ShardRequest::IndexBefore { age } => {

@@ -132,8 +132,10 @@ async fn a_leader_stays_if_its_successor_cannot_lead() {
         let unknown = client.move_leader(shard, "missing").await;
         assert!(matches!(unknown, Err(Error::NodeNotFound { .. })), "{unknown:?}");
     }
-    let no_shard = client.move_leader(Some(ShardId(9)), &follower).await;
-    assert!(matches!(no_shard, Err(Error::InvalidRequest { .. })), "{no_shard:?}");
+    for (shard, to) in [(ShardId(9), follower.as_str()), (SHARD, "master-1")] {
+        let refused = client.move_leader(Some(shard), to).await;
+        assert!(matches!(refused, Err(Error::InvalidRequest { .. })), "{refused:?}");
+    }
 
     cluster.retire(&follower).await.expect("retires");
     let stopping = client.move_leader(Some(SHARD), &follower).await;

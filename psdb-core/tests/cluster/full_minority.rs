@@ -133,6 +133,9 @@ async fn with_a_full_disk_and_a_dead_worker_only_deletions_work() {
         notes.insert_one(&note()).await.expect("the majority goes on");
     }
 
+    let refused = cluster.client().move_leader(Some(SHARD), full).await.expect_err("it is full");
+    assert!(refused.to_string().contains("nearly full"), "{refused}");
+
     cluster.crash(dead).await.expect("crashes");
     let cause = format!("the disk of node {full} is nearly full");
     eventually(&cluster, "a refusal with the cause", || async {

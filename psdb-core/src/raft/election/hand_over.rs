@@ -42,7 +42,19 @@ impl<S: StateMachine> Group<S> {
     /// [`ProposeError::NotLeader`] on any replica but the leader. [`Error::NotReady`] when no
     /// successor takes over; then this replica still leads.
     pub(crate) async fn pass_lead(&self, to: Option<NodeId>) -> Result<(), ProposeError> {
+        // It would hand the lead back at once.
+        if to.is_some_and(|to| self.lacks_room(to)) && self.leads() && self.check_room().is_ok() {
+            return Err(self.0.elections.not_ready("the disk of that node is nearly full".into()));
+        }
         self.0.elections.pass_lead(to).await
+    }
+
+    /// Starts an election for a leader of release 0.1.1, which makes no offer first.
+    pub(crate) async fn take_over(&self) -> Result<(), ProposeError> {
+        if self.0.elections.abstains() {
+            return Err(self.0.elections.not_ready("this replica stops, or has a problem".into()));
+        }
+        Ok(self.elect().await?)
     }
 
     /// Returns the address of the leader. If that is silent or unknown, first waits for a new one,
