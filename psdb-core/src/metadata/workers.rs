@@ -187,7 +187,8 @@ fn check_same_directory(known: &WorkerRecord, registration: &Registration) -> Re
             path: format!("of worker '{name}'"),
             reason: format!(
                 "it has the number {directory:016x}, but the masters know {:016x}: its data was \
-                 lost or it is another worker's; start it under a new name",
+                 lost or it is another worker's; start it under a new name, or remove the earlier \
+                 worker when its replicas are rebuilt elsewhere",
                 known.directory
             ),
             stale: false,

@@ -105,8 +105,11 @@ kinds! {
     }
     reported {
         DiskFull "disk_full", "its disk is nearly full":
-            "remove other files from that disk, enlarge it, delete documents, or replace the node; \
-             it catches up by itself when it has room",
+            "remove other files from that disk, enlarge it, or replace the node; on a worker, \
+             deleting documents helps too; it catches up by itself when it has room",
+        WritesRefused "writes_refused", "only deletions are accepted":
+            "a majority of the replicas has to run and have room: start the missing workers, or \
+             make room on the disks that are nearly full",
         IndexWaits "index_waits", "an index waits for space":
             "make room on the disks that are nearly full, or drop the index; it is built as soon \
              as there is room",
@@ -124,8 +127,8 @@ kinds! {
             "start workers until every shard has a leader; each transaction is then completed or \
              undone",
         Damaged "damaged_replica", "a replica is damaged":
-            "it is rebuilt by itself as soon as a whole replica of this release answers; if it \
-             stays damaged, see docs/repair.md; check that disk",
+            "it is rebuilt by itself as soon as a whole replica of this release answers and its \
+             disk has room for twice its size; otherwise see docs/repair.md; check that disk",
         Disputed "replicas_differ", "its replica differs":
             "start all replicas of that group, so that a majority decides; if all of them run, \
              make a backup and see docs/repair.md",

@@ -79,6 +79,8 @@ pub struct Attempts {
     pub uncertain: bool,
     /// Why the last attempt failed.
     reason: Option<String>,
+    /// The longest time limit that an attempt has used up, and its reason.
+    longest_timeout: Option<(Duration, String)>,
     /// The leader's last error, if that was [`Error::Overloaded`].
     overload: Option<Error>,
     pauses: u32,
@@ -349,18 +351,15 @@ impl LeaderCaller {
             return Step::Next;
         }
 
-        let message = Message {
-            service: target.service,
-            group: target.group,
-            timeout: left.min(attempt),
-            body,
-        };
+        let timeout = left.min(attempt);
+        let waited = || left.saturating_sub(deadline.elapsed_since(self.env.instant()));
+        let message = Message { service: target.service, group: target.group, timeout, body };
         let reply = match self.transport.call(to, message).await {
             Ok(reply) => reply,
             Err(error) => {
                 attempts.uncertain |= matches!(error, TransportError::NoReply { .. })
                     && !is_planted(PlantedBug::OutcomeDenied);
-                attempts.reason = Some(error.to_string());
+                attempts.note_failure(error.to_string(), timeout, waited());
                 attempts.overload = None;
                 return Step::Next;
             }
@@ -378,7 +377,7 @@ impl LeaderCaller {
             }
             Ok(Reply::Failed(error)) if error.is_retryable() => {
                 attempts.uncertain |= error.outcome() == Outcome::Unknown;
-                attempts.reason = Some(error.to_string());
+                attempts.note_failure(error.to_string(), timeout, waited());
                 attempts.overload =
                     Some(error).filter(|error| matches!(error, Error::Overloaded { .. }));
                 if attempts.overload.is_some() { Step::Busy } else { Step::Next }
@@ -456,6 +455,17 @@ impl Attempts {
     /// Begins a call. `uncertain` says whether an earlier call may have applied the request.
     pub(crate) fn after(uncertain: bool) -> Attempts {
         Attempts { uncertain, ..Attempts::default() }
+    }
+
+    /// Notes why an attempt has failed. The last attempts get only the rest of the call's time, and
+    /// their few milliseconds would hide how long a node was silent.
+    fn note_failure(&mut self, mut reason: String, timeout: Duration, waited: Duration) {
+        match &self.longest_timeout {
+            _ if waited < timeout / 2 => {}
+            Some((longest, earlier)) if *longest > timeout => reason.clone_from(earlier),
+            _ => self.longest_timeout = Some((timeout, reason.clone())),
+        }
+        self.reason = Some(reason);
     }
 
     /// Returns the final error of a request that ended with `error`. Its outcome covers all

@@ -361,7 +361,7 @@ pub enum Error {
         reason: String,
     },
     /// Another process has the data directory open. Stop that process first.
-    #[error("data directory {path} cannot be used: another process uses it; stop that one first")]
+    #[error("data directory {path} cannot be used: another process uses it; wait or stop that one")]
     DirectoryInUse {
         /// The directory.
         path: String,

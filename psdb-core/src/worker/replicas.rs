@@ -180,25 +180,30 @@ impl Replicas {
     pub(super) fn problems(&self) -> Vec<Finding> {
         let full = Symptom::DiskFull.finding("and takes no new documents");
         let full = self.home.is_disk_full().then_some(full);
+        let builds = |group: &Group<Shard>| group.look(|shard| shard.next_build(1).is_some()).1;
         full.into_iter()
             .chain(self.repairs().findings())
-            .chain(self.waiting_indexes())
+            .chain(self.without_room(Symptom::WritesRefused, |group| !group.is_only_member()))
+            .chain(self.without_room(Symptom::IndexWaits, builds))
             .chain(self.left_behind())
             .chain(self.lagging())
             .collect()
     }
 
-    /// The shards that lead here, and have no room for an index that they have to build.
-    fn waiting_indexes(&self) -> Option<Finding> {
+    /// The shards that lead here, refuse to grow, and meet a condition.
+    fn without_room(
+        &self,
+        symptom: Symptom,
+        condition: fn(&Group<Shard>) -> bool,
+    ) -> Option<Finding> {
         let waits = |group: &Group<Shard>| {
             group.leads()
                 && matches!(group.check_room(), Err(Error::DiskFull { .. }))
-                && group.look(|shard| shard.next_build(1).is_some()).1
+                && condition(group)
         };
         let waiting = self.all().into_iter().filter(|(_, group)| waits(group));
         let shards: Vec<String> = waiting.map(|(shard, _)| shard.to_string()).collect();
-        (!shards.is_empty())
-            .then(|| Symptom::IndexWaits.finding(format!("(shards {})", shards.join(", "))))
+        (!shards.is_empty()).then(|| symptom.finding(format!("(shards {})", shards.join(", "))))
     }
 
     /// The replicas of other workers that refuse a snapshot although their disk is not nearly full.

@@ -142,6 +142,7 @@ async fn with_a_full_disk_and_a_dead_worker_only_deletions_work() {
         notes.insert_one(&json!({})).await.is_err_and(|error| error.to_string().contains(&cause))
     })
     .await;
+    reports(&cluster, ProblemKind::WritesRefused).await;
     notes.delete_one(&"first".into()).await.expect("it has caught up within its reserve");
 
     cluster.restart(dead).await.expect("restarts");

@@ -168,3 +168,14 @@ async fn a_replica_that_cannot_run_is_named_and_may_be_moved_away() {
     assert!(replicas.contains(&spare.as_str().into()), "{replicas:?}");
     assert_eq!(notes.count_all().await.expect("counts").count, 200);
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_timeout_names_how_long_a_node_was_silent() {
+    let cluster = three_and_three(19).start().await.expect("starts");
+    for master in ["master-1", "master-2", "master-3"] {
+        cluster.pause(master).await.expect("pauses");
+    }
+    let client = cluster.client().with_timeout(Duration::from_secs(1));
+    let error = client.masters().await.expect_err("no master answers");
+    assert!(error.to_string().contains("within 500 ms"), "{error}");
+}
