@@ -7,6 +7,7 @@ use std::time::Duration;
 use psdb_core::cluster::invariants::{Invariants, check_trees};
 use psdb_core::env::{Disk, Fault, OpenMode, SimDisk};
 use psdb_core::raft::{RaftConfig, Role};
+use psdb_core::storage::{PageCache, Store};
 use psdb_core::{Cluster, Database, Document, Error, ShardId};
 use serde_json::json;
 
@@ -258,29 +259,33 @@ async fn the_page_file_of_another_shard_is_never_served() {
     assert_eq!(notes.count_all().await.expect("counts").count, 41);
 }
 
-#[tokio::test(start_paused = true)]
-async fn page_files_that_are_deleted_on_all_replicas_are_written_again() {
-    for scrub_pause in [Duration::from_secs(5), NEVER] {
-        let (cluster, notes) = filled(8, scrub_pause).await;
-        for node in WORKERS {
-            let disk = cluster.fail_disk(node).await.expect("exists");
-            disk.remove(&page_file(node)).expect("removes");
-            disk.sync_dir(page_file(node).parent().expect("has one")).expect("syncs");
-        }
-        notes.insert_one(&json!({})).await.expect("inserts");
+async fn delete_page_file(cluster: &Cluster, node: &str) -> SimDisk {
+    let disk = cluster.fail_disk(node).await.expect("exists");
+    disk.remove(&page_file(node)).expect("removes");
+    disk.sync_dir(page_file(node).parent().expect("has one")).expect("syncs");
+    disk
+}
 
-        for node in WORKERS {
-            if scrub_pause == NEVER {
-                cluster.stop(node).await.expect("stops");
-            } else {
-                until_repaired(&cluster, node).await;
-            }
-        }
-        restart_everything(&cluster).await;
-        cluster.settle(TIMEOUT).await.expect("settles");
-        assert_eq!(notes.count_all().await.expect("counts").count, DOCUMENTS as u64 + 1);
-        check_trees(&cluster).await.expect("all are whole");
+#[tokio::test(start_paused = true)]
+async fn deleted_page_files_are_written_again_by_the_scrub_and_at_the_end() {
+    let (cluster, notes) = filled(8, Duration::from_secs(5)).await;
+    for node in WORKERS {
+        delete_page_file(&cluster, node).await;
     }
+    notes.insert_one(&json!({})).await.expect("inserts");
+    for node in WORKERS {
+        until_repaired(&cluster, node).await;
+    }
+    restart_everything(&cluster).await;
+    cluster.settle(TIMEOUT).await.expect("settles");
+    assert_eq!(notes.count_all().await.expect("counts").count, DOCUMENTS as u64 + 1);
+    check_trees(&cluster).await.expect("all are whole");
+
+    let disk = delete_page_file(&cluster, "worker-1").await;
+    cluster.close().await.expect("closes");
+    let trees = Store::view_file(&disk, &page_file("worker-1"), PageCache::new(1 << 20));
+    let trees = trees.expect("it is there again");
+    assert!(trees.trees().any(|tree| trees.iter(tree).flatten().count() == DOCUMENTS + 1));
 }
 
 #[tokio::test(start_paused = true)]

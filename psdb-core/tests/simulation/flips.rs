@@ -13,7 +13,7 @@ use std::time::Duration;
 use psdb_core::env::{Disk, OpenMode, SimDisk, Task};
 use psdb_core::storage::{PageCache, Store};
 
-use crate::{RECOVERY, Setting, check_trees, eventually};
+use crate::{Setting, eventually};
 
 /// Flips bytes until the clients stop. Returns the number of flips, and the repairs by node.
 pub(crate) fn start(setting: &Setting) -> Task<(u64, Repairs)> {
@@ -38,8 +38,10 @@ pub(crate) fn start(setting: &Setting) -> Task<(u64, Repairs)> {
 }
 
 /// Waits until every page file of every running node can be read from its disk.
-pub(crate) async fn judge(setting: &Setting, flips: Task<(u64, Repairs)>) {
+pub(crate) async fn judge(setting: &Setting, flips: Task<(u64, Repairs)>, scrub_pause: Duration) {
     let (flips, mut repairs) = flips.await.expect("does not panic");
+    // A page that has flipped may get into a checkpoint only with the next scrub.
+    setting.world.sleep(scrub_pause + Duration::from_secs(5)).await;
     eventually(setting, "all page files are whole", async || {
         for (node, figures) in setting.cluster.repairs().await {
             let disk = setting.cluster.fail_disk(&node).await.expect("it runs").backup();
@@ -57,23 +59,6 @@ pub(crate) async fn judge(setting: &Setting, flips: Task<(u64, Repairs)>) {
         let log = std::fs::OpenOptions::new().create(true).append(true).open(path);
         let line = format!("{flips} {}\n", repairs.total);
         log.and_then(|mut log| log.write_all(line.as_bytes())).expect("the log can be written");
-    }
-}
-
-/// Checks the trees of all replicas. A scrub reads only checkpoints, so this may be the first to
-/// read a newer page that has flipped. That replica must then be repaired, and pass the check.
-pub(crate) async fn check(setting: &Setting) -> Result<(), String> {
-    let mut found = Vec::new();
-    loop {
-        match check_trees(&setting.cluster).await {
-            Err(damage) if damage.contains(": checksum ") && !found.contains(&damage) => {
-                found.push(damage);
-                // The replica reports the damage when its task runs.
-                setting.world.sleep(Duration::from_millis(20)).await;
-                setting.cluster.settle(RECOVERY).await.expect("the replica is repaired");
-            }
-            checked => return checked,
-        }
     }
 }
 

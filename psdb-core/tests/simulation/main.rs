@@ -180,7 +180,8 @@ pub(crate) async fn mixed_workload(world: World) {
     // Only with short logs are there page files during the work. A scrub or a request is first.
     let has_flips = has_short_logs && world.random_below(4) > 0;
     let scrub_pause = Duration::from_secs(1 << world.random_below(6));
-    let builder = builder.scrub_pause(scrub_pause);
+    // Each scrub takes a checkpoint, and long logs should stay long.
+    let builder = builder.scrub_pause(if has_short_logs { scrub_pause } else { 8 * scrub_pause });
 
     // This waits until all groups have the newest level, whose promises the parts check.
     let cluster = builder.start().await.expect("starts without faults");
@@ -238,7 +239,7 @@ pub(crate) async fn mixed_workload(world: World) {
     cluster.settle(RECOVERY).await.expect("settles");
 
     if let Some(flips) = flips {
-        flips::judge(&setting, flips).await;
+        flips::judge(&setting, flips, scrub_pause).await;
     }
     counter.judge(&setting).await;
     if let Some(registers) = registers {
@@ -274,8 +275,7 @@ pub(crate) async fn mixed_workload(world: World) {
 
     cluster.settle(RECOVERY).await.expect("settles");
     invariants.check(&cluster).await.expect("holds afterwards");
-    let trees = if has_flips { flips::check(&setting).await } else { check_trees(&cluster).await };
-    trees.expect("every index has the entries of its documents");
+    check_trees(&cluster).await.expect("every index has the entries of its documents");
 }
 
 /// A few seeds of the mixed workload. `scripts/simulate` runs many.
