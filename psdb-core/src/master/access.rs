@@ -5,9 +5,11 @@
 //! a change ─► committed ─► the nodes fetch it ─► they ask again, so they have it ─► the answer
 //! ```
 //! So when a command such as `user revoke` ends, every node obeys it that the masters have heard a
-//! short time ago. Others may be cut off; they obey when they reach the masters again.
+//! short time ago. Others may be cut off; they obey when they reach the masters again. A new leader
+//! counts all living nodes as heard when it began to lead.
 
 use std::collections::BTreeSet;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use tokio::sync::watch;
@@ -19,7 +21,7 @@ use crate::env::{Env, Instant};
 use crate::metadata::{Command, Metadata, Response};
 use crate::protocol::{
     AccessChange, AccessRequest, AccessResponse, AccessRules, Hidden, NodeProblem, RequestOwner,
-    Right, SavedUser, SavedUsers, UserRecord,
+    Right, SavedUser, SavedUsers, UserRecord, WorkerStatus,
 };
 use crate::raft::ScopedId;
 use crate::sorted::{Gather as _, SortedMap};
@@ -60,6 +62,16 @@ impl Followers {
     fn note(&self, node: String, follower: Follower) {
         self.known.lock().insert(node, follower);
         self.heard.send_replace(());
+    }
+
+    /// Counts these nodes as heard at `at`, unless they were heard later.
+    fn expect(&self, nodes: Vec<String>, at: Instant) {
+        let mut known = self.known.lock();
+        for node in nodes {
+            if known.get(&node).is_none_or(|follower| follower.at < at) {
+                known.insert(node, Follower { version: 0, warnings: Vec::new(), at });
+            }
+        }
     }
 
     /// The warnings of all nodes that were heard a short time ago.
@@ -160,8 +172,19 @@ impl Core {
 
         let version = self.group.state().access().version;
         self.followers.changed.send_replace(());
+        if self.has_followers.load(Ordering::Relaxed) {
+            self.followers.expect(self.living_nodes(), self.health.leading_since());
+        }
         self.followers.wait_for(&self.env, version).await;
         Ok(())
+    }
+
+    /// The names of all masters, and of the workers that are alive.
+    fn living_nodes(&self) -> Vec<String> {
+        let metadata = self.group.state();
+        let workers = metadata.workers().filter(|worker| worker.status == WorkerStatus::Alive);
+        let masters = self.masters().into_iter().map(|master| master.name);
+        masters.chain(workers.map(|worker| worker.name.clone())).collect()
     }
 }
 

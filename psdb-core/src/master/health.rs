@@ -72,6 +72,11 @@ impl Health {
         *self.record.lock() = Record::default();
     }
 
+    /// When this master began to lead.
+    pub(super) fn leading_since(&self) -> Instant {
+        *self.record.lock().leading_since.get_or_insert(self.env.instant())
+    }
+
     /// Notes a heartbeat.
     pub(super) fn note_heartbeat(&self, node: NodeId, heartbeat: &Heartbeat) {
         let last = LastHeartbeat { at: self.env.instant(), loads: heartbeat.shards.clone() };

@@ -39,6 +39,7 @@ mod stopped;
 
 use std::collections::BTreeMap;
 use std::convert::Infallible;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
@@ -153,6 +154,8 @@ struct Shared {
     core: OnceLock<Arc<Core>>,
     /// Why this master cannot continue.
     failure: watch::Sender<Option<Error>>,
+    /// See [`Master::expect_followers`].
+    has_followers: Arc<AtomicBool>,
     /// Stops the background task.
     stop: Stop,
 }
@@ -178,6 +181,7 @@ struct Core {
     lease_clock: Mutex<Option<LeaseClock>, rank::LeaseCount>,
     conditions: Mutex<Conditions, rank::WorkerConditions>,
     followers: Followers,
+    has_followers: Arc<AtomicBool>,
     /// The highest level that the groups of this process may be raised to.
     permitted: Permitted,
     repairs: Repairs,
@@ -242,6 +246,7 @@ impl Master {
             admission,
             core: OnceLock::new(),
             failure,
+            has_followers: Arc::default(),
             stop: Stop::default(),
         });
 
@@ -273,6 +278,13 @@ impl Master {
     pub fn holds_upgrade(&self) -> bool {
         let is_open = |group: &Group<Metadata>| group.level() < crate::raft::NEWEST_LEVEL;
         self.shared.home.permitted().is_held() && self.group().is_some_and(is_open)
+    }
+
+    /// Notes that each node keeps a copy of the rules for users, as servers do. A change of users
+    /// then also waits for the nodes that have not found a new leader yet.
+    #[cfg_attr(not(psdb_internals), doc(hidden))]
+    pub fn expect_followers(&self) {
+        self.shared.has_followers.store(true, Ordering::Relaxed);
     }
 
     /// Why this master cannot continue; `None` as long as it can.
@@ -399,6 +411,7 @@ impl Shared {
             lease_clock: Mutex::default(),
             conditions: Mutex::default(),
             followers: Followers::default(),
+            has_followers: self.has_followers.clone(),
             permitted: self.home.permitted().clone(),
             repairs: self.home.repairs().clone(),
         });

@@ -260,7 +260,7 @@ impl Core {
     }
 
     /// All masters that vote.
-    fn masters(&self) -> Vec<MasterInfo> {
+    pub(super) fn masters(&self) -> Vec<MasterInfo> {
         let status = self.group.status();
         let leader = status.leader.as_ref().map(|(node, _)| *node);
         let names = self.admission.names();

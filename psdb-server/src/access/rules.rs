@@ -63,6 +63,9 @@ impl Access {
             tokio::spawn(assume_no_users_later(sender.clone()));
         }
 
+        if let Some(master) = roles.as_ref().and_then(|roles| roles.master.as_ref()) {
+            master.expect_followers();
+        }
         let node = node.to_owned();
         tokio::spawn(follow(client.clone(), node, marker, exposure.clone(), tls, roles, sender));
         Access::with(rules, is_strict, client, audit, exposure)

@@ -9,7 +9,7 @@ use psdb::protocol::{AccessChange, Right};
 use psdb::{Client, Connector};
 
 use super::support::deadline::eventually;
-use super::support::processes::channel;
+use super::support::processes::{Processes, channel};
 use super::support::users::{Served, create_user, with_token};
 
 const LOCK: &str = "films/report";
@@ -100,5 +100,24 @@ async fn a_deletion_names_the_rights_that_its_user_may_know() {
         let right = Right::parse("cluster").expect("a right");
         let grant = AccessChange::Grant { name: "user3".into(), right };
         connect(&served, &served.tokens[4]).await.change_access(grant).await.expect("grants");
+    }
+}
+
+/// The nodes still wait for news of the earlier leader.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_deletion_just_after_a_change_of_leader_is_obeyed_when_it_returns() {
+    let cluster = Processes::start(3, 1, 1).await;
+    let client = cluster.serving(&["m1"], |client| client.create_database("films")).await;
+    let token = create_user(&client, "leaver", "write:films").await;
+    let masters = client.masters().await.expect("answers");
+    let follower = masters.iter().find(|master| !master.leads).expect("there are three");
+
+    eventually("the lead moves", WAIT, || client.move_leader(None, &follower.name)).await;
+    let delete = AccessChange::DeleteUser { name: "leaver".into() };
+    client.change_access(delete).await.expect("deletes");
+    for (node, address) in &cluster.clients {
+        let request = with_token(v1::ListLocksRequest::default(), Some(&token));
+        let answer = LockServiceClient::new(channel(address).await).list_locks(request).await;
+        assert_eq!(answer.expect_err(node).code(), tonic::Code::Unauthenticated);
     }
 }
