@@ -80,8 +80,10 @@ Its last change is of {time}. It knows:
   users      {users} ({required})
 Documents, indexes and the places of replicas are kept. Later changes of these may be lost:
   - users, passwords, rights and tokens: those that were revoked are valid again
+  - 'user require on': if users are NOT required above, requests without a user are served
   - locks: a holder may lose its lock; new fencing tokens are higher than all earlier ones
   - names of databases: a database that this master does not know is called recovered-ID
+  - a restore that was not complete: its databases lack documents, and status does not say so
   - drains of workers, and deny_full_scan
 All nodes need this release afterwards. Recover only one master."
     );
@@ -97,13 +99,13 @@ pub(crate) fn reset_password(arguments: &ResetArguments) -> Result<(), Failure> 
     let master = StoppedMaster::open(&Env::real(), &arguments.data_dir)?;
     let (name, user) = (master.name(), &arguments.user);
     let rules = master.metadata().access();
-    if !rules.users.contains_key(user) {
+    let Some(record) = rules.users.get(user) else {
         let all = rules.users.keys().map(String::as_str);
         let known = listed(all.filter(|user| rules.allows(user, Need::Cluster)));
         return Err(Failure::usage(format!(
             "master '{name}' knows no user '{user}'; these have the right 'cluster': {known}"
         )));
-    }
+    };
 
     let tokens = rules.tokens.values().filter(|token| token.user == *user);
     let tokens = listed(tokens.map(|token| token.name.as_str()));
@@ -115,7 +117,11 @@ Its old password is lost, and its logins end. Its rights stay, and so do its tok
 
     let password = init::password(arguments.password_file.as_deref(), user)?;
     let password = hash_password(&password.0).map_err(|error| Failure::usage(error.to_string()))?;
-    master.reset_password(PasswordReset { user: user.clone(), password })?;
+    master.reset_password(PasswordReset {
+        user: user.clone(),
+        password,
+        replaces: record.since,
+    })?;
     println!(
         "Start master '{name}' now. It sets the password when a majority of the masters runs."
     );

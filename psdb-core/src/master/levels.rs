@@ -27,7 +27,7 @@ impl Core {
         let (level, what) = (feature.level(), feature.what());
         self.refuse_older_workers(level, what)?;
         if self.permitted.is_held() {
-            let reason = "the upgrade is held; 'upgrade finish' ends that".into();
+            let reason = Feature::HELD.into();
             return Err(Error::NotReady { what: what.into(), reason }.into());
         }
         // Before the first worker has joined, no report permits a level. That worker may be of an

@@ -38,6 +38,8 @@ pub struct PasswordReset {
     pub user: String,
     /// The hash of the password.
     pub password: Hidden<String>,
+    /// The version of the rules that has set the lost password. A later one is not replaced.
+    pub replaces: u64,
 }
 
 impl StoppedMaster {

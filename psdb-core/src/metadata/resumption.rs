@@ -72,6 +72,12 @@ impl Metadata {
 
         // Workers report the first epoch until they have a map.
         self.map = Arc::new(ShardMap { epoch: Epoch(first + 1), shards: placements });
+
+        // A silent worker without replicas may have been removed. If not, it registers again.
+        let silent = self.workers().filter(|it| workers.iter().all(|found| found.name != it.name));
+        for worker in silent.map(|worker| worker.node).collect::<Vec<_>>() {
+            let _has_replicas = self.remove_worker(worker);
+        }
         for registration in workers {
             let mut record = WorkerRecord::new(registration, time);
             record.draining = self.worker(record.node).is_some_and(|known| known.draining);

@@ -45,6 +45,9 @@ pub(crate) enum Feature {
 }
 
 impl Feature {
+    /// Why a feature waits although all nodes may have it.
+    pub(crate) const HELD: &str = "the upgrade is held; 'upgrade finish' ends that";
+
     /// The level from which a group has it.
     pub(crate) fn level(self) -> u32 {
         match self {

@@ -106,9 +106,10 @@ async fn a_survivor_learns_what_it_has_missed() {
     // No worker keeps a map in its memory.
     cluster.crash_all().await;
     recover(&cluster, "master-1", 0).await.expect("recovers");
-    restart(&cluster, &["master-1", "worker-1", "worker-2", "worker-3", "worker-4", "worker-5"])
-        .await;
+    restart(&cluster, &["master-1", "worker-2", "worker-3", "worker-4", "worker-5"]).await;
     let client = led_by(&cluster, "master-1").await;
+    assert_eq!(client.workers().await.expect("answers").len(), 4, "the empty one is forgotten");
+    restart(&cluster, &["worker-1"]).await;
 
     check_filled(&client, "notes").await;
     check_filled(&client, &format!("recovered-{later}")).await;

@@ -45,7 +45,14 @@ async fn apply(directory: &Directory, client: &Client) -> Result<(), Error> {
 }
 
 async fn set(reset: PasswordReset, master: &str, client: &Client) -> Result<(), Error> {
-    let PasswordReset { user, password } = reset;
+    let PasswordReset { user, password, replaces } = reset;
+    if client.access().await?.users.get(&user).is_some_and(|known| known.since > replaces) {
+        return Err(Error::NotReady {
+            what: format!("resetting the password of '{user}'"),
+            reason: "it was set again while this master was down".into(),
+        });
+    }
+
     let action = format!("ResetPassword of user '{user}' from the disk of master '{master}'");
     let record = Record { mode: AuditMode::Admin, action, ..Record::default() };
     audit::write(AuditMode::Admin, &record, None, "BEGUN");

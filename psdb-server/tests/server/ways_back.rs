@@ -144,7 +144,7 @@ async fn a_password_is_reset_once_through_a_disk() {
     let unknown = manual.run(&reset.replace("admin", "root"));
     assert!(String::from_utf8_lossy(&unknown.stderr).contains("'cluster': ada, admin"));
 
-    // While a node is down, a wrong password is tried only once, and locks nobody out.
+    // While a node is down, a wrong password is tried only once, and locks no user out.
     let nodes = format!("{},{}", cluster.clients["m1"], cluster.clients["m2"]);
     let with_two = login.replace(&cluster.clients["m1"], &nodes);
     assert_eq!(manual.run(&with_two).status.code(), Some(6));
@@ -167,6 +167,23 @@ async fn a_password_is_reset_once_through_a_disk() {
     manual.done(&login.replace(&cluster.clients["m1"], &cluster.clients["m3"]));
     assert!(!manual.run(&login.replace("new-password", "old-password")).status.success());
     assert!(!cluster.directory().join("m1/password-reset").exists());
+
+    // A reset does not undo a password that is set while it waits.
+    for master in ["m3", "m1"] {
+        cluster.node(master).stop("-TERM").await;
+        let password = if master == "m3" { "old-password" } else { "new-password" };
+        manual.done(&reset.replace("m1", master).replace("new-password", password));
+    }
+    for (master, line) in [("m1", "OK"), ("m3", "it was set again")] {
+        let before = cluster.nodes[master].errors().matches(line).count();
+        cluster.node(master).start().await;
+        eventually(line, READY_TIMEOUT, || async {
+            let log = cluster.nodes[master].errors();
+            if log.matches(line).count() > before { Ok(()) } else { Err(log) }
+        })
+        .await;
+    }
+    manual.done(&login);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -219,6 +236,16 @@ async fn a_held_upgrade_goes_back_until_it_is_finished() {
     create_user(&client, "eve", "read").await;
     let waits = more.set_rule("any", "lambda d: True").await.expect_err("it is a new feature");
     assert!(matches!(waits, psdb::Error::NotReady { .. }), "{waits}");
+
+    // Fencing tokens could not continue above those of another cluster.
+    let other = psdb::Cluster::memory().await.expect("starts");
+    other.client().create_database("films").await.expect("creates");
+    let backup = manual.directory.join("backup");
+    other.client().backup_to(&backup).await.expect("saves");
+    eventually("m2 leads", READY_TIMEOUT, || client.move_leader(None, "m2")).await;
+    let waits = client.restore_from(&backup).await.expect_err("it waits for the upgrade");
+    assert!(waits.to_string().contains("upgrade finish"), "{waits}");
+
     for name in ["w1", "m3"] {
         replace(name, &released.server).await;
         assert!(!manual.run(&finish).status.success());

@@ -11,7 +11,7 @@ use super::unfinished_restore::denied_as;
 use crate::backup::SavedBackup;
 use crate::client::Client;
 use crate::protocol::{MasterRequest, MasterResponse, TokenMark, clock_floor};
-use crate::types::{Error, Result};
+use crate::types::{Error, Feature, Result};
 
 /// Reads the mark for a backup; `None` if the cluster still counts from 1.
 pub(super) async fn read(client: &Client) -> Result<Option<TokenMark>> {
@@ -46,6 +46,10 @@ pub(super) async fn continue_above(
     let database = single.filter(|_| !is_ahead).map(str::to_owned);
     match client.ask(&MasterRequest::SkipTokens { floor, database }).await {
         Ok(_) => Ok(true),
+        Err(Error::NotReady { reason, .. }) if reason == Feature::HELD => {
+            let what = "a restore that must continue the fencing tokens of another cluster".into();
+            Err(Error::NotReady { what, reason })
+        }
         Err(Error::NotReady { .. }) => Ok(false),
         Err(error) if is_ahead => {
             let action = "restore a backup whose fencing tokens are ahead of the masters' clock: \

@@ -154,8 +154,13 @@ impl Place {
         match (client.create_own_database(OwnDatabase::Restore, 1).await, single) {
             (Ok(()), _) => return Ok(Place::Own),
             (Err(error), Some(name)) if is_denied(&error) => {
-                client.create_own_database(OwnDatabase::RestoreOf(name), 1).await?;
-                return Ok(Place::Of(name.to_owned()));
+                return match client.create_own_database(OwnDatabase::RestoreOf(name), 1).await {
+                    Err(Error::NotReady { reason, .. }) => {
+                        let what = format!("a restore with only the right 'admin:{name}'");
+                        Err(Error::NotReady { what, reason })
+                    }
+                    created => created.map(|()| Place::Of(name.to_owned())),
+                };
             }
             (Err(Error::NotReady { .. } | Error::InvalidName { .. }), _) => {}
             (Err(error), _) => return Err(error),

@@ -35,7 +35,7 @@ use crate::metadata::{Command, Metadata, Resumption};
 use crate::protocol::{
     DatabaseState, HeartbeatReply, MasterRequest, MasterResponse, Recovery, WorkerSurvey,
 };
-use crate::sorted::SortedMap;
+use crate::sorted::{SortedMap, SortedSet};
 use crate::types::{Address, Error, Generation, NodeId, Outcome};
 
 /// The pause before a leader asks silent workers again.
@@ -48,6 +48,8 @@ const RESUME_TIMEOUT: Duration = Duration::from_secs(5);
 pub(super) struct News {
     /// The workers that have sent a heartbeat. The metadata may not know them.
     workers: SortedMap<NodeId, Address>,
+    /// The workers that have not understood the last question.
+    older: SortedSet<Address>,
     waits_for: String,
 }
 
@@ -106,7 +108,14 @@ impl Core {
 
     /// Does one round of a recovery.
     pub(super) async fn recover(&self, surveys: &mut Surveys) {
-        let Err(waits_for) = self.try_recovery(surveys).await else { return };
+        let Err(mut waits_for) = self.try_recovery(surveys).await else { return };
+        // Such a worker cannot report the shards that it leads.
+        let older = std::mem::take(&mut self.recovery.lock().older);
+        if let Some(at) = older.iter().next() {
+            waits_for = format!(
+                "{waits_for}; the worker at {at} is of an older release: upgrade it, or stop it"
+            );
+        }
         let before = std::mem::replace(&mut self.recovery.lock().waits_for, waits_for.clone());
         if before != waits_for {
             tracing::warn!(master = %self.options.name, "the recovery waits: {waits_for}");
@@ -249,6 +258,9 @@ impl Core {
         adopt: Option<Recovery>,
     ) -> Option<(NodeId, WorkerSurvey)> {
         let answer = self.ask_node(at, &MasterRequest::Survey { adopt }).await;
+        if self.is_recovering() && matches!(answer, Some(Err(Error::Internal { .. }))) {
+            self.recovery.lock().older.insert(at.clone());
+        }
         let Some(Ok(MasterResponse::Survey(answer))) = answer else { return None };
         Some((NodeId::from_name(&answer.heartbeat.name), *answer))
     }
