@@ -26,9 +26,9 @@ impl Core {
         }
         let (level, what) = (feature.level(), feature.what());
         self.refuse_older_workers(level, what)?;
+        let held = || Error::NotReady { what: what.into(), reason: Feature::HELD.into() }.into();
         if self.permitted.is_held() {
-            let reason = Feature::HELD.into();
-            return Err(Error::NotReady { what: what.into(), reason }.into());
+            return Err(held());
         }
         // Before the first worker has joined, no report permits a level. That worker may be of an
         // earlier release, so the group goes only as far as this request needs.
@@ -39,6 +39,8 @@ impl Core {
         let obstacle = match self.group.reach_level(level, timeout).await {
             Ok(()) => return Ok(()),
             Err(Obstacle::Unconfirmed) => self.worker_obstacle(level),
+            // In its group, a master that holds answers as an older one.
+            Err(Obstacle::Older(_)) if self.end_holds(true).await.is_none() => return Err(held()),
             Err(obstacle) => Some(obstacle),
         };
         Err(obstacle.unwrap_or(Obstacle::Unconfirmed).refusal(what))

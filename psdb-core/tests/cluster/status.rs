@@ -2,6 +2,7 @@
 //! master, a worker or a single replica.
 
 use std::path::PathBuf;
+use std::time::Duration;
 
 use psdb_core::client::{ClusterStatus, Problem};
 use psdb_core::env::{Disk, Env, OpenMode, SimDisk, random};

@@ -242,9 +242,11 @@ async fn a_held_upgrade_goes_back_until_it_is_finished() {
     other.client().create_database("films").await.expect("creates");
     let backup = manual.directory.join("backup");
     other.client().backup_to(&backup).await.expect("saves");
-    eventually("m2 leads", READY_TIMEOUT, || client.move_leader(None, "m2")).await;
-    let waits = client.restore_from(&backup).await.expect_err("it waits for the upgrade");
-    assert!(waits.to_string().contains("upgrade finish"), "{waits}");
+    for leader in ["m2", "m1"] {
+        eventually("the lead moves", READY_TIMEOUT, || client.move_leader(None, leader)).await;
+        let waits = client.restore_from(&backup).await.expect_err("it waits for the upgrade");
+        assert!(waits.to_string().contains("upgrade finish"), "{waits}");
+    }
 
     for name in ["w1", "m3"] {
         replace(name, &released.server).await;
