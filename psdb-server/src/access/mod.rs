@@ -55,7 +55,7 @@ pub(crate) use layer::AccessLayer;
 pub(crate) use messages::{Checked, WaitingClaim};
 pub(crate) use password_reset::apply_password_reset;
 pub(crate) use rules::Origin;
-pub(crate) use targets::describe;
+pub(crate) use targets::{describe, describe_change, describe_new_user};
 
 use logins::Logins;
 use messages::Queries;

@@ -77,9 +77,9 @@ pub(super) fn describe_message(request: &MasterRequest) -> String {
 pub(crate) fn describe_change(change: &AccessChange) -> String {
     let user = format!("user '{}'", shortened(change.operation().1));
     match change {
-        AccessChange::CreateUser { rights, .. } => {
+        AccessChange::CreateUser { name, rights, .. } => {
             let rights: Vec<_> = rights.iter().map(ToString::to_string).collect();
-            format!("{user}, rights [{}]", rights.join(", "))
+            describe_new_user(name, &rights)
         }
         AccessChange::SetPassword { .. } | AccessChange::DeleteUser { .. } => user,
         AccessChange::Grant { right, .. } | AccessChange::Revoke { right, .. } => {
@@ -95,6 +95,11 @@ pub(crate) fn describe_change(change: &AccessChange) -> String {
             format!("{} tokens, users [{}]", saved.tokens.len(), names.join(", "))
         }
     }
+}
+
+/// Describes a user that is created. Neither its name nor its rights are checked yet.
+pub(crate) fn describe_new_user(name: &str, rights: &[String]) -> String {
+    format!("user '{}', rights [{}]", shortened(name), rights.join(", "))
 }
 
 /// Says how the indexes and constraints of a database change. A new constraint takes two steps.

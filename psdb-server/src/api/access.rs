@@ -11,6 +11,7 @@ use tonic::{Request, Response, Status};
 
 use super::fields::{failed_access, failed_in};
 use super::{Answer, Api, failed};
+use crate::access::{describe_change, describe_new_user};
 use crate::tls::Caller;
 
 impl Api {
@@ -34,7 +35,7 @@ impl Api {
         change: AccessChange,
     ) -> Result<(), Status> {
         let permit = self.permit(request);
-        permit.describe_as(change.operation().0.effect(), format!("{change:?}")).await;
+        permit.describe_as(change.operation().0.effect(), describe_change(&change)).await;
         let client = self.admit(request).await?;
         self.access.check_change(&permit.bearer, &change).await.map_err(failed)?;
         client.change_access(change.clone()).await.map_err(|error| failed_access(&error, &change))
@@ -58,7 +59,7 @@ impl AccessService for Api {
     ) -> Answer<v1::CreateUserResponse> {
         let v1::CreateUserRequest { name, password, rights, .. } = request.get_ref();
         // Only the first description counts, and that of the next check does not name the user.
-        let action = format!("{name:?} with the rights {rights:?}");
+        let action = describe_new_user(name, rights);
         self.permit(&request).describe_as(Operation::CreateUser.effect(), action).await;
         // The hash costs time, so it is made only for those who may use it.
         self.admit(&request).await?;

@@ -71,7 +71,8 @@ pub(crate) async fn run(settings: &Settings) -> Result<(), Failure> {
         access,
         &settings.node_id,
         stopping.clone(),
-    );
+    )
+    .with_tls(tls.clone());
     let counts = Arc::default();
     let services = Services { api, target, counts, stopping: stopping.clone(), tls };
     let mut serving = serve::start(&services, clients, None);

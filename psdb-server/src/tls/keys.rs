@@ -369,6 +369,18 @@ mod tests {
     }
 
     #[tokio::test]
+    async fn an_expired_certificate_that_no_client_needs_is_accepted() {
+        let files = Files::new();
+        files.issue("old", BOTH, [2001, 2001]);
+        let read =
+            |file| std::fs::read_to_string(files.directory.path().join(file)).expect("reads");
+        let old = read("old");
+        let expired = &old[old.rfind("-----BEGIN").expect("it has a chain")..];
+        std::fs::write(files.directory.path().join("own"), read("own") + expired).expect("writes");
+        assert!(files.start().await.is_ok());
+    }
+
+    #[tokio::test]
     async fn what_clients_would_refuse_is_refused_and_the_other_certificate_is_renewed() {
         for (wrong, other) in [("own", "public"), ("public", "own")] {
             for (purposes, years, said) in [

@@ -89,7 +89,7 @@ pub(super) struct ClientAuthority(pub(super) Option<Arc<dyn ClientCertVerifier>>
 struct Chain<'f> {
     file: &'f Path,
     certified: CertifiedKey,
-    /// The first moment from now on at which all its certificates are valid.
+    /// The first moment from now on at which the certificate and its issuer are valid.
     begin: UnixTime,
     /// When the certificate or its issuer expires. A client may not need the rest of the chain.
     end: UnixTime,
@@ -195,7 +195,7 @@ impl<'f> Chain<'f> {
     fn read(file: &'f Path, key: &Path) -> Result<Chain<'f>, String> {
         let shown = file.display();
         let certified = read_own_certificate(file, key)?;
-        let dates: Option<Vec<_>> = certified.cert.iter().map(Validity::of).collect();
+        let dates: Option<Vec<_>> = certified.cert.iter().take(2).map(Validity::of).collect();
         let dates = dates.ok_or_else(|| format!("a certificate in {shown} has no valid dates"))?;
         let now = UnixTime::now();
         match dates.iter().position(|dates| dates.not_after < now) {
@@ -211,7 +211,7 @@ impl<'f> Chain<'f> {
         }
 
         let begin = dates.iter().map(|dates| dates.not_before).fold(now, UnixTime::max);
-        let end = dates.iter().take(2).map(|dates| dates.not_after).min().unwrap_or(now);
+        let end = dates.iter().map(|dates| dates.not_after).min().unwrap_or(now);
         let chain = Chain { file, certified, begin, end };
         chain.check_purpose()?;
         Ok(chain)
