@@ -216,7 +216,16 @@ async fn with_database(settings: &Settings, mut output: Output, work: Work<'_>) 
     });
     let connection = match opened.await {
         Ok(connection) => connection,
-        Err(failure) => return report(&mut output, work.command_name(), &failure),
+        Err(mut failure) => {
+            if let Failure::Database { error: psdb::Error::Unavailable { .. }, hint, .. } =
+                &mut failure
+                && work.command_name() == "status"
+                && settings.location.directory().is_none()
+            {
+                *hint = Some(psdb::protocol::ProblemKind::NoMasterLeads.advice());
+            }
+            return report(&mut output, work.command_name(), &failure);
+        }
     };
     if let Some(notice) = memory_notice(settings) {
         output.note(notice);

@@ -98,6 +98,8 @@ async fn a_cluster_continues_from_one_master() {
     }
 
     let mut manual = Manual::section("recovery.md", "Most masters are lost", &cluster);
+    let status = manual.run("psdb --timeout 1s status");
+    assert!(String::from_utf8_lossy(&status.stderr).contains("docs/recovery.md"), "{status:?}");
     let recover = manual.next();
     let asked = manual.run(&recover.replace(" --yes", ""));
     assert_eq!(asked.status.code(), Some(2));
