@@ -96,22 +96,20 @@ spec:
           imagePullPolicy: IfNotPresent
           args: [master]
           env:
-            - name: PSDB_NODE_ID
+            - name: POD
               valueFrom: { fieldRef: { fieldPath: metadata.name } }
             - name: NAMESPACE
               valueFrom: { fieldRef: { fieldPath: metadata.namespace } }
-            - { name: PSDB_CERT, value: "/etc/psdb/$(PSDB_NODE_ID).pem" }
-            - { name: PSDB_KEY, value: "/etc/psdb/$(PSDB_NODE_ID)-key.pem" }
+            # This file has the master's name, its certificate and its peers.
+            - { name: PSDB_CONFIG, value: "/etc/psdb/$(POD).toml" }
             - { name: PSDB_CA, value: /etc/psdb/ca.pem }
             - { name: PSDB_USERS, value: required }
             - { name: PSDB_LISTEN, value: "0.0.0.0:50050" }
             - { name: PSDB_PEER_LISTEN, value: "0.0.0.0:50060" }
             - { name: PSDB_METRICS_LISTEN, value: "0.0.0.0:9100" }
-            - { name: PSDB_ADVERTISE, value: "$(PSDB_NODE_ID).psdb-master.$(NAMESPACE).svc:50050" }
-            - { name: PSDB_PEER_ADVERTISE, value: "$(PSDB_NODE_ID).psdb-master.$(NAMESPACE).svc:50060" }
+            - { name: PSDB_ADVERTISE, value: "$(POD).psdb-master.$(NAMESPACE).svc:50050" }
+            - { name: PSDB_PEER_ADVERTISE, value: "$(POD).psdb-master.$(NAMESPACE).svc:50060" }
             - { name: PSDB_FIRST_USER, value: /etc/psdb/first-user }
-            - name: PSDB_PEERS
-              value: "psdb-master-0=psdb-master-0.psdb-master.$(NAMESPACE).svc:50060,psdb-master-1=psdb-master-1.psdb-master.$(NAMESPACE).svc:50060,psdb-master-2=psdb-master-2.psdb-master.$(NAMESPACE).svc:50060"
           ports:
             - { name: grpc, containerPort: 50050 }
             - { name: peers, containerPort: 50060 }

@@ -168,7 +168,24 @@ fn write_secrets(
         );
     }
     write_secret(&directory.join("masters/first-user"), first_user)?;
+    write_master_pods(directory, namespace)?;
     Ok((vec![format!("psdb.{namespace}.svc:50050")], next_steps))
+}
+
+/// Writes the settings of each master's pod. A master that has lost its volume needs a new name,
+/// and its pod cannot get one.
+fn write_master_pods(directory: &Path, namespace: &str) -> Result<(), Failure> {
+    let [(secret, set, pods), _] = SECRETS;
+    let names = || (0..pods).map(|number| format!("{set}-{number}"));
+    let peers = quoted(names().map(|name| format!("{name}={name}.{set}.{namespace}.svc:50060")));
+    names().try_for_each(|name| {
+        let [cert, key] = certs::files_of(&name);
+        let settings = format!(
+            "{RELATIVE}node-id = \"{name}\"\ncert = \"{cert}\"\nkey = \"{key}\"\n\
+             peers = [{peers}]\njoin = false\n"
+        );
+        write(&directory.join(secret).join(format!("{name}.toml")), &settings)
+    })
 }
 
 fn make_certificates(
