@@ -40,7 +40,7 @@ pub(crate) fn start(setting: &Setting) -> Task<(u64, Repairs)> {
 /// Waits until every page file of every running node can be read from its disk.
 pub(crate) async fn judge(setting: &Setting, flips: Task<(u64, Repairs)>, scrub_pause: Duration) {
     let (flips, mut repairs) = flips.await.expect("does not panic");
-    // A page that has flipped may get into a checkpoint only with the next scrub.
+    // A page that has flipped may get into a checkpoint only after the next scrub.
     setting.world.sleep(scrub_pause + Duration::from_secs(5)).await;
     eventually(setting, "all page files are whole", async || {
         for (node, figures) in setting.cluster.repairs().await {

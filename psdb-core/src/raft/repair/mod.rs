@@ -184,6 +184,8 @@ impl Doctor {
                 self.restore_deleted_file().await;
                 if self.scrub().await {
                     self.compare().await;
+                    // Not before the scrub: it could replace a page that shows a failing disk.
+                    self.include_new_pages().await;
                 }
             };
             tokio::select! {
@@ -226,13 +228,6 @@ impl Doctor {
 
     /// Reads the whole page file, slowly. Returns whether it is whole.
     async fn scrub(&self) -> bool {
-        // Pages that were written ahead belong to no checkpoint yet.
-        let is_outdated =
-            self.applier.entries_since_checkpoint() > 0 && !self.applier.is_disk_full();
-        if is_outdated && !self.checkpoint(1).await {
-            return false;
-        }
-
         let mut next = Some(ScrubPosition::default());
         while let Some(from) = next {
             let _turn = self.repairs.scrub_turn().lock().await;
@@ -255,6 +250,13 @@ impl Doctor {
             self.repairs.repaired(self.applier.place());
         }
         true
+    }
+
+    /// Lets the next scrub see the pages that were written ahead, and belong to no checkpoint yet.
+    /// Returns whether it will.
+    async fn include_new_pages(&self) -> bool {
+        self.applier.entries_since_checkpoint() == 0
+            || (!self.applier.is_disk_full() && self.checkpoint(1).await)
     }
 
     /// Takes checkpoints. Returns whether that has worked.
@@ -295,7 +297,10 @@ impl Doctor {
     async fn until_damage_is_gone(&self) {
         loop {
             self.env.sleep(self.repairs.scrub_pause()).await;
-            if self.applier.integrity().grade() == Grade::Damaged && self.scrub().await {
+            if self.applier.integrity().grade() == Grade::Damaged
+                && self.include_new_pages().await
+                && self.scrub().await
+            {
                 return;
             }
         }
