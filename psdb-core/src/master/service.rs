@@ -35,6 +35,7 @@ impl Core {
         request: std::result::Result<MasterRequest, frame::FrameError>,
         timeout: Duration,
     ) -> Bytes {
+        let is_heartbeat = matches!(request, Ok(MasterRequest::Heartbeat(_)));
         let answer = match request {
             Ok(request) => self.answer(request, timeout).await,
             Err(error) => Err(Error::InvalidRequest { reason: error.to_string() }.into()),
@@ -44,6 +45,13 @@ impl Core {
             Err(ProposeError::NotLeader(leader)) => Reply::NotLeader(leader),
             Err(ProposeError::PutOff(_)) => {
                 Reply::Failed(Error::unexpected_response("the metadata"))
+            }
+            Err(ProposeError::Failed(error))
+                if (is_heartbeat && is_own_failure(&error))
+                    || self.group.can_get_around(&error) =>
+            {
+                let (what, reason) = ("the masters".into(), error.to_string());
+                Reply::Failed(Error::Unavailable { what, reason, outcome: Outcome::Unknown })
             }
             Err(ProposeError::Failed(error)) => Reply::Failed(error),
         })
@@ -359,6 +367,19 @@ fn page_key(metadata: &Metadata) -> Result<PageKey> {
         reason: "the cluster is being founded".into(),
         outcome: Outcome::NotApplied,
     })
+}
+
+/// Whether an error is about this master, and not about the request. A worker would take it for a
+/// refusal of its heartbeat, and end.
+fn is_own_failure(error: &Error) -> bool {
+    matches!(
+        error,
+        Error::Corrupt { .. }
+            | Error::Storage { .. }
+            | Error::DiskFull { .. }
+            | Error::NewerFormat { .. }
+            | Error::Internal { .. }
+    )
 }
 
 /// The answer to a heartbeat while the cluster cannot be founded. The worker tries again: the

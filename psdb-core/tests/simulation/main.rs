@@ -230,7 +230,10 @@ pub(crate) async fn mixed_workload(world: World) {
     }
 
     // Clients that wait for an answer get one after the faults.
-    world.settle(RECOVERY).await.expect("works again after the faults");
+    if let Err(error) = world.settle(RECOVERY).await {
+        let problems = cluster.client().status().await.map(|status| status.problems);
+        panic!("it does not work again after the faults: {error}: {problems:?}");
+    }
     for task in queries.into_iter().chain(lookups).chain(members).chain([terms]) {
         task.await.expect("no client panics");
     }
@@ -289,10 +292,10 @@ fn promises_hold_under_random_faults() {
 
 /// In 641 a log fails while nothing waits for it. In 837 all other replicas of a shard are replaced
 /// while one is down. In 520 a page flips before its first checkpoint. In 951 the checkpoint of a
-/// scrub fails in an idle group.
+/// scrub fails in an idle group. In 54 a damaged master answers the heartbeats of all workers.
 #[test]
 fn seeds_that_found_faults_pass() {
-    simulate([225, 520, 641, 837, 951], mixed_workload);
+    simulate([54, 225, 520, 641, 837, 951], mixed_workload);
 }
 
 /// Two runs of a seed are equal in every message, and different seeds have different runs.

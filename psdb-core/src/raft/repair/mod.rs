@@ -42,7 +42,7 @@ use crate::env::{Env, Task};
 use crate::protocol::Symptom;
 use crate::storage::store::ScrubPosition;
 use crate::storage::{PAGE_BYTES, StorageError, Wal};
-use crate::types::{Address, Error, NodeId};
+use crate::types::{Address, Error, NodeId, Outcome};
 use fetch::{Fetch, Fetcher, Source, text};
 use health::{Health, Peer, Verdict, examine, judge};
 use register::Repairs;
@@ -135,7 +135,11 @@ impl<S: StateMachine> Group<S> {
             Some(damage) if self.0.repair.doctor.defers(&damage) => {
                 Err(ProposeError::NotLeader(None))
             }
-            Some(Damage { grade: Grade::Halted, error, .. }) => Err(error.into()),
+            // A whole replica may be back before the caller gives up.
+            Some(Damage { grade: Grade::Halted, error, .. }) => {
+                let (what, reason) = (group_name(self.id()), error.to_string());
+                Err(Error::Unavailable { what, reason, outcome: Outcome::NotApplied }.into())
+            }
             _ => Ok(()),
         }
     }
