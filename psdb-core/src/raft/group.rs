@@ -30,6 +30,7 @@ use super::config::RaftConfig;
 use super::election::{Elections, until_elected};
 use super::engine::append_size::Collector;
 use super::engine::message::{RaftMessage, RaftReply, RaftRequest, UNREADABLE};
+use super::engine::network::Links;
 use super::engine::{Answer, LogId, Member, Raft, Request};
 use super::heartbeats::Heartbeats;
 use super::intake::Intake;
@@ -40,7 +41,7 @@ use super::proposer::{ProposeError, Proposer, Written, group_name, known_leader,
 use super::raising::Raising;
 use super::read_barrier::ReadBarrier;
 use super::repair::Repair;
-use super::room::{Room, RoomTask};
+use super::room::RoomTask;
 use super::snapshot::transfer::Receiver;
 use super::state::applier::Applier;
 use super::state::level::GroupCommand;
@@ -128,7 +129,7 @@ pub(super) struct Parts {
     pub(super) elections: Arc<Elections>,
     pub(super) wal: Wal,
     pub(super) intake: Intake,
-    pub(super) room: Arc<Room>,
+    pub(super) links: Links,
     pub(super) room_task: RoomTask,
     /// Whether it is being shut down.
     pub(super) is_stopping: AtomicBool,
@@ -213,12 +214,17 @@ impl<S: StateMachine> Group<S> {
             return Err(ProposeError::NotLeader(known_leader(&self.0.raft)));
         }
         self.check_fit()?;
-        if S::grows(command)
-            && let Err(full) =
-                self.check_room().and_then(|()| self.0.check_fits(S::size_bytes(command)))
-        {
-            return self.answered_in_scope(request, full, timeout).await;
-        }
+        let room = match S::grows(command).then(|| self.check_room()) {
+            None => Ok(None),
+            Some(Ok(())) => self.find_room(S::size_bytes(command)).await,
+            Some(Err(full)) => Err(full.into()),
+        };
+        let _room = match room {
+            Err(ProposeError::Failed(full)) => {
+                return self.answered_in_scope(request, full, timeout).await;
+            }
+            room => room?,
+        };
 
         let mut has_scopes = self.supports(Feature::Scopes);
         loop {
@@ -276,7 +282,8 @@ impl<S: StateMachine> Group<S> {
         let written = match commands {
             Commands::Ready(commands) => {
                 let growing = commands.iter().filter(|(_, command)| S::grows(command));
-                self.0.check_fits(growing.map(|(_, command)| S::size_bytes(command)).sum())?;
+                let size_bytes = growing.map(|(_, command)| S::size_bytes(command)).sum();
+                let _room = self.find_room(size_bytes).await?;
                 let requests = commands.into_iter().map(encode).collect();
                 self.0.proposer.propose_together(requests, timeout).await?
             }
@@ -620,6 +627,7 @@ impl Parts {
                 self.use_reserve(last);
                 RaftReply::Noted
             }
+            RaftRequest::Fits { bytes } => RaftReply::Fits(self.wal.fits(bytes)),
             RaftRequest::Election(request) => {
                 RaftReply::Election(Box::pin(self.elections.answer(request)).await)
             }

@@ -23,6 +23,7 @@ use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse};
 use super::engine::message::{Chunk, ChunkReply, RaftReply};
 use super::engine::{Engine, EntrySize};
 use super::group::Parts;
+use super::large_write::{LARGE_BYTES, room_for};
 use crate::env::Instant;
 use crate::env::lock::{Mutex, rank};
 use crate::storage::Claim;
@@ -160,8 +161,8 @@ impl Parts {
             return request.entries.len();
         }
         let is_full = self.log.is_disk_full();
-        let all_bytes = request.entries.iter().map(EntrySize::size_bytes).sum();
-        if !is_full && self.check_fits(all_bytes).is_ok() {
+        let all_bytes: usize = request.entries.iter().map(EntrySize::size_bytes).sum();
+        if !is_full && (all_bytes < LARGE_BYTES || self.wal.fits(room_for(all_bytes))) {
             return request.entries.len();
         }
 
@@ -179,8 +180,7 @@ impl Parts {
                 EntryPayload::Normal(batch) => &batch.requests[..],
                 _ => &[],
             };
-            // Once in the log, and once in the page file.
-            bytes += requests.iter().map(|it| 2 * it.command.len() as u64).sum::<u64>();
+            bytes += requests.iter().map(|it| room_for(it.command.len())).sum::<u64>();
             if !requests.iter().any(|it| (self.intake.grows)(&it.command)) {
                 return needed.is_some() || self.wal.fits(bytes);
             }

@@ -214,6 +214,12 @@ impl Parts {
     }
 }
 
+/// Returns whether the voters that count are a majority, in both halves of a joint configuration.
+pub(super) fn is_majority(members: &Membership, counts: impl Fn(&NodeId) -> bool) -> bool {
+    let mut configs = members.membership().get_joint_config().iter();
+    configs.all(|voters| 2 * voters.iter().filter(|voter| counts(voter)).count() > voters.len())
+}
+
 #[cfg(test)]
 mod tests {
     //! Proves that every step is the safe one.

@@ -31,6 +31,7 @@ mod engine;
 mod group;
 mod heartbeats;
 mod intake;
+mod large_write;
 mod log;
 mod membership;
 mod offline;

@@ -12,7 +12,7 @@
 //! Invariant: a follower without room holds no entries in the leader's log (`log::retention`),
 //! because the engine sees its refusals as failed messages.
 //!
-//! **See also:** `intake`, the follower's side.
+//! **See also:** `intake`, the follower's side; `large_write` for writes beyond the reserve.
 
 use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
@@ -23,11 +23,12 @@ use super::engine::Membership;
 use super::engine::message::{RaftReply, RaftRequest};
 use super::engine::network::Links;
 use super::group::{Group, Parts};
+use super::membership::is_majority;
 use super::proposer::group_name;
 use super::role_watch::{RoleStatus, RoleWatch};
 use super::state::state_machine::StateMachine;
 use crate::env::lock::{Mutex, rank};
-use crate::env::{Instant, Space, Task};
+use crate::env::{Instant, Task};
 use crate::sorted::SortedMap;
 use crate::types::{Error, Feature, NodeId, Outcome, Result};
 
@@ -37,8 +38,6 @@ const CHECK_INTERVAL: Duration = Duration::from_millis(500);
 const REFUSAL_LIFETIME: Duration = Duration::from_millis(1_500);
 /// A member that leaves messages unanswered for this long does not count for a majority.
 const SILENCE: Duration = Duration::from_secs(2);
-/// Smaller commands fit into the reserve of any disk, so the system is not asked for each.
-const LARGE_BYTES: usize = 256 << 10;
 
 /// What a replica knows of the room of the other members.
 #[derive(Default)]
@@ -107,7 +106,7 @@ impl Parts {
     pub(super) fn check_room(&self) -> Result<()> {
         let own = self.wal.check_room();
         let now = self.options.env.instant();
-        if own.is_ok() && !self.room.members.lock().values().any(|it| it.lacks_room(now)) {
+        if own.is_ok() && !self.links.room.members.lock().values().any(|it| it.lacks_room(now)) {
             return Ok(());
         }
 
@@ -118,13 +117,14 @@ impl Parts {
             Ok(()) if goes_on => Ok(()),
             Ok(()) => {
                 // What was heard may be from a node that has left the group.
-                let full = members.nodes().find(|(node, _)| self.room.of(**node).lacks_room(now));
+                let full =
+                    members.nodes().find(|(node, _)| self.links.room.of(**node).lacks_room(now));
                 let Some((_, member)) = full else { return Ok(()) };
                 let path = format!("node {}", member.address());
                 Err(Error::DiskFull { path, free_bytes: 0, reserve_bytes: 0 })
             }
             Err(full) if goes_on => {
-                self.room.is_full.notify_one();
+                self.links.room.is_full.notify_one();
                 Err(Error::Unavailable {
                     what: group_name(self.options.group),
                     reason: format!("it gets another leader, because {full}"),
@@ -135,39 +135,17 @@ impl Parts {
         }
     }
 
-    /// Fails if commands of this size would fill the disk beyond its reserve, down to the floor.
-    pub(super) fn check_fits(&self, size_bytes: usize) -> Result<()> {
-        // Once in the log, and once in the page file.
-        let bytes = 2 * size_bytes as u64;
-        if size_bytes < LARGE_BYTES || self.wal.fits(bytes) {
-            return Ok(());
-        }
-        let Some(space) = self.space() else { return Ok(()) };
-        Err(Error::DiskFull {
-            path: self.applier.place().dir.display().to_string(),
-            free_bytes: space.free_bytes,
-            reserve_bytes: bytes + space.reserve_bytes(),
-        })
-    }
-
-    /// Asks the system for the size of the disk.
-    pub(super) fn space(&self) -> Option<Space> {
-        self.options.env.disk().space(&self.applier.place().dir).ok()
-    }
-
     /// Whether the voters that have room and answer can commit an entry.
     fn majority_has_room(&self, members: &Membership, has_room_here: bool) -> bool {
-        let has_room = |node: &&NodeId| {
-            if **node == self.options.node { has_room_here } else { self.is_able(**node) }
-        };
-        let mut voters = members.membership().get_joint_config().iter();
-        voters.all(|voters| voters.iter().filter(has_room).count() > voters.len() / 2)
+        is_majority(members, |node| {
+            if *node == self.options.node { has_room_here } else { self.is_able(*node) }
+        })
     }
 
     /// Whether another member has room and answers.
     fn is_able(&self, node: NodeId) -> bool {
         let now = self.options.env.instant();
-        let heard = self.room.of(node);
+        let heard = self.links.room.of(node);
         !heard.lacks_room(now) && !heard.is_silent(now)
     }
 }
@@ -180,18 +158,19 @@ impl<S: StateMachine> Group<S> {
 
     /// Returns whether another member has reported that it has no room.
     pub(crate) fn lacks_room(&self, node: NodeId) -> bool {
-        self.0.room.of(node).lacks_room(self.env().instant())
+        self.0.links.room.of(node).lacks_room(self.env().instant())
     }
 
     /// Starts the task that acts while this replica leads other voters.
-    pub(super) fn watch_room(&self, links: Links) {
+    pub(super) fn watch_room(&self) {
+        let links = self.0.links.clone();
         let task = watch::<S>(Arc::downgrade(&self.0), RoleWatch::new(self.raft()), links);
         self.0.room_task.get_or_init(|| self.env().spawn(task));
     }
 
     async fn act_on_room(&self, members: &Membership, links: &Links) {
         let is_member = |node: &NodeId| members.membership().get_node(node).is_some();
-        self.0.room.members.lock().retain(|node, _| is_member(node));
+        self.0.links.room.members.lock().retain(|node, _| is_member(node));
         let is_full = self.is_disk_full();
         let has_majority = self.0.majority_has_room(members, !is_full);
         if has_majority && !is_full {

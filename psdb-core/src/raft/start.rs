@@ -56,9 +56,9 @@ impl<S: StateMachine> Group<S> {
         home: &LogHome,
         transport: Arc<dyn Transport>,
     ) -> Result<Group<S>> {
-        let (parts, links) = start(MachineKind::of::<S>(), options, home, transport).await?;
+        let parts = start(MachineKind::of::<S>(), options, home, transport).await?;
         let group = Group(parts, PhantomData);
-        group.watch_room(links);
+        group.watch_room();
         Ok(group)
     }
 }
@@ -68,7 +68,7 @@ fn start(
     options: GroupOptions,
     home: &LogHome,
     transport: Arc<dyn Transport>,
-) -> BoxFuture<'_, Result<(Arc<Parts>, Links)>> {
+) -> BoxFuture<'_, Result<Arc<Parts>>> {
     Box::pin(async move {
         options.config.validate()?;
         let group = options.group;
@@ -112,7 +112,7 @@ fn start(
             }
             until_elected(&raft).await;
         }
-        Ok((run(options, home, (raft, log, applier, links.clone()), past, (kind, end)), links))
+        Ok(run(options, home, (raft, log, applier, links), past, (kind, end)))
     })
 }
 
@@ -226,12 +226,12 @@ fn run(
         raising,
         proposer,
         barrier,
-        receiver: Receiver::new(links.place),
+        receiver: Receiver::new(links.place.clone()),
         collector: Collector::default(),
         elections,
         wal: home.wal().clone(),
         intake: Intake::new(kind.stores, home.wal().claim_room()),
-        room: links.room,
+        links,
         room_task: RoomTask::new(),
         is_stopping: AtomicBool::new(false),
         _owned: (heartbeats, [campaigns, checkpoints, purges, compactor, peers]),

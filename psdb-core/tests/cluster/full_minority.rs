@@ -191,22 +191,39 @@ async fn a_master_with_a_full_disk_is_named_and_does_not_lead() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_document_that_is_larger_than_the_free_space_ends_no_node() {
-    let (cluster, notes) = start(18).await;
-    let [leader, follower, _] = &workers(&cluster).await[..] else { panic!("three workers") };
-    let large = json!({"text": "x".repeat(6 << 20)});
+async fn a_write_that_is_larger_than_the_free_space_needs_a_majority_and_blocks_nothing() {
+    let large = json!({"text": "x".repeat(3 << 20)});
+    // Worker 0 leads.
+    for small in [&[0][..], &[1], &[0, 1], &[1, 2]] {
+        for kind in ["insert", "update", "transaction"] {
+            let (cluster, notes) = start(18).await;
+            let workers = workers(&cluster).await;
+            let mut disks = Vec::new();
+            for at in small {
+                disks.push(leave(&cluster, &workers[*at], 5 << 19).await);
+            }
 
-    let disk = leave(&cluster, leader, 3 << 20).await;
-    let inserted = notes.insert_one(&large).await.map(drop);
-    let updated = notes.update_one(&"first".into(), &large).await.map(drop);
-    for refused in [inserted, updated] {
-        assert!(matches!(refused, Err(Error::DiskFull { .. })), "{refused:?}");
+            let written = match kind {
+                "insert" => notes.insert_one(&large).await.map(drop),
+                "update" => notes.update_one(&"first".into(), &large).await.map(drop),
+                _ => {
+                    let client = cluster.client();
+                    let insert =
+                        client.transaction(async |tx| notes.within(&tx).insert_one(&large).await);
+                    insert.await.map(drop)
+                }
+            };
+            match (small.len(), written) {
+                (1, Ok(())) => reports(&cluster, ProblemKind::SnapshotWaits).await,
+                (2, Err(Error::DiskFull { .. })) => {}
+                (_, written) => panic!("{kind} with {small:?}: {written:?}"),
+            }
+            notes.insert_one(&json!({})).await.expect("a small write follows");
+
+            for disk in disks {
+                disk.set_capacity(None);
+            }
+            catches_up(&cluster, &workers[small[0]]).await;
+        }
     }
-    disk.set_capacity(None);
-
-    let disk = leave(&cluster, follower, 3 << 20).await;
-    notes.insert_one(&large).await.expect("the majority goes on");
-    reports(&cluster, ProblemKind::SnapshotWaits).await;
-    disk.set_capacity(None);
-    catches_up(&cluster, follower).await;
 }

@@ -27,6 +27,7 @@ use futures_util::stream::FuturesUnordered;
 use tokio::sync::Notify;
 
 use super::{Consent, ElectionRequest, Elections, Heard, ask};
+use crate::raft::membership::is_majority;
 use crate::raft::role_watch::{RoleStatus, RoleWatch};
 use crate::types::NodeId;
 
@@ -164,7 +165,7 @@ impl Elections {
         let mut deadline = began + self.config.election_min;
         let mut has_majority = false;
         loop {
-            if !has_majority && is_majority(role, |voter| agreeing.contains(voter)) {
+            if !has_majority && is_majority(&role.members, |voter| agreeing.contains(voter)) {
                 has_majority = true;
                 let took = self.env.instant().elapsed_since(began);
                 let least = self.config.heartbeat * LEADER_ANSWER_HEARTBEATS;
@@ -175,7 +176,7 @@ impl Elections {
             }
             // A leader that has not answered yet will hardly agree.
             let may_agree = |voter: &NodeId| !refusing.contains(voter) && Some(*voter) != with_veto;
-            if !refusing.is_empty() && !is_majority(role, may_agree) {
+            if !refusing.is_empty() && !is_majority(&role.members, may_agree) {
                 return false;
             }
 
@@ -197,10 +198,4 @@ impl Elections {
     fn random_between(&self, shortest: Duration, longest: Duration) -> Duration {
         shortest + longest.saturating_sub(shortest).mul_f64(self.env.random_unit())
     }
-}
-
-/// Returns whether the voters that count are a majority, in both halves of a joint configuration.
-fn is_majority(role: &RoleStatus, counts: impl Fn(&NodeId) -> bool) -> bool {
-    let mut configs = role.members.membership().get_joint_config().iter();
-    configs.all(|voters| 2 * voters.iter().filter(|voter| counts(voter)).count() > voters.len())
 }

@@ -115,7 +115,10 @@ impl Elections {
         }
     }
 
-    fn pass_lead(&self, to: Option<NodeId>) -> BoxFuture<'_, Result<(), ProposeError>> {
+    pub(in crate::raft) fn pass_lead(
+        &self,
+        to: Option<NodeId>,
+    ) -> BoxFuture<'_, Result<(), ProposeError>> {
         Box::pin(async move {
             self.check_leads()?;
             if to == Some(self.node) {

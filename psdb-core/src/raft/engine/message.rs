@@ -51,6 +51,8 @@ pub(crate) enum RaftRequest {
         /// The index at which the leader's log ends.
         last: u64,
     },
+    /// Asks whether the disk has room for this many bytes, before a large write.
+    Fits { bytes: u64 },
 }
 
 /// The answer to a [`RaftRequest`].
@@ -71,6 +73,7 @@ pub(crate) enum RaftReply {
     NoRoom,
     /// The request needs no other answer.
     Noted,
+    Fits(bool),
 }
 
 /// A part of a snapshot file.

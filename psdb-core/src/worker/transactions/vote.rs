@@ -40,7 +40,11 @@ impl Core {
         }
         let request = Some(ScopedId::new(request, owner, None));
         let is_alone = part.others.is_empty();
-        let refusal = self.admit((shard, replica), holder, &part).err();
+        let stored_bytes = if part.commits().any(Commit::grows) { part.size_bytes() } else { 0 };
+        let (_room, refusal) = match replica.find_room(stored_bytes).await {
+            Err(ProposeError::Failed(full)) => (None, Some(full)),
+            room => (room?, self.admit((shard, replica), holder, &part).err()),
+        };
 
         let commands = match refusal {
             Some(refusal) if is_planted(PlantedBug::VoteNotLogged) => {
