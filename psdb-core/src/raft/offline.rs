@@ -25,8 +25,9 @@ use super::engine::{Batch, Entry, LogId, Request, Vote};
 use super::log::home;
 use super::log::store::{REPLICA_SLOT, VOTE_SLOT};
 use super::snapshot::file;
+use super::state::label;
 use super::state::machine::MachineKind;
-use super::state::raft_state::{RaftState, check_group};
+use super::state::raft_state::RaftState;
 use super::state::replica::{ReplicaPlace, ReplicaState};
 use super::state::sessions::SessionLimits;
 use super::state::state_machine::{Inspector, RESERVED_TREES, StateError, StateMachine};
@@ -242,7 +243,7 @@ impl Offline {
         let trees = Store::view_file(&**disk, &self.path(group), self.cache.clone())?;
         let mut errors = Vec::new();
         let mut applied = LogIndex(0);
-        match check_group(&trees, &self.place(group)).and_then(|()| RaftState::open(&trees)) {
+        match label::check(&trees, &self.place(group)).and_then(|()| RaftState::open(&trees)) {
             Ok(raft_state) => applied = LogIndex(raft_state.applied.map_or(0, |id| id.index)),
             Err(error) => errors.push(error.to_string()),
         }
@@ -295,7 +296,7 @@ impl Offline {
         }
 
         // The state machine rebuilds the trees that depend on others. Then all entries are checked.
-        let rebuilt = check_group(&trees.snapshot(), &place)
+        let rebuilt = label::check(&trees.snapshot(), &place)
             .and_then(|()| S::rebuild(&mut trees))
             .and_then(|()| inspect_entries::<S>(&trees.snapshot()));
         let raft_state = match rebuilt {

@@ -217,7 +217,7 @@ async fn if_all_replicas_are_damaged_they_serve_what_they_can_and_say_so() {
     assert!(cluster.repairs().await.values().all(|figures| figures.repaired == 0));
 }
 
-/// The page file of another cluster with the same history has right checksums, and other documents.
+/// The page file of a cluster with the same seed has the right label, and other documents.
 #[tokio::test(start_paused = true)]
 async fn a_replica_that_differs_from_the_majority_is_rebuilt() {
     let raft = RaftConfig { snapshot_after: 1, ..RaftConfig::default() };
@@ -240,23 +240,29 @@ async fn a_replica_that_differs_from_the_majority_is_rebuilt() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_page_file_of_another_shard_is_never_served() {
-    let raft = RaftConfig { snapshot_after: 1, ..RaftConfig::default() };
-    let builder = three_and_three(7).shards(2).raft(raft).scrub_pause(NEVER);
-    let cluster = builder.start().await.expect("starts");
-    let notes = cluster.client().create_database("notes").shards(2).await.expect("creates");
-    notes.insert_all((0..41).map(|n| json!({"n": n}))).await.expect("inserts");
-    cluster.env().sleep(Duration::from_secs(1)).await;
-
-    cluster.crash("worker-1").await.expect("crashes");
-    let disk = cluster.fail_disk("worker-1").await.expect("exists");
+async fn the_page_file_of_another_shard_or_cluster_is_never_served() {
+    let stopped = async |seed, documents| {
+        let raft = RaftConfig { snapshot_after: 1, ..RaftConfig::default() };
+        let builder = three_and_three(seed).shards(2).raft(raft).scrub_pause(NEVER);
+        let cluster = builder.start().await.expect("starts");
+        let notes = cluster.client().create_database("notes").shards(2).await.expect("creates");
+        notes.insert_all((0..documents).map(|n| json!({"n": n}))).await.expect("inserts");
+        cluster.env().sleep(Duration::from_secs(1)).await;
+        cluster.crash("worker-1").await.expect("crashes");
+        (cluster.fail_disk("worker-1").await.expect("exists"), cluster, notes)
+    };
     let own = page_file("worker-1");
-    copy((&disk, &own.with_file_name("g2.psdb")), (&disk, &own));
-    cluster.restart("worker-1").await.expect("starts");
+    let (other, ..) = stopped(10, 7).await;
 
-    until_repaired(&cluster, "worker-1").await;
-    cluster.client().move_leader(Some(ShardId(0)), "worker-1").await.expect("moves");
-    assert_eq!(notes.count_all().await.expect("counts").count, 41);
+    for (from, file) in [(None, "g2.psdb"), (Some(&other), "g1.psdb")] {
+        let (disk, cluster, notes) = stopped(7, 41).await;
+        copy((from.unwrap_or(&disk), &own.with_file_name(file)), (&disk, &own));
+        cluster.restart("worker-1").await.expect("starts");
+
+        until_repaired(&cluster, "worker-1").await;
+        cluster.client().move_leader(Some(ShardId(0)), "worker-1").await.expect("moves");
+        assert_eq!(notes.count_all().await.expect("counts").count, 41);
+    }
 }
 
 async fn delete_page_file(cluster: &Cluster, node: &str) -> SimDisk {

@@ -3,6 +3,7 @@
 pub(super) mod applier;
 pub(super) mod compactor;
 pub(super) mod integrity;
+pub(super) mod label;
 pub(super) mod level;
 pub(super) mod machine;
 pub(super) mod panic_guard;

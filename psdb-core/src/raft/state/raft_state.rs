@@ -4,7 +4,7 @@
 //! tree raft/agreed     "agreed" ─▶ frame: applied, membership, time, horizon of the sessions;
 //!                                  from level 1 on a frame of another version, which also has the
 //!                                  level and the shelves
-//!                      "group" ─▶ the group of this file, 8 bytes big-endian
+//!                      "group", "cluster" ─▶ see `label`
 //! tree raft/sessions   client, 8 bytes big-endian ─▶ frame: its session
 //! note of a checkpoint             frame: applied
 //! ```
@@ -19,21 +19,18 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 use super::level;
-use super::replica::ReplicaPlace;
 use super::scope::{Inherits, ScopedId};
 use super::sessions::{Recall, Session, SessionLimits, Sessions, Verdict};
 use super::shelves::Shelves;
 use super::state_machine::StateError;
 use crate::codec::frame::{self, FrameError};
 use crate::raft::engine::{LogId, Membership};
-use crate::raft::proposer::group_name;
-use crate::storage::{Snapshot, StorageError, Store};
-use crate::types::{ClientId, Feature, GroupId, LogIndex, RequestId, Timestamp};
+use crate::storage::{Snapshot, Store};
+use crate::types::{ClientId, Feature, LogIndex, RequestId, Timestamp};
 
-const STATE_TREE: &[u8] = b"raft/agreed";
+pub(super) const STATE_TREE: &[u8] = b"raft/agreed";
 const SESSIONS_TREE: &[u8] = b"raft/sessions";
 const STATE_KEY: &[u8] = b"agreed";
-const GROUP_KEY: &[u8] = b"group";
 
 /// The part of the replicated state that all groups have.
 #[derive(Clone, Debug, Default)]
@@ -108,7 +105,7 @@ impl RaftState {
     }
 
     /// Writes into the trees what has changed since the last call.
-    pub(crate) fn flush(&mut self, trees: &mut Store, group: GroupId) -> Result<(), StateError> {
+    pub(crate) fn flush(&mut self, trees: &mut Store) -> Result<(), StateError> {
         let (horizon, changed) = self.sessions.take_changed();
         for (client, session) in changed {
             let key = client.0.to_be_bytes();
@@ -125,7 +122,6 @@ impl RaftState {
             horizon,
         };
         trees.insert(STATE_TREE, STATE_KEY, &stored.encode(self.level, &self.shelves))?;
-        trees.insert(STATE_TREE, GROUP_KEY, &group.0.to_be_bytes())?;
         Ok(())
     }
 
@@ -241,20 +237,6 @@ impl RaftState {
     pub(crate) fn note(&self) -> Bytes {
         frame::encode(&self.applied)
     }
-}
-
-/// Refuses the page file of another group, whose checksums are all right. Files of release 0.1.1
-/// name no group.
-pub(crate) fn check_group(trees: &Snapshot, place: &ReplicaPlace) -> Result<(), StateError> {
-    let Some(bytes) = trees.get(STATE_TREE, GROUP_KEY)? else { return Ok(()) };
-    let found = bytes[..].try_into().map(|bytes| GroupId(u64::from_be_bytes(bytes)));
-    let found = found.map_err(|_| damaged(format!("a group of {} bytes", bytes.len())))?;
-    if found == place.group {
-        return Ok(());
-    }
-    let (found, own) = (group_name(found), group_name(place.group));
-    let reason = format!("it is the page file of {found}, and not of {own}");
-    Err(StorageError::corrupt(&place.path(), 0, reason).into())
 }
 
 /// Returns the last entry in the checkpoint with this note. A file without a checkpoint has an

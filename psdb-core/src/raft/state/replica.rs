@@ -22,8 +22,9 @@ use bytes::Bytes;
 use openraft::EntryPayload;
 
 use super::compactor::{ONE_HALF, ONE_SIXTEENTH};
+use super::label;
 use super::machine::{Machine, MachineKind, MachineView};
-use super::raft_state::{RaftState, applied_of, check_group};
+use super::raft_state::{RaftState, applied_of};
 use super::scope::ScopedId;
 use super::sessions::{Recall, SessionLimits};
 use super::state_machine::{Position, StateError};
@@ -90,7 +91,7 @@ pub(crate) enum CompactionNeed {
 
 /// The state of one replica.
 pub(crate) struct ReplicaState {
-    group: GroupId,
+    place: ReplicaPlace,
     machine: Box<dyn Machine>,
     raft_state: RaftState,
     trees: Store,
@@ -221,14 +222,14 @@ impl ReplicaState {
         draft: Option<Draft>,
     ) -> Result<ReplicaState, StateError> {
         let snapshot = trees.snapshot();
-        check_group(&snapshot, place)?;
+        label::check(&snapshot, place)?;
         let mut machine = (kind.open)(&snapshot)?;
         let raft_state = RaftState::open(&snapshot)?;
         if raft_state.level > 0 {
             machine.raise(raft_state.level, raft_state.time);
         }
         Ok(ReplicaState {
-            group: place.group,
+            place: place.clone(),
             machine,
             raft_state,
             trees,
@@ -454,7 +455,8 @@ impl ReplicaState {
     fn freeze_now(&mut self) -> Result<FrozenState, StateError> {
         self.trees.free_dropped(FREED_PER_ROUND)?;
         self.machine.flush(&mut self.trees)?;
-        self.raft_state.flush(&mut self.trees, self.group)?;
+        self.raft_state.flush(&mut self.trees)?;
+        label::complete(&mut self.trees, &self.place)?;
         let checkpoint = self.trees.begin_checkpoint(&self.raft_state.note())?;
         self.command_bytes = 0;
         Ok(FrozenState { meta: self.meta(), checkpoint, trees: self.trees.snapshot() })

@@ -77,7 +77,7 @@ impl Group {
 
     /// Restarts the replica from a checkpoint.
     fn reopen(&mut self) {
-        self.raft_state.flush(&mut self.trees, crate::types::GroupId(1)).expect("writes");
+        self.raft_state.flush(&mut self.trees).expect("writes");
         self.raft_state = RaftState::open(&self.trees.snapshot()).expect("opens");
     }
 }
