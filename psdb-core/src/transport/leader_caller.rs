@@ -79,6 +79,8 @@ pub struct Attempts {
     pub uncertain: bool,
     /// Why the last attempt failed.
     reason: Option<String>,
+    /// The node whose answer that reason is. It says more than the silence of other nodes.
+    refused_by: Option<Address>,
     /// The longest time limit that an attempt has used up, and its reason.
     longest_timeout: Option<(Duration, String)>,
     /// The leader's last error, if that was [`Error::Overloaded`].
@@ -359,12 +361,16 @@ impl LeaderCaller {
             Err(error) => {
                 attempts.uncertain |= matches!(error, TransportError::NoReply { .. })
                     && !is_planted(PlantedBug::OutcomeDenied);
-                attempts.note_failure(error.to_string(), timeout, waited());
+                if attempts.refused_by.as_ref().is_none_or(|node| node == to) {
+                    attempts.refused_by = None;
+                    attempts.note_failure(error.to_string(), timeout, waited());
+                }
                 attempts.overload = None;
                 return Step::Next;
             }
         };
 
+        attempts.refused_by = None;
         match frame::decode::<Reply<A>>(&reply) {
             Ok(Reply::Done(answer)) => Step::Done(answer),
             Ok(Reply::NotLeader(leader)) => {
@@ -378,6 +384,7 @@ impl LeaderCaller {
             Ok(Reply::Failed(error)) if error.is_retryable() => {
                 attempts.uncertain |= error.outcome() == Outcome::Unknown;
                 attempts.note_failure(error.to_string(), timeout, waited());
+                attempts.refused_by = Some(to.clone());
                 attempts.overload =
                     Some(error).filter(|error| matches!(error, Error::Overloaded { .. }));
                 if attempts.overload.is_some() { Step::Busy } else { Step::Next }

@@ -271,3 +271,13 @@ async fn only_a_stopped_master_is_recovered() {
     assert!(refused.to_string().contains("no data of a master"), "{refused}");
     recover(&cluster, "master-1", u32::MAX).await.expect_err("there is no such recovery");
 }
+
+#[tokio::test(start_paused = true)]
+async fn status_says_what_a_recovery_waits_for() {
+    let cluster = with_notes(79).await;
+    cluster.crash_all().await;
+    recover(&cluster, "master-1", 0).await.expect("recovers");
+    restart(&cluster, &["master-1", "worker-1"]).await;
+    let error = cluster.new_client().status().await.expect_err("most workers are down");
+    assert!(error.to_string().contains("they are being recovered"), "{error}");
+}
