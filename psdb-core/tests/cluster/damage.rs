@@ -11,7 +11,9 @@ use psdb_core::storage::{PageCache, Store};
 use psdb_core::{Cluster, Database, Document, Error, ShardId};
 use serde_json::json;
 
-use crate::{TIMEOUT, eventually, heal_and_check, restart_everything, three_and_three};
+use crate::{
+    TIMEOUT, eventually, heal_and_check, leading_master, restart_everything, three_and_three,
+};
 
 const DOCUMENTS: usize = 1_500;
 const WORKERS: [&str; 3] = ["worker-1", "worker-2", "worker-3"];
@@ -309,4 +311,37 @@ async fn a_truncated_file_is_repaired_once_and_soon_after_a_source_returns() {
     cluster.restart("worker-3").await.expect("starts");
     cluster.env().sleep(Duration::from_secs(5)).await;
     assert_eq!(cluster.repairs().await["worker-1"].repaired, 1);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_damaged_master_that_has_to_lead_ends_no_worker() {
+    let raft = RaftConfig { snapshot_after: 1, ..RaftConfig::default() };
+    let builder = three_and_three(11).shards(1).raft(raft).cache_bytes(1);
+    let cluster = builder.start().await.expect("starts");
+    let client = cluster.client();
+    let notes = client.create_database("notes").await.expect("creates");
+
+    // No other master takes over, and the leader has no room for a repair.
+    let hurt = leading_master(&cluster).await;
+    for other in ["master-1", "master-2", "master-3"].into_iter().filter(|it| *it != hurt) {
+        cluster.retire(other).await.expect("retires");
+    }
+    let disk = crate::full_minority::leave(&cluster, &hurt, 3 << 19).await;
+
+    // Its next checkpoint needs a damaged page, which these documents push out of the cache.
+    let ballast = vec![json!({"text": "x".repeat(2_000)}); cluster.cache_budget_bytes() / 1_000];
+    notes.insert_all(ballast).await.expect("inserts");
+    cluster.env().sleep(Duration::from_secs(10)).await;
+    notes.count("lambda d: 'y' in d['text']").await.expect("counts");
+    damage(&cluster, &hurt, "worker-1").await;
+    let _may_fail = client.create_database("more").await;
+
+    cluster.env().sleep(Duration::from_secs(10)).await;
+    let refused = client.workers().await.expect_err("the leader has halted");
+    assert!(refused.is_retryable(), "{refused}");
+    for worker in WORKERS {
+        assert_eq!(cluster.failure(worker).await.expect("exists"), None);
+    }
+    disk.set_capacity(None);
+    until_repaired(&cluster, &hurt).await;
 }

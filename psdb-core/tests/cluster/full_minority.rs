@@ -44,7 +44,7 @@ async fn workers(cluster: &Cluster) -> Vec<String> {
 }
 
 /// Lets another file fill the disk of a node until `free_bytes` are left.
-async fn leave(cluster: &Cluster, node: &str, free_bytes: u64) -> SimDisk {
+pub(crate) async fn leave(cluster: &Cluster, node: &str, free_bytes: u64) -> SimDisk {
     let disk = cluster.fail_disk(node).await.expect("a simulated disk");
     disk.set_capacity(Some(CAPACITY));
     let other = disk.open(Path::new("/other"), OpenMode::Create).expect("creates");

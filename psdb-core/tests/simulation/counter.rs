@@ -1,4 +1,6 @@
 //! An application counts up one document with a lambda, and may crash at any moment.
+//!
+//! With some seeds the document is at times so large that the leader asks for room first.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -6,7 +8,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use psdb_core::env::Task;
 use psdb_core::{Outcome, Value};
 
-use crate::Setting;
+use crate::{Setting, assert_no_mistake};
 
 const NAME: &str = "counter";
 
@@ -46,9 +48,17 @@ impl Counter {
 
 async fn count((setting, counts): (Setting, Arc<Counts>)) {
     let database = setting.new_client().database(NAME);
+    let grows = setting.world.seed().is_some_and(|seed| seed.is_multiple_of(16));
     while !setting.is_over() {
         counts.most.fetch_add(1, Ordering::Relaxed);
-        let counted = database.update_one(&NAME.into(), "lambda d: {'n': d['n'] + 1}").await;
+        let is_large = grows && setting.world.random_below(8) == 0;
+        let count = if is_large {
+            "lambda d: {'n': d['n'] + 1, 'text': 'x' * 2_200_000}"
+        } else {
+            "lambda d: {'n': d['n'] + 1, 'text': ''}"
+        };
+        let counted = database.update_one(&NAME.into(), count).await;
+        let counted = counted.inspect_err(assert_no_mistake);
         if counted.is_ok() {
             counts.least.fetch_add(1, Ordering::Relaxed);
         } else if counted.is_err_and(|error| error.outcome() == Outcome::NotApplied) {
