@@ -12,8 +12,11 @@ use std::time::Duration;
 
 use serde::Serialize;
 
-use super::linearizability::{History, Register, RegisterAnswer, RegisterCall, Violation, check};
+use super::linearizability::{
+    History, Operation, Register, RegisterAnswer, RegisterCall, Violation, check,
+};
 use crate::client::{Client, Database, Document};
+use crate::sorted::SortedSet;
 use crate::types::{DocumentId, Error, Outcome, Result, Value};
 use crate::world::World;
 
@@ -26,6 +29,8 @@ const READS_IN_A_ROW: u64 = 150;
 struct Content {
     value: i64,
 }
+
+type RegisterOperation = Operation<RegisterCall, RegisterAnswer>;
 
 /// Some registers in one database. Clones are the same registers.
 #[derive(Clone, Debug)]
@@ -44,7 +49,8 @@ pub struct Judgement {
     pub answered: usize,
     /// How many operations have an unknown outcome.
     pub unknown: usize,
-    /// The first register that is not linearizable, and why.
+    /// The first register that is not linearizable, and why. A write of -1 stands for one of
+    /// unknown outcome whose value no client has seen.
     pub violation: Option<(DocumentId, Violation<Register>)>,
 }
 
@@ -119,7 +125,7 @@ impl Registers {
             let (value, _) = content(&id, document)?;
             history.answer(read, RegisterAnswer::Value(Some(value)));
 
-            let operations = history.operations();
+            let operations = merge_unseen(history.operations());
             let answered = operations.iter().filter(|operation| operation.answer.is_some()).count();
             judgement.answered += answered;
             judgement.unknown += operations.len() - answered;
@@ -130,6 +136,29 @@ impl Registers {
         }
         Ok(judgement)
     }
+}
+
+/// Gives one value to all writes of unknown outcome whose values no client has seen. No answer can
+/// tell them apart, so the verdict stays. Otherwise each of them could explain each refused
+/// compare-and-set, and the checker would try all combinations.
+fn merge_unseen(mut operations: Vec<RegisterOperation>) -> Vec<RegisterOperation> {
+    let seen = operations.iter().filter_map(|it| match (&it.call, &it.answer) {
+        (RegisterCall::CompareAndSet { expected, .. }, _) => Some(*expected),
+        (_, Some(RegisterAnswer::Value(value))) => *value,
+        _ => None,
+    });
+    let seen: SortedSet<i64> = seen.collect();
+    let unseen = (1..=i64::MAX).map(|n| -n).find(|value| !seen.contains(value)).unwrap_or(i64::MIN);
+
+    for operation in operations.iter_mut().filter(|operation| operation.answer.is_none()) {
+        if let RegisterCall::Write(new) | RegisterCall::CompareAndSet { new, .. } =
+            &mut operation.call
+            && !seen.contains(new)
+        {
+            *new = unseen;
+        }
+    }
+    operations
 }
 
 /// The value and the version of a register.
@@ -193,5 +222,30 @@ impl User<'_> {
             Err(_not_applied) => history.remove(call),
         }
         Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    //! Proves that many writes of unknown outcome are judged at once, and each counts once.
+
+    use super::*;
+
+    #[test]
+    fn each_unseen_write_explains_one_refusal() {
+        for (refusals, is_linearizable) in [(60, true), (61, false)] {
+            let history = History::default();
+            for value in 1_000..1_060 {
+                history.call("ada", RegisterCall::Write(value));
+            }
+            for expected in 1..=refusals {
+                let write = history.call("bob", RegisterCall::Write(expected));
+                history.answer(write, RegisterAnswer::Done);
+                let set = history.call("bob", RegisterCall::CompareAndSet { expected, new: 0 });
+                history.answer(set, RegisterAnswer::Different);
+            }
+            let verdict = check(&Register::default(), &merge_unseen(history.operations()));
+            assert_eq!(verdict.is_ok(), is_linearizable);
+        }
     }
 }
