@@ -236,7 +236,7 @@ mod tests {
         for (refusals, is_linearizable) in [(60, true), (61, false)] {
             let history = History::default();
             for value in 1_000..1_060 {
-                history.call("ada", RegisterCall::Write(value));
+                let _unknown = history.call("ada", RegisterCall::Write(value));
             }
             for expected in 1..=refusals {
                 let write = history.call("bob", RegisterCall::Write(expected));
