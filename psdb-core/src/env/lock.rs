@@ -161,6 +161,7 @@ order_of_locks! {
     RecentChanges: "The changes against which a shard tests the reads of transactions.",
     LastCheckpoint: "The last durable checkpoint of a replica.",
     RoomClaim: "The room on the disk that a page file will need.",
+    ReplicaFailure: "Not used; release 0.1.1 has this type.",
     GroupLog: "The newest entries of a group's log.",
     LeaderContact: "When a replica has last heard from its leader.",
 
