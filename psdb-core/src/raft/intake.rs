@@ -9,7 +9,7 @@
 //! A follower is *needed* while its leader says that no majority has room (`room`). The leader then
 //! proposes nothing that grows, so the reserve is used only to reach the deletions in the log.
 //! A snapshot is taken only if its file and the new page file fit above the floor. On a small disk
-//! one entry can be larger than the reserve; one that would reach the floor counts as being there.
+//! one entry can exceed the reserve. If it does not fit above the floor, the last row applies.
 //!
 //! Invariants:
 //! 1. A refused message still counts as a heartbeat, so the follower starts no election.

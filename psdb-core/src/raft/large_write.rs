@@ -102,7 +102,7 @@ impl Parts {
                 return Err(Error::DiskFull { path, free_bytes: 0, reserve_bytes: 0 }.into());
             }
 
-            // The pages are claimed when they exist.
+            // This is the half for the log. The applier claims the room for the pages.
             let mut claim = self.wal.claim_room();
             claim.set(bytes / 2);
             Ok(claim)

@@ -154,7 +154,7 @@ impl Authority {
         Ok(Authority { certificate, signer, algorithm, verifier, opened_at, validity })
     }
 
-    /// A line for the user, if this authority expires before a certificate of so many days.
+    /// Returns a warning if this authority expires in less than `days` days.
     pub(super) fn warning_for(&self, days: u32) -> Option<String> {
         let seconds = self.validity?.not_after.as_secs().saturating_sub(self.opened_at.as_secs());
         let left = seconds.div_ceil(Duration::from_hours(24).as_secs());

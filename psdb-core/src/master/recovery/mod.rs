@@ -109,7 +109,7 @@ impl Core {
     /// Does one round of a recovery.
     pub(super) async fn recover(&self, surveys: &mut Surveys) {
         let Err(mut waits_for) = self.try_recovery(surveys).await else { return };
-        // Such a worker cannot report the shards that it leads.
+        // A worker of an older release cannot report the shards that it leads.
         let older = std::mem::take(&mut self.recovery.lock().older);
         if let Some(at) = older.iter().next() {
             waits_for = format!(
