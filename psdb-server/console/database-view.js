@@ -1,0 +1,157 @@
+// One database: its header, its tabs, and the open document above them.
+
+import { call, databasePath } from "./api.js";
+import { catalog, refreshCatalog, watchCatalog } from "./catalog.js";
+import { chartTab } from "./chart-tab.js";
+import { button } from "./controls.js";
+import { openDocument } from "./document-panel.js";
+import { documentsTab } from "./documents-tab.js";
+import { fill, h, patch } from "./dom.js";
+import { fieldsTab } from "./fields-tab.js";
+import { acceptDrops, chooseFile } from "./file-choice.js";
+import { counted, size } from "./format.js";
+import { icon } from "./icons.js";
+import { openImport } from "./import-dialog.js";
+import { indexesTab } from "./indexes-tab.js";
+import { withKey } from "./keyboard.js";
+import { succession } from "./loading.js";
+import { manageTab } from "./manage-tab.js";
+import { planTab } from "./plan-tab.js";
+import { databaseLink, go, linkWith, route } from "./router.js";
+import { may } from "./session.js";
+
+/** @import { Database, Description } from "./messages.js" */
+/** @import { View } from "./router.js" */
+
+/**
+ * @typedef {object} Context what a tab knows
+ * @property {string} name of the database
+ * @property {string} path of the database in the API
+ * @property {AbortSignal} signal
+ * @property {(bytes: number, most: number) => Promise<number>} fitting how many documents fit
+ * @property {() => Promise<Description>} describe the fields of the first documents
+ */
+
+/** @typedef {View & { reload?: () => void }} Tab `reload` follows each write of documents */
+
+/** @type {{ id: string, title: string, create: (context: Context) => Tab }[]} */
+const TABS = [
+  { id: "", title: "Documents", create: documentsTab },
+  { id: "chart", title: "Chart", create: chartTab },
+  { id: "plan", title: "Plan", create: planTab },
+  { id: "fields", title: "Fields", create: fieldsTab },
+  { id: "indexes", title: "Indexes", create: indexesTab },
+  { id: "manage", title: "Manage", create: manageTab },
+];
+const SAMPLE_DOCUMENTS = 1000;
+const SAMPLE_BYTES = 16 << 20;
+
+/**
+ * @param {string} name
+ * @param {AbortSignal} signal
+ * @returns {View}
+ */
+export function databaseView(name, signal) {
+  const path = databasePath(name);
+  const tabs = TABS.filter(({ id }) => id !== "manage" || may("admin", name));
+  const links = h("nav", { class: "tabs", "aria-label": "Database" });
+  const content = h("div");
+  const nextTab = succession(signal);
+  const nextDocument = succession(signal);
+
+  /** @type {{ id: string, tab: Tab } | undefined} */
+  let shown;
+  /** @type {Promise<Description> | undefined} */
+  let description;
+  let shownDocument = "";
+
+  /** @type {Context["fitting"]} */
+  async function fitting(bytes, most) {
+    /** @type {Database} */
+    const database =
+      catalog.databases?.find((it) => it.name === name) ??
+      (await call("GET", path, { signal })).database;
+    return Math.min(most, Math.ceil((bytes * database.documents) / database.bytes) || most);
+  }
+
+  function describe() {
+    description ??= fitting(SAMPLE_BYTES, SAMPLE_DOCUMENTS).then((limit) =>
+      call("GET", `${path}/fields?limit=${limit}`, { signal }),
+    );
+    description.catch(() => (description = undefined));
+    return description;
+  }
+
+  function update() {
+    const { tab, params } = route();
+    const { id, create } = tabs.find((it) => it.id === tab) ?? tabs[0];
+    patch(
+      links,
+      tabs.map((it) =>
+        h(
+          "a",
+          { href: databaseLink(name, it.id, params), "aria-current": it.id === id && "page" },
+          it.title,
+        ),
+      ),
+    );
+
+    if (id !== shown?.id) {
+      shown = { id, tab: create({ name, path, signal: nextTab(), fitting, describe }) };
+      fill(content, shown.tab.element);
+    }
+    shown.tab.update?.();
+
+    const wanted = JSON.stringify([params.doc, params.new]);
+    if (wanted === shownDocument) return;
+    shownDocument = wanted;
+    const documentSignal = nextDocument();
+    if (params.doc || (params.new && may("write", name)))
+      openDocument(name, params.doc || undefined, documentSignal);
+  }
+
+  function reload() {
+    description = undefined;
+    refreshCatalog();
+    shown?.tab.reload?.();
+  }
+
+  addEventListener("psdb-write", reload, { signal });
+  return { element: h("div", "stack", header(name, signal), links, content), update };
+}
+
+/**
+ * @param {string} name
+ * @param {AbortSignal} signal
+ */
+function header(name, signal) {
+  const summary = h("p", "muted");
+  watchCatalog(signal, () => {
+    const database = catalog.databases?.find((it) => it.name === name);
+    patch(
+      summary,
+      database &&
+        `${counted(database.documents, "document")} · ${size(database.bytes)} · ${counted(database.shards.length, "shard")}`,
+    );
+  });
+
+  /** @param {File} file */
+  const importFile = (file) => openImport(name, file);
+  if (may("write", name)) acceptDrops(signal, `Drop to import into ${name}`, importFile);
+
+  return h(
+    "header",
+    "page-header",
+    h("div", {}, h("h1", {}, name), summary),
+    may("write", name) &&
+      h(
+        "div",
+        "row",
+        button([icon("upload"), "Import"], () => chooseFile(importFile)),
+        withKey(
+          "n",
+          button([icon("plus"), "New document"], () => go(linkWith({ new: "1" }))),
+        ),
+      ),
+  );
+}

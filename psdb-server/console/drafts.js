@@ -1,0 +1,48 @@
+// Edited text that is not saved yet. It stays with its user and its tab, also over a reload.
+
+import { session } from "./session.js";
+import { thisTab } from "./storage.js";
+
+/** @import { Revision } from "./document-api.js" */
+
+/** @typedef {{ text: string, base?: Revision }} Draft without `base`, it is to be inserted */
+
+/** @type {Map<string, Draft>} */
+const drafts = new Map(JSON.parse(thisTab.get("drafts") ?? "[]"));
+
+/**
+ * Returns the place of one document's draft.
+ * @param {string} database
+ * @param {string | undefined} id
+ */
+export function draftOf(database, id) {
+  const key = JSON.stringify([session?.user, database, id]);
+  return {
+    get: () => drafts.get(key),
+    /** @param {Draft} draft */
+    set: (draft) => drafts.set(key, draft),
+    discard() {
+      if (drafts.delete(key)) persist();
+    },
+  };
+}
+
+export function hasDrafts() {
+  return drafts.size > 0;
+}
+
+export function discardAllDrafts() {
+  drafts.clear();
+  persist();
+}
+
+function persist() {
+  thisTab.set("drafts", JSON.stringify([...drafts]));
+}
+
+// A draft can have megabytes, so it is not stored at each key.
+document.addEventListener("visibilitychange", persist);
+addEventListener("pagehide", persist);
+addEventListener("beforeunload", (event) => {
+  if (hasDrafts()) event.preventDefault();
+});

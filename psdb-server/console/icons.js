@@ -1,0 +1,34 @@
+// The icons, as strokes on a grid of 24 by 24.
+
+import { svg } from "./dom.js";
+
+const PATHS = {
+  alert: "M12 4 2 20h20zM12 10v4M12 17v.1",
+  chart: "M4 4v16h16M9 16v-5M14 16V6M19 16v-7",
+  check: "m5 13 4 4L19 7",
+  close: "m6 6 12 12M18 6 6 18",
+  cluster: "M9 3h6v6H9zM3 15h6v6H3zM15 15h6v6h-6zM12 9v3M6 15v-3h12v3",
+  database: "M4 6a8 3 0 0 0 16 0A8 3 0 0 0 4 6v12a8 3 0 0 0 16 0V6M4 12a8 3 0 0 0 16 0",
+  download: "M12 4v11m-5-5 5 5 5-5M4 17v3h16v-3",
+  index: "M13 3 5 14h6l-1 7 9-11h-6z",
+  keyboard: "M2 6h20v12H2zM7 10h.1M12 10h.1M17 10h.1M8 14h8",
+  left: "m14 6-6 6 6 6",
+  lock: "M5 11h14v9H5zM8 11V8a4 4 0 0 1 8 0v3",
+  logout: "M10 4H5v16h5M10 12h11m-4-4 4 4-4 4",
+  plus: "M12 5v14M5 12h14",
+  right: "m10 6 6 6-6 6",
+  search: "M4 11a7 7 0 0 0 14 0 7 7 0 0 0-14 0m12 5 5 5",
+  theme: "M20 14A8 8 0 1 1 10 4a7 7 0 0 0 10 10",
+  upload: "M12 15V4M7 9l5-5 5 5M4 17v3h16v-3",
+};
+
+/** @typedef {keyof typeof PATHS} IconName */
+
+/** @param {IconName} name */
+export function icon(name) {
+  return svg(
+    "svg",
+    { class: "icon", viewBox: "0 0 24 24", "aria-hidden": "true" },
+    svg("path", { d: PATHS[name] }),
+  );
+}

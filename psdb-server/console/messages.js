@@ -1,0 +1,48 @@
+// The parts of the API's answers that the console reads, for the type checker. proto/psdb/v1 has
+// their meaning.
+
+/** @import { Json } from "./json.js" */
+
+/**
+ * @typedef {{ user?: string, rights: string[], node: string, version: string, dev: boolean }} Session
+ * @typedef {{ message: string, reason?: string, outcome?: string, field?: string,
+ *   column?: number }} Failure
+ * @typedef {{ name: string, fields: string[], state: string, entries: number, unique: boolean,
+ *   documents_done: number, documents: number, only_if?: string, waits_for_space?: string }} Index
+ * @typedef {{ name: string, state: string, shards: number[], indexes: Index[], documents: number,
+ *   bytes: number }} Database
+ * @typedef {{ path: string[], types: string[], documents: number, examples: Json[] }} Field
+ * @typedef {{ fields: Field[], documents: number, has_more_documents: boolean,
+ *   has_more_fields: boolean }} Description
+ * @typedef {{ count: number, first_id: string, first_error: string }} Skipped
+ * @typedef {{ filter?: string, select?: string, order?: { key: string, descending: boolean } }} Query
+ * @typedef {{ results: Json[], skipped?: Skipped, next_page_token?: string }} Results
+ * @typedef {{ step: string, text: string, inputs?: PlanStep[], advice?: string,
+ *   advised_field?: string, estimated_documents?: number, documents_read?: number,
+ *   results?: number, skipped?: number }} PlanStep
+ */
+
+/**
+ * @typedef {{ name: string, types: { name: string, documents: number }[] }} ImportField
+ * @typedef {{ line: number, error: Failure }} ImportFailure
+ * @typedef {{ read: number, inserted: number, changed: number, kept: number, failed: number,
+ *   uncertain: number, resume_skip?: number }} ImportSummary
+ */
+
+/**
+ * @typedef {{ name: string, address: string, leads: boolean, term: number, release?: string }} Master
+ * @typedef {{ name: string, address: string, status: string, documents: number, bytes: number,
+ *   draining: boolean, zone?: string }} Worker
+ * @typedef {{ shard: number, leader?: string, replicas: string[], term: number, documents: number,
+ *   bytes: number, moving_from?: string, moving_to?: string }} Shard
+ * @typedef {{ text: string, advice: string, warning: boolean }} Finding
+ * @typedef {{ masters: Master[], workers: Worker[], shards: Shard[], findings: Finding[] }} Status
+ * @typedef {{ name: string, master: boolean, running: boolean, cut_from: string[] }} DevNode
+ * @typedef {{ time: string, database: string, shard: number, took_millis: number, filter: string,
+ *   sort: string, select: string, plan: string }} SlowQuery
+ * @typedef {{ name: string, uptime_millis: number, reads: number[], writes: number[],
+ *   queries: number[], slow_queries: SlowQuery[] }} WorkerActivity
+ * @typedef {{ workers: WorkerActivity[], bucket_micros: number[] }} Activity
+ */
+
+export {};
