@@ -51,6 +51,7 @@ pub struct ClusterBuilder {
     replace_after: Duration,
     cache_bytes: Option<u64>,
     scrub_pause: Duration,
+    slow_query: Option<Duration>,
     /// The environment to start in, and the list that the cluster is added to.
     place: Option<(Env, Roster)>,
     /// How long a message takes at most while there is no fault.
@@ -72,6 +73,7 @@ impl Default for ClusterBuilder {
             replace_after: REPLACE_AFTER,
             cache_bytes: None,
             scrub_pause: crate::raft::SCRUB_PAUSE,
+            slow_query: None,
             place: None,
             latency: Duration::ZERO,
             spill_limits: None,
@@ -141,6 +143,12 @@ impl ClusterBuilder {
     #[cfg_attr(not(psdb_internals), doc(hidden))]
     pub fn queries(mut self, bounds: QueryBounds) -> Self {
         self.queries = bounds;
+        self
+    }
+
+    /// Sets after how much time on one shard a query is logged as slow; 1 s by default.
+    pub fn slow_query(mut self, limit: Duration) -> Self {
+        self.slow_query = Some(limit);
         self
     }
 
@@ -260,6 +268,7 @@ impl ClusterBuilder {
             queries: self.queries,
             replace_after: self.replace_after,
             scrub_pause: self.scrub_pause,
+            slow_query: self.slow_query,
             cache: PageCache::for_process(env, self.cache_bytes),
             root: self.data_dir.clone().unwrap_or_else(|| PathBuf::from("/psdb")),
             simulated_disks: self.data_dir.is_none(),

@@ -44,6 +44,7 @@ pub(super) fn start(
             masters: BTreeMap::from([(NODE_NAME.to_owned(), Address::from(NODE_NAME))]),
             shards: EMBEDDED_SHARDS,
             replicas: 1,
+            slow_query: None,
             workers: 1,
             raft: RaftConfig::default(),
             queries: QueryBounds::default(),

@@ -173,6 +173,11 @@ impl Cluster {
         self.0.network.cut(&addresses(from), &addresses(to));
     }
 
+    /// Whether a cut, a partition or a pause keeps the messages of one node from another.
+    pub fn is_cut(&self, from: &str, to: &str) -> bool {
+        self.0.network.is_cut(&from.into(), &to.into())
+    }
+
     /// Drops this percentage of all messages, requests as well as replies.
     pub fn drop_percent(&self, percent: u8) {
         self.0.network.drop_percent(percent);

@@ -16,9 +16,10 @@ use std::time::Duration;
 use bytes::Bytes;
 use tokio::sync::watch;
 
+use crate::codec::frame;
 use crate::env::{DiskStats, Env, SimDisk, Task};
 use crate::master::{Homes, Master, MasterOptions};
-use crate::protocol::WorkerTraits;
+use crate::protocol::{MasterRequest, WorkerTraits};
 use crate::query::{Brief, BriefAnswer};
 use crate::raft::{LogHome, RaftConfig};
 use crate::storage::{Directory, PageCache, Reserve, WalOptions};
@@ -84,6 +85,8 @@ pub(super) struct ClusterSettings {
     pub(super) replace_after: Duration,
     /// The pause between two scrubs of a page file.
     pub(super) scrub_pause: Duration,
+    /// A query that takes longer is slow; `None` for the default.
+    pub(super) slow_query: Option<Duration>,
     /// The cache for the pages of all nodes.
     pub(super) cache: PageCache,
     /// The directory that has the nodes' directories. For an embedded node, it is the node's own.
@@ -134,7 +137,10 @@ pub struct NodeHandler {
 impl Handler for NodeHandler {
     fn handle(&self, message: Message) -> BoxFuture<'_, Bytes> {
         let for_master = match message.service {
-            Service::Master => true,
+            Service::Master => {
+                self.worker.is_none()
+                    || !matches!(frame::decode(&message.body), Ok(MasterRequest::GetActivity))
+            }
             Service::Shard => false,
             Service::Raft => message.group == GroupId::METADATA,
         };
@@ -407,6 +413,9 @@ impl Node {
             };
             let worker =
                 Worker::assemble(options, env, directory.clone(), home.clone(), transport)?;
+            if let Some(limit) = settings.slow_query {
+                worker.log_queries_over(limit);
+            }
             if self.is_embedded() {
                 worker.create_replicas_on_demand(settings.shards).await?;
             }

@@ -108,6 +108,7 @@ order_of_locks! {
 
     // Workers.
     WorkerTasks: "The tasks of a worker.",
+    LatestSlowQueries: "The slow queries that a worker remembers.",
     WorkerHeard: "When the masters last accepted a heartbeat of a worker.",
     WorkerMasters: "The addresses at which a worker reaches the masters.",
     WorkerReplicas: "The replicas that run on a worker.",

@@ -359,6 +359,9 @@ impl Shared {
                 frame::encode(&Reply::Done(MasterResponse::Level(crate::raft::NEWEST_LEVEL)))
             }
             (Ok(MasterRequest::Introduce(who)), _) => self.admission.answer(&who).await,
+            (Ok(MasterRequest::GetSession), _) => {
+                frame::encode(&Reply::Done(MasterResponse::Session(None)))
+            }
             (Ok(MasterRequest::GetRelease), _) => {
                 let release = NodeRelease::own(&self.options.name);
                 frame::encode(&Reply::Done(MasterResponse::Release(release)))

@@ -170,13 +170,15 @@ impl Core {
             MasterRequest::ListProblems => {
                 Ok(MasterResponse::Problems(Box::pin(self.problems()).await))
             }
-            // Every master answers the first four itself (`Shared::master_message`), and workers
-            // the fifth. The owner was taken off above.
+            // Every master answers the first five itself (`Shared::master_message`), and workers
+            // the next two. The owner was taken off above.
             MasterRequest::Introduce(_)
             | MasterRequest::GetRelease
+            | MasterRequest::GetSession
             | MasterRequest::WhoLeads
             | MasterRequest::EndHold { .. }
             | MasterRequest::Survey { .. }
+            | MasterRequest::GetActivity
             | MasterRequest::Owned { .. } => Err(Error::unexpected_response("the metadata").into()),
         }
     }

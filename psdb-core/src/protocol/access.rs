@@ -437,6 +437,8 @@ impl MasterRequest {
             MasterRequest::AddMaster { .. } => (Operation::AddMaster, ""),
             MasterRequest::RemoveMaster { .. } => (Operation::RemoveMaster, ""),
             MasterRequest::FinishUpgrade => (Operation::FinishUpgrade, ""),
+            MasterRequest::GetActivity => (Operation::Activity, ""),
+            MasterRequest::GetSession => (Operation::Session, ""),
             MasterRequest::ListWorkers => (Operation::ListWorkers, ""),
             MasterRequest::ListMasters => (Operation::ListMasters, ""),
             MasterRequest::ListProblems

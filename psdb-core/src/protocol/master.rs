@@ -13,7 +13,7 @@ use super::lock::{LockRequest, LockResponse};
 use super::owner::RequestOwner;
 use super::release::NodeRelease;
 use super::survey::{Recovery, WorkerSurvey};
-use super::{IndexDefinition, TokenMark};
+use super::{IndexDefinition, TokenMark, WorkerActivity};
 use crate::codec::PageKey;
 use crate::sharding::{RingSpec, ShardMap};
 use crate::types::{
@@ -431,6 +431,10 @@ pub enum MasterRequest {
         /// The name of the database, which need not exist.
         database: String,
     },
+    /// Asks a worker what it has answered since its start.
+    GetActivity,
+    /// Asks for the caller's user. A master knows none: the node that checks users fills it in.
+    GetSession,
 }
 
 /// The answer to a [`MasterRequest`], inside a [`super::Reply`].
@@ -483,4 +487,8 @@ pub enum MasterResponse {
     TokenMark(TokenMark),
     /// Rights, each with its user.
     Rights(Vec<(String, Right)>),
+    /// What a worker has answered.
+    Activity(Box<WorkerActivity>),
+    /// The caller's user with its rights, if it has one.
+    Session(Option<(String, Vec<Right>)>),
 }

@@ -6,6 +6,7 @@
 //! **See also:** `raft::engine::message` for the messages between the replicas of a group.
 
 mod access;
+mod activity;
 mod backup;
 mod change;
 mod commit;
@@ -30,6 +31,8 @@ pub use access::{
     AccessChange, AccessRequest, AccessResponse, AccessRules, Hidden, Need, Right, Role, ShardNeed,
     TokenHash, TokenRecord, UserRecord, need_of_lock,
 };
+#[cfg_attr(not(psdb_internals), doc(hidden))]
+pub use activity::{SlowQuery, WorkerActivity};
 pub use backup::{DatabaseTotals, DocumentBlock};
 pub use change::{ChangeOutcome, ChangedDocument, DocumentChange, Edit, Fields, Returned, Target};
 pub(crate) use commit::KEPT_DOCUMENT_BYTES;

@@ -167,6 +167,12 @@ operations! {
     Route: User, Short, Reads;
     /// Asks all nodes for their state.
     Status: Cluster, Short, Reads;
+    /// Asks all workers for their rates, latencies and slow queries.
+    Activity: Cluster, Short, Reads;
+    /// Lists the faults of a dev cluster.
+    ListFaults: Cluster, Short, Reads;
+    /// Causes or ends a fault in a dev cluster.
+    CauseFault: Cluster, Short, Administers;
     /// Lists the masters.
     ListMasters: Cluster, Short, Reads;
     /// Lists the workers.
@@ -190,6 +196,8 @@ operations! {
 
     /// Checks a password, and returns a token.
     Login: Nothing, Short, Administers;
+    /// Reads the caller's own name and rights.
+    Session: User, Short, Reads;
     /// Adds a user.
     CreateUser: Cluster, Short, Administers;
     /// Lists users, rights and tokens.

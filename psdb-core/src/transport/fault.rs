@@ -58,10 +58,15 @@ impl Faults {
         }
     }
 
+    /// Whether no message gets from one node to another.
+    pub(super) fn is_cut(&self, from: &Address, to: &Address) -> bool {
+        let cut = self.cuts.contains(&(from.clone(), to.clone()));
+        cut || self.paused.contains(from) || self.paused.contains(to)
+    }
+
     /// Decides what happens to a message.
     pub(super) fn fate(&self, env: &Env, from: &Address, to: &Address) -> Fate {
-        let cut = self.cuts.contains(&(from.clone(), to.clone()));
-        if cut || self.paused.contains(from) || self.paused.contains(to) {
+        if self.is_cut(from, to) {
             return Fate::Lost;
         }
         if happens(env, self.drop_percent) {

@@ -180,6 +180,10 @@ impl Network {
         self.0.state.lock().faults.cut(from, to);
     }
 
+    pub(crate) fn is_cut(&self, from: &Address, to: &Address) -> bool {
+        self.0.state.lock().faults.is_cut(from, to)
+    }
+
     /// Loses `percent` of all messages, from 0 to 100.
     pub fn drop_percent(&self, percent: u8) {
         self.0.state.lock().faults.drop_percent = percent.min(100);

@@ -25,6 +25,7 @@
 //!
 //! **See also:** `master::placement` decides which worker holds which replica.
 
+mod activity;
 mod allegiance;
 mod backup;
 mod changes;
@@ -144,6 +145,7 @@ struct Core {
     transactions: Transactions,
     programs: Programs,
     slow_queries: SlowQueries,
+    activity: activity::Activity,
     freshness: Freshness,
     /// Notified when there may be an index to build.
     to_build: Notify,
@@ -223,6 +225,7 @@ impl Worker {
         let masters = RwLock::new(options.masters.clone());
         let (refusal, _) = watch::channel(None);
         let core = Arc::new(Core {
+            activity: activity::Activity::new(env.instant()),
             allegiance: allegiance::Allegiance::new(env.instant()),
             options,
             env,
@@ -412,7 +415,8 @@ impl Handler for Worker {
     fn get_at_once(&self, shard: ShardId, database: DatabaseId, id: &DocumentId) -> Option<Found> {
         let (replica, view) = self.core.confirmed_view(shard, database, Some(id))?;
         let now = self.core.time_of_expiry(&replica);
-        fast_path::at_once(&replica, || expiry::get_unless_due(&view, id, now))?
+        let found = fast_path::at_once(&replica, || expiry::get_unless_due(&view, id, now))?;
+        found.inspect(|_| self.core.activity.reads.count_shortest())
     }
 
     fn query_at_once(
@@ -427,7 +431,8 @@ impl Handler for Worker {
         {
             return None;
         }
-        self.core.run_brief(&replica, view, query)?.ok()
+        let answer = self.core.run_brief(&replica, view, query)?.ok();
+        answer.inspect(|_| self.core.activity.reads.count_shortest())
     }
 
     fn finishes(&self) -> u64 {
@@ -441,6 +446,9 @@ impl Core {
         let answer = match frame::decode(body) {
             Ok(MasterRequest::GetRelease) => {
                 Ok(MasterResponse::Release(NodeRelease::own(&self.options.name)))
+            }
+            Ok(MasterRequest::GetActivity) => {
+                Ok(MasterResponse::Activity(Box::new(self.report_activity())))
             }
             Ok(MasterRequest::Survey { adopt }) => {
                 self.survey(adopt).await.map(|survey| MasterResponse::Survey(Box::new(survey)))

@@ -61,12 +61,18 @@ impl Core {
             },
         };
 
+        let begun = self.env.instant();
+        let mut histogram = None;
+
         // A write that meets a lock has changed nothing, and begins again when the lock is gone.
         let mut timeout = message.timeout;
         let mut waiting: Option<(Instant, Vec<Hold>)> = None;
         let reply = loop {
             let answer = match frame::decode(&message.body) {
-                Ok(request) => self.answer(shard, &replica, request, timeout).await,
+                Ok(request) => {
+                    histogram = self.activity.of(&request);
+                    self.answer(shard, &replica, request, timeout).await
+                }
                 Err(error) => Err(Error::InvalidRequest { reason: error.to_string() }.into()),
             };
             let lock = match answer {
@@ -88,6 +94,10 @@ impl Core {
             }
             timeout = message.timeout / 2;
         };
+
+        if let Some(histogram) = histogram.filter(|_| !matches!(reply, Reply::NotLeader(_))) {
+            histogram.count(self.env.instant().elapsed_since(begun));
+        }
         frame::encode(&reply)
     }
 

@@ -1,4 +1,4 @@
-//! Logs queries that take long, with their plans.
+//! Logs queries that take long, with their plans, and remembers the latest ones.
 //!
 //! The time is that of one answer on one shard: a query that returns many pages, each of them
 //! quickly, is not slow. The plan is made again for the log, from the state that the query has
@@ -8,29 +8,48 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use super::Core;
+use crate::env::lock::{Mutex, rank};
 use crate::env::request;
-use crate::protocol::{Among, Query, ShardRequest};
+use crate::protocol::{Among, Query, ShardRequest, SlowQuery};
 use crate::query::{BoundPrograms, PlanTree, Program, Purpose};
 use crate::shard::DatabaseView;
 use crate::types::{Result, ShardId};
 
 /// A query that takes longer is slow, unless the worker was told otherwise.
 const DEFAULT_LIMIT: Duration = Duration::from_secs(1);
+/// How many slow queries are remembered.
+const REMEMBERED: usize = 50;
+/// How much is remembered of each lambda and plan.
+const TEXT_BYTES: usize = 2 << 10;
 
-/// After which time a query is slow.
+/// After which time a query is slow, and which ones were.
 pub(super) struct SlowQueries {
     limit_millis: AtomicU64,
+    latest: Mutex<Vec<SlowQuery>, rank::LatestSlowQueries>,
 }
 
 impl Default for SlowQueries {
     fn default() -> SlowQueries {
-        SlowQueries { limit_millis: AtomicU64::new(DEFAULT_LIMIT.as_millis() as u64) }
+        let limit_millis = AtomicU64::new(DEFAULT_LIMIT.as_millis() as u64);
+        SlowQueries { limit_millis, latest: Mutex::default() }
     }
 }
 
 impl SlowQueries {
     pub(super) fn set_limit(&self, limit: Duration) {
         self.limit_millis.store(limit.as_millis() as u64, Ordering::Relaxed);
+    }
+
+    pub(super) fn latest(&self) -> Vec<SlowQuery> {
+        self.latest.lock().clone()
+    }
+
+    fn remember(&self, query: SlowQuery) {
+        let mut latest = self.latest.lock();
+        if latest.len() == REMEMBERED {
+            latest.remove(0);
+        }
+        latest.push(query);
     }
 
     pub(super) fn limit(&self) -> Duration {
@@ -128,5 +147,10 @@ impl Core {
             plan = plan.trim_end(),
             "a slow query"
         );
+
+        let cut = |text: String| text[..text.floor_char_boundary(TEXT_BYTES)].to_owned();
+        let (lambdas, plan) = ([filter, sort, select].map(cut), cut(plan));
+        let (time, database) = (self.env.now(), database.visible());
+        self.slow_queries.remember(SlowQuery { time, database, shard, took, lambdas, plan });
     }
 }

@@ -22,6 +22,7 @@
 //!
 //! `scripts/simulate` runs many seeds of both, and goes on after a break.
 
+mod activity;
 mod catalog;
 mod claims;
 mod counter;
@@ -216,6 +217,7 @@ pub(crate) async fn mixed_workload(world: World) {
     let catalog = has_catalog.then(|| catalog::Catalog::start(&setting));
     let counter = counter::Counter::start(&setting).await;
     let terms = terms::start(&setting);
+    let activity = activity::start(&setting);
     let flips = has_flips.then(|| flips::start(&setting));
     let first_map = members::map(&setting).await;
     let members = changes.then(|| members::start(&setting));
@@ -234,7 +236,7 @@ pub(crate) async fn mixed_workload(world: World) {
         let problems = cluster.client().status().await.map(|status| status.problems);
         panic!("it does not work again after the faults: {error}: {problems:?}");
     }
-    for task in queries.into_iter().chain(lookups).chain(members).chain([terms]) {
+    for task in queries.into_iter().chain(lookups).chain(members).chain([terms, activity]) {
         task.await.expect("no client panics");
     }
     // A write that its client gave up may be applied until now.

@@ -127,6 +127,7 @@ fn load_below(root: &Path, folder: &Path, sources: &mut Vec<Source>) {
     let Ok(entries) = fs::read_dir(root.join(folder)) else { return };
     let mut names: Vec<_> =
         entries.map(|entry| entry.expect("the folder can be listed").file_name()).collect();
+    names.retain(|name| name != "node_modules");
     names.sort();
     for name in names {
         let path = folder.join(name);

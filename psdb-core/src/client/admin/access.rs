@@ -89,6 +89,22 @@ impl Client {
         }
     }
 
+    /// Returns the user of this client with its rights; `None` without a user, and from masters
+    /// before 0.1.2.
+    ///
+    /// # Errors
+    ///
+    /// [`Error::Unavailable`] when no master answers in time.
+    #[cfg_attr(not(psdb_internals), doc(hidden))]
+    pub async fn session(&self) -> Result<Option<(String, Vec<Right>)>> {
+        match self.ask(&MasterRequest::GetSession).await {
+            Ok(MasterResponse::Session(user)) => Ok(user),
+            Ok(_) => Err(Error::unexpected_response("the masters")),
+            Err(Error::InvalidRequest { .. }) => Ok(None),
+            Err(error) => Err(error),
+        }
+    }
+
     /// Returns the ids and names of all databases.
     ///
     /// # Errors

@@ -2,6 +2,7 @@
 //! cluster.
 
 pub(super) mod access;
+mod activity;
 pub(super) mod constraints;
 pub(super) mod databases;
 pub(super) mod indexes;

@@ -77,7 +77,7 @@ impl Client {
     }
 
     async fn master_release(&self, master: &MasterInfo) -> Option<String> {
-        match self.ask_release(&master.address).await? {
+        match self.ask_about_itself(&master.address, &MasterRequest::GetRelease).await? {
             Reply::Done(response) => release_in(response, master.node),
             Reply::Failed(Error::InvalidRequest { .. }) => {
                 let body = frame::encode(&MasterRequest::ListProblems);
@@ -90,7 +90,7 @@ impl Client {
 
     async fn worker_release(&self, worker: &WorkerInfo, shards: &[ShardInfo]) -> Option<String> {
         let is_alive = worker.status == WorkerStatus::Alive;
-        match self.ask_release(&worker.address).await? {
+        match self.ask_about_itself(&worker.address, &MasterRequest::GetRelease).await? {
             Reply::Done(response) => release_in(response, worker.node),
             // An early worker answers this to every request for the masters. It does not say who it
             // is, so only heartbeats show that the address is still that of this worker.
@@ -104,8 +104,13 @@ impl Client {
         }
     }
 
-    async fn ask_release(&self, at: &Address) -> Option<Reply<MasterResponse>> {
-        let body = frame::encode(&MasterRequest::GetRelease);
+    /// Asks one node, once.
+    pub(super) async fn ask_about_itself(
+        &self,
+        at: &Address,
+        request: &MasterRequest,
+    ) -> Option<Reply<MasterResponse>> {
+        let body = frame::encode(request);
         self.router.ask_node(at, Service::Master, GroupId::METADATA, &body, NODE_TIMEOUT).await
     }
 

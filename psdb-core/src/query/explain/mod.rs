@@ -156,6 +156,7 @@ fn chosen_step<S: Source>(source: &S, query: &Asked<'_>, chosen: &ChosenPlan) ->
         let advice = format!("{quote}index create {argument}{quote} would help");
         step.text = format!("{}; {advice}", step.text);
         step = step.fact("advice", Value::String(advice));
+        step = step.fact("advised_field", Value::String(field.to_string()));
     }
 
     step.fact("estimated_documents", Value::Int(i128::from(chosen.documents)))
