@@ -8,10 +8,10 @@
 //! ```
 //! A name with ` --` inside needs quotes.
 
-use psdb::files::{ColumnType, ExportOptions, Form, Header, ImportOptions, Mark, OnConflict};
+use psdb::files::{ExportOptions, Form, ImportOptions};
 
 use super::tokens::Tokens;
-use super::{Parsed, Parser, number, once};
+use super::{Parsed, Parser, once};
 use crate::command::{Export, Import};
 
 /// An option, and the text after its `=` if it has one.
@@ -21,65 +21,12 @@ impl<'a> Parser<'a> {
     pub(super) fn import(&mut self) -> Parsed<Import> {
         let mut options = ImportOptions::default();
         let (mut file, mut dry_run) = (None, false);
-        let (mut quote, mut header, mut thousands) = (None, None, None);
         while let Some((name, value)) = self.option(&mut file)? {
             match name {
-                "--format" => once(&mut options.format, self.form(name, value)?, "'--format'")?,
-                "--encoding" => {
-                    once(&mut options.encoding, self.value(name, value)?, "'--encoding'")?;
-                }
-                "--text" => {
-                    let names = self.value(name, value)?;
-                    let names = names.split(',').map(|name| (name.trim().into(), ColumnType::Text));
-                    options.csv.types.extend(names);
-                }
-                "--types" => options.csv.types.extend(types(&self.value(name, value)?)?),
-                "--delimiter" => {
-                    let delimiter = character(name, &self.value(name, value)?)?;
-                    once(&mut options.csv.delimiter, delimiter, "'--delimiter'")?;
-                }
-                "--quote" => once(&mut quote, mark(name, &self.value(name, value)?)?, "'--quote'")?,
-                "--header-line" => {
-                    let line = Header::Line(number(name, &self.value(name, value)?)?);
-                    once(&mut header, line, "'--header-line' or '--no-header'")?;
-                }
-                "--no-header" => {
-                    once(&mut header, Header::None, "'--header-line' or '--no-header'")?;
-                }
-                "--decimal" => {
-                    let decimal = character(name, &self.value(name, value)?)?;
-                    once(&mut options.csv.decimal, decimal, "'--decimal'")?;
-                }
-                "--thousands" => {
-                    once(&mut thousands, mark(name, &self.value(name, value)?)?, "'--thousands'")?;
-                }
-                "--null" => {
-                    let words = self.value(name, value)?;
-                    let words = words.split(',').map(str::trim).filter(|word| !word.is_empty());
-                    options.csv.null_words.get_or_insert_default().extend(words.map(str::to_owned));
-                }
-                "--features" => options.features = true,
-                "--path" => once(&mut options.path, self.value(name, value)?, "'--path'")?,
-                "--sheet" => once(&mut options.sheet, self.value(name, value)?, "'--sheet'")?,
-                "--keep-extended-json" => options.keep_extended_json = true,
-                "--nan-as-text" => options.nan_as_text = true,
-                "--sort" => options.sort = true,
-                "--skip" => options.skip = number("--skip", &self.value(name, value)?)?,
-                "--on-conflict" => {
-                    let value = self.value(name, value)?;
-                    options.on_conflict = OnConflict::named(&value).ok_or_else(|| {
-                        format!("'--on-conflict' is error, skip, replace or merge, not '{value}'")
-                    })?;
-                }
-                "--stop-on-error" => options.stop_on_error = true,
                 "--dry-run" => dry_run = true,
-                "--keep-metadata" => options.keep_metadata = true,
-                unknown => return Err(unknown_option(unknown)),
+                _ => options.set(name, &mut || self.value(name, value))?,
             }
         }
-        options.csv.quote = quote.unwrap_or_default();
-        options.csv.header = header.unwrap_or_default();
-        options.csv.thousands = thousands.unwrap_or_default();
         Ok(Import { file: self.needed(file)?, options, dry_run })
     }
 
@@ -88,7 +35,11 @@ impl<'a> Parser<'a> {
         let mut file = None;
         while let Some((name, value)) = self.option(&mut file)? {
             match name {
-                "--format" => once(&mut options.format, self.form(name, value)?, "'--format'")?,
+                "--format" => once(
+                    &mut options.format,
+                    Form::of_option(&self.value(name, value)?)?,
+                    "'--format'",
+                )?,
                 "--for-spreadsheets" => options.for_spreadsheets = true,
                 unknown => return Err(unknown_option(unknown)),
             }
@@ -133,50 +84,10 @@ impl<'a> Parser<'a> {
         value.map(str::to_owned).ok_or_else(|| format!("'{name}' needs a value"))
     }
 
-    fn form(&mut self, name: &str, value: Option<&str>) -> Parsed<Form> {
-        let value = self.value(name, value)?;
-        Form::named(&value).ok_or_else(|| {
-            format!("'{name}' is ndjson, json, csv, tsv, xlsx or bson, not '{value}'")
-        })
-    }
-
     fn needed(&self, file: Option<String>) -> Parsed<String> {
         let file = file.filter(|file| !file.is_empty());
         file.ok_or_else(|| format!("'{}' needs a file; '-' is a pipe", self.name))
     }
-}
-
-/// Reads one character, or the name of one that is hard to type.
-fn character(option: &str, text: &str) -> Parsed<char> {
-    match text {
-        "tab" | "\\t" => Ok('\t'),
-        "space" => Ok(' '),
-        _ => text.parse().map_err(|_| format!("'{option}' is one character, not '{text}'")),
-    }
-}
-
-/// Reads a character, or `none`.
-fn mark(option: &str, text: &str) -> Parsed<Mark> {
-    if text == "none" { Ok(Mark::None) } else { character(option, text).map(Mark::Char) }
-}
-
-/// Reads `COLUMN=TYPE,...`. The name of a column may have commas.
-fn types(text: &str) -> Parsed<Vec<(String, ColumnType)>> {
-    let one = |part: &str| {
-        let (name, kind) = part.rsplit_once('=').ok_or_else(|| {
-            format!("'--types' needs COLUMN=TYPE, such as price=number, not '{part}'")
-        })?;
-        let kind = ColumnType::named(kind.trim());
-        let kind = kind
-            .ok_or_else(|| format!("the type in '{part}' must be text, number, boolean or json"))?;
-        Ok((name.trim().to_owned(), kind))
-    };
-    let mut has_type = false;
-    let ends_part = |c: char| {
-        has_type |= c == '=';
-        c == ',' && std::mem::take(&mut has_type)
-    };
-    text.split(ends_part).map(one).collect()
 }
 
 fn unknown_option(name: &str) -> String {

@@ -17,6 +17,8 @@ pub(super) struct Databases<'a> {
     client: &'a Client,
     /// The database for documents that name none.
     given: Option<&'a str>,
+    /// Whether nothing may be created, and no other database written.
+    only_documents: bool,
     /// The database of each collection, from the first batch on. One that is left out has none.
     of_collections: Vec<Option<Database>>,
     /// The indexes that become unique after the documents.
@@ -26,8 +28,19 @@ pub(super) struct Databases<'a> {
 }
 
 impl<'a> Databases<'a> {
-    pub(super) fn new(client: &'a Client, given: Option<&'a str>) -> Databases<'a> {
-        Databases { client, given, of_collections: Vec::new(), later: Vec::new(), overlaps: None }
+    pub(super) fn new(
+        client: &'a Client,
+        given: Option<&'a str>,
+        only_documents: bool,
+    ) -> Databases<'a> {
+        Databases {
+            client,
+            given,
+            only_documents,
+            of_collections: Vec::new(),
+            later: Vec::new(),
+            overlaps: None,
+        }
     }
 
     /// The database for the documents of `batch`. The first batch describes all collections.
@@ -89,6 +102,11 @@ impl<'a> Databases<'a> {
         collection: Collection,
         report: &mut Report<'_>,
     ) -> Result<Option<Database>, FileError> {
+        if self.only_documents && (collection.database.is_some() || !collection.indexes.is_empty())
+        {
+            let reason = "an archive of mongodump creates databases and indexes; use 'psdb import'";
+            return Err(FileError::Options(reason.into()));
+        }
         if collection.is_left_out {
             return Ok(None);
         }

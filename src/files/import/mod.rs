@@ -11,6 +11,7 @@
 //! A single shard would be idle between two batches. So there a large batch is sent while the one
 //! before is stored, if their order cannot change the result.
 
+mod arguments;
 mod databases;
 mod fields;
 mod options;
@@ -78,6 +79,7 @@ pub struct Import<'a> {
     options: ImportOptions,
     on_event: OnEvent<'a>,
     stop: Stop<'a>,
+    only_documents: bool,
 }
 
 enum Source {
@@ -100,7 +102,13 @@ impl<'a> Import<'a> {
 
     fn new(source: Source) -> Import<'a> {
         let stop = Stop::when(std::future::pending());
-        Import { source, options: ImportOptions::default(), on_event: Box::new(drop), stop }
+        Import {
+            source,
+            options: ImportOptions::default(),
+            on_event: Box::new(drop),
+            stop,
+            only_documents: false,
+        }
     }
 
     /// Sets all options.
@@ -122,6 +130,13 @@ impl<'a> Import<'a> {
         Import { stop: Stop::when(signal), ..self }
     }
 
+    /// Refuses a source that names databases or has indexes. A node needs this, because it imports
+    /// with its own rights.
+    #[cfg_attr(not(psdb_internals), doc(hidden))]
+    pub fn only_documents(self) -> Import<'a> {
+        Import { only_documents: true, ..self }
+    }
+
     /// Stores the documents in `database`, which must exist. A dump of MongoDB that names its
     /// collections needs none: each becomes a database, with its indexes.
     ///
@@ -135,7 +150,7 @@ impl<'a> Import<'a> {
         client: &Client,
         database: Option<&str>,
     ) -> Result<ImportSummary, ImportError> {
-        let Import { source, options, on_event, mut stop } = self;
+        let Import { source, options, on_event, mut stop, only_documents } = self;
         let mut report = Report::new(on_event);
         let work = async {
             let (input, options) = stop.or(source.open(&options)).await?;
@@ -144,7 +159,7 @@ impl<'a> Import<'a> {
                 stop.or(client.get_database(database)).await?;
             }
 
-            let mut databases = Databases::new(client, database);
+            let mut databases = Databases::new(client, database, only_documents);
             let reader = Reader::start(input, options.clone(), &mut report);
             let stored = store_all(reader, &options, &mut databases, &mut stop, &mut report).await;
             if stored.is_err() {
@@ -173,7 +188,7 @@ impl<'a> Import<'a> {
     /// # Ok::<(), Box<dyn std::error::Error>>(())
     /// ```
     pub async fn dry_run(self) -> Result<ImportSummary, ImportError> {
-        let Import { source, options, on_event, mut stop } = self;
+        let Import { source, options, on_event, mut stop, .. } = self;
         let mut report = Report::new(on_event);
         let mut survey = FieldSurvey::default();
         let work = async {
