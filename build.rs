@@ -6,8 +6,18 @@ use std::path::{Path, PathBuf};
 
 use prost::Message as _;
 
-const PUBLIC: &[&str] =
-    &["types", "database", "document", "pipeline", "transaction", "cluster", "lock", "access"];
+const PUBLIC: &[&str] = &[
+    "types",
+    "database",
+    "document",
+    "pipeline",
+    "transaction",
+    "cluster",
+    "lock",
+    "access",
+    "file",
+    "console",
+];
 
 fn main() -> Result<(), Box<dyn std::error::Error>> {
     println!("cargo::rerun-if-changed=proto");

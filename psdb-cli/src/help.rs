@@ -80,7 +80,7 @@ const GROUPS: [(&str, &[&str]); 10] = [
         ],
     ),
     ("Faults", &["kill", "restart", "pause", "partition", "drop", "heal"]),
-    ("The shell", &["set", "help", "version", "completion", "man", "exit", "quit"]),
+    ("The shell", &["console", "set", "help", "version", "completion", "man", "exit", "quit"]),
     ("On a data directory that no process uses", &["check", "export --offline"]),
 ];
 
@@ -602,6 +602,14 @@ pub(crate) const TOPICS: &[Topic] = &[
         "Each problem comes with advice. With --check the exit code is 0 if the cluster is\n\
          healthy, 8 if it has problems, and 5 if no master leads or none can be reached.\n\n  \
          status\n  status --check",
+    ),
+    topic(
+        "console",
+        "console [--port N]",
+        "look at the data and the cluster in a browser",
+        "It listens on 127.0.0.1, and prints a link with a secret that has all your rights. The \
+         shell goes on beside it; as a single command it ends with Ctrl-C.\n\n  \
+         console\n  console --port 8080",
     ),
     dev("kill", "kill NODE", "stop a node as a crash does", ""),
     dev("restart", "restart NODE", "start a killed node again", ""),

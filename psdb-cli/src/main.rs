@@ -235,7 +235,9 @@ async fn with_database(settings: &Settings, mut output: Output, work: Work<'_>) 
     let mut runner = Runner::new(connection, output, settings.database.clone(), stdin_taken)
         .with_parameters(settings.parameters.clone())
         .with_location(&settings.location);
+    let is_shell = matches!(work, Work::Terminal);
     let exit = run_all(settings, &mut runner, work).await;
+    runner.close_console(!is_shell && exit == Exit::DONE).await;
 
     let closed = tokio::time::timeout(CLOSE_TIMEOUT, runner.connection().close()).await;
     if let Some(DiskStats { writes, syncs, bytes_written, .. }) = runner.connection().disk_stats() {

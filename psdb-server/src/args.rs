@@ -74,6 +74,14 @@ pub(crate) enum UsersMode {
     Optional,
 }
 
+/// Whether a part of a node runs.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub(crate) enum OnOff {
+    On,
+    Off,
+}
+
 #[derive(Debug, Args)]
 pub(crate) struct NodeArguments {
     /// Reads settings from this file; flags and environment variables override it.
@@ -109,6 +117,15 @@ pub(crate) struct Values {
     /// Without this option there are no metrics.
     #[arg(long, value_name = "HOST:PORT", env = "PSDB_METRICS_LISTEN")]
     pub(crate) metrics_listen: Option<String>,
+    /// Whether the port for clients also serves HTTP with JSON, and the console; on.
+    #[arg(long, value_enum, value_name = "WHETHER", env = "PSDB_HTTP")]
+    pub(crate) http: Option<OnOff>,
+    /// Further names of this node, by which HTTP may reach it while users are not required.
+    #[arg(long, value_name = "NAME,...", value_delimiter = ',', env = "PSDB_HTTP_HOSTS")]
+    pub(crate) http_hosts: Option<Vec<String>>,
+    /// The sites whose pages may use this node, such as `https://app.example.com`.
+    #[arg(long, value_name = "ORIGIN,...", value_delimiter = ',', env = "PSDB_HTTP_ORIGINS")]
+    pub(crate) http_origins: Option<Vec<String>>,
     /// The names and peer addresses of all masters, this one included (master).
     #[arg(long, value_name = "ID=HOST:PORT,...", value_delimiter = ',', env = "PSDB_PEERS")]
     pub(crate) peers: Option<Vec<String>>,
@@ -155,7 +172,7 @@ pub(crate) struct Values {
     /// After this time the data of a dead worker is copied to other workers (master, dev); 60s.
     #[arg(long, value_name = "DURATION", env = "PSDB_REPLACE_AFTER")]
     pub(crate) replace_after: Option<String>,
-    /// Logs each query that takes longer on one shard, with its plan (worker); 1s.
+    /// Logs each query that takes longer on one shard, with its plan (worker, dev); 1s.
     #[arg(long, value_name = "DURATION", env = "PSDB_SLOW_QUERY")]
     pub(crate) slow_query: Option<String>,
     /// The certificate of this node in PEM, which switches TLS on.
@@ -235,6 +252,9 @@ impl Values {
             advertise: self.advertise.or(file.advertise),
             peer_advertise: self.peer_advertise.or(file.peer_advertise),
             metrics_listen: self.metrics_listen.or(file.metrics_listen),
+            http: self.http.or(file.http),
+            http_hosts: self.http_hosts.or(file.http_hosts),
+            http_origins: self.http_origins.or(file.http_origins),
             peers: self.peers.or(file.peers),
             join: self.join.or(file.join),
             hold_upgrade: self.hold_upgrade.or(file.hold_upgrade),

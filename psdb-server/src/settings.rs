@@ -14,10 +14,11 @@ use psdb::protocol::WorkerTraits;
 use psdb::{Address, duration, validate_database_name};
 
 use crate::access::{AuditMode, Exposure};
-use crate::args::{LogFormat, NodeArguments, TlsMode, UsersMode, Values};
+use crate::args::{LogFormat, NodeArguments, OnOff, TlsMode, UsersMode, Values};
 use crate::exit::Failure;
 use crate::serve::Callers;
 use crate::tls::{ListenCertificate, TlsSettings};
+use crate::web::Sites;
 
 /// The kind of process, with the settings that only this kind has.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -44,6 +45,7 @@ pub(crate) enum Role {
         shards: u32,
         replicas: u32,
         replace_after: Duration,
+        slow_query: Duration,
     },
 }
 
@@ -88,6 +90,8 @@ pub(crate) struct Settings {
     /// `None` without TLS.
     pub(crate) tls: Option<TlsSettings>,
     pub(crate) protection: Protection,
+    /// `None` without HTTP.
+    pub(crate) sites: Option<Sites>,
     pub(crate) log_format: LogFormat,
     /// What to print instead of running.
     pub(crate) print: Option<String>,
@@ -171,7 +175,7 @@ fn of_other_roles(kind: &str, values: &Values) -> Vec<String> {
         ("replicas", values.replicas.is_some(), &["master", "dev"]),
         ("replace-after", values.replace_after.is_some(), &["master", "dev"]),
         ("scrub-pause", values.scrub_pause.is_some(), &["master", "worker"]),
-        ("slow-query", values.slow_query.is_some(), &["worker"]),
+        ("slow-query", values.slow_query.is_some(), &["worker", "dev"]),
         ("kubernetes-api", values.kubernetes_api.is_some(), &["worker"]),
         ("service-account", values.service_account.is_some(), &["worker"]),
         ("ca", values.ca.is_some(), &["master", "worker"]),
@@ -199,6 +203,8 @@ fn with_defaults(kind: &str, mut values: Values) -> Values {
     }
     if kind == "worker" {
         values.capacity.get_or_insert(1);
+    }
+    if kind != "master" {
         values.slow_query.get_or_insert_with(|| "1s".to_owned());
     }
     if kind == "dev" {
@@ -269,6 +275,16 @@ fn protection(values: &Values) -> Protection {
     }
 }
 
+/// The names that HTTP accepts; `None` if it is off.
+fn sites(values: &Values) -> Result<Option<Sites>, Failure> {
+    let own = [&values.listen, &values.advertise, &values.peer_advertise];
+    let own: Vec<&str> = own.into_iter().filter_map(Option::as_deref).collect();
+    let [hosts, origins] =
+        [&values.http_hosts, &values.http_origins].map(|list| list.as_deref().unwrap_or_default());
+    let sites = Sites::new(&own, hosts, origins).map_err(Failure::usage)?;
+    Ok((values.http != Some(OnOff::Off)).then_some(sites))
+}
+
 fn spill(values: &Values) -> SpillLimits {
     let mut usual = SpillLimits::default();
     // Without a directory the files are in memory.
@@ -286,6 +302,7 @@ fn node(role: Role, values: Values) -> Result<Settings, Failure> {
     let protection = protection(&values);
     let spill = spill(&values);
     let tls = tls(&values, true)?;
+    let sites = sites(&values)?;
     let node_id = required(values.node_id, "--node-id")?;
     validate_database_name(&node_id).map_err(|_| {
         Failure::usage(format!("--node-id '{node_id}': 1 to 64 of A-Z a-z 0-9 _ -"))
@@ -305,6 +322,7 @@ fn node(role: Role, values: Values) -> Result<Settings, Failure> {
         spill,
         tls,
         protection,
+        sites,
         log_format: values.log_format.unwrap_or_default(),
         print: None,
         warnings: Vec::new(),
@@ -351,9 +369,7 @@ fn worker(mut values: Values) -> Result<Settings, Failure> {
         return Err(Failure::usage("--capacity must be at least 1"));
     }
     let traits = WorkerTraits { zone: values.zone.take(), capacity };
-    let slow_query = required(values.slow_query.as_deref(), "--slow-query")?;
-    let slow_query = duration::parse(slow_query)
-        .map_err(|wrong| Failure::usage(format!("--slow-query {wrong}")))?;
+    let slow_query = slow_query(&values)?;
     let kubernetes = match (values.kubernetes_api.take(), values.service_account.take()) {
         (Some(api), Some(account)) => Some(KubernetesSettings { api: api.into(), account }),
         (None, None) => None,
@@ -366,6 +382,11 @@ fn worker(mut values: Values) -> Result<Settings, Failure> {
     node(Role::Worker { masters, traits, slow_query, kubernetes }, values)
 }
 
+fn slow_query(values: &Values) -> Result<Duration, Failure> {
+    let text = required(values.slow_query.as_deref(), "--slow-query")?;
+    duration::parse(text).map_err(|wrong| Failure::usage(format!("--slow-query {wrong}")))
+}
+
 fn replace_after(values: &Values) -> Result<Duration, Failure> {
     let text = required(values.replace_after.as_deref(), "--replace-after")?;
     duration::parse(text).map_err(|wrong| Failure::usage(format!("--replace-after {wrong}")))
@@ -375,6 +396,8 @@ fn dev(values: Values) -> Result<Settings, Failure> {
     let protection = protection(&values);
     let spill = spill(&values);
     let tls = tls(&values, false)?;
+    let sites = sites(&values)?;
+    let slow_query = slow_query(&values)?;
     let replace_after = replace_after(&values)?;
 
     let masters = values.masters.unwrap_or_default().join(",");
@@ -387,7 +410,7 @@ fn dev(values: Values) -> Result<Settings, Failure> {
     let replicas = replicas.min(workers);
 
     Ok(Settings {
-        role: Role::Dev { masters, workers, shards, replicas, replace_after },
+        role: Role::Dev { masters, workers, shards, replicas, replace_after, slow_query },
         node_id: required(values.node_id, "--node-id")?,
         listen: required(values.listen, "--listen")?,
         peer_listen: String::new(),
@@ -400,6 +423,7 @@ fn dev(values: Values) -> Result<Settings, Failure> {
         spill,
         tls,
         protection,
+        sites,
         log_format: values.log_format.unwrap_or_default(),
         print: None,
         warnings: Vec::new(),

@@ -115,6 +115,16 @@ methods! {
         RunPipeline: Pipeline = RunPipelineRequest(on database in transaction);
         ExplainPipeline: Explain;
     }
+    FileService {
+        ImportFile: Import = ImportFileRequest(on database);
+        ExportFile: Export;
+    }
+    ConsoleService {
+        GetSession: Session = GetSessionRequest();
+        GetActivity: Activity = GetActivityRequest();
+        ListFaults: ListFaults = ListFaultsRequest();
+        CauseFault: CauseFault = CauseFaultRequest() [fault];
+    }
     TransactionService {
         GetTransactionOutcome: GetOutcome = GetTransactionOutcomeRequest();
         ExecuteBatch: Batch;
@@ -173,10 +183,19 @@ methods! {
 
 impl Targeted for v1::ExplainQueryRequest {
     fn target(&self) -> Target<'_> {
-        let query = self.query.as_ref().map(Targeted::target);
-        let query = query.unwrap_or_else(|| Target::new(Operation::Query, ""));
-        Target { operation: Operation::Explain, ..query }
+        on_query(Operation::Explain, self.query.as_ref())
     }
+}
+
+impl Targeted for v1::ExportFileRequest {
+    fn target(&self) -> Target<'_> {
+        on_query(Operation::Export, self.query.as_ref())
+    }
+}
+
+/// The target of a request that contains a query.
+fn on_query(operation: Operation, query: Option<&v1::QueryDocumentsRequest>) -> Target<'_> {
+    query.map_or(Target::new(operation, ""), |query| Target { operation, ..query.target() })
 }
 
 #[cfg(test)]

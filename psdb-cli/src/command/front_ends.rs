@@ -90,6 +90,7 @@ restore DIR";
 const NO_PATHS: &str = "only clients read and write files";
 const INSIDE_CLIENT: &str = "the client does this itself";
 const BY_HAND: &str = "a step of an upgrade, for the shell";
+const IN_CONSOLE: &str = "the console shows it";
 const AS_CODE: &str = "a transaction runs the steps";
 const NO_KEYS: &str = "the shell retries by itself, and has no keys";
 
@@ -147,6 +148,9 @@ fn in_rust(operation: Operation) -> Cell {
             call!(|documents: &Documents, progress: _| documents.describe(10, 3, progress))
         }
         O::Batch => Err(AS_CODE),
+        O::Activity | O::Session => Err(IN_CONSOLE),
+        O::ListFaults => call!(|cluster: &psdb::Cluster| cluster.nodes()),
+        O::CauseFault => call!(|cluster: &psdb::Cluster| cluster.crash(NAME)),
         O::Begin => call!(|client: &Client| client.begin()),
         O::BeginReadOnly => call!(|client: &Client| client.snapshot([NAME])),
         O::Commit => call!(|transaction: &Transaction| transaction.commit()),
@@ -230,9 +234,7 @@ fn in_grpc(operation: Operation) -> Cell {
         O::PipelineInto => in_grpc(O::Pipeline),
         O::Route => Err("any node answers"),
         O::FinishUpgrade => Err(BY_HAND),
-        O::Import | O::Export | O::Backup | O::BackupUsers | O::Restore | O::RestoreUsers => {
-            Err(NO_PATHS)
-        }
+        O::Backup | O::BackupUsers | O::Restore | O::RestoreUsers => Err(NO_PATHS),
         _ => panic!("gRPC has no method for {operation:?}, and no reason why not"),
     }
 }
@@ -249,6 +251,8 @@ fn in_shell(operation: Operation) -> Cell {
         (None, O::BackupUsers) => in_shell(O::Backup),
         (None, O::RestoreUsers) => in_shell(O::Restore),
         (None, O::Login) => Err("`--user` logs in at the start"),
+        (None, O::Activity | O::Session | O::ListFaults) => Err(IN_CONSOLE),
+        (None, O::CauseFault) => Ok("kill".to_owned()),
         (None, O::Batch) => Err(AS_CODE),
         (None, O::GetOutcome) => Err(NO_KEYS),
         (None, O::Route) => Err(INSIDE_CLIENT),
@@ -322,6 +326,8 @@ fn in_python(operation: Operation) -> Cell {
         O::Export => "db.export",
         O::Backup | O::BackupUsers => "client.backup",
         O::Restore | O::RestoreUsers => "client.restore",
+        O::Activity | O::Session | O::ListFaults => return Err(IN_CONSOLE),
+        O::CauseFault => return Err("a test cluster has methods for it"),
         O::Batch => return Err(AS_CODE),
         O::FinishUpgrade => return Err(BY_HAND),
         O::Route => return Err(INSIDE_CLIENT),

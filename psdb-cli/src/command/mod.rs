@@ -136,6 +136,9 @@ pub(crate) enum Command {
         /// Whether workers are shown by their names, and not by their addresses.
         by_name: bool,
     },
+    Console {
+        port: Option<u16>,
+    },
     /// With `check`, the exit code says whether the cluster is healthy.
     Status {
         check: bool,

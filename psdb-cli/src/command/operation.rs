@@ -58,6 +58,7 @@ impl Command {
             Command::Member(change) => change.operation(),
             Command::Backup(Backup::Verify(_) | Backup::Prune(_))
             | Command::Fault(_)
+            | Command::Console { .. }
             | Command::Set(_)
             | Command::Help { .. }
             | Command::Version
@@ -120,6 +121,7 @@ impl Command {
             | Command::Backup(Backup::Restore { .. })
             | Command::Lock(Lock::Acquire { .. })
             | Command::Member(_)
+            | Command::Console { .. }
             | Command::Fault(_) => true,
             _ => false,
         }

@@ -187,6 +187,7 @@ impl Parser<'_> {
             "set" => Command::Set(self.setting()?),
             "user" => Command::User(self.user()?),
             "help" => self.help()?,
+            "console" => Command::Console { port: self.port()? },
             "version" => Command::Version,
             "completion" => Command::Completion { shell: self.system_shell()? },
             "man" => Command::Man,
@@ -297,6 +298,11 @@ impl Parser<'_> {
     fn number(&mut self, keyword: &str) -> Parsed<u64> {
         let text = self.tokens.word()?.ok_or_else(|| format!("'{keyword}' needs a number"))?;
         number(keyword, text)
+    }
+
+    fn port(&mut self) -> Parsed<Option<u16>> {
+        let port = self.flag("--port")?.then(|| self.number("--port")).transpose()?;
+        port.map(u16::try_from).transpose().map_err(|_| "'--port' is at most 65535".into())
     }
 
     fn create(&mut self) -> Parsed<Command> {

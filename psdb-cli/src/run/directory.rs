@@ -66,7 +66,7 @@ impl Runner {
             Command::Import(Import { file, .. }) => {
                 std::fs::metadata(file).map_or(true, |it| it.is_file() || it.is_dir())
             }
-            Command::Member(MemberChange::AddMaster { .. }) => false,
+            Command::Member(MemberChange::AddMaster { .. }) | Command::Console { .. } => false,
             Command::Member(_) | Command::Fault(_) => self.connection.dev_cluster().is_none(),
             _ => true,
         }

@@ -14,6 +14,7 @@
 mod appearance;
 mod backup;
 mod cluster;
+mod console;
 mod constraints;
 mod databases;
 mod describe;
@@ -70,6 +71,7 @@ pub(crate) struct Runner {
     reading: Reading,
     /// Whether the user knows that the data directory does not exist.
     knows_of_missing_directory: bool,
+    console: Option<psdb_server::Console>,
 }
 
 /// What the caller does after a command.
@@ -100,6 +102,7 @@ impl Runner {
             source: None,
             reading: Reading::Latest,
             knows_of_missing_directory: false,
+            console: None,
         }
     }
 
@@ -205,6 +208,7 @@ impl Runner {
             Command::User(user) => self.user(user).await,
             Command::Member(change) => self.change_members(change).await,
             Command::Fault(fault) => self.fault(fault).await,
+            Command::Console { port } => self.console(port).await,
             Command::Set(setting) => self.set(setting),
             command @ (Command::Help { .. }
             | Command::Version

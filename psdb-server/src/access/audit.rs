@@ -143,10 +143,10 @@ fn method_of(path: &str) -> &str {
     path.rsplit('/').next().unwrap_or_default()
 }
 
-/// Writes the line of a request to `path` that is refused because its user is not known.
-pub(crate) fn write_refusal(path: &str, from: Option<SocketAddr>, refusal: &psdb::Error) {
+/// Writes the line of a request to `path` that is refused before its user is known.
+pub(crate) fn write_refusal(path: &str, from: Option<SocketAddr>, code: &str) {
     let record = Record { action: format!("{} ", method_of(path)), ..Record::default() };
-    write(AuditMode::Admin, &record, from, refusal.code().as_str());
+    write(AuditMode::Admin, &record, from, code);
 }
 
 /// Writes a line, if the node is to write down such requests. `result` is a code such as `OK`.

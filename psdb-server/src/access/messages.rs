@@ -252,6 +252,8 @@ impl Access {
                             | MasterRequest::ListOwnDatabases
                             | MasterRequest::RightsOn { .. }
                             | MasterRequest::ListShards
+                            | MasterRequest::GetActivity
+                            | MasterRequest::GetSession
                             | MasterRequest::Lock(LockRequest::List)
                     );
                     is_list && user.is_some()
@@ -380,7 +382,7 @@ impl Access {
         }
     }
 
-    /// Leaves out of an answer of the masters what the user may not see.
+    /// Leaves out of an answer of the masters what the user may not see, and says who it is.
     pub(crate) async fn filter(&self, bearer: &Bearer, answer: Bytes) -> Bytes {
         let Ok(rules) = self.rules().await else { return Bytes::new() };
         let Ok(Some(user)) = self.user(&rules, bearer) else { return Bytes::new() };
@@ -391,6 +393,16 @@ impl Access {
         match &mut response {
             MasterResponse::Databases(databases) => {
                 databases.retain(|found| rules.shows_database(user, &found.name));
+            }
+            MasterResponse::Session(session) => {
+                let Ok(own) = self.session(bearer).await else { return Bytes::new() };
+                *session = own;
+            }
+            MasterResponse::Activity(worker) => {
+                for query in std::mem::take(&mut worker.slow_queries) {
+                    let read = self.check_database(&rules, Some(user), Role::Read, query.database);
+                    worker.slow_queries.extend(read.await.ok().map(|()| query));
+                }
             }
             MasterResponse::Rights(rights) => {
                 rights.retain(|(holder, _)| rules.allows(user, Need::Own(holder)));

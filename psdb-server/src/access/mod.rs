@@ -43,7 +43,7 @@ use std::sync::Arc;
 use std::time::SystemTime;
 
 use psdb::env::lock::{Mutex, rank};
-use psdb::protocol::{AccessChange, AccessRules, Need, UserKey};
+use psdb::protocol::{AccessChange, AccessRules, Need, Right, UserKey};
 use psdb::{Client, DatabaseId, Error, Outcome, Timestamp};
 use tokio::sync::watch;
 
@@ -105,6 +105,21 @@ impl Access {
     /// Whether requests without a user are refused.
     fn is_required(&self, rules: &AccessRules) -> bool {
         self.is_strict || rules.is_required
+    }
+
+    /// Whether this node knows that it refuses requests without a user.
+    pub(crate) fn requires_users(&self) -> bool {
+        self.is_strict || self.rules.borrow().as_ref().is_some_and(|rules| rules.is_required)
+    }
+
+    /// The user of a request with its rights, if it has one.
+    pub(crate) async fn session(
+        &self,
+        bearer: &Bearer,
+    ) -> Result<Option<(String, Vec<Right>)>, Error> {
+        let rules = self.rules().await?;
+        let user = self.user(&rules, bearer)?.and_then(|user| rules.users.get_key_value(user));
+        Ok(user.map(|(name, record)| (name.clone(), record.rights.iter().cloned().collect())))
     }
 
     /// The user of a request; `None` if it has none and needs none.

@@ -89,10 +89,7 @@ impl Access {
             exposure,
         })
     }
-}
 
-#[cfg(test)]
-impl Access {
     /// Without users: everything is allowed.
     pub(crate) fn open(client: Client) -> Arc<Access> {
         Access::with(

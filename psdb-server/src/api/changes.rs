@@ -125,11 +125,7 @@ fn one(
     returned: i32,
 ) -> Result<WriteSpec> {
     let refused = |reason: String| Error::InvalidRequest { reason };
-    let time = |text: String| {
-        let reason = "if_created_at needs a time like 2026-11-22T08:15:30.250Z";
-        Timestamp::parse(&text).ok_or_else(|| refused(reason.into()))
-    };
-    let if_created_at = if_created_at.map(time).transpose()?;
+    let if_created_at = if_created_at.map(|text| time("if_created_at", &text)).transpose()?;
     let returned = match v1::ReturnedDocument::try_from(returned) {
         Ok(v1::ReturnedDocument::Unspecified) => Returned::Nothing,
         Ok(v1::ReturnedDocument::Old) => Returned::Old,
@@ -137,6 +133,13 @@ fn one(
         Err(_) => return Err(refused(format!("returned has the unknown value {returned}"))),
     };
     Ok(WriteSpec { if_version, if_created_at, returned, ..WriteSpec::new(edit) })
+}
+
+/// Reads the time in the field `name`.
+pub(super) fn time(name: &str, text: &str) -> Result<Timestamp> {
+    Timestamp::parse(text).ok_or_else(|| Error::InvalidRequest {
+        reason: format!("{name} needs a time like 2026-11-22T08:15:30.250Z"),
+    })
 }
 
 /// Reads the field `name` and its twin with a lambda, of which only one may be set.

@@ -7,7 +7,7 @@ use psdb::proto::v1;
 use psdb::query::{EvalError, Program};
 use psdb::{Client, Document, DocumentId, Error, Outcome, Result};
 
-use super::parameters;
+use super::{changes, parameters};
 
 /// What a search has found: a document that meets the condition, or why no document does.
 type Found = std::result::Result<DocumentId, String>;
@@ -31,6 +31,8 @@ async fn by_id(client: &Client, condition: &v1::Condition, id: DocumentId) -> Re
         parameters::bound(filter, &condition.parameters)?.compile_at(client.now())
     };
     let filter = condition.filter.as_ref().map(compile).transpose()?;
+    let created_at = condition.created_at.as_ref().map(|text| changes::time("created_at", text));
+    let created_at = created_at.transpose()?;
 
     let Some(document) = client.database(&condition.database).get(&id).await? else {
         return Ok(Err(Error::DocumentNotFound { id }.to_string()));
@@ -38,6 +40,9 @@ async fn by_id(client: &Client, condition: &v1::Condition, id: DocumentId) -> Re
     let actual = document.version();
     if let Some(expected) = condition.version.filter(|expected| *expected != actual) {
         return Ok(Err(Error::VersionConflict { id, expected, actual }.to_string()));
+    }
+    if created_at.is_some_and(|expected| expected != document.created_at()) {
+        return Ok(Err(format!("document '{id}' was created at {}", document.created_at())));
     }
     match filter {
         Some(filter) => matching(filter, document).await,
@@ -64,8 +69,9 @@ async fn matching(filter: Program, document: Document) -> Result<Found> {
 }
 
 async fn by_filter(client: &Client, condition: &v1::Condition) -> Result<Found> {
-    let (Some(filter), None) = (&condition.filter, condition.version) else {
-        let reason = "a condition without an id needs a filter, and has no version".into();
+    let (Some(filter), None, None) = (&condition.filter, condition.version, &condition.created_at)
+    else {
+        let reason = "a condition without an id needs a filter, and has no version or time".into();
         return Err(Error::InvalidRequest { reason });
     };
     let filter = parameters::bound(filter, &condition.parameters)?;

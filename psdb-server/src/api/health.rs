@@ -28,8 +28,9 @@ use tonic_health::pb::health_server::Health;
 use tonic_health::pb::{HealthCheckRequest, HealthCheckResponse};
 
 use super::{
-    AccessServiceServer, Api, ClusterServiceServer, DatabaseServiceServer, DocumentServiceServer,
-    LockServiceServer, PipelineServiceServer, TransactionServiceServer,
+    AccessServiceServer, Api, ClusterServiceServer, ConsoleServiceServer, DatabaseServiceServer,
+    DocumentServiceServer, FileServiceServer, LockServiceServer, PipelineServiceServer,
+    TransactionServiceServer,
 };
 use crate::guard::time_left;
 use crate::signals::stopped;
@@ -38,7 +39,7 @@ use crate::tls::Tls;
 /// The name that asks whether the node can accept writes.
 const READY: &str = "ready";
 /// The services that are available as long as the node serves requests.
-const SERVICES: [&str; 7] = [
+const SERVICES: [&str; 9] = [
     AccessServiceServer::<Api>::NAME,
     DatabaseServiceServer::<Api>::NAME,
     DocumentServiceServer::<Api>::NAME,
@@ -46,6 +47,8 @@ const SERVICES: [&str; 7] = [
     TransactionServiceServer::<Api>::NAME,
     ClusterServiceServer::<Api>::NAME,
     LockServiceServer::<Api>::NAME,
+    FileServiceServer::<Api>::NAME,
+    ConsoleServiceServer::<Api>::NAME,
 ];
 /// How long the masters may take to report the state of the cluster, if the caller does not set a
 /// shorter deadline.

@@ -17,9 +17,11 @@ mod batch;
 mod changes;
 mod clusters;
 mod conditions;
+mod console;
 mod databases;
 mod documents;
 mod fields;
+mod files;
 mod health;
 mod insertions;
 mod locks;
@@ -39,16 +41,19 @@ use std::time::Duration;
 use psdb::env::Env;
 use psdb::proto::v1::access_service_server::AccessServiceServer;
 use psdb::proto::v1::cluster_service_server::ClusterServiceServer;
+use psdb::proto::v1::console_service_server::ConsoleServiceServer;
 use psdb::proto::v1::database_service_server::DatabaseServiceServer;
 use psdb::proto::v1::document_service_server::DocumentServiceServer;
+use psdb::proto::v1::file_service_server::FileServiceServer;
 use psdb::proto::v1::lock_service_server::LockServiceServer;
 use psdb::proto::v1::pipeline_service_server::PipelineServiceServer;
 use psdb::proto::v1::transaction_service_server::TransactionServiceServer;
 use psdb::protocol::UserKey;
 use psdb::wire::{document, status};
-use psdb::{Client, Limits};
+use psdb::{Client, Cluster, Limits};
 use tokio::sync::watch;
 use tonic::metadata::MetadataMap;
+use tonic::service::Routes;
 use tonic::{Response, Status};
 use tonic_health::pb::health_server::HealthServer;
 
@@ -64,10 +69,10 @@ const MAX_TIMEOUT: Duration = Duration::from_hours(365 * 24);
 /// The largest message from a client, in bytes, unless it is about documents.
 const MESSAGE_LIMIT_BYTES: usize = 17 << 20;
 /// The largest message about documents: the longest text of one, and 1 MiB for the rest.
-const DOCUMENT_MESSAGE_BYTES: usize = Limits::TEXT_BYTES + (1 << 20);
+pub(crate) const DOCUMENT_MESSAGE_BYTES: usize = Limits::TEXT_BYTES + (1 << 20);
 /// The largest pipeline: its parameters, and 1 MiB for its steps, which take much more memory when
 /// they are decoded.
-const PIPELINE_MESSAGE_BYTES: usize = parameters::JSON_BYTES + (1 << 20);
+pub(crate) const PIPELINE_MESSAGE_BYTES: usize = parameters::JSON_BYTES + (1 << 20);
 
 /// The answer to a request.
 type Answer<T> = Result<Response<T>, Status>;
@@ -81,6 +86,12 @@ pub(crate) struct Api {
     stopping: watch::Receiver<bool>,
     readiness: health::Readiness,
     transactions: OpenTransactions,
+    imports: files::Turns,
+    exports: files::Turns,
+    /// The cluster in this process, if it may have faults.
+    dev: Option<Cluster>,
+    /// Whether `client` has a user of its own, whose rights other nodes check.
+    is_remote: bool,
 }
 
 impl Api {
@@ -100,7 +111,19 @@ impl Api {
             stopping,
             readiness: health::Readiness::default(),
             transactions,
+            imports: files::Turns::default(),
+            exports: files::Turns::default(),
+            dev: None,
+            is_remote: false,
         }
+    }
+
+    pub(crate) fn with_dev(self, dev: Option<Cluster>) -> Api {
+        Api { dev, ..self }
+    }
+
+    pub(crate) fn with_remote_client(self, is_remote: bool) -> Api {
+        Api { is_remote, ..self }
     }
 
     /// How many transactions of clients are open, and their memory in bytes.
@@ -113,34 +136,24 @@ impl Api {
         &self.access
     }
 
-    pub(crate) fn database_service(&self) -> DatabaseServiceServer<Api> {
-        DatabaseServiceServer::new(self.clone()).max_decoding_message_size(MESSAGE_LIMIT_BYTES)
-    }
-
-    pub(crate) fn document_service(&self) -> DocumentServiceServer<Api> {
-        DocumentServiceServer::new(self.clone()).max_decoding_message_size(DOCUMENT_MESSAGE_BYTES)
-    }
-
-    pub(crate) fn pipeline_service(&self) -> PipelineServiceServer<Api> {
-        PipelineServiceServer::new(self.clone()).max_decoding_message_size(PIPELINE_MESSAGE_BYTES)
-    }
-
-    pub(crate) fn transaction_service(&self) -> TransactionServiceServer<Api> {
-        // A decoded step takes much more memory than its text, so a batch has a lower limit.
-        TransactionServiceServer::new(self.clone())
-            .max_decoding_message_size(document::ACCEPTED_BYTES)
-    }
-
-    pub(crate) fn cluster_service(&self) -> ClusterServiceServer<Api> {
-        ClusterServiceServer::new(self.clone()).max_decoding_message_size(MESSAGE_LIMIT_BYTES)
-    }
-
-    pub(crate) fn lock_service(&self) -> LockServiceServer<Api> {
-        LockServiceServer::new(self.clone()).max_decoding_message_size(MESSAGE_LIMIT_BYTES)
-    }
-
-    pub(crate) fn access_service(&self) -> AccessServiceServer<Api> {
-        AccessServiceServer::new(self.clone())
+    /// The services of `psdb.v1`.
+    pub(crate) fn routes(&self) -> Routes {
+        let api = Arc::new(self.clone());
+        macro_rules! service {
+            ($server:ident, $bytes:expr) => {
+                $server::from_arc(api.clone()).max_decoding_message_size($bytes)
+            };
+        }
+        Routes::new(service!(DatabaseServiceServer, MESSAGE_LIMIT_BYTES))
+            .add_service(service!(DocumentServiceServer, DOCUMENT_MESSAGE_BYTES))
+            .add_service(service!(PipelineServiceServer, PIPELINE_MESSAGE_BYTES))
+            .add_service(service!(FileServiceServer, PIPELINE_MESSAGE_BYTES))
+            // A decoded step takes much more memory than its text, so a batch has a lower limit.
+            .add_service(service!(TransactionServiceServer, document::ACCEPTED_BYTES))
+            .add_service(service!(ClusterServiceServer, MESSAGE_LIMIT_BYTES))
+            .add_service(service!(LockServiceServer, MESSAGE_LIMIT_BYTES))
+            .add_service(service!(AccessServiceServer, document::ACCEPTED_BYTES))
+            .add_service(service!(ConsoleServiceServer, document::ACCEPTED_BYTES))
     }
 
     pub(crate) fn health_service(&self) -> HealthServer<Api> {

@@ -215,7 +215,7 @@ pub(super) fn reading(at_one_moment: bool, max_age_millis: u64) -> Result<Readin
     }
 }
 
-fn query_of(
+pub(super) fn query_of(
     documents: Documents,
     request: v1::QueryDocumentsRequest,
 ) -> Result<(Documents, QuerySpec)> {

@@ -23,7 +23,8 @@ use crate::{api, metrics, service_manager, signals};
 
 /// Runs the cluster until it is asked to stop.
 pub(crate) async fn run(settings: &Settings) -> Result<(), Failure> {
-    let Role::Dev { masters, workers, shards, replicas, replace_after } = settings.role else {
+    let Role::Dev { masters, workers, shards, replicas, replace_after, slow_query } = settings.role
+    else {
         return Err(Failure::usage("this is not a dev cluster"));
     };
 
@@ -36,6 +37,7 @@ pub(crate) async fn run(settings: &Settings) -> Result<(), Failure> {
 
     let mut cluster = Cluster::builder().masters(masters).workers(workers).shards(shards);
     cluster = cluster.replicas(replicas).replace_after(replace_after).spill_limits(settings.spill);
+    cluster = cluster.slow_query(slow_query);
     if let Some(bytes) = settings.cache_bytes {
         cluster = cluster.cache_bytes(bytes);
     }
@@ -72,9 +74,11 @@ pub(crate) async fn run(settings: &Settings) -> Result<(), Failure> {
         &settings.node_id,
         stopping.clone(),
     )
-    .with_tls(tls.clone());
+    .with_tls(tls.clone())
+    .with_dev(Some(cluster.clone()));
+    let sites = settings.sites.clone();
     let counts = Arc::default();
-    let services = Services { api, target, counts, stopping: stopping.clone(), tls };
+    let services = Services { api, target, counts, stopping: stopping.clone(), tls, sites };
     let mut serving = serve::start(&services, clients, None);
     if let Some(scrapers) = scrapers {
         let data_dir = settings.data_dir.clone();

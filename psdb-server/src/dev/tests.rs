@@ -48,6 +48,7 @@ impl Served {
         let target = Arc::new(InnerNodes::new(&cluster, &Address::from(address.as_str())).await);
         let (stop, stopping) = watch::channel(false);
         let services = Services {
+            sites: None,
             api: api::Api::new(
                 cluster.env().clone(),
                 cluster.client(),

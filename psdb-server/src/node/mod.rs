@@ -110,6 +110,7 @@ pub(crate) async fn run(settings: &Settings) -> Result<(), Failure> {
         counts: Arc::default(),
         stopping: stopping.clone(),
         tls: tls.clone(),
+        sites: settings.sites.clone(),
     };
     let mut serving = serve::start(&services, clients, Some(peers));
     if let Some(scrapers) = scrapers {

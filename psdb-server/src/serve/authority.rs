@@ -16,7 +16,7 @@
 //!
 //! **Not supported:** compressed values, which no client with such targets sends.
 //!
-//! **See also:** `gathering`, through which such a connection writes.
+//! **See also:** `gathering`, through which such a connection writes, and `stalls`.
 
 use std::io::{self, IoSlice};
 use std::pin::Pin;
@@ -27,6 +27,7 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tonic::transport::server::Connected;
 
 use super::gathering::Gathered;
+use super::stalls::Stalls;
 use crate::tls::Caller;
 
 /// The first bytes of every HTTP/2 connection.
@@ -48,11 +49,19 @@ pub(crate) struct Connection {
     caller: Caller,
     frames: Frames,
     gathered: Gathered,
+    stalls: Stalls,
 }
 
 impl Connection {
     pub(crate) fn new((stream, caller): (Stream, Caller)) -> Connection {
-        Connection { stream, caller, frames: Frames::default(), gathered: Gathered::default() }
+        let stalls = Stalls::new(caller.usage.clone());
+        Connection {
+            stream,
+            caller,
+            frames: Frames::default(),
+            gathered: Gathered::default(),
+            stalls,
+        }
     }
 }
 
@@ -202,7 +211,11 @@ impl AsyncRead for Connection {
         buffer: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
         let before = buffer.filled().len();
-        ready!(Pin::new(&mut self.stream).poll_read(context, buffer))?;
+        let read = Pin::new(&mut self.stream).poll_read(context, buffer);
+        if !self.frames.is_http2() {
+            self.stalls.read(&read, context)?;
+        }
+        ready!(read)?;
         self.frames.pass(&mut buffer.filled_mut()[before..]);
         Poll::Ready(Ok(()))
     }
@@ -222,11 +235,13 @@ impl AsyncWrite for Connection {
         context: &mut Context<'_>,
         parts: &[IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
-        let Connection { stream, frames, gathered, .. } = self.get_mut();
+        let Connection { stream, frames, gathered, stalls, .. } = self.get_mut();
         if frames.is_http2() {
             gathered.poll_write(stream, context, parts)
         } else {
-            Pin::new(stream).poll_write_vectored(context, parts)
+            let wrote = Pin::new(stream).poll_write_vectored(context, parts);
+            stalls.wrote(&wrote, context)?;
+            wrote
         }
     }
 

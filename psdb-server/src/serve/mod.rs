@@ -2,10 +2,10 @@
 //!
 //! | listener | services |
 //! |---|---|
-//! | clients | `psdb.v1`, health, probes, reflection, and the transport without Raft's messages |
+//! | clients | `psdb.v1`, HTTP, health, probes, reflection, and the transport without Raft |
 //! | peers | the transport |
 //!
-//! Both answer a caller that does not speak gRPC with one line about this port. With TLS they
+//! A port without HTTP answers it with one line about this port. With TLS both
 //! refuse the callers that `tls` does not accept.
 //!
 //! When the process stops, all listeners close at once. All open requests together have
@@ -17,8 +17,9 @@ mod authority;
 mod exchange;
 mod gathering;
 mod incoming;
-mod plain_http;
 mod probes;
+mod protocols;
+mod stalls;
 mod target;
 #[cfg(test)]
 mod tests;
@@ -35,11 +36,12 @@ use futures_util::future::join_all;
 use futures_util::{Stream, TryStreamExt as _};
 use psdb::proto::internal::transport_service_server::TransportServiceServer;
 use psdb::proto::v1;
+use psdb::protocol::TokenHash;
 use psdb::transport::MESSAGE_LIMIT_BYTES;
 use tokio::net::TcpListener;
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
-use tonic::service::Routes;
+use tonic::service::{Routes, RoutesBuilder};
 use tonic::transport::Server;
 
 use crate::access::AccessLayer;
@@ -49,10 +51,12 @@ use crate::guard::{GuardLayer, MAX_REQUESTS};
 use crate::metrics::{CountLayer, Counts};
 use crate::signals::stopped;
 use crate::tls::{Caller, Gate, GateLayer, Tls, with_tls};
+use crate::web::{Door, Sites};
 pub(crate) use authority::Connection;
 pub(crate) use incoming::{Callers, incoming};
-use plain_http::PlainHttpLayer;
 use probes::ProbesLayer;
+use protocols::Protocols;
+pub(crate) use stalls::Usage;
 pub(crate) use target::{Refusal, Target};
 use transport_service::{Listener, NodeService};
 pub(crate) use under_way::UnderWay;
@@ -76,7 +80,7 @@ const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(5);
 /// How long the other side may take to answer that check.
 const KEEPALIVE_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// What the port for clients answers to plain HTTP.
+/// What the port for clients answers to plain HTTP with `--http off`.
 const CLIENTS_PORT: &str = "This is the port of a PSDB node for clients that speak gRPC, such as \
     `psdb --masters HOST:PORT status` or `grpcurl -plaintext HOST:PORT list`.";
 /// What the port for nodes answers to plain HTTP.
@@ -91,6 +95,8 @@ pub(crate) struct Services {
     pub(crate) stopping: watch::Receiver<bool>,
     /// `None` without TLS.
     pub(crate) tls: Option<Arc<Tls>>,
+    /// `None` without HTTP.
+    pub(crate) sites: Option<Sites>,
 }
 
 /// The running listeners.
@@ -120,19 +126,24 @@ pub(crate) fn start(
     let under_way = UnderWay::default();
     let stopping = || stopped(services.stopping.clone());
     let tls = &services.tls;
-    let layers = |callers, guard, line| Layers {
+    let gate = |callers| tls.as_ref().map_or(Gate::Open, |tls| tls.gate(callers));
+    let layers = |callers, guard, protocols| Layers {
         under_way: UnderWayLayer(under_way.clone()),
         probes: ProbesLayer((callers == Callers::Clients).then(|| services.api.clone().into())),
-        plain_http: PlainHttpLayer { line },
+        protocols,
         count: CountLayer(services.counts.requests.clone()),
-        gate: GateLayer(tls.as_ref().map_or(Gate::Open, |tls| tls.gate(callers))),
+        gate: GateLayer(gate(callers)),
         access: AccessLayer((callers == Callers::Clients).then(|| services.api.access().clone())),
         guard,
     };
 
+    let protocols = services.sites.clone().map_or(Protocols::Grpc(CLIENTS_PORT), |sites| {
+        let access = services.api.access().clone();
+        Protocols::Both(Door { sites, gate: gate(Callers::Clients), access, secret: None })
+    });
     let public = serve(
         public_routes(services, &under_way),
-        layers(Callers::Clients, GuardLayer::for_clients(), CLIENTS_PORT),
+        layers(Callers::Clients, GuardLayer::for_clients(), protocols),
         with_tls(incoming(clients, Callers::Clients), tls.clone(), Callers::Clients),
         stopping(),
     );
@@ -141,13 +152,37 @@ pub(crate) fn start(
     if let Some(peers) = peers {
         let internal = serve(
             Routes::new(transport(services, &under_way, Listener::Peers)),
-            layers(Callers::Nodes, GuardLayer::for_peers(), PEERS_PORT),
+            layers(Callers::Nodes, GuardLayer::for_peers(), Protocols::Grpc(PEERS_PORT)),
             with_tls(incoming(peers, Callers::Nodes), tls.clone(), Callers::Nodes),
             stopping(),
         );
         tasks.push(tokio::spawn(internal));
     }
     Serving { tasks, under_way }
+}
+
+/// Starts serving only HTTP, to callers whose secret has this hash.
+pub(crate) fn start_console(
+    api: &Api,
+    secret: TokenHash,
+    listener: TcpListener,
+    stopping: watch::Receiver<bool>,
+) -> Serving {
+    let under_way = UnderWay::default();
+    let access = api.access().clone();
+    let door = Door { sites: Sites::default(), gate: Gate::Open, access, secret: Some(secret) };
+    let layers = Layers {
+        under_way: UnderWayLayer(under_way.clone()),
+        probes: ProbesLayer(None),
+        protocols: Protocols::Http(door),
+        count: CountLayer(Arc::default()),
+        gate: GateLayer(Gate::Open),
+        access: AccessLayer(None),
+        guard: GuardLayer::for_clients(),
+    };
+    let connections = with_tls(incoming(listener, Callers::Clients), None, Callers::Clients);
+    let task = tokio::spawn(serve(api.routes(), layers, connections, stopped(stopping)));
+    Serving { tasks: vec![task], under_way }
 }
 
 impl Serving {
@@ -210,17 +245,12 @@ fn transport(
 /// All services for clients.
 fn public_routes(services: &Services, under_way: &UnderWay) -> Routes {
     let api = &services.api;
-    let mut routes = Routes::builder();
-    routes
-        .add_service(api.database_service())
-        .add_service(api.document_service())
-        .add_service(api.pipeline_service())
-        .add_service(api.transaction_service())
-        .add_service(api.cluster_service())
-        .add_service(api.lock_service())
-        .add_service(api.access_service())
-        .add_service(api.health_service())
-        .add_service(transport(services, under_way, Listener::Clients));
+    let mut routes = RoutesBuilder::from(api.routes());
+    routes.add_service(api.health_service()).add_service(transport(
+        services,
+        under_way,
+        Listener::Clients,
+    ));
 
     let descriptors = || {
         tonic_reflection::server::Builder::configure()
@@ -243,7 +273,7 @@ fn public_routes(services: &Services, under_way: &UnderWay) -> Routes {
 struct Layers {
     under_way: UnderWayLayer,
     probes: ProbesLayer,
-    plain_http: PlainHttpLayer,
+    protocols: Protocols,
     /// Requests that the next layers refuse are counted too.
     count: CountLayer,
     gate: GateLayer,
@@ -268,7 +298,7 @@ async fn serve(
         .http2_keepalive_timeout(Some(KEEPALIVE_TIMEOUT))
         .layer(layers.under_way)
         .layer(layers.probes)
-        .layer(layers.plain_http)
+        .layer(layers.protocols)
         .layer(layers.count)
         .layer(layers.gate)
         .layer(layers.access)

@@ -124,6 +124,7 @@ async fn serve(listen: &str, peer: Option<&str>) -> Served {
 
     let (stop, stopping) = watch::channel(false);
     let services = Services {
+        sites: None,
         api: Api::new(
             cluster.env().clone(),
             cluster.client(),

@@ -83,7 +83,7 @@ impl NodeService {
     pub(super) async fn refusal(&self) -> Option<Error> {
         let access = self.access.as_ref()?;
         let refusal = access.check(&self.bearer, Need::User).await.err()?;
-        write_refusal("Exchange", self.from, &refusal);
+        write_refusal("Exchange", self.from, refusal.code().as_str());
         Some(refusal)
     }
 

@@ -71,7 +71,7 @@ async fn begin(tcp: TcpStream, tls: &Tls, callers: Callers) -> Option<(tls::Stre
         let stream = TlsAcceptor::from(keys.config(callers)).accept(tcp).await?;
         let stream = tls::Stream::Encrypted(Box::new(TlsStream::Server(stream)));
         let certificate = keys.check(callers, stream.certificates());
-        Ok((stream, Caller { address, is_encrypted: true, certificate }))
+        Ok((stream, Caller { is_encrypted: true, certificate, ..Caller::plain(address) }))
     };
 
     match tokio::time::timeout(BEGIN_TIMEOUT, begun).await {

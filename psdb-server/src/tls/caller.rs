@@ -3,6 +3,8 @@
 use std::net::SocketAddr;
 use std::sync::Arc;
 
+use crate::serve::Usage;
+
 /// The other side of a connection.
 #[derive(Clone, Debug)]
 pub(crate) struct Caller {
@@ -10,6 +12,7 @@ pub(crate) struct Caller {
     pub(crate) address: Option<SocketAddr>,
     pub(crate) is_encrypted: bool,
     pub(crate) certificate: Certificate,
+    pub(crate) usage: Usage,
 }
 
 /// What the certificate of the other side says.
@@ -28,7 +31,12 @@ pub(crate) enum Certificate {
 impl Caller {
     /// A caller without TLS.
     pub(crate) fn plain(address: Option<SocketAddr>) -> Caller {
-        Caller { address, is_encrypted: false, certificate: Certificate::Missing }
+        Caller {
+            address,
+            is_encrypted: false,
+            certificate: Certificate::Missing,
+            usage: Usage::default(),
+        }
     }
 
     /// The node that its certificate names.

@@ -106,7 +106,11 @@ where
             return Either::Left(self.inner.call(request));
         };
         if matches!(self.gate, Gate::Tls { callers: Callers::Clients, .. }) {
-            write_refusal(request.uri().path(), caller.and_then(|caller| caller.address), &refusal);
+            write_refusal(
+                request.uri().path(),
+                caller.and_then(|caller| caller.address),
+                refusal.code().as_str(),
+            );
         }
         Either::Right(ready(Ok(status::from_error(&refusal).into_http())))
     }
@@ -120,7 +124,8 @@ mod tests {
 
     #[test]
     fn each_port_has_its_callers() {
-        let encrypted = |certificate| Caller { address: None, is_encrypted: true, certificate };
+        let encrypted =
+            |certificate| Caller { is_encrypted: true, certificate, ..Caller::plain(None) };
         let callers = [
             ("plain", Caller::plain(None)),
             ("no certificate", encrypted(Certificate::Missing)),

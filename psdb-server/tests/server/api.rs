@@ -713,10 +713,14 @@ async fn other_versions_clusters_and_raft_messages_are_refused() {
     assert!(status.message().contains("belongs to cluster 0000000000000001"), "{status:?}");
 }
 
-/// A client that does not use gRPC gets an error that says what the port is for.
+/// A port without HTTP answers it with an error that says what the port is for.
 #[tokio::test]
 async fn plain_http_requests_are_told_what_a_port_is_for() {
-    let cluster = small_cluster().await;
+    let mut cluster = Processes::describe(1, 1, 2);
+    cluster.node("w1").add_flags(&["--http", "off"]);
+    cluster.start_all().await;
+    let (head, _) = fetch(&cluster.clients["m1"], "GET", "/").await;
+    assert!(head.starts_with("HTTP/1.1 200 ") && head.contains("default-src 'none'"), "{head}");
     for (address, part) in
         [(&cluster.clients["w1"], "grpcurl -plaintext"), (&cluster.peers["w1"], "for other nodes")]
     {

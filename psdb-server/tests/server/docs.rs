@@ -70,6 +70,8 @@ fn a_role_warns_of_the_settings_of_other_roles() {
             "--spill-after-bytes" | "--spill-disk-bytes" => Some("1000000"),
             "--replace-after" | "--slow-query" | "--scrub-pause" => Some("1s"),
             "--tls" | "--users" => Some("optional"),
+            "--http" => Some("on"),
+            "--http-origins" => Some("http://127.0.0.1:1"),
             "--audit" => Some("all"),
             "--log-format" => Some("text"),
             // An address, or the name of a file that `--print-config` does not open.

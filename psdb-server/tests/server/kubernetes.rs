@@ -78,7 +78,7 @@ async fn only_the_probes_are_served_without_tls() {
     .await;
 
     for request in ["GET /", "GET /health/x", "GET /metrics", "POST /health"] {
-        assert_eq!(status(&address, request).await, "505", "{request}");
+        assert_eq!(status(&address, request).await, "401", "{request}");
     }
     assert_eq!(status(&cluster.peers["m1"], "GET /health").await, "505");
 }

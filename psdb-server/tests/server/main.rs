@@ -26,6 +26,7 @@
 //! - `addresses` proves that workers can start at other addresses.
 //! - `releases` proves that a new cluster has all features, and that each node shows its release.
 //! - `metrics` proves that Prometheus can read the state of a node.
+//! - `web` proves what HTTP promises, and who may use each route.
 //! - `revoking` proves that a wait for a lock ends with its right.
 //! - `rights` proves who may do what, for every call and every message.
 //! - `idempotency_keys` proves that the key of a write is its user's own, also across an upgrade.
@@ -102,3 +103,4 @@ mod upgrade;
 mod upgrade_changes;
 mod waiting;
 mod ways_back;
+mod web;

@@ -1,0 +1,253 @@
+//! Turns the messages of a call into an answer: a document, an object, lines or a file.
+//!
+//! The status is sent with the first results. So a request that fails before them has the status
+//! of its error, and a short answer leaves in one piece. Further results are read only when the
+//! caller has taken those before.
+
+use axum::body::Body;
+use axum::response::{IntoResponse as _, Response};
+use bytes::{Buf as _, Bytes};
+use futures_util::stream::{iter, try_unfold, unfold};
+use futures_util::{FutureExt as _, StreamExt as _};
+use http::header::{CONTENT_DISPOSITION, CONTENT_TYPE, ETAG};
+use http::{HeaderMap, HeaderValue, StatusCode};
+use http_body_util::BodyExt as _;
+use prost::Message as _;
+use psdb::Error;
+use psdb::proto::v1;
+use psdb::protocol::Operation;
+use psdb::wire::status;
+use tonic::{Code, Status};
+
+use super::failure::{self, Refusal, last_line};
+use super::request::{Asked, PREFIX_BYTES};
+use super::schema::Message;
+use super::tags::Tag;
+use super::{JSON, NDJSON, to_json};
+
+/// The most bytes of several messages that become one object.
+const OBJECT_BYTES: usize = 16 << 20;
+/// Lines that are ready are sent together, until they have this size.
+const PART_BYTES: usize = 64 << 10;
+
+pub(super) async fn translate(asked: Asked, reply: http::Response<tonic::body::Body>) -> Response {
+    let (mut head, body) = reply.into_parts();
+    let messages = Messages { body, unread: Bytes::new() };
+    let answer = match (check(&head.headers), asked.route.operation) {
+        (Err(status), _) => Err(status),
+        (_, Operation::Export) => file(messages).await,
+        _ if !asked.route.method.streams => single(&asked, messages).await,
+        _ if asked.wants_object => gathered(&asked, messages).await,
+        _ => Ok(Lines::new(&asked.route.method.response, messages).answer().await),
+    };
+
+    let mut answer = answer.unwrap_or_else(|status| {
+        let mut answer = failure::answer(&status, b"");
+        if asked.conditions.explain(&status::reason_of(&status).unwrap_or_default()) {
+            *answer.status_mut() = StatusCode::PRECONDITION_FAILED;
+        }
+        answer
+    });
+    if let Some(number) = head.headers.remove("x-request-id") {
+        answer.headers_mut().insert("x-request-id", number);
+    }
+    answer
+}
+
+/// The encoded messages of a call.
+struct Messages {
+    body: tonic::body::Body,
+    unread: Bytes,
+}
+
+impl Messages {
+    /// The next message; `None` after the last. Nothing is lost if the future is dropped.
+    async fn next(&mut self) -> Result<Option<Bytes>, Status> {
+        loop {
+            if let Some(mut length) = self.unread.get(1..PREFIX_BYTES) {
+                let end = PREFIX_BYTES + length.get_u32() as usize;
+                if end <= self.unread.len() {
+                    return Ok(Some(self.unread.split_to(end).split_off(PREFIX_BYTES)));
+                }
+            }
+
+            let frame = self.body.frame().await;
+            let frame = frame.ok_or_else(|| Status::internal("the answer has no status"))??;
+            match frame.into_data() {
+                Ok(data) if self.unread.is_empty() => self.unread = data,
+                Ok(data) => self.unread = [&self.unread[..], &data].concat().into(),
+                Err(end) => return end.trailers_ref().map_or(Ok(()), check).map(|()| None),
+            }
+        }
+    }
+}
+
+/// Fails if these headers or trailers have an error.
+fn check(headers: &HeaderMap) -> Result<(), Status> {
+    match crate::answer_end::code_in(headers) {
+        None | Some(Code::Ok) => Ok(()),
+        Some(_) => Status::from_header_map(headers).map_or(Ok(()), Err),
+    }
+}
+
+fn decode<M: prost::Message + Default>(encoded: Bytes) -> M {
+    M::decode(encoded).expect("this process has encoded it")
+}
+
+fn typed(kind: &'static str, body: impl Into<Body>) -> Response {
+    let mut answer = Response::new(body.into());
+    answer.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static(kind));
+    answer
+}
+
+/// The answer of a method with one message.
+async fn single(asked: &Asked, mut messages: Messages) -> Result<Response, Status> {
+    let mut message = messages.next().await?.unwrap_or_default();
+    messages.next().await?;
+
+    let operation = asked.route.operation;
+    if operation == Operation::Get {
+        return document(asked, &decode::<v1::GetDocumentResponse>(message).document);
+    }
+    if asked.only_inserts() {
+        let receipt = decode::<v1::InsertDocumentResponse>(message).receipt;
+        message =
+            v1::ReplaceDocumentResponse { receipt, ..Default::default() }.encode_to_vec().into();
+    }
+
+    let mut answer = object(&asked.route.method.response, &message);
+    let mut is_new = matches!(operation, Operation::Insert | Operation::CreateDatabase);
+    if matches!(operation, Operation::Update | Operation::Replace) {
+        // Both messages have the same fields.
+        let v1::UpdateDocumentResponse { receipt, document } = decode(message);
+        let version = receipt.map_or(0, |receipt| receipt.version);
+        is_new = version == 1;
+        if let Some(known) = asked.conditions.tag().or_else(|| Tag::of(&document)) {
+            answer.headers_mut().insert(ETAG, Tag { version, ..known }.header());
+        }
+    }
+    if is_new {
+        *answer.status_mut() = StatusCode::CREATED;
+    }
+    Ok(answer)
+}
+
+fn document(asked: &Asked, json: &[u8]) -> Result<Response, Status> {
+    let tag = Tag::of(json).ok_or_else(|| Status::internal("the document has no version"))?;
+    if asked.conditions.required.as_ref().is_some_and(|tags| !tags.has(tag)) {
+        return Err(Refusal::OTHER_TAG.status("the document has another tag"));
+    }
+    let mut answer = match &asked.conditions.excluded {
+        Some(tags) if tags.has(tag) => StatusCode::NOT_MODIFIED.into_response(),
+        _ => typed(JSON, [json, b"\n"].concat()),
+    };
+    answer.headers_mut().insert(ETAG, tag.header());
+    Ok(answer)
+}
+
+fn object(message: &Message, encoded: &[u8]) -> Response {
+    let mut body = Vec::with_capacity(encoded.len() + 128);
+    body.extend_from_slice(br#"{"ok":true"#);
+    to_json::members(message, encoded, |_| true, &mut body);
+    body.extend_from_slice(b"}\n");
+    typed(JSON, body)
+}
+
+/// The members of a last line: all fields but the lists.
+fn totals(message: &Message, encoded: &[u8]) -> Vec<u8> {
+    let mut members = Vec::with_capacity(128);
+    to_json::members(message, encoded, |field| !field.is_list, &mut members);
+    members
+}
+
+/// All messages as one object. Encoded messages merge when they are joined.
+async fn gathered(asked: &Asked, mut messages: Messages) -> Result<Response, Status> {
+    let response = &asked.route.method.response;
+    let mut all = Vec::from(messages.next().await?.unwrap_or_default());
+    loop {
+        let message = match messages.next().await {
+            Ok(Some(message)) => message,
+            Ok(None) => return Ok(object(response, &all)),
+            Err(status) => return Ok(failure::answer(&status, &totals(response, &all))),
+        };
+
+        // A refusal would misreport the outcome of an import, whose messages are few.
+        if asked.route.operation != Operation::Import {
+            if all.len() + message.len() > OBJECT_BYTES {
+                let limit = format!(
+                    "the results have over {OBJECT_BYTES} bytes; send Accept: {NDJSON}, or read pages"
+                );
+                return Err(status::from_error(&Error::QueryLimit { limit }));
+            }
+            asked.share.take(message.len())?;
+        }
+        all.extend_from_slice(&message);
+    }
+}
+
+/// The lines of a stream.
+struct Lines {
+    response: &'static Message,
+    messages: Messages,
+    /// The totals of the latest message.
+    totals: Vec<u8>,
+    /// How the call has ended, once it has.
+    end: Option<Result<(), Status>>,
+}
+
+impl Lines {
+    fn new(response: &'static Message, messages: Messages) -> Lines {
+        Lines { response, messages, totals: Vec::new(), end: None }
+    }
+
+    async fn answer(mut self) -> Response {
+        let first = self.next_part().await;
+        match &self.end {
+            Some(Ok(())) => return typed(NDJSON, first),
+            Some(Err(status)) => return failure::answer(status, &self.totals),
+            None => {}
+        }
+
+        let rest = unfold(self, |mut lines| async {
+            if lines.end.is_some() { None } else { Some((lines.next_part().await, lines)) }
+        });
+        typed(NDJSON, Body::from_stream(iter([first]).chain(rest).map(Ok::<_, Status>)))
+    }
+
+    /// Waits for a line, and returns it with those that are ready.
+    async fn next_part(&mut self) -> Vec<u8> {
+        let mut part = Vec::new();
+        while part.len() < PART_BYTES && self.end.is_none() {
+            let next = self.messages.next();
+            match if part.is_empty() { Some(next.await) } else { next.now_or_never() } {
+                None => break,
+                Some(Ok(Some(message))) => {
+                    part.reserve(message.len() + 256);
+                    to_json::lines(self.response, &message, &mut part);
+                    self.totals = totals(self.response, &message);
+                }
+                Some(end) => {
+                    last_line(end.as_ref().err(), &self.totals, &mut part);
+                    self.end = Some(end.map(drop));
+                }
+            }
+        }
+        part
+    }
+}
+
+/// The bytes of an export. An error after the first ones breaks off the answer.
+async fn file(mut messages: Messages) -> Result<Response, Status> {
+    let data = |message| decode::<v1::ExportFileResponse>(message).data;
+    let body = match messages.next().await? {
+        None => Body::empty(),
+        Some(first) => {
+            let rest = try_unfold(messages, move |mut messages| async move {
+                Ok::<_, Status>(messages.next().await?.map(|message| (data(message), messages)))
+            });
+            Body::from_stream(iter([Ok(data(first))]).chain(rest))
+        }
+    };
+    Ok(([(CONTENT_DISPOSITION, "attachment")], typed("application/octet-stream", body))
+        .into_response())
+}

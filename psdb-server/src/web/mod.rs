@@ -1,0 +1,140 @@
+//! HTTP with plain JSON, and the files of the console.
+//!
+//! ```text
+//! sites ─► routes ─► request, body, to_proto ─► a method of gRPC, in this process
+//!             └─► the console, openapi                 └─► to_json, answer, failure
+//! ```
+//! Each route calls one method of `psdb.v1` through the layers that every gRPC request passes. So
+//! users, limits, the audit log and metrics need no code here, and cannot differ. `schema` knows
+//! the fields of all messages, for both directions and for `openapi`.
+//!
+//! Invariants:
+//! 1. A request that `sites` refuses reaches no route.
+//! 2. A body is read only after the request's user is known and the node has admitted it.
+//! 3. Documents pass as text, so their numbers and the order of their fields stay.
+
+mod answer;
+mod body;
+mod failure;
+mod json;
+mod openapi;
+mod request;
+mod routes;
+mod schema;
+mod sites;
+mod tags;
+mod to_json;
+mod to_proto;
+
+use std::convert::Infallible;
+use std::sync::Arc;
+
+use axum::Router;
+use axum::extract::Request;
+use axum::response::{IntoResponse as _, Redirect, Response};
+use axum::routing::{MethodFilter, get, on};
+use http::StatusCode;
+use http::header::{self, HeaderName, HeaderValue};
+use tonic::body::Body;
+use tower::ServiceExt as _;
+use tower::util::BoxCloneSyncService;
+
+use crate::access::Access;
+use crate::tls::Gate;
+use body::Budget;
+use failure::Refusal;
+use routes::{ROUTES, Route};
+pub(crate) use sites::Sites;
+
+/// The name, the content type and the text of each file of the console.
+const CONSOLE: &[(&str, &str, &str)] = include!(concat!(env!("OUT_DIR"), "/console.rs"));
+/// The console runs its own files and nothing else, and cannot turn a text into markup.
+const CONSOLE_POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; \
+    img-src 'self'; connect-src 'self'; base-uri 'none'; form-action 'none'; \
+    frame-ancestors 'none'; require-trusted-types-for 'script'; trusted-types 'none'";
+const JSON: &str = "application/json";
+const NDJSON: &str = "application/x-ndjson";
+
+/// The gRPC services, behind their layers.
+pub(crate) type Grpc = BoxCloneSyncService<http::Request<Body>, http::Response<Body>, Infallible>;
+
+/// Who may send HTTP to a port.
+#[derive(Clone)]
+pub(crate) struct Door {
+    pub(crate) sites: Sites,
+    pub(crate) gate: Gate,
+    pub(crate) access: Arc<Access>,
+    /// The hash of the secret of `psdb console`, which takes the place of users.
+    pub(crate) secret: Option<psdb::protocol::TokenHash>,
+}
+
+/// Answers the HTTP requests of a port.
+pub(crate) struct Web {
+    door: Door,
+    router: Router,
+}
+
+impl Web {
+    pub(crate) fn new(door: Door, grpc: Grpc) -> Web {
+        let backend = Arc::new((grpc, Budget::default()));
+        let mut router = Router::new();
+        for route in &*ROUTES {
+            let verb =
+                MethodFilter::try_from(route.verb.clone()).expect("the table has usual verbs");
+            let backend = backend.clone();
+            let handler = move |request: Request| call(backend, route, request);
+            router = router.route(&route.path, on(verb, handler));
+        }
+
+        for &(name, kind, text) in CONSOLE {
+            let path = if name == "index.html" { "/".into() } else { format!("/console/{name}") };
+            let headers = [
+                (header::CONTENT_TYPE, kind),
+                (header::CONTENT_SECURITY_POLICY, CONSOLE_POLICY),
+                (header::REFERRER_POLICY, "no-referrer"),
+                (HeaderName::from_static("cross-origin-opener-policy"), "same-origin"),
+            ];
+            router = router.route(&path, get((headers, text)));
+        }
+
+        let description = async || ([(header::CONTENT_TYPE, JSON)], openapi::TEXT.as_str());
+        let router = router
+            .route("/console", get(Redirect::temporary("./")))
+            .route(openapi::PATH, get(description))
+            .method_not_allowed_fallback(async || {
+                Refusal::WRONG_METHOD.answer("this route has only the methods in the header Allow")
+            })
+            .fallback(async || {
+                Refusal::NO_ROUTE.answer("there is no such route; /v1/openapi.json lists all")
+            });
+        Web { door, router: router.with_state(()) }
+    }
+
+    pub(crate) async fn answer(&self, request: http::Request<Body>) -> http::Response<Body> {
+        let request = request.map(body::drained);
+        let guest = self.door.sites.guest(request.headers());
+        let mut answer = match self.door.check(&request, guest.is_some()) {
+            Err(refusal) => failure::answer(&refusal, b""),
+            Ok(()) if guest.is_some() && request.method() == http::Method::OPTIONS => {
+                (StatusCode::NO_CONTENT, sites::preflight(request.headers())).into_response()
+            }
+            Ok(()) => self.router.clone().oneshot(request).await.into_response(),
+        };
+
+        let headers = answer.headers_mut();
+        headers.insert(header::CACHE_CONTROL, HeaderValue::from_static("no-store"));
+        headers.insert(header::X_CONTENT_TYPE_OPTIONS, HeaderValue::from_static("nosniff"));
+        if let Some(origin) = guest {
+            sites::share(headers, origin);
+        }
+        answer.map(Body::new)
+    }
+}
+
+/// Answers a request with the method of its route.
+async fn call(backend: Arc<(Grpc, Budget)>, route: &'static Route, request: Request) -> Response {
+    let (grpc, budget) = &*backend;
+    let (request, asked) = request::translate(route, request, budget.share()).await;
+    let Ok(reply) = grpc.clone().oneshot(request).await;
+    answer::translate(asked, reply).await
+}

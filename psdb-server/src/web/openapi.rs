@@ -1,0 +1,224 @@
+//! The OpenAPI description. It is made from the routes and messages that also serve the requests.
+
+use std::sync::LazyLock;
+
+use psdb::protocol::Operation;
+use serde_json::{Map, Value, json};
+
+use super::routes::{Content, ROUTES, Route};
+use super::schema::{Field, Kind, Message};
+use super::{JSON, NDJSON};
+
+pub(super) const PATH: &str = "/v1/openapi.json";
+
+pub(super) static TEXT: LazyLock<String> = LazyLock::new(|| {
+    let mut schemas = Schemas(Map::from_iter([("Failure".to_owned(), failure())]));
+    let mut paths = json!({});
+    for route in &*ROUTES {
+        paths[&route.path][route.verb.as_str().to_lowercase()] = schemas.operation(route);
+    }
+    let description = json!({
+        "openapi": "3.1.0",
+        "info": {"title": "PSDB", "version": env!("CARGO_PKG_VERSION")},
+        "security": [{"token": []}, {}],
+        "paths": paths,
+        "components": {
+            "schemas": schemas.0,
+            "securitySchemes": {"token": {"type": "http", "scheme": "bearer"}},
+        },
+    });
+    format!("{description}\n")
+});
+
+/// A request may leave out any field, or set it to null. An answer has all but the optional ones.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Side {
+    Request,
+    Answer,
+}
+
+/// The schemas that have names.
+struct Schemas(Map<String, Value>);
+
+impl Schemas {
+    fn operation(&mut self, route: &Route) -> Value {
+        let method = &route.method;
+        let is_second = ROUTES
+            .iter()
+            .find(|it| it.target == route.target)
+            .is_some_and(|first| first.path != route.path);
+        let mut operation = json!({
+            "operationId": format!("{}{}", method.name, if is_second { "WithBody" } else { "" }),
+            "tags": [method.service.trim_end_matches("Service")],
+            "description": method.comment,
+            "parameters": self.parameters(route),
+            "responses": self.responses(route),
+        });
+
+        let (kind, schema) = match route.content {
+            Content::Nothing => return operation,
+            Content::Fields => (JSON, self.message(&route.in_body, Side::Request)),
+            Content::Document(_) => (JSON, json!({"type": "object"})),
+            Content::File => ("application/octet-stream", binary()),
+        };
+        let is_required = matches!(route.content, Content::Document("document"));
+        operation["requestBody"] =
+            json!({"required": is_required, "content": {kind: {"schema": schema}}});
+        operation
+    }
+
+    fn parameters(&mut self, route: &Route) -> Vec<Value> {
+        let mut all = Vec::new();
+        for (path, field) in route.method.request.leaves() {
+            if let Some((name, _)) = route.names.iter().find(|(_, filled)| *filled == path) {
+                let schema = self.field(field, Side::Request);
+                all.push(json!({"name": name, "in": "path", "required": true, "schema": schema}));
+            }
+        }
+        for (name, field) in route.in_url.leaves() {
+            let schema = self.field(field, Side::Request);
+            all.push(match field.kind {
+                Kind::Json | Kind::Values => {
+                    json!({"name": name, "in": "query", "content": {JSON: {"schema": schema}}})
+                }
+                _ => json!({"name": name, "in": "query", "schema": schema}),
+            });
+        }
+
+        let has_key = route.method.request.key.is_some();
+        let excludes = matches!(route.operation, Operation::Get | Operation::Replace);
+        let texts = [
+            (true, "query", "timeout", "How long the request may take, such as 5m."),
+            (has_key, "header", "Idempotency-Key", "A write with the same key is applied once."),
+            (has_key, "header", "Idempotency-Age", "How many seconds ago it was first sent."),
+            (route.is_of_document(), "header", "If-Match", "The ETag that it must have, or *."),
+            (excludes, "header", "If-None-Match", "For GET a known ETag; for PUT only *."),
+        ];
+        for (_, place, name, text) in texts.into_iter().filter(|(applies, ..)| *applies) {
+            all.push(json!({"name": name, "in": place, "description": text, "schema": {"type": "string"}}));
+        }
+        all
+    }
+
+    fn responses(&mut self, route: &Route) -> Value {
+        let response = &route.method.response;
+        let mut done = json!({"description": "The request has succeeded."});
+        match route.operation {
+            Operation::Export => done["content"]["application/octet-stream"]["schema"] = binary(),
+            Operation::Get => {
+                let required = ["_id", "_version", "_created_at", "_updated_at"];
+                done["content"][JSON]["schema"] = json!({"type": "object", "required": required});
+                done["headers"]["ETag"] = json!({"required": true, "schema": {"type": "string"}});
+            }
+            _ => {
+                let mut schema = self.object(response, Side::Answer);
+                schema["properties"]["ok"] = json!({"type": "boolean"});
+                done["content"][JSON]["schema"] = schema;
+                if route.method.streams {
+                    let lists = response.fields.iter().filter(|field| field.is_list);
+                    let names = lists.map(Field::singular).collect::<Vec<_>>().join(" or ");
+                    done["content"][NDJSON] = json!({});
+                    done["description"] = json!(format!(
+                        "One object with Accept: {JSON}. Otherwise lines, each with one {names}; \
+                         the last line has ok, the other fields, and the error if there is one."
+                    ));
+                }
+            }
+        }
+
+        let codes: &[&str] = match route.operation {
+            Operation::Insert | Operation::CreateDatabase => &["201"],
+            Operation::Update | Operation::Replace => &["200", "201"],
+            _ => &["200"],
+        };
+        let mut responses: Value = codes.iter().map(|code| (*code, done.clone())).collect();
+        if route.operation == Operation::Get {
+            responses["304"] = json!({"description": "The document still has this ETag."});
+        }
+        for codes in ["4XX", "5XX"] {
+            let content = json!({JSON: {"schema": reference("Failure")}});
+            responses[codes] =
+                json!({"description": "The request has failed.", "content": content});
+        }
+        responses
+    }
+
+    fn message(&mut self, message: &Message, side: Side) -> Value {
+        let schema = self.object(message, side);
+        if message.name.is_empty() {
+            return schema;
+        }
+        let is_input = side == Side::Request && !message.name.ends_with("Request");
+        let name = format!("{}{}", message.name, if is_input { "Input" } else { "" });
+        self.0.insert(name.clone(), schema);
+        reference(&name)
+    }
+
+    fn object(&mut self, message: &Message, side: Side) -> Value {
+        let mut properties = Map::new();
+        for field in &message.fields {
+            let mut schema = self.field(field, side);
+            if side == Side::Request && (field.is_list || !matches!(field.kind, Kind::Json)) {
+                schema = json!({"anyOf": [schema, {"type": "null"}]});
+            }
+            properties.insert(field.name.clone(), schema);
+        }
+
+        let present = message.fields.iter().filter(|field| !field.is_optional);
+        let present: Vec<_> = present.map(|field| &field.name).collect();
+        match side {
+            Side::Request => {
+                json!({"type": "object", "properties": properties, "additionalProperties": false})
+            }
+            Side::Answer => {
+                json!({"type": "object", "properties": properties, "required": present})
+            }
+        }
+    }
+
+    fn field(&mut self, field: &Field, side: Side) -> Value {
+        let mut schema = match &field.kind {
+            Kind::Text => json!({"type": "string"}),
+            Kind::Json => json!({}),
+            Kind::Flag => json!({"type": "boolean"}),
+            Kind::Count(max) => json!({"type": "integer", "minimum": 0, "maximum": max}),
+            Kind::Fraction => json!({"type": "number"}),
+            Kind::Named(names) => json!({"type": "string", "enum": names}),
+            Kind::Message(message) => self.message(message, side),
+            Kind::Values => json!({"type": "object"}),
+        };
+        if field.is_list {
+            schema = json!({"type": "array", "items": schema});
+        }
+        if !field.comment.is_empty() {
+            schema["description"] = json!(field.comment);
+        }
+        schema
+    }
+}
+
+fn reference(name: &str) -> Value {
+    json!({"$ref": format!("#/components/schemas/{name}")})
+}
+
+fn binary() -> Value {
+    json!({"type": "string", "format": "binary"})
+}
+
+fn failure() -> Value {
+    let error = json!({
+        "type": "object",
+        "required": ["code", "message", "retryable", "outcome", "reason"],
+        "properties": {
+            "code": {"type": "string"},
+            "message": {"type": "string"},
+            "retryable": {"type": "boolean"},
+            "outcome": {"type": "string", "enum": ["not_applied", "unknown"]},
+            "reason": {"type": "string"},
+            "field": {"type": "string", "description": "The field of the request that is wrong."},
+            "column": {"type": "integer", "description": "The place in its lambda, from 1."},
+            "step": {"type": "integer", "description": "The step of a transaction, from 0."},
+        },
+    });
+    json!({"type": "object", "required": ["ok", "error"], "properties": {"ok": {"type": "boolean"}, "error": error}})
+}

@@ -1,0 +1,306 @@
+//! Turns a request into the call of a method: its path, its URL, its headers and its body.
+//!
+//! A mistake becomes the error of the call's message. So it is reported after the check of the
+//! user, and it is counted like any other failure.
+
+use std::borrow::Cow;
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::body::Body;
+use axum::extract::{FromRequestParts as _, RawPathParams, Request};
+use bytes::Bytes;
+use futures_util::stream::{BoxStream, once, try_unfold};
+use futures_util::{StreamExt as _, TryStreamExt as _};
+use http::header::{ACCEPT, CONTENT_ENCODING, CONTENT_TYPE};
+use http::request::Parts;
+use http::{HeaderMap, HeaderValue};
+use http_body::{Body as _, Frame};
+use http_body_util::StreamBody;
+use percent_encoding::percent_decode_str;
+use prost::Message as _;
+use psdb::proto::v1;
+use psdb::protocol::Operation;
+use tonic::Status;
+
+use super::body::{self, Share};
+use super::failure::{Refusal, quoted};
+use super::json::Json;
+use super::routes::{Content, Route};
+use super::tags::{Conditions, Tags};
+use super::to_proto::{self, Mistake};
+use super::{JSON, NDJSON};
+
+/// The bytes before each message of gRPC: a flag, and its length.
+pub(super) const PREFIX_BYTES: usize = 5;
+/// What a form, or a script without a preflight, can send.
+const FORM_TYPES: [&str; 3] =
+    ["application/x-www-form-urlencoded", "multipart/form-data", "text/plain"];
+/// `grpc-timeout` has eight digits of milliseconds.
+const MAX_TIMEOUT: Duration = Duration::from_hours(24);
+
+/// What the answer depends on.
+pub(super) struct Asked {
+    pub(super) route: &'static Route,
+    pub(super) conditions: Conditions,
+    /// Whether the caller wants one object instead of lines.
+    pub(super) wants_object: bool,
+    pub(super) share: Arc<Share>,
+}
+
+impl Asked {
+    /// Whether this is a `PUT` that may only insert.
+    pub(super) fn only_inserts(&self) -> bool {
+        self.route.operation == Operation::Replace && self.conditions.excluded.is_some()
+    }
+
+    /// The route whose method is called.
+    fn called(&self) -> &'static Route {
+        if self.only_inserts() { Route::of(Operation::Insert) } else { self.route }
+    }
+}
+
+/// The first message of a call, while its fields are gathered.
+struct Draft {
+    route: &'static Route,
+    /// Room for the prefix, and the fields so far.
+    encoded: Vec<u8>,
+    /// The id that an inserted document must have.
+    id: Option<String>,
+}
+
+pub(super) async fn translate(
+    route: &'static Route,
+    request: Request,
+    share: Arc<Share>,
+) -> (http::Request<tonic::body::Body>, Asked) {
+    let (mut head, body) = request.into_parts();
+    let accept = text_of(&head.headers, ACCEPT.as_str()).unwrap_or_default().to_ascii_lowercase();
+    let wants_object = accept.contains(JSON) && !accept.contains(NDJSON);
+    let mut asked = Asked { route, conditions: Conditions::default(), wants_object, share };
+
+    let has_body = !body.is_end_stream() && body.size_hint().upper() != Some(0);
+    let messages = match Draft::of(&mut asked, &mut head, has_body).await {
+        Ok(draft) if route.content == Content::File => draft.with_file(body),
+        Ok(draft) => once(draft.with_body(body, asked.share.clone())).boxed(),
+        Err(refusal) => once(async { Err(refusal) }).boxed(),
+    };
+
+    (head.method, head.uri) = (http::Method::POST, asked.called().target.clone());
+    head.headers.remove("grpc-encoding");
+    let body = tonic::body::Body::new(StreamBody::new(messages.map_ok(Frame::data)));
+    (http::Request::from_parts(head, body), asked)
+}
+
+impl Draft {
+    /// Reads everything but the body. Of two values for one field, the later one counts.
+    async fn of(asked: &mut Asked, head: &mut Parts, has_body: bool) -> Result<Draft, Status> {
+        asked.conditions = Conditions::read(asked.route, &head.headers)?;
+        let mut encoded = Vec::with_capacity(256);
+        encoded.resize(PREFIX_BYTES, 0);
+        let mut draft = Draft { route: asked.called(), encoded, id: None };
+
+        let names = RawPathParams::from_request_parts(head, &()).await;
+        let names = names.map_err(|_| Refusal::INVALID.status("the path is not UTF-8"))?;
+        for ((_, value), (_, field)) in names.iter().zip(&asked.route.names) {
+            match field.as_str() {
+                "id" if asked.only_inserts() => draft.id = Some(value.to_owned()),
+                field => draft.set(field, value)?,
+            }
+        }
+        if draft.route.operation == Operation::Replace {
+            draft.set("upsert", "true")?;
+        }
+
+        draft.read_type(&head.headers, has_body)?;
+        draft.read_url(head)?;
+        if draft.route.verb != http::Method::GET {
+            draft.require(&asked.conditions)?;
+            draft.read_key(&head.headers)?;
+        }
+        Ok(draft)
+    }
+
+    fn set(&mut self, field: &str, value: &str) -> Result<(), Status> {
+        let set = to_proto::text(&self.route.method.request, field, value, &mut self.encoded);
+        set.map_err(|mistake| mistake.status("the request"))
+    }
+
+    fn read_type(&mut self, headers: &HeaderMap, has_body: bool) -> Result<(), Status> {
+        let full = text_of(headers, CONTENT_TYPE.as_str()).unwrap_or_default().to_ascii_lowercase();
+        let kind = full.split(';').next().unwrap_or_default().trim();
+        let is_form = FORM_TYPES.contains(&kind) && self.route.verb == http::Method::POST;
+        let is_packed = headers.get(CONTENT_ENCODING).is_some_and(|it| it != "identity");
+
+        let advice = match self.route.content {
+            content if content == Content::Nothing || !(has_body || is_form) => return Ok(()),
+            Content::File if is_form || !kind.contains('/') => {
+                "send the bare file, with a Content-Type such as text/csv, application/x-ndjson or \
+                 application/octet-stream"
+            }
+            Content::File if kind == "text/csv" => return self.set("format", "csv"),
+            Content::File if kind == "text/tab-separated-values" => {
+                return self.set("format", "tsv");
+            }
+            Content::File => return Ok(()),
+            _ if is_packed => "only an import may be compressed; send no Content-Encoding",
+            _ if kind == JSON => return Ok(()),
+            _ => {
+                "the body needs the header Content-Type: application/json; curl sets it with --json"
+            }
+        };
+        Err(Refusal::WRONG_TYPE.status(advice))
+    }
+
+    fn read_url(&mut self, head: &mut Parts) -> Result<(), Status> {
+        let fields = &self.route.in_url;
+        let mut seen = Vec::new();
+        for pair in head.uri.query().unwrap_or_default().split('&').filter(|it| !it.is_empty()) {
+            let (name, value) = pair.split_once('=').unwrap_or((pair, ""));
+            let (name, value) = (decoded(name)?, decoded(value)?);
+            if seen.contains(&name) {
+                return Err(Refusal::INVALID.status(format!("{} is given twice", quoted(&name))));
+            }
+
+            if name == "timeout" {
+                head.headers.insert("grpc-timeout", timeout(&value)?);
+            } else {
+                let set = to_proto::text(fields, &name, &value, &mut self.encoded);
+                set.map_err(|mistake| mistake.status("the URL"))?;
+            }
+            if !fields.field(&name).is_some_and(|field| field.is_list) {
+                seen.push(name);
+            }
+        }
+        Ok(())
+    }
+
+    fn require(&mut self, conditions: &Conditions) -> Result<(), Status> {
+        match (&conditions.required, conditions.tag()) {
+            (_, Some(tag)) => {
+                self.set("if_version", &tag.version.to_string())?;
+                self.set("if_created_at", &tag.created_at.to_string())
+            }
+            (Some(Tags::Among(_)), None) => {
+                Err(Refusal::OTHER_TAG
+                    .status("If-Match has no tag of PSDB; send the ETag of a read"))
+            }
+            (Some(Tags::Any), None) if self.route.operation != Operation::Delete => {
+                self.set("upsert", "false")
+            }
+            _ => Ok(()),
+        }
+    }
+
+    fn read_key(&mut self, headers: &HeaderMap) -> Result<(), Status> {
+        let Some(id) = text_of(headers, "idempotency-key") else { return Ok(()) };
+        let Some(number) = self.route.method.request.key else {
+            // A repetition of all other requests without a key changes nothing more.
+            if matches!(
+                self.route.operation,
+                Operation::Import | Operation::Pipeline | Operation::CreateToken
+            ) {
+                let reason = "this route takes no Idempotency-Key, since a retry would run again";
+                return Err(Refusal::INVALID.status(reason));
+            }
+            return Ok(());
+        };
+
+        let age = text_of(headers, "idempotency-age").map(|text| text.parse::<u32>()).transpose();
+        let age = age.map_err(|_| Refusal::INVALID.status("Idempotency-Age is whole seconds"))?;
+        let key = v1::RequestId {
+            id: id.trim_matches('"').to_owned(),
+            retry: age.is_some(),
+            // The age may be rounded down.
+            first_sent_millis_ago: age.map_or(0, |seconds| (u64::from(seconds) + 1) * 1_000),
+        };
+        to_proto::bytes(number, &key.encode_to_vec(), &mut self.encoded);
+        Ok(())
+    }
+
+    async fn with_body(mut self, body: Body, share: Arc<Share>) -> Result<Bytes, Status> {
+        let body = body::read(body, self.route.limit_bytes(), &share).await?;
+        let body = body.strip_prefix("\u{feff}".as_bytes()).unwrap_or(&body);
+        self.add(body).map_err(|mistake| mistake.status("the body"))?;
+        Ok(framed(self.encoded))
+    }
+
+    fn add(&mut self, body: &[u8]) -> Result<(), Mistake> {
+        let parsed = || Json::parse(body).map_err(Mistake::new);
+        match self.route.content {
+            Content::Document(name) => {
+                let field = self.route.method.request.field(name).expect("the table names a field");
+                let named = self.id.as_ref().map(|id| with_id(parsed()?, id)).transpose()?;
+                let document = named.as_ref().map_or(body, String::as_bytes);
+                to_proto::bytes(field.number, document, &mut self.encoded);
+                Ok(())
+            }
+            _ if body.is_empty() => Ok(()),
+            _ => to_proto::object(&self.route.in_body, parsed()?, &mut self.encoded),
+        }
+    }
+
+    /// This message, and then one for each part of the file.
+    fn with_file(self, body: Body) -> BoxStream<'static, Result<Bytes, Status>> {
+        let parts = try_unfold(Some(body), |body| async {
+            let Some(mut body) = body else { return Ok(None) };
+            let data = body::next(&mut body).await?;
+            let last = data.is_none();
+            let part = v1::ImportFileRequest {
+                data: data.unwrap_or_default(),
+                last,
+                ..Default::default()
+            };
+            let mut encoded = vec![0; PREFIX_BYTES];
+            part.encode(&mut encoded).expect("a vector grows");
+            Ok(Some((framed(encoded), (!last).then_some(body))))
+        });
+        once(async { Ok(framed(self.encoded)) }).chain(parts).boxed()
+    }
+}
+
+/// Fills in the prefix of a message.
+fn framed(mut encoded: Vec<u8>) -> Bytes {
+    let length = (encoded.len() - PREFIX_BYTES) as u32;
+    encoded[1..PREFIX_BYTES].copy_from_slice(&length.to_be_bytes());
+    encoded.into()
+}
+
+/// The document with the id of its path.
+fn with_id(document: Json<'_>, id: &str) -> Result<String, Mistake> {
+    let mut comma = "";
+    let mut has_id = false;
+    for (key, value) in document.members().ok_or_else(|| Mistake::new("must be an object"))? {
+        comma = ",";
+        if key.string().is_some_and(|key| key == "_id") {
+            has_id = true;
+            if value.string().as_deref().unwrap_or(value.text()) != id {
+                return Err(Mistake::new("has another _id than the path"));
+            }
+        }
+    }
+
+    let (text, id) = (document.text(), serde_json::Value::from(id));
+    Ok(if has_id { text.to_owned() } else { format!("{{\"_id\":{id}{comma}{}", &text[1..]) })
+}
+
+fn text_of<'h>(headers: &'h HeaderMap, name: &str) -> Option<Cow<'h, str>> {
+    headers.get(name).map(|value| String::from_utf8_lossy(value.as_bytes()))
+}
+
+/// Reads a name or a value of a URL's query.
+fn decoded(text: &str) -> Result<String, Status> {
+    let text = text.replace('+', " ");
+    let decoded = percent_decode_str(&text).decode_utf8().map(Cow::into_owned);
+    decoded.map_err(|_| Refusal::INVALID.status("the URL is not UTF-8"))
+}
+
+/// The value of `grpc-timeout` for a duration such as `5s`.
+fn timeout(text: &str) -> Result<HeaderValue, Status> {
+    let limit = psdb::duration::parse(text).map_err(|_| {
+        Refusal::INVALID
+            .status(format!("'timeout' must be a time such as 500ms or 5m, not {}", quoted(text)))
+    })?;
+    let value = format!("{}m", limit.min(MAX_TIMEOUT).as_millis());
+    Ok(value.try_into().expect("a header may have digits and letters"))
+}

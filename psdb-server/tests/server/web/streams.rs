@@ -1,0 +1,70 @@
+//! Proves that a stream which ends early says so, in both directions.
+
+use std::time::Duration;
+
+use tokio::io::AsyncWriteExt as _;
+
+use super::{Answer, JSON, start};
+use crate::support::deadline::eventually;
+
+const LINES: &str = "Content-Type: application/x-ndjson";
+
+#[tokio::test]
+async fn a_late_error_is_in_the_last_line_and_breaks_off_a_file() {
+    let (web, _node) = start(&[]).await;
+    let text = "x".repeat(100_000);
+    let lines: Vec<_> =
+        (100..300).map(|n| format!(r#"{{"_id":"{n}","n":{n},"t":"{text}"}}"#)).collect();
+    let imported = web.send("POST DB/import", &[LINES], lines.join("\n")).await;
+    assert_eq!(imported.last()["summary"]["inserted"], 200);
+
+    let all = web.json("POST DB/query", "").await;
+    assert_eq!((&*all.end(), all.body.lines().count()), ("200", 201));
+    let object = web.send("POST DB/query", &[JSON, "Accept: application/json"], "").await;
+    assert_eq!(object.end(), "400 QUERY_LIMIT");
+    let file = web.json("POST DB/export", "").await;
+    assert_eq!((file.is_whole, file.body.lines().count()), (true, 200));
+
+    let raising = |n| format!(r#"{{"filter": "lambda d: 1 / (d.n - {n})", "strict": true}}"#);
+    assert_eq!(web.json("POST DB/query", &raising(100)).await.end(), "409 LAMBDA_RAISED");
+    assert_eq!(web.json("POST DB/query", &raising(299)).await.end(), "200 LAMBDA_RAISED");
+    let file = web.json("POST DB/export", &format!(r#"{{"query": {}}}"#, raising(299))).await;
+    assert_eq!((file.status, file.is_whole), (200, false));
+}
+
+#[tokio::test]
+async fn an_import_stores_what_has_arrived_and_says_where_to_continue() {
+    let (web, _node) = start(&[]).await;
+    let mut stream = web.begin("POST DB/import?stop_on_error=true", &[LINES], 27).await;
+    stream.write_all(b"{\"n\": 1}\n{\"n\": 2}\n").await.expect("it reads");
+    eventually("both are stored", Duration::from_secs(30), || async {
+        Some(web.count().await).filter(|count| *count == 2).ok_or("not yet")
+    })
+    .await;
+    stream.write_all(b"{\"n\": ?}\n").await.expect("it reads");
+
+    let last = Answer::read(stream).await.last();
+    assert_eq!(last["error"]["reason"], "PARTLY_DONE");
+    assert_eq!([&last["summary"]["resume_skip"], &last["summary"]["stopped_at_line"]], [2, 3]);
+
+    let wrong = web.send("POST DB/import", &[LINES], "{\"_id\": \"a\"}\n".repeat(500)).await;
+    assert_eq!(wrong.body.matches("{\"failure\"").count(), 100);
+    assert_eq!(wrong.last()["summary"]["failed"], 499);
+}
+
+#[tokio::test]
+async fn a_file_that_is_cut_off_does_not_end_in_a_half_row() {
+    use psdb::proto::v1::ImportFileRequest;
+    use psdb::proto::v1::file_service_client::FileServiceClient;
+
+    let (web, _node) = start(&[]).await;
+    let mut files = FileServiceClient::new(crate::support::processes::channel(&web.address).await);
+    for last in [false, true] {
+        let (database, data, format) =
+            ("films".into(), "name,price\nAda,12".into(), Some("csv".into()));
+        let part = ImportFileRequest { database, data, format, last, ..Default::default() };
+        let answers = files.import_file(tokio_stream::once(part)).await.expect("it begins");
+        let answers: Vec<_> = tokio_stream::StreamExt::collect(answers.into_inner()).await;
+        assert_eq!((answers.iter().all(Result::is_ok), web.count().await), (last, u64::from(last)));
+    }
+}
