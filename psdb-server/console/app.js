@@ -8,6 +8,7 @@ import { clusterView } from "./cluster-view.js";
 import { button } from "./controls.js";
 import { databaseView } from "./database-view.js";
 import { fill, h } from "./dom.js";
+import { discardDraftsOfOthers } from "./drafts.js";
 import { listenForKeys } from "./keyboard.js";
 import { succession } from "./loading.js";
 import { logIn, takeSecret } from "./login.js";
@@ -42,6 +43,10 @@ async function start() {
     addEventListener("storage", start, { signal });
     return;
   }
+
+  // Another user may have had this tab.
+  discardDraftsOfOthers();
+  fill(toasts);
 
   const main = h("main", { tabindex: -1 });
   startCatalog(signal);

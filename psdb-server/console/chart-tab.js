@@ -10,7 +10,7 @@ import { icon } from "./icons.js";
 import { JsonNumber, print } from "./json.js";
 import { withKey } from "./keyboard.js";
 import { lambdaInput } from "./lambda-input.js";
-import { literal, operand, source } from "./lambda.js";
+import { filterWarning, literal, operand, source } from "./lambda.js";
 import { loader } from "./loading.js";
 import { emptyState, skippedNotice } from "./notices.js";
 import { databaseLink, go, linkWith, route } from "./router.js";
@@ -41,7 +41,7 @@ const FLOATS = new Intl.NumberFormat("en-US", { maximumSignificantDigits: 6 });
  */
 export function chartTab({ name, path, signal, describe }) {
   const group = lambdaInput("Group by", 'd["field"]', describe);
-  const filter = lambdaInput("Filter", "True", describe);
+  const filter = lambdaInput("Filter", "True", describe, filterWarning);
   const of = lambdaInput("Of", 'd["field"]', describe);
   const each = checkbox("Each element of a list");
   const measure = select(MEASURES);

@@ -16,6 +16,7 @@ import { indexesTab } from "./indexes-tab.js";
 import { withKey } from "./keyboard.js";
 import { succession } from "./loading.js";
 import { manageTab } from "./manage-tab.js";
+import { emptyState } from "./notices.js";
 import { planTab } from "./plan-tab.js";
 import { databaseLink, go, linkWith, route } from "./router.js";
 import { may } from "./session.js";
@@ -117,7 +118,35 @@ export function databaseView(name, signal) {
   }
 
   addEventListener("psdb-write", reload, { signal });
-  return { element: h("div", "stack", header(name, signal), links, content), update };
+  const view = h("div", "stack", header(name, signal), links, content);
+  return { element: whileItExists(name, view, signal), update };
+}
+
+/**
+ * Reads the list of databases again, and replaces `view` while the database is not in it.
+ * @param {string} name
+ * @param {HTMLElement} view
+ * @param {AbortSignal} signal
+ */
+function whileItExists(name, view, signal) {
+  const home = h("a", { class: "button", href: "#/" }, "Show the databases");
+  const missing = emptyState(
+    "search",
+    `There is no database ${name}`,
+    "It may have been deleted, or you may no longer read it.",
+    home,
+  );
+  const element = h("div", {}, view);
+  // This list can be older than the database.
+  const earlier = catalog.databases;
+
+  watchCatalog(signal, () => {
+    if (catalog.databases === earlier) return;
+    const wanted = catalog.databases?.some((it) => it.name === name) ? view : missing;
+    if (!wanted.parentNode) fill(element, wanted);
+  });
+  refreshCatalog();
+  return element;
 }
 
 /**

@@ -1,7 +1,7 @@
 // Modal dialogs. The browser keeps the focus inside one, and returns it afterwards.
 
 import { button, form, iconButton, submitButton } from "./controls.js";
-import { h } from "./dom.js";
+import { h, rememberFocus } from "./dom.js";
 
 /** @import { Part } from "./dom.js" */
 
@@ -11,13 +11,16 @@ import { h } from "./dom.js";
  */
 export function openDialog(title, kind = "") {
   const controller = new AbortController();
+  const restoreFocus = rememberFocus();
   const body = h("div", "dialog-body stack");
   const header = h("header", {}, h("h2", {}, title), iconButton("close", "Close", dismiss));
   const element = h("dialog", { class: kind, "aria-label": title }, header, body);
 
   function close() {
+    if (controller.signal.aborted) return;
     element.close();
     element.remove();
+    restoreFocus();
     controller.abort();
   }
 

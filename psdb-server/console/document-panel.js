@@ -113,10 +113,11 @@ export function openDocument(database, id, signal) {
     if (draft.get()) toast("Your draft is kept in this tab");
     if (!signal.aborted) go(linkWith({ doc: "", new: "" }));
   });
-  // A press on the backdrop has the dialog itself as its target.
+  // A press on the backdrop has the dialog itself as its target. The second press of a double
+  // click on a row lands there too.
   dialog.element.addEventListener(
     "mousedown",
-    ({ target }) => target === dialog.element && dialog.close(),
+    ({ target, detail }) => target === dialog.element && detail < 2 && dialog.close(),
   );
 
   const unsaved = draft.get();

@@ -79,6 +79,21 @@ export function patch(parent, ...children) {
   });
 }
 
+/**
+ * Notes the focused element. If it is replaced, the returned function focuses its successor, which
+ * has the same `data-focus`.
+ */
+export function rememberFocus() {
+  const element = document.activeElement;
+  const name = element?.getAttribute("data-focus");
+
+  return () => {
+    if (!name || element?.isConnected) return;
+    const successor = document.querySelector(`[data-focus="${CSS.escape(name)}"]`);
+    if (successor instanceof HTMLElement) successor.focus();
+  };
+}
+
 export function uniqueId() {
   lastId += 1;
   return `element-${lastId}`;

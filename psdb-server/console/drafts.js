@@ -36,6 +36,14 @@ export function discardAllDrafts() {
   persist();
 }
 
+/** A draft can have a document that the present user may not read. */
+export function discardDraftsOfOthers() {
+  for (const key of drafts.keys()) {
+    if (JSON.parse(key)[0] !== (session?.user ?? null)) drafts.delete(key);
+  }
+  persist();
+}
+
 function persist() {
   thisTab.set("drafts", JSON.stringify([...drafts]));
 }

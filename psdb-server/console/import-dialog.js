@@ -37,7 +37,9 @@ const CONFLICTS = {
 /** The name in the API, the label, and an example. */
 const TEXT_OPTIONS = [
   ["types", "Types", "zip=text,price=number"],
+  ["text", "Columns of text", "zip,phone or *"],
   ["delimiter", "Delimiter", "; or tab"],
+  ["quote", "Quote", '" or none'],
   ["decimal", "Decimal mark", ". or ,"],
   ["thousands", "Thousands mark", ", or none"],
   ["null", "Words for null", "NA,-"],
@@ -47,6 +49,12 @@ const TEXT_OPTIONS = [
   ["path", "Path in JSON", "data.items"],
   ["skip", "Documents to skip", "0"],
 ];
+const FLAGS = {
+  no_header: "No header",
+  features: "Features of GeoJSON",
+  keep_extended_json: "Keep Extended JSON",
+  nan_as_text: "NaN as text",
+};
 
 /**
  * @param {string} database
@@ -118,10 +126,7 @@ function optionFields(file) {
     label,
     input: h("input", { placeholder, autocapitalize: "off" }),
   }));
-  const flags = Object.entries({
-    no_header: checkbox("No header"),
-    features: checkbox("Features of GeoJSON"),
-  });
+  const flags = Object.entries(FLAGS).map(([name, label]) => ({ name, ...checkbox(label) }));
 
   return {
     element: h(
@@ -131,13 +136,13 @@ function optionFields(file) {
       h(
         "div",
         "options",
-        labelled("Format", format),
-        inputs.map((it) => labelled(it.label, it.input)),
+        labelled("Format", format, shellOption("format")),
+        inputs.map((it) => labelled(it.label, it.input, shellOption(it.name))),
       ),
       h(
         "div",
-        "row",
-        flags.map(([, it]) => it.element),
+        "options",
+        flags.map((it) => h("div", {}, it.element, h("small", {}, shellOption(it.name)))),
       ),
     ),
     /** @returns {Params} */
@@ -145,9 +150,17 @@ function optionFields(file) {
       Object.fromEntries([
         ["format", format.value],
         ...inputs.map(({ name, input }) => [name, input.value]),
-        ...flags.map(([name, { input }]) => [name, input.checked ? "true" : ""]),
+        ...flags.map(({ name, input }) => [name, input.checked ? "true" : ""]),
       ]),
   };
+}
+
+/**
+ * Returns the name by which the server's notes advise an option.
+ * @param {string} name in the API
+ */
+function shellOption(name) {
+  return `--${name.replaceAll("_", "-")}`;
 }
 
 /**

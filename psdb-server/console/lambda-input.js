@@ -18,8 +18,9 @@ const MAX_COLOURED_LENGTH = 5000;
  * @param {string} label
  * @param {string} placeholder
  * @param {() => Promise<Description>} describe
+ * @param {(text: string) => string | undefined} [warning] for a text that is valid, but a mistake
  */
-export function lambdaInput(label, placeholder, describe) {
+export function lambdaInput(label, placeholder, describe, warning) {
   const id = uniqueId();
   const input = h("textarea", {
     id,
@@ -59,7 +60,7 @@ export function lambdaInput(label, placeholder, describe) {
   function paint() {
     prefix.hidden = hasPrefix(input.value);
     fill(copy, coloured(`${input.value} `));
-    fill(problem);
+    fill(problem, warning?.(input.value));
     input.removeAttribute("aria-invalid");
   }
 

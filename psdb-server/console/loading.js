@@ -2,7 +2,7 @@
 
 import { ApiError } from "./api.js";
 import { button } from "./controls.js";
-import { fill } from "./dom.js";
+import { fill, rememberFocus } from "./dom.js";
 import { errorNotice } from "./notices.js";
 
 /** @import { Child } from "./dom.js" */
@@ -42,7 +42,9 @@ export function loader(target, parent, showElsewhere) {
     try {
       const answer = await request(signal);
       if (signal.aborted) return;
+      const restoreFocus = rememberFocus();
       fill(target, render(answer));
+      restoreFocus();
     } catch (error) {
       if (signal.aborted) return;
       fill(

@@ -92,7 +92,7 @@ function showForm(parent, withToken, done) {
     form(
       submit,
       [
-        session && h("p", "muted", "Log in again to continue. Your work is kept."),
+        session && h("p", "muted", "Your work is kept if you log in as the same user."),
         !withToken && labelled("User", user),
         labelled(withToken ? "Token" : "Password", secret),
       ],

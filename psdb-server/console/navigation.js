@@ -92,6 +92,7 @@ function logOut() {
   async function forget() {
     discardAllDrafts();
     thisTab.set("token", null);
+    history.replaceState(null, "", "#/");
     location.reload();
   }
 

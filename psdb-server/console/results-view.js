@@ -102,12 +102,16 @@ function sortLink(name) {
   if (sort !== key)
     return h(
       "a",
-      { href: linkWith({ sort: key, desc: "", doc: "", new: "" }), title: "Sort" },
+      {
+        href: linkWith({ sort: key, desc: "", doc: "", new: "" }),
+        title: "Sort",
+        "data-focus": key,
+      },
       heading(name),
     );
 
   const href = linkWith({ sort: desc ? "" : key, desc: desc ? "" : "1", doc: "", new: "" });
-  return h("a", { href, class: "sorted" }, heading(name), desc ? " ↓" : " ↑");
+  return h("a", { href, class: "sorted", "data-focus": key }, heading(name), desc ? " ↓" : " ↑");
 }
 
 /** @param {JsonObject} stored */
@@ -115,7 +119,11 @@ function documentLink(stored) {
   const id = String(stored.get("_id"));
   return h(
     "a",
-    { class: "document-link", href: linkWith({ doc: id, new: "" }) },
-    id.trim() ? shorten(id, 60) : `"${id}"`,
+    {
+      class: "document-link",
+      href: linkWith({ doc: id, new: "" }),
+      "data-focus": `document ${id}`,
+    },
+    h("bdi", {}, id.trim() ? shorten(id, 60) : `"${id}"`),
   );
 }

@@ -3,7 +3,7 @@
 import assert from "node:assert/strict";
 import { after, before, test } from "node:test";
 import { stopAll, withPage } from "./browser.js";
-import { createDatabase, numbered } from "./client.js";
+import { createDatabase, numbered, request } from "./client.js";
 import { everydayTests } from "./everyday.js";
 import { start, startConsole } from "./programs.js";
 
@@ -195,3 +195,97 @@ test("a large file has a preview of its beginning, and is imported whole with it
     await sees("Imported 300 documents");
     await sees('"1234"');
   }));
+
+test("a double click on a row opens its document, and a click beside that closes it", () =>
+  withPage(async ({ page, open, role, sees, closed }) => {
+    await open(server, `db/${(await createDatabase(server)).name}`);
+    await role("link", "alien").click();
+    await sees("Version 1");
+    await page.mouse.down({ clickCount: 2 });
+    await page.mouse.up({ clickCount: 2 });
+    assert.ok(await role("button", "Edit").isVisible());
+    await page.mouse.down();
+    await closed();
+  }));
+
+test("the focus keeps its place in the results after a save and a sort", () =>
+  withPage(async ({ page, open, role, field, sees, press }) => {
+    const focused = (name) => role("link", name).and(page.locator(":focus")).waitFor();
+    await open(server, `db/${(await createDatabase(server, numbered(3))).name}`);
+    await role("link", "n00001").press("Enter");
+    await press("Edit");
+    await field("Your version").fill('{"_id": "n00001", "n": 77}');
+    await press("Save");
+    await sees("77", page.locator("table"));
+    await page.keyboard.press("Escape");
+    await focused("n00001");
+
+    await role("link", "n").press("Enter");
+    await focused("n ↑");
+  }));
+
+test("a filter in the style of MongoDB has a warning", () =>
+  withPage(async ({ page, open, field, sees }) => {
+    const { name } = await createDatabase(server);
+    for (const tab of ["", "/chart", "/plan"]) {
+      await open(server, `db/${name}${tab}?filter={"d":{"$gt":1}}`);
+      await sees("A dictionary matches every document");
+      await field("Filter").fill('{"a": d.year} == {"a": 1979}');
+      assert.equal(await page.getByText("A dictionary").count(), 0);
+    }
+  }));
+
+test("an import has each option for reading, under the name that notes advise", () =>
+  withPage(async ({ page, open, sees, enter, drop }) => {
+    await open(server, `db/${(await createDatabase(server, "")).name}`);
+    await drop("sizes.csv", 'id,size\n1,2\n2,"3\n3,4\n');
+    await sees("--quote none");
+    await page.getByText("How to read the file").click();
+
+    const { paths } = JSON.parse(await request(server, "GET", "openapi.json"));
+    const expected = paths["/v1/databases/{database}/import"].post.parameters
+      .filter(
+        ({ name }) =>
+          !["database", "dry_run", "on_conflict", "stop_on_error", "timeout"].includes(name),
+      )
+      .map(({ name }) => `--${name.replaceAll("_", "-")}`);
+    assert.deepEqual(
+      (await page.locator("details small").allTextContents()).sort(),
+      expected.sort(),
+    );
+
+    await enter("Quote", "none");
+    await sees("3 documents can be imported");
+  }));
+
+test("a database shows its present count at once, and a missing one offers no action", () =>
+  withPage(async ({ page, open, role, sees, follow }) => {
+    const database = await createDatabase(server, numbered(2));
+    // No poll may help.
+    await page.clock.install({ time: 0 });
+    await page.clock.pauseAt(3_600_000);
+    await open(server, "db/missing");
+    await sees("There is no database missing");
+    assert.equal(await role("button", "Import").count(), 0);
+
+    await database.send("POST", "/documents", {});
+    await follow(`${database.name} 2`);
+    await sees("3 documents");
+  }));
+
+test("a phone shows a field beside a generated id, and the button of an index", () =>
+  withPage(
+    async ({ open, role, follow }) => {
+      async function inSight(element) {
+        const { x, width } = await element.boundingBox();
+        assert.ok(x + width <= 400);
+      }
+      const database = await createDatabase(server, '{"title_of_the_film": "Seven Samurai"}');
+      await database.send("POST", "/indexes", { index: { fields: ["title_of_the_film"] } });
+      await open(server, `db/${database.name}`);
+      await inSight(role("cell", "Seven Samurai"));
+      await follow("Indexes");
+      await inSight(role("button", /^Drop/));
+    },
+    { viewport: { width: 400, height: 800 } },
+  ));

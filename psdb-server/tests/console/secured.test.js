@@ -116,3 +116,31 @@ test("the cluster shows leaders, load, slow queries, and a lost worker with advi
       .first();
     assert.match(await problem.locator("p").innerText(), /\w+ \w+/);
   }));
+
+for (const reloads of [false, true]) {
+  test(`the next user of a tab finds nothing of the last${reloads ? ", after a reload" : ""}`, () =>
+    withPage(async ({ page, field, sees, press, logIn }) => {
+      const { name } = await createDatabase(server);
+      await request(server, "PUT", `users/${name}`, { password: PASSWORD, rights: ["read"] });
+      await page.goto(`${server.origin}/#/db/${name}?doc=alien`);
+      await logIn("admin");
+      await press("Edit");
+      await field("Your version").fill('{"_id": "alien", "title": "Private"}');
+
+      await page.evaluate(() => {
+        sessionStorage.removeItem("psdb.token");
+        document.querySelector("dialog form").requestSubmit();
+      });
+      await sees("Your login has ended");
+      if (reloads) await page.reload();
+      await logIn(name);
+      await sees("Version 1");
+      assert.equal(await page.locator(".toasts").textContent(), "");
+      assert.doesNotMatch(await page.evaluate(() => JSON.stringify(sessionStorage)), /Private/);
+
+      await press("Close");
+      await press("Log out");
+      await sees("Log in to PSDB");
+      assert.equal(page.url(), `${server.origin}/#/`);
+    }));
+}
