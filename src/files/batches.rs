@@ -349,7 +349,7 @@ fn open(
                     return Ok((Records::Refused(Some(record)), Vec::new()));
                 }
                 Surveyed::ReadAgain(table) => {
-                    let opened = source::open(again.start()?, encoding, &Remarks::default())?;
+                    let opened = source::open(again.start()?, encoding, &remarks.unseen())?;
                     CsvDocuments::new(Window::new(opened.reader), table)?
                 }
             };

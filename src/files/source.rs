@@ -10,6 +10,7 @@
 
 use std::io::{self, Cursor, Read};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use encoding_rs::Encoding;
 
@@ -45,16 +46,42 @@ pub(crate) enum Content {
 
 /// What a reader noticed about a whole file, for the user.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Remarks(Arc<Mutex<Vec<String>, rank::ImportRemarks>>);
+pub(crate) struct Remarks {
+    texts: Arc<Mutex<Vec<String>, rank::ImportRemarks>>,
+    /// Whether the import that takes them has ended.
+    is_closed: Arc<AtomicBool>,
+}
 
 impl Remarks {
     pub(crate) fn add(&self, remark: impl Into<String>) {
-        self.0.lock().push(remark.into());
+        self.texts.lock().push(remark.into());
     }
 
     /// Takes the remarks that were not taken yet.
     pub(crate) fn take(&self) -> Vec<String> {
-        std::mem::take(&mut *self.0.lock())
+        std::mem::take(&mut *self.texts.lock())
+    }
+
+    /// Remarks of the same import that it does not see, for a second reading.
+    pub(crate) fn unseen(&self) -> Remarks {
+        Remarks { texts: Arc::default(), ..self.clone() }
+    }
+
+    /// Lets all further reads of the source fail.
+    pub(crate) fn close(&self) {
+        self.is_closed.store(true, Ordering::Relaxed);
+    }
+}
+
+/// Bytes that end with their import. A few packed bytes can keep a reader busy for hours.
+struct Wanted<R>(R, Remarks);
+
+impl<R: Read> Read for Wanted<R> {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        if self.1.is_closed.load(Ordering::Relaxed) {
+            return Err(io::Error::other("the import has ended"));
+        }
+        self.0.read(buffer)
     }
 }
 
@@ -91,7 +118,7 @@ pub(crate) fn open(
     encoding: Option<TextEncoding>,
     remarks: &Remarks,
 ) -> io::Result<Opened> {
-    let Unpacked { start, is_bson, reader } = unpack(source)?;
+    let Unpacked { start, is_bson, reader } = unpack(source, remarks)?;
     let binary = |content, reader| Ok(Opened { content, has_mark: false, reader });
     if is_bson {
         return binary(Content::Bson, reader);
@@ -121,11 +148,11 @@ pub(super) struct Unpacked {
 }
 
 /// Decompresses a source, if it is compressed.
-pub(super) fn unpack(mut source: Box<dyn Read + Send>) -> io::Result<Unpacked> {
+pub(super) fn unpack(mut source: Box<dyn Read + Send>, remarks: &Remarks) -> io::Result<Unpacked> {
     for _ in 0..=MAX_PACKINGS {
         let mut start = first_bytes(&mut *source)?;
         let is_bson = is_bson(&mut start, &mut *source)?;
-        let reader = Box::new(Cursor::new(start.clone()).chain(source));
+        let reader = Box::new(Wanted(Cursor::new(start.clone()).chain(source), remarks.clone()));
         source = match packing(&start) {
             Packing::Gzip if !is_bson => Box::new(flate2::read::MultiGzDecoder::new(reader)),
             Packing::Zstd => Box::new(zstd::stream::read::Decoder::new(reader)?),

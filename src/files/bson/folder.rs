@@ -139,7 +139,7 @@ fn unescaped(name: &str) -> String {
 }
 
 fn unpacked(path: &Path) -> io::Result<Box<dyn Read + Send>> {
-    Ok(source::unpack(Box::new(File::open(path)?))?.reader)
+    Ok(source::unpack(Box::new(File::open(path)?), &Remarks::default())?.reader)
 }
 
 fn sorted(folder: &Path) -> io::Result<Vec<PathBuf>> {

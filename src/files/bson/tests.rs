@@ -234,3 +234,20 @@ fn indexes_come_from_the_metadata() {
     assert_eq!(found.remarks.len(), 1, "{:?}", found.remarks);
     assert!(collection("no JSON").remarks[0].contains("damaged"));
 }
+
+#[tokio::test]
+async fn an_import_of_only_documents_creates_nothing_that_an_archive_names() {
+    let cluster = crate::Cluster::memory().await.expect("a cluster");
+    let client = cluster.client();
+    client.create_database("own").await.expect("a database");
+    let listed =
+        |name| bytes(&doc! { "db": "shop", "collection": name, "metadata": "", "size": 0 });
+    let (mark, version) = (vec![0x6d, 0xe2, 0x99, 0x81], bytes(&doc! { "version": "0.1" }));
+    let archive = [mark, version, listed("a"), listed("b"), vec![0xff; 4]].concat();
+
+    let import = || crate::files::Import::from_reader(Cursor::new(archive.clone()));
+    for (import, databases) in [(import().only_documents(), 1), (import(), 3)] {
+        let ended = import.run(&client, Some("own")).await;
+        assert_eq!(client.list_databases().await.expect("a list").len(), databases, "{ended:?}");
+    }
+}

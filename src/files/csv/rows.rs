@@ -26,6 +26,10 @@ use crate::files::window::Window;
 /// A quoted cell with this many lines that all look like rows is two quotes that do not belong
 /// together.
 const SWALLOWED_LINES: usize = 10;
+/// The most values in a row. Each takes memory, also an empty one.
+const MAX_VALUES: usize = 1_000_000;
+/// A longer row of a live pipe may wait for bytes behind it.
+const PROMPT_BYTES: usize = 256 << 10;
 /// Programs from DOS end a file with this byte.
 const CTRL_Z: u8 = 0x1a;
 
@@ -166,6 +170,15 @@ impl Rows {
         Ok(())
     }
 
+    /// Reads more of a row. It is then parsed from its beginning again, so a long one grows by a
+    /// quarter first, which keeps the time linear.
+    fn read_more(&mut self) -> io::Result<()> {
+        let known = self.window.bytes().len();
+        let wanted = if known < PROMPT_BYTES { 0 } else { MAX_LINE_BYTES.min(known + known / 4) };
+        while self.window.read_more()? && self.window.bytes().len() < wanted {}
+        Ok(())
+    }
+
     /// The next row, also an empty one; `None` at the end.
     pub(super) fn next_row(&mut self) -> io::Result<Option<Result<&Row, Mistake>>> {
         loop {
@@ -176,16 +189,19 @@ impl Rows {
                 return Ok(None);
             }
             let is_all = self.window.is_at_end() || bytes.len() > MAX_LINE_BYTES;
-            match parse(bytes, is_all, self.syntax, self.width, &mut self.row) {
+            let parsed = parse(bytes, is_all, self.syntax, self.width, &mut self.row);
+            if self.row.len() > MAX_VALUES {
+                let reason = format!("a row has over {MAX_VALUES} values; see --delimiter");
+                return Err(io::Error::new(io::ErrorKind::InvalidData, reason));
+            }
+            match parsed {
                 Parsed::Row { bytes, lines } => {
                     self.row.line = self.line;
                     self.line += lines;
                     self.window.consume(bytes);
                     return Ok(Some(Ok(&self.row)));
                 }
-                Parsed::Incomplete => {
-                    self.window.read_more()?;
-                }
+                Parsed::Incomplete => self.read_more()?,
                 Parsed::Wrong { quote, lines, reason } => {
                     let rest = &bytes[quote..];
                     let end = rest.iter().position(|byte| matches!(byte, b'\n' | b'\r'));
@@ -194,7 +210,7 @@ impl Rows {
                         None => is_all.then_some(rest.len()),
                     };
                     let Some(length) = length else {
-                        self.window.read_more()?;
+                        self.read_more()?;
                         continue;
                     };
                     let column = self.row.stray_quote.unwrap_or(self.row.len()) + 1;
@@ -249,6 +265,9 @@ fn parse_cells(bytes: &[u8], is_all: bool, syntax: Syntax, width: usize, row: &m
     // The error of a stray quote, in case the row does not fit with the quote as text.
     let mut stray = None;
     let (length, lines) = loop {
+        if row.len() > MAX_VALUES {
+            return Parsed::Incomplete;
+        }
         let quote = at + spaces(&bytes[at..], delimiter);
         let start = row.text.len();
         let mut wrong = None;

@@ -267,6 +267,12 @@ struct Reader {
     remarks: Remarks,
 }
 
+impl Drop for Reader {
+    fn drop(&mut self) {
+        self.remarks.close();
+    }
+}
+
 impl Reader {
     fn start(input: Input, options: ImportOptions, report: &mut Report<'_>) -> Reader {
         if options.sort {

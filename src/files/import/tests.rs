@@ -337,3 +337,33 @@ async fn a_failure_among_overlapping_batches_counts_all_that_is_stored() {
     let rest = of(&text).options(*error.resume).run(&cluster.client(), Some("d")).await;
     assert_eq!(counts(&rest.expect("the rest")), [50_000 - stored, 0, error.uncertain, 0]);
 }
+
+#[tokio::test]
+async fn a_row_has_at_most_a_million_values() {
+    for (commas, is_read) in [(999_999, true), (1_000_000, false), (30 << 20, false)] {
+        let options = ImportOptions { format: Some(Form::Csv), ..ImportOptions::default() };
+        let text = format!("a,b\n{}{}\n", "1,2\n".repeat(20_000), ",".repeat(commas));
+        let refusal = of(&text).options(options).dry_run().await.err();
+        let names_limit = refusal.map(|error| error.to_string().contains("1000000 values"));
+        assert_eq!(names_limit, (!is_read).then_some(true), "{commas}");
+    }
+}
+
+#[tokio::test]
+async fn a_reader_that_finds_no_document_ends_with_its_import() {
+    /// Endless empty lines. The channel closes when they are dropped.
+    struct Endless(tokio::sync::watch::Sender<()>);
+    impl Read for Endless {
+        fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+            self.0.send_replace(());
+            io::repeat(b'\n').read(buffer)
+        }
+    }
+
+    let (sender, mut reads) = tokio::sync::watch::channel(());
+    let has_begun = async { reads.changed().await.expect("it reads") };
+    Import::from_reader(Endless(sender)).stop_when(has_begun).dry_run().await.expect_err("stopped");
+    let dropped =
+        tokio::time::timeout(std::time::Duration::from_secs(30), reads.wait_for(|()| false));
+    assert!(dropped.await.is_ok(), "the thread still reads");
+}
