@@ -37,7 +37,10 @@ export async function upload(database, file, options, signal, onProgress) {
       if (line.note) report.notes.push(line.note);
       if (line.field) report.fields.push(line.field);
       if (line.failure) report.failures.push(line.failure);
-      report.documents = line.progress ?? report.documents;
+      if (typeof line.progress === "number") report.documents = line.progress;
+      // An import that fails before its first line answers with one object.
+      report.notes.push(...(line.notes ?? []));
+      report.failures.push(...(line.failures ?? []));
       report.summary ??= line.summary;
       report.error ??= line.error;
       finished ||= line.ok;

@@ -27,6 +27,13 @@ impl Runner {
     ///
     /// The failure of the command in its trial, or of opening the directory.
     pub(super) async fn open_directory(&mut self, command: &Command) -> Done {
+        if let (Command::Console { .. }, Some(path)) =
+            (command, self.connection.missing_directory())
+        {
+            self.output
+                .note(&format!("note: the console creates the directory {}", path.display()));
+        }
+
         let mut tried = Ok(());
         // A transaction belongs to the cluster on which it began.
         if self.transaction_state().is_none() {

@@ -10,7 +10,7 @@ use bytes::{Buf as _, Bytes};
 use futures_util::stream::{iter, try_unfold, unfold};
 use futures_util::{FutureExt as _, StreamExt as _};
 use http::header::{CONTENT_DISPOSITION, CONTENT_TYPE, ETAG};
-use http::{HeaderMap, HeaderValue, StatusCode};
+use http::{HeaderMap, HeaderValue, StatusCode, Version};
 use http_body_util::BodyExt as _;
 use prost::Message as _;
 use psdb::Error;
@@ -21,12 +21,13 @@ use tonic::{Code, Status};
 
 use super::failure::{self, Refusal, last_line};
 use super::request::{Asked, PREFIX_BYTES};
+use super::routes::Route;
 use super::schema::Message;
 use super::tags::Tag;
 use super::{JSON, NDJSON, to_json};
 
-/// The most bytes of several messages that become one object.
-const OBJECT_BYTES: usize = 16 << 20;
+/// The most bytes of several messages that are sent in one piece.
+const GATHERED_BYTES: usize = 16 << 20;
 /// Lines that are ready are sent together, until they have this size.
 const PART_BYTES: usize = 64 << 10;
 
@@ -35,10 +36,10 @@ pub(super) async fn translate(asked: Asked, reply: http::Response<tonic::body::B
     let messages = Messages { body, unread: Bytes::new() };
     let answer = match (check(&head.headers), asked.route.operation) {
         (Err(status), _) => Err(status),
-        (_, Operation::Export) => file(messages).await,
+        (_, Operation::Export) => file(&asked, messages).await,
         _ if !asked.route.method.streams => single(&asked, messages).await,
         _ if asked.wants_object => gathered(&asked, messages).await,
-        _ => Ok(Lines::new(&asked.route.method.response, messages).answer().await),
+        _ => Ok(Lines::new(asked.route, messages).answer().await),
     };
 
     let mut answer = answer.unwrap_or_else(|status| {
@@ -153,13 +154,6 @@ fn object(message: &Message, encoded: &[u8]) -> Response {
     typed(JSON, body)
 }
 
-/// The members of a last line: all fields but the lists.
-fn totals(message: &Message, encoded: &[u8]) -> Vec<u8> {
-    let mut members = Vec::with_capacity(128);
-    to_json::members(message, encoded, |field| !field.is_list, &mut members);
-    members
-}
-
 /// All messages as one object. Encoded messages merge when they are joined.
 async fn gathered(asked: &Asked, mut messages: Messages) -> Result<Response, Status> {
     let response = &asked.route.method.response;
@@ -168,43 +162,59 @@ async fn gathered(asked: &Asked, mut messages: Messages) -> Result<Response, Sta
         let message = match messages.next().await {
             Ok(Some(message)) => message,
             Ok(None) => return Ok(object(response, &all)),
-            Err(status) => return Ok(failure::answer(&status, &totals(response, &all))),
+            Err(status) => return Ok(ended_early(asked.route, &status, &all)),
         };
 
         // A refusal would misreport the outcome of an import, whose messages are few.
-        if asked.route.operation != Operation::Import {
-            if all.len() + message.len() > OBJECT_BYTES {
-                let limit = format!(
-                    "the results have over {OBJECT_BYTES} bytes; send Accept: {NDJSON}, or read pages"
-                );
-                return Err(status::from_error(&Error::QueryLimit { limit }));
-            }
-            asked.share.take(message.len())?;
+        if asked.route.operation == Operation::Import {
+            all.extend_from_slice(&message);
+        } else {
+            gather(asked, &message, &mut all, "send Accept: application/x-ndjson, or read pages")?;
         }
-        all.extend_from_slice(&message);
     }
+}
+
+/// Adds a part to an answer that leaves in one piece, or refuses it with this advice.
+fn gather(asked: &Asked, part: &[u8], all: &mut Vec<u8>, advice: &str) -> Result<(), Status> {
+    if all.len() + part.len() > GATHERED_BYTES {
+        let limit = format!("the results have over {GATHERED_BYTES} bytes; {advice}");
+        return Err(status::from_error(&Error::QueryLimit { limit }));
+    }
+    asked.share.take(part.len())?;
+    all.extend_from_slice(part);
+    Ok(())
+}
+
+/// The answer of a stream that has failed after these messages, of which nothing is sent yet. Only
+/// those of an import are still of use: they say what is stored.
+fn ended_early(route: &Route, status: &Status, encoded: &[u8]) -> Response {
+    let mut report = Vec::new();
+    if route.operation == Operation::Import {
+        to_json::members(&route.method.response, encoded, |_| true, &mut report);
+    }
+    failure::answer(status, &report)
 }
 
 /// The lines of a stream.
 struct Lines {
-    response: &'static Message,
+    route: &'static Route,
     messages: Messages,
-    /// The totals of the latest message.
-    totals: Vec<u8>,
+    /// The latest message. The last line has its fields that are no lists.
+    latest: Bytes,
     /// How the call has ended, once it has.
     end: Option<Result<(), Status>>,
 }
 
 impl Lines {
-    fn new(response: &'static Message, messages: Messages) -> Lines {
-        Lines { response, messages, totals: Vec::new(), end: None }
+    fn new(route: &'static Route, messages: Messages) -> Lines {
+        Lines { route, messages, latest: Bytes::new(), end: None }
     }
 
     async fn answer(mut self) -> Response {
         let first = self.next_part().await;
         match &self.end {
             Some(Ok(())) => return typed(NDJSON, first),
-            Some(Err(status)) => return failure::answer(status, &self.totals),
+            Some(Err(status)) => return ended_early(self.route, status, &self.latest),
             None => {}
         }
 
@@ -216,6 +226,7 @@ impl Lines {
 
     /// Waits for a line, and returns it with those that are ready.
     async fn next_part(&mut self) -> Vec<u8> {
+        let response = &self.route.method.response;
         let mut part = Vec::new();
         while part.len() < PART_BYTES && self.end.is_none() {
             let next = self.messages.next();
@@ -223,11 +234,13 @@ impl Lines {
                 None => break,
                 Some(Ok(Some(message))) => {
                     part.reserve(message.len() + 256);
-                    to_json::lines(self.response, &message, &mut part);
-                    self.totals = totals(self.response, &message);
+                    to_json::lines(response, &message, &mut part);
+                    self.latest = message;
                 }
                 Some(end) => {
-                    last_line(end.as_ref().err(), &self.totals, &mut part);
+                    let mut totals = Vec::with_capacity(128);
+                    to_json::members(response, &self.latest, |field| !field.is_list, &mut totals);
+                    last_line(end.as_ref().err(), &totals, &mut part);
                     self.end = Some(end.map(drop));
                 }
             }
@@ -237,17 +250,22 @@ impl Lines {
 }
 
 /// The bytes of an export. An error after the first ones breaks off the answer.
-async fn file(mut messages: Messages) -> Result<Response, Status> {
+async fn file(asked: &Asked, mut messages: Messages) -> Result<Response, Status> {
     let data = |message| decode::<v1::ExportFileResponse>(message).data;
-    let body = match messages.next().await? {
-        None => Body::empty(),
-        Some(first) => {
-            let rest = try_unfold(messages, move |mut messages| async move {
-                Ok::<_, Status>(messages.next().await?.map(|message| (data(message), messages)))
-            });
-            Body::from_stream(iter([Ok(data(first))]).chain(rest))
+    let first: v1::ExportFileResponse = decode(messages.next().await?.unwrap_or_default());
+    let body = if asked.version == Version::HTTP_10 {
+        // Without chunks, only its length tells a whole file from a part.
+        let mut all = Vec::from(first.data);
+        while let Some(message) = messages.next().await? {
+            gather(asked, &data(message), &mut all, "use HTTP/1.1, also in a proxy")?;
         }
+        Body::from(all)
+    } else {
+        let rest = try_unfold(messages, move |mut messages| async move {
+            Ok::<_, Status>(messages.next().await?.map(|message| (data(message), messages)))
+        });
+        Body::from_stream(iter([Ok(first.data)]).chain(rest))
     };
-    Ok(([(CONTENT_DISPOSITION, "attachment")], typed("application/octet-stream", body))
-        .into_response())
+    let headers = [(CONTENT_TYPE, &*first.content_type), (CONTENT_DISPOSITION, "attachment")];
+    Ok((headers, body).into_response())
 }

@@ -104,7 +104,10 @@ impl Schemas {
         let response = &route.method.response;
         let mut done = json!({"description": "The request has succeeded."});
         match route.operation {
-            Operation::Export => done["content"]["application/octet-stream"]["schema"] = binary(),
+            Operation::Export => {
+                let kinds = [NDJSON, JSON, "text/csv", "text/tab-separated-values"];
+                done["content"] = kinds.into_iter().map(|kind| (kind, json!({}))).collect();
+            }
             Operation::Get => {
                 let required = ["_id", "_version", "_created_at", "_updated_at"];
                 done["content"][JSON]["schema"] = json!({"type": "object", "required": required});

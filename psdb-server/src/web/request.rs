@@ -45,6 +45,7 @@ pub(super) struct Asked {
     pub(super) conditions: Conditions,
     /// Whether the caller wants one object instead of lines.
     pub(super) wants_object: bool,
+    pub(super) version: http::Version,
     pub(super) share: Arc<Share>,
 }
 
@@ -77,7 +78,13 @@ pub(super) async fn translate(
     let (mut head, body) = request.into_parts();
     let accept = text_of(&head.headers, ACCEPT.as_str()).unwrap_or_default().to_ascii_lowercase();
     let wants_object = accept.contains(JSON) && !accept.contains(NDJSON);
-    let mut asked = Asked { route, conditions: Conditions::default(), wants_object, share };
+    let mut asked = Asked {
+        route,
+        conditions: Conditions::default(),
+        wants_object,
+        version: head.version,
+        share,
+    };
 
     let has_body = !body.is_end_stream() && body.size_hint().upper() != Some(0);
     let messages = match Draft::of(&mut asked, &mut head, has_body).await {
@@ -138,11 +145,7 @@ impl Draft {
                 "send the bare file, with a Content-Type such as text/csv, application/x-ndjson or \
                  application/octet-stream"
             }
-            Content::File if kind == "text/csv" => return self.set("format", "csv"),
-            Content::File if kind == "text/tab-separated-values" => {
-                return self.set("format", "tsv");
-            }
-            Content::File => return Ok(()),
+            Content::File => return self.describe_file(kind, &full),
             _ if is_packed => "only an import may be compressed; send no Content-Encoding",
             _ if kind == JSON => return Ok(()),
             _ => {
@@ -150,6 +153,19 @@ impl Draft {
             }
         };
         Err(Refusal::WRONG_TYPE.status(advice))
+    }
+
+    /// Sets the options that the content type of a file stands for.
+    fn describe_file(&mut self, kind: &str, with_parameters: &str) -> Result<(), Status> {
+        let charset = with_parameters.split(';').find_map(|it| it.trim().strip_prefix("charset="));
+        if let Some(name) = charset {
+            self.set("encoding", name.trim_matches('"'))?;
+        }
+        match kind {
+            "text/csv" => self.set("format", "csv"),
+            "text/tab-separated-values" => self.set("format", "tsv"),
+            _ => Ok(()),
+        }
     }
 
     fn read_url(&mut self, head: &mut Parts) -> Result<(), Status> {

@@ -37,9 +37,13 @@ pub(super) async fn begin(
     let mut options = ExportOptions::default();
     options.for_spreadsheets = for_spreadsheets;
     options.format = Form::named(format.as_deref().unwrap_or("ndjson"));
-    if matches!(options.format, None | Some(Form::Bson | Form::Xlsx)) {
-        return Err(failed_in(&refused("the format is ndjson, json, csv or tsv"), "format"));
-    }
+    let content_type = match options.format {
+        Some(Form::Ndjson) => "application/x-ndjson",
+        Some(Form::Json) => "application/json",
+        Some(Form::Csv) => "text/csv; charset=utf-8",
+        Some(Form::Tsv) => "text/tab-separated-values; charset=utf-8",
+        _ => return Err(failed_in(&refused("the format is ndjson, json, csv or tsv"), "format")),
+    };
     let fields = Fields::of_query(&query).inside("query.");
     let decoded = reads::query_of(scope.documents(&query.database), query);
     let (documents, query) = decoded.map_err(|error| fields.status(&error))?;
@@ -49,8 +53,9 @@ pub(super) async fn begin(
     let work = async move {
         let _held = (turn, scope);
         let export = Export::of(&documents).query(query).options(options);
+        let outlet = Outlet { sender: &sender, content_type, part: Vec::new() };
         let failure = tokio::select! {
-            done = export.to_writer(Outlet { sender: &sender, part: Vec::new() }) => done.err(),
+            done = export.to_writer(outlet) => done.err(),
             () = sender.closed() => None,
         };
         failure.into_iter().map(|cause| Err(fields.status(&error_of(cause)))).collect()
@@ -61,6 +66,7 @@ pub(super) async fn begin(
 /// Cuts what is written into messages.
 struct Outlet<'s> {
     sender: &'s mpsc::Sender<v1::ExportFileResponse>,
+    content_type: &'static str,
     part: Vec<u8>,
 }
 
@@ -73,7 +79,10 @@ impl Write for Outlet<'_> {
     }
 
     fn flush(&mut self) -> io::Result<()> {
-        let message = v1::ExportFileResponse { data: std::mem::take(&mut self.part).into() };
+        let message = v1::ExportFileResponse {
+            data: std::mem::take(&mut self.part).into(),
+            content_type: self.content_type.into(),
+        };
         let sent = self.sender.send_timeout(message, READER_TIMEOUT);
         let sent = tokio::task::block_in_place(|| Handle::current().block_on(sent));
         sent.map_err(|_| io::Error::other("the caller has stopped reading"))

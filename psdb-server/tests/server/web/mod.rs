@@ -45,7 +45,8 @@ async fn start(options: &[&str]) -> (Web, (Process, tempfile::TempDir)) {
 impl Web {
     /// Sends the head of a request. `DB` in its line is the database `films`.
     async fn begin(&self, line: &str, headers: &[&str], length: usize) -> TcpStream {
-        let mut lines = vec![format!("{} HTTP/1.1", line.replace("DB", "/v1/databases/films"))];
+        let version = if line.contains(" HTTP/") { "" } else { " HTTP/1.1" };
+        let mut lines = vec![line.replace("DB", "/v1/databases/films") + version];
         if !headers.iter().any(|header| header.starts_with("Host:")) {
             lines.push(format!("Host: {}", self.address));
         }

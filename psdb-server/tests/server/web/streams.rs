@@ -24,6 +24,12 @@ async fn a_late_error_is_in_the_last_line_and_breaks_off_a_file() {
     assert_eq!(object.end(), "400 QUERY_LIMIT");
     let file = web.json("POST DB/export", "").await;
     assert_eq!((file.is_whole, file.body.lines().count()), (true, 200));
+    for (limit, status) in [(100, 200), (200, 400)] {
+        let query = format!(r#"{{"query": {{"limit": {limit}}}}}"#);
+        let old = web.json("POST DB/export HTTP/1.0", &query).await;
+        let length = old.body.len().to_string();
+        assert_eq!((old.status, old.header("content-length")), (status, Some(&*length)));
+    }
 
     let raising = |n| format!(r#"{{"filter": "lambda d: 1 / (d.n - {n})", "strict": true}}"#);
     assert_eq!(web.json("POST DB/query", &raising(100)).await.end(), "409 LAMBDA_RAISED");
@@ -43,7 +49,9 @@ async fn an_import_stores_what_has_arrived_and_says_where_to_continue() {
     .await;
     stream.write_all(b"{\"n\": ?}\n").await.expect("it reads");
 
-    let last = Answer::read(stream).await.last();
+    let answer = Answer::read(stream).await;
+    assert!(answer.body.contains(r#"{"line":3,"error""#), "{answer:?}");
+    let last = answer.last();
     assert_eq!(last["error"]["reason"], "PARTLY_DONE");
     assert_eq!([&last["summary"]["resume_skip"], &last["summary"]["stopped_at_line"]], [2, 3]);
 
@@ -67,4 +75,14 @@ async fn a_file_that_is_cut_off_does_not_end_in_a_half_row() {
         let answers: Vec<_> = tokio_stream::StreamExt::collect(answers.into_inner()).await;
         assert_eq!((answers.iter().all(Result::is_ok), web.count().await), (last, u64::from(last)));
     }
+}
+
+#[tokio::test]
+async fn the_content_type_of_a_file_says_its_format_and_its_encoding() {
+    let (web, _node) = start(&[]).await;
+    let kind = "Content-Type: Text/CSV; charset=\"Windows-1251\"";
+    web.send("POST DB/import", &[kind], b"_id,word\nyes,\xe4\xe0\n").await;
+    let file = web.json("POST DB/export", r#"{"format": "csv"}"#).await;
+    assert!(file.body.contains("yes,да,"), "{file:?}");
+    assert_eq!(file.header("content-type"), Some("text/csv; charset=utf-8"));
 }
