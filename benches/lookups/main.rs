@@ -4,26 +4,20 @@
 //! The engines are `psdb`, `grpc` and `mongodb`. `mongod` has to be installed. The last line is
 //! `goals met: N of M`. Only full runs write their section of the page.
 
-mod callers;
-mod rows;
-
 use std::collections::BTreeMap;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-use callers::{Call, Caller};
+use psdb_benches::lookups::{Caller, MOST_CLIENTS, Operation, Row};
 use psdb_benches::{
-    Measured, Mongo, Options, People, Rate, Report, Round, Servers, in_tasks, load, machine,
-    psdb_server, rate_of_rounds, unless_stopped, with_commas,
+    Measured, Mongo, Options, People, Rate, Report, Round, Servers, load, machine, psdb_server,
+    rate_of_rounds, unless_stopped, with_commas,
 };
-use rows::{MOST_CLIENTS, Operation, Row};
 
 const JSON_BYTES: usize = 1_024;
 const ROUND_TIME: Duration = Duration::from_millis(750);
 /// The default of `psdb-server`.
 const SHARDS: u32 = 16;
-/// How many calls of an engine are checked before a row is timed.
-const CHECKED_CALLS: u64 = 30;
 
 const COLUMNS: &str = "\
 | request | engine | per second | CPU-µs, all processes | CPU-µs, clients alone | times MongoDB |
@@ -119,7 +113,7 @@ async fn measure(options: &Options, people: People) -> Vec<(Row, Rounds)> {
 
         // A first round opens the connections and warms the caches.
         for &kind in engines.callers.keys() {
-            engines.check_answers(kind, row, people).await;
+            row.check_answers(&engines.callers[&kind], people).await;
             engines.round(kind, row, people, time).await;
         }
 
@@ -144,7 +138,7 @@ impl Engines {
             let begun = Instant::now();
             let servers = engines.servers.insert(Servers::start(&program, SHARDS).await);
             engines.callers.insert(Kind::Psdb, Caller::load_psdb(servers, people).await);
-            engines.callers.insert(Kind::Grpc, Caller::grpc(servers).await);
+            engines.callers.insert(Kind::Grpc, Caller::grpc(servers, 1).await);
             eprintln!("psdb: started and loaded in {:.1?}", begun.elapsed());
         }
 
@@ -159,32 +153,9 @@ impl Engines {
         engines
     }
 
-    /// Checks that reads return the person that was stored, and that inserts can be read back.
-    async fn check_answers(&self, kind: Kind, row: Row, people: People) {
-        let caller = &self.callers[&kind];
-        for turn in 0..CHECKED_CALLS {
-            let (call, number) = row.next_call(people);
-            let mut found = caller.ask(&call, turn).await;
-            if let Call::Insert(person) = &call {
-                found = caller.ask(&Call::FindOne { email: person.email.clone() }, turn).await;
-            }
-            assert_eq!(found, Some(people.person(number)), "{kind:?}, {call:?}");
-        }
-    }
-
     async fn round(&self, kind: Kind, row: Row, people: People, time: Duration) -> Measured {
-        let caller = self.callers[&kind].clone();
-        let operation = move |turn| {
-            let caller = caller.clone();
-            async move {
-                let (call, _) = row.next_call(people);
-                let found = caller.ask(&call, turn).await;
-                assert!(found.is_some() || matches!(call, Call::Insert(_)), "{kind:?}, {call:?}");
-            }
-        };
-
         let round = Round::begin(self.servers_time(kind));
-        let latencies = in_tasks(row.clients, time, operation).await;
+        let latencies = row.repeat(&self.callers[&kind], people, time).await;
         round.end(self.servers_time(kind), latencies)
     }
 

@@ -1,12 +1,14 @@
 //! The rows of the table, and the calls that each makes.
 
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
 
-use psdb_benches::People;
-
-use crate::callers::Call;
+use super::callers::{Call, Caller};
+use crate::{People, in_tasks};
 
 pub const MOST_CLIENTS: usize = 64;
+/// How many calls of an engine are checked before a row is timed.
+const CHECKED_CALLS: u64 = 30;
 
 /// What a client does.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -40,10 +42,36 @@ impl Row {
         format!("{operation}, {} client{plural}", self.clients)
     }
 
+    /// Checks that reads return the person that was stored, and that inserts can be read back.
+    pub async fn check_answers(self, caller: &Caller, people: People) {
+        for turn in 0..CHECKED_CALLS {
+            let (call, number) = self.next_call(people);
+            let mut found = caller.ask(&call, turn).await;
+            if let Call::Insert(person) = &call {
+                found = caller.ask(&Call::FindOne { email: person.email.clone() }, turn).await;
+            }
+            assert_eq!(found, Some(people.person(number)), "{call:?}");
+        }
+    }
+
+    /// Lets its clients make calls for this time, and returns how long each took.
+    pub async fn repeat(self, caller: &Caller, people: People, time: Duration) -> Vec<Duration> {
+        let caller = caller.clone();
+        let operation = move |turn| {
+            let caller = caller.clone();
+            async move {
+                let (call, _) = self.next_call(people);
+                let found = caller.ask(&call, turn).await;
+                assert!(found.is_some() || matches!(call, Call::Insert(_)), "{call:?}");
+            }
+        };
+        in_tasks(self.clients, time, operation).await
+    }
+
     /// Returns a new call, and the number of the person that it reads or inserts.
     ///
-    /// All engines share the counters, because two of them insert into the same database.
-    pub fn next_call(self, people: People) -> (Call, u64) {
+    /// All engines share the counters, because several insert into the same database.
+    fn next_call(self, people: People) -> (Call, u64) {
         static READS: AtomicU64 = AtomicU64::new(0);
         static INSERTS: AtomicU64 = AtomicU64::new(0);
 

@@ -1,17 +1,19 @@
-//! The three ways to ask for a person: PSDB's Rust client, plain gRPC, and MongoDB's driver.
+//! The ways to ask for a person: PSDB's Rust client, plain gRPC, HTTP, and MongoDB's driver.
 
 use std::sync::Arc;
 
-use mongodb::bson::doc;
-use mongodb::{Collection, IndexModel};
+#[cfg(feature = "mongodb")]
+use mongodb::{Collection, IndexModel, bson::doc};
 use psdb::proto::v1;
 use psdb::proto::v1::document_service_client::DocumentServiceClient;
 use psdb::{Database, lambda};
-use psdb_benches::{Mongo, People, Person, Servers};
 use tonic::transport::Channel;
 
-const DATABASE: &str = "people";
-const BY_EMAIL: &str = "lambda d: d['email'] == email";
+use super::web::Web;
+use crate::{People, Person, Servers};
+
+pub(super) const DATABASE: &str = "people";
+pub(super) const BY_EMAIL: &str = "lambda d: d['email'] == email";
 
 /// A request with its value.
 #[derive(Debug)]
@@ -25,8 +27,10 @@ pub enum Call {
 #[derive(Clone)]
 pub enum Caller {
     Psdb(Database<Person>),
-    /// A channel to each worker.
+    /// Channels to the workers, which calls use in turn.
     Grpc(Arc<[Channel]>),
+    Web(Arc<Web>),
+    #[cfg(feature = "mongodb")]
     Mongo(Collection<Person>),
 }
 
@@ -43,7 +47,8 @@ impl Caller {
     }
 
     /// Creates the collection in MongoDB, with its documents.
-    pub async fn load_mongo(mongo: &Mongo, people: People) -> Caller {
+    #[cfg(feature = "mongodb")]
+    pub async fn load_mongo(mongo: &crate::Mongo, people: People) -> Caller {
         let collection = mongo.client.database(DATABASE).collection::<Person>(DATABASE);
         let index = IndexModel::builder().keys(doc! {"email": 1}).build();
         collection.create_index(index).await.expect("an index");
@@ -54,23 +59,30 @@ impl Caller {
         Caller::Mongo(collection)
     }
 
-    /// Connects to the workers of a cluster that has the database.
-    pub async fn grpc(servers: &Servers) -> Caller {
+    /// Connects to each worker, and opens at least this many connections.
+    pub async fn grpc(servers: &Servers, connections: usize) -> Caller {
         let mut channels = Vec::new();
-        for url in &servers.worker_urls {
+        let urls = &servers.worker_urls;
+        for url in urls.iter().cycle().take(connections.max(urls.len())) {
             let endpoint = Channel::from_shared(url.clone()).expect("a URL");
             channels.push(endpoint.connect().await.expect("a connection"));
         }
         Caller::Grpc(channels.into())
     }
 
-    /// Returns the person that a read finds. `number` chooses the worker for plain gRPC.
+    pub fn web(servers: &Servers, is_http2: bool) -> Caller {
+        Caller::Web(Arc::new(Web::new(servers, is_http2)))
+    }
+
+    /// Returns the person that a read finds. `number` chooses the worker for gRPC and HTTP.
     pub async fn ask(&self, call: &Call, number: u64) -> Option<Person> {
         match self {
             Caller::Psdb(people) => with_client(people, call).await,
             Caller::Grpc(channels) => {
                 with_grpc(channels[number as usize % channels.len()].clone(), call).await
             }
+            Caller::Web(web) => web.ask(call, number).await,
+            #[cfg(feature = "mongodb")]
             Caller::Mongo(people) => with_mongo(people, call).await,
         }
     }
@@ -126,6 +138,7 @@ async fn with_grpc(channel: Channel, call: &Call) -> Option<Person> {
     }
 }
 
+#[cfg(feature = "mongodb")]
 async fn with_mongo(people: &Collection<Person>, call: &Call) -> Option<Person> {
     match call {
         Call::FindOne { email } => people.find_one(doc! {"email": email}).await.expect("a find"),
