@@ -104,6 +104,11 @@ fn a_pipeline_has_the_options_of_a_query() {
 fn a_plan_uses_the_index_of_a_field() {
     let mut shell = shop(&[]);
     shell.done("from people unnest 'lambda d: [{\"n\": n} for n in range(100)]' into orders");
+    // A read waits until the shards have applied that transaction. The estimates of a plan do not.
+    shell.done("use orders");
+    assert_eq!(shell.done("count")["count"], 204);
+    shell.done("use unused");
+
     for explain in ["explain", "explain analyze"] {
         let mut uses_index = |key| {
             let answer =
