@@ -251,6 +251,15 @@ impl Draft {
                 to_proto::bytes(field.number, document, &mut self.encoded);
                 Ok(())
             }
+            // The default of its only field would let in every caller.
+            _ if self.route.operation == Operation::RequireUsers => {
+                let before = self.encoded.len();
+                to_proto::object(&self.route.in_body, parsed()?, &mut self.encoded)?;
+                if self.encoded.len() == before {
+                    return Err(Mistake::new("needs 'required': true or false"));
+                }
+                Ok(())
+            }
             _ if body.is_empty() => Ok(()),
             _ => to_proto::object(&self.route.in_body, parsed()?, &mut self.encoded),
         }

@@ -55,6 +55,11 @@ async fn each_route_obeys_the_table_of_the_manual() {
             assert!(answer.status != 401 || method == "Login", "{line}");
         }
     }
+    for body in ["", "{}", r#"{"required": null}"#] {
+        let answer = user(&served, "cluster").json("POST /v1/require_users", body).await;
+        assert_eq!((answer.status, stranger.json("GET DB", "").await.status), (400, 401), "{body}");
+    }
+
     // A page that has taken over a name has no token.
     let named = user(&served, "").send("GET /v1/session", &["Host: any.example"], "").await;
     assert_eq!(named.last()["user"], "user0");
