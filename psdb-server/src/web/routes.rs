@@ -1,7 +1,7 @@
 //! The routes, each with the method of gRPC that answers it.
 //!
 //! A name in a path fills the field with that name, also inside the request's `query` or
-//! `pipeline`. If there is none, it fills `name`.
+//! `pipeline`. If the request has no such field, it fills the field `name`.
 
 use std::sync::LazyLock;
 

@@ -57,7 +57,7 @@ pub(super) fn object(message: &Message, json: Json<'_>, out: &mut Vec<u8>) -> En
         }
         seen.push(field.number);
 
-        // Only where a field holds any JSON value is null more than an absent field.
+        // Null means an absent field, unless the field takes any JSON value.
         if json.text() == "null" && (field.is_list || !matches!(field.kind, Kind::Json)) {
             continue;
         }

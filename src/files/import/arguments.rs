@@ -15,6 +15,8 @@ impl ImportOptions {
         match name {
             "--format" => once(&mut self.format, Some(Form::of_option(&value()?)?), name)?,
             "--encoding" => once(&mut self.encoding, Some(value()?), name)?,
+
+            // Columns and their values.
             "--text" => {
                 let as_text = |column: &str| (column.trim().into(), ColumnType::Text);
                 csv.types.extend(value()?.split(',').map(as_text));
@@ -33,11 +35,15 @@ impl ImportOptions {
                 let words = words.split(',').map(str::trim).filter(|word| !word.is_empty());
                 csv.null_words.get_or_insert_default().extend(words.map(str::to_owned));
             }
+
+            // JSON and workbooks.
             "--features" => self.features = true,
             "--path" => once(&mut self.path, Some(value()?), name)?,
             "--sheet" => once(&mut self.sheet, Some(value()?), name)?,
             "--keep-extended-json" => self.keep_extended_json = true,
             "--nan-as-text" => self.nan_as_text = true,
+
+            // How the documents are stored.
             "--sort" => self.sort = true,
             "--skip" => self.skip = number(name, &value()?)?,
             "--on-conflict" => {
