@@ -4,6 +4,8 @@
 
 use std::time::Duration;
 
+use psdb_core::{Error, Timestamp};
+
 /// The longest duration that is accepted: a year. A longer one is probably a typing error.
 const MAX_DURATION: Duration = Duration::from_hours(365 * 24);
 
@@ -43,6 +45,39 @@ pub fn parse(text: &str) -> Result<Duration, String> {
         return Err(wrong());
     }
     Ok(duration)
+}
+
+/// Reads a time: ISO 8601, milliseconds since 1970, or an age such as `10m` or `10m ago`.
+///
+/// # Errors
+///
+/// [`Error::InvalidRequest`], which explains how to write a time.
+///
+/// # Examples
+///
+/// ```
+/// use psdb::{Timestamp, duration::parse_time};
+///
+/// let now = Timestamp(1_800_000_060_000);
+/// for text in ["2027-01-15T08:00:00Z", "2027-01-15 09:00+01:00", "1800000000000", "1m ago"] {
+///     assert_eq!(parse_time(text, now), Ok(Timestamp(1_800_000_000_000)));
+/// }
+/// assert!(parse_time("1800000000", now).is_err(), "these would be seconds");
+/// ```
+pub fn parse_time(text: &str, now: Timestamp) -> Result<Timestamp, Error> {
+    let text = text.trim();
+    let age = text.strip_suffix("ago").unwrap_or(text).trim_end();
+    let before_now = AGE_UNITS.into_iter().find_map(|(unit, millis)| {
+        let number: u64 = age.strip_suffix(unit)?.trim_end().parse().ok()?;
+        Some(Timestamp(now.0.saturating_sub(number.saturating_mul(millis))))
+    });
+    before_now.or_else(|| Timestamp::parse_any(&text.to_ascii_uppercase())).ok_or_else(|| {
+        let reason = format!(
+            "'{text:.60}' is no time; write 2026-11-22T08:15:30Z, milliseconds since 1970, or an \
+             age such as 30s, 10m, 2h or 1d"
+        );
+        Error::InvalidRequest { reason }
+    })
 }
 
 /// Formats an age in the largest unit that keeps it exact, such as `30d` or `90m`.

@@ -56,6 +56,11 @@ impl Document {
         self.encoded.to_json()
     }
 
+    /// The same document in memory of its own.
+    pub(crate) fn into_detached(self) -> Document {
+        Document { encoded: self.encoded.into_detached(), ..self }
+    }
+
     /// The encoded form.
     #[cfg_attr(not(psdb_internals), doc(hidden))]
     pub fn encoded(&self) -> &EncodedDocument {

@@ -17,6 +17,7 @@
 //! | `route` | how a request finds its node, and is repeated. It imports none of the others |
 //! | `read`, `write` | the requests for documents |
 //! | `transaction` | the same requests inside a transaction, and its commit |
+//! | `feed` | the change feed, and what is built on it |
 //! | `admin`, `backup` | everything else |
 //!
 //! Invariant: an error of a write says whether the write was applied ([`crate::Error::outcome`]).
@@ -25,6 +26,7 @@ mod admin;
 mod backup;
 mod database;
 mod document;
+mod feed;
 mod legacy;
 mod moment;
 mod pipeline;
@@ -57,6 +59,10 @@ pub use backup::save::{Backup, BackupProgress, BackupSummary};
 pub use backup::saved_users::UsersLeftOut;
 pub use database::Database;
 pub use document::{Document, FromDocument, Stored};
+pub use feed::{
+    ChangeId, Event, EventKind, Feed, FeedBatch, FeedInfo, History, Retention, Undo, UndoAction,
+    UndoReport, Watch,
+};
 pub use pipeline::{Pipeline, PipelineCursor};
 pub use read::count::Count;
 pub use read::cursor::{Cursor, ResultStream, SelectedCursor};

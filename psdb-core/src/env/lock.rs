@@ -132,6 +132,7 @@ order_of_locks! {
     QueryShards: "The shards that work for a query.",
     ClientLevels: "The levels of groups, as a client knows them.",
     ClientMasters: "The addresses at which a client reaches the masters.",
+    FeedPolls: "The requests for records that the readers of a client share.",
     PageKey: "The key that signs page tokens.",
     Session: "The numbers of a client's writes.",
     ClientMap: "The shard map by which a client finds shards.",

@@ -407,7 +407,7 @@ impl MasterRequest {
             MasterRequest::ListDatabases | MasterRequest::ListOwnDatabases => {
                 (Operation::ListDatabases, "")
             }
-            // The masters keep expiry and rules among the indexes.
+            // The masters keep expiry, rules and the feed among the indexes.
             MasterRequest::CreateIndex { database, .. }
             | MasterRequest::Redefine { database, .. } => (Operation::CreateIndex, database),
             MasterRequest::DropIndex { database, .. } => (Operation::DropIndex, database),
@@ -562,6 +562,8 @@ impl ShardRequest {
             ShardRequest::Count { database, .. } => (Operation::Count, database),
             ShardRequest::Explain { database, .. } => (Operation::Explain, database),
             ShardRequest::Stats { database } => (Operation::GetDatabase, database),
+            ShardRequest::FeedState { database } => (Operation::GetFeed, database),
+            ShardRequest::Feed(request) => (Operation::Watch, &request.database),
             ShardRequest::Indexes { database } | ShardRequest::IndexRoom { database } => {
                 (Operation::ListIndexes, database)
             }

@@ -1,4 +1,4 @@
-//! Unique indexes, rules and expiry, written as definitions of indexes.
+//! Unique indexes, rules, expiry and the feed, written as definitions of indexes.
 //!
 //! So they take the way of indexes: through the masters to the shards, with one version, and into
 //! checkpoints and backups. A *mark* is a last entry of `fields` that begins with two zero bytes.
@@ -9,6 +9,7 @@
 //! | unique index | its own | its paths, `··unique`, and perhaps `··if LAMBDA` |
 //! | rule | `·rule NAME` | `··rule LAMBDA` |
 //! | expiry | `·expiry` | the path, `··expiry`, and perhaps `··age MILLISECONDS` |
+//! | feed | `·feed` | `··feed ID MILLISECONDS BYTES SHARDS` |
 //!
 //! A new unique index or rule is *pending* while a client checks the documents that are there:
 //! shards enforce it, but it may not hold yet. It then has the mark `··pending N`, with a random
@@ -21,11 +22,12 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::IndexDefinition;
+use super::{FeedSettings, IndexDefinition};
 use crate::codec::RESERVED_FIELDS;
 use crate::query::Predicate;
 use crate::types::{
-    DocumentId, Error, FieldPath, IndexName, Result, validate_defined_path, validate_rule_name,
+    DocumentId, Error, FieldPath, IndexName, Limits, Result, validate_defined_path,
+    validate_rule_name,
 };
 
 const MARK: &str = "\0\0";
@@ -34,12 +36,14 @@ const CONDITION: &str = "\0\0if ";
 const RULE: &str = "\0\0rule ";
 const EXPIRY: &str = "\0\0expiry";
 const AGE: &str = "\0\0age ";
+const FEED: &str = "\0\0feed ";
 const PENDING: &str = "\0\0pending ";
 const WAS_ORDINARY: &str = "\0\0ordinary";
 
 const RULE_NAME: &str = "\0rule ";
 const PENDING_RULE_NAME: &str = "\0new rule ";
 const EXPIRY_NAME: &str = "\0expiry";
+const FEED_NAME: &str = "\0feed";
 
 /// How many violators of a rule are named.
 pub(crate) const VIOLATOR_EXAMPLES: usize = 10;
@@ -119,14 +123,14 @@ impl IndexDefinition {
         without_marks(&self.fields)
     }
 
-    /// Whether it is a unique index, a rule or expiry.
+    /// Whether it is a unique index, a rule, expiry or the feed.
     pub(crate) fn is_constraint(&self) -> bool {
         self.fields.iter().any(|field| is_mark(field))
     }
 
-    /// Whether users see it as an index, and queries may use it. Rules and expiry are not listed.
+    /// Whether users see it as an index, and queries may use it.
     pub(crate) fn is_listed(&self) -> bool {
-        self.mark(RULE).is_none() && self.mark(EXPIRY).is_none()
+        [RULE, EXPIRY, FEED].iter().all(|kind| self.mark(kind).is_none())
     }
 
     /// Whether shards enforce that its values are unique. It may be pending.
@@ -150,6 +154,13 @@ impl IndexDefinition {
     pub(crate) fn expiry(&self) -> Option<(&str, Option<u64>)> {
         self.mark(EXPIRY)?;
         Some((self.key_fields().first()?, self.mark(AGE).and_then(|age| age.parse().ok())))
+    }
+
+    /// The settings of the feed.
+    pub(crate) fn feed(&self) -> Option<FeedSettings> {
+        let mut numbers = self.mark(FEED)?.split(' ');
+        let mut next = || numbers.next()?.parse().ok();
+        Some(FeedSettings { id: next()?, age_millis: next()?, bytes: next()?, shards: next()? })
     }
 
     /// Whether older documents may still break it.
@@ -190,6 +201,18 @@ impl IndexDefinition {
         IndexDefinition { name: IndexDefinition::expiry_name(), fields }
     }
 
+    /// The feed.
+    pub(crate) fn of_feed(settings: FeedSettings) -> IndexDefinition {
+        let FeedSettings { id, age_millis, bytes, shards } = settings;
+        let fields = vec![format!("{FEED}{id} {age_millis} {bytes} {shards}")];
+        IndexDefinition { name: IndexDefinition::feed_name(), fields }
+    }
+
+    /// The name of the definition of the feed.
+    pub(crate) fn feed_name() -> IndexName {
+        FEED_NAME.into()
+    }
+
     /// The name of the definition of expiry.
     pub(crate) fn expiry_name() -> IndexName {
         EXPIRY_NAME.into()
@@ -212,6 +235,8 @@ impl IndexDefinition {
             IndexDefinition::of_rule(name, lambda)
         } else if let Some((path, age_millis)) = self.expiry() {
             IndexDefinition::of_expiry(path, age_millis)
+        } else if let Some(settings) = self.feed() {
+            IndexDefinition::of_feed(settings)
         } else if self.is_unique() {
             self.to_unique(self.condition())
         } else {
@@ -235,6 +260,15 @@ impl IndexDefinition {
             return refuse("the definition of a constraint has a form that is not known");
         }
 
+        if let Some(FeedSettings { age_millis, bytes, .. }) = self.feed() {
+            let is_enough = u128::from(age_millis) >= Limits::FEED_AGE_MIN.as_millis()
+                && bytes >= Limits::FEED_BYTES_MIN;
+            return if is_enough && !self.is_pending() {
+                Ok(())
+            } else {
+                refuse("the retention of a feed is at least 1 second and 1 KiB")
+            };
+        }
         if let Some((name, lambda)) = self.rule() {
             validate_rule_name(name)?;
             return Predicate::checked(lambda).map(drop);

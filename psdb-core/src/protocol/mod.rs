@@ -11,6 +11,8 @@ mod backup;
 mod change;
 mod commit;
 mod constraint;
+mod feed;
+mod feed_record;
 mod framed;
 mod index;
 mod introduction;
@@ -43,6 +45,10 @@ pub use commit::{
 #[cfg_attr(not(psdb_internals), doc(hidden))]
 pub use constraint::{ConstraintRequest, ConstraintResponse};
 pub(crate) use constraint::{VIOLATOR_EXAMPLES, is_mark, without_marks};
+pub use feed::{
+    Clearing, FeedOrder, FeedPage, FeedRequest, FeedSettings, FeedState, Stamp, Wanted,
+};
+pub(crate) use feed_record::{Cause, Delta, FeedRecord};
 pub use framed::Framed;
 pub use index::IndexDefinition;
 pub use introduction::{Introduction, Stage};

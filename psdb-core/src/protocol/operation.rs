@@ -32,6 +32,8 @@ pub enum LimitClass {
     Query,
     /// It may wait for a lock.
     Claim,
+    /// It follows a feed, and has no end.
+    Feed,
 }
 
 /// What an operation changes. This decides in which mode the audit log has it.
@@ -153,6 +155,22 @@ operations! {
     DropRule: Admin, Short, Administers;
     /// Lists unique indexes, expiry and rules.
     ListConstraints: Read, Short, Reads;
+    /// Switches the feed on, or changes its retention.
+    EnableFeed: Admin, Short, Administers;
+    /// Switches the feed off.
+    DisableFeed: Admin, Short, Administers;
+    /// Reads the retention and the size of the feed.
+    GetFeed: Read, Short, Reads;
+    /// Follows the feed, or a live query.
+    Watch: Read, Feed, Reads;
+    /// Reads the changes of one document.
+    History: Read, Query, Reads;
+    /// Shows what an undo would do.
+    PlanUndo: Read, Query, Reads;
+    /// Reverses changes.
+    Undo: Write, Query, Writes;
+    /// Copies a database as it was at a time. Its subject is the new database.
+    CopyDatabase: Admin, Query, Administers;
 
     /// Acquires a lock, and may wait for it.
     AcquireLock: Lock, Claim, Writes;

@@ -25,8 +25,8 @@ use serde::{Deserialize, Serialize};
 use super::backup::{DatabaseTotals, DocumentBlock};
 use super::{
     ChangeOutcome, Commit, CommitRequest, Committed, ConstraintRequest, ConstraintResponse,
-    DocumentChange, IndexDefinition, LookedUp, Lookups, RequestOwner, TransactionRequest,
-    TransactionResponse, Work,
+    DocumentChange, FeedPage, FeedRequest, FeedState, IndexDefinition, LookedUp, Lookups,
+    RequestOwner, TransactionRequest, TransactionResponse, Work,
 };
 use crate::query::pipeline::{Report, ShardPart};
 use crate::query::{
@@ -292,6 +292,13 @@ pub enum ShardRequest {
         /// The database.
         database: DatabaseId,
     },
+    /// Returns the state of the feed of a database; linearizable. From level 4 on.
+    FeedState {
+        /// The database.
+        database: DatabaseId,
+    },
+    /// Returns records of a feed, and may wait for them. From level 4 on.
+    Feed(Box<FeedRequest>),
 }
 
 impl ShardRequest {
@@ -837,6 +844,10 @@ pub enum ShardResponse {
     Leader(Option<Address>),
     /// No index of the database waits for space.
     IndexRoom,
+    /// The answer to [`ShardRequest::FeedState`]; `None` if the feed is off.
+    FeedState(Option<Box<FeedState>>),
+    /// The answer to [`ShardRequest::Feed`].
+    Feed(Box<FeedPage>),
 }
 
 impl ShardResponse {

@@ -14,7 +14,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
-use super::{Commit, ShardRequest, ShardResponse};
+use super::{Commit, FeedOrder, ShardRequest, ShardResponse};
 use crate::codec::digest;
 use crate::query::{Bindings, Purpose};
 use crate::types::{DatabaseId, DocumentId, Error, LogIndex, RequestId, ShardId};
@@ -108,7 +108,9 @@ impl Reads {
             }
             ShardRequest::Count { database, filter, .. } => (database, filter.as_ref(), false),
             ShardRequest::Select { database, filter, .. } => (database, Some(filter), false),
-            ShardRequest::Stats { database } => (database, None, false),
+            ShardRequest::Stats { database } | ShardRequest::FeedState { database } => {
+                (database, None, false)
+            }
             _ => return None,
         };
         Some(Reads::of_filter(*database, filter.map(String::as_str), bindings, strict))
@@ -286,6 +288,8 @@ pub enum TransactionRequest {
         id: TransactionId,
         /// Whether all shards have voted yes.
         commits: bool,
+        /// The orders of all votes, joined.
+        order: FeedOrder,
     },
     /// Returns whether a transaction with this name is committed.
     Outcome {
@@ -344,6 +348,8 @@ pub enum TransactionResponse {
         index: LogIndex,
         /// The reason of a no.
         refusal: Option<Error>,
+        /// The place in the feeds that a yes proposes.
+        order: FeedOrder,
     },
     /// The note of the transaction with this name; `None` unless it is committed.
     Outcome(Option<Bytes>),

@@ -29,7 +29,20 @@ pub(crate) fn time_at(path: &FieldPath, document: ObjectRef<'_>) -> Option<Times
         ValueRef::Object(object) => object.get(name),
         _ => None,
     });
-    let millis = match value? {
+    time_in(value?)
+}
+
+impl Timestamp {
+    /// Reads ISO 8601, in UTC unless it has an offset, or milliseconds since 1970 from 10^11 on.
+    #[cfg_attr(not(psdb_internals), doc(hidden))]
+    pub fn parse_any(text: &str) -> Option<Timestamp> {
+        let number = text.parse().ok().and_then(|number| time_in(ValueRef::Int(number)));
+        number.or_else(|| time_in(ValueRef::Str(text)))
+    }
+}
+
+fn time_in(value: ValueRef<'_>) -> Option<Timestamp> {
+    let millis = match value {
         ValueRef::Str(text) => {
             let time = DateTime::parse(text).filter(|time| time.out_of_range().is_none());
             return time.map(|time| Timestamp(time.millis_since_1970()));

@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{Expiring, TransactionStep};
 use crate::protocol::{
-    Commit, Commits, Committed, IndexDefinition, TransactionLock, WriteOp, Written,
+    Commit, Commits, Committed, FeedOrder, IndexDefinition, TransactionLock, WriteOp, Written,
 };
 use crate::types::{DatabaseId, DocumentId, Error, IndexName, Timestamp};
 
@@ -83,6 +83,11 @@ pub enum Command {
         /// The documents to look at.
         documents: Expiring,
     },
+    /// Drops the records of feeds that are older than their retention. From level 4 on.
+    TrimFeeds {
+        /// The time, by the clock of the leader.
+        now: Timestamp,
+    },
 }
 
 impl Command {
@@ -99,6 +104,7 @@ impl Command {
             // The leader checks the disk before a vote, and nothing may be refused after it.
             Command::Transaction(_)
             | Command::Expire { .. }
+            | Command::TrimFeeds { .. }
             | Command::Open { .. }
             | Command::Clear { .. }
             | Command::Close { .. }
@@ -144,4 +150,6 @@ pub enum Response {
     Committed(Box<Committed>),
     /// A prepared transaction is in the way. Nothing has changed, and no answer is remembered.
     PutOff(TransactionLock),
+    /// A yes to a transaction that gets a place in a feed.
+    Ordered(FeedOrder),
 }

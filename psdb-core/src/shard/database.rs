@@ -15,14 +15,15 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 use super::entry_changes::EntryChanges;
+use super::feed::{Feed, NewRecords, Origin};
 use super::index::{Coverage, HAS_FUNCTIONS, Index, StoredIndex, hash_definition};
 use super::persistence::{StoredDatabase, documents_tree};
 use super::rules::{self, Rule};
 use super::unique::UniqueKey;
 use crate::codec::digest::{self, Hasher};
 use crate::codec::document::EncodedDocument;
-use crate::protocol::{IndexDefinition, ShardStats};
-use crate::raft::StateError;
+use crate::protocol::{Cause, IndexDefinition, ShardStats};
+use crate::raft::{Position, StateError};
 use crate::storage::{Snapshot, Store};
 use crate::types::{DatabaseId, DocumentId, Feature, Result};
 
@@ -87,6 +88,7 @@ pub(super) struct Database {
     pub(super) next_index: u64,
     pub(super) cleared: Option<Cleared>,
     pub(super) totals: Totals,
+    pub(super) feed: Option<Feed>,
 }
 
 impl Database {
@@ -108,6 +110,7 @@ impl Database {
             next_index: 0,
             cleared: None,
             totals: Totals::default(),
+            feed: None,
         };
 
         for definition in definitions {
@@ -148,6 +151,7 @@ impl Database {
             next_index,
             cleared,
             totals,
+            feed: None,
         })
     }
 
@@ -171,11 +175,22 @@ impl Database {
         self.indexes.iter().map(|index| index.definition.as_ref())
     }
 
+    /// The definitions of its rules and its feed.
+    pub(super) fn without_entries(&self) -> impl Iterator<Item = IndexDefinition> {
+        let feed = self.feed.as_ref().map(|feed| IndexDefinition::of_feed(feed.settings));
+        self.rules.iter().map(|rule| rule.definition.clone()).chain(feed)
+    }
+
     /// Whether it has exactly these indexes and constraints.
     pub(super) fn is_defined_by(&self, definitions: &[IndexDefinition]) -> bool {
-        let (rules, indexes): (Vec<_>, Vec<_>) =
-            definitions.iter().partition(|definition| definition.rule().is_some());
-        self.definitions().eq(indexes) && self.rules.iter().map(|rule| &rule.definition).eq(rules)
+        let (rules, indexes): (Vec<_>, Vec<_>) = definitions
+            .iter()
+            .filter(|it| it.feed().is_none())
+            .partition(|definition| definition.rule().is_some());
+        self.definitions().eq(indexes)
+            && self.rules.iter().map(|rule| &rule.definition).eq(rules)
+            && self.feed.as_ref().map(|feed| feed.settings)
+                == definitions.iter().find_map(IndexDefinition::feed)
     }
 
     /// The document under `id`.
@@ -240,6 +255,7 @@ impl Database {
         &mut self,
         trees: &mut Store,
         token: u64,
+        at: Position,
     ) -> std::result::Result<u64, StateError> {
         match self.cleared {
             Some(last) if last.token == token => return Ok(last.removed),
@@ -255,6 +271,11 @@ impl Database {
         }
         self.cleared = Some(Cleared { token, removed });
         self.totals = Totals::default();
+        if let Some(feed) = &mut self.feed {
+            let mut record = NewRecords::default();
+            feed.add(&mut record, &Origin::local(Cause::Clear(token), at), &[]);
+            feed.store(trees, &mut record, at)?;
+        }
         Ok(removed)
     }
 
@@ -282,6 +303,9 @@ impl Database {
         hasher.number(self.totals.documents);
         hasher.number(self.totals.bytes);
         hasher.number(self.totals.digest);
+        if let Some(feed) = &self.feed {
+            feed.hash_into(hasher);
+        }
     }
 
     /// Reads all documents and index entries and checks them against the totals and each other.

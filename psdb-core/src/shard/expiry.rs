@@ -14,11 +14,13 @@ use std::ops::{Bound, ControlFlow};
 use serde::{Deserialize, Serialize};
 
 use super::database::{Database, Effect};
+use super::feed::Origin;
 use super::index::Index;
 use super::{DatabaseView, Response, Shard};
 use crate::codec::EncodedDocument;
 use crate::codec::entry::id_in;
 use crate::codec::key::{NUMBER, encode_constant};
+use crate::protocol::Cause;
 use crate::query::time_field::time_at;
 use crate::query::{Direction, Source as _};
 use crate::raft::{Position, StateError};
@@ -132,16 +134,6 @@ impl Shard {
         self.expiring.iter().copied().collect()
     }
 
-    /// Notes whether a database has expiry, after it was opened or closed, or its indexes changed.
-    pub(super) fn note_expiry(&mut self, id: DatabaseId) {
-        let database = self.databases.get(&id);
-        if database.is_some_and(|open| open.definitions().any(|it| it.expiry().is_some())) {
-            self.expiring.insert(id);
-        } else {
-            self.expiring.remove(&id);
-        }
-    }
-
     /// Deletes documents that are due at `now`.
     pub(super) fn expire(
         &mut self,
@@ -175,7 +167,9 @@ impl Shard {
         }
 
         let removed = effects.len() as u64;
-        self.store_part(trees, at, vec![(database, effects)], None)?;
+        self.store_part(trees, at, vec![(database, effects)], None, &|_| {
+            Origin::local(Cause::Expiry, at)
+        })?;
         Ok(Response::Changed { removed })
     }
 }

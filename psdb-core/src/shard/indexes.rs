@@ -29,7 +29,7 @@ use crate::codec::ObjectRef;
 use crate::codec::document::{EncodedDocument, ValueRef};
 use crate::codec::entry::id_in;
 use crate::protocol::{IndexDefinition, IndexState, IndexStatus};
-use crate::raft::StateError;
+use crate::raft::{Position, StateError};
 use crate::storage::{Snapshot, Store};
 use crate::types::{DocumentId, Error, Feature, IndexName};
 
@@ -48,6 +48,7 @@ impl Database {
     pub(super) fn set_indexes(
         &mut self,
         trees: &mut Store,
+        at: Position,
         version: u64,
         definitions: Vec<IndexDefinition>,
         level: u32,
@@ -60,6 +61,7 @@ impl Database {
         }
 
         self.indexes_version = version;
+        self.set_feed(trees, definitions.iter().find_map(IndexDefinition::feed), at)?;
         let (rules, definitions) = rules::split(definitions);
         self.rules = rules;
         self.unique = UniqueKey::all(&mut definitions.iter());
@@ -186,7 +188,7 @@ impl Database {
         self.apply_index_changes(trees, &mut changes)
     }
 
-    /// The state of each index, in the order of their definitions, and then the rules.
+    /// The state of each index, in the order of their definitions, then the rules and the feed.
     pub(super) fn index_statuses(&self) -> Vec<IndexStatus> {
         let documents = self.totals.documents;
         let status = |index: &Index| IndexStatus {
@@ -197,9 +199,9 @@ impl Database {
             documents_done: index.documents,
             documents,
         };
-        let rules = self.rules.iter().map(|rule| IndexStatus {
-            name: rule.definition.name.clone(),
-            fields: rule.definition.fields.clone(),
+        let rules = self.without_entries().map(|IndexDefinition { name, fields }| IndexStatus {
+            name,
+            fields,
             state: IndexState::Ready,
             entries: 0,
             documents_done: documents,

@@ -21,6 +21,7 @@
 //! - `index`: one secondary index. `indexes`: all indexes of a database, and how they are built.
 //!   `entry_changes`: changes of index entries, applied in batches.
 //! - `rules`: what every written document must satisfy. `expiry`: deletes documents by a time.
+//! - `feed`: the recent changes of a database, for readers outside.
 //! - `closed_databases`: the ids that are never opened again, in bounded memory.
 //! - `size`: the size of a document, as the limit counts it. `id_index`: the ids as an index on
 //!   `_id`.
@@ -48,6 +49,7 @@ mod document_scan;
 mod editor;
 mod entry_changes;
 mod expiry;
+mod feed;
 mod id_index;
 mod index;
 mod indexes;
@@ -90,6 +92,7 @@ pub use command::{Command, Response};
 pub(crate) use conditions::{as_planned, holds, unchanged};
 pub(crate) use editor::{Editor, Planned, with_times};
 pub use expiry::Expiring;
+pub(crate) use feed::Feed;
 pub use persistence::documents_tree;
 pub(crate) use size::check_sent;
 pub use size::{body_size, check_body_size};
@@ -109,6 +112,8 @@ pub struct Shard {
     transactions: Transactions,
     /// The databases that have expiry.
     expiring: SortedSet<DatabaseId>,
+    /// The databases whose feed is on.
+    with_feed: SortedSet<DatabaseId>,
     /// The databases whose records in the trees are outdated, including closed ones.
     changed: SortedSet<DatabaseId>,
     /// Whether the closed ids in the trees are outdated.
@@ -163,8 +168,7 @@ impl Shard {
     pub(crate) fn definitions(&self) -> Vec<(DatabaseId, (u64, Vec<IndexDefinition>))> {
         let visible = self.databases.iter().filter(|(id, _)| !id.is_hidden());
         let defined = visible.map(|(id, database)| {
-            let rules = database.rules.iter().map(|rule| &rule.definition);
-            let all = database.definitions().chain(rules).cloned().collect();
+            let all = database.definitions().cloned().chain(database.without_entries()).collect();
             (*id, (database.indexes_version, all))
         });
         defined.collect()
@@ -230,6 +234,20 @@ impl Shard {
         self.databases.iter().map(|(id, database)| (*id, &**database))
     }
 
+    /// Notes whether a database has expiry and a feed, after its definitions may have changed.
+    fn note_definitions(&mut self, id: DatabaseId) {
+        let database = self.databases.get(&id);
+        let expires = database.is_some_and(|it| it.definitions().any(|it| it.expiry().is_some()));
+        let has_feed = database.is_some_and(|it| it.feed.is_some());
+        for (set, is_member) in [(&mut self.expiring, expires), (&mut self.with_feed, has_feed)] {
+            if is_member {
+                set.insert(id);
+            } else {
+                set.remove(&id);
+            }
+        }
+    }
+
     fn open_database(&mut self, id: DatabaseId, indexes: Vec<IndexDefinition>) -> Response {
         if self.databases.contains_key(&id) {
             // Its indexes may have changed since. Only `SetIndexes` changes them.
@@ -242,7 +260,7 @@ impl Shard {
             Ok(database) => {
                 self.changed.insert(id);
                 self.databases.insert(id, Arc::new(database));
-                self.note_expiry(id);
+                self.note_definitions(id);
                 Response::Changed { removed: 0 }
             }
             Err(error) => Response::Refused(error),
@@ -254,9 +272,10 @@ impl Shard {
         if let Some(database) = self.databases.remove(&id) {
             removed = database.stats().documents;
             database.drop_trees(trees)?;
+            database.feed.iter().try_for_each(|feed| feed.remove(trees))?;
             self.changed.insert(id);
         }
-        self.note_expiry(id);
+        self.note_definitions(id);
         self.closed.insert(id);
         self.closed_changed = true;
         Ok(Response::Changed { removed })
@@ -265,22 +284,34 @@ impl Shard {
     fn clear(
         &mut self,
         trees: &mut Store,
+        at: Position,
         id: DatabaseId,
         token: u64,
     ) -> Result<Response, StateError> {
-        self.change(id, |database| Ok(Response::Changed { removed: database.clear(trees, token)? }))
+        self.change(id, |database| {
+            Ok(Response::Changed { removed: database.clear(trees, token, at)? })
+        })
     }
 
     fn set_indexes(
         &mut self,
         trees: &mut Store,
+        at: Position,
         id: DatabaseId,
         version: u64,
         definitions: Vec<IndexDefinition>,
     ) -> Result<Response, StateError> {
+        // A transaction that was prepared without this feed has no place in it.
+        if let Some(wanted) = definitions.iter().find_map(IndexDefinition::feed)
+            && self.feed(id).is_none_or(|feed| feed.settings.id != wanted.id)
+            && let Some(lock) = self.transactions.lock_in(id)
+        {
+            return Ok(Response::PutOff(lock));
+        }
+
         let level = self.level;
         self.change(id, |database| {
-            Ok(match database.set_indexes(trees, version, definitions, level)? {
+            Ok(match database.set_indexes(trees, at, version, definitions, level)? {
                 Ok(()) => Response::Changed { removed: 0 },
                 Err(error) => Response::Refused(error),
             })
@@ -332,6 +363,7 @@ impl Shard {
             bodies,
             returned: Returned::Nothing,
             claimed: Vec::new(),
+            records: feed::NewRecords::default(),
             trees,
             just_deleted: &mut self.just_deleted,
         };
@@ -419,7 +451,7 @@ impl StateMachine for Shard {
                 return Err(persistence::damaged(format!("database {id} is both open and closed")));
             }
             shard.databases.insert(id, Arc::new(database));
-            shard.note_expiry(id);
+            shard.note_definitions(id);
         }
         Ok(shard)
     }
@@ -454,16 +486,17 @@ impl StateMachine for Shard {
         let response = match command {
             Command::Transaction(step) => self.step(trees, position, *step),
             Command::Open { database, indexes } => Ok(self.open_database(database, indexes)),
-            Command::Clear { database, token } => self.clear(trees, database, token),
+            Command::Clear { database, token } => self.clear(trees, position, database, token),
             Command::Close { database } => self.close(trees, database),
             Command::SetIndexes { database, version, definitions } => {
-                let response = self.set_indexes(trees, database, version, definitions);
-                self.note_expiry(database);
+                let response = self.set_indexes(trees, position, database, version, definitions);
+                self.note_definitions(database);
                 response
             }
             Command::Expire { database, now, documents } => {
                 self.expire(trees, position, (database, now), documents)
             }
+            Command::TrimFeeds { now } => self.trim_feeds(trees, now),
             Command::FillIndex { database, index, after, max_documents } => {
                 let level = self.level;
                 self.change(database, |database| {

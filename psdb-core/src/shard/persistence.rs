@@ -20,6 +20,7 @@ use serde::{Deserialize, Serialize};
 
 use super::closed_databases::ClosedIds;
 use super::database::{Cleared, Database, Totals};
+use super::feed::Feed;
 use super::index::StoredIndex;
 use super::just_deleted::JustDeleted;
 use crate::codec::frame;
@@ -65,7 +66,7 @@ pub(super) fn write_database(
         Some(database) => trees.insert(DATABASES, &key, &frame::encode(&database.to_stored()))?,
         None => trees.remove(DATABASES, &key)?,
     };
-    Ok(())
+    database.and_then(|database| database.feed.as_ref()).map_or(Ok(()), |feed| feed.flush(trees))
 }
 
 /// The databases in the order of their ids. Does not check the other trees.
@@ -94,8 +95,9 @@ pub(super) fn read_database(
 /// The databases in the order of their ids. Checks that their trees have the right numbers of
 /// entries.
 pub(super) fn read_databases(trees: &Snapshot) -> Result<Vec<(DatabaseId, Database)>, StateError> {
-    let found = read_definitions(trees)?;
-    for (id, database) in &found {
+    let mut found = read_definitions(trees)?;
+    for (id, database) in &mut found {
+        database.feed = Feed::open(trees, *id)?;
         let entries = trees.entries(&database.documents_tree);
         if entries != database.stats().documents {
             let known = database.stats().documents;

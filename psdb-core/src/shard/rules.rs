@@ -18,14 +18,14 @@ pub(super) struct Rule {
     predicate: Predicate,
 }
 
-/// The rules among these definitions, and the other definitions.
+/// The rules among these definitions, and the definitions that have entries.
 pub(super) fn split(mut definitions: Vec<IndexDefinition>) -> (Arc<[Rule]>, Vec<IndexDefinition>) {
     let rules = definitions.iter().filter_map(|definition| {
         let predicate = Predicate::compile(definition.rule()?.1);
         Some(Rule { definition: definition.clone(), predicate })
     });
     let rules = rules.collect();
-    definitions.retain(|definition| definition.rule().is_none());
+    definitions.retain(|definition| definition.rule().is_none() && definition.feed().is_none());
     (rules, definitions)
 }
 

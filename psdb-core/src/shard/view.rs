@@ -18,6 +18,7 @@ use std::sync::{Arc, OnceLock};
 use super::closed_databases::ClosedIds;
 use super::database::{Database, Totals};
 use super::document_scan::visit_documents;
+use super::feed::Feed;
 use super::id_index;
 use super::index::Index;
 use super::transactions::{Known, Recent, Record, Records, known_name};
@@ -80,6 +81,11 @@ impl ShardView {
     /// The recent changes of the replica, also those after this view.
     pub(crate) fn recent(&self) -> &Recent {
         &self.0.recent
+    }
+
+    /// The feed of a database; `None` if it is off.
+    pub(crate) fn feed(&self, database: DatabaseId) -> Result<Option<&Feed>> {
+        Ok(self.0.databases.get(&database).ok_or(Error::DatabaseGone { database })?.feed.as_ref())
     }
 
     /// What the shard knows of the name of a transaction.

@@ -27,12 +27,13 @@ use bytes::Bytes;
 use super::conditions::holds;
 use super::database::{Database, Effect};
 use super::entry_changes::EntryChanges;
+use super::feed::{NewRecords, Origin};
 use super::just_deleted::JustDeleted;
 use super::size::{check_body_size, check_document};
 use super::transactions::Recent;
 use crate::codec::digest;
 use crate::codec::document::{EncodedDocument, Metadata, RESERVED_FIELDS};
-use crate::protocol::{Commit, CommitResult, KEPT_DOCUMENT_BYTES, Kept, Returned, WriteOp};
+use crate::protocol::{Cause, Commit, CommitResult, KEPT_DOCUMENT_BYTES, Kept, Returned, WriteOp};
 use crate::raft::{Position, StateError};
 use crate::storage::Store;
 use crate::types::{DocumentId, Error, Feature, Result, Timestamp, validate_document_id};
@@ -57,6 +58,7 @@ pub(super) struct WriteContext<'a> {
     pub(super) returned: Returned,
     /// The unique indexes whose claims the writer has taken.
     pub(super) claimed: Vec<u64>,
+    pub(super) records: NewRecords,
     pub(super) trees: &'a mut Store,
     pub(super) just_deleted: &'a mut JustDeleted,
 }
@@ -102,12 +104,13 @@ impl Database {
             let result = self.draft(context, commit, &mut effects)?;
             if let CommitResult::Applied { .. } = result {
                 kept = keep(effects.last(), context.returned)?;
-                self.store_all(context, &effects, &mut changes)?;
+                let origin = Origin::local(Cause::Write, context.position);
+                self.store_all(context, (&effects, &origin), &mut changes)?;
             }
             results.push(result);
         }
 
-        self.apply_index_changes(context.trees, &mut changes)?;
+        self.end_writes(context, &mut changes)?;
         Ok((results, kept))
     }
 
@@ -129,13 +132,32 @@ impl Database {
         }
     }
 
+    /// Stores the index entries and the records that [`Database::store_all`] has only noted.
+    pub(super) fn end_writes(
+        &mut self,
+        context: &mut WriteContext<'_>,
+        changes: &mut [EntryChanges],
+    ) -> Result<(), StateError> {
+        if let Some(feed) = &mut self.feed {
+            feed.store(context.trees, &mut context.records, context.position)?;
+        }
+        self.apply_index_changes(context.trees, changes)
+    }
+
     pub(super) fn store_all(
         &mut self,
         context: &mut WriteContext<'_>,
-        effects: &[Effect],
+        (effects, origin): (&[Effect], &Origin),
         changes: &mut [EntryChanges],
     ) -> Result<(), StateError> {
         context.recent.note(context.position, self.id, effects);
+        if let Some(feed) = &mut self.feed {
+            feed.add(&mut context.records, origin, effects);
+            if context.records.is_full() {
+                feed.store(context.trees, &mut context.records, context.position)?;
+            }
+        }
+
         for effect in effects.iter().filter(|effect| effect.before != effect.after) {
             self.store(context.trees, effect, changes)?;
             if let (Some(deleted), None) = (&effect.before, &effect.after)

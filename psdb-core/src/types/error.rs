@@ -16,7 +16,7 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use super::{Address, DatabaseId, DocumentId, LogIndex};
+use super::{Address, DatabaseId, DocumentId, LogIndex, Timestamp};
 
 /// A result with the public [`enum@Error`].
 pub type Result<T, E = Error> = std::result::Result<T, E>;
@@ -523,6 +523,34 @@ pub enum Error {
         /// The requested name.
         name: String,
     },
+    /// The database has no feed. Switch it on.
+    #[error(
+        "the feed of database '{database}' is off; it has changes only from the time when it is switched on"
+    )]
+    FeedOff {
+        /// The name of the database.
+        database: String,
+    },
+    /// The feed does not have all the requested changes. Begin again with a snapshot.
+    #[error("the feed lacks these changes: {reason}")]
+    FeedGap {
+        /// Why, and what to do.
+        reason: String,
+    },
+    /// The text is no token or plan of this database. Use one exactly as it was returned.
+    #[error("the token is refused: {reason}")]
+    InvalidFeedToken {
+        /// Why, and what to do.
+        reason: String,
+    },
+    /// The feed does not have the documents that a clearing removes. Restore a backup.
+    #[error(
+        "the database was cleared at {time}, and neither undo nor a copy crosses a clear; choose a later time, or restore a backup"
+    )]
+    AcrossClear {
+        /// When it was cleared.
+        time: Timestamp,
+    },
 }
 
 /// The values that several documents have, for the text of an error.
@@ -633,6 +661,16 @@ impl Error {
         }
     }
 
+    /// The end of a reader that would miss changes.
+    pub(crate) fn feed_gap(cause: &str) -> Error {
+        Error::FeedGap { reason: format!("{cause}; to catch up, watch again with a snapshot") }
+    }
+
+    /// The end of a reader whose feed is not the one that the database has now.
+    pub(crate) fn feed_replaced() -> Error {
+        Error::feed_gap("the database was deleted or restored since, or its feed was switched off")
+    }
+
     /// The end of an attempt of a transaction.
     pub(crate) fn conflict(reason: &str) -> Error {
         Error::TransactionConflict { reason: reason.to_owned() }
@@ -673,6 +711,7 @@ impl Error {
             | Error::InvalidName { .. }
             | Error::InvalidRequest { .. }
             | Error::InvalidPageToken { .. }
+            | Error::InvalidFeedToken { .. }
             | Error::TransactionLimit { .. }
             | Error::InvalidQuery { .. } => Code::InvalidArgument,
             Error::TransactionConflict { .. } => Code::Aborted,
@@ -710,6 +749,9 @@ impl Error {
             | Error::Duplicates { .. }
             | Error::RuleViolated { .. }
             | Error::Violators { .. }
+            | Error::FeedOff { .. }
+            | Error::FeedGap { .. }
+            | Error::AcrossClear { .. }
             | Error::NewerFormat { .. } => Code::FailedPrecondition,
             Error::Unavailable { .. }
             | Error::SessionEvicted { .. }
@@ -773,6 +815,10 @@ impl Error {
             | Error::RuleViolated { .. }
             | Error::Violators { .. }
             | Error::RuleNotFound { .. }
+            | Error::FeedOff { .. }
+            | Error::FeedGap { .. }
+            | Error::AcrossClear { .. }
+            | Error::InvalidFeedToken { .. }
             | Error::NewerFormat { .. } => Outcome::NotApplied,
         }
     }
@@ -857,6 +903,10 @@ impl Error {
             | Error::RuleViolated { .. }
             | Error::Violators { .. }
             | Error::RuleNotFound { .. }
+            | Error::FeedOff { .. }
+            | Error::FeedGap { .. }
+            | Error::AcrossClear { .. }
+            | Error::InvalidFeedToken { .. }
             | Error::Internal { .. } => false,
         }
     }

@@ -42,6 +42,8 @@ pub(crate) enum Feature {
     TokenFloors,
     /// A claim to a lock can be withdrawn.
     Withdrawals,
+    /// The change feed.
+    Feed,
 }
 
 impl Feature {
@@ -59,6 +61,7 @@ impl Feature {
             | Feature::OwnDatabases
             | Feature::TokenFloors
             | Feature::Withdrawals
+            | Feature::Feed
             | Feature::Commits
             | Feature::Bindings
             | Feature::Lookups
@@ -88,6 +91,7 @@ impl Feature {
             Feature::Commits => "a write with a condition on more than the version",
             Feature::Lookups => "reading from several shards in one request",
             Feature::Pipelines => "a pipeline",
+            Feature::Feed => "the change feed",
             Feature::TokenFloors => "skipping fencing tokens",
             Feature::Withdrawals => "withdrawing a claim to a lock",
             Feature::FullMinority => "writing while one disk is nearly full",

@@ -72,6 +72,10 @@ impl Limits {
     pub const TRANSACTION_BYTES: usize = 16 << 20;
     /// The longest time from the beginning of a transaction to its commit.
     pub const TRANSACTION_TIME: Duration = Duration::from_mins(1);
+    /// The shortest retention of a feed.
+    pub const FEED_AGE_MIN: Duration = Duration::from_secs(1);
+    /// The smallest retention of a feed.
+    pub const FEED_BYTES_MIN: u64 = 1 << 10;
 
     /// As [`Limits::STORED_BYTES`], for these limits.
     pub(crate) const fn stored_bytes(&self) -> usize {

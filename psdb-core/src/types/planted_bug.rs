@@ -86,11 +86,25 @@ pub enum PlantedBug {
     BackupRenewsOneShard,
     /// Documents expire by the clock of one replica, the leader, whatever the others show.
     ExpiryByOwnClock,
+    /// A feed shows records that a prepared transaction may still come before.
+    FeedAboveMark,
+    /// Each part of a transaction keeps the stamp that its own shard has proposed.
+    FeedOwnStamp,
+    /// A write after a transaction can get a lower stamp.
+    FeedCounterNotRaised,
+    /// A reader whose records were dropped goes on with the oldest one that is kept.
+    TrimWithoutGap,
+    /// A reader does not wait for the other parts of a transaction.
+    FeedPartAlone,
+    /// Expiry leaves no record in the feed.
+    ExpiryNotInFeed,
+    /// A reader reports a clearing when the first shard has it.
+    ClearNotAwaited,
 }
 
 impl PlantedBug {
     /// All bugs.
-    pub const ALL: [PlantedBug; 36] = [
+    pub const ALL: [PlantedBug; 43] = [
         PlantedBug::NoSync,
         PlantedBug::NoMajority,
         PlantedBug::VoteNotSynced,
@@ -127,6 +141,13 @@ impl PlantedBug {
         PlantedBug::RecordsNotStored,
         PlantedBug::BackupRenewsOneShard,
         PlantedBug::ExpiryByOwnClock,
+        PlantedBug::FeedAboveMark,
+        PlantedBug::FeedOwnStamp,
+        PlantedBug::FeedCounterNotRaised,
+        PlantedBug::TrimWithoutGap,
+        PlantedBug::FeedPartAlone,
+        PlantedBug::ExpiryNotInFeed,
+        PlantedBug::ClearNotAwaited,
     ];
 
     /// The name with which it is chosen.
@@ -168,6 +189,13 @@ impl PlantedBug {
             PlantedBug::RecordsNotStored => "records-not-stored",
             PlantedBug::BackupRenewsOneShard => "backup-renews-one-shard",
             PlantedBug::ExpiryByOwnClock => "expiry-by-own-clock",
+            PlantedBug::FeedAboveMark => "feed-above-mark",
+            PlantedBug::FeedOwnStamp => "feed-own-stamp",
+            PlantedBug::FeedCounterNotRaised => "feed-counter-not-raised",
+            PlantedBug::TrimWithoutGap => "trim-without-gap",
+            PlantedBug::FeedPartAlone => "feed-part-alone",
+            PlantedBug::ExpiryNotInFeed => "expiry-not-in-feed",
+            PlantedBug::ClearNotAwaited => "clear-not-awaited",
         }
     }
 }

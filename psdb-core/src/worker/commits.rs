@@ -17,9 +17,9 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Duration;
 
-use super::Core;
 use super::changes::ChangeRequest;
 use super::service::Answer;
+use super::{Core, feed};
 use crate::codec::EncodedDocument;
 use crate::env::{lending, task};
 use crate::protocol::{
@@ -138,6 +138,14 @@ impl Core {
             return Ok(step);
         }
 
+        if work != Work::Recall
+            && let Err(full) = feed::check_room(replica, database)
+        {
+            return answered(
+                Box::pin(replica.answered_in_scope(Some(request), full, timeout)).await?,
+            );
+        }
+
         let answer = match work {
             Work::Commits { commits, keeps_ids } => {
                 self.write(replica, write, commits, keeps_ids, timeout).await
@@ -231,7 +239,9 @@ pub(super) fn answered(applied: Applied<Response>) -> Answer<ShardResponse> {
         }
         Response::Refused(error) => Err(error.into()),
         Response::PutOff(lock) => Err(ProposeError::PutOff(lock)),
-        Response::Changed { .. } => Err(Error::unexpected_response("a shard").into()),
+        Response::Changed { .. } | Response::Ordered(_) => {
+            Err(Error::unexpected_response("a shard").into())
+        }
     }
 }
 

@@ -64,6 +64,7 @@ impl Heartbeats {
         let core = self.core.clone();
         let mut last_report = None;
         let mut damage = Vec::new();
+        let mut trim_task = None;
         let mut expiry_tasks = ExpiryTasks::new();
         let mut level_heartbeats = FIRST_LEVEL_HEARTBEATS;
         let is_settled = || core.permitted.get() == NEWEST_LEVEL;
@@ -94,6 +95,7 @@ impl Heartbeats {
 
             core.cursors.sweep();
             core.begin_expiry(&mut expiry_tasks);
+            core.begin_trim(&mut trim_task);
             core.transactions.pinned.sweep(Some(core.env.instant()));
             core.replicas.free_log().await;
             core.directory.grow_reserve(core.replicas.logged_bytes()).await;

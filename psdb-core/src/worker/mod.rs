@@ -34,6 +34,7 @@ mod constraints;
 mod cursors;
 mod expiry;
 mod fast_path;
+mod feed;
 mod fence;
 mod heartbeat;
 mod holds;
@@ -70,6 +71,7 @@ use crate::storage::Directory;
 use crate::transport::{BoxFuture, Found, Handler, Message, Service, Transport};
 use crate::types::{Address, DatabaseId, DocumentId, Error, GroupId, NodeId, Result, ShardId};
 pub use expiry::ExpiryFigures;
+pub use feed::FeedFigures;
 pub use query_bounds::QueryBounds;
 pub use transactions::TransactionFigures;
 

@@ -170,6 +170,7 @@ impl Core {
             request @ (ShardRequest::Get { .. }
             | ShardRequest::GetFirst { .. }
             | ShardRequest::Indexes { .. }
+            | ShardRequest::FeedState { .. }
             | ShardRequest::Stats { .. }) => {
                 replica.read_barrier(timeout).await?;
                 let (request, state) =
@@ -239,6 +240,10 @@ impl Core {
             ShardRequest::Constraint { database, request } => {
                 let answer = self.constraint((shard, replica), database, request, timeout);
                 Box::pin(answer).await.map(ShardResponse::Constraint)
+            }
+            ShardRequest::Feed(request) => {
+                let page = Box::pin(self.read_feed((shard, replica), *request, timeout)).await?;
+                Ok(ShardResponse::Feed(Box::new(page)))
             }
             ShardRequest::NextBlocks { handle, cursor, known } => {
                 Box::pin(self.next_page(shard, (handle, cursor), known, timeout)).await
@@ -324,6 +329,9 @@ impl Core {
             ShardRequest::Stats { database } => {
                 Ok(ShardResponse::Stats(state.database(database)?.stats()))
             }
+            ShardRequest::FeedState { database } => {
+                Ok(ShardResponse::FeedState(state.feed(database)?.map(|feed| feed.state().into())))
+            }
             ShardRequest::Indexes { database } => {
                 Ok(ShardResponse::Indexes(replica.look(|shard| shard.indexes(database)).1?))
             }
@@ -403,7 +411,7 @@ async fn database_changed(
         Response::Changed { removed } => Ok(ShardResponse::DatabaseChanged { removed }),
         Response::Refused(error) => Err(error.into()),
         Response::PutOff(lock) => Err(ProposeError::PutOff(lock)),
-        Response::Written(_) | Response::Committed(_) => {
+        Response::Written(_) | Response::Committed(_) | Response::Ordered(_) => {
             Err(Error::unexpected_response("a shard").into())
         }
     }

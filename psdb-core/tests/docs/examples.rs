@@ -17,6 +17,7 @@ fn every_rust_block_of_the_manual_is_compiled() {
         include_str!("examples.rs"),
         include_str!("shop.rs"),
         include_str!("constraints.rs"),
+        include_str!("feed.rs"),
         &read("src/lib.rs"),
         &read("src/files/mod.rs"),
     ];

@@ -14,6 +14,7 @@
 mod constraints;
 mod examples;
 mod limits;
+mod feed;
 mod links;
 mod problems;
 mod shop;

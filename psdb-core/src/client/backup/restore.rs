@@ -31,11 +31,11 @@ use super::saved_users::{self, UsersLeftOut};
 use super::snapshot::ShardSnapshot;
 use super::unfinished_restore::{Note, UnfinishedRestore, denied_as};
 use crate::backup::{self, Manifest, SavedBackup, SavedBlock, SavedDatabase};
-use crate::client::Client;
 use crate::client::database::shard_of;
 use crate::client::route::map_cache::Route;
 use crate::client::route::shard_write::WriteCall;
 use crate::client::write::commits::Batch;
+use crate::client::{Client, Retention};
 use crate::codec::EncodedDocument;
 use crate::env::{Disk, RealDisk};
 use crate::protocol::{
@@ -260,9 +260,11 @@ impl Restore {
         for saved in databases {
             let database = self.client.database(&saved.name);
             for wanted in saved.indexes.iter().filter(|it| it.is_constraint() && !it.is_pending()) {
-                match wanted.expiry() {
-                    Some(_) => expiries.push((database.clone(), wanted.clone())),
-                    None => database.establish(wanted).await?,
+                match (wanted.expiry(), wanted.feed()) {
+                    (Some(_), _) => expiries.push((database.clone(), wanted.clone())),
+                    // It is a new feed, so tokens from before the restore are refused.
+                    (_, Some(feed)) => database.enable_feed(Retention::of(feed)).await?,
+                    _ => database.establish(wanted).await?,
                 }
             }
         }

@@ -144,6 +144,13 @@ impl<T: FromDocument> Cursor<T> {
         Cursor { merge, _type: PhantomData }
     }
 
+    /// The same cursor, which never runs its query again. So it does not keep its snapshot, and the
+    /// shards free their pages if it is not used.
+    pub(crate) fn without_rerun(mut self) -> Cursor<T> {
+        self.merge.rerun = None;
+        self
+    }
+
     /// The next document, `None` after the last.
     ///
     /// # Errors

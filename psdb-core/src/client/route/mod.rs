@@ -5,6 +5,7 @@
 mod at_once;
 pub(super) mod combiner;
 pub(super) mod features;
+pub(super) mod feed_poll;
 pub(super) mod idempotency;
 pub(super) mod long_poll;
 pub(super) mod lookup;

@@ -21,6 +21,7 @@ use bytes::Bytes;
 use serde::de::DeserializeOwned;
 
 use super::features::Levels;
+use super::feed_poll::SharedPolls;
 use super::idempotency::NamedRequest;
 use super::long_poll::{ReplicaAnswer, SILENCE_TIMEOUT};
 use super::map_cache::{MapCache, Route};
@@ -70,6 +71,7 @@ pub(crate) struct RouterCore {
     page_key: Mutex<Option<PageKey>, rank::PageKey>,
     programs: Programs,
     pub(crate) combiners: Combiners,
+    pub(super) polls: SharedPolls,
     /// Each request that stops a query has a receiver of this, while it is under way.
     pub(crate) stopping: tokio::sync::watch::Sender<()>,
 }
@@ -148,6 +150,7 @@ impl RouterCore {
             session,
             levels: Levels::default(),
             page_key: Mutex::default(),
+            polls: SharedPolls::default(),
             programs: Programs::default(),
             stopping: tokio::sync::watch::Sender::new(()),
         }

@@ -19,8 +19,8 @@ use crate::client::route::router::Router;
 use crate::client::route::shard_write::WriteCall;
 use crate::env::Instant;
 use crate::protocol::{
-    Ownable as _, Receipt, RequestOwner, Role, Seen, ShardRequest, ShardResponse, TransactionId,
-    TransactionPart, TransactionRequest, TransactionResponse, Writes,
+    FeedOrder, Ownable as _, Receipt, RequestOwner, Role, Seen, ShardRequest, ShardResponse,
+    TransactionId, TransactionPart, TransactionRequest, TransactionResponse, Writes,
 };
 use crate::sorted::SortedMap;
 use crate::transport::BoxFuture;
@@ -211,15 +211,20 @@ impl Ballot {
         let shards: Vec<ShardId> = parts.keys().copied().collect();
         let votes = join_all(parts.into_iter().map(|(shard, part)| self.vote(shard, part))).await;
 
-        let is_no =
-            |vote: &Result<()>| matches!(vote, Err(no) if no.outcome() == Outcome::NotApplied);
+        let is_no = |vote: &Result<FeedOrder>| matches!(vote, Err(no) if no.outcome() == Outcome::NotApplied);
         let commits = votes.iter().all(Result::is_ok);
         if shards.len() > 1 && (commits || votes.iter().any(is_no)) {
+            let mut order = FeedOrder::default();
+            for (shard, vote) in shards.iter().zip(&votes) {
+                if let Ok(proposed) = vote {
+                    order.join(*shard, proposed);
+                }
+            }
             for (shard, _) in shards.iter().zip(&votes).filter(|(_, vote)| !is_no(vote)) {
                 self.router.notify(
                     *shard,
                     None,
-                    TransactionRequest::Finish { id: self.id, commits },
+                    TransactionRequest::Finish { id: self.id, commits, order: order.clone() },
                 );
             }
         }
@@ -235,7 +240,7 @@ impl Ballot {
         errors.min_by_key(weight).map_or(Ok(()), Err)
     }
 
-    async fn vote(&self, shard: ShardId, part: TransactionPart) -> Result<()> {
+    async fn vote(&self, shard: ShardId, part: TransactionPart) -> Result<FeedOrder> {
         let call = WriteCall::unnamed(self.deadline);
         let mut write = self.router.begin_write((shard, DatabaseId(0)), call, 1);
         let prepare =
@@ -245,8 +250,8 @@ impl Ballot {
             None => prepare.into(),
         };
         match write.send(request).await? {
-            ShardResponse::Transaction(TransactionResponse::Voted { refusal, .. }) => {
-                refusal.map_or(Ok(()), Err)
+            ShardResponse::Transaction(TransactionResponse::Voted { refusal, order, .. }) => {
+                refusal.map_or(Ok(order), Err)
             }
             _ => Err(write.unexpected()),
         }

@@ -65,7 +65,9 @@ impl Model {
                 }
             },
             Command::Transaction(_) => unreachable!("the simulation tests transactions"),
-            Command::Expire { .. } => unreachable!("no database of the model has expiry"),
+            Command::Expire { .. } | Command::TrimFeeds { .. } => {
+                unreachable!("no database of the model has expiry or a feed")
+            }
             Command::Commit(_) => unreachable!("a write is applied as commits, so it tests them"),
         }
     }

@@ -76,7 +76,9 @@ impl Script {
             Response::Refused(error) => {
                 self.say(line, &format!("{}: {error}", error.code().as_str()));
             }
-            Response::Committed(_) | Response::PutOff(_) => unreachable!("scripts send writes"),
+            Response::Committed(_) | Response::PutOff(_) | Response::Ordered(_) => {
+                unreachable!("scripts send writes")
+            }
             Response::Written(results) => {
                 for (operation, result) in operations(line).zip(results) {
                     let answer = match result {

@@ -5,7 +5,7 @@
 //!                                             └─ else: a record, which locks ─► Finish
 //! Inquire   a record, or the mark of a committed one ─► yes;  else raise the floor ─► no
 //! ```
-//! A yes is `Response::Changed`, and a no is `Response::Refused`.
+//! A yes is `Response::Changed` or `Response::Ordered`, and a no is `Response::Refused`.
 //!
 //! Invariants:
 //! 1. Nothing that a record has read or writes is changed while the record exists.
@@ -14,6 +14,7 @@
 //! 4. `Prepare` never waits for a lock, so there are no deadlocks.
 
 mod conflict;
+mod order;
 mod receipts;
 mod recent;
 mod record;
@@ -25,11 +26,13 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 
 use super::database::Effect;
+use super::feed::Origin;
 use super::write::Bodies;
 use super::{Response, Shard};
 use crate::codec::EncodedDocument;
 use crate::protocol::{
-    Commit, Reads, Receipt, TransactionId, TransactionLock, TransactionPart, Writes,
+    Cause, Commit, FeedOrder, Reads, Receipt, TransactionId, TransactionLock, TransactionPart,
+    Writes,
 };
 use crate::raft::{Position, StateError};
 use crate::storage::{Snapshot, Store};
@@ -78,6 +81,13 @@ pub enum TransactionStep {
     Forget(Vec<TransactionId>),
     /// Makes sure that a name has an outcome.
     Settle(u64),
+    /// Applies a record that gets a place in a feed, if there is one.
+    FinishAt {
+        /// The attempt.
+        id: TransactionId,
+        /// The orders of all votes, joined.
+        order: FeedOrder,
+    },
 }
 
 /// The transactions of a shard.
@@ -86,6 +96,8 @@ pub(super) struct Transactions {
     pub(super) records: Records,
     /// The attempts that are applied here, while these other shards may still ask for them.
     committed: BTreeMap<TransactionId, Vec<ShardId>>,
+    /// The places in feeds that records have proposed, and those that committed attempts have.
+    orders: BTreeMap<TransactionId, FeedOrder>,
     /// A part that has checked this shard only up to an earlier entry gets a no.
     floor: LogIndex,
     /// Whether the tree is outdated.
@@ -141,11 +153,14 @@ impl Shard {
         match step {
             TransactionStep::Prepare { part, tested } => self.prepare(trees, at, part, tested),
             TransactionStep::Refuse(error) => Ok(Response::Refused(error)),
-            TransactionStep::Finish { id, commits } => self.finish(trees, at, id, commits),
+            TransactionStep::Finish { id, commits } => {
+                self.finish(trees, at, id, commits.then(FeedOrder::default))
+            }
+            TransactionStep::FinishAt { id, order } => self.finish(trees, at, id, Some(order)),
             TransactionStep::Inquire { id, since } => {
                 let is_prepared = all.records.iter().any(|record| record.stored.id == id);
                 if is_prepared || all.committed.contains_key(&id) {
-                    return Ok(DONE);
+                    return Ok(all.orders.get(&id).cloned().map_or(DONE, Response::Ordered));
                 }
                 if !is_planted(PlantedBug::FloorNotRaised) {
                     all.floor = all.floor.max(at.index.min(LogIndex(since.0.saturating_add(1))));
@@ -155,7 +170,9 @@ impl Shard {
             }
             TransactionStep::Forget(ids) => {
                 for id in &ids {
-                    all.committed.remove(id);
+                    if all.committed.remove(id).is_some() {
+                        all.orders.remove(id);
+                    }
                 }
                 all.is_changed = true;
                 Ok(DONE)
@@ -194,6 +211,10 @@ impl Shard {
             }
         }
 
+        if all.orders.contains_key(&id) {
+            return Ok(no("its number is in use"));
+        }
+
         // Test the reads against what the leader could not see.
         let is_next = tested.0.saturating_add(1) == at.index.0;
         if !seen.reads.is_empty() && !is_next && !is_planted(PlantedBug::TestedIndexIgnored) {
@@ -229,7 +250,8 @@ impl Shard {
             return Ok(no("another transaction is being committed on its documents"));
         }
         if others.is_empty() {
-            return self.store_part(trees, at, effects, receipt.as_ref());
+            let origin = |_| Origin::local(Cause::Write, at);
+            return self.store_part(trees, at, effects, receipt.as_ref(), &origin);
         }
 
         let mut writes = Vec::new();
@@ -246,7 +268,7 @@ impl Shard {
         }
         Arc::make_mut(&mut all.records).push(Arc::new(record));
         all.is_changed = true;
-        Ok(DONE)
+        self.propose_order(at, id, &effects)
     }
 
     /// Turns writes into final documents, or returns why one is refused.
@@ -282,12 +304,13 @@ impl Shard {
         Ok(Ok(all))
     }
 
+    /// Applies a record at a place in the feeds, or with `None` drops it.
     fn finish(
         &mut self,
         trees: &mut Store,
         at: Position,
         id: TransactionId,
-        commits: bool,
+        order: Option<FeedOrder>,
     ) -> Result<Response, StateError> {
         let all = &mut self.transactions;
         let Some(place) = all.records.iter().position(|record| record.stored.id == id) else {
@@ -295,13 +318,13 @@ impl Shard {
         };
         let record = Arc::make_mut(&mut all.records).remove(place);
         all.is_changed = true;
-        if !commits {
-            return Ok(DONE);
-        }
+        let Some(order) = self.settle_order(at, id, order)? else { return Ok(DONE) };
 
         let StoredRecord { others, writes, receipt, .. } = &record.stored;
         if !is_planted(PlantedBug::CommitForgotten) {
-            all.committed.insert(id, others.iter().map(|(shard, _)| *shard).collect());
+            self.transactions
+                .committed
+                .insert(id, others.iter().map(|(shard, _)| *shard).collect());
         }
         let mut effects = Effects::new();
         for writes in writes.chunk_by(|a, b| a.0 == b.0) {
@@ -318,7 +341,8 @@ impl Shard {
             }
             effects.push((database.id, of_database));
         }
-        self.store_part(trees, at, effects, receipt.as_ref())
+        let origin = |database| order::origin(id, &order, database);
+        self.store_part(trees, at, effects, receipt.as_ref(), &origin)
     }
 
     /// Stores final documents with their index entries, and a receipt if there is one.
@@ -328,13 +352,14 @@ impl Shard {
         at: Position,
         effects: Effects,
         receipt: Option<&Receipt>,
+        origin: &dyn Fn(DatabaseId) -> Origin,
     ) -> Result<Response, StateError> {
         for (database, effects) in effects {
             let _is_open =
                 self.writing(trees, at, database, Bodies::Foreign, |open, context| {
                     let mut changes = open.new_index_changes();
-                    open.store_all(context, &effects, &mut changes)?;
-                    open.apply_index_changes(context.trees, &mut changes)
+                    open.store_all(context, (&effects, &origin(database)), &mut changes)?;
+                    open.end_writes(context, &mut changes)
                 })?;
         }
         if let Some(Receipt { name, note }) = receipt {

@@ -3,6 +3,7 @@
 //! ```text
 //! tree transactions   "c", id ─▶ frame: the other shards     committed here, maybe not there
 //!                     "f"     ─▶ frame: the floor
+//!                     "o", id ─▶ frame: its place in feeds   only if one is on
 //!                     "p", n  ─▶ frame: the n-th record      n: 4 bytes, id: 16, big-endian
 //! ```
 //! A shard that has never had a transaction over several shards has no such tree.
@@ -68,6 +69,9 @@ impl Transactions {
                 Some((b'c', id)) if let Ok(id) = id.try_into() => {
                     all.committed.insert(TransactionId::from_be_bytes(id), decode(&value)?);
                 }
+                Some((b'o', id)) if let Ok(id) = id.try_into() => {
+                    all.orders.insert(TransactionId::from_be_bytes(id), decode(&value)?);
+                }
                 Some((b'f', [])) => all.floor = decode(&value)?,
                 Some((b'p', _)) => {
                     let record = with_documents(trees, decode(&value)?)?;
@@ -84,6 +88,9 @@ impl Transactions {
             return Ok(());
         }
         trees.remove_tree(TREE)?;
+        for (id, order) in &self.orders {
+            trees.insert(TREE, &[&b"o"[..], &id.to_be_bytes()].concat(), &frame::encode(order))?;
+        }
         for (id, others) in &self.committed {
             trees.insert(TREE, &[&b"c"[..], &id.to_be_bytes()].concat(), &frame::encode(others))?;
         }
@@ -100,7 +107,7 @@ impl Transactions {
 
     pub(in crate::shard) fn hash_into(&self, hasher: &mut Hasher) {
         let prepared = self.records.iter().map(|record| &record.stored.id);
-        for id in prepared.chain(self.committed.keys()) {
+        for id in prepared.chain(self.committed.keys()).chain(self.orders.keys()) {
             hasher.bytes(&id.to_be_bytes());
         }
         if self.floor > LogIndex(0) {

@@ -20,12 +20,14 @@ use super::service::Answer;
 use super::settle::{State, reads_of, writer_of};
 use super::{Core, Worker};
 use crate::protocol::{
-    Finding, Reads, RequestOwner, Seen, ShardRequest, ShardResponse, Symptom, TransactionId,
-    TransactionRequest, TransactionResponse,
+    FeedOrder, Finding, Reads, RequestOwner, Seen, ShardRequest, ShardResponse, Symptom,
+    TransactionId, TransactionRequest, TransactionResponse,
 };
 use crate::raft::{Group, ProposeError, ScopedId};
 use crate::shard::{Known, ReadSet, Response, Shard, ShardView, TransactionStep};
-use crate::types::{ClientId, DatabaseId, Error, Feature, LogIndex, RequestId, Result, ShardId};
+use crate::types::{
+    ClientId, DatabaseId, Error, Feature, Limits, LogIndex, RequestId, Result, ShardId,
+};
 use pinned::PinnedStates;
 use vote::step;
 
@@ -120,8 +122,8 @@ impl Core {
                 let vote = Box::pin(self.vote(place, (request, owner, holder), part, timeout));
                 if may_lend { self.write_locally(replica, vote).await } else { vote.await }
             }
-            TransactionRequest::Finish { id, commits } => {
-                Box::pin(self.finish(replica, id, commits, timeout)).await.map(done)
+            TransactionRequest::Finish { id, commits, order } => {
+                Box::pin(self.finish(replica, id, (commits, order), timeout)).await.map(done)
             }
             TransactionRequest::Outcome { name, settles } => {
                 Box::pin(outcome(replica, name_of(name, owner), settles, timeout)).await
@@ -129,9 +131,8 @@ impl Core {
             TransactionRequest::Inquire { id, since } => {
                 let command = step(TransactionStep::Inquire { id, since });
                 let applied = Box::pin(replica.propose(None, &command, timeout)).await?;
-                let refusal =
-                    if let Response::Refused(no) = applied.response { Some(no) } else { None };
-                Ok(TransactionResponse::Voted { index: applied.index, refusal })
+                let (refusal, order) = vote::vote_in(applied.response)?;
+                Ok(TransactionResponse::Voted { index: applied.index, refusal, order })
             }
             TransactionRequest::Undecided => {
                 replica.read_barrier(timeout).await?;
@@ -256,11 +257,22 @@ impl Core {
         &self,
         replica: &Group<Shard>,
         id: TransactionId,
-        commits: bool,
+        (commits, order): (bool, FeedOrder),
         timeout: Duration,
     ) -> Answer<()> {
+        if order.parts.len() > Limits::TRANSACTION_DOCUMENTS {
+            return Err(
+                Error::InvalidRequest { reason: "this is no valid transaction".into() }.into()
+            );
+        }
+        let finish = if commits && !order.parts.is_empty() {
+            TransactionStep::FinishAt { id, order }
+        } else {
+            TransactionStep::Finish { id, commits }
+        };
+
         self.transactions.finishes.fetch_add(u64::from(commits), Ordering::SeqCst);
-        replica.propose(None, &step(TransactionStep::Finish { id, commits }), timeout).await?;
+        replica.propose(None, &step(finish), timeout).await?;
         self.transactions.committed.fetch_add(u64::from(commits), Ordering::Relaxed);
         Ok(())
     }

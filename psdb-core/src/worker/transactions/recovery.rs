@@ -17,7 +17,7 @@ use futures_util::future::join_all;
 
 use crate::env::{Instant, Task};
 use crate::protocol::{
-    ShardRequest, ShardResponse, TransactionId, TransactionRequest, TransactionResponse,
+    FeedOrder, ShardRequest, ShardResponse, TransactionId, TransactionRequest, TransactionResponse,
 };
 use crate::raft::Group;
 use crate::shard::{Shard, TransactionStep};
@@ -85,7 +85,9 @@ impl Recovery {
                     stuck += u64::from(now >= time + STUCK_AFTER);
                     if now >= time {
                         let others = record.stored.others.clone();
-                        let decide = || env.spawn(self.clone().decide(replica.clone(), id, others));
+                        let decide = || {
+                            env.spawn(self.clone().decide((*shard, replica.clone()), id, others))
+                        };
                         deciding.entry((*shard, id)).or_insert_with(decide);
                     }
                 }
@@ -108,14 +110,19 @@ impl Recovery {
 
     async fn decide(
         self: Arc<Self>,
-        replica: Group<Shard>,
+        (shard, replica): (ShardId, Group<Shard>),
         id: TransactionId,
         others: Vec<(ShardId, LogIndex)>,
     ) {
         let inquire = |(shard, since)| self.ask(shard, TransactionRequest::Inquire { id, since });
-        let votes = join_all(others.into_iter().map(inquire)).await.into_iter();
-        let votes = votes.map(|vote| match vote {
-            Some(TransactionResponse::Voted { refusal, .. }) => Some(refusal.is_none()),
+        let votes = join_all(others.iter().copied().map(inquire)).await.into_iter();
+        let mut joined = FeedOrder::default();
+        joined.join(shard, &replica.look(|state| state.order_of(id)).1);
+        let votes = votes.zip(others).map(|(vote, (voter, _))| match vote {
+            Some(TransactionResponse::Voted { refusal, order, .. }) => {
+                joined.join(voter, &order);
+                Some(refusal.is_none())
+            }
             _ => None,
         });
         let votes: Vec<Option<bool>> = votes.collect();
@@ -123,7 +130,7 @@ impl Recovery {
         if commits && votes.contains(&None) {
             return;
         }
-        if self.core.finish(&replica, id, commits, TIMEOUT).await.is_ok() {
+        if self.core.finish(&replica, id, (commits, joined), TIMEOUT).await.is_ok() {
             self.core.transactions.recovered.fetch_add(1, Ordering::Relaxed);
         }
     }

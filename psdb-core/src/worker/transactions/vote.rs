@@ -9,7 +9,9 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use super::{check_reads, name_of};
-use crate::protocol::{Commit, Reads, RequestOwner, TransactionPart, TransactionResponse, key_of};
+use crate::protocol::{
+    Commit, FeedOrder, Reads, RequestOwner, TransactionPart, TransactionResponse, key_of,
+};
 use crate::raft::{Applied, Commands, Group, ProposeError, ScopedId};
 use crate::shard::{Command, ReadSet, Response, Shard, TransactionStep};
 use crate::types::{
@@ -17,6 +19,7 @@ use crate::types::{
 };
 use crate::worker::Core;
 use crate::worker::commits::check_restored;
+use crate::worker::feed;
 use crate::worker::service::Answer;
 
 /// The largest note of a receipt.
@@ -49,7 +52,11 @@ impl Core {
         let commands = match refusal {
             Some(refusal) if is_planted(PlantedBug::VoteNotLogged) => {
                 let index = replica.applied();
-                return Ok(TransactionResponse::Voted { index, refusal: Some(refusal) });
+                return Ok(TransactionResponse::Voted {
+                    index,
+                    refusal: Some(refusal),
+                    order: FeedOrder::default(),
+                });
             }
             Some(refusal) => {
                 Commands::Ready(vec![(request, step(TransactionStep::Refuse(refusal)))])
@@ -63,20 +70,14 @@ impl Core {
         let applied = replica.propose_together(commands, timeout).await?.answers.pop();
         let Applied { index, response, .. } =
             applied.ok_or_else(|| Error::unexpected_response("a shard"))??;
-        let refusal = match response {
-            Response::Changed { .. } => None,
-            Response::Refused(refusal) => Some(refusal),
-            Response::PutOff(lock) => return Err(ProposeError::PutOff(lock)),
-            _ => return Err(Error::unexpected_response("a shard").into()),
-        };
-
+        let (refusal, order) = vote_in(response)?;
         self.holds.release(shard, holder);
         match &refusal {
             None if is_alone => self.transactions.committed.fetch_add(1, Ordering::Relaxed),
             Some(Error::TransactionConflict { .. }) => self.transactions.count_conflict(),
             _ => 0,
         };
-        Ok(TransactionResponse::Voted { index, refusal })
+        Ok(TransactionResponse::Voted { index, refusal, order })
     }
 
     /// Checks what refuses a part whatever the documents are.
@@ -101,6 +102,7 @@ impl Core {
         if part.commits().any(Commit::grows) {
             replica.check_room()?;
         }
+        part.writes.iter().try_for_each(|writes| feed::check_room(replica, writes.database))?;
 
         // With other shards, it also locks what it has read.
         let locked = || {
@@ -130,6 +132,17 @@ fn tested(replica: &Group<Shard>, mut part: TransactionPart) -> TransactionStep 
         TransactionStep::Prepare { part, tested }
     } else {
         TransactionStep::Refuse(Error::changed_meanwhile())
+    }
+}
+
+/// The reason of a no, and the order of a yes.
+pub(super) fn vote_in(response: Response) -> Answer<(Option<Error>, FeedOrder)> {
+    match response {
+        Response::Changed { .. } => Ok((None, FeedOrder::default())),
+        Response::Ordered(order) => Ok((None, order)),
+        Response::Refused(refusal) => Ok((Some(refusal), FeedOrder::default())),
+        Response::PutOff(lock) => Err(ProposeError::PutOff(lock)),
+        _ => Err(Error::unexpected_response("a shard").into()),
     }
 }
 

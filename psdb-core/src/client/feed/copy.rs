@@ -1,0 +1,105 @@
+//! Copies a database as it was at a time: first its present documents, then the old states of those
+//! that have changed since. All parts of a transaction have one time, so none is cut.
+
+use futures_util::future::BoxFuture;
+
+use super::Event;
+use super::net::{Net, NetEffects, PASS_DOCUMENTS};
+use super::source::{Source, Span};
+use super::watch::next_piece;
+use crate::client::{Client, Database, Document, Transaction};
+use crate::types::{DocumentId, Error, Result, Timestamp, validate_database_name};
+
+/// Deletes a copy that is not complete, also when its future is dropped.
+struct Unfinished(Option<(Client, String)>);
+
+impl<T> Database<T> {
+    /// Creates the database `name` with the documents that this one had at a time, with their
+    /// versions and times. Returns how many they are.
+    ///
+    /// The copy has the present indexes, no constraints and no feed. If the call fails, it deletes
+    /// the copy.
+    ///
+    /// # Errors
+    ///
+    /// [`Error::DatabaseExists`], and those of [`super::Undo::plan`].
+    pub async fn copy_at(&self, time: Timestamp, name: &str) -> Result<u64> {
+        copy(&self.untyped(), time, name).await
+    }
+}
+
+#[inline(never)]
+fn copy<'a>(database: &'a Database, time: Timestamp, name: &'a str) -> BoxFuture<'a, Result<u64>> {
+    Box::pin(async move {
+        validate_database_name(name)?;
+        let (source, states, moment) = Source::at_moment(database).await?;
+        let spans =
+            Span::all_since(&source, &states, Timestamp(time.0.saturating_add(1)), None).await?;
+        let client = Client { named: None, ..database.client() };
+        let indexes = client.get_database(database.name()).await?.indexes;
+
+        let target = client.create_database(name).shards(states.len() as u32).await?;
+        let mut unfinished = Unfinished(Some((client.clone(), name.to_owned())));
+        let fill = async {
+            let mut present = moment.database(database.name()).find_all().await?;
+            loop {
+                let documents = next_piece(&mut present).await?;
+                if documents.is_empty() {
+                    break;
+                }
+                store(&target, documents).await?;
+            }
+            drop((present, moment));
+
+            let is_later = |_, event: &Event| event.time > time;
+            let mut effects = NetEffects::new(&source, &spans, &is_later, PASS_DOCUMENTS);
+            while let Some(batch) = effects.next_batch().await? {
+                target.atomically(None, |within, _: Transaction| set_back(within, &batch)).await?;
+            }
+
+            for index in indexes {
+                match target.create_index_on(index.fields).name(index.name.as_str()).await {
+                    // Unique indexes with conditions can have the same fields.
+                    Ok(_) | Err(Error::IndexExists { .. }) => {}
+                    Err(error) => return Err(error),
+                }
+            }
+            Ok(target.stats().await?.documents)
+        };
+
+        let filled = fill.await;
+        if filled.is_err()
+            && let Err(cause) = client.delete_database(name).await
+        {
+            tracing::warn!(database = name, %cause, "an incomplete copy was not deleted");
+        }
+        unfinished.0 = None;
+        filled
+    })
+}
+
+async fn store(target: &Database, documents: Vec<Document>) -> Result<()> {
+    let stored = documents.into_iter().map(|it| (Some(it.id().clone()), it.encoded().clone()));
+    let stored = stored.collect();
+    target.restore_encoded(stored).await?.into_iter().try_for_each(|result| result.map(drop))
+}
+
+/// Gives documents their old states, inside a transaction.
+async fn set_back(within: Database, batch: &[Net]) -> Result<()> {
+    let ids: Vec<DocumentId> = batch.iter().map(|net| net.id.clone()).collect();
+    for present in within.get_many(&ids).await?.into_iter().flatten() {
+        within.delete_one(present.id()).await?;
+    }
+    let old = batch.iter().filter_map(|net| net.before.clone()).collect();
+    store(&within, old).await
+}
+
+impl Drop for Unfinished {
+    fn drop(&mut self) {
+        let Some((client, name)) = self.0.take() else { return };
+        let env = client.router.env().clone();
+        if let Some(task) = env.try_spawn(async move { client.delete_database(&name).await }) {
+            task.detach();
+        }
+    }
+}

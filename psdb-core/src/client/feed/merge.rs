@@ -1,0 +1,242 @@
+//! Merges the records of all shards into whole transactions.
+//!
+//! | the next record of a shard | goes when |
+//! |---|---|
+//! | a write, or expiry | at once |
+//! | a part of a transaction | each of its other shards shows its part, or cannot have one |
+//! | a clearing | every shard shows a clearing, or has passed this one |
+//!
+//! All shards order transactions by the same stamps, so the lowest one can always go. Shards are
+//! cleared one by one, and a transaction can be before that on one and after it on another. It then
+//! goes in two halves, as the database has only the second.
+//!
+//! Invariants:
+//! 1. The token is after exactly the records that were returned or filtered out. A call that fails
+//!    passes none.
+//! 2. At most two pages of each shard are in memory.
+
+use std::future::poll_fn;
+use std::sync::Arc;
+use std::task::{Context, Poll};
+use std::time::Duration;
+
+use futures_util::FutureExt as _;
+use futures_util::future::try_join_all;
+
+use super::FeedBatch;
+use super::source::Source;
+use super::token::Token;
+use crate::client::route::feed_poll::{FeedPoll, Polled};
+use crate::env::{Env, Instant};
+use crate::protocol::{Cause, FeedRecord, SkippedDocuments, Stamp};
+use crate::types::{Error, PlantedBug, Result, ShardId, is_planted};
+
+/// How long a shard waits for records, and the least time between two batches without events.
+const WAIT: Duration = Duration::from_secs(1);
+
+/// A reader of all shards.
+pub(super) struct Merge {
+    source: Source,
+    lanes: Vec<Lane>,
+    pub(super) token: Token,
+    pub(super) skipped: SkippedDocuments,
+    /// When the last batch was returned.
+    returned: Instant,
+    /// Whether the token has changed since then.
+    has_advanced: bool,
+}
+
+/// The records of one shard.
+struct Lane {
+    shard: ShardId,
+    polled: Arc<Polled>,
+    /// How many records of the page are passed.
+    passed: usize,
+    /// The next record; `None` after the last one of the page.
+    head: Option<(Stamp, FeedRecord)>,
+    /// The request for the next page.
+    next: FeedPoll,
+}
+
+impl Merge {
+    /// Reads the first page of each shard, so a token that is not valid fails here.
+    pub(super) async fn start(source: Source, shards: &[ShardId], token: Token) -> Result<Merge> {
+        let places = shards.iter().zip(&token.stamps);
+        let polls = places.map(|(shard, stamp)| poll(&source, *shard, *stamp, Duration::ZERO));
+        let pages = try_join_all(polls.collect::<Vec<_>>()).await?;
+        // The shards come first, because they tell if the route is outdated.
+        if shards.len() != token.stamps.len() {
+            return Err(Error::feed_replaced());
+        }
+
+        let lanes = shards.iter().zip(pages).map(|(shard, page)| Lane::new(&source, *shard, page));
+        let mut merge = Merge {
+            lanes: lanes.collect(),
+            returned: source.database.router().env().instant(),
+            source,
+            token,
+            skipped: SkippedDocuments::default(),
+            has_advanced: false,
+        };
+        (0..shards.len()).try_for_each(|lane| merge.begin_page(lane))?;
+        Ok(merge)
+    }
+
+    /// Waits for the next batch.
+    pub(super) async fn next(&mut self) -> Result<FeedBatch> {
+        let mut events = Vec::with_capacity(1);
+        loop {
+            if let Some(lanes) = self.choose() {
+                let count = self.count_wanted(&lanes);
+                for lane in &lanes[..count] {
+                    let Lane { shard, polled, passed, .. } = &self.lanes[*lane];
+                    self.source.unpack(*shard, &polled.page.records[*passed], &mut events).await?;
+                }
+                lanes.into_iter().try_for_each(|lane| self.pass(lane))?;
+            } else {
+                Env::cooperate().await;
+                poll_fn(|context| self.receive(context)).await?;
+                if self.choose().is_some() {
+                    continue;
+                }
+            }
+
+            let now = self.source.database.router().env().instant();
+            if !events.is_empty() || self.has_advanced && now.elapsed_since(self.returned) >= WAIT {
+                self.returned = now;
+                self.has_advanced = false;
+                return Ok(FeedBatch { events, token: Some(self.token.clone()) });
+            }
+        }
+    }
+
+    /// The lanes whose next records go together: the earliest ones that can go.
+    fn choose(&self) -> Option<Vec<usize>> {
+        let mut chosen = None;
+        for (number, lane) in self.lanes.iter().enumerate() {
+            let Some((stamp, record)) = &lane.head else { continue };
+            if chosen.as_ref().is_some_and(|(time, _)| *time <= record.time) {
+                continue;
+            }
+            let lanes = match &record.cause {
+                Cause::Write | Cause::Expiry => Some(vec![number]),
+                Cause::Part(shards) => self.parts_of(lane, *stamp, shards),
+                Cause::Clear(token) => self.clearings_of(*token),
+            };
+            chosen = lanes.map(|lanes| (record.time, lanes)).or(chosen);
+        }
+        chosen.map(|(_, lanes)| lanes)
+    }
+
+    /// The lanes with the transaction that `first` shows; `None` while a part may still come.
+    fn parts_of(&self, first: &Lane, stamp: Stamp, shards: &[ShardId]) -> Option<Vec<usize>> {
+        let mut found = Vec::with_capacity(shards.len());
+        for (number, lane) in self.lanes.iter().enumerate() {
+            let Polled { page, asked, .. } = &*lane.polled;
+            match &lane.head {
+                Some((next, record))
+                    if *next == stamp && matches!(record.cause, Cause::Part(_)) =>
+                {
+                    found.push(number);
+                }
+                _ if !shards.contains(&lane.shard) || is_planted(PlantedBug::FeedPartAlone) => {}
+                Some((next, record))
+                    if *next > stamp || matches!(record.cause, Cause::Clear(_)) => {}
+                // All shards had voted before a part was stored. So only a client that breaks the
+                // protocol can leave an idle shard without its part, and it must not stop readers.
+                None if page.end >= stamp || page.is_idle && *asked > first.polled.received => {}
+                _ => return None,
+            }
+        }
+        Some(found)
+    }
+
+    /// The lanes with this clearing; `None` while a shard has not come so far. A shard skips a
+    /// clearing if it hears of a later one first.
+    fn clearings_of(&self, token: u64) -> Option<Vec<usize>> {
+        let mut found = Vec::with_capacity(self.lanes.len());
+        for (number, lane) in self.lanes.iter().enumerate() {
+            let last = lane.polled.page.cleared;
+            match lane.head.as_ref().map(|(_, record)| &record.cause) {
+                Some(Cause::Clear(next)) if *next == token => found.push(number),
+                Some(Cause::Clear(next)) if *next > token => {}
+                _ if last.token >= token && last.stamp <= self.token.stamps[number] => {}
+                _ if is_planted(PlantedBug::ClearNotAwaited) => {}
+                _ => return None,
+            }
+        }
+        Some(found)
+    }
+
+    /// How many of the chosen records become events.
+    fn count_wanted(&self, lanes: &[usize]) -> usize {
+        let Some((_, record)) = &self.lanes[lanes[0]].head else { return 0 };
+        match &record.cause {
+            Cause::Clear(_) => 1,
+            // It is from before the start, and its other parts were skipped.
+            Cause::Part(all) if lanes.len() < all.len() && record.time < self.token.since => 0,
+            _ => lanes.len(),
+        }
+    }
+
+    /// Waits until a lane without records has its next page.
+    fn receive(&mut self, context: &mut Context<'_>) -> Poll<Result<()>> {
+        let mut received = Poll::Pending;
+        for number in 0..self.lanes.len() {
+            let lane = &mut self.lanes[number];
+            if lane.head.is_some() {
+                continue;
+            }
+            match lane.next.poll_unpin(context) {
+                Poll::Pending => continue,
+                Poll::Ready(Ok(page)) => *lane = Lane::new(&self.source, lane.shard, page),
+                Poll::Ready(Err(error)) => {
+                    lane.next = poll(&self.source, lane.shard, lane.polled.page.end, WAIT);
+                    return Poll::Ready(Err(self.source.named(error)));
+                }
+            }
+            self.begin_page(number)?;
+            received = Poll::Ready(Ok(()));
+        }
+        received
+    }
+
+    fn begin_page(&mut self, lane: usize) -> Result<()> {
+        self.skipped.add(self.lanes[lane].polled.page.skipped.clone());
+        self.look_ahead(lane)
+    }
+
+    /// Passes the next record of a lane.
+    fn pass(&mut self, number: usize) -> Result<()> {
+        let lane = &mut self.lanes[number];
+        self.token.stamps[number] = lane.polled.page.records[lane.passed].0;
+        self.has_advanced = true;
+        lane.passed += 1;
+        self.look_ahead(number)
+    }
+
+    /// Reads the next record of a lane. After the last one, passes what the filter has left out.
+    fn look_ahead(&mut self, number: usize) -> Result<()> {
+        let Lane { polled, passed, head, .. } = &mut self.lanes[number];
+        if let Some((stamp, bytes)) = polled.page.records.get(*passed) {
+            *head = Some((*stamp, FeedRecord::read(bytes.clone())?));
+        } else {
+            *head = None;
+            self.has_advanced |= self.token.stamps[number] != polled.page.end;
+            self.token.stamps[number] = polled.page.end;
+        }
+        Ok(())
+    }
+}
+
+impl Lane {
+    fn new(source: &Source, shard: ShardId, polled: Arc<Polled>) -> Lane {
+        let next = poll(source, shard, polled.page.end, WAIT);
+        Lane { shard, polled, passed: 0, head: None, next }
+    }
+}
+
+fn poll(source: &Source, shard: ShardId, after: Stamp, wait: Duration) -> FeedPoll {
+    let request = source.request(after, source.wanted.clone(), wait);
+    source.database.router().core().poll_feed(shard, request, source.database.timeout())
+}

@@ -1,0 +1,25 @@
+//! The change feed of a database, and what is built on it.
+//!
+//! ```text
+//! source: the records of each shard ─┬─► merge: whole transactions ─► watch, live queries
+//!                                    ├─► history
+//!                                    └─► net: first and last state of each document ─► undo, copy
+//! ```
+//! **See also:** `shard::feed`, which keeps the records, and `docs/feed.md`.
+
+mod copy;
+mod event;
+mod history;
+mod merge;
+mod net;
+mod settings;
+mod source;
+mod token;
+mod undo;
+mod watch;
+
+pub use event::{ChangeId, Event, EventKind, FeedBatch};
+pub use history::History;
+pub use settings::{FeedInfo, Retention};
+pub use undo::{Undo, UndoAction, UndoReport};
+pub use watch::{Feed, Watch};

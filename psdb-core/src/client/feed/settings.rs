@@ -1,0 +1,111 @@
+//! Switches a feed on and off, and reads its size.
+
+use std::time::Duration;
+
+use futures_util::future::BoxFuture;
+
+use super::source::Source;
+use crate::client::Database;
+use crate::protocol::{FeedSettings, IndexDefinition};
+use crate::types::{Error, Result, Timestamp};
+
+/// How much a feed keeps. A change is dropped when it is beyond one of the two.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Retention {
+    /// For how long; by default 24 hours.
+    pub age: Duration,
+    /// How many bytes; by default 1 GiB. Each shard of the database gets an equal share.
+    pub bytes: u64,
+}
+
+/// A feed that is on.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct FeedInfo {
+    /// How much it may keep.
+    pub retention: Retention,
+    /// How many writes and transactions it keeps. A transaction counts on each of its shards.
+    pub changes: u64,
+    /// How many bytes they have.
+    pub bytes: u64,
+    /// It has all changes from this time on.
+    pub since: Timestamp,
+}
+
+impl Default for Retention {
+    fn default() -> Retention {
+        Retention { age: Duration::from_hours(24), bytes: 1 << 30 }
+    }
+}
+
+impl Retention {
+    pub(crate) fn of(settings: FeedSettings) -> Retention {
+        Retention { age: Duration::from_millis(settings.age_millis), bytes: settings.bytes }
+    }
+}
+
+impl<T> Database<T> {
+    /// Switches the change feed on. If it is on, this sets its retention, and tokens stay valid.
+    ///
+    /// The feed has every write that begins after this returns.
+    ///
+    /// # Errors
+    ///
+    /// [`Error::InvalidRequest`] for less than 1 second or 1 KiB, [`Error::NotReady`] while a node
+    /// is of release 0.1.1, [`Error::DatabaseNotFound`], [`Error::Unavailable`].
+    pub async fn enable_feed(&self, retention: Retention) -> Result<()> {
+        let database = self.untyped();
+        database.once(database.define_feed(Some(retention))).await
+    }
+
+    /// Switches the feed off, and drops its changes. Its readers get [`Error::FeedOff`].
+    ///
+    /// # Errors
+    ///
+    /// [`Error::DatabaseNotFound`], [`Error::Unavailable`].
+    pub async fn disable_feed(&self) -> Result<()> {
+        let database = self.untyped();
+        database.once(database.define_feed(None)).await
+    }
+
+    /// The retention and the size of the feed; `None` if it is off.
+    ///
+    /// # Errors
+    ///
+    /// [`Error::DatabaseNotFound`], [`Error::Unavailable`].
+    pub async fn feed_info(&self) -> Result<Option<FeedInfo>> {
+        let states = match Source::open(&self.untyped(), None).await {
+            Err(Error::FeedOff { .. } | Error::NotReady { .. }) => return Ok(None),
+            opened => opened?.1,
+        };
+        Ok(states.values().max_by_key(|state| state.since).map(|shortest| FeedInfo {
+            retention: Retention::of(shortest.settings),
+            changes: states.values().map(|state| state.records).sum(),
+            bytes: states.values().map(|state| state.bytes).sum(),
+            since: shortest.since,
+        }))
+    }
+}
+
+impl Database {
+    #[inline(never)]
+    fn define_feed(&self, retention: Option<Retention>) -> BoxFuture<'_, Result<()>> {
+        Box::pin(async move {
+            self.check_feeds().await?;
+            let shards = self.client().get_database(self.name()).await?.shards.len() as u64;
+            let new_id = self.router().env().random_u64();
+            let edit = |all: &mut Vec<IndexDefinition>| {
+                let id = all.iter().find_map(IndexDefinition::feed).map_or(new_id, |feed| feed.id);
+                all.retain(|definition| definition.feed().is_none());
+                if let Some(Retention { age, bytes }) = retention {
+                    let age_millis = u64::try_from(age.as_millis()).unwrap_or(u64::MAX);
+                    let settings = FeedSettings { id, age_millis, bytes, shards };
+                    all.push(IndexDefinition::of_feed(settings).checked()?);
+                }
+                Ok(())
+            };
+            self.redefine(&edit).await?;
+            self.await_shards(&IndexDefinition::feed_name()).await.map(drop)
+        })
+    }
+}

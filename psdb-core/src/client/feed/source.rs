@@ -1,0 +1,312 @@
+//! Reads the records of a feed from its shards, and turns them into events.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures_util::future::{BoxFuture, try_join_all};
+
+use super::token::Token;
+use super::{ChangeId, Event, EventKind};
+use crate::client::database::shard_of;
+use crate::client::{Database, Document, FromDocument as _, Snapshot};
+use crate::protocol::{
+    Cause, Delta, FeedPage, FeedRecord, FeedRequest, FeedState, ShardRequest, ShardResponse, Stamp,
+    Wanted,
+};
+use crate::query::{BoundPrograms, Meter, Purpose, Skipped};
+use crate::sorted::SortedMap;
+use crate::types::{DatabaseId, DocumentId, Error, Feature, Outcome, Result, ShardId, Timestamp};
+
+/// The pause before another moment, while only some shards have done a clearing.
+const CLEARING_PAUSE: Duration = Duration::from_millis(50);
+
+/// The state of a feed on its shards.
+pub(super) type States = SortedMap<ShardId, FeedState>;
+
+/// One feed, and what a reader wants of it.
+#[derive(Clone)]
+pub(super) struct Source {
+    pub(super) database: Database,
+    id: DatabaseId,
+    feed: u64,
+    pub(super) wanted: Wanted,
+    /// Whether events say how a document relates to the filter.
+    pub(super) is_live: bool,
+}
+
+impl Database {
+    /// Refuses a request about the feed that cannot work here.
+    pub(super) async fn check_feeds(&self) -> Result<()> {
+        self.check_name()?;
+        self.check_alone("using the change feed")?;
+        self.require_of_all_nodes(Feature::Feed).await
+    }
+}
+
+impl Source {
+    /// Asks all shards, or only that of one document. Each answers from a moment of its own.
+    #[inline(never)]
+    pub(super) fn open<'a>(
+        database: &'a Database,
+        only: Option<&'a DocumentId>,
+    ) -> BoxFuture<'a, Result<(Source, States)>> {
+        Box::pin(async move {
+            database.check_feeds().await?;
+            let router = database.router();
+            let deadline = router.deadline(database.timeout());
+            let opened = router.with_route(database.name(), deadline, |route| async move {
+                let shards = match only {
+                    Some(id) => vec![shard_of(&route, id)?],
+                    None => route.info.shards.clone(),
+                };
+                let request = ShardRequest::FeedState { database: route.info.id };
+                let ask = |shard: &ShardId| router.ask_leader(*shard, &request, deadline);
+                let answers = try_join_all(shards.iter().map(ask)).await?;
+                let responses = answers.into_iter().map(|answer| answer.response);
+                Source::of(database, route.info.id, &mut shards.into_iter().zip(responses))
+            });
+            let (mut source, states) = opened.await.map_err(Error::not_applied)?;
+            source.wanted = only.cloned().map_or(Wanted::All, Wanted::Document);
+            Ok((source, states))
+        })
+    }
+
+    /// Asks all shards at one moment, which is inside no transaction and no clearing.
+    pub(super) async fn at_moment(database: &Database) -> Result<(Source, States, Snapshot)> {
+        database.check_feeds().await?;
+        let (router, name) = (database.router(), database.name());
+        let deadline = router.deadline(database.timeout());
+        loop {
+            let snapshot = database.client().snapshot_of(vec![name.to_owned()]).await?;
+            let info = &snapshot.route(name)?.info;
+            let request = ShardRequest::FeedState { database: info.id };
+            let answers = snapshot.moment().ask_all(&info.shards, &request, None, deadline).await?;
+            let mut responses = answers.into_iter().map(|answer| (answer.shard, answer.response));
+            let (source, states) = Source::of(database, info.id, &mut responses)?;
+
+            let clearings = || states.values().map(|state| state.cleared.token);
+            if clearings().min() == clearings().max() {
+                return Ok((source, states, snapshot));
+            }
+            if router.time_left(deadline) <= CLEARING_PAUSE {
+                let (what, reason) = (format!("database '{name}'"), "it is being cleared".into());
+                return Err(Error::Unavailable { what, reason, outcome: Outcome::NotApplied });
+            }
+            router.env().sleep(CLEARING_PAUSE).await;
+        }
+    }
+
+    fn of(
+        database: &Database,
+        id: DatabaseId,
+        responses: &mut dyn Iterator<Item = (ShardId, ShardResponse)>,
+    ) -> Result<(Source, States)> {
+        let off = || Error::FeedOff { database: database.name().into() };
+        let mut states = States::new();
+        let mut feed = None;
+        for (shard, response) in responses {
+            let ShardResponse::FeedState(state) = response else {
+                return Err(Error::unexpected_response(&format!("shard {shard}")));
+            };
+            // While it is switched off and on again, shards can have different feeds.
+            let state = state.filter(|it| *feed.get_or_insert(it.settings.id) == it.settings.id);
+            states.insert(shard, *state.ok_or_else(off)?);
+        }
+        Ok((Source::new(database, id, feed.ok_or_else(off)?), states))
+    }
+
+    pub(super) fn new(database: &Database, id: DatabaseId, feed: u64) -> Source {
+        Source { database: database.clone(), id, feed, wanted: Wanted::All, is_live: false }
+    }
+
+    /// The place after the last records of these states.
+    pub(super) fn end_of(&self, states: &States) -> Token {
+        Token::new(self.database.name(), self.feed, states.values().map(FeedState::last).collect())
+    }
+
+    pub(super) fn request(&self, stamp: Stamp, wanted: Wanted, wait: Duration) -> FeedRequest {
+        FeedRequest { database: self.id, feed: self.feed, stamp, wanted, wait }
+    }
+
+    /// The error of a shard, with the name of the database.
+    pub(super) fn named(&self, error: Error) -> Error {
+        let name = self.database.name().to_owned();
+        match error {
+            Error::FeedOff { .. } => Error::FeedOff { database: name },
+            Error::DatabaseGone { .. } => Error::DatabaseNotFound { name },
+            error => error,
+        }
+    }
+
+    /// Asks a shard, which does not wait for records.
+    pub(super) async fn page(
+        &self,
+        shard: ShardId,
+        stamp: Stamp,
+        wanted: Wanted,
+    ) -> Result<FeedPage> {
+        let request = self.request(stamp, wanted, Duration::ZERO);
+        let page = self.database.router().feed_page(shard, request, self.database.timeout());
+        page.await.map_err(|error| self.named(error))
+    }
+
+    /// For each shard, the place before its first record that is not earlier than `time`.
+    pub(super) async fn locate(&self, states: &States, time: Timestamp) -> Result<Vec<Stamp>> {
+        if let Some(since) = states.values().map(|it| it.since).max().filter(|since| *since > time)
+        {
+            let reason =
+                format!("it has all changes only from {since} on; use that time or a later one");
+            return Err(Error::FeedGap { reason });
+        }
+        let searches = states.iter().map(|(shard, state)| self.locate_on(*shard, state, time));
+        try_join_all(searches.collect::<Vec<_>>()).await
+    }
+
+    async fn locate_on(&self, shard: ShardId, state: &FeedState, time: Timestamp) -> Result<Stamp> {
+        let mut stamp = state.before(time);
+        while stamp < state.last() {
+            let page = self.page(shard, stamp, Wanted::Skip(time)).await?;
+            stamp = page.end;
+            if !page.is_full {
+                break;
+            }
+        }
+        Ok(stamp.min(state.last()))
+    }
+
+    /// Adds the events of a record that a page has. Fetches the rest of a large one.
+    pub(super) async fn unpack(
+        &self,
+        shard: ShardId,
+        (stamp, bytes): &(Stamp, Bytes),
+        events: &mut Vec<Event>,
+    ) -> Result<()> {
+        let record = FeedRecord::read(bytes.clone())?;
+        let deltas = match record.missing_bytes {
+            0 => record.deltas(&|document| self.database.router().received(document))?,
+            _ => Box::pin(self.large_deltas(shard, *stamp, bytes)).await?,
+        };
+        let first = match &record.cause {
+            Cause::Part(shards) => shards.first().copied(),
+            _ => None,
+        };
+        let change = Some(ChangeId { shard: first.unwrap_or(shard), stamp: *stamp });
+        if let Cause::Clear(_) = record.cause {
+            events.push(Event { change, ..Event::bare(EventKind::Clear, record.time) });
+        }
+
+        for Delta { documents: [before, after], misses } in deltas {
+            let kind = match (&before, &after, misses) {
+                (.., [true, _]) if self.is_live => EventKind::Enter,
+                (.., [_, true]) if self.is_live => EventKind::Leave,
+                _ if self.is_live => EventKind::Change,
+                (None, ..) => EventKind::Insert,
+                (_, Some(_), _) => EventKind::Update,
+                _ if record.cause == Cause::Expiry => EventKind::Expire,
+                _ => EventKind::Delete,
+            };
+            let before = before.map(Document::from_document).transpose()?;
+            let after = after.map(Document::from_document).transpose()?;
+            let id = after.as_ref().or(before.as_ref()).map(|document| document.id().clone());
+            if !matches!(&self.wanted, Wanted::Document(only) if Some(only) != id.as_ref()) {
+                events.push(Event { kind, id, before, after, time: record.time, change });
+            }
+        }
+        Ok(())
+    }
+
+    /// The record that begins with this piece.
+    pub(super) async fn whole(
+        &self,
+        shard: ShardId,
+        stamp: Stamp,
+        first: &[u8],
+    ) -> Result<FeedRecord> {
+        let length = FeedRecord::length(first)?;
+        let mut bytes = first.to_vec();
+        let mut number = 0;
+        while bytes.len() < length {
+            number += 1;
+            bytes.extend_from_slice(&self.piece(shard, stamp, number).await?);
+        }
+        FeedRecord::read(bytes.into())
+    }
+
+    pub(super) async fn piece(&self, shard: ShardId, stamp: Stamp, number: u32) -> Result<Bytes> {
+        let piece = self.page(shard, stamp, Wanted::Piece(number)).await?.records.pop();
+        Ok(piece.ok_or_else(|| Error::unexpected_response(&format!("shard {shard}")))?.1)
+    }
+
+    /// The changes of a large record. Its pieces come as they are stored, so the filter runs again.
+    async fn large_deltas(&self, shard: ShardId, stamp: Stamp, first: &[u8]) -> Result<Vec<Delta>> {
+        let record = self.whole(shard, stamp, first).await?;
+        let router = self.database.router().core();
+        let Wanted::Matching(filter) = &self.wanted else {
+            return record.deltas(&|document| router.received(document));
+        };
+
+        let programs = BoundPrograms::new(router.programs(), filter.bindings.clone());
+        let filter = programs.compile(Purpose::Filter, &filter.text)?;
+        let select = move |meter: Meter| {
+            let mut kept = Vec::new();
+            for mut delta in record.deltas(&|document| router.received(document))? {
+                if delta.test(&filter, &mut Skipped::default(), &meter)? {
+                    kept.push(delta);
+                }
+            }
+            Ok(kept)
+        };
+        self.database.router().compute(Arc::new(select)).await
+    }
+}
+
+/// The records of one shard after one stamp, up to another.
+#[derive(Clone, Copy)]
+pub(super) struct Span {
+    pub(super) shard: ShardId,
+    pub(super) after: Stamp,
+    pub(super) last: Stamp,
+}
+
+impl Span {
+    /// The records from a time on, for a caller that reverses all of them, or one `change`.
+    pub(super) async fn all_since(
+        source: &Source,
+        states: &States,
+        time: Timestamp,
+        change: Option<ChangeId>,
+    ) -> Result<Vec<Span>> {
+        let starts = source.locate(states, time).await?;
+        let crossed = states.iter().filter(|(shard, state)| match change {
+            Some(change) => change.shard == **shard && state.cleared.stamp >= change.stamp,
+            None => state.cleared.time >= time,
+        });
+        if let Some(time) = crossed.map(|(_, state)| state.cleared.time).max() {
+            return Err(Error::AcrossClear { time });
+        }
+        let spans = states.iter().zip(starts);
+        Ok(spans
+            .map(|((shard, it), after)| Span { shard: *shard, after, last: it.last() })
+            .collect())
+    }
+
+    /// Takes the events of the next page off the span; `None` at its end.
+    pub(super) async fn next(&mut self, source: &Source) -> Result<Option<Vec<Event>>> {
+        if self.after >= self.last {
+            return Ok(None);
+        }
+        let page = source.page(self.shard, self.after, source.wanted.clone()).await?;
+        if page.end <= self.after {
+            return Err(Error::feed_replaced());
+        }
+
+        let mut events = Vec::with_capacity(page.records.len());
+        let count = page.records.partition_point(|(stamp, _)| *stamp <= self.last);
+        for record in &page.records[..count] {
+            source.unpack(self.shard, record, &mut events).await?;
+        }
+        self.after = page.end;
+        Ok(Some(events))
+    }
+}

@@ -1,0 +1,78 @@
+//! Tokens: places in a feed, as text.
+//!
+//! A token has the last record that its reader has passed on each shard. Its checksum finds
+//! changes, and needs no secret: a token grants nothing, and each shard checks that it has the
+//! record. So a token from before a restore is recognized also in a new cluster.
+
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+
+use crate::codec::{PageKey, digest};
+use crate::protocol::Stamp;
+use crate::types::{Error, Result, Timestamp};
+
+/// The key of the checksum. Another layout of tokens gets another key.
+const TOKEN: [u8; 16] = *b"psdb feed token1";
+/// The longest text.
+const TEXT_BYTES: usize = 256 << 10;
+/// The first letter. Without it a text could begin with `-`, like an option.
+const PREFIX: char = 'f';
+
+/// A place in a feed.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct Token {
+    /// The hash of the name of the database.
+    name: u32,
+    pub(super) feed: u64,
+    /// The time at which the reader has begun, or 0. It may begin inside earlier transactions.
+    pub(super) since: Timestamp,
+    /// In the order of the database's shards.
+    pub(super) stamps: Vec<Stamp>,
+}
+
+impl Token {
+    pub(super) fn new(database: &str, feed: u64, stamps: Vec<Stamp>) -> Token {
+        Token { name: hash(database), feed, since: Timestamp(0), stamps }
+    }
+
+    pub(super) fn to_text(&self) -> String {
+        seal(TOKEN, self)
+    }
+
+    pub(super) fn from_text(text: &str) -> Result<Token> {
+        open(TOKEN, text).ok_or_else(|| Error::InvalidFeedToken {
+            reason: "no feed has returned it, or it was changed; without the right one, watch \
+                     again with a snapshot"
+                .into(),
+        })
+    }
+
+    /// Refuses the token of another database.
+    pub(super) fn check_name(&self, database: &str) -> Result<()> {
+        if self.name == hash(database) {
+            return Ok(());
+        }
+        let reason = format!("it belongs to another database than '{database}'");
+        Err(Error::InvalidFeedToken { reason })
+    }
+}
+
+fn hash(name: &str) -> u32 {
+    digest::hash(name.as_bytes()) as u32
+}
+
+/// A value as text, with a checksum under `key`.
+pub(super) fn seal(key: [u8; 16], value: &impl Serialize) -> String {
+    let bytes = bincode::serde::encode_to_vec(value, bincode::config::standard());
+    let mut text = PageKey::new(key).seal(&bytes.expect("numbers and texts can be encoded"));
+    text.insert(0, PREFIX);
+    text
+}
+
+/// The value of a text that [`seal`] has returned with this key.
+pub(super) fn open<T: DeserializeOwned>(key: [u8; 16], text: &str) -> Option<T> {
+    let text = text.trim().strip_prefix(PREFIX).filter(|text| text.len() <= TEXT_BYTES)?;
+    let config = bincode::config::standard().with_limit::<TEXT_BYTES>();
+    let decoded = bincode::serde::decode_from_slice(&PageKey::new(key).open(text)?, config);
+    decoded.ok().map(|(value, _)| value)
+}

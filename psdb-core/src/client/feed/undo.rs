@@ -1,0 +1,401 @@
+//! Reverses changes.
+//!
+//! A *plan* is a text that says which changes are meant, and where the feed ended when it was made.
+//! Applying it reads the feed again, and writes the old fields in transactions. No progress is
+//! stored: a document that has its old fields is left alone, so the same call continues.
+//!
+//! Invariant: a document is written only if no other change has come after the chosen ones.
+
+use futures_util::future::BoxFuture;
+use serde::{Deserialize, Serialize};
+
+use super::net::{Last, Net, NetEffects, PASS_DOCUMENTS};
+use super::source::{Source, Span, States};
+use super::token::{self, Token};
+use super::{ChangeId, Event, EventKind};
+use crate::client::{Database, Transaction};
+use crate::protocol::Wanted;
+use crate::types::{DocumentId, Error, Result, ShardId, Timestamp, validate_document_id};
+
+/// The key of the checksum of plans.
+const PLAN: [u8; 16] = *b"psdb undo plan 1";
+/// How many writes a report names.
+const EXAMPLES: usize = 100;
+/// How many conflicts it names.
+const CONFLICT_EXAMPLES: usize = 1_000;
+
+/// Changes about to be reversed; call [`Undo::plan`].
+#[must_use = "nothing happens before `plan` is called"]
+pub struct Undo {
+    database: Database,
+    choice: Choice,
+}
+
+/// What an undo does to a document.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum UndoAction {
+    /// It was deleted, and is inserted again.
+    Insert,
+    /// It gets its old fields.
+    Replace,
+    /// It was inserted, and is deleted.
+    Delete,
+}
+
+/// What an undo will do, or has done. The numbers count documents.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct UndoReport {
+    /// The argument of [`Database::apply_undo`].
+    pub plan: String,
+    /// Those that are inserted again.
+    pub inserted: u64,
+    /// Those that get their old fields.
+    pub replaced: u64,
+    /// Those that are deleted.
+    pub deleted: u64,
+    /// Those that are as they were already.
+    pub unchanged: u64,
+    /// Those that stay as they are, because of a later change or a constraint.
+    pub conflicts: u64,
+    /// The first 100 writes.
+    pub examples: Vec<(DocumentId, UndoAction)>,
+    /// The first 1,000 conflicts, each with its reason.
+    pub conflict_examples: Vec<(DocumentId, String)>,
+}
+
+/// Which changes are reversed.
+#[derive(Clone, Default, Serialize, Deserialize)]
+struct Choice {
+    change: Option<ChangeId>,
+    since: Timestamp,
+    until: Option<Timestamp>,
+    document: Option<DocumentId>,
+    kind: Option<EventKind>,
+}
+
+#[derive(Serialize, Deserialize)]
+struct Plan {
+    choice: Choice,
+    end: Token,
+}
+
+/// What becomes of one document.
+enum Verdict {
+    Write(UndoAction),
+    Unchanged,
+    Conflict(String),
+}
+
+/// One reading of the feed for a plan.
+struct Round<'a> {
+    plan: &'a Plan,
+    writes: bool,
+    report: &'a mut UndoReport,
+    /// Whether a unique value was in the way. A later batch may have freed it.
+    has_met_unique: bool,
+}
+
+impl UndoAction {
+    /// Its name in JSON: `insert`, `replace` or `delete`.
+    pub fn as_str(self) -> &'static str {
+        match self {
+            UndoAction::Insert => "insert",
+            UndoAction::Replace => "replace",
+            UndoAction::Delete => "delete",
+        }
+    }
+}
+
+impl<T> Database<T> {
+    /// Prepares to reverse one write, or what one transaction has done to this database. If one of
+    /// its documents has changed since, none is written.
+    pub fn undo(&self, change: ChangeId) -> Undo {
+        Undo {
+            database: self.untyped(),
+            choice: Choice { change: Some(change), ..Choice::default() },
+        }
+    }
+
+    /// Prepares to reverse all changes from a time on.
+    ///
+    /// # Examples
+    ///
+    /// ```
+    /// use psdb_core::Cluster;
+    /// use psdb_core::client::{EventKind, Retention};
+    /// use serde_json::json;
+    ///
+    /// # tokio::runtime::Runtime::new()?.block_on(async {
+    /// let users = Cluster::memory().await?.client().create_database("users").await?;
+    /// users.enable_feed(Retention::default()).await?;
+    /// users.insert_all([json!({"name": "Ada"}), json!({"name": "Bob"})]).await?;
+    /// users.delete_many("lambda d: True").await?;
+    ///
+    /// let since = users.feed_info().await?.expect("it is on").since;
+    /// let report = users.undo_since(since).kind(EventKind::Delete).plan().await?;
+    /// assert_eq!(report.inserted, 2);
+    /// users.apply_undo(&report.plan).await?;
+    /// assert_eq!(users.count_all().await?.count, 2);
+    /// # Ok::<(), psdb_core::Error>(())
+    /// # })?;
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
+    pub fn undo_since(&self, time: Timestamp) -> Undo {
+        Undo { database: self.untyped(), choice: Choice { since: time, ..Choice::default() } }
+    }
+
+    /// Carries out a plan of [`Undo::plan`], in transactions of up to 2,000 documents. The same
+    /// call continues one that was interrupted, and writes nothing twice.
+    ///
+    /// These are ordinary writes: documents get new versions and times, and the feed has them.
+    ///
+    /// # Errors
+    ///
+    /// As [`Undo::plan`], and [`Error::InvalidFeedToken`]. [`Error::PartlyDone`] after some writes.
+    pub async fn apply_undo(&self, plan: &str) -> Result<UndoReport> {
+        apply(&self.untyped(), plan).await
+    }
+}
+
+impl Undo {
+    /// Leaves out the changes after this time.
+    pub fn until(mut self, time: Timestamp) -> Undo {
+        self.choice.until = Some(time);
+        self
+    }
+
+    /// Leaves out the changes of other documents.
+    pub fn document(mut self, id: DocumentId) -> Undo {
+        self.choice.document = Some(id);
+        self
+    }
+
+    /// Leaves out the changes of other kinds.
+    pub fn kind(mut self, kind: EventKind) -> Undo {
+        self.choice.kind = Some(kind);
+        self
+    }
+
+    /// Returns what the undo will do, and writes nothing. Later changes are not a part of the plan.
+    ///
+    /// # Errors
+    ///
+    /// [`Error::FeedOff`], [`Error::FeedGap`], [`Error::AcrossClear`], [`Error::InvalidRequest`],
+    /// [`Error::DatabaseNotFound`], [`Error::Unavailable`].
+    pub fn plan(self) -> BoxFuture<'static, Result<UndoReport>> {
+        let Undo { database, mut choice } = self;
+        Box::pin(async move {
+            choice.check()?;
+            let (source, states, _) = Source::at_moment(&database).await?;
+            if let Some(change) = choice.change {
+                choice.since = time_of(&source, &states, change).await?;
+            }
+
+            let plan = Plan { choice, end: source.end_of(&states) };
+            let mut report = UndoReport { plan: token::seal(PLAN, &plan), ..UndoReport::default() };
+            let mut round =
+                Round { plan: &plan, writes: false, report: &mut report, has_met_unique: false };
+            round.run(source, &states).await?;
+            Ok(report)
+        })
+    }
+}
+
+/// The time of a change that the feed has.
+async fn time_of(source: &Source, states: &States, change: ChangeId) -> Result<Timestamp> {
+    let ChangeId { shard, stamp } = change;
+    let unknown = || Error::FeedGap {
+        reason: format!("the change {change} is not of this database, or is no longer kept"),
+    };
+    states.get(&shard).ok_or_else(unknown)?;
+    match source.piece(shard, stamp, 0).await {
+        Err(Error::FeedGap { .. }) => Err(unknown()),
+        first => Ok(source.whole(shard, stamp, &first?).await?.time),
+    }
+}
+
+#[inline(never)]
+fn apply<'a>(database: &'a Database, text: &'a str) -> BoxFuture<'a, Result<UndoReport>> {
+    Box::pin(async move {
+        let plan: Plan = token::open(PLAN, text).ok_or_else(|| Error::InvalidFeedToken {
+            reason: "it is no plan of an undo, or was changed; plan the undo again".into(),
+        })?;
+        plan.end.check_name(database.name())?;
+
+        let mut report = UndoReport { plan: text.into(), ..UndoReport::default() };
+        loop {
+            let written = report.written();
+            let mut round =
+                Round { plan: &plan, writes: true, report: &mut report, has_met_unique: false };
+            let ran = match Source::open(database, None).await {
+                Ok((source, states)) => round.run(source, &states).await,
+                Err(error) => Err(error),
+            };
+            let has_met_unique = round.has_met_unique;
+            ran.map_err(|cause| match report.written() {
+                0 => cause,
+                changed => Error::PartlyDone { changed, cause: Box::new(cause) },
+            })?;
+
+            if !has_met_unique || report.written() == written {
+                report.unchanged = report.unchanged.saturating_sub(written);
+                return Ok(report);
+            }
+            report =
+                UndoReport { unchanged: 0, conflicts: 0, conflict_examples: Vec::new(), ..report };
+        }
+    })
+}
+
+impl Choice {
+    fn check(&self) -> Result<()> {
+        use EventKind::{Delete, Expire, Insert, Update};
+        self.document.iter().try_for_each(|id| validate_document_id(id.as_str()))?;
+        let reason = if !matches!(self.kind, None | Some(Insert | Update | Delete | Expire)) {
+            "an undo reverses the kinds insert, update, delete and expire"
+        } else if self.until.is_some_and(|until| until < self.since) {
+            "the time 'until' of an undo is before its time 'since'"
+        } else {
+            return Ok(());
+        };
+        Err(Error::InvalidRequest { reason: reason.into() })
+    }
+
+    fn has(&self, event: &Event) -> bool {
+        event.time >= self.since
+            && self.until.is_none_or(|until| event.time <= until)
+            && self.kind.is_none_or(|kind| event.kind == kind)
+            && self.change.is_none_or(|change| event.change == Some(change))
+    }
+}
+
+impl Round<'_> {
+    async fn run(&mut self, mut source: Source, states: &States) -> Result<()> {
+        let Plan { choice, end } = self.plan;
+        if source.end_of(states).feed != end.feed || states.len() != end.stamps.len() {
+            let reason =
+                "the plan is from before the feed was switched on, or from before a restore";
+            return Err(Error::FeedGap { reason: reason.into() });
+        }
+        let spans = Span::all_since(&source, states, choice.since, choice.change).await?;
+        source.wanted = choice.document.clone().map_or(Wanted::All, Wanted::Document);
+        let chosen = |shard: ShardId, event: &Event| {
+            let last = states.keys().zip(&end.stamps).find(|(known, _)| **known == shard);
+            choice.has(event) && event.change.map(|it| it.stamp) <= last.map(|(_, stamp)| *stamp)
+        };
+
+        let mut effects = NetEffects::new(&source, &spans, &chosen, PASS_DOCUMENTS);
+        while let Some(mut batch) = effects.next_batch().await? {
+            while choice.change.is_some()
+                && let Some(more) = effects.next_batch().await?
+            {
+                batch.extend(more);
+            }
+            self.reverse(&source.database, &batch).await?;
+        }
+        Ok(())
+    }
+
+    /// Reverses a batch. If a constraint refuses it, its halves are tried.
+    async fn reverse(&mut self, database: &Database, batch: &[Net]) -> Result<()> {
+        let is_whole = self.plan.choice.change.is_some();
+        let mut left = vec![batch];
+        while let Some(part) = left.pop() {
+            let planned = judge(part, part.iter().map(|net| net.last).collect(), is_whole);
+            if !self.writes || planned.iter().all(|(_, it)| !matches!(it, Verdict::Write(_))) {
+                self.report.add(planned);
+                continue;
+            }
+
+            let write = |within: Database, _: Transaction| write(within, part, is_whole);
+            match database.atomically(None, write).await {
+                Err(
+                    refusal @ (Error::UniqueViolation { .. }
+                    | Error::RuleViolated { .. }
+                    | Error::InvalidDocument { .. }),
+                ) => {
+                    if part.len() > 1 && !is_whole {
+                        let (first, second) = part.split_at(part.len() / 2);
+                        left.extend([second, first]);
+                    } else {
+                        self.has_met_unique |= matches!(refusal, Error::UniqueViolation { .. });
+                        let refused = |net| (net, Verdict::Conflict(refusal.to_string()));
+                        self.report.add(part.iter().map(refused).collect());
+                    }
+                }
+                written => self.report.add(written?),
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Decides about documents that are in these `present` states. If the batch `is_whole`, one
+/// conflict leaves out all writes.
+fn judge(batch: &[Net], present: Vec<Last>, is_whole: bool) -> Vec<(&Net, Verdict)> {
+    let verdict = |net: &Net, present: Last| match (&net.before, present.exists()) {
+        (before, _) if present.has_fields_of(before.as_ref()) => Verdict::Unchanged,
+        (_, exists) if net.last.has_other_change || !present.is_same(net.last) => {
+            let done = if exists { "changed" } else { "deleted" };
+            Verdict::Conflict(format!("a later write has {done} it"))
+        }
+        (None, _) => Verdict::Write(UndoAction::Delete),
+        (Some(_), false) => Verdict::Write(UndoAction::Insert),
+        (Some(_), true) => Verdict::Write(UndoAction::Replace),
+    };
+    let mut all: Vec<_> =
+        batch.iter().zip(present).map(|(net, it)| (net, verdict(net, it))).collect();
+    if is_whole && all.iter().any(|(_, verdict)| matches!(verdict, Verdict::Conflict(_))) {
+        all.retain(|(_, verdict)| !matches!(verdict, Verdict::Write(_)));
+    }
+    all
+}
+
+/// Writes the old fields of a batch inside a transaction.
+async fn write(within: Database, batch: &[Net], is_whole: bool) -> Result<Vec<(&Net, Verdict)>> {
+    let ids: Vec<DocumentId> = batch.iter().map(|net| net.id.clone()).collect();
+    let present = within.get_many(&ids).await?.iter().map(|it| Last::of(it.as_ref())).collect();
+    let verdicts = judge(batch, present, is_whole);
+
+    let mut inserts = Vec::new();
+    for (Net { id, before, .. }, verdict) in &verdicts {
+        let Verdict::Write(action) = verdict else { continue };
+        match before.as_ref().map(|before| before.encoded().without_metadata()) {
+            None => within.delete_one(id).await.map(drop)?,
+            Some(fields) if *action == UndoAction::Insert => {
+                inserts.push((Some(id.clone()), fields));
+            }
+            Some(fields) => within.replace_encoded(id, fields).await.map(drop)?,
+        }
+    }
+    within.insert_encoded(inserts).await?.into_iter().try_for_each(|result| result.map(drop))?;
+    Ok(verdicts)
+}
+
+impl UndoReport {
+    fn written(&self) -> u64 {
+        self.inserted + self.replaced + self.deleted
+    }
+
+    fn add(&mut self, verdicts: Vec<(&Net, Verdict)>) {
+        for (Net { id, .. }, verdict) in verdicts {
+            *match verdict {
+                Verdict::Write(UndoAction::Insert) => &mut self.inserted,
+                Verdict::Write(UndoAction::Replace) => &mut self.replaced,
+                Verdict::Write(UndoAction::Delete) => &mut self.deleted,
+                Verdict::Unchanged => &mut self.unchanged,
+                Verdict::Conflict(_) => &mut self.conflicts,
+            } += 1;
+            match verdict {
+                Verdict::Write(action) if self.examples.len() < EXAMPLES => {
+                    self.examples.push((id.clone(), action));
+                }
+                Verdict::Conflict(reason) if self.conflict_examples.len() < CONFLICT_EXAMPLES => {
+                    self.conflict_examples.push((id.clone(), reason));
+                }
+                _ => {}
+            }
+        }
+    }
+}
