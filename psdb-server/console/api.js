@@ -15,7 +15,7 @@ import { allTabs, thisTab } from "./storage.js";
  */
 
 /** The fields of answers that have users' values, which stay lossless. */
-const USER_VALUES = new Set(["document", "value", "result", "examples"]);
+const USER_VALUES = new Set(["document", "value", "result", "examples", "before", "after"]);
 
 /** @type {(error: ApiError) => Promise<boolean>} */
 let authenticate = async () => false;
@@ -28,6 +28,8 @@ export class ApiError extends Error {
   constructor(failure, status = 0) {
     super(failure.message);
     this.status = status;
+    this.code = failure.code;
+    this.retryable = failure.retryable;
     this.reason = failure.reason;
     this.outcome = failure.outcome;
     this.field = failure.field;
@@ -113,19 +115,47 @@ export async function collect(path, body, signal) {
     signal,
     headers: { Accept: "application/x-ndjson" },
   });
-  const text = await response.text().catch(cutOff);
-  const lines = text
-    .split("\n")
-    .filter(Boolean)
-    .map((line) => message(parse(line)));
+  const answers = [];
+  for await (const line of lines(response)) answers.push(readLine(line));
 
-  const last = lines.pop();
-  if (last?.error) throw new ApiError(last.error);
+  const last = answers.pop();
   if (!last?.ok) cutOff();
-  return {
-    ...last,
-    results: lines.map((line) => line.document ?? line.value ?? line.result ?? null),
-  };
+  return { ...last, results: answers.map((it) => it.document ?? it.value ?? it.result ?? null) };
+}
+
+/**
+ * Returns the lines of an answer as they arrive, without empty ones. If the caller stops early, the
+ * request ends.
+ * @param {Response} response
+ * @param {(arrived: number, unfinished: number) => void} [check] gets the lengths of each new piece
+ *   and of the line that it continues, and may throw
+ */
+export async function* lines(response, check) {
+  const reader = response.body?.pipeThrough(new TextDecoderStream()).getReader() ?? cutOff();
+  let unfinished = "";
+  try {
+    for (;;) {
+      const { done, value } = await reader.read().catch(cutOff);
+      if (done) return;
+      check?.(value.length, unfinished.length);
+      const pieces = value.split("\n");
+      pieces[0] = unfinished + pieces[0];
+      unfinished = pieces.pop() ?? "";
+      yield* pieces.filter(Boolean);
+    }
+  } finally {
+    reader.cancel().catch(() => {});
+  }
+}
+
+/**
+ * Returns the message in a line of a stream, or throws the error in it.
+ * @param {string} line
+ */
+export function readLine(line) {
+  const answer = message(parse(line));
+  if (answer.error) throw new ApiError(answer.error);
+  return answer;
 }
 
 /**

@@ -1,4 +1,4 @@
-// One database: its header, its tabs, and the open document above them.
+// One database: its header, its tabs, and the open document or history above them.
 
 import { call, databasePath } from "./api.js";
 import { catalog, refreshCatalog, watchCatalog } from "./catalog.js";
@@ -10,6 +10,7 @@ import { fill, h, patch } from "./dom.js";
 import { fieldsTab } from "./fields-tab.js";
 import { acceptDrops, chooseFile } from "./file-choice.js";
 import { counted, size } from "./format.js";
+import { openHistory } from "./history-panel.js";
 import { icon } from "./icons.js";
 import { openImport } from "./import-dialog.js";
 import { indexesTab } from "./indexes-tab.js";
@@ -103,11 +104,12 @@ export function databaseView(name, signal) {
     }
     shown.tab.update?.();
 
-    const wanted = JSON.stringify([params.doc, params.new]);
+    const wanted = JSON.stringify([params.doc, params.new, params.history]);
     if (wanted === shownDocument) return;
     shownDocument = wanted;
     const documentSignal = nextDocument();
-    if (params.doc || (params.new && may("write", name)))
+    if (params.history) openHistory(name, params.history, documentSignal);
+    else if (params.doc || (params.new && may("write", name)))
       openDocument(name, params.doc || undefined, documentSignal);
   }
 

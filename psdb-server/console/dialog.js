@@ -2,6 +2,7 @@
 
 import { button, form, iconButton, submitButton } from "./controls.js";
 import { h, rememberFocus } from "./dom.js";
+import { NO_PANEL, go, linkWith } from "./router.js";
 
 /** @import { Part } from "./dom.js" */
 
@@ -33,6 +34,26 @@ export function openDialog(title, kind = "") {
   document.body.append(element);
   element.showModal();
   return { element, body, close, signal: controller.signal };
+}
+
+/**
+ * Opens the panel that the URL names. When the user closes it, it leaves the URL.
+ * @param {string} title
+ * @param {AbortSignal} signal closes the panel
+ */
+export function openPanel(title, signal) {
+  const dialog = openDialog(title, "panel");
+  signal.addEventListener("abort", dialog.close);
+  dialog.signal.addEventListener("abort", () => {
+    if (!signal.aborted) go(linkWith(NO_PANEL));
+  });
+  // A press on the backdrop has the dialog itself as its target. The second press of a double
+  // click on a row lands there too.
+  dialog.element.addEventListener(
+    "mousedown",
+    ({ target, detail }) => target === dialog.element && detail < 2 && dialog.close(),
+  );
+  return dialog;
 }
 
 /**

@@ -5,6 +5,7 @@
 
 import { badge, button, form, labelled, submitButton } from "./controls.js";
 import { ask } from "./dialog.js";
+import { differences } from "./difference.js";
 import { announceWrite, documentWriter, isConflict, readDocument } from "./document-api.js";
 import { fill, h } from "./dom.js";
 import { draftOf } from "./drafts.js";
@@ -90,7 +91,7 @@ export function documentEditor(database, id, start, done) {
       stored
         ? notice("warning", "This document was changed while you edited it", [
             "Nothing was saved. ",
-            ...differences(readFields(), stored.fields),
+            ...describeDifferences(readFields(), stored.fields),
           ])
         : notice(
             "warning",
@@ -153,12 +154,8 @@ export function documentEditor(database, id, start, done) {
  * @param {JsonObject} mine
  * @param {JsonObject} theirs
  */
-function differences(mine, theirs) {
-  const names = [...new Set([...mine.keys(), ...theirs.keys()])].filter(
-    (name) =>
-      mine.has(name) !== theirs.has(name) ||
-      print(mine.get(name) ?? null) !== print(theirs.get(name) ?? null),
-  );
+function describeDifferences(mine, theirs) {
+  const names = [...new Set(differences(mine, theirs).map(({ path }) => path[0]))];
   if (!names.length) return ["Both versions have the same values."];
   return [
     "The versions differ in ",

@@ -1,18 +1,18 @@
 // The panel with one document, from which the user edits, downloads or deletes it.
 
 import { button } from "./controls.js";
-import { ask, openDialog } from "./dialog.js";
+import { ask, openPanel } from "./dialog.js";
 import { announceWrite, documentWriter, isConflict, readDocument } from "./document-api.js";
 import { documentEditor } from "./document-editor.js";
 import { fill, h } from "./dom.js";
 import { saveFile } from "./download.js";
 import { draftOf } from "./drafts.js";
-import { shorten } from "./format.js";
+import { shorten, time } from "./format.js";
 import { print } from "./json.js";
 import { withKey } from "./keyboard.js";
 import { loader } from "./loading.js";
 import { emptyState, toast } from "./notices.js";
-import { go, linkWith } from "./router.js";
+import { NO_PANEL, go, linkWith } from "./router.js";
 import { may } from "./session.js";
 import { jsonView } from "./value-view.js";
 
@@ -27,7 +27,7 @@ const LINES = 300;
  * @param {AbortSignal} signal closes the panel
  */
 export function openDocument(database, id, signal) {
-  const dialog = openDialog(id ? shorten(id, 80) : "New document", "panel");
+  const dialog = openPanel(id ? shorten(id, 80) : "New document", signal);
   const load = loader(dialog.body, dialog.signal);
   const draft = draftOf(database, id);
 
@@ -40,7 +40,12 @@ export function openDocument(database, id, signal) {
       (stored) =>
         stored
           ? render(id, stored)
-          : emptyState("search", "There is no such document", "It may have been deleted."),
+          : emptyState(
+              "search",
+              "There is no such document",
+              "It may have been deleted.",
+              historyLink(id),
+            ),
     );
   }
 
@@ -62,6 +67,7 @@ export function openDocument(database, id, signal) {
         "div",
         "actions",
         may("write", database) && button("Delete", () => askDelete(id, stored), "danger apart"),
+        historyLink(id),
         button("Download", () =>
           saveFile(`${database}-${id.slice(0, 80)}.json`, new Blob([print(fields), "\n"])),
         ),
@@ -93,7 +99,9 @@ export function openDocument(database, id, signal) {
    */
   function askDelete(id, { revision }) {
     const writes = documentWriter(database);
-    const content = [h("p", {}, h("code", {}, id), " is deleted permanently.")];
+    const content = [
+      h("p", {}, h("code", {}, id), " is deleted permanently, unless the feed keeps its history."),
+    ];
     ask({ title: "Delete this document?", content, verb: "Delete", destroys: true }, async () => {
       await writes.change(id, revision).catch((error) => {
         if (!isConflict(error)) throw error;
@@ -108,24 +116,17 @@ export function openDocument(database, id, signal) {
     });
   }
 
-  signal.addEventListener("abort", dialog.close);
   dialog.signal.addEventListener("abort", () => {
     if (draft.get()) toast("Your draft is kept in this tab");
-    if (!signal.aborted) go(linkWith({ doc: "", new: "" }));
   });
-  // A press on the backdrop has the dialog itself as its target. The second press of a double
-  // click on a row lands there too.
-  dialog.element.addEventListener(
-    "mousedown",
-    ({ target, detail }) => target === dialog.element && detail < 2 && dialog.close(),
-  );
 
   const unsaved = draft.get();
   if (id && !unsaved) show(id);
   else edit(unsaved ?? { text: "{\n  \n}" });
 }
 
-/** @param {string} text */
-function time(text) {
-  return new Date(text).toLocaleString(undefined, { dateStyle: "medium", timeStyle: "short" });
+/** @param {string} id */
+function historyLink(id) {
+  const href = linkWith({ ...NO_PANEL, history: id });
+  return withKey("h", h("a", { class: "button", href }, "History"));
 }

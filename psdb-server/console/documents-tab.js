@@ -2,19 +2,23 @@
 
 import { call, collect } from "./api.js";
 import { button, iconButton } from "./controls.js";
-import { fill, h, patch } from "./dom.js";
+import { fill, h, patch, rememberFocus } from "./dom.js";
 import { askDownload } from "./download.js";
 import { counted, number } from "./format.js";
+import { askHistory } from "./history-panel.js";
 import { icon } from "./icons.js";
+import { print } from "./json.js";
 import { withKey } from "./keyboard.js";
+import { liveSwitch } from "./live-switch.js";
 import { loader } from "./loading.js";
 import { emptyState, skippedNotice } from "./notices.js";
 import { currentQuery, queryForm } from "./query-form.js";
 import { resultsAsJson, resultsAsTable } from "./results-view.js";
-import { linkWith, route } from "./router.js";
+import { NO_PANEL, linkWith, route } from "./router.js";
 import { may } from "./session.js";
 
 /** @import { Context, Tab } from "./database-view.js" */
+/** @import { Refresh } from "./live-switch.js" */
 /** @import { Results } from "./messages.js" */
 
 const PAGE_DOCUMENTS = 50;
@@ -35,12 +39,15 @@ export function documentsTab(context) {
   const content = h("div", "stack");
   const load = loader(content, signal, form.showError);
   const loadTotal = loader(total, signal);
+  const live = liveSwitch(context, refresh);
 
   /** The beginnings of all pages up to the present one. A token only leads forward. */
   let trail = [{ token: "", offset: 0 }];
   /** @type {Results | undefined} */
   let page;
+  let loading = Promise.resolve();
   let asJson = false;
+  let isLive = false;
 
   function restart() {
     trail = trail.slice(0, 1);
@@ -48,20 +55,26 @@ export function documentsTab(context) {
   }
 
   function reload() {
-    loadTotal(
-      async () => currentQuery().filter,
-      (filter) => filter && button("Count all", count, "quiet"),
-    );
+    offerCount();
     loadPage();
   }
 
-  function count() {
+  function offerCount() {
+    loadTotal(
+      async () => currentQuery().filter,
+      (filter) => filter && button("Count all", countAll, "quiet"),
+    );
+  }
+
+  function countAll() {
     const body = { filter: currentQuery().filter };
     loadTotal(
       (signal) => call("POST", `${path}/count`, { body, signal }),
       ({ count, skipped }) => [
         counted(count, "match", "matches"),
         skipped?.count > 0 && `, ${number(skipped.count)} skipped`,
+        isLive && ` at ${new Date().toLocaleTimeString()}`,
+        isLive && button("Count again", countAll, "quiet"),
       ],
     );
   }
@@ -81,21 +94,45 @@ export function documentsTab(context) {
     loadPage();
   }
 
-  function loadPage() {
+  /** @param {AbortSignal} signal */
+  async function readPage(signal) {
     const query = { ...currentQuery(), page_token: trail[trail.length - 1].token };
+    const page_size = await fitting(PAGE_BYTES, PAGE_DOCUMENTS);
+    return collect(`${path}/query`, { ...query, page_size }, signal);
+  }
+
+  function loadPage() {
     setPage(undefined);
-    load(
-      async (signal) =>
-        collect(
-          `${path}/query`,
-          { ...query, page_size: await fitting(PAGE_BYTES, PAGE_DOCUMENTS) },
-          signal,
-        ),
-      (answer) => {
-        setPage(answer);
-        return render(answer);
-      },
-    );
+    loading = load(readPage, (answer) => {
+      setPage(answer);
+      return render(answer);
+    });
+  }
+
+  /**
+   * Reads the page again while the user can go on using it. A load by the user comes first.
+   * @type {Refresh}
+   */
+  async function refresh(signal) {
+    const awaited = loading;
+    await awaited;
+    if (loading !== awaited) return false;
+    const answer = await readPage(signal);
+    // A click is lost if its element is replaced while the button is down.
+    if (signal.aborted || loading !== awaited || content.matches(":active")) return false;
+
+    if (!page || appearance(page) !== appearance(answer)) redraw(answer);
+    setPage(answer);
+    return true;
+  }
+
+  /** @param {Results} answer */
+  function redraw(answer) {
+    const restoreFocus = rememberFocus();
+    const { scrollLeft = 0, scrollTop = 0 } = content.querySelector(".results") ?? {};
+    fill(content, render(answer));
+    restoreFocus({ preventScroll: true });
+    content.querySelector(".results")?.scrollTo(scrollLeft, scrollTop);
   }
 
   /** @param {Results | undefined} answer */
@@ -126,7 +163,7 @@ export function documentsTab(context) {
     if (Object.values(currentQuery()).some(Boolean)) {
       const all = h(
         "a",
-        { class: "button", href: linkWith({ filter: "", sort: "", select: "", doc: "", new: "" }) },
+        { class: "button", href: linkWith({ filter: "", sort: "", select: "", ...NO_PANEL }) },
         "Show all documents",
       );
       return emptyState(
@@ -147,13 +184,18 @@ export function documentsTab(context) {
 
   function update() {
     const wasJson = asJson;
+    const wasLive = isLive;
     asJson = route().params.view === "json";
+    isLive = Boolean(route().params.live);
     patch(
       views,
       h("a", { href: linkWith({ view: "" }), "aria-current": !asJson && "true" }, "Table"),
       h("a", { href: linkWith({ view: "json" }), "aria-current": asJson && "true" }, "JSON"),
     );
-    if (!form.update() && page && asJson !== wasJson) fill(content, render(page));
+    // The links in the results have both settings.
+    if (!form.update() && page && (asJson !== wasJson || isLive !== wasLive)) redraw(page);
+    if (isLive && !wasLive) offerCount();
+    live.update();
   }
 
   const download = button(
@@ -161,11 +203,24 @@ export function documentsTab(context) {
     () => askDownload(name, currentQuery()),
     "quiet",
   );
+  const history = withKey("h", button([icon("history"), "History"], askHistory, "quiet"));
   const toolbar = h(
     "div",
-    "row spread",
-    h("div", "row", views, download),
+    "row",
+    [views, live.control, history, download],
     h("div", "row pager", total, range, h("div", {}, previous, next)),
   );
-  return { element: h("div", "stack", form.element, toolbar, content), update, reload };
+  return {
+    element: h("div", "stack", form.element, toolbar, live.status, content),
+    update,
+    reload,
+  };
+}
+
+/**
+ * Returns a text that is equal for pages that look the same.
+ * @param {Results} page
+ */
+function appearance({ results, skipped }) {
+  return print(results) + JSON.stringify(skipped);
 }

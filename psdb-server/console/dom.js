@@ -87,10 +87,11 @@ export function rememberFocus() {
   const element = document.activeElement;
   const name = element?.getAttribute("data-focus");
 
-  return () => {
+  /** @param {FocusOptions} [options] */
+  return (options) => {
     if (!name || element?.isConnected) return;
     const successor = document.querySelector(`[data-focus="${CSS.escape(name)}"]`);
-    if (successor instanceof HTMLElement) successor.focus();
+    if (successor instanceof HTMLElement) successor.focus(options);
   };
 }
 

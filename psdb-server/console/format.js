@@ -58,6 +58,14 @@ export function duration(micros) {
 }
 
 /**
+ * @param {string} text a time of the API
+ * @param {"short" | "medium"} timeStyle medium has seconds
+ */
+export function time(text, timeStyle = "short") {
+  return new Date(text).toLocaleString(undefined, { dateStyle: "medium", timeStyle });
+}
+
+/**
  * Begins a message of the server with a capital letter.
  * @param {string} text
  */

@@ -10,6 +10,7 @@ const PATHS = {
   cluster: "M9 3h6v6H9zM3 15h6v6H3zM15 15h6v6h-6zM12 9v3M6 15v-3h12v3",
   database: "M4 6a8 3 0 0 0 16 0A8 3 0 0 0 4 6v12a8 3 0 0 0 16 0V6M4 12a8 3 0 0 0 16 0",
   download: "M12 4v11m-5-5 5 5 5-5M4 17v3h16v-3",
+  history: "M3 12a9 9 0 0 0 18 0 9 9 0 0 0-18 0m9-5v5l3 2",
   index: "M13 3 5 14h6l-1 7 9-11h-6z",
   keyboard: "M2 6h20v12H2zM7 10h.1M12 10h.1M17 10h.1M8 14h8",
   left: "m14 6-6 6 6 6",

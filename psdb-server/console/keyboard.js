@@ -13,6 +13,8 @@ const KEYS = [
   ["n", "New database or document"],
   ["e", "Edit the open document"],
   ["Ctrl+Enter", "Save the document"],
+  ["h", "Show the history of a document"],
+  ["l", "Switch the live list on or off"],
   ["Esc", "Close"],
   ["?", "Show this list"],
 ];

@@ -97,3 +97,34 @@ export function poll(parent, pauseMillis, request, show, fail) {
   run();
   return run;
 }
+
+/**
+ * Returns a function that asks for a run of `action`. One run serves all calls before it. The pause
+ * after a run is at least `pauseMillis`, and at least as long as the run.
+ * @param {AbortSignal} signal
+ * @param {number} pauseMillis
+ * @param {() => Promise<void>} action
+ * @returns {() => void}
+ */
+export function paced(signal, pauseMillis, action) {
+  let wanted = false;
+  let running = false;
+
+  return async () => {
+    wanted = true;
+    if (running) return;
+    running = true;
+    while (wanted && !signal.aborted) {
+      wanted = false;
+      const start = performance.now();
+      await action();
+      await pause(Math.max(pauseMillis, performance.now() - start));
+    }
+    running = false;
+  };
+}
+
+/** @param {number} millis */
+export function pause(millis) {
+  return new Promise((resolve) => setTimeout(resolve, millis));
+}

@@ -1,4 +1,4 @@
-// Clears or deletes a database, after the user has typed its name.
+// Has the settings of the feed. Clears or deletes a database, after the user has typed its name.
 
 import { writer } from "./api.js";
 import { refreshCatalog } from "./catalog.js";
@@ -6,6 +6,7 @@ import { button, labelled } from "./controls.js";
 import { ask } from "./dialog.js";
 import { announceWrite } from "./document-api.js";
 import { h } from "./dom.js";
+import { feedSection } from "./feed-settings.js";
 import { counted } from "./format.js";
 import { toast } from "./notices.js";
 import { databaseLink, go } from "./router.js";
@@ -16,7 +17,8 @@ import { databaseLink, go } from "./router.js";
  * @param {Context} context
  * @returns {Tab}
  */
-export function manageTab({ name, path }) {
+export function manageTab(context) {
+  const { name, path } = context;
   const clear = section(
     name,
     "Clear",
@@ -41,7 +43,7 @@ export function manageTab({ name, path }) {
     },
   );
 
-  return { element: h("div", "stack", clear, remove) };
+  return { element: h("div", "stack", feedSection(context), clear, remove) };
 }
 
 /**

@@ -1,12 +1,12 @@
 // The parts of the API's answers that the console reads, for the type checker. proto/psdb/v1 has
 // their meaning.
 
-/** @import { Json } from "./json.js" */
+/** @import { Json, JsonObject } from "./json.js" */
 
 /**
  * @typedef {{ user?: string, rights: string[], node: string, version: string, dev: boolean }} Session
  * @typedef {{ message: string, reason?: string, outcome?: string, field?: string,
- *   column?: number }} Failure
+ *   column?: number, code?: string, retryable?: boolean }} Failure
  * @typedef {{ name: string, fields: string[], state: string, entries: number, unique: boolean,
  *   documents_done: number, documents: number, only_if?: string, waits_for_space?: string }} Index
  * @typedef {{ name: string, state: string, shards: number[], indexes: Index[], documents: number,
@@ -43,6 +43,16 @@
  * @typedef {{ name: string, uptime_millis: number, reads: number[], writes: number[],
  *   queries: number[], slow_queries: SlowQuery[] }} WorkerActivity
  * @typedef {{ workers: WorkerActivity[], bucket_micros: number[] }} Activity
+ */
+
+/**
+ * @typedef {{ max_age_millis: number, max_bytes: number, changes: number, bytes: number,
+ *   since: string }} Feed
+ * @typedef {{ kind: "insert" | "update" | "delete" | "expire" | "clear", id: string | null,
+ *   before: JsonObject | null, after: JsonObject | null, time: string, change: string }} FeedEvent
+ * @typedef {{ events: FeedEvent[], token: string }} FeedBatch
+ * @typedef {{ plan: string, inserted: number, replaced: number, deleted: number, conflicts: number,
+ *   examples: JsonObject[], conflict_examples: { id: string, reason: string }[] }} UndoReport
  */
 
 export {};

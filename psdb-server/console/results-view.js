@@ -6,7 +6,7 @@ import { h } from "./dom.js";
 import { counted, shorten } from "./format.js";
 import { JsonNumber } from "./json.js";
 import { literal } from "./lambda.js";
-import { go, linkWith, route } from "./router.js";
+import { NO_PANEL, go, linkWith, route } from "./router.js";
 import { inlineValue, jsonView } from "./value-view.js";
 
 /** @import { Json, JsonObject } from "./json.js" */
@@ -103,14 +103,14 @@ function sortLink(name) {
     return h(
       "a",
       {
-        href: linkWith({ sort: key, desc: "", doc: "", new: "" }),
+        href: linkWith({ sort: key, desc: "", ...NO_PANEL }),
         title: "Sort",
         "data-focus": key,
       },
       heading(name),
     );
 
-  const href = linkWith({ sort: desc ? "" : key, desc: desc ? "" : "1", doc: "", new: "" });
+  const href = linkWith({ sort: desc ? "" : key, desc: desc ? "" : "1", ...NO_PANEL });
   return h("a", { href, class: "sorted", "data-focus": key }, heading(name), desc ? " ↓" : " ↑");
 }
 
@@ -121,7 +121,7 @@ function documentLink(stored) {
     "a",
     {
       class: "document-link",
-      href: linkWith({ doc: id, new: "" }),
+      href: linkWith({ ...NO_PANEL, doc: id }),
       "data-focus": `document ${id}`,
     },
     h("bdi", {}, id.trim() ? shorten(id, 60) : `"${id}"`),

@@ -7,6 +7,9 @@
  * @typedef {{ element: HTMLElement, update?: () => void }} View `update` follows each navigation
  */
 
+/** The parameters that close the panel above a view. */
+export const NO_PANEL = { doc: "", new: "", history: "" };
+
 export function route() {
   const [, path = "", search = ""] = /^#\/([^?]*)\??(.*)$/.exec(location.hash) ?? [];
   const [section, database = "", tab = ""] = path.split("/");

@@ -77,6 +77,8 @@ function user(page) {
   const front = page.locator("body, dialog[open]").last();
   const role = (kind, name) => front.getByRole(kind, { name, exact: true });
   const field = (label) => front.getByLabel(label, { exact: true });
+  const sees = (words, within = page) =>
+    within.getByText(words).filter({ visible: true }).first().waitFor();
 
   return {
     page,
@@ -84,8 +86,7 @@ function user(page) {
     field,
     press: (name) => role("button", name).click(),
     follow: (name) => role("link", name).click(),
-    sees: (words, within = page) =>
-      within.getByText(words).filter({ visible: true }).first().waitFor(),
+    sees,
     closed: () => page.locator("dialog").first().waitFor({ state: "detached" }),
 
     /** Opens a place with the credential of `server`. */
@@ -97,6 +98,15 @@ function user(page) {
           server.token,
         );
       await page.goto(`${server.origin}/#/${place}`);
+    },
+
+    /** Waits for texts. The page has to be short, without users' markup or invisible characters. */
+    async showsAsText(...texts) {
+      for (const text of texts) await sees(text);
+      assert.equal(await page.locator("body :is(script, b, img[src=x])").count(), 0);
+      const all = await page.locator("body").textContent();
+      assert.ok(all.length < 10_000);
+      assert.doesNotMatch(all.replaceAll("\n", ""), /[\p{Cc}\p{Cf}]/u);
     },
 
     async logIn(name, password = PASSWORD) {

@@ -6,8 +6,8 @@ import { gzipSync } from "node:zlib";
 import { withPage } from "./browser.js";
 import { createDatabase, example, numbered } from "./client.js";
 
-const HTML = "<img src=x onerror=alert(1)><script>alert(2)</script>";
-const HOSTILE = String.raw`{"_id": "<b>/?#% x", "${HTML}": "${HTML}", "2": 9223372036854775808, "1": 1.0,
+export const HTML = "<img src=x onerror=alert(1)><script>alert(2)</script>";
+export const HOSTILE = String.raw`{"_id": "<b>/?#% x", "${HTML}": "${HTML}", "2": 9223372036854775808, "1": 1.0,
   "__proto__": {"a": -9223372036854775807}, "c\u0000\"\u202e": "\u001b[31m\r\n\u2066", "big": "${"long text ".repeat(100_000)}"}`;
 
 export function everydayTests(server) {
@@ -198,7 +198,7 @@ export function everydayTests(server) {
     }));
 
   test("HTML, control characters, 2^63 and 1 MB stay text in every view, and survive an edit", () =>
-    withPage(async ({ page, open, role, field, sees, follow, press }) => {
+    withPage(async ({ page, open, role, field, showsAsText, follow, press }) => {
       const hostile = await createDatabase(server, HOSTILE);
       const stored = async () =>
         (await hostile.send("GET", `/documents/${encodeURIComponent("<b>/?#% x")}`)).split(
@@ -206,32 +206,24 @@ export function everydayTests(server) {
         )[0];
       const before = await stored();
 
-      async function shows(...texts) {
-        for (const text of texts) await sees(text);
-        assert.equal(await page.locator("body :is(script, b, img[src=x])").count(), 0);
-        const all = await page.locator("body").textContent();
-        assert.ok(all.length < 10_000);
-        assert.doesNotMatch(all.replaceAll("\n", ""), /[\p{Cc}\p{Cf}]/u);
-      }
-
       await open(server, `db/${hostile.name}`);
-      await shows(HTML, "9223372036854775808", /^1\.0$/, String.raw`\u001b[31m\r\n\u2066`);
+      await showsAsText(HTML, "9223372036854775808", /^1\.0$/, String.raw`\u001b[31m\r\n\u2066`);
       await follow("Fields");
-      await shows("__proto__.a", "-9223372036854775807");
+      await showsAsText("__proto__.a", "-9223372036854775807");
       await follow(HTML);
-      await shows("1 group", HTML);
+      await showsAsText("1 group", HTML);
       await follow(`${HTML} 1`);
       await field("Filter").fill("d.c");
       await role("option", /u202e/).click();
       await page.keyboard.press("Enter");
       await follow("JSON");
-      await shows("999,700 more characters");
+      await showsAsText("999,700 more characters");
 
       await follow("<b>/?#% x");
       await press("Edit");
       await page.keyboard.insertText('"new": true, ');
       await page.keyboard.press("Control+Enter");
-      await shows("Version 2");
+      await showsAsText("Version 2");
       assert.ok(
         (await stored()) === before.replace('x", ', 'x", "new": true, '),
         "only the new field differs",

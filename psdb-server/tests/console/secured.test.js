@@ -54,6 +54,39 @@ test("a reader logs in, and sees no other database and no control that writes", 
     await sees("Log in to PSDB");
   }));
 
+test("a reader follows and sees history without undo, and continues after a new login", () =>
+  withPage(async ({ page, role, sees, follow, press, enter, logIn }) => {
+    const { name, send } = await createDatabase(server, "");
+    await request(server, "PUT", `users/${name}`, { password: PASSWORD, rights: ["read"] });
+    const { token } = JSON.parse(
+      await request(server, "POST", `users/${name}/tokens`, {
+        name: "short",
+        lifetime_seconds: 600,
+      }),
+    );
+    await page.goto(`${server.origin}/#/db/${name}?live=1`);
+    await press("Use a token");
+    await enter("Token", token);
+    await sees("Ask an administrator to switch it on");
+    await send("PUT", "/feed", {});
+    await press("Try again");
+    await sees("Following");
+
+    await request(server, "DELETE", `users/${name}/tokens/short`);
+    await sees("Connecting again");
+    await sees("Your login has ended");
+    await send("POST", "/documents", { _id: "meanwhile" });
+    await logIn(name);
+    await follow("Inserted meanwhile");
+    await sees("Version 1");
+    assert.equal(await role("button", "Undo…").count(), 0);
+
+    await press("Close");
+    await press("Log out");
+    await sees("Log in to PSDB");
+    assert.doesNotMatch(await page.locator("body").textContent(), /meanwhile|Following/);
+  }));
+
 test("an edit survives the end of its login", () =>
   withPage(async ({ page, field, sees, press, enter, logIn }) => {
     const films = await createDatabase(server);
