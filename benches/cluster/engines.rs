@@ -11,12 +11,12 @@ use futures_util::StreamExt as _;
 use psdb::proto::v1;
 use psdb::proto::v1::document_service_client::DocumentServiceClient;
 use psdb::{Client, Cluster, Database};
+use psdb_benches::grpc::{self, ECHO, ETCD_PUT, ETCD_RANGE};
 use psdb_benches::{Etcd, Measured, Round, Servers, in_tasks, in_threads, scratch};
 use serde_json::json;
 use tempfile::TempDir;
 use tonic::transport::Channel;
 
-use crate::grpc::{self, ECHO, ETCD_PUT, ETCD_RANGE};
 use crate::load::{Operation, STORED, document, stored_id};
 
 const DATABASE: &str = "people";

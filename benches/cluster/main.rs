@@ -9,7 +9,6 @@
 //! page.
 
 mod engines;
-mod grpc;
 mod load;
 mod picture;
 

@@ -87,7 +87,7 @@ impl Etcd {
     /// The member that leads.
     pub async fn leader(&self) -> usize {
         let mut member = 0;
-        while !self.status(member).await.is_some_and(|status| status.member == status.leader) {
+        while self.status(member).await.is_none_or(|status| status.member != status.leader) {
             member = (member + 1) % self.members.len();
         }
         member

@@ -5,6 +5,7 @@
 mod clients;
 mod cpu;
 mod etcd;
+pub mod grpc;
 pub mod lookups;
 mod machine;
 #[cfg(feature = "mongodb")]

@@ -19,6 +19,7 @@ const GUARANTEES: &str = "w=majority&journal=true&readConcernLevel=majority";
 pub struct Mongo {
     /// Its writes wait for the journal of a majority, and its reads see only such writes.
     pub client: Client,
+    place: String,
     members: Vec<Process>,
     _directory: tempfile::TempDir,
 }
@@ -58,8 +59,9 @@ impl Mongo {
         .await;
 
         let options = format!("replicaSet={SET}&{GUARANTEES}&maxPoolSize={connections}");
-        let client = connect(&format!("{}/?{options}", addresses.join(","))).await;
-        let mongo = Mongo { client, members, _directory: directory };
+        let place = format!("{}/?{options}", addresses.join(","));
+        let client = connect(&place).await;
+        let mongo = Mongo { client, place, members, _directory: directory };
         mongo.settle().await;
         mongo
     }
@@ -68,6 +70,11 @@ impl Mongo {
     pub async fn settle(&self) {
         until("all members have the same state", || async { self.is_level().await == Some(true) })
             .await;
+    }
+
+    /// Returns a client with connections of its own.
+    pub async fn new_client(&self) -> Client {
+        connect(&self.place).await
     }
 
     /// The processor time that all members have used so far.

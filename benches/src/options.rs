@@ -1,4 +1,4 @@
-//! The command line of the benchmarks of everyday requests and of transfers.
+//! The command line that several benchmarks share.
 //!
 //! | option | meaning |
 //! |---|---|
@@ -73,6 +73,11 @@ impl Options {
 
     /// How long a round takes, if it takes `usual` in a full run.
     pub fn round_time(&self, usual: Duration) -> Duration {
+        if self.is_long { usual * 5 } else { usual }
+    }
+
+    /// How many operations a round has, if it has `usual` in a full run.
+    pub fn round_size(&self, usual: u64) -> u64 {
         if self.is_long { usual * 5 } else { usual }
     }
 
