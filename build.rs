@@ -11,6 +11,7 @@ const PUBLIC: &[&str] = &[
     "database",
     "document",
     "pipeline",
+    "feed",
     "transaction",
     "cluster",
     "lock",

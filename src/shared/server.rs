@@ -3,6 +3,7 @@
 //! Invariants:
 //! 1. Each connection has its own bounds. So a process that does not read delays only itself.
 //! 2. The requests of a connection stop when it ends, and all stop when the server is dropped.
+//! 3. Polls of feeds have separate bounds, so no other request waits for them.
 
 use std::convert::Infallible;
 use std::io;
@@ -19,7 +20,7 @@ use tokio::task::JoinSet;
 use super::frame::{self, Answer, Greeting, Reader, Writer};
 use super::place::{may_join, own_user};
 use crate::proto::internal::{self as proto, reply};
-use crate::transport::{PROTOCOL, VERSION};
+use crate::transport::{PROTOCOL, VERSION, is_feed_poll};
 
 /// How often a process hears that the owner is still opening the database.
 const GREETING_INTERVAL: Duration = Duration::from_millis(250);
@@ -75,7 +76,7 @@ async fn serve_one(stream: UnixStream, mut target: Target) -> io::Result<()> {
         }
     };
 
-    // The budget of requests bounds this queue.
+    // The budgets of requests and polls bound this queue.
     let (answers, unsent) = mpsc::unbounded_channel();
     tokio::select! {
         ended = send(unsent, writer) => ended,
@@ -88,17 +89,32 @@ async fn receive(
     cluster: Arc<dyn Transport>,
     answers: mpsc::UnboundedSender<Unsent>,
 ) -> io::Result<()> {
-    let [requests, replies] = [(); 2].map(|()| Arc::new(Semaphore::new(BUDGET_BYTES)));
+    let [requests, replies, polls, pages] =
+        [(); 4].map(|()| Arc::new(Semaphore::new(BUDGET_BYTES)));
     let mut under_way = JoinSet::new();
     loop {
         let message: proto::Message = reader.read().await?;
         let bytes = message.body.len().max(MIN_REQUEST_BYTES) as u32;
-        let share = requests.clone().acquire_many_owned(bytes).await.map_err(io::Error::other)?;
+        let is_poll = is_feed_poll(&message);
+        let (share, is_refused) = match is_poll.then(|| polls.clone().try_acquire_many_owned(bytes))
+        {
+            Some(Ok(share)) => (share, false),
+            // The refusal of a poll needs room too, but only until it is sent.
+            _ => {
+                let share = requests.clone().acquire_many_owned(bytes).await;
+                (share.map_err(io::Error::other)?, is_poll)
+            }
+        };
+        let replies = if is_poll { &pages } else { &replies };
 
         let (cluster, replies, answers) = (cluster.clone(), replies.clone(), answers.clone());
         under_way.spawn(async move {
             let id = message.id;
-            let (result, reply_share) = within_budget(handle(&*cluster, message).await, replies);
+            let (result, reply_share) = if is_refused {
+                (reply::Result::Refused("too many feeds of this process wait".into()), None)
+            } else {
+                within_budget(handle(&*cluster, message).await, replies)
+            };
             let reply = proto::Reply { id, result: Some(result) };
             let answer = Answer { reply, finishes: cluster.finishes().unwrap_or(0) };
             let _disconnected = answers.send(Unsent { answer, _shares: (share, reply_share) });
@@ -152,20 +168,60 @@ async fn send(mut unsent: mpsc::UnboundedReceiver<Unsent>, mut writer: Writer) -
 
 #[cfg(test)]
 mod tests {
-    //! Proves that the replies for a process that does not read are bounded in bytes.
+    //! Proves that the replies for a process that does not read are bounded in bytes, and that
+    //! waiting feeds leave room for other requests.
 
     use bytes::Bytes;
+    use psdb_core::DatabaseId;
+    use psdb_core::protocol::{FeedRequest, Framed as _, ShardRequest, Stamp, Wanted};
     use psdb_core::transport::{BoxFuture, TransportError};
 
     use super::*;
 
+    /// Answers only empty messages.
     #[derive(Debug)]
     struct Answering(Bytes);
 
     impl Transport for Answering {
-        fn call(&self, _: &Address, _: Message) -> BoxFuture<'_, Result<Bytes, TransportError>> {
+        fn call(
+            &self,
+            _: &Address,
+            message: Message,
+        ) -> BoxFuture<'_, Result<Bytes, TransportError>> {
+            if !message.body.is_empty() {
+                return Box::pin(std::future::pending());
+            }
             Box::pin(async { Ok(self.0.clone()) })
         }
+    }
+
+    #[tokio::test]
+    async fn too_many_polls_are_refused_and_other_requests_are_answered() {
+        let (near, far) = UnixStream::pair().unwrap();
+        let ((reader, _open), (_, mut writer)) = (frame::split(near), frame::split(far));
+        let (answers, mut unsent) = mpsc::unbounded_channel();
+        let _server = tokio::spawn(receive(reader, Arc::new(Answering("done".into())), answers));
+        let mut ask = async |body, count| {
+            let service = proto::Service::Shard.into();
+            let message = proto::Message { service, body, ..Default::default() };
+            for _ in 0..count {
+                writer.write(&message).await.unwrap();
+            }
+            writer.flush().await.unwrap();
+            let next = timeout(Duration::from_secs(30), unsent.recv()).await.unwrap();
+            next.unwrap().answer.reply.result.unwrap()
+        };
+
+        let poll = ShardRequest::Feed(Box::new(FeedRequest {
+            database: DatabaseId(1),
+            feed: 0,
+            stamp: Stamp::default(),
+            wanted: Wanted::All,
+            wait: Duration::from_secs(1),
+        }));
+        let last = ask(poll.to_frame(), BUDGET_BYTES / MIN_REQUEST_BYTES + 1).await;
+        assert!(matches!(last, reply::Result::Refused(_)), "{last:?}");
+        assert_eq!(ask(Bytes::new(), 1).await, reply::Result::Body("done".into()));
     }
 
     #[tokio::test]

@@ -25,6 +25,7 @@ mod address_book;
 mod connection;
 mod dialer;
 mod exchange;
+mod feed_polls;
 mod handshake;
 mod link;
 mod protection;
@@ -32,6 +33,7 @@ mod protection;
 pub use address_book::{AddressBook, NodeEntry};
 pub use dialer::{Dialer, Lanes};
 pub use exchange::{LARGE_BYTES, MESSAGE_LIMIT_BYTES, QUEUE, in_batches, wanted_in_batches};
+pub use feed_polls::is_feed_poll;
 pub use handshake::{Acquaintance, Hello, PROTOCOL, VERSION, check_protocol};
 pub use psdb_core::transport::*;
 

@@ -115,6 +115,17 @@ methods! {
         RunPipeline: Pipeline = RunPipelineRequest(on database in transaction);
         ExplainPipeline: Explain;
     }
+    FeedService {
+        EnableFeed: EnableFeed =
+            EnableFeedRequest(on database key request_id) [max_age_millis, max_bytes];
+        DisableFeed: DisableFeed = DisableFeedRequest(on database key request_id);
+        GetFeed: GetFeed = GetFeedRequest(on database);
+        Watch: Watch = WatchRequest(on database);
+        GetHistory: History = GetHistoryRequest(on database);
+        PlanUndo: PlanUndo = PlanUndoRequest(on database);
+        ApplyUndo: Undo = ApplyUndoRequest(on database);
+        CopyDatabase: CopyDatabase = CopyDatabaseRequest(on to) [database, at];
+    }
     FileService {
         ImportFile: Import = ImportFileRequest(on database);
         ExportFile: Export;

@@ -251,6 +251,10 @@ pub fn reason(error: &Error) -> &'static str {
         Error::RuleViolated { .. } => "RULE_VIOLATED",
         Error::Violators { .. } => "VIOLATORS",
         Error::RuleNotFound { .. } => "RULE_NOT_FOUND",
+        Error::FeedOff { .. } => "FEED_OFF",
+        Error::FeedGap { .. } => "FEED_GAP",
+        Error::AcrossClear { .. } => "ACROSS_CLEAR",
+        Error::InvalidFeedToken { .. } => "INVALID_FEED_TOKEN",
         // A variant that was added later.
         _ => "UNKNOWN",
     }
@@ -289,6 +293,7 @@ pub fn numbers(error: &Error, list_bytes: usize) -> HashMap<String, String> {
             let examples = list_within(examples.iter().map(id_as_value), list_bytes);
             &[("rule", rule.clone()), ("count", count.to_string()), ("examples", examples)]
         }
+        Error::AcrossClear { time } => &[("time", time.to_string())],
         _ => &[],
     };
     pairs.iter().map(|(name, value)| ((*name).to_owned(), value.clone())).collect()

@@ -80,6 +80,20 @@ impl Bearer {
             },
         }
     }
+
+    /// When its login or token expires.
+    pub(super) fn expires_at(&self, rules: &AccessRules) -> Option<Timestamp> {
+        match self {
+            Bearer::Unknown => None,
+            Bearer::Login { expires_at, .. } => Some(*expires_at),
+            Bearer::Token(hash) => rules.tokens.get(hash).map(|token| token.expires_at),
+        }
+    }
+
+    /// Whether this is a login whose time is over. Its client may be able to log in again.
+    pub(crate) fn is_expired_login(&self) -> bool {
+        matches!(self, Bearer::Login { expires_at, .. } if *expires_at <= super::now())
+    }
 }
 
 fn refused(reason: &str) -> Error {

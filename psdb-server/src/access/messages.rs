@@ -7,6 +7,7 @@
 //! 1. A handle belongs to one database. A client that knows the handle of another one's query
 //!    cannot read its results with a right for a different database.
 //! 2. The owner of a write is the user of its connection, whatever the message says.
+//! 3. A poll of a feed is checked again when it has its answer, which may have later writes.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -15,7 +16,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use psdb::env::lock::{Mutex, rank};
 use psdb::protocol::{
-    AccessRequest, AccessRules, ConstraintRequest, Framed, LockRequest, LockResponse,
+    AccessRequest, AccessRules, ConstraintRequest, FeedPage, Framed, LockRequest, LockResponse,
     MasterRequest, MasterResponse, Need, Operation, Ownable, Reply, RequestOwner, Role, ShardNeed,
     ShardRequest, ShardResponse, TransactionId, TransactionRequest, TransactionResponse,
 };
@@ -95,6 +96,10 @@ pub(crate) struct Checked {
     record: Option<Record>,
     /// The claim of a message that may wait for a lock.
     pub(crate) claim: Option<WaitingClaim>,
+    /// The database whose feed the message polls.
+    feed: Option<DatabaseId>,
+    /// Whether a message to a shard was admitted unread, because there were no users.
+    is_unread: bool,
 }
 
 /// A claim that has to be withdrawn if its user loses its right while it waits.
@@ -122,6 +127,13 @@ impl WaitingClaim {
 
 fn denied(user: Option<&str>) -> Error {
     Error::PermissionDenied { user: named(user), action: Need::Node.action() }
+}
+
+fn feed_page(answer: &[u8]) -> Option<Box<FeedPage>> {
+    match Reply::from_frame(answer) {
+        Ok(Reply::Done(ShardResponse::Feed(page))) => Some(page),
+        _ => None,
+    }
 }
 
 /// Says in a record what a request to a shard does, and returns its database. A transaction is
@@ -168,7 +180,7 @@ fn note_transaction(request: &TransactionRequest, record: &mut Record) {
             let verb = if part.others.is_empty() { "commit" } else { "prepare" };
             record.action = format!("{verb} {} {}", shown(&part.id), record.action);
         }
-        TransactionRequest::Finish { id, commits } => {
+        TransactionRequest::Finish { id, commits, .. } => {
             record.action = format!("{} {}", if *commits { "commit" } else { "abort" }, shown(id));
         }
         TransactionRequest::Outcome { .. } => record.action = "ask for an outcome".into(),
@@ -214,6 +226,7 @@ impl Access {
         let mut record = Record { user: user.map(str::to_owned), ..Record::default() };
 
         let mut claim = None;
+        let mut feed = None;
         let checked = match message.service {
             // The listener for clients refuses them before.
             Service::Raft => return Ok(Checked::default()),
@@ -261,13 +274,14 @@ impl Access {
             }
             Service::Shard => {
                 if rules.version == 0 && self.audit == AuditMode::Admin {
-                    return Ok(Checked::default());
+                    return Ok(Checked { is_unread: true, ..Checked::default() });
                 }
                 let Ok(request) = ShardRequest::from_frame(&message.body) else {
                     return Ok(Checked::default());
                 };
                 let request = set_owner(request, &mut message.body, &rules, user);
                 let database = describe(&request, &mut record);
+                feed = database.filter(|_| request.operation() == Some(Operation::Watch));
                 let allowed = self.check_shard_request(&rules, user, &request).await;
                 let has_line = record.mode <= self.audit || allowed.is_err();
                 if let Some(database) = database.filter(|_| has_line)
@@ -286,7 +300,7 @@ impl Access {
             Ok(is_filtered) => {
                 // A claim can still be refused.
                 let record = (record.mode <= self.audit || claim.is_some()).then_some(record);
-                Ok(Checked { is_filtered, record, claim })
+                Ok(Checked { is_filtered, record, claim, feed, is_unread: false })
             }
             Err(refusal) => {
                 audit::write(self.audit, &record, from, refusal.code().as_str());
@@ -295,9 +309,30 @@ impl Access {
         }
     }
 
-    /// Writes down the end of a message. Redirections are left out: the client asks again.
+    /// Checks whether the user may still get this answer, if it is a page of a feed.
+    pub(crate) async fn check_answer(
+        &self,
+        bearer: &Bearer,
+        checked: &Checked,
+        answer: &[u8],
+    ) -> Result<(), Error> {
+        if let Some(database) = checked.feed {
+            let rules = self.rules().await?;
+            self.check_database(&rules, self.user(&rules, bearer)?, Role::Read, database).await
+        } else if checked.is_unread && self.requires_users() && feed_page(answer).is_some() {
+            self.check(bearer, Need::User).await
+        } else {
+            Ok(())
+        }
+    }
+
+    /// Writes down the end of a message. Redirections and empty pages of feeds are left out: the
+    /// client asks again.
     pub(crate) fn note_answer(&self, checked: &Checked, from: Option<SocketAddr>, answer: &[u8]) {
         let Some(record) = &checked.record else { return };
+        if checked.feed.is_some() && feed_page(answer).is_some_and(|page| page.records.is_empty()) {
+            return;
+        }
         let result = match Reply::<()>::from_frame(answer) {
             Ok(Reply::Failed(error)) => error.code().as_str(),
             Ok(Reply::NotLeader(_) | Reply::NotHere) => return,

@@ -40,7 +40,7 @@ mod targets;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::time::SystemTime;
+use std::time::{Duration, SystemTime};
 
 use psdb::env::lock::{Mutex, rank};
 use psdb::protocol::{AccessChange, AccessRules, Need, Right, UserKey};
@@ -59,6 +59,9 @@ pub(crate) use targets::{describe, describe_change, describe_new_user};
 
 use logins::Logins;
 use messages::Queries;
+
+/// The longest time between two checks of a request that waits. The clock may be set meanwhile.
+const CHECK_INTERVAL: Duration = Duration::from_mins(1);
 
 /// Whose transaction it is: a user, and since when it has its password. So a new user with the same
 /// name is another owner. `None` for requests without a user.
@@ -149,16 +152,23 @@ impl Access {
         self.check_by(&*self.rules().await?, bearer, need)
     }
 
-    /// Waits until the rules refuse a request that they have allowed, and returns the refusal.
+    /// Waits until a request that was allowed is refused, because the rules have changed or its
+    /// token has expired. Returns the refusal.
     pub(crate) async fn revoked(&self, bearer: &Bearer, need: Need<'_>) -> Error {
         let mut changes = self.rules.clone();
         loop {
             let rules = changes.borrow_and_update().clone();
-            if let Some(Err(refusal)) = rules.map(|rules| self.check_by(&rules, bearer, need)) {
+            if let Some(Err(refusal)) = rules.as_ref().map(|it| self.check_by(it, bearer, need)) {
                 return refusal;
             }
-            if changes.changed().await.is_err() {
-                return std::future::pending().await;
+
+            let left = |end: Timestamp| Duration::from_millis(end.0.saturating_sub(now().0));
+            let left = rules.and_then(|rules| bearer.expires_at(&rules)).map(left);
+            let pause = left.unwrap_or(CHECK_INTERVAL).min(CHECK_INTERVAL);
+            tokio::select! {
+                biased;
+                Ok(()) = changes.changed() => {}
+                () = tokio::time::sleep(pause) => {}
             }
         }
     }

@@ -124,11 +124,12 @@ fn differences(known: &[IndexDefinition], wanted: &[IndexDefinition]) -> String 
     changes.concat()
 }
 
-/// Names a definition. The core keeps rules and expiry as indexes with reserved names.
+/// Names a definition. The core keeps rules, expiry and the feed as indexes with reserved names.
 fn definition(name: &str) -> String {
     match name.strip_prefix("\0rule ").or(name.strip_prefix("\0new rule ")) {
         Some(rule) => format!("rule '{}'", shortened(rule)),
         None if name == "\0expiry" => "expiry".into(),
+        None if name == "\0feed" => "feed".into(),
         None => format!("index '{}'", shortened(name)),
     }
 }

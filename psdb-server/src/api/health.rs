@@ -29,8 +29,8 @@ use tonic_health::pb::{HealthCheckRequest, HealthCheckResponse};
 
 use super::{
     AccessServiceServer, Api, ClusterServiceServer, ConsoleServiceServer, DatabaseServiceServer,
-    DocumentServiceServer, FileServiceServer, LockServiceServer, PipelineServiceServer,
-    TransactionServiceServer,
+    DocumentServiceServer, FeedServiceServer, FileServiceServer, LockServiceServer,
+    PipelineServiceServer, TransactionServiceServer,
 };
 use crate::guard::time_left;
 use crate::signals::stopped;
@@ -39,11 +39,12 @@ use crate::tls::Tls;
 /// The name that asks whether the node can accept writes.
 const READY: &str = "ready";
 /// The services that are available as long as the node serves requests.
-const SERVICES: [&str; 9] = [
+const SERVICES: [&str; 10] = [
     AccessServiceServer::<Api>::NAME,
     DatabaseServiceServer::<Api>::NAME,
     DocumentServiceServer::<Api>::NAME,
     PipelineServiceServer::<Api>::NAME,
+    FeedServiceServer::<Api>::NAME,
     TransactionServiceServer::<Api>::NAME,
     ClusterServiceServer::<Api>::NAME,
     LockServiceServer::<Api>::NAME,

@@ -20,6 +20,7 @@ mod conditions;
 mod console;
 mod databases;
 mod documents;
+mod feeds;
 mod fields;
 mod files;
 mod health;
@@ -44,6 +45,7 @@ use psdb::proto::v1::cluster_service_server::ClusterServiceServer;
 use psdb::proto::v1::console_service_server::ConsoleServiceServer;
 use psdb::proto::v1::database_service_server::DatabaseServiceServer;
 use psdb::proto::v1::document_service_server::DocumentServiceServer;
+use psdb::proto::v1::feed_service_server::FeedServiceServer;
 use psdb::proto::v1::file_service_server::FileServiceServer;
 use psdb::proto::v1::lock_service_server::LockServiceServer;
 use psdb::proto::v1::pipeline_service_server::PipelineServiceServer;
@@ -147,6 +149,7 @@ impl Api {
         Routes::new(service!(DatabaseServiceServer, MESSAGE_LIMIT_BYTES))
             .add_service(service!(DocumentServiceServer, DOCUMENT_MESSAGE_BYTES))
             .add_service(service!(PipelineServiceServer, PIPELINE_MESSAGE_BYTES))
+            .add_service(service!(FeedServiceServer, PIPELINE_MESSAGE_BYTES))
             .add_service(service!(FileServiceServer, PIPELINE_MESSAGE_BYTES))
             // A decoded step takes much more memory than its text, so a batch has a lower limit.
             .add_service(service!(TransactionServiceServer, document::ACCEPTED_BYTES))

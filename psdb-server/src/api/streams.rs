@@ -7,9 +7,9 @@
 
 use std::pin::Pin;
 
-use futures_util::Stream;
 use futures_util::stream::unfold;
-use psdb::Result;
+use futures_util::{Stream, StreamExt as _};
+use psdb::{Error, Result};
 use tonic::Status;
 
 use super::failed;
@@ -75,4 +75,19 @@ impl<R: Results> Batches<R> {
             Some((next, batches))
         }))
     }
+}
+
+/// Ends a stream with the error of `end`, as soon as there is one.
+pub(super) fn until<T: Send + 'static>(
+    messages: Messages<T>,
+    end: impl Future<Output = Error> + Send + 'static,
+) -> Messages<T> {
+    Box::pin(unfold(Some((messages, Box::pin(end))), |state| async {
+        let (mut messages, mut end) = state?;
+        tokio::select! {
+            biased;
+            error = &mut end => Some((Err(failed(error)), None)),
+            message = messages.next() => Some((message?, Some((messages, end)))),
+        }
+    }))
 }

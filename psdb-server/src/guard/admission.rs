@@ -1,6 +1,6 @@
 //! Limits how many requests of clients a node serves at the same time. Further ones are refused.
 //!
-//! Lock claims and queries may take long, so each of these kinds has its own limit. Otherwise
+//! Lock claims, queries and feeds may take long, so each kind has its own limit. Otherwise
 //! thousands of clients that wait for a lock or a large query would block writes that take a
 //! millisecond. Each operation names its [`LimitClass`]. The begin of a transaction counts as a
 //! query, so a node with too many queries begins no transactions, but still commits open ones.
@@ -15,10 +15,10 @@ use psdb::wire::methods::operation_of;
 use psdb::{Error, Limits};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
-/// The limit for queries, and also the limit for all requests that are neither queries nor claims.
+/// The limit for queries, for feeds, and for all other requests except claims.
 const MAX_REQUESTS_PER_KIND: usize = 4_096;
 /// How many requests of all kinds a node serves at the same time.
-pub(crate) const MAX_REQUESTS: usize = 2 * MAX_REQUESTS_PER_KIND + Limits::LOCK_CLAIMS;
+pub(crate) const MAX_REQUESTS: usize = 3 * MAX_REQUESTS_PER_KIND + Limits::LOCK_CLAIMS;
 
 /// How the methods of health checks begin.
 const HEALTH_PREFIX: &str = "/grpc.health.v1.Health/";
@@ -38,6 +38,7 @@ pub(super) struct Admission {
     others: Limit,
     queries: Limit,
     claims: Limit,
+    feeds: Limit,
 }
 
 impl Limit {
@@ -48,14 +49,15 @@ impl Limit {
 
 impl Admission {
     pub(super) fn new() -> Admission {
-        Admission::of(MAX_REQUESTS_PER_KIND, MAX_REQUESTS_PER_KIND, Limits::LOCK_CLAIMS)
+        Admission::of(MAX_REQUESTS_PER_KIND, Limits::LOCK_CLAIMS)
     }
 
-    pub(super) fn of(others: usize, queries: usize, claims: usize) -> Admission {
+    pub(super) fn of(per_kind: usize, claims: usize) -> Admission {
         Admission {
-            others: Limit::new("this node", others),
-            queries: Limit::new("this node (queries)", queries),
+            others: Limit::new("this node", per_kind),
+            queries: Limit::new("this node (queries)", per_kind),
             claims: Limit::new("this node (claims to locks)", claims),
+            feeds: Limit::new("this node (feeds)", per_kind),
         }
     }
 
@@ -84,6 +86,7 @@ impl Admission {
         match operation_of(path).map(Operation::limit_class) {
             Some(LimitClass::Claim) => &self.claims,
             Some(LimitClass::Query) => &self.queries,
+            Some(LimitClass::Feed) => &self.feeds,
             _ => &self.others,
         }
     }

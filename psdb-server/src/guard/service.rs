@@ -12,8 +12,11 @@ use futures_util::FutureExt as _;
 use http::{Request, Response};
 use http_body::{Frame, SizeHint};
 use psdb::env::within_request;
+use psdb::protocol::Operation;
+use psdb::wire::methods::operation_of;
 use psdb::wire::status;
 use psdb::{Error, Outcome};
+use tokio::sync::OwnedSemaphorePermit;
 use tonic::Status;
 use tonic::body::Body;
 use tower::{Layer, Service};
@@ -89,7 +92,7 @@ where
         let mut inner = std::mem::replace(&mut self.inner, clone);
 
         let answered = async move {
-            let _permit = permit.flatten();
+            let permit = permit.flatten();
 
             let answer = AssertUnwindSafe(async move { inner.call(request).await }).catch_unwind();
             let answer = match left {
@@ -101,7 +104,7 @@ where
             };
 
             match answer {
-                Ok(answer) => answer.map(|answer| refine(&path, answer)),
+                Ok(answer) => answer.map(|answer| refine(&path, answer, permit)),
                 Err(_panic) => {
                     tracing::error!(path, "the handler of a request has panicked; this is a bug");
                     Ok(panicked(&path).into_http())
@@ -116,8 +119,12 @@ where
 }
 
 /// Replaces the status of a message over the size limit, and shortens a status that is too long for
-/// clients.
-fn refine(path: &str, mut response: Response<Body>) -> Response<Body> {
+/// clients. A feed keeps its permit until it ends.
+fn refine(
+    path: &str,
+    mut response: Response<Body>,
+    permit: Option<OwnedSemaphorePermit>,
+) -> Response<Body> {
     status::fit(response.headers_mut());
     match Status::from_header_map(response.headers()) {
         // PSDB never uses this code. The gRPC library uses it for a message over the size limit,
@@ -133,13 +140,17 @@ fn refine(path: &str, mut response: Response<Body>) -> Response<Body> {
             status::from_error(&error).into_http()
         }
         Some(_) => response,
-        None => response.map(|body| Body::new(Refined { body })),
+        None => {
+            let permit = permit.filter(|_| operation_of(path) == Some(Operation::Watch));
+            response.map(|body| Body::new(Refined { body, _permit: permit }))
+        }
     }
 }
 
 /// The body of an answer. Its trailers may have a status that is too long.
 struct Refined {
     body: Body,
+    _permit: Option<OwnedSemaphorePermit>,
 }
 
 impl http_body::Body for Refined {
@@ -281,7 +292,7 @@ mod tests {
 
     #[tokio::test]
     async fn health_checks_are_never_refused() {
-        let admission = Admission::of(0, 0, 0);
+        let admission = Admission::of(0, 0);
         assert!(matches!(admission.admit(GET), Err(Error::Overloaded { .. })));
         for method in ["Check", "Watch"] {
             let admitted = admission.admit(&format!("/grpc.health.v1.Health/{method}"));
@@ -291,7 +302,7 @@ mod tests {
 
     #[tokio::test]
     async fn requests_over_the_limit_are_refused_unseen() {
-        let admission = Admission::of(1, 1, 1);
+        let admission = Admission::of(1, 1);
         let layer = GuardLayer { admission: Some(admission.clone()) };
         let held = admission.admit(GET).expect("it admits one");
         let unseen = || async { unreachable!("no handler sees it") };
@@ -304,8 +315,25 @@ mod tests {
     }
 
     #[tokio::test]
+    async fn a_feed_counts_in_its_own_limit_until_it_ends() {
+        const WATCH: &str = "/psdb.v1.FeedService/Watch";
+        let admission = Admission::of(1, 1);
+        let layer = GuardLayer { admission: Some(admission.clone()) };
+        let started = service_fn(|_request: Request<Body>| async {
+            Ok::<_, Infallible>(Response::new(Body::new("started".to_owned())))
+        });
+        let request = Request::post(WATCH).body(Body::empty()).expect("it is complete");
+        let feed = layer.layer(started).call(request).await;
+
+        let paths = [WATCH, GET, "/psdb.v1.DocumentService/CountDocuments"];
+        assert_eq!(paths.map(|path| admission.admit(path).is_ok()), [false, true, true]);
+        drop(feed);
+        assert!(admission.admit(WATCH).is_ok());
+    }
+
+    #[tokio::test]
     async fn long_requests_do_not_use_the_limit_of_short_ones() {
-        let admission = Admission::of(1, 1, 1);
+        let admission = Admission::of(1, 1);
         let layer = GuardLayer { admission: Some(admission.clone()) };
         let long = ["/psdb.v1.LockService/AcquireLock", "/psdb.v1.DocumentService/CountDocuments"];
         let _held = long.map(|path| admission.admit(path).expect("it admits one of each"));

@@ -92,7 +92,7 @@ const NODE_GAUGES: [Gauge<NodeReport>; 5] = [
 /// A metric of the shards that a worker leads: its name, its kind, its description, and its value.
 type Figure = (&'static str, Kind, &'static str, fn(&Figures) -> u64);
 
-const WORKER_FIGURES: [Figure; 6] = [
+const WORKER_FIGURES: [Figure; 9] = [
     (
         "psdb_transactions_committed_total",
         Kind::Counter,
@@ -128,6 +128,24 @@ const WORKER_FIGURES: [Figure; 6] = [
         Kind::Gauge,
         "About how many documents have expired that this worker has not deleted yet.",
         |figures| figures.expiry.backlog,
+    ),
+    (
+        "psdb_feed_changes",
+        Kind::Gauge,
+        "How many changes the feeds keep on the shards that this worker leads.",
+        |figures| figures.feeds.iter().map(|feed| feed.changes).sum(),
+    ),
+    (
+        "psdb_feed_bytes",
+        Kind::Gauge,
+        "The size of the changes that the feeds keep on the shards that this worker leads.",
+        |figures| figures.feeds.iter().map(|feed| feed.bytes).sum(),
+    ),
+    (
+        "psdb_feed_age_seconds",
+        Kind::Gauge,
+        "The age of the oldest change that a feed keeps on the shards that this worker leads.",
+        |figures| figures.feeds.iter().map(|feed| feed.age.as_secs()).max().unwrap_or(0),
     ),
 ];
 
@@ -295,6 +313,9 @@ fn write_traffic(page: &mut Exposition, traffic: &Traffic) {
 }
 
 fn write_requests(page: &mut Exposition, requests: &Requests) {
+    let help = "How many feeds of gRPC and HTTP clients are open at this node.";
+    page.single("psdb_feeds_open", Kind::Gauge, help, requests.open_feeds());
+
     let methods = requests.all();
 
     let name = "psdb_grpc_requests_total";

@@ -2,7 +2,8 @@
 //!
 //! A request ends when the last byte of its answer was sent, or when its caller has gone. Only the
 //! end of the answer has the code of a success, and of a stream that fails late. So the body of the
-//! answer counts the request when it is dropped.
+//! answer counts the request when it is dropped. A feed has no natural end, so its duration is the
+//! time until it has started.
 //!
 //! Invariant: callers cannot make the page grow. All methods that do not exist count as one.
 //!
@@ -12,6 +13,7 @@ use std::collections::BTreeMap;
 use std::mem::take;
 use std::pin::Pin;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::task::{Context, Poll};
 use std::time::Duration;
 
@@ -31,10 +33,14 @@ pub(super) const STEPS_SECONDS: [f64; 8] =
 const UNKNOWN_METHOD: &str = "unknown";
 /// How the methods begin that carry the core's own messages.
 const INTERNAL_PREFIX: &str = "psdb.internal.";
+const FEED_METHOD: &str = "psdb.v1.FeedService/Watch";
 
 /// All requests so far, by method.
 #[derive(Debug, Default)]
-pub(crate) struct Requests(Mutex<BTreeMap<String, Served>, rank::ServedRequests>);
+pub(crate) struct Requests {
+    ended: Mutex<BTreeMap<String, Served>, rank::ServedRequests>,
+    open_feeds: AtomicUsize,
+}
 
 /// The requests of one method.
 #[derive(Clone, Debug, Default)]
@@ -49,13 +55,17 @@ pub(super) struct Served {
 
 impl Requests {
     pub(super) fn all(&self) -> BTreeMap<String, Served> {
-        self.0.lock().clone()
+        self.ended.lock().clone()
+    }
+
+    pub(super) fn open_feeds(&self) -> usize {
+        self.open_feeds.load(Ordering::Relaxed)
     }
 
     fn count(&self, method: String, code: Code, took: Duration) {
         let method = if code == Code::Unimplemented { UNKNOWN_METHOD.to_owned() } else { method };
 
-        let mut methods = self.0.lock();
+        let mut methods = self.ended.lock();
         let served = methods.entry(method).or_default();
         *served.codes.entry(name_of(code)).or_default() += 1;
         for (count, step) in served.within.iter_mut().zip(STEPS_SECONDS) {
@@ -132,6 +142,7 @@ where
             requests: self.requests.clone(),
             method,
             begun: Instant::now(),
+            feed_started: None,
             code: None,
         };
         let answer = self.inner.call(request);
@@ -144,6 +155,8 @@ struct Call {
     requests: Arc<Requests>,
     method: String,
     begun: Instant,
+    /// When the answer of a feed has begun; `None` for other requests.
+    feed_started: Option<Instant>,
     /// The code of the answer; `None` until it has arrived.
     code: Option<Code>,
     #[cfg(feature = "opentelemetry")]
@@ -155,6 +168,10 @@ impl Watcher for Call {
         #[cfg(feature = "opentelemetry")]
         self.span.note(headers);
         self.code = answer_end::code_in(headers).or(self.code);
+        if self.method == FEED_METHOD && self.feed_started.is_none() {
+            self.feed_started = Some(Instant::now());
+            self.requests.open_feeds.fetch_add(1, Ordering::Relaxed);
+        }
     }
 }
 
@@ -162,8 +179,11 @@ impl Drop for Call {
     fn drop(&mut self) {
         // Without a code the caller has gone before the end of the answer.
         let code = self.code.unwrap_or(Code::Cancelled);
-        let took = Instant::now().elapsed_since(self.begun);
+        let took = self.feed_started.unwrap_or_else(Instant::now).elapsed_since(self.begun);
         self.requests.count(take(&mut self.method), code, took);
+        if self.feed_started.is_some() {
+            self.requests.open_feeds.fetch_sub(1, Ordering::Relaxed);
+        }
     }
 }
 
@@ -191,6 +211,23 @@ mod tests {
         let request = Request::builder().uri(path).body(Body::empty()).expect("it is complete");
         let answer = CountLayer(requests.clone()).layer(service).call(request).await;
         drop(answer.expect("it cannot fail"));
+    }
+
+    #[tokio::test]
+    async fn the_duration_of_a_feed_ends_with_its_start() {
+        let requests = Arc::new(Requests::default());
+        let service = service_fn(|_request: Request<Body>| async {
+            Ok::<_, Infallible>(Response::new(Body::new("begun".to_owned())))
+        });
+        let request = Request::post(format!("/{FEED_METHOD}")).body(Body::empty()).unwrap();
+        let begun = Instant::now();
+        let feed = CountLayer(requests.clone()).layer(service).call(request).await;
+        let start = Instant::now().elapsed_since(begun);
+        while Instant::now().elapsed_since(begun) < 3 * start {
+            tokio::task::yield_now().await;
+        }
+        drop(feed);
+        assert!(requests.all()[FEED_METHOD].time <= start);
     }
 
     #[tokio::test]

@@ -11,7 +11,7 @@ use psdb::cluster::{NodeHandler, NodeReport};
 use psdb::env::{DiskStats, Env, Space};
 use psdb::raft::RepairFigures;
 use psdb::storage::PageCache;
-use psdb::worker::{ExpiryFigures, TransactionFigures, Worker};
+use psdb::worker::{ExpiryFigures, FeedFigures, TransactionFigures, Worker};
 
 /// What the metrics describe.
 pub(crate) enum Source {
@@ -52,11 +52,16 @@ pub(super) struct Sample {
 pub(super) struct Figures {
     pub(super) transactions: TransactionFigures,
     pub(super) expiry: ExpiryFigures,
+    pub(super) feeds: Vec<FeedFigures>,
 }
 
 impl Figures {
     fn of(worker: &Worker) -> Figures {
-        Figures { transactions: worker.transactions(), expiry: worker.expiry() }
+        Figures {
+            transactions: worker.transactions(),
+            expiry: worker.expiry(),
+            feeds: worker.feeds(),
+        }
     }
 }
 

@@ -8,7 +8,7 @@
 //! ```
 //! The stream is always read, so a slow message does not delay others. [`Load`] limits the number
 //! and the bytes of open messages. Each stream has its own limits: if one sender sends too much,
-//! only its own messages are refused.
+//! only its own messages are refused. The polls of feeds count separately.
 //!
 //! Invariant: when the process stops, the stream ends after the replies to all open messages. New
 //! messages are refused before the core sees them, so that their senders try another node.
@@ -23,7 +23,7 @@ use psdb::Error;
 use psdb::env::Instant;
 use psdb::proto::internal as proto;
 use psdb::protocol::{Framed as _, Reply};
-use psdb::transport::{QUEUE, wanted_in_batches};
+use psdb::transport::{QUEUE, is_feed_poll, wanted_in_batches};
 use tokio::sync::{mpsc, watch};
 use tonic::{Status, Streaming};
 
@@ -34,6 +34,8 @@ use crate::signals::stopped;
 /// How many messages of one stream may be open. This is more than the limits for lock claims and
 /// for queries on one worker.
 const MAX_MESSAGES: usize = 16_384;
+/// The same for polls of feeds: those of all feeds of a node, each at 16 shards.
+const MAX_POLLS: usize = 65_536;
 /// How many bytes these messages and their replies may have in total.
 const MAX_BYTES: usize = 64 << 20;
 
@@ -68,7 +70,8 @@ async fn receive(
     stopping: watch::Receiver<bool>,
 ) {
     let service = Arc::new(service);
-    let load = Load::default();
+    let others = Load::new("messages", MAX_MESSAGES);
+    let polls = Load::new("polls of feeds", MAX_POLLS);
     let mut is_stopping = false;
     let mut stopping = std::pin::pin!(stopped(stopping));
     loop {
@@ -79,7 +82,8 @@ async fn receive(
                 continue;
             }
             () = replies.closed() => return,
-            () = load.under_way.all_ended(), if is_stopping => return,
+            () = others.under_way.all_ended().then(|()| polls.under_way.all_ended()),
+                if is_stopping => return,
             batch = incoming.message() => batch,
         };
         let Ok(Some(batch)) = batch else { return };
@@ -96,6 +100,7 @@ async fn receive(
         }
         let is_alone = batch.messages.len() == 1;
         for message in batch.messages {
+            let load = if is_feed_poll(&message) { &polls } else { &others };
             let refusal = if is_stopping {
                 Some(refused("this node is shutting down"))
             } else {
@@ -133,9 +138,11 @@ pub(super) fn refused(reason: impl Into<String>) -> proto::reply::Result {
     proto::reply::Result::Refused(reason.into())
 }
 
-/// The open messages of one stream.
-#[derive(Default)]
+/// The open messages of one kind on one stream.
 struct Load {
+    /// The kind, for the error.
+    what: &'static str,
+    max_messages: usize,
     under_way: UnderWay,
     bytes: Arc<AtomicUsize>,
 }
@@ -149,20 +156,24 @@ struct OpenMessage {
 }
 
 impl Load {
+    fn new(what: &'static str, max_messages: usize) -> Load {
+        Load { what, max_messages, under_way: UnderWay::default(), bytes: Arc::default() }
+    }
+
     /// The refusal if a limit is reached; `None` if there is room for the message.
     fn refusal(&self, message: &proto::Message) -> Option<proto::reply::Result> {
         let messages = self.under_way.count();
         let bytes = self.bytes.load(Ordering::Relaxed);
-        let (what, waiting, limit) = if messages >= MAX_MESSAGES {
-            ("messages of one sender", messages, MAX_MESSAGES)
+        let (unit, waiting, limit) = if messages >= self.max_messages {
+            ("", messages, self.max_messages)
         } else if bytes >= MAX_BYTES {
-            ("bytes of messages of one sender", bytes, MAX_BYTES)
+            ("bytes of ", bytes, MAX_BYTES)
         } else {
             return None;
         };
 
         let error = Error::Overloaded {
-            what: format!("{} ({what})", message.to),
+            what: format!("{} ({unit}{} of one sender)", message.to, self.what),
             waiting: waiting as u64,
             limit: limit as u64,
         };

@@ -10,12 +10,12 @@ use psdb::cluster::{Cluster, NodeRole};
 use psdb::codec::frame;
 use psdb::env::Env;
 use psdb::proto::internal as proto;
-use psdb::protocol::{Reply, ShardResponse};
+use psdb::protocol::{FeedRequest, Reply, ShardRequest, ShardResponse, Stamp, Wanted};
 use psdb::transport::{
     Acquaintance, BoxFuture, Dialer, Hello, Lanes, Message, NodeEntry, Service, Transport as _,
     TransportError,
 };
-use psdb::{Address, Error, GroupId};
+use psdb::{Address, DatabaseId, Error, GroupId};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
 use tokio::net::{TcpListener, TcpStream};
@@ -221,7 +221,16 @@ async fn slow_messages_do_not_delay_others_and_too_many_are_refused() {
     let Reply::Failed(Error::Overloaded { waiting, .. }) = reply else { panic!("{reply:?}") };
     assert_eq!(waiting, 16_384);
 
-    // Another connection has its own limit.
+    // Polls of feeds have their own limit, and so has another connection.
+    let poll = frame::encode(&ShardRequest::Feed(Box::new(FeedRequest {
+        database: DatabaseId(1),
+        feed: 0,
+        stamp: Stamp::default(),
+        wanted: Wanted::All,
+        wait: Duration::from_secs(1),
+    })));
+    let reply = dialer.call(&echo.address, message(Service::Shard, poll.clone())).await;
+    assert_eq!(reply.expect("it is answered"), poll);
     let another = self::dialer(7, Lanes::One).call(&echo.address, short).await;
     assert_eq!(another.expect("it is answered"), "short");
     drop((some, rest));

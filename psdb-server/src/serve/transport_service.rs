@@ -141,6 +141,10 @@ impl NodeService {
             refusal = access.revoked(&self.bearer, need_of_lock(&claim.lock)) => refusal,
             answered = answered => return answered,
         };
+        if self.bearer.is_expired_login() {
+            // The client logs in again and repeats its claim, which keeps its place.
+            return proto::reply::Result::Failed(refusal.to_string());
+        }
         // If this fails, the claim loses its place because its client does not ask any more.
         if let Ok(withdrawn) = self.target.clone().handle(to, claim.withdrawal.clone()) {
             let _answer = withdrawn.await;
@@ -196,6 +200,10 @@ impl NodeService {
         let (proto::reply::Result::Body(body), Some(access)) = (&answered, &self.access) else {
             return answered;
         };
+        if let Err(refusal) = access.check_answer(&self.bearer, checked, body).await {
+            // The client asks again. Then it gets the usual refusal, or logs in again.
+            return refused(refusal.to_string());
+        }
         access.note_answer(checked, self.from, body);
         if checked.is_filtered {
             return proto::reply::Result::Body(access.filter(&self.bearer, body.clone()).await);

@@ -21,8 +21,10 @@ use tonic::Status;
 use tonic::body::Body;
 use tower::{Layer, Service};
 
-/// A method whose answer ends only when its client wants. It does not count.
-const ENDLESS_METHOD: &str = "/grpc.health.v1.Health/Watch";
+use crate::web::is_feed;
+
+/// The methods whose answers end only when their clients want. They do not count.
+const ENDLESS_METHODS: [&str; 2] = ["/grpc.health.v1.Health/Watch", "/psdb.v1.FeedService/Watch"];
 
 /// The number of requests under way. Clones share it.
 #[derive(Clone, Debug, Default)]
@@ -104,7 +106,8 @@ where
     }
 
     fn call(&mut self, request: Request<Body>) -> Self::Future {
-        if request.uri().path() == ENDLESS_METHOD {
+        let path = request.uri().path();
+        if ENDLESS_METHODS.contains(&path) || is_feed(path) {
             return Box::pin(self.inner.call(request));
         }
 

@@ -18,13 +18,14 @@ use psdb::proto::v1;
 use psdb::protocol::Operation;
 use psdb::wire::status;
 use tonic::{Code, Status};
+use tonic_types::StatusExt as _;
 
 use super::failure::{self, Refusal, last_line};
 use super::request::{Asked, PREFIX_BYTES};
 use super::routes::Route;
 use super::schema::Message;
 use super::tags::Tag;
-use super::{JSON, NDJSON, to_json};
+use super::{JSON, NDJSON, feed, to_json};
 
 /// The most bytes of several messages that are sent in one piece.
 const GATHERED_BYTES: usize = 16 << 20;
@@ -35,7 +36,11 @@ pub(super) async fn translate(asked: Asked, reply: http::Response<tonic::body::B
     let (mut head, body) = reply.into_parts();
     let messages = Messages { body, unread: Bytes::new() };
     let answer = match (check(&head.headers), asked.route.operation) {
+        (Err(status), _) if asked.wants_events && status.get_details_retry_info().is_some() => {
+            Ok(feed::try_again(&status))
+        }
         (Err(status), _) => Err(status),
+        (_, Operation::Watch) => Ok(feed::answer(&asked, messages)),
         (_, Operation::Export) => file(&asked, messages).await,
         _ if !asked.route.method.streams => single(&asked, messages).await,
         _ if asked.wants_object => gathered(&asked, messages).await,
@@ -56,14 +61,14 @@ pub(super) async fn translate(asked: Asked, reply: http::Response<tonic::body::B
 }
 
 /// The encoded messages of a call.
-struct Messages {
+pub(super) struct Messages {
     body: tonic::body::Body,
     unread: Bytes,
 }
 
 impl Messages {
     /// The next message; `None` after the last. Nothing is lost if the future is dropped.
-    async fn next(&mut self) -> Result<Option<Bytes>, Status> {
+    pub(super) async fn next(&mut self) -> Result<Option<Bytes>, Status> {
         loop {
             if let Some(mut length) = self.unread.get(1..PREFIX_BYTES) {
                 let end = PREFIX_BYTES + length.get_u32() as usize;
@@ -91,11 +96,11 @@ fn check(headers: &HeaderMap) -> Result<(), Status> {
     }
 }
 
-fn decode<M: prost::Message + Default>(encoded: Bytes) -> M {
+pub(super) fn decode<M: prost::Message + Default>(encoded: Bytes) -> M {
     M::decode(encoded).expect("this process has encoded it")
 }
 
-fn typed(kind: &'static str, body: impl Into<Body>) -> Response {
+pub(super) fn typed(kind: &'static str, body: impl Into<Body>) -> Response {
     let mut answer = Response::new(body.into());
     answer.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static(kind));
     answer

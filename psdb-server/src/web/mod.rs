@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! sites ─► routes ─► request, body, to_proto ─► a method of gRPC, in this process
-//!             └─► the console, openapi                 └─► to_json, answer, failure
+//!             └─► the console, openapi                 └─► to_json, answer, feed, failure
 //! ```
 //! Each route calls one method of `psdb.v1` through the layers that every gRPC request passes. So
 //! users, limits, the audit log and metrics need no code here, and cannot differ. `schema` knows
@@ -16,6 +16,7 @@
 mod answer;
 mod body;
 mod failure;
+mod feed;
 mod json;
 mod openapi;
 mod request;
@@ -43,6 +44,7 @@ use crate::access::Access;
 use crate::tls::Gate;
 use body::Budget;
 use failure::Refusal;
+pub(crate) use routes::is_feed;
 use routes::{ROUTES, Route};
 pub(crate) use sites::Sites;
 
@@ -54,6 +56,7 @@ const CONSOLE_POLICY: &str = "default-src 'none'; script-src 'self'; style-src '
     frame-ancestors 'none'; require-trusted-types-for 'script'; trusted-types 'none'";
 const JSON: &str = "application/json";
 const NDJSON: &str = "application/x-ndjson";
+const EVENTS: &str = "text/event-stream";
 
 /// The gRPC services, behind their layers.
 pub(crate) type Grpc = BoxCloneSyncService<http::Request<Body>, http::Response<Body>, Infallible>;

@@ -7,7 +7,7 @@ use serde_json::{Map, Value, json};
 
 use super::routes::{Content, ROUTES, Route};
 use super::schema::{Field, Kind, Message};
-use super::{JSON, NDJSON};
+use super::{EVENTS, JSON, NDJSON};
 
 pub(super) const PATH: &str = "/v1/openapi.json";
 
@@ -87,12 +87,14 @@ impl Schemas {
 
         let has_key = route.method.request.key.is_some();
         let excludes = matches!(route.operation, Operation::Get | Operation::Replace);
+        let is_feed = route.operation == Operation::Watch;
         let texts = [
             (true, "query", "timeout", "How long the request may take, such as 5m."),
             (has_key, "header", "Idempotency-Key", "A write with the same key is applied once."),
             (has_key, "header", "Idempotency-Age", "How many seconds ago it was first sent."),
             (route.is_of_document(), "header", "If-Match", "The ETag that it must have, or *."),
             (excludes, "header", "If-None-Match", "For GET a known ETag; for PUT only *."),
+            (is_feed, "header", "Last-Event-ID", "A token. It replaces the start in the URL."),
         ];
         for (_, place, name, text) in texts.into_iter().filter(|(applies, ..)| *applies) {
             all.push(json!({"name": name, "in": place, "description": text, "schema": {"type": "string"}}));
@@ -107,6 +109,16 @@ impl Schemas {
             Operation::Export => {
                 let kinds = [NDJSON, JSON, "text/csv", "text/tab-separated-values"];
                 done["content"] = kinds.into_iter().map(|kind| (kind, json!({}))).collect();
+            }
+            Operation::Watch => {
+                // This adds the schemas that the description names.
+                self.object(response, Side::Answer);
+                done["content"] = json!({EVENTS: {}, NDJSON: {}});
+                done["description"] = json!(format!(
+                    "With Accept: {EVENTS}, events whose data is a FeedBatch and whose id is its \
+                     token; an event with the name failure ends them. Otherwise lines, each with \
+                     one batch; the last line has the error."
+                ));
             }
             Operation::Get => {
                 let required = ["_id", "_version", "_created_at", "_updated_at"];

@@ -29,13 +29,15 @@ use super::json::Json;
 use super::routes::{Content, Route};
 use super::tags::{Conditions, Tags};
 use super::to_proto::{self, Mistake};
-use super::{JSON, NDJSON};
+use super::{EVENTS, JSON, NDJSON};
 
 /// The bytes before each message of gRPC: a flag, and its length.
 pub(super) const PREFIX_BYTES: usize = 5;
 /// What a form, or a script without a preflight, can send.
 const FORM_TYPES: [&str; 3] =
     ["application/x-www-form-urlencoded", "multipart/form-data", "text/plain"];
+/// The fields that say where a feed starts.
+const FEED_STARTS: [&str; 3] = ["after", "since", "snapshot"];
 /// `grpc-timeout` has eight digits of milliseconds.
 const MAX_TIMEOUT: Duration = Duration::from_hours(24);
 
@@ -45,6 +47,8 @@ pub(super) struct Asked {
     pub(super) conditions: Conditions,
     /// Whether the caller wants one object instead of lines.
     pub(super) wants_object: bool,
+    /// Whether the caller wants a feed as server-sent events.
+    pub(super) wants_events: bool,
     pub(super) version: http::Version,
     pub(super) share: Arc<Share>,
 }
@@ -82,6 +86,7 @@ pub(super) async fn translate(
         route,
         conditions: Conditions::default(),
         wants_object,
+        wants_events: route.operation == Operation::Watch && accept.contains(EVENTS),
         version: head.version,
         share,
     };
@@ -120,7 +125,8 @@ impl Draft {
         }
 
         draft.read_type(&head.headers, has_body)?;
-        draft.read_url(head)?;
+        let replaced = draft.read_last_event(&head.headers)?;
+        draft.read_url(head, replaced)?;
         if draft.route.verb != http::Method::GET {
             draft.require(&asked.conditions)?;
             draft.read_key(&head.headers)?;
@@ -168,7 +174,19 @@ impl Draft {
         }
     }
 
-    fn read_url(&mut self, head: &mut Parts) -> Result<(), Status> {
+    /// Continues a feed for a browser that connects again, with the same URL as before. Returns the
+    /// fields of the URL that no longer count.
+    fn read_last_event(&mut self, headers: &HeaderMap) -> Result<&'static [&'static str], Status> {
+        match text_of(headers, "last-event-id") {
+            Some(token) if self.route.operation == Operation::Watch && !token.is_empty() => {
+                self.set("after", &token)?;
+                Ok(&FEED_STARTS)
+            }
+            _ => Ok(&[]),
+        }
+    }
+
+    fn read_url(&mut self, head: &mut Parts, replaced: &[&str]) -> Result<(), Status> {
         let fields = &self.route.in_url;
         let mut seen = Vec::new();
         for pair in head.uri.query().unwrap_or_default().split('&').filter(|it| !it.is_empty()) {
@@ -180,7 +198,7 @@ impl Draft {
 
             if name == "timeout" {
                 head.headers.insert("grpc-timeout", timeout(&value)?);
-            } else {
+            } else if !replaced.contains(&name.as_str()) {
                 let set = to_proto::text(fields, &name, &value, &mut self.encoded);
                 set.map_err(|mistake| mistake.status("the URL"))?;
             }

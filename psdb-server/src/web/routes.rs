@@ -58,6 +58,14 @@ const TABLE: &[(&str, &str, Content)] = &[
     ("DELETE DB/expiry", "DeleteExpiry", Nothing),
     ("POST DB/rules", "SetRule", Fields),
     ("DELETE DB/rules/{name}", "DeleteRule", Nothing),
+    ("PUT DB/feed", "EnableFeed", Fields),
+    ("DELETE DB/feed", "DisableFeed", Nothing),
+    ("GET DB/feed", "GetFeed", Nothing),
+    ("GET DB/changes", "Watch", Nothing),
+    ("GET DB/history", "GetHistory", Nothing),
+    ("POST DB/plan_undo", "PlanUndo", Fields),
+    ("POST DB/undo", "ApplyUndo", Fields),
+    ("POST DB/copy", "CopyDatabase", Fields),
     ("POST /v1/transaction", "ExecuteBatch", Fields),
     ("POST /v1/transaction/outcome", "GetTransactionOutcome", Fields),
     ("GET /v1/locks", "ListLocks", Nothing),
@@ -184,6 +192,12 @@ impl Route {
     }
 }
 
+/// Whether this is the path of a feed.
+pub(crate) fn is_feed(path: &str) -> bool {
+    let parts = path.strip_prefix("/v1/databases/").and_then(|rest| rest.split_once('/'));
+    matches!(parts, Some((_database, "changes")))
+}
+
 #[cfg(test)]
 mod tests {
     //! Proves that each method has a route or a reason, and that the manual lists all routes.
@@ -209,6 +223,9 @@ mod tests {
             let right = match route.operation.need("") {
                 _ if route.operation.is_open() => "none".to_owned(),
                 _ if route.operation == Operation::Batch => "that of each step".to_owned(),
+                _ if route.operation == Operation::CopyDatabase => {
+                    "`read`, and `admin` of the copy".to_owned()
+                }
                 Need::Database(role, _) => format!("`{}`", role.as_str()),
                 Need::Cluster => "`cluster`".to_owned(),
                 Need::Own(_) => "that user, or `cluster`".to_owned(),

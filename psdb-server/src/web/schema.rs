@@ -168,8 +168,8 @@ impl<'d> Types<'d> {
             let number = field.number() as u32;
             match field.name() {
                 "request_id" => message.key = Some(number),
-                // In HTTP a transaction is one request.
-                "transaction" => {}
+                // In HTTP a transaction is one request, and a batch of a feed is whole.
+                "transaction" | "continues" => {}
                 name => {
                     let kind = self.kind(field.r#type(), field.type_name());
                     let is_list = field.label() == Label::Repeated && !matches!(kind, Kind::Values);

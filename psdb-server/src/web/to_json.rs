@@ -54,6 +54,11 @@ pub(super) fn lines(message: &Message, encoded: &[u8], out: &mut Vec<u8>) {
     }
 }
 
+/// Appends one element of a list of messages.
+pub(super) fn element(list: &Field, encoded: &[u8], out: &mut Vec<u8>) {
+    value(&list.kind, Wire { number: 0, bytes: encoded }, out);
+}
+
 /// Appends any value.
 pub(super) fn write(value: &(impl Serialize + ?Sized), out: &mut Vec<u8>) {
     serde_json::to_writer(out, value).expect("memory accepts every write");

@@ -13,6 +13,7 @@
 //! - `pipelines` proves the same of pipelines, and that they need the rights for all databases.
 //! - `transactions` proves the same of transactions, and that each has one user and one outcome.
 //! - `constraints` proves the same of unique indexes, expiry and rules.
+//! - `feeds` proves the same of feeds, and that each ends with its right and with its node.
 //! - `encryption` proves that connections use TLS, and that each refusal says what to do.
 //! - `certificates` proves that certificates are renewed, reloaded, and separate for clients.
 //! - `kubernetes` proves that probes need no TLS, and that workers follow their stateful set.
@@ -69,6 +70,7 @@ mod descriptors;
 mod docs;
 mod document_limits;
 mod encryption;
+mod feeds;
 mod health;
 mod idempotency_keys;
 mod import_under_crashes;

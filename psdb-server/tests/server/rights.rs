@@ -20,9 +20,9 @@ use psdb::proto::internal::{self, CallRequest};
 use psdb::proto::v1;
 use psdb::protocol::{
     AccessChange, AccessRequest, Among, Condition, ConstraintRequest, DocumentChange, Edit,
-    GroupQuery, Heartbeat, IndexDefinition, Introduction, LockRequest, Lookups, MasterRequest,
-    Ownable as _, Query, Reply, RequestOwner, Returned, Right, ShardRequest, Stage, Target,
-    WorkerTraits,
+    FeedRequest, GroupQuery, Heartbeat, IndexDefinition, Introduction, LockRequest, Lookups,
+    MasterRequest, Ownable as _, Query, Reply, RequestOwner, Returned, Right, ShardRequest, Stage,
+    Stamp, Target, Wanted, WorkerTraits,
 };
 use psdb::query::Aggregate;
 use psdb::{
@@ -258,6 +258,19 @@ fn calls() -> BTreeMap<&'static str, Vec<u8>> {
             "PipelineService/ExplainPipeline",
             v1::ExplainPipelineRequest { pipeline: Some(pipeline), analyze: false }.encode_to_vec(),
         ),
+        ("FeedService/EnableFeed", only_database()),
+        ("FeedService/DisableFeed", only_database()),
+        ("FeedService/GetFeed", only_database()),
+        ("FeedService/Watch", only_database()),
+        ("FeedService/GetHistory", only_database()),
+        ("FeedService/PlanUndo", only_database()),
+        ("FeedService/ApplyUndo", only_database()),
+        // `feeds` proves which right each of the two databases needs.
+        (
+            "FeedService/CopyDatabase",
+            v1::CopyDatabaseRequest { database: films(), to: films(), ..Default::default() }
+                .encode_to_vec(),
+        ),
         // A transaction needs the rights of its steps: `transactions` proves that.
         ("TransactionService/ExecuteBatch", Vec::new()),
         ("TransactionService/BeginTransaction", Vec::new()),
@@ -491,6 +504,13 @@ fn shard_messages(database: DatabaseId) -> Vec<(ShardRequest, &'static str)> {
         upsert: false,
         returned: Returned::Old,
     };
+    let poll = FeedRequest {
+        database,
+        feed: 0,
+        stamp: Stamp::default(),
+        wanted: Wanted::All,
+        wait: Duration::ZERO,
+    };
     vec![
         (ShardRequest::OpenDatabase { database, indexes: Vec::new() }, ""),
         (ShardRequest::ClearDatabase { database, token: 1 }, ""),
@@ -530,6 +550,8 @@ fn shard_messages(database: DatabaseId) -> Vec<(ShardRequest, &'static str)> {
         (ShardRequest::EnsureIndexes { database, version: 0, definitions: Vec::new() }, ""),
         (ShardRequest::Indexes { database }, readers),
         (ShardRequest::IndexRoom { database }, readers),
+        (ShardRequest::FeedState { database }, readers),
+        (ShardRequest::Feed(Box::new(poll)), readers),
         (ShardRequest::ReadIndex, "all"),
         (
             ShardRequest::Stale { max_age: Duration::from_secs(9), request: Box::new(stale) },

@@ -24,7 +24,9 @@ async fn routes(web: &Web) -> Vec<(String, String)> {
             path.split('/').map(|it| if it.starts_with('{') { "films" } else { it }).collect();
         for (verb, operation) in verbs.as_object().expect("verbs") {
             let method = operation["operationId"].as_str().expect("a name");
-            let line = format!("{} {}", verb.to_uppercase(), parts.join("/"));
+            // A feed that starts would never end.
+            let query = if method == "Watch" { "?after=forged" } else { "" };
+            let line = format!("{} {}{query}", verb.to_uppercase(), parts.join("/"));
             routes.push((line, method.trim_end_matches("WithBody").to_owned()));
         }
     }
@@ -46,7 +48,11 @@ async fn each_route_obeys_the_table_of_the_manual() {
         let row =
             page.lines().find(|row| row.starts_with("| `") && row.contains(&format!("`{method}`")));
         let cells = row.unwrap_or_else(|| panic!("{method} is in no row")).split('|').skip(2);
-        let body = if method == "RequireUsers" { r#"{"required": true}"# } else { "{}" };
+        let body = match method.as_str() {
+            "RequireUsers" => r#"{"required": true}"#,
+            "CopyDatabase" => r#"{"to": "films"}"#,
+            _ => "{}",
+        };
         assert_eq!(stranger.json(&line, body).await.status, 401, "{line}");
 
         for (right, cell) in RIGHTS.into_iter().zip(cells) {
