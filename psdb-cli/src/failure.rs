@@ -19,7 +19,7 @@ use psdb::{DocumentId, Error, Outcome, Value};
 use crate::exit::Exit;
 use crate::output::Json;
 use crate::output::controls::{is_control, one_line, printable};
-use crate::output::simple::table;
+use crate::output::simple::{plural, table};
 use crate::shell::interrupt::WriteInterrupted;
 
 /// Why a command failed.
@@ -59,6 +59,8 @@ pub(crate) enum Failure {
     ValueNotFound { index: String, value: String },
     /// The commands ended before their transaction was committed.
     NotCommitted,
+    /// An undo has left this number of documents as they are.
+    UndoConflicts(u64),
     /// The failure is already reported. Only the exit code is still needed.
     Reported(Exit),
     /// The user did not confirm the command.
@@ -134,6 +136,7 @@ impl Failure {
                 _ => Exit::FAILED,
             },
             Failure::ValueNotFound { .. } => Exit::NOT_FOUND,
+            Failure::UndoConflicts(_) => Exit::CONFLICT,
             Failure::Reported(exit) => *exit,
             Failure::Declined | Failure::CheckFailed(_) | Failure::NotCommitted => Exit::FAILED,
             Failure::Interrupted => Exit::INTERRUPTED,
@@ -154,7 +157,9 @@ impl Failure {
                 }
                 _ => "INTERNAL",
             },
-            Failure::CheckFailed(_) | Failure::NotCommitted => "FAILED_PRECONDITION",
+            Failure::CheckFailed(_) | Failure::NotCommitted | Failure::UndoConflicts(_) => {
+                "FAILED_PRECONDITION"
+            }
             Failure::ValueNotFound { .. } => "NOT_FOUND",
             Failure::Declined | Failure::Interrupted => "CANCELLED",
             Failure::Reported(_) | Failure::OutputClosed => "INTERNAL",
@@ -184,6 +189,9 @@ impl Failure {
             Failure::NotCommitted => {
                 "the transaction was aborted, because no 'commit' came before the end".to_string()
             }
+            Failure::UndoConflicts(count) => {
+                format!("the undo has {}", plural(*count, "conflicts"))
+            }
             Failure::Reported(_) => "some lines failed".to_string(),
             Failure::Declined => "not confirmed; nothing was changed".to_string(),
             Failure::Interrupted => "interrupted".to_string(),
@@ -208,6 +216,7 @@ impl Failure {
             | Failure::CheckFailed(_)
             | Failure::ValueNotFound { .. }
             | Failure::NotCommitted
+            | Failure::UndoConflicts(_)
             | Failure::Reported(_)
             | Failure::Declined
             | Failure::OutputClosed => Outcome::NotApplied,
@@ -278,7 +287,10 @@ impl Failure {
 /// Whether a text is a lambda with options behind it. A lambda without quotes goes to the end of
 /// the line, so they have become a part of it.
 fn ends_with_options(text: &str) -> bool {
-    const OPTIONS: [&str; 21] = [
+    const OPTIONS: [&str; 24] = [
+        " after ",
+        " since ",
+        " snapshot",
         " set ",
         " unnest ",
         " join ",
@@ -305,7 +317,7 @@ fn ends_with_options(text: &str) -> bool {
     ends.flatten().any(|end| Expr::parse(&text[..end]).is_ok())
 }
 
-/// What a user of the shell can do after an error of a transaction or a constraint.
+/// What a user of the shell can do after an error of a transaction, a constraint or the feed.
 fn advice(error: &Error) -> Option<String> {
     const AGAIN: &str = "change or delete these documents, and repeat the command";
     let text = match error {
@@ -320,6 +332,10 @@ fn advice(error: &Error) -> Option<String> {
         }
         Error::TransactionEnded { .. } => "'begin' begins a new one, 'abort' goes on without one",
         Error::RuleNotFound { .. } => "'constraints' lists the rules",
+        Error::FeedOff { .. } => "'feed on' records the changes from now on",
+        Error::FeedGap { .. } => {
+            "the time 'start' is the earliest that the feed has; 'watch snapshot' begins again"
+        }
         Error::Violators { .. } => AGAIN,
         Error::Duplicates { examples, .. } => {
             let row = |(value, ids): &(String, Vec<DocumentId>)| {

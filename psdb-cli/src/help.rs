@@ -46,7 +46,7 @@ pub(crate) enum Place {
 }
 
 /// The commands in the groups and in the order in which `help` lists them.
-const GROUPS: [(&str, &[&str]); 10] = [
+const GROUPS: [(&str, &[&str]); 11] = [
     ("Databases", &["create", "use", "list", "describe", "configure", "index", "clear", "delete"]),
     (
         "Documents",
@@ -71,6 +71,7 @@ const GROUPS: [(&str, &[&str]); 10] = [
     ),
     ("Constraints", &["constraints", "read_by", "upsert_by", "expiry", "rule"]),
     ("Transactions", &["begin", "commit", "abort", "snapshot"]),
+    ("Change feed", &["feed", "watch", "live", "history", "undo", "copy"]),
     ("Backups", &["backup", "restore"]),
     (
         "Cluster",
@@ -316,6 +317,65 @@ pub(crate) const TOPICS: &[Topic] = &[
          rule set stock lambda d: d[\"stock\"] >= 0",
     ),
     topic(
+        "feed",
+        "feed [on [age=AGE] [bytes=SIZE] | off [--yes]]",
+        "show the change feed of the database, or switch it on or off",
+        "The feed records all changes, for 'watch', 'live', 'history', 'undo' and 'copy'. \
+         It keeps them for an AGE and up to a SIZE, at first 24h and 1GiB. A limit that is \
+         left out stays as it is. 'off' deletes what is recorded.\n\n  \
+         feed on\n  \
+         feed on age=7d bytes=10GiB",
+    ),
+    topic(
+        "watch",
+        "watch [LAMBDA] [after TOKEN | since TIME | snapshot] [limit N] [strict]",
+        "show changes as they happen",
+        "It begins now, after a token, at a TIME such as 10m or 2026-11-22T08:15:00Z, or \
+         with all documents. A change is shown if the document matches the lambda before or \
+         after it. Ctrl-C or the limit ends the command, and it prints the token to \
+         continue with. The limit cuts no transaction, and does not count a snapshot. With \
+         -o ndjson, a script continues after the last token that is not null.\n\n  \
+         watch since 10m\n  \
+         watch 'lambda d: d[\"year\"] < 1960' limit 1",
+    ),
+    topic(
+        "live",
+        "live LAMBDA [after TOKEN] [limit N] [strict]",
+        "show the documents that match, then those that enter, change and leave",
+        "With a token it continues, and does not show the documents again. See also 'help \
+         watch'.\n\n  \
+         live lambda d: d[\"stock\"] == 0",
+    ),
+    topic(
+        "history",
+        "history ID",
+        "show the versions of a document that the feed has, oldest first",
+        "Each line has a time, and then the CHANGE that 'undo' takes.",
+    ),
+    topic(
+        "undo",
+        "undo [inserts|updates|deletes|expiries] CHANGE|since TIME [until TIME] [document ID] [--yes] [--dry-run] | apply PLAN",
+        "reverse one write or transaction, or the changes since a time",
+        "It shows its plan and asks. Without a terminal or --yes it changes nothing, and \
+         prints the command that applies the plan. That command also continues an undo that \
+         was stopped.\n\nA document that another write has changed since is a conflict, and \
+         is not overwritten. A CHANGE, which 'history' and 'watch' show, is undone \
+         completely or not at all. A TIME without an offset is in UTC, and \
+         'start' is the earliest that the feed has. Only a backup \
+         reverses 'clear'.\n\n  \
+         undo deletes since 10m\n  \
+         undo since 1h document a1\n  \
+         undo since 2026-11-22T08:15:00Z until 2026-11-22T08:20:00Z --dry-run",
+    ),
+    topic(
+        "copy",
+        "copy into NAME at TIME",
+        "create a database with the documents that this one had at a time",
+        "The feed has to reach back to TIME. The copy has the ordinary indexes, and no \
+         constraints.\n\n  \
+         copy into films-before at 10m ago",
+    ),
+    topic(
         "readall",
         "readall [limit N] [page N [after TOKEN]]",
         "show all documents, in the order of their ids",
@@ -410,7 +470,8 @@ pub(crate) const TOPICS: &[Topic] = &[
         "delete_many [--yes] LAMBDA",
         "delete all documents that match",
         "If all documents of the database match, the shell asks first, unless there is \
-         --yes.\n\n  delete_many lambda d: d.get(\"Title\") is None",
+         --yes. If the feed is on, 'undo deletes since 10m' repairs a mistake.\n\n  \
+         delete_many lambda d: d.get(\"Title\") is None",
     ),
     topic(
         "find_and_update",

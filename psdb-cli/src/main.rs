@@ -55,11 +55,12 @@ use crate::connection::Connection;
 use crate::exit::Exit;
 use crate::failure::Failure;
 use crate::output::Output;
-use crate::run::Runner;
+use crate::run::{Flow, Runner};
 use crate::settings::args::Arguments;
 use crate::settings::config::Config;
 use crate::settings::{Input, Location, Settings, Terminal};
 use crate::shell::Shell;
+use crate::shell::confirm::Consent;
 use crate::shell::interrupt::or_interrupted;
 
 /// How long to wait until the database is closed. Acknowledged writes are durable before that.
@@ -234,6 +235,7 @@ async fn with_database(settings: &Settings, mut output: Output, work: Work<'_>) 
     let stdin_taken = matches!(work, Work::Pipe | Work::Terminal);
     let mut runner = Runner::new(connection, output, settings.database.clone(), stdin_taken)
         .with_parameters(settings.parameters.clone())
+        .with_consent(Consent::of(settings))
         .with_location(&settings.location);
     let is_shell = matches!(work, Work::Terminal);
     let exit = run_all(settings, &mut runner, work).await;
@@ -279,7 +281,7 @@ async fn run_all(settings: &Settings, runner: &mut Runner, work: Work<'_>) -> Ex
     }
 }
 
-/// Runs one command, after a question if it would delete all documents.
+/// Runs one command, after a question if it would delete all documents or apply a plan.
 async fn one_command(
     settings: &Settings,
     runner: &mut Runner,
@@ -289,7 +291,10 @@ async fn one_command(
     if may_ask && let Some(question) = or_interrupted(runner.question(&command)).await? {
         shell::confirm::ask(question).await?;
     }
-    or_interrupted(runner.run(command)).await?;
+    if let Flow::Confirm { question, command } = or_interrupted(runner.run(command)).await? {
+        shell::confirm::ask(question).await?;
+        or_interrupted(runner.run(*command)).await?;
+    }
     Ok(())
 }
 

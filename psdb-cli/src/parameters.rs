@@ -11,7 +11,7 @@ use psdb::operations::{Edit, GroupSpec, Patch, QuerySpec, WriteSpec};
 use psdb::query::expr::Expr;
 use psdb::query::{Aggregate, Lambda, Parameters};
 
-use crate::command::{Backup, Command, Constraint, Index};
+use crate::command::{Backup, Command, Constraint, Index, Watch};
 use crate::failure::Failure;
 
 /// Reads the values of all options `-p`.
@@ -71,6 +71,7 @@ impl Filler<'_> {
                 self.patch(spec)
             }
             Command::Index(Index::CreateUnique { condition: Some(lambda), .. })
+            | Command::Watch(Watch { filter: Some(lambda), .. })
             | Command::Constraint(Constraint::SetRule { lambda, .. }) => self.text(lambda),
             Command::Snapshot(command) | Command::Stale(_, command) => self.command(command),
             Command::Backup(Backup::Verify(trial)) => {

@@ -53,9 +53,13 @@ pub(crate) async fn run(
         };
 
         match result {
-            Ok(Flow::Continue) => {}
+            Ok(Flow::Continue | Flow::Confirm { .. }) => {}
             Ok(Flow::Leave) => break,
-            Err(failure @ (Failure::Interrupted | Failure::OutputClosed)) => {
+            Err(
+                failure @ (Failure::Interrupted
+                | Failure::Reported(Exit::INTERRUPTED)
+                | Failure::OutputClosed),
+            ) => {
                 // An interrupted command gets an answer. An interrupt between commands does not.
                 if !command.is_empty() {
                     runner.output.failure(&command, Some(&place), &failure);

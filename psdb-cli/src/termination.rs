@@ -1,5 +1,5 @@
-//! Removes the unfinished files of exports when SIGTERM or SIGHUP ends the process, and lets an
-//! import say what it has stored.
+//! Removes the unfinished files of exports when SIGTERM or SIGHUP ends the process, and lets a
+//! command say how to continue it.
 
 use std::ffi::c_int;
 use std::fs;
@@ -12,6 +12,8 @@ use signal_hook::consts::{SIGHUP, SIGTERM};
 use signal_hook::iterator::Signals;
 use signal_hook::low_level::emulate_default_handler;
 use tokio::sync::Notify;
+
+use crate::shell::interrupt::OwnEnd;
 
 /// The longest [`Delay`]. An import waits five seconds for its last batch.
 const MAX_DELAY: Duration = Duration::from_secs(8);
@@ -43,6 +45,26 @@ impl Drop for Delay {
         match RECEIVED.load(Ordering::SeqCst) {
             0 => {}
             signal => end(signal),
+        }
+    }
+}
+
+/// While it exists, Ctrl-C, SIGTERM and SIGHUP only ask the command to end.
+pub(crate) struct Stop {
+    end: OwnEnd,
+    _delay: Delay,
+}
+
+impl Stop {
+    pub(crate) fn begin() -> Stop {
+        Stop { end: OwnEnd::begin(), _delay: Delay::begin() }
+    }
+
+    /// Returns after one of the signals.
+    pub(crate) async fn asked(&self) {
+        tokio::select! {
+            () = self.end.asked() => {}
+            () = Delay::asked() => {}
         }
     }
 }

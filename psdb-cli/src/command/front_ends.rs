@@ -8,7 +8,7 @@
 use std::fmt::Write as _;
 use std::time::Duration;
 
-use psdb::client::{Expiry, NamedRequest};
+use psdb::client::{Expiry, NamedRequest, Retention};
 use psdb::files::{Export, Import};
 use psdb::operations::{Documents, Effect, GroupOrder, GroupSpec, LimitClass, Operation};
 use psdb::proto::v1;
@@ -57,6 +57,14 @@ expiry drop
 rule set NAME 'lambda d: True'
 rule drop NAME
 constraints
+feed
+feed on
+feed off
+watch
+history ID
+undo --dry-run since TIME
+undo since TIME
+copy into NAME at TIME
 lock acquire NAME
 lock renew NAME 1
 lock release NAME 1
@@ -170,6 +178,14 @@ fn in_rust(operation: Operation) -> Cell {
         O::SetRule => call!(|db: &Database| db.set_rule(NAME, L)),
         O::DropRule => call!(|db: &Database| db.drop_rule(NAME)),
         O::ListConstraints => call!(|db: &Database| db.constraints()),
+        O::EnableFeed => call!(|db: &Database, retention: Retention| db.enable_feed(retention)),
+        O::DisableFeed => call!(|db: &Database| db.disable_feed()),
+        O::GetFeed => call!(|db: &Database| db.feed_info()),
+        O::Watch => call!(|db: &Database| db.watch()),
+        O::History => call!(|db: &Database, id: &DocumentId| db.history(id)),
+        O::PlanUndo => call!(|db: &Database, time: _| db.undo_since(time).plan()),
+        O::Undo => call!(|db: &Database, plan: &str| db.apply_undo(plan)),
+        O::CopyDatabase => call!(|db: &Database, time: _| db.copy_at(time, NAME)),
         O::AcquireLock => call!(|lock: &Lock| lock.acquire()),
         O::RenewLock => call!(|lock: &Lock, token: u64| lock.renew(token)),
         O::ReleaseLock => call!(|lock: &Lock, token: u64| lock.release(token)),
@@ -243,7 +259,7 @@ fn in_shell(operation: Operation) -> Cell {
     use Operation as O;
     let command = COMMANDS.lines().find(|line| operation_of(line) == operation);
     match (command, operation) {
-        (Some(line), O::PipelineInto) => Ok(line.to_owned()),
+        (Some(line), O::PipelineInto | O::PlanUndo | O::Undo) => Ok(line.to_owned()),
         (Some(line), _) => {
             let is_word = |word: &&str| word.chars().all(|c| c.is_ascii_lowercase() || c == '_');
             Ok(line.split(' ').take_while(is_word).collect::<Vec<_>>().join(" "))
@@ -301,6 +317,14 @@ fn in_python(operation: Operation) -> Cell {
         O::SetRule => "db.set_rule",
         O::DropRule => "db.drop_rule",
         O::ListConstraints => "db.constraints",
+        O::EnableFeed => "db.enable_feed",
+        O::DisableFeed => "db.disable_feed",
+        O::GetFeed => "db.feed_info",
+        O::Watch => "db.watch",
+        O::History => "db.history",
+        O::PlanUndo => "db.plan_undo",
+        O::Undo => "db.apply_undo",
+        O::CopyDatabase => "db.copy_at",
         O::AcquireLock => "lock.acquire",
         O::RenewLock => "lock.renew",
         O::ReleaseLock => "lock.release",
@@ -469,6 +493,7 @@ fn each_front_end_has_each_operation_or_a_reason() {
         let limit = match operation.limit_class() {
             LimitClass::Query => "queries",
             LimitClass::Claim => "claims",
+            LimitClass::Feed => "feeds",
             _ => "others",
         };
         let audit = match operation.effect() {

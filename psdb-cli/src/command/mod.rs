@@ -7,6 +7,7 @@
 //! **See also:** [`offline`](crate::offline), which has the commands for a directory that no
 //! process uses.
 
+mod feed;
 #[cfg(test)]
 mod front_ends;
 mod operation;
@@ -19,6 +20,7 @@ use psdb::client::Expiry;
 use psdb::operations::{GroupSpec, QuerySpec, WriteSpec};
 use psdb::query::pipeline::PipelineSpec;
 
+pub(crate) use feed::{Changes, Feed, Start, Undo, Watch};
 #[cfg(test)]
 pub(crate) use front_ends::COMMANDS;
 pub(crate) use users::User;
@@ -127,6 +129,21 @@ pub(crate) enum Command {
     Snapshot(Box<Command>),
     /// Runs a command that reads, on any replica that is at most this old.
     Stale(Duration, Box<Command>),
+    Feed(Feed),
+    Watch(Watch),
+    History {
+        id: String,
+    },
+    Undo(Undo),
+    /// Applies or continues the plan of an earlier `undo`.
+    ApplyUndo {
+        plan: String,
+    },
+    /// Creates a database with the documents that the current one had at a time.
+    Copy {
+        name: String,
+        time: String,
+    },
     Import(Import),
     Export(Export),
     Backup(Backup),

@@ -2,7 +2,7 @@
 
 use psdb::operations::{Edit, Effect, Operation};
 
-use super::{Backup, Command, Constraint, Index, Lock, MemberChange, Source, User};
+use super::{Backup, Command, Constraint, Feed, Index, Lock, MemberChange, Source, User};
 
 impl Command {
     /// The operation that the command asks for; `None` if it asks the database for nothing.
@@ -45,6 +45,14 @@ impl Command {
             Command::Commit => Operation::Commit,
             Command::Abort => Operation::Abort,
             Command::Snapshot(command) | Command::Stale(_, command) => command.operation()?,
+            Command::Feed(Feed::Show) => Operation::GetFeed,
+            Command::Feed(Feed::On { .. }) => Operation::EnableFeed,
+            Command::Feed(Feed::Off { .. }) => Operation::DisableFeed,
+            Command::Watch(_) => Operation::Watch,
+            Command::History { .. } => Operation::History,
+            Command::Undo(undo) if undo.dry_run => Operation::PlanUndo,
+            Command::Undo(_) | Command::ApplyUndo { .. } => Operation::Undo,
+            Command::Copy { .. } => Operation::CopyDatabase,
             Command::Import(_) => Operation::Import,
             Command::Export(_) => Operation::Export,
             Command::Backup(Backup::Write { .. }) => Operation::Backup,
@@ -100,8 +108,11 @@ impl Command {
 
     /// Whether the command creates or deletes a database. Completion then needs the new names.
     pub(crate) fn changes_databases(&self) -> bool {
-        use Operation::{CreateDatabase, DeleteDatabase, Import, Restore};
-        matches!(self.operation(), Some(CreateDatabase | DeleteDatabase | Import | Restore))
+        use Operation::{CopyDatabase, CreateDatabase, DeleteDatabase, Import, Restore};
+        matches!(
+            self.operation(),
+            Some(CreateDatabase | CopyDatabase | DeleteDatabase | Import | Restore)
+        )
     }
 
     /// Whether other documents can be in use afterwards. Completion then needs their fields.

@@ -17,11 +17,12 @@
 //! Invariants:
 //! 1. With `json` a command prints exactly one object on one line, and flushes it.
 //! 2. No control character of users' text reaches a terminal ([`controls`]).
-//! 3. After Ctrl-C at most one more document is printed.
+//! 3. After Ctrl-C at most one more document is printed, or the rest of a batch of events.
 //!
 //! **See also:** [`screen`], which shows answers at a terminal.
 
 pub(crate) mod controls;
+pub(crate) mod events;
 mod grid;
 mod json;
 mod layout;
@@ -36,7 +37,7 @@ use std::time::Instant;
 pub(crate) use json::Json;
 pub(crate) use layout::Colors;
 pub(crate) use screen::{DEFAULT_PAGER, Screen, Size};
-pub(crate) use stdout::terminal_at;
+pub(crate) use stdout::{pipe_closed, terminal_at};
 
 use crate::failure::Failure;
 use crate::settings::{Format, Settings};
@@ -359,6 +360,14 @@ impl Output {
         }
     }
 
+    /// Writes lines of an answer that may never end: at once, and without the pager.
+    pub(crate) fn lines(&mut self, lines: impl IntoIterator<Item = String>) -> Done {
+        for line in lines {
+            self.out.write_all((line + "\n").as_bytes())?;
+        }
+        self.flush()
+    }
+
     /// Ends an answer that consists of documents. In a JSON object the documents are the field
     /// `list`, and `fields` follow them. Other formats do not have `fields`.
     pub(crate) fn finish(
@@ -471,6 +480,11 @@ impl Output {
             self.clear_progress();
             let _ = writeln!(self.err, "{}", printable(text));
         }
+    }
+
+    /// Writes what a question is about to standard error, also with the option `--quiet`.
+    pub(crate) fn before_question(&mut self, text: &str) {
+        let _ = writeln!(self.err, "{}", printable(text));
     }
 
     /// Writes a message to standard error if the option `--verbose` is set.

@@ -6,7 +6,11 @@
 
 use std::fs::{self, File};
 use std::io::{self, BufWriter, IsTerminal, LineWriter, Write};
+use std::os::fd::AsFd as _;
 use std::os::unix::fs::FileTypeExt as _;
+
+use tokio::io::Interest;
+use tokio::net::unix::pipe::Sender;
 
 use super::controls::Escaping;
 use crate::shell::interrupt;
@@ -35,6 +39,19 @@ pub(crate) fn terminal_at(path: &str) -> Option<impl Write + Send + use<>> {
 /// Standard output for lines with colours. It is written line by line.
 pub(super) fn terminal() -> Box<dyn Write + Send> {
     Box::new(Interruptible(io::stdout()))
+}
+
+/// Returns when standard output is a pipe that has no reader any more. A command that has nothing
+/// to write would not notice that.
+pub(crate) async fn pipe_closed() {
+    // The checked conversion would make standard output non-blocking. This one fails for a file.
+    let copy = io::stdout().as_fd().try_clone_to_owned();
+    if let Ok(stdout) = copy.and_then(Sender::from_owned_fd_unchecked)
+        && stdout.ready(Interest::ERROR).await.is_ok()
+    {
+        return;
+    }
+    std::future::pending::<()>().await;
 }
 
 /// A writer whose next write fails after Ctrl-C.

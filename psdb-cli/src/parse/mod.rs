@@ -13,6 +13,7 @@
 
 mod backup;
 mod constraints;
+mod feed;
 mod files;
 mod indexes;
 mod members;
@@ -171,6 +172,11 @@ impl Parser<'_> {
             "abort" => Command::Abort,
             "snapshot" => self.snapshot()?,
             "stale" => self.stale()?,
+            "feed" => Command::Feed(self.feed()?),
+            "watch" | "live" => Command::Watch(self.watch()?),
+            "history" => Command::History { id: self.word("a document's id")? },
+            "undo" => self.undo()?,
+            "copy" => self.copy()?,
             "import" => Command::Import(self.import()?),
             "export" => Command::Export(self.export()?),
             "backup" => Command::Backup(self.backup()?),

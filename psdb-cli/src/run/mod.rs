@@ -22,6 +22,7 @@ mod dev;
 mod directory;
 mod documents;
 mod export;
+mod feed;
 mod import;
 mod indexes;
 mod locks;
@@ -30,7 +31,9 @@ mod pipelines;
 mod queries;
 mod suggestions;
 mod transactions;
+mod undo;
 mod users;
+mod watch;
 mod writes;
 
 pub(crate) use backup::{prune, verify};
@@ -45,6 +48,7 @@ use crate::failure::Failure;
 use crate::output::simple::paragraphs;
 use crate::output::{Json, Output};
 use crate::settings::Location;
+use crate::shell::confirm::Consent;
 use crate::{help, manual, parameters};
 use transactions::Transactions;
 
@@ -60,6 +64,7 @@ pub(crate) struct Runner {
     stdin_taken: bool,
     /// The values for names in lambdas.
     parameters: Parameters,
+    consent: Consent,
     transactions: Transactions,
     /// The option with which another `psdb` opens the same databases, if one can.
     location: Option<String>,
@@ -75,10 +80,15 @@ pub(crate) struct Runner {
 }
 
 /// What the caller does after a command.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq)]
 pub(crate) enum Flow {
     Continue,
     Leave,
+    /// Asks the user, and runs the command after a yes. Only with [`Consent::Asked`].
+    Confirm {
+        question: String,
+        command: Box<Command>,
+    },
 }
 
 impl Runner {
@@ -96,6 +106,7 @@ impl Runner {
             database,
             stdin_taken,
             parameters: Parameters::default(),
+            consent: Consent::Missing,
             transactions: Transactions::default(),
             location: None,
             lambdas: Vec::new(),
@@ -114,6 +125,11 @@ impl Runner {
     /// The same runner, with the location for the commands that it suggests.
     pub(crate) fn with_location(self, location: &Location) -> Runner {
         Runner { location: location.option(), ..self }
+    }
+
+    /// The same runner, with the way in which the user confirms a plan.
+    pub(crate) fn with_consent(self, consent: Consent) -> Runner {
+        Runner { consent, ..self }
     }
 
     /// The current database.
@@ -197,6 +213,12 @@ impl Runner {
             Command::Snapshot(_) | Command::Stale(..) => {
                 Err(Failure::usage("a command has only one of 'snapshot' and 'stale'"))
             }
+            Command::Feed(feed) => self.feed(feed).await,
+            Command::Watch(watch) => self.watch(watch).await,
+            Command::History { id } => self.history(&id).await,
+            Command::Undo(undo) => return self.undo(undo).await,
+            Command::ApplyUndo { plan } => self.apply_undo(&plan).await,
+            Command::Copy { name, time } => self.copy(&name, &time).await,
             Command::Import(import) => self.import(&import).await,
             Command::Export(export) => self.export(&export).await,
             Command::Backup(backup) => self.backup(backup).await,

@@ -12,7 +12,7 @@ use psdb::operations::Reading;
 use psdb::{Client, DocumentId, Error, Transaction};
 
 use super::{Done, Runner};
-use crate::command::{Backup, Command};
+use crate::command::{Backup, Command, Undo};
 use crate::failure::Failure;
 use crate::output::Json;
 use crate::shell::interrupt::OwnEnd;
@@ -84,6 +84,9 @@ impl Runner {
             },
             Command::Explain { analyze: true, .. }
             | Command::ExplainPipeline { analyze: true, .. }
+            | Command::Watch(_)
+            | Command::History { .. }
+            | Command::Undo(Undo { dry_run: true, .. })
             | Command::Backup(Backup::Write { .. }) => {
                 "this command cannot read inside a transaction"
             }

@@ -5,6 +5,7 @@
 //! | the first one, or after `help` | commands |
 //! | after `use` and `delete` | databases |
 //! | after `index`, `expiry`, `rule`, `lock`, `worker`, `master`, `shard` and `set` | actions |
+//! | after `feed`, `watch`, `live`, `undo` and `copy` | their keywords |
 //! | after `begin`, `snapshot` and `stale` | `read only`, and the commands that read |
 //! | after `import`, `export` and `into` | files; after `--`, the options of the first two |
 //! | `d["` and `d.get("` in a lambda | fields |
@@ -275,6 +276,9 @@ fn outside_of_lambdas(
         (Some(command @ ("import" | "export")), _) if word.starts_with("--") => {
             owned(&help::topic_of(command)?.options())
         }
+        (Some(command @ ("feed" | "watch" | "live" | "undo" | "copy")), second) => {
+            owned(feed_words(command, second, previous.unwrap_or_default()))
+        }
         (Some("import" | "export"), _) => return None,
         (Some(_), _) if previous == Some("into") => return None,
         (Some("explain"), None) if !word.is_empty() => owned(&["analyze", "from", "lambda d: "]),
@@ -302,6 +306,26 @@ fn outside_of_lambdas(
         (word, end.to_owned())
     };
     Some(Completions { start, words: matching.map(with_end).collect() })
+}
+
+/// What can come next in a command on the feed. `second` is the word after the command.
+fn feed_words(command: &str, second: Option<&str>, previous: &str) -> &'static [&'static str] {
+    let needs_value =
+        matches!(previous, "after" | "since" | "until" | "limit" | "document" | "into" | "at");
+    match (command, second) {
+        _ if needs_value => &[],
+        ("feed", None) => &["off", "on"],
+        ("feed", Some("on")) => &["age=", "bytes="],
+        ("watch", None) => &["after", "lambda d: ", "limit", "since", "snapshot"],
+        ("watch", Some(_)) => &["after", "limit", "since", "snapshot", "strict"],
+        ("live", None) => &["lambda d: "],
+        ("live", Some(_)) => &["after", "limit", "strict"],
+        ("undo", None) => &["apply", "deletes", "expiries", "inserts", "since", "updates"],
+        ("undo", Some(word)) if word != "apply" => &["--dry-run", "document", "since", "until"],
+        ("copy", None) => &["into"],
+        ("copy", Some(_)) => &["at"],
+        _ => &[],
+    }
 }
 
 fn takes_lambda(command: &str) -> bool {
@@ -399,6 +423,15 @@ mod tests {
         assert_eq!(words(false, "stale 5s r"), ["read", "readall"]);
         assert_eq!(completed("stale 5s count "), "stale 5s count lambda d: ");
         assert!(words(false, "stale ").is_empty());
+    }
+
+    #[test]
+    fn keywords_follow_the_commands_on_the_feed() {
+        assert_eq!(completed("feed on a"), "feed on age=");
+        assert_eq!(completed("undo d"), "undo deletes ");
+        assert_eq!(words(false, "watch 'lambda d: 1' s"), ["since", "snapshot", "strict"]);
+        assert_eq!(words(false, "live 'lambda d: 1' s"), ["strict"]);
+        assert!(words(false, "undo since ").is_empty() && words(false, "copy into ").is_empty());
     }
 
     #[test]

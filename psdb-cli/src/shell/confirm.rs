@@ -9,11 +9,32 @@ use psdb::client::Count;
 use psdb::operations::Edit;
 
 use super::interrupt::or_interrupted;
-use crate::command::{Backup, Command, Constraint, MemberChange, Prune, User};
+use crate::command::{Backup, Command, Constraint, Feed, MemberChange, Prune, User};
 use crate::failure::Failure;
 use crate::output::controls::printable;
 use crate::output::simple::plural;
 use crate::run::Runner;
+use crate::settings::Settings;
+
+/// How the user confirms the plan of an `undo`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Consent {
+    /// The option `--yes` confirms every plan.
+    Given,
+    Asked,
+    /// There is no person to ask, so a plan is only shown.
+    Missing,
+}
+
+impl Consent {
+    pub(crate) fn of(settings: &Settings) -> Consent {
+        match (settings.yes, settings.ask) {
+            (true, _) => Consent::Given,
+            (false, true) => Consent::Asked,
+            (false, false) => Consent::Missing,
+        }
+    }
+}
 
 impl Runner {
     /// The question to ask before `command`; `None` if the command needs no confirmation.
@@ -55,6 +76,9 @@ pub(crate) fn question(command: &Command, database: Option<&str>) -> Option<Stri
                 "Delete the documents of '{name}' whose time has passed, now and from now on? [y/N] "
             ))
         }
+        (Command::Feed(Feed::Off { yes: false }), Some(name)) => Some(format!(
+            "Switch the feed of '{name}' off, and delete its history permanently? [y/N] "
+        )),
         (Command::Member(MemberChange::RemoveWorker { worker, yes: false }), _) => {
             Some(format!("Remove worker '{worker}' from the cluster permanently? [y/N] "))
         }
@@ -126,6 +150,7 @@ mod tests {
         assert!(
             asked("backup prune a keep=1", None) && !asked("backup prune a keep=1 --yes", None)
         );
+        assert!(asked("feed off", Some("a")) && !asked("feed off --yes", Some("a")));
         assert!(!asked("delete_doc a", Some("films")));
         assert!(asked("worker remove w1", None) && asked("master remove m1", None));
         assert!(!asked("worker remove --yes w1", None) && !asked("master remove m1 --yes", None));

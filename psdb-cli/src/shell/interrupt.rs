@@ -82,9 +82,16 @@ impl std::fmt::Display for WriteInterrupted {
 
 impl std::error::Error for WriteInterrupted {}
 
-/// Fails once after each Ctrl-C, so that the message about it can be written.
+/// Fails once after each Ctrl-C, so that the message about it can be written. The output of a
+/// command with an [`OwnEnd`] is not cut.
 pub(crate) fn check() -> io::Result<()> {
-    if IS_NEW.load(Ordering::Relaxed) && IS_NEW.swap(false, Ordering::Relaxed) {
+    let ends_itself = |ending: &Arc<Ending>| {
+        ending.is_own.load(Ordering::Relaxed) || ending.is_asked.load(Ordering::Relaxed)
+    };
+    if IS_NEW.load(Ordering::Relaxed)
+        && !ENDING.try_with(ends_itself).unwrap_or(false)
+        && IS_NEW.swap(false, Ordering::Relaxed)
+    {
         return Err(io::Error::other(WriteInterrupted));
     }
     Ok(())

@@ -144,7 +144,7 @@ impl<'a> Shell<'a> {
         for command in statement::split(text) {
             self.add_to_history(&command);
             match self.run_command(&command).await {
-                Ok(Flow::Continue) => {}
+                Ok(Flow::Continue | Flow::Confirm { .. }) => {}
                 Ok(Flow::Leave) => return Flow::Leave,
                 Err(failure) => {
                     let name = parse::command_name(command.split_ascii_whitespace());
@@ -174,11 +174,7 @@ impl<'a> Shell<'a> {
         if !self.yes && self.runner.check_in_transaction(&command).is_ok() {
             let question = or_interrupted(self.runner.question(&command)).await?;
             if let Some(question) = question {
-                let question = printable(&question).into_owned();
-                let answer = tokio::task::block_in_place(|| self.editor.readline(&question));
-                if !answer.is_ok_and(|answer| confirm::is_yes(&answer)) {
-                    return Err(Failure::Declined);
-                }
+                self.ask(&question)?;
             }
         }
 
@@ -188,11 +184,24 @@ impl<'a> Shell<'a> {
             self.fields_are_old |= self.source.replace(database.clone()).as_ref() != Some(database);
         }
         let flow = or_interrupted(self.runner.run(command)).await?;
+        if let Flow::Confirm { question, command } = flow {
+            self.ask(&question)?;
+            return or_interrupted(self.runner.run(*command)).await;
+        }
 
         if changes_databases {
             self.refresh_names().await;
         }
         Ok(flow)
+    }
+
+    /// Fails unless the user answers yes.
+    fn ask(&mut self, question: &str) -> Result<(), Failure> {
+        let question = printable(question).into_owned();
+        match tokio::task::block_in_place(|| self.editor.readline(&question)) {
+            Ok(answer) if confirm::is_yes(&answer) => Ok(()),
+            _ => Err(Failure::Declined),
+        }
     }
 
     fn prompt(&self) -> String {

@@ -271,5 +271,9 @@ fn errors() -> Vec<Error> {
         Error::RuleViolated { rule: text(), id: "a".into(), reason: text() },
         Error::Violators { rule: text(), count: 1, examples: Vec::new(), reason: text() },
         Error::RuleNotFound { name: text() },
+        Error::FeedOff { database: text() },
+        Error::FeedGap { reason: text() },
+        Error::AcrossClear { time: psdb::Timestamp(1) },
+        Error::InvalidFeedToken { reason: text() },
     ]
 }

@@ -13,6 +13,8 @@ mod dev;
 mod docs;
 mod exit_codes;
 mod explain;
+#[cfg(unix)]
+mod feed;
 mod forms;
 mod import;
 mod indexes;

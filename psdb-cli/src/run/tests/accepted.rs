@@ -14,6 +14,8 @@ explain from NAME
 explain analyze from NAME
 snapshot count
 stale 5s count
+live 'lambda d: True'
+undo apply PLAN
 worker undrain ID
 restore --abandon
 backup verify DIR
@@ -27,16 +29,16 @@ exit";
 
 const DOCUMENT_WRITES: &str = "insert, insert_all, upsert_by, update, replace, delete_doc, \
     find_and_update, find_and_delete, update_many, delete_many, from";
-const DATABASE_CHANGES: &str = "create, delete, import, restore, restore --abandon";
-const INSIDE_DATABASES: &str =
-    "configure, clear, index create, index drop, expiry set, expiry drop, rule set, rule drop";
+const DATABASE_CHANGES: &str = "create, delete, copy into, import, restore, restore --abandon";
+const INSIDE_DATABASES: &str = "configure, clear, index create, index drop, expiry set, \
+    expiry drop, rule set, rule drop, feed on, feed off, undo since, undo apply";
 const OTHER_WRITES: &str = "lock acquire, lock renew, lock release, master add, master remove, \
     worker drain, worker undrain, worker remove, shard move, shard lead, master lead, \
     upgrade finish, user create, user passwd, user grant, \
     user revoke, user delete, user token create, user token revoke, user require on";
 const SCANS: &str = "from, query, readall, count, group, distinct, describe";
 const IN_ANY_TRANSACTION: &str = "read, read_by, explain, explain from, export, snapshot count, \
-    commit, abort, use, list, index list, constraints, lock list, status, masters, workers, \
+    commit, abort, use, list, index list, constraints, feed, lock list, status, masters, workers, \
     shards, user list, backup verify, heal, set, help, version, man, completion bash, exit";
 
 /// Fails unless exactly the commands in the `expected` lists pass `test`.

@@ -3,6 +3,7 @@
 
 mod accepted;
 mod expiry;
+mod feed;
 mod files;
 mod indexes;
 mod members;

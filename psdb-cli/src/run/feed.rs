@@ -1,0 +1,136 @@
+//! `feed`, `history` and `copy`.
+//!
+//! **See also:** [`watch`](super::watch) and [`undo`](super::undo).
+
+use std::time::Duration;
+
+use psdb::client::{FeedInfo, Retention};
+use psdb::{DocumentId, Error, Timestamp};
+
+use super::{Done, Runner};
+use crate::command::Feed;
+use crate::failure::Failure;
+use crate::output::simple::{age, bytes, plural};
+use crate::output::{Documents, Json, events};
+use crate::termination::Stop;
+
+/// How long an interrupted copy may take to delete its database.
+const CLEANUP_TIMEOUT: Duration = Duration::from_secs(5);
+/// How often the masters are asked whether it is deleted.
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
+
+impl Runner {
+    pub(super) async fn feed(&mut self, feed: Feed) -> Done {
+        let name = self.current()?;
+        let database = self.client().database(&name);
+        let (retention, info) = match feed {
+            Feed::Show => {
+                let info = database.feed_info().await?;
+                (info.as_ref().map(|info| info.retention), info)
+            }
+            Feed::On { age, bytes } => {
+                let old =
+                    database.feed_info().await?.map(|info| info.retention).unwrap_or_default();
+                let new =
+                    Retention { age: age.unwrap_or(old.age), bytes: bytes.unwrap_or(old.bytes) };
+                database.enable_feed(new).await?;
+                (Some(new), None)
+            }
+            Feed::Off { .. } => {
+                database.disable_feed().await?;
+                (None, None)
+            }
+        };
+
+        let mut fields =
+            vec![("database", Json::text(&name)), ("enabled", Json::Bool(retention.is_some()))];
+        let Some(retention) = retention else {
+            return self.output.answer("feed", &format!("The feed of '{name}' is off"), fields);
+        };
+        let mut text = format!(
+            "The feed of '{name}' is on, and keeps changes for {}, up to {}",
+            age(retention.age),
+            bytes(retention.bytes)
+        );
+        fields.push(("max_age_millis", Json::Raw(retention.age.as_millis().to_string())));
+        fields.push(("max_bytes", retention.bytes.into()));
+        if let Some(FeedInfo { changes, bytes: size, since, .. }) = info {
+            text = format!(
+                "{text}\nIt has {} ({}), and is complete since {since}",
+                plural(changes, "changes"),
+                bytes(size)
+            );
+            fields.push(("changes", changes.into()));
+            fields.push(("bytes", size.into()));
+            fields.push(("since", Json::text(since.to_string())));
+        }
+        self.output.answer("feed", &text, fields)
+    }
+
+    pub(super) async fn history(&mut self, id: &str) -> Done {
+        let database = self.client().database(&self.current()?);
+        let mut history = database.history(&DocumentId::new(id)).await?;
+        let mut list = Documents::default();
+        while !self.output.is_closed()
+            && let Some(event) = history.next().await.transpose()?
+        {
+            self.output.push_row(&mut list, event.to_json(), || events::text(&event))?;
+        }
+
+        let since = history.since().to_string();
+        self.output.finish("history", "events", list, vec![("since", Json::text(&since))])?;
+        self.note_beside_json(&format!("note: the history is complete since {since}"));
+        Ok(())
+    }
+
+    pub(super) async fn copy(&mut self, name: &str, time: &str) -> Done {
+        let source = self.current()?;
+        let time = self.time(time).await?;
+        let database = self.client().database(&source);
+        let stop = Stop::begin();
+        let count = tokio::select! {
+            count = database.copy_at(time, name) => count?,
+            () = stop.asked() => {
+                self.wait_for_cleanup(name).await;
+                return Err(Failure::Interrupted);
+            }
+        };
+
+        let documents = plural(count, "documents");
+        let text = format!("Database '{name}' created with {documents} of '{source}' at {time}");
+        let fields = vec![
+            ("database", Json::text(name)),
+            ("time", Json::text(time.to_string())),
+            ("documents", count.into()),
+        ];
+        self.output.answer("copy", &text, fields)
+    }
+
+    /// A copy that is dropped deletes its database in a task, which would end with this process.
+    async fn wait_for_cleanup(&mut self, name: &str) {
+        let client = self.client();
+        let deleted = async {
+            while !matches!(client.get_database(name).await, Err(Error::DatabaseNotFound { .. })) {
+                tokio::time::sleep(POLL_INTERVAL).await;
+            }
+        };
+        if tokio::time::timeout(CLEANUP_TIMEOUT, deleted).await.is_err() {
+            self.output.note(&format!("note: '{name}' may exist, but is not a complete copy"));
+        }
+    }
+
+    /// Reads a time, an age that counts back from now, or `start`.
+    pub(super) async fn time(&self, text: &str) -> Result<Timestamp, Failure> {
+        match text {
+            "start" => self.feed_start().await,
+            _ => Ok(psdb::duration::parse_time(text, self.client().now())?),
+        }
+    }
+
+    /// The time since which the feed has all changes.
+    pub(super) async fn feed_start(&self) -> Result<Timestamp, Failure> {
+        let database = self.current()?;
+        let info = self.client().database(&database).feed_info().await?;
+        Ok(info.ok_or(Error::FeedOff { database })?.since)
+    }
+}
