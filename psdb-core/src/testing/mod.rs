@@ -5,11 +5,12 @@
 //! simulation          runs a test once for each seed, in a world with virtual time and faults
 //! linearizability     single objects: a register, a lock, or a model of your own
 //! serializability     transactions: which anomaly their answers prove, also against real time
+//! feed                a change feed: ordered, unique, complete, whole and resumable
 //! register_workload   clients of a cluster whose answers the first of them judges
 //! bank_workload       clients of a cluster whose transactions must keep a total
 //! ```
 //!
-//! The two checkers know nothing of PSDB. A test records what its clients asked and what they were
+//! The checkers do not depend on PSDB. A test records what its clients asked and what they were
 //! answered, from a cluster or from anything else.
 //!
 //! **See also:** `world` for what a test gets, and `cluster::invariants` for what must hold inside
@@ -17,6 +18,7 @@
 
 #[cfg_attr(not(psdb_internals), doc(hidden))]
 pub mod bank_workload;
+pub mod feed;
 pub mod linearizability;
 #[cfg_attr(not(psdb_internals), doc(hidden))]
 pub mod register_workload;

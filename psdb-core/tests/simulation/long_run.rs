@@ -1,5 +1,5 @@
-//! Many seeds of the mixed workload or of the transactions, for `scripts/simulate` and
-//! `scripts/planted-bugs`. Finished seeds are in a file, so a run goes on after a break.
+//! Many seeds of one workload, for `scripts/simulate` and `scripts/planted-bugs`. Finished seeds
+//! are in a file, so a run goes on after a break.
 
 use std::collections::BTreeMap;
 use std::fs::{self, OpenOptions};
@@ -10,6 +10,7 @@ use psdb_core::World;
 use psdb_core::testing::simulation::{Report, SeedRun, each_seed};
 use psdb_core::world::FaultClass;
 
+use crate::feed::feed_workload;
 use crate::mixed_workload;
 use crate::transactions::transaction_workload;
 
@@ -53,11 +54,12 @@ fn seeds(text: &str) -> RangeInclusive<u64> {
     first..=last
 }
 
-/// One seed of the workload that `PSDB_WORKLOAD` names: `mixed`, the default, or `transactions`.
+/// One seed of the workload that `PSDB_WORKLOAD` names. The default is `mixed`.
 async fn workload(world: World) {
     match std::env::var("PSDB_WORKLOAD").as_deref() {
         Ok("mixed") | Err(_) => Box::pin(mixed_workload(world)).await,
         Ok("transactions") => Box::pin(transaction_workload(world)).await,
+        Ok("feed") => Box::pin(feed_workload(world)).await,
         Ok(other) => panic!("there is no workload '{other}'"),
     }
 }

@@ -18,15 +18,17 @@
 //! | `flips` | all of that with damaged pages on a minority, and all replicas become whole |
 //! | `terms` | a master remembers its votes |
 //!
-//! `transactions` is a simulation of its own kind, for transactions and constraints.
+//! `transactions` is a simulation of its own kind, for transactions and constraints, and `feed` is
+//! one for the change feed.
 //!
-//! `scripts/simulate` runs many seeds of both, and goes on after a break.
+//! `scripts/simulate` runs many seeds of all three, and goes on after a break.
 
 mod activity;
 mod catalog;
 mod claims;
 mod counter;
 mod documents;
+mod feed;
 mod flips;
 mod holders;
 mod ledgers;

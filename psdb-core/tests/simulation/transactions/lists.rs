@@ -10,11 +10,11 @@ use std::collections::BTreeMap;
 
 use psdb_core::testing::serializability::strict::{Run, Search, check};
 use psdb_core::testing::serializability::{End, Step, Transaction};
-use psdb_core::{Client, Database, Document, DocumentId, Error, Outcome, Result, lambda};
+use psdb_core::{Client, Database, Document, DocumentId, Error, Result, lambda};
 use serde::Deserialize;
 use serde_json::json;
 
-use super::stage::{SHARDS, Stage};
+use super::stage::{SHARDS, Stage, end_of};
 use crate::assert_no_mistake;
 
 const DATABASE: &str = "lists";
@@ -97,14 +97,6 @@ async fn find(database: &Database, filter: Filter) -> Result<Found> {
 
 async fn count(database: &Database, colour: i64) -> Result<u64> {
     Ok(database.count(lambda(BY_COLOUR).bind("colour", &colour)).await?.count)
-}
-
-fn end_of<T>(result: &Result<T>) -> End {
-    match result.as_ref().map_err(Error::outcome) {
-        Ok(_) => End::Committed,
-        Err(Outcome::NotApplied) => End::Aborted,
-        Err(Outcome::Unknown) => End::Unknown,
-    }
 }
 
 impl Lists<'_> {

@@ -22,7 +22,7 @@ mod hot;
 mod lists;
 mod named;
 mod new_leader;
-mod stage;
+pub(crate) mod stage;
 mod unique;
 
 use psdb_core::testing::simulation::each_seed;

@@ -18,6 +18,7 @@ use futures_util::future::{join, join_all, join4};
 use psdb_core::cluster::invariants::{Invariants, check_trees};
 use psdb_core::env::SimDisk;
 use psdb_core::raft::RaftConfig;
+use psdb_core::testing::serializability::End;
 use psdb_core::world::FaultClass;
 use psdb_core::{Client, Cluster, Error, Outcome, Result, World};
 
@@ -27,13 +28,13 @@ use crate::{RECOVERY, Setting, assert_no_mistake, eventually, short_logs};
 const WORK: Duration = Duration::from_secs(30);
 /// A burst begins each second, and lasts this long.
 const BURST_MILLIS: u64 = 300;
-pub(super) const CLIENTS: u64 = 5;
-pub(super) const SHARDS: u32 = 3;
-pub(super) const WORKERS: [&str; 3] = ["worker-1", "worker-2", "worker-3"];
+pub(crate) const CLIENTS: u64 = 5;
+pub(crate) const SHARDS: u32 = 3;
+pub(crate) const WORKERS: [&str; 3] = ["worker-1", "worker-2", "worker-3"];
 
-pub(super) struct Stage {
-    pub(super) setting: Setting,
-    pub(super) is_embedded: bool,
+pub(crate) struct Stage {
+    pub(crate) setting: Setting,
+    pub(crate) is_embedded: bool,
     interrupts_clients: bool,
     /// The classes of faults that the world may have.
     classes: RefCell<Vec<FaultClass>>,
@@ -45,7 +46,7 @@ pub(super) struct Stage {
 }
 
 /// Opens an embedded database whose disk takes some time.
-pub(super) async fn embedded(world: &World) -> Cluster {
+pub(crate) async fn embedded(world: &World) -> Cluster {
     let disk = SimDisk::new();
     let env = world.env().with_disk(Arc::new(disk.clone()));
     let cluster = Cluster::open_in(env, "/embedded").await.expect("opens");
@@ -53,8 +54,22 @@ pub(super) async fn embedded(world: &World) -> Cluster {
     cluster
 }
 
+/// What a result says about its write.
+pub(crate) fn end_of<T>(result: &Result<T>) -> End {
+    match result.as_ref().map_err(Error::outcome) {
+        Ok(_) => End::Committed,
+        Err(Outcome::NotApplied) => End::Aborted,
+        Err(Outcome::Unknown) => End::Unknown,
+    }
+}
+
 impl Stage {
-    pub(super) async fn start(world: World) -> Stage {
+    pub(crate) async fn start(world: World) -> Stage {
+        Stage::start_for(world, WORK).await
+    }
+
+    /// A stage whose clients work for this time.
+    pub(crate) async fn start_for(world: World, work: Duration) -> Stage {
         let is_embedded = world.random_below(10) == 0;
         let cluster = if is_embedded {
             embedded(&world).await
@@ -68,7 +83,7 @@ impl Stage {
         };
 
         let interrupts_clients = world.random_below(2) == 0;
-        let end = world.env().instant() + WORK;
+        let end = world.env().instant() + work;
         Stage {
             setting: Setting { world, cluster, end },
             is_embedded,
@@ -81,31 +96,31 @@ impl Stage {
     }
 
     /// The client for the time before and after the faults.
-    pub(super) fn client(&self) -> Client {
+    pub(crate) fn client(&self) -> Client {
         self.setting.cluster.client()
     }
 
     /// Keeps a class of faults out of this seed.
-    pub(super) fn forbid(&self, class: FaultClass) {
+    pub(crate) fn forbid(&self, class: FaultClass) {
         self.classes.borrow_mut().retain(|other| *other != class);
     }
 
-    pub(super) fn below(&self, n: u64) -> u64 {
+    pub(crate) fn below(&self, n: u64) -> u64 {
         self.setting.world.random_below(n)
     }
 
-    pub(super) fn one_in(&self, n: u64) -> bool {
+    pub(crate) fn one_in(&self, n: u64) -> bool {
         self.below(n) == 0
     }
 
     /// A number above 0 that is greater than every earlier one.
-    pub(super) fn next_number(&self) -> u64 {
+    pub(crate) fn next_number(&self) -> u64 {
         self.numbers.set(self.numbers.get() + 1);
         self.numbers.get()
     }
 
     /// Waits inside a transaction: mostly for a moment, and rarely for longer than an election.
-    pub(super) async fn linger(&self) {
+    pub(crate) async fn linger(&self) {
         self.setting.pause(if self.one_in(100) { 2_000 } else { 4 }).await;
     }
 
@@ -113,7 +128,7 @@ impl Stage {
     /// Returns when the faults have ended and every transaction is decided.
     ///
     /// The future of `work` may be dropped at any moment. It returns only errors of faults.
-    pub(super) async fn under_faults(
+    pub(crate) async fn under_faults(
         &self,
         work: impl AsyncFn(u64, Client) -> Result<()>,
         beside: impl Future<Output = ()>,
@@ -182,7 +197,7 @@ impl Stage {
     }
 
     /// Waits for a moment within a burst. Returns whether the clients still work.
-    pub(super) async fn next_turn(&self) -> bool {
+    pub(crate) async fn next_turn(&self) -> bool {
         let Setting { world, end, .. } = &self.setting;
         let to_next_burst = end.elapsed_since(world.env().instant()).as_millis() as u64 % 1_000;
         if to_next_burst < 1_000 - BURST_MILLIS {
@@ -220,7 +235,7 @@ impl Stage {
     }
 
     /// Crashes or pauses a worker for a short time.
-    pub(super) async fn strike_worker(&self) {
+    pub(crate) async fn strike_worker(&self) {
         let cluster = &self.setting.cluster;
         let worker = WORKERS[self.below(3) as usize];
         if self.is_embedded {
@@ -264,7 +279,7 @@ impl Stage {
     }
 
     /// Checks the replicas, and prints what was done.
-    pub(super) async fn end(self) {
+    pub(crate) async fn end(self) {
         let cluster = &self.setting.cluster;
         self.wait_until_decided().await;
         cluster.settle(RECOVERY).await.expect("settles");
