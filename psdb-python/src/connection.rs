@@ -10,6 +10,7 @@ use psdb::{
     ClientOptions, Cluster, ClusterBuilder, ConnectOptions, Connector, OpenOptions, Shared,
 };
 use pyo3::prelude::*;
+use tokio::sync::watch;
 
 use crate::call::Call;
 use crate::client::Client;
@@ -39,6 +40,8 @@ enum Place {
 pub(crate) struct Opened {
     pub(crate) client: psdb::Client,
     pub(crate) host: Host,
+    /// Becomes true at `close`, which wakes the readers of feeds.
+    pub(crate) closed: watch::Sender<bool>,
 }
 
 /// What runs the database.
@@ -116,17 +119,13 @@ impl Place {
     }
 
     async fn open(self, timeout: Option<Duration>) -> psdb::Result<Opened> {
-        let here =
-            |cluster: Cluster| Opened { client: cluster.client(), host: Host::Here(cluster) };
-        Ok(match self {
+        let here = |cluster: Cluster| (cluster.client(), Host::Here(cluster));
+        let (client, host) = match self {
             Place::Directory { path, cache_bytes } => {
                 let usual = ClientOptions::default();
                 let client = ClientOptions { timeout: timeout.unwrap_or(usual.timeout), ..usual };
                 let shared = psdb::open_with(path, OpenOptions { cache_bytes, client }).await?;
-                Opened {
-                    client: shared.client().with_timeout(usual.timeout),
-                    host: Host::Directory(shared),
-                }
+                (shared.client().with_timeout(usual.timeout), Host::Directory(shared))
             }
             Place::Memory => here(Cluster::memory().await?),
             Place::Nodes { masters, workers, shards, replicas } => {
@@ -134,10 +133,9 @@ impl Place {
                 let builder = replicas.into_iter().fold(builder, ClusterBuilder::replicas);
                 here(builder.start().await?)
             }
-            Place::Remote(connector) => {
-                Opened { client: connector.connect().await?, host: Host::Remote }
-            }
-        })
+            Place::Remote(connector) => (connector.connect().await?, Host::Remote),
+        };
+        Ok(Opened { client, host, closed: watch::Sender::default() })
     }
 }
 
@@ -193,6 +191,7 @@ impl Connection {
             let Some((_, opened)) = opened.as_ref().and_then(Local::here) else {
                 return Ok(Reply::NONE);
             };
+            opened.closed.send_replace(true);
             match &opened.host {
                 Host::Directory(shared) => shared.close().await?,
                 Host::Here(cluster) => cluster.close().await?,

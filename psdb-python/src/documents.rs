@@ -12,7 +12,7 @@ use crate::failure::Failure;
 use crate::input::{Id, Json, Plain};
 use crate::process::Process;
 use crate::reply::{Reply, data};
-use crate::rows::Rows;
+use crate::rows::{Rows, Source};
 use crate::specs::{Query, Steps, Write};
 
 #[pyclass(frozen, module = "psdb._native")]
@@ -98,7 +98,9 @@ impl Documents {
 
     fn find(&self, py: Python<'_>, query: Query) -> PyResult<Call> {
         let ((process, it), client) = (self.documents(py)?, self.client.clone());
-        let work = async move { Rows::first(process, client, it.find(query.0).await?).await };
+        let work = async move {
+            Rows::first(process, client, Source::Query(it.find(query.0).await?)).await
+        };
         Ok(Call::new(process, work))
     }
 
@@ -113,7 +115,9 @@ impl Documents {
 
     fn pipeline(&self, py: Python<'_>, steps: Steps) -> PyResult<Call> {
         let ((process, it), client) = (self.documents(py)?, self.client.clone());
-        let work = async move { Rows::first(process, client, it.pipeline(steps.0).await?).await };
+        let work = async move {
+            Rows::first(process, client, Source::Query(it.pipeline(steps.0).await?)).await
+        };
         Ok(Call::new(process, work))
     }
 

@@ -24,6 +24,8 @@ mod databases;
 mod documents;
 mod failure;
 mod faults;
+mod feed_reader;
+mod feeds;
 mod files;
 mod input;
 mod locks;
@@ -49,6 +51,8 @@ fn native(module: &Bound<'_, PyModule>) -> PyResult<()> {
     module.add_class::<documents::Documents>()?;
     module.add_class::<databases::Databases>()?;
     module.add_class::<administration::Administration>()?;
+    module.add_class::<feeds::Feeds>()?;
+    module.add_class::<feed_reader::FeedReader>()?;
     module.add_class::<locks::Locks>()?;
     module.add_class::<users::Users>()?;
     module.add_class::<files::Files>()?;

@@ -1,5 +1,6 @@
 //! `Reply`: the result of a call, and the Python objects that it becomes.
 
+use psdb::client::Event;
 use psdb::codec::ValueRef;
 use psdb::protocol::SkippedDocuments;
 use psdb::{Document, Value};
@@ -17,6 +18,7 @@ pub(crate) enum Reply {
     Value(Value),
     Document(Document),
     List(Vec<Reply>),
+    Dict(Vec<(&'static str, Reply)>),
     /// An exception that is returned, not raised.
     Exception(Failure),
     /// An object of one of the classes of this module.
@@ -46,6 +48,7 @@ impl Reply {
             Reply::Value(value) => of_value(py, &value),
             Reply::Document(document) => of_stored(py, ValueRef::Object(document.encoded().root())),
             Reply::List(items) => list(py, items.into_iter().map(|item| item.into_python(py))),
+            Reply::Dict(items) => dict(py, items.into_iter().map(|(k, v)| (k, v.into_python(py)))),
             Reply::Exception(failure) => failure.raised(py).into_value(py).into_bound_py_any(py),
             Reply::Object(make) => make(py),
         }
@@ -73,6 +76,19 @@ impl From<&str> for Reply {
 impl From<Option<Document>> for Reply {
     fn from(document: Option<Document>) -> Reply {
         document.map_or(Reply::NONE, Reply::Document)
+    }
+}
+
+impl From<Event> for Reply {
+    fn from(event: Event) -> Reply {
+        Reply::Dict(vec![
+            ("kind", event.kind.as_str().into()),
+            ("id", event.id.map_or(Reply::NONE, |id| id.as_str().into())),
+            ("before", event.before.into()),
+            ("after", event.after.into()),
+            ("time", event.time.to_string().as_str().into()),
+            ("change", event.change.map_or(Reply::NONE, |it| it.to_string().as_str().into())),
+        ])
     }
 }
 

@@ -1,8 +1,9 @@
-//! `Rows`: the results of a query, which Python fetches in batches.
+//! `Rows`: the results of a query or a history, which Python fetches in batches.
 
 use std::sync::Arc;
 
 use futures_util::FutureExt as _;
+use psdb::client::{Event, History};
 use psdb::operations::{self, Row};
 use psdb::{Error, Value};
 use pyo3::prelude::*;
@@ -14,8 +15,8 @@ use crate::process::{Local, Process};
 use crate::reply::Reply;
 
 /// A batch ends with this many results, or after this many bytes.
-const BATCH_ROWS: usize = 256;
-const BATCH_BYTES: usize = 1 << 20;
+pub(crate) const BATCH_ROWS: usize = 256;
+pub(crate) const BATCH_BYTES: usize = 1 << 20;
 
 /// The results after a batch. Dropping them stops the query.
 #[pyclass(frozen, module = "psdb._native")]
@@ -24,8 +25,13 @@ pub(crate) struct Rows {
     rest: Local<Arc<Mutex<Rest>>>,
 }
 
+pub(crate) enum Source {
+    Query(operations::Rows),
+    History(History),
+}
+
 struct Rest {
-    rows: operations::Rows,
+    rows: Source,
     /// It came after the results of the last batch.
     error: Option<Error>,
 }
@@ -40,17 +46,17 @@ impl Rows {
         Ok(Call::new(process, async move {
             let mut rest = rest.lock().await;
             let (batch, has_more) = rest.batch().await?;
-            Ok(Reply::List(vec![batch, Reply::Value(has_more.into()), rest.rows.skipped().into()]))
+            Ok(Reply::List(vec![batch, Reply::Value(has_more.into()), rest.rows.skipped()]))
         }))
     }
 }
 
 impl Rows {
     /// Returns the first results, the `Rows` of the others or `None`, and the skipped documents.
-    pub(crate) async fn first(process: Process, client: Client, rows: operations::Rows) -> Answer {
+    pub(crate) async fn first(process: Process, client: Client, rows: Source) -> Answer {
         let mut rest = Rest { rows, error: None };
         let (batch, has_more) = rest.batch().await?;
-        let skipped = rest.rows.skipped().into();
+        let skipped = rest.rows.skipped();
         let more =
             has_more.then(|| Rows { client, rest: process.local(Arc::new(Mutex::new(rest))) });
         Ok(Reply::List(vec![batch, more.map_or(Reply::NONE, Reply::object), skipped]))
@@ -74,18 +80,41 @@ impl Rest {
                     self.error = Some(error);
                     break true;
                 }
-                Some(Ok(Some(row))) => {
-                    bytes += match &row {
-                        Row::Document(document) => document.encoded().bytes().len(),
-                        Row::Value(value) => size_bytes(value),
-                    };
-                    batch.push(row.into());
+                Some(Ok(Some((row, row_bytes)))) => {
+                    bytes += row_bytes;
+                    batch.push(row);
                 }
             }
             let has_room = batch.len() < BATCH_ROWS && bytes < BATCH_BYTES;
             next = if has_room { self.rows.next().now_or_never() } else { None };
         };
         Ok((Reply::List(batch), has_more))
+    }
+}
+
+impl Source {
+    /// Returns the next result with its size in bytes.
+    async fn next(&mut self) -> psdb::Result<Option<(Reply, usize)>> {
+        Ok(match self {
+            Source::Query(rows) => rows.next().await?.map(|row| {
+                let bytes = match &row {
+                    Row::Document(document) => document.encoded().bytes().len(),
+                    Row::Value(value) => size_bytes(value),
+                };
+                (row.into(), bytes)
+            }),
+            Source::History(history) => history.next().await.transpose()?.map(|event| {
+                let bytes = event_bytes(&event);
+                (event.into(), bytes)
+            }),
+        })
+    }
+
+    fn skipped(&self) -> Reply {
+        match self {
+            Source::Query(rows) => rows.skipped().into(),
+            Source::History(_) => Reply::NONE,
+        }
     }
 }
 
@@ -96,6 +125,10 @@ impl From<Row> for Reply {
             Row::Value(value) => Reply::Value(value),
         }
     }
+}
+
+pub(crate) fn event_bytes(event: &Event) -> usize {
+    event.before.iter().chain(&event.after).map(|it| it.encoded().bytes().len()).sum()
 }
 
 fn size_bytes(value: &Value) -> usize {

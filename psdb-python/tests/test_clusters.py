@@ -63,6 +63,23 @@ def test_users_and_tokens(secured):
         secured(user="admin", password="wrong")
 
 
+def test_a_feed_ends_when_its_right_is_revoked(secured):
+    with secured() as db:
+        news = db.create("news")
+        news.enable_feed()
+        db.users.create("max", "battery staple", "read:news")
+        with secured(user="max", password="battery staple") as max, max["news"].watch() as feed:
+            news.insert({"_id": "first"})
+            plan = max["news"].plan_undo(feed.next(30).change)
+            for refused in (max["news"].disable_feed, lambda: max["news"].apply_undo(plan)):
+                with pytest.raises(psdb.PermissionDenied):
+                    refused()
+            db.users.revoke("max", "read:news")
+            with pytest.raises(psdb.PermissionDenied):
+                feed.next(30)
+        db.users.delete("max")
+
+
 def test_asyncio_on_a_cluster(secured):
     async def main():
         async with await secured(aio) as db:

@@ -67,11 +67,17 @@ films.find(lambda f: f.yaer > 1970)  # wrong
 films.count(lambda f: f.year > "1970")  # wrong
 books.find(sort=lambda b: b["yaer"])  # wrong
 books.insert({"year": "1970"})  # wrong
+films.live(lambda f: f.yaer > 1970)  # wrong
+years = [event.after.year for event in films.watch() if event.after]
+deleted = next(films.history("ran")).kind == "deleted"  # wrong
 
 async def main() -> int:
     films = await (await psdb.aio.memory()).create("films", model=Film)
     films.count()  # wrong
     await films.find(lambda f: f.yaer).to_list()  # wrong
+    async with await films.watch() as feed:
+        feed.next(1)  # wrong
+        print([batch.token async for batch in feed.batches()], [it.id async for it in feed])
     return sum([film.year async for film in films.find()]) + await films.count()
 """)
     mypy = [sys.executable, "-m", "mypy", "--strict", "typed.py"]

@@ -33,12 +33,40 @@ except KeyboardInterrupt:
         assert program.communicate(timeout=30) == ("interrupted 1\n", "")
 
 
+def test_a_feed_continues_after_ctrl_c_and_stays_with_the_parent_of_a_fork(run):
+    printed = run("""
+import os, signal, warnings, psdb
+warnings.simplefilter("ignore", DeprecationWarning)
+films = psdb.open("data").create("films")
+films.enable_feed()
+feed = films.watch()
+signal.signal(signal.SIGALRM, signal.default_int_handler)
+try:
+    signal.setitimer(signal.ITIMER_REAL, 0.05)
+    next(feed)
+except KeyboardInterrupt:
+    print("interrupted")
+if os.fork() == 0:
+    try:
+        with feed:
+            list(feed)
+    except psdb.Closed as error:
+        films.insert({"_id": "ran", "error": str(error)})
+else:
+    assert os.wait()[1] == 0
+    print(feed.next(30).after["error"])
+""")
+    assert printed.startswith("interrupted\nthis feed belongs to the process before fork")
+
+
 def test_the_interpreter_ends_while_everything_is_in_use(run, tmp_path):
     run("""
 import threading, psdb
 db = psdb.open("data")
 numbers = db.create("numbers")
 numbers.insert_many({"n": n} for n in range(1000))
+numbers.enable_feed()
+threading.Thread(target=list, args=[numbers.watch()], daemon=True).start()
 results, transaction = numbers.find(), db.transaction()
 transaction["numbers"].insert({})
 other = psdb.memory()

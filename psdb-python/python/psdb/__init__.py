@@ -15,14 +15,18 @@ from ._arguments import Document
 from ._client import Client, Cluster
 from ._database import Database
 from ._errors import (
+    AcrossClear,
     AlreadyExists,
     Closed,
     DataLoss,
     DeadlineExceeded,
     Error,
     FailedPrecondition,
+    FeedGap,
+    FeedOff,
     Internal,
     InvalidArgument,
+    InvalidFeedToken,
     InvalidQuery,
     InvalidValue,
     LambdaRaised,
@@ -39,6 +43,8 @@ from ._errors import (
     UniqueViolation,
     VersionConflict,
 )
+from ._events import Batch, Event
+from ._feed import Feed
 from ._lock import Lock
 from ._native import VERSION
 from ._opening import Opener
@@ -63,7 +69,9 @@ verify_backup = _opener.verify_backup
 prune_backups = _opener.prune_backups
 
 __all__ = [
+    "AcrossClear",
     "AlreadyExists",
+    "Batch",
     "Client",
     "Closed",
     "Cluster",
@@ -72,9 +80,14 @@ __all__ = [
     "DeadlineExceeded",
     "Document",
     "Error",
+    "Event",
     "FailedPrecondition",
+    "Feed",
+    "FeedGap",
+    "FeedOff",
     "Internal",
     "InvalidArgument",
+    "InvalidFeedToken",
     "InvalidQuery",
     "InvalidValue",
     "LambdaRaised",

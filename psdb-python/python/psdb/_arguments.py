@@ -2,12 +2,12 @@
 
 import json
 from collections.abc import Callable, Container, Iterable, Mapping
-from datetime import datetime, timedelta
+from datetime import UTC, datetime, timedelta
 from os import PathLike
 from typing import Any, Literal, TypeAlias, TypeVar
 from uuid import UUID
 
-from ._errors import InvalidQuery, InvalidValue
+from ._errors import InvalidArgument, InvalidQuery, InvalidValue
 from ._lambdas import translate
 from ._models import reader, stored_path
 from ._native import stored
@@ -18,6 +18,8 @@ T = TypeVar("T")
 Document: TypeAlias = dict[str, Any]
 Id: TypeAlias = str | UUID
 Seconds: TypeAlias = float | timedelta
+# A time with its zone, how long ago it was, or a text such as "2026-03-01T12:00Z" or "10m ago".
+Time: TypeAlias = datetime | timedelta | str
 Path: TypeAlias = str | PathLike[str]
 Parameters: TypeAlias = Mapping[str, object] | None
 Returning: TypeAlias = Literal["old", "new"] | None
@@ -45,6 +47,12 @@ def condition(function: Lambda[Any], model: type | None, taken: Container[str] |
         example = 'lambda d: d["year"] == 1979'
         raise InvalidQuery(f"{what} is no lambda; write one like {example}, or get(id) for an id")
     return translate(function, model, taken or (), "condition")
+
+
+def feed_filter(function: Lambda[Any], model: type | None, parameters: Parameters) -> Text:
+    """Translates the filter of a feed, which is the only lambda of its request."""
+    text, values = condition(function, model, parameters)
+    return text, {**(parameters or {}), **(values or {})}
 
 
 def value(key: Lambda[Any], model: type | None, taken: Container[str] | None = None) -> Text:
@@ -109,6 +117,19 @@ def fields_to_set(given: object, model: type | None) -> object:
     if model is None:
         return given
     return {stored_path(model, it) if isinstance(it, str) else it: given[it] for it in given}
+
+
+def moment(time: Time) -> str | timedelta:
+    """A time as the native module reads it. An ambiguous one could undo hours too much."""
+    if isinstance(time, datetime):
+        if time.utcoffset() is None:
+            raise InvalidArgument(f"{time} has no time zone; for local time, add .astimezone()")
+        return time.astimezone(UTC).isoformat(timespec="milliseconds")
+    if not isinstance(time, str | timedelta):
+        raise InvalidValue(f"a time is a datetime, a timedelta or a str, not {type(time).__name__}")
+    if isinstance(time, timedelta) and time < timedelta():
+        raise InvalidArgument("a timedelta says how long ago, and cannot be negative")
+    return time
 
 
 def several(items: object) -> list[Any]:

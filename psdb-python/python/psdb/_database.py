@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Mapping
 from datetime import datetime
+from functools import partial
 from typing import TYPE_CHECKING, Any, Generic, Literal, TypeVar, Unpack, overload
 
 from . import _arguments, _native
@@ -15,17 +16,22 @@ from ._arguments import (
     Path,
     Returning,
     Seconds,
+    Time,
     change,
+    feed_filter,
     fields_to_set,
     index_fields,
+    moment,
     query,
     several,
 )
-from ._errors import InvalidValue
+from ._errors import InvalidArgument, InvalidValue
+from ._events import Event, WriteKind
+from ._feed import Feed
 from ._files import ExportFormat, ImportOptions, exported, import_options, imported
 from ._models import reader, stored_path
 from ._pipeline import Pipeline
-from ._reports import Constraints, FieldInfo, ImportReport, IndexInfo, Plan
+from ._reports import Constraints, FeedInfo, FieldInfo, ImportReport, IndexInfo, Plan, UndoReport
 from ._results import Page, Results
 from ._runner import Runner, nothing, same
 from ._warnings import Skipped, counted, warn_of_skipped
@@ -472,6 +478,92 @@ class Database(Generic[T]):
         """Refuses queries that no index can answer, or allows them again."""
         return self._run(self._definitions().deny_full_scan(self.name, deny), nothing)
 
+    # The feed
+
+    def enable_feed(self, *, age: Seconds | None = None, bytes: int | None = None) -> None:
+        """Keeps the changes from now on, up to this age and size: by default 24 hours and 1 GiB.
+
+        If the feed is on already, this changes the given limits, and tokens stay valid.
+        """
+        return self._run(self._feeds().enable(age, bytes), nothing)
+
+    def disable_feed(self) -> None:
+        """Switches the feed off, and deletes its events."""
+        return self._run(self._feeds().disable(), nothing)
+
+    def feed_info(self) -> FeedInfo | None:
+        """Returns what the feed keeps, or None if it is off."""
+        return self._run(self._feeds().info())
+
+    def watch(
+        self,
+        filter: Lambda[T] | None = None,
+        *,
+        after: str | None = None,
+        since: Time | None = None,
+        snapshot: bool = False,
+        strict: bool = False,
+        parameters: Parameters = None,
+    ) -> Feed[T]:
+        """Returns the changes from now on, `after` a token, `since` a time, or after a `snapshot`.
+
+        An event passes the filter if its document matches before or after the change.
+        """
+        if filter is None and parameters:
+            raise InvalidArgument("there are parameters, but no filter that uses them")
+        text = None if filter is None else feed_filter(filter, self._model, parameters)
+        start = None if since is None else moment(since)
+        call = self._feeds().watch(text, False, after, start, snapshot, strict)
+        return self._run(call, partial(Feed, self._run, self._read))
+
+    def live(
+        self,
+        filter: Lambda[T],
+        *,
+        after: str | None = None,
+        strict: bool = False,
+        parameters: Parameters = None,
+    ) -> Feed[T]:
+        """Returns the documents that match, and then those that "enter", "change" and "leave".
+
+        With the token `after`, it continues there without a snapshot.
+        """
+        text = feed_filter(_given(filter), self._model, parameters)
+        call = self._feeds().watch(text, True, after, None, False, strict)
+        return self._run(call, partial(Feed, self._run, self._read))
+
+    def history(self, id: Id) -> Results[Event[T]]:
+        """Returns the events of a document that the feed still has, the oldest first."""
+        return Results(self._run, self._feeds().history(id), partial(Event, self._read))
+
+    def plan_undo(
+        self,
+        change: str | None = None,
+        *,
+        since: Time | None = None,
+        until: Time | None = None,
+        id: Id | None = None,
+        kind: WriteKind | None = None,
+    ) -> UndoReport:
+        """Shows how to undo the `change` of an event, or all changes `since` a time.
+
+        `until`, `id` and `kind` select among them. Nothing is written before `apply_undo`.
+        """
+        start, end = (None if time is None else moment(time) for time in (since, until))
+        return self._run(self._feeds().plan_undo(change, start, end, id, kind))
+
+    def apply_undo(self, plan: UndoReport | str) -> UndoReport:
+        """Applies the result of `plan_undo`, or its "plan". It overwrites no later change.
+
+        After `PartlyDone` or an interruption, the same call continues.
+        """
+        text = plan["plan"] if isinstance(plan, Mapping) else plan
+        return self._run(self._feeds().apply_undo(text))
+
+    def copy_at(self, time: Time, name: str) -> int:
+        """Creates the database `name` with the documents of that time. Returns their number."""
+        return self._run(self._feeds().copy_at(moment(time), name))
+
     # Files
 
     def import_file(self, path: Path, **options: Unpack[ImportOptions]) -> ImportReport:
@@ -497,6 +589,9 @@ class Database(Generic[T]):
 
     def _definitions(self) -> _native.Databases:
         return _native.Databases(self._client)
+
+    def _feeds(self) -> _native.Feeds:
+        return _native.Feeds(self._client, self.name)
 
     def _with(self, client: _native.Client) -> Database[T]:
         return Database(self._run, client, self.name, self._model)

@@ -38,6 +38,10 @@ class InvalidValue(InvalidArgument, TypeError):
     reason = "INVALID_DOCUMENT"
 
 
+class InvalidFeedToken(InvalidArgument):
+    """The token of a feed or the plan of an undo is damaged, or is of another database."""
+
+
 class NotFound(Error, LookupError):
     """The database, document, index, rule, node or user does not exist."""
 
@@ -70,8 +74,20 @@ class LambdaRaised(FailedPrecondition):
     """The lambda of a strict query has raised an exception on a document."""
 
 
+class FeedOff(FailedPrecondition):
+    """The database has no feed. `enable_feed` switches it on."""
+
+
+class FeedGap(FailedPrecondition):
+    """The feed does not have all changes since that token or time. Begin with a snapshot."""
+
+
+class AcrossClear(FailedPrecondition):
+    """The database was cleared after that time. An undo or a copy cannot go back further."""
+
+
 class Closed(FailedPrecondition):
-    """The client or the results were closed, or belong to another process."""
+    """The client, the results or the feed were closed, or belong to another process."""
 
     reason = "CLOSED"
     code = "FAILED_PRECONDITION"
@@ -129,6 +145,10 @@ _BY_REASON: dict[str, type[Error]] = {
     "RULE_VIOLATED": RuleViolated,
     "LOCK_HELD": LockHeld,
     "LAMBDA_RAISED": LambdaRaised,
+    "INVALID_FEED_TOKEN": InvalidFeedToken,
+    "FEED_OFF": FeedOff,
+    "FEED_GAP": FeedGap,
+    "ACROSS_CLEAR": AcrossClear,
     "PARTLY_DONE": PartlyDone,
 }
 _BY_CODE: dict[str, type[Error]] = {

@@ -65,6 +65,39 @@ class Constraints(TypedDict):
     expiry: ExpiryInfo | None
 
 
+class Retention(TypedDict):
+    """For how many seconds a feed keeps changes, and up to how many bytes."""
+
+    age: float
+    bytes: int
+
+
+class FeedInfo(TypedDict):
+    """What a feed keeps now. It has all changes from `since` on."""
+
+    retention: Retention
+    changes: int
+    bytes: int
+    since: str
+
+
+class UndoReport(TypedDict):
+    """What an undo would do, or has done, in numbers of documents.
+
+    `unchanged` ones are already as they were, and `conflicts` are left as they are. By id, the
+    examples have the first 100 actions, and the reasons of the first 1,000 conflicts.
+    """
+
+    plan: str
+    inserted: int
+    replaced: int
+    deleted: int
+    unchanged: int
+    conflicts: int
+    examples: dict[str, Literal["insert", "replace", "delete"]]
+    conflict_examples: dict[str, str]
+
+
 class PlanStep(TypedDict):
     """A step of a plan, with the steps whose results it reads."""
 

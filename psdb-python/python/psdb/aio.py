@@ -13,6 +13,7 @@ from typing import Any
 from ._client import Client, Cluster
 from ._database import Database
 from ._event_loop import finish
+from ._feed import Feed
 from ._lock import Lock
 from ._opening import Opener
 from ._pipeline import Pipeline
@@ -33,6 +34,7 @@ __all__ = [
     "Client",
     "Cluster",
     "Database",
+    "Feed",
     "Lock",
     "Pipeline",
     "Results",
