@@ -109,10 +109,10 @@ def secured(tmp_path_factory):
             worker.kill()
 
 
-def free(first):
-    """Returns the port if it and the next three are free."""
+def free(first, count=4):
+    """Returns the port if `count` ports from it on are free."""
     try:
-        for port in range(first, first + 4):
+        for port in range(first, first + count):
             socket.create_server(("127.0.0.1", port)).close()
     except OSError:
         return None
