@@ -124,7 +124,7 @@ methods! {
         GetHistory: History = GetHistoryRequest(on database);
         PlanUndo: PlanUndo = PlanUndoRequest(on database);
         ApplyUndo: Undo = ApplyUndoRequest(on database);
-        CopyDatabase: CopyDatabase = CopyDatabaseRequest(on to) [database, at];
+        CopyDatabase: CopyDatabase = CopyDatabaseRequest(on to key request_id) [database, at];
     }
     FileService {
         ImportFile: Import = ImportFileRequest(on database);

@@ -90,6 +90,8 @@ pub struct FeedState {
     pub segments: Vec<(Stamp, Timestamp)>,
     /// The last clearing.
     pub cleared: Clearing,
+    /// The token and the time of each recent clearing.
+    pub clearings: Vec<(u64, Timestamp)>,
     /// How many records it has.
     pub records: u64,
     /// How many bytes they have.

@@ -92,7 +92,6 @@ pub use command::{Command, Response};
 pub(crate) use conditions::{as_planned, holds, unchanged};
 pub(crate) use editor::{Editor, Planned, with_times};
 pub use expiry::Expiring;
-pub(crate) use feed::Feed;
 pub use persistence::documents_tree;
 pub(crate) use size::check_sent;
 pub use size::{body_size, check_body_size};
@@ -549,7 +548,7 @@ impl StateMachine for Shard {
             database.rebuild_indexes(trees, &known)?;
             persistence::write_database(trees, id, Some(&database))?;
         }
-        Ok(())
+        feed::rebuild(trees, &known)
     }
 
     fn has_deadlines(&self) -> bool {

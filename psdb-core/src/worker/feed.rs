@@ -19,7 +19,7 @@ use crate::env::{Task, task};
 use crate::protocol::{FeedPage, FeedRequest, SkippedDocuments, Wanted};
 use crate::query::{BoundPrograms, Meter, Program, Purpose};
 use crate::raft::{Group, ProposeError};
-use crate::shard::{Command, Feed, Shard, ShardView};
+use crate::shard::{Command, Shard, ShardView};
 use crate::types::{DatabaseId, Error, Result, ShardId};
 
 /// The longest time for which a request waits for records, or searches them.
@@ -96,7 +96,8 @@ impl Core {
             }
 
             let (applied, state) = replica.whole_state_at()?;
-            let news = state.feed(request.database).ok().flatten().map(Feed::news);
+            let news =
+                state.feed(request.database).ok().flatten().map(|feed| feed.news.after(applied));
             let page = match self.feed_page(place, state, &request, filter.as_ref()).await {
                 Ok(page) => page,
                 Err(error) if is_confirmed => return Err(ProposeError::Failed(error)),
@@ -112,13 +113,13 @@ impl Core {
             }
 
             Arc::make_mut(&mut request).stamp = page.end;
-            let Some(mut news) = news.filter(|_| !page.is_full) else {
+            let Some(news) = news.filter(|_| !page.is_full) else {
                 task::yield_now().await;
                 continue;
             };
             let changed = async {
                 // The news comes while its entry is applied, before a view can show it.
-                let _has_ended = news.wait_for(|entry| *entry > applied).await.is_err();
+                news.await;
                 replica.watch().applied_after(applied).await
             };
             if !matches!(self.env.timeout(wait, changed).await, Ok(Some(()))) {

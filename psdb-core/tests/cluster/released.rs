@@ -8,7 +8,8 @@
 //! index. `level-4/` is the embedded database of 16d7c18 after it was used by a build of level 4.
 //! It also has `restoring/`, where the restore of a database `notes` has failed. Its `commits/` was
 //! killed with commits of the client and of the leader in its log. Its `transactions/` was killed
-//! during its 21st commit on four shards, and `backup/` has the same constraints.
+//! during its 21st commit on four shards, and `backup/` has the same constraints. Its `feed/` has
+//! a transaction in its checkpoint and one in its log, and `feed.token` is from before both.
 //!
 //! ```text
 //! embedded.tar.xz   embedded/            an embedded database, closed properly
@@ -42,6 +43,7 @@ use serde_json::{Value, json};
 use self::archive::{read, unpack};
 use self::expected::{check_database, check_definitions, lines};
 use self::nodes::Nodes;
+use crate::feed::{events, short};
 
 /// Checks that every page and entry is undamaged, and that the indexes match the documents.
 fn check_files(directory: &Path) {
@@ -259,4 +261,32 @@ async fn transactions_and_constraints_of_level_4_are_whole() {
         cluster.close().await.expect("closes");
     }
     check_files(&directory);
+}
+
+/// Both copies have the stored events. What each writes afterwards is unknown to the other, as
+/// after a directory was put back from an older copy.
+#[tokio::test]
+async fn a_feed_of_level_4_goes_on_from_its_token() -> Result<(), Error> {
+    let mut other: Option<(String, String)> = None;
+    for _copy in 0..2 {
+        let place = unpack("level-4/feed.tar.xz");
+        let cluster = Cluster::open(place.path().join("feed")).await?;
+        let notes = cluster.client().database("notes");
+        let mut feed = notes.watch().after(read(&place.path().join("feed.token"))).await?;
+        for (kind, values) in [("insert", "- 1"), ("update", "1 2")] {
+            let mut found: Vec<String> = events(&mut feed).await?.iter().map(short).collect();
+            found.sort();
+            assert_eq!(found, ["a", "b", "c", "d", "e"].map(|id| format!("{kind} {id} {values}")));
+        }
+
+        notes.delete_one(&"a".into()).await?;
+        let plan = notes.undo_since(events(&mut feed).await?[0].time).plan().await?.plan;
+        if let Some((token, plan)) = other.replace((feed.token().expect("has one"), plan)) {
+            assert!(matches!(notes.watch().after(token).await, Err(Error::FeedGap { .. })));
+            assert!(matches!(notes.apply_undo(&plan).await, Err(Error::FeedGap { .. })));
+        }
+        cluster.close().await?;
+        check_files(&place.path().join("feed"));
+    }
+    Ok(())
 }

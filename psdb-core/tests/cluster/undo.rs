@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use psdb_core::client::{EventKind, UndoReport};
+use psdb_core::client::{EventKind, NamedRequest, Retention, UndoReport};
 use psdb_core::types::Result;
 use psdb_core::{Cluster, Database, Document, Error, Timestamp};
 use serde_json::json;
@@ -80,7 +80,17 @@ async fn an_interrupted_undo_is_continued() -> Result<()> {
     notes.insert_all((0..7_000).map(|n| json!({"n": n}))).await?;
     let before = content(&notes).await?;
     notes.delete_many("lambda d: True").await?;
-    let plan = notes.undo_since(time).kind(EventKind::Delete).plan().await?.plan;
+
+    // It begins only with a retention that keeps its changes until its end.
+    let mut bytes = notes.feed_info().await?.expect("is on").bytes;
+    let plan = loop {
+        bytes += bytes / 8;
+        notes.enable_feed(Retention { bytes, ..Retention::default() }).await?;
+        match notes.undo_since(time).kind(EventKind::Delete).plan().await {
+            Err(Error::NotReady { .. }) => {}
+            planned => break planned?.plan,
+        }
+    };
 
     let mut feed = notes.watch().await?;
     tokio::select! {
@@ -91,6 +101,7 @@ async fn an_interrupted_undo_is_continued() -> Result<()> {
     let (one, other) = tokio::try_join!(notes.apply_undo(&plan), notes.apply_undo(&plan))?;
     assert_eq!((one.inserted + one.unchanged, other.conflicts), (7_000, 0));
     assert_eq!(content(&notes).await?, before);
+    assert_eq!(notes.apply_undo(&plan).await?.unchanged, 7_000);
     assert_eq!(notes.count("lambda d: d['_version'] > 1").await?.count, 0);
     Ok(())
 }
@@ -128,7 +139,12 @@ async fn a_copy_has_the_documents_of_its_time_and_nothing_crosses_a_clear() -> R
     notes.update_one(&"b".into(), &json!({"n": 3})).await?;
     insert(&notes, "ef", 1).await?;
 
-    assert_eq!(notes.copy_at(time, "then").await?, 4);
+    let keyed = cluster.client().named(NamedRequest::new("copy", false)?).database("notes");
+    for _attempt in 0..2 {
+        assert_eq!(keyed.copy_at(time, "then").await?, 4);
+    }
+    let future = notes.copy_at(Timestamp(time.0 + 3_600_000), "later").await;
+    assert!(matches!(future, Err(Error::InvalidRequest { .. })), "{future:?}");
     assert!(matches!(notes.copy_at(time, "then").await, Err(Error::DatabaseExists { .. })));
     let copy = cluster.client().database("then");
     assert_eq!(copy.find_all().await?.try_collect::<Vec<_>>().await?, then);
@@ -144,5 +160,39 @@ async fn a_copy_has_the_documents_of_its_time_and_nothing_crosses_a_clear() -> R
         assert!(matches!(refused, Err(Error::AcrossClear { .. })), "{refused:?}");
     }
     assert_eq!(notes.copy_at(quiet_time(&cluster).await, "later").await?, 0);
+    Ok(())
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_largest_documents_are_copied_and_undone() -> Result<()> {
+    let (cluster, notes) = embedded().await?;
+    let text = "x".repeat((16 << 20) - 100);
+    notes.insert_all(["a", "b"].map(|id| json!({"_id": id, "n": 1, "text": text}))).await?;
+    let time = quiet_time(&cluster).await;
+    notes.update_one(&"a".into(), &json!({"n": 2})).await?;
+    notes.delete_one(&"b".into()).await?;
+
+    notes.copy_at(time, "then").await?;
+    assert_eq!(content(&cluster.client().database("then")).await?, "a1 b1");
+    notes.apply_undo(&notes.undo_since(time).plan().await?.plan).await?;
+    assert_eq!(content(&notes).await?, "a1 b1");
+    Ok(())
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_change_is_undone_although_another_shard_has_dropped_its_time() -> Result<()> {
+    let (cluster, notes) = embedded().await?;
+    notes.enable_feed(Retention { bytes: 16 << 10, ..Retention::default() }).await?;
+    let all = notes.insert_all((0..12).map(|n| json!({"n": n}))).await?;
+    let busy = all.iter().find(|it| it.shard != all[0].shard).expect("they are spread");
+    let time = quiet_time(&cluster).await;
+    for n in 0..50 {
+        notes.update_one(&busy.id, &json!({"n": n})).await?;
+    }
+
+    assert!(matches!(notes.undo_since(time).plan().await, Err(Error::FeedGap { .. })));
+    let change = notes.history(&all[0].id).await?.try_collect().await?[0].change;
+    let plan = notes.undo(change.expect("has one")).plan().await?.plan;
+    assert_eq!(notes.apply_undo(&plan).await?.deleted, 1);
     Ok(())
 }

@@ -13,8 +13,8 @@
 
 mod constraints;
 mod examples;
-mod limits;
 mod feed;
+mod limits;
 mod links;
 mod problems;
 mod shop;

@@ -317,7 +317,12 @@ async fn a_copy_needs_the_rights_for_both_databases() {
     });
     let at = at.await.to_string();
 
-    let request = v1::CopyDatabaseRequest { database: "films".into(), at, to: "old".into() };
+    let request = v1::CopyDatabaseRequest {
+        database: "films".into(),
+        at,
+        to: "old".into(),
+        request_id: None,
+    };
     let copy = async |user| {
         let copied = node.api().await.copy_database(node.by(user, request.clone())).await;
         copied.map(|answer| answer.into_inner().documents).map_err(|status| status.code())

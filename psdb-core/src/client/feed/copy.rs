@@ -4,11 +4,11 @@
 use futures_util::future::BoxFuture;
 
 use super::Event;
-use super::net::{Net, NetEffects, PASS_DOCUMENTS};
-use super::source::{Source, Span};
+use super::net::{Net, NetEffects};
+use super::source::{Source, Span, moment_lost};
 use super::watch::next_piece;
 use crate::client::{Client, Database, Document, Transaction};
-use crate::types::{DocumentId, Error, Result, Timestamp, validate_database_name};
+use crate::types::{DocumentId, Error, Outcome, Result, Timestamp, validate_database_name};
 
 /// Deletes a copy that is not complete, also when its future is dropped.
 struct Unfinished(Option<(Client, String)>);
@@ -24,22 +24,32 @@ impl<T> Database<T> {
     ///
     /// [`Error::DatabaseExists`], and those of [`super::Undo::plan`].
     pub async fn copy_at(&self, time: Timestamp, name: &str) -> Result<u64> {
-        copy(&self.untyped(), time, name).await
+        let database = self.untyped();
+        database.once(copy(&database, time, name)).await?;
+        Ok(database.sibling(name).stats().await.map_err(Error::unsettled)?.documents)
     }
 }
 
 #[inline(never)]
-fn copy<'a>(database: &'a Database, time: Timestamp, name: &'a str) -> BoxFuture<'a, Result<u64>> {
+fn copy<'a>(database: &'a Database, time: Timestamp, name: &'a str) -> BoxFuture<'a, Result<()>> {
     Box::pin(async move {
         validate_database_name(name)?;
         let (source, states, moment) = Source::at_moment(database).await?;
-        let spans =
-            Span::all_since(&source, &states, Timestamp(time.0.saturating_add(1)), None).await?;
+        let spans = Span::all_since(&source, &states, Timestamp(time.0.saturating_add(1))).await?;
         let client = Client { named: None, ..database.client() };
         let indexes = client.get_database(database.name()).await?.indexes;
 
-        let target = client.create_database(name).shards(states.len() as u32).await?;
-        let mut unfinished = Unfinished(Some((client.clone(), name.to_owned())));
+        // A task sees the end of the creation, also if this future is dropped.
+        let create = client.create_database(name).shards(states.len() as u32);
+        let created = (client.clone(), name.to_owned());
+        let task = client
+            .router
+            .env()
+            .spawn(async move { create.await.map(|_| Unfinished(Some(created))) });
+        let mut unfinished =
+            task.keep_running().await.map_err(|_| Error::unexpected_response("the masters"))??;
+        let target = client.database(name);
+
         let fill = async {
             let mut present = moment.database(database.name()).find_all().await?;
             loop {
@@ -52,9 +62,11 @@ fn copy<'a>(database: &'a Database, time: Timestamp, name: &'a str) -> BoxFuture
             drop((present, moment));
 
             let is_later = |_, event: &Event| event.time > time;
-            let mut effects = NetEffects::new(&source, &spans, &is_later, PASS_DOCUMENTS);
+            let mut effects = NetEffects::new(&source, &spans, &is_later);
             while let Some(batch) = effects.next_batch().await? {
-                target.atomically(None, |within, _: Transaction| set_back(within, &batch)).await?;
+                target.atomically(None, |within, _: Transaction| delete(within, &batch)).await?;
+                let old = batch.into_iter().filter_map(|net| net.before).collect();
+                store(&target, old).await?;
             }
 
             for index in indexes {
@@ -64,17 +76,21 @@ fn copy<'a>(database: &'a Database, time: Timestamp, name: &'a str) -> BoxFuture
                     Err(error) => return Err(error),
                 }
             }
-            Ok(target.stats().await?.documents)
+            Ok(())
         };
 
-        let filled = fill.await;
-        if filled.is_err()
-            && let Err(cause) = client.delete_database(name).await
-        {
-            tracing::warn!(database = name, %cause, "an incomplete copy was not deleted");
-        }
+        let filled = fill.await.map_err(moment_lost);
+        let is_left = filled.is_err()
+            && client.delete_database(name).await.is_err_and(|error| !error.is_not_found());
         unfinished.0 = None;
-        filled
+        match filled {
+            Err(cause) if is_left => Err(Error::Unavailable {
+                what: "the cluster".into(),
+                reason: format!("the copy '{name}' is incomplete, so delete it: {cause}"),
+                outcome: Outcome::Unknown,
+            }),
+            filled => filled,
+        }
     })
 }
 
@@ -84,14 +100,13 @@ async fn store(target: &Database, documents: Vec<Document>) -> Result<()> {
     target.restore_encoded(stored).await?.into_iter().try_for_each(|result| result.map(drop))
 }
 
-/// Gives documents their old states, inside a transaction.
-async fn set_back(within: Database, batch: &[Net]) -> Result<()> {
+/// Deletes those of these documents that exist, inside a transaction.
+async fn delete(within: Database, batch: &[Net]) -> Result<()> {
     let ids: Vec<DocumentId> = batch.iter().map(|net| net.id.clone()).collect();
     for present in within.get_many(&ids).await?.into_iter().flatten() {
         within.delete_one(present.id()).await?;
     }
-    let old = batch.iter().filter_map(|net| net.before.clone()).collect();
-    store(&within, old).await
+    Ok(())
 }
 
 impl Drop for Unfinished {

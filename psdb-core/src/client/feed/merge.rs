@@ -170,11 +170,10 @@ impl Merge {
 
     /// How many of the chosen records become events.
     fn count_wanted(&self, lanes: &[usize]) -> usize {
-        let Some((_, record)) = &self.lanes[lanes[0]].head else { return 0 };
+        let Some((stamp, record)) = &self.lanes[lanes[0]].head else { return 0 };
         match &record.cause {
             Cause::Clear(_) => 1,
-            // It is from before the start, and its other parts were skipped.
-            Cause::Part(all) if lanes.len() < all.len() && record.time < self.token.since => 0,
+            _ if self.token.is_early(lanes[0], *stamp, record.time) => 0,
             _ => lanes.len(),
         }
     }

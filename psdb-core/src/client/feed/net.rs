@@ -15,10 +15,13 @@ use super::source::{Source, Span};
 use super::{Event, EventKind};
 use crate::client::Document;
 use crate::codec::digest;
+use crate::sorted::SortedMap;
 use crate::types::{DocumentId, Error, Result, ShardId};
 
 /// The most documents of one pass. They take about 100 MiB.
-pub(super) const PASS_DOCUMENTS: usize = 1 << 20;
+const PASS_DOCUMENTS: usize = 1 << 20;
+/// About how many bytes the feed needs for a change besides its documents.
+const RECORD_BYTES: usize = 64;
 /// The most documents of one batch.
 const BATCH_DOCUMENTS: usize = 2_000;
 /// The most bytes of one batch, unless it has one document.
@@ -50,7 +53,6 @@ pub(super) struct Last {
 pub(super) struct NetEffects<'a> {
     source: &'a Source,
     chosen: &'a Chosen<'a>,
-    pass_documents: usize,
     /// The passes that have not begun, each with its lowest hash.
     passes: Vec<(Span, u128)>,
     /// What is left of the second pass.
@@ -60,6 +62,8 @@ pub(super) struct NetEffects<'a> {
     documents: BTreeMap<u128, Last>,
     /// What did not fit into the last batch.
     left_over: Option<Net>,
+    /// For each shard, the bytes of its span and of the events that reversing its effects adds.
+    pub(super) feed_bytes: SortedMap<ShardId, usize>,
 }
 
 impl Last {
@@ -88,16 +92,11 @@ impl Last {
 }
 
 impl<'a> NetEffects<'a> {
-    pub(super) fn new(
-        source: &'a Source,
-        spans: &[Span],
-        chosen: &'a Chosen<'a>,
-        pass_documents: usize,
-    ) -> Self {
+    pub(super) fn new(source: &'a Source, spans: &[Span], chosen: &'a Chosen<'a>) -> Self {
         NetEffects {
             source,
             chosen,
-            pass_documents,
+            feed_bytes: SortedMap::new(),
             passes: spans.iter().rev().map(|span| (*span, 0)).collect(),
             span: None,
             events: Vec::new().into_iter(),
@@ -113,8 +112,7 @@ impl<'a> NetEffects<'a> {
         while batch.len() < BATCH_DOCUMENTS
             && let Some(net) = self.next().await?
         {
-            let before = net.before.as_ref().map_or(0, |it| it.encoded().bytes().len());
-            bytes += before.max(net.last.bytes as usize);
+            bytes += size(net.before.as_ref()).max(net.last.bytes as usize);
             if bytes > BATCH_BYTES && !batch.is_empty() {
                 self.left_over = Some(net);
                 break;
@@ -145,6 +143,10 @@ impl<'a> NetEffects<'a> {
                 && let Some(id) = event.id
                 && let Some(last) = self.documents.remove(&hash(&id))
             {
+                if !last.has_other_change {
+                    *self.feed_bytes.entry(span.shard).or_default() +=
+                        RECORD_BYTES + size(event.before.as_ref()) + last.bytes as usize;
+                }
                 // A document would keep its whole record in memory.
                 let before = event.before.map(Document::into_detached);
                 return Ok(Some(Net { id, before, last }));
@@ -155,32 +157,58 @@ impl<'a> NetEffects<'a> {
     /// Finds the last states of the documents with the lowest hashes from `lowest` on.
     async fn first_pass(&mut self, whole: Span, lowest: u128) -> Result<()> {
         let mut span = whole;
-        let mut first_left_out = None;
+        let mut pass = Pass { lowest, ..Pass::default() };
+        let mut bytes = 0;
         while let Some(events) = span.next(self.source).await? {
             for event in events {
-                if event.kind == EventKind::Clear && !self.documents.is_empty() {
+                if event.kind == EventKind::Clear && !pass.documents.is_empty() {
                     return Err(Error::AcrossClear { time: event.time });
                 }
-                let is_in_pass =
-                    |key: &u128| *key >= lowest && first_left_out.is_none_or(|end| *key < end);
-                let Some(key) = event.id.as_ref().map(hash).filter(is_in_pass) else { continue };
-
-                let is_chosen = (self.chosen)(span.shard, &event);
-                let has_other_change = match self.documents.get(&key) {
-                    Some(known) => known.has_other_change || !is_chosen,
-                    None if is_chosen => false,
-                    None => continue,
-                };
-                self.documents
-                    .insert(key, Last { has_other_change, ..Last::of(event.after.as_ref()) });
-                if self.documents.len() > self.pass_documents {
-                    first_left_out = self.documents.pop_last().map(|(key, _)| key);
+                bytes += RECORD_BYTES + size(event.before.as_ref()) + size(event.after.as_ref());
+                if let Some(id) = &event.id {
+                    let is_chosen = (self.chosen)(span.shard, &event);
+                    pass.note(
+                        hash(id),
+                        is_chosen,
+                        &|| Last::of(event.after.as_ref()),
+                        PASS_DOCUMENTS,
+                    );
                 }
             }
         }
-        self.passes.extend(first_left_out.map(|lowest| (whole, lowest)));
+        self.feed_bytes.entry(span.shard).or_insert(bytes);
+        self.passes.extend(pass.first_left_out.map(|lowest| (whole, lowest)));
+        self.documents = pass.documents;
         Ok(())
     }
+}
+
+/// The last states of the documents in one range of hashes.
+#[derive(Default)]
+struct Pass {
+    lowest: u128,
+    first_left_out: Option<u128>,
+    documents: BTreeMap<u128, Last>,
+}
+
+impl Pass {
+    /// Notes a change. With more than `most` documents, the range becomes shorter.
+    fn note(&mut self, key: u128, is_chosen: bool, last: &dyn Fn() -> Last, most: usize) {
+        let is_in_range = key >= self.lowest && self.first_left_out.is_none_or(|end| key < end);
+        let has_other_change = match self.documents.get(&key) {
+            Some(known) => known.has_other_change || !is_chosen,
+            None if is_chosen && is_in_range => false,
+            None => return,
+        };
+        self.documents.insert(key, Last { has_other_change, ..last() });
+        if self.documents.len() > most {
+            self.first_left_out = self.documents.pop_last().map(|(key, _)| key);
+        }
+    }
+}
+
+fn size(document: Option<&Document>) -> usize {
+    document.map_or(0, |document| document.encoded().bytes().len())
 }
 
 fn hash(id: &DocumentId) -> u128 {
@@ -189,41 +217,25 @@ fn hash(id: &DocumentId) -> u128 {
 
 #[cfg(test)]
 mod tests {
-    use serde_json::json;
-
     use super::*;
-    use crate::Cluster;
-    use crate::client::Retention;
 
-    /// However many passes it takes, each document comes once, with its first and last state.
-    #[tokio::test]
-    async fn passes_divide_the_documents() -> Result<()> {
-        let notes = Cluster::memory().await?.client().create_database("notes").shards(2).await?;
-        notes.insert_all((0..40).map(|n| json!({"_id": format!("{n:02}"), "n": 0}))).await?;
-        notes.enable_feed(Retention::default()).await?;
-        for n in 1..=3 {
-            notes.update_many("lambda d: True", &json!({"n": n})).await?;
-        }
-
-        let (source, states) = Source::open(&notes, None).await?;
-        let spans = states.iter().map(|(shard, it)| Span {
-            shard: *shard,
-            after: it.floor,
-            last: it.last(),
-        });
-        let spans: Vec<Span> = spans.collect();
-        for pass_documents in [1, 7, 40] {
-            let mut effects = NetEffects::new(&source, &spans, &|_, _| true, pass_documents);
-            let mut ids = Vec::new();
-            while let Some(net) = effects.next().await? {
-                assert!(effects.documents.len() < pass_documents);
-                assert_eq!(net.before.map(|before| before.version()), Some(1));
-                assert!(net.last.is_same(Last::of(notes.get(&net.id).await?.as_ref())));
-                ids.push(net.id.to_string());
+    /// However many passes it takes, each document is in one, with its last state.
+    #[test]
+    fn passes_divide_the_documents() {
+        for most in [1, 7, 40] {
+            let mut found = Vec::new();
+            let mut next = Some(0);
+            while let Some(lowest) = next {
+                let mut pass = Pass { lowest, ..Pass::default() };
+                for change in 0..120_u32 {
+                    let last = || Last { bytes: change / 40, ..Last::of(None) };
+                    pass.note((change * 17 % 40).into(), true, &last, most);
+                    assert!(pass.documents.len() <= most);
+                }
+                found.extend(pass.documents.iter().map(|(key, last)| (*key, last.bytes)));
+                next = pass.first_left_out;
             }
-            ids.sort();
-            assert_eq!(ids, (0..40).map(|n| format!("{n:02}")).collect::<Vec<_>>());
+            assert_eq!(found, (0..40).map(|key| (key, 2)).collect::<Vec<_>>());
         }
-        Ok(())
     }
 }

@@ -21,6 +21,9 @@ use crate::types::{DatabaseId, DocumentId, Error, Feature, Outcome, Result, Shar
 /// The pause before another moment, while only some shards have done a clearing.
 const CLEARING_PAUSE: Duration = Duration::from_millis(50);
 
+/// How far a time may be ahead of all clocks. More is a mistake, such as a missing time zone.
+const MAX_AHEAD_MILLIS: u64 = 60_000;
+
 /// The state of a feed on its shards.
 pub(super) type States = SortedMap<ShardId, FeedState>;
 
@@ -81,7 +84,8 @@ impl Source {
             let snapshot = database.client().snapshot_of(vec![name.to_owned()]).await?;
             let info = &snapshot.route(name)?.info;
             let request = ShardRequest::FeedState { database: info.id };
-            let answers = snapshot.moment().ask_all(&info.shards, &request, None, deadline).await?;
+            let answers = snapshot.moment().ask_all(&info.shards, &request, None, deadline).await;
+            let answers = answers.map_err(moment_lost)?;
             let mut responses = answers.into_iter().map(|answer| (answer.shard, answer.response));
             let (source, states) = Source::of(database, info.id, &mut responses)?;
 
@@ -159,6 +163,16 @@ impl Source {
                 format!("it has all changes only from {since} on; use that time or a later one");
             return Err(Error::FeedGap { reason });
         }
+        let now = self.database.router().env().now();
+        let times =
+            states.values().flat_map(|it| it.segments.iter().map(|it| it.1).chain([it.since]));
+        if time.0.saturating_sub(times.fold(now, Timestamp::max).0) > MAX_AHEAD_MILLIS {
+            let reason = format!(
+                "the time is in the future; it is {now}, and a time without an offset is in UTC"
+            );
+            return Err(Error::InvalidRequest { reason });
+        }
+
         let searches = states.iter().map(|(shard, state)| self.locate_on(*shard, state, time));
         try_join_all(searches.collect::<Vec<_>>()).await
     }
@@ -217,12 +231,7 @@ impl Source {
     }
 
     /// The record that begins with this piece.
-    pub(super) async fn whole(
-        &self,
-        shard: ShardId,
-        stamp: Stamp,
-        first: &[u8],
-    ) -> Result<FeedRecord> {
+    async fn whole(&self, shard: ShardId, stamp: Stamp, first: &[u8]) -> Result<FeedRecord> {
         let length = FeedRecord::length(first)?;
         let mut bytes = first.to_vec();
         let mut number = 0;
@@ -233,7 +242,7 @@ impl Source {
         FeedRecord::read(bytes.into())
     }
 
-    pub(super) async fn piece(&self, shard: ShardId, stamp: Stamp, number: u32) -> Result<Bytes> {
+    async fn piece(&self, shard: ShardId, stamp: Stamp, number: u32) -> Result<Bytes> {
         let piece = self.page(shard, stamp, Wanted::Piece(number)).await?.records.pop();
         Ok(piece.ok_or_else(|| Error::unexpected_response(&format!("shard {shard}")))?.1)
     }
@@ -261,6 +270,13 @@ impl Source {
     }
 }
 
+/// The error for a caller that has no cursor, when a worker has lost the state of its moment.
+pub(super) fn moment_lost(error: Error) -> Error {
+    let Error::CursorExpired { what } = error else { return error };
+    let reason = "it has lost the moment that this call reads".into();
+    Error::Unavailable { what, reason, outcome: Outcome::NotApplied }
+}
+
 /// The records of one shard after one stamp, up to another.
 #[derive(Clone, Copy)]
 pub(super) struct Span {
@@ -270,19 +286,46 @@ pub(super) struct Span {
 }
 
 impl Span {
-    /// The records from a time on, for a caller that reverses all of them, or one `change`.
+    /// The records from one change on, on the shards that have it.
+    pub(super) async fn all_from(
+        source: &Source,
+        states: &States,
+        change: ChangeId,
+    ) -> Result<Vec<Span>> {
+        let ChangeId { shard, stamp } = change;
+        let unknown = || Error::FeedGap {
+            reason: format!("the change {change} is not of this database, or is no longer kept"),
+        };
+        states.get(&shard).ok_or_else(unknown)?;
+        let FeedRecord { time, cause, .. } = match source.piece(shard, stamp, 0).await {
+            Err(Error::FeedGap { .. }) => return Err(unknown()),
+            first => source.whole(shard, stamp, &first?).await?,
+        };
+
+        let mut spans = Vec::new();
+        for shard in if let Cause::Part(shards) = cause { shards } else { vec![shard] } {
+            let state = states.get(&shard).filter(|it| it.floor < stamp).ok_or_else(unknown)?;
+            if state.cleared.stamp >= stamp {
+                return Err(Error::AcrossClear { time: state.cleared.time });
+            }
+            spans.push(Span {
+                shard,
+                after: source.locate_on(shard, state, time).await?,
+                last: state.last(),
+            });
+        }
+        Ok(spans)
+    }
+
+    /// The records from a time on, unless they have a clearing.
     pub(super) async fn all_since(
         source: &Source,
         states: &States,
         time: Timestamp,
-        change: Option<ChangeId>,
     ) -> Result<Vec<Span>> {
         let starts = source.locate(states, time).await?;
-        let crossed = states.iter().filter(|(shard, state)| match change {
-            Some(change) => change.shard == **shard && state.cleared.stamp >= change.stamp,
-            None => state.cleared.time >= time,
-        });
-        if let Some(time) = crossed.map(|(_, state)| state.cleared.time).max() {
+        if let Some(time) = states.values().map(|it| it.cleared.time).max().filter(|it| *it >= time)
+        {
             return Err(Error::AcrossClear { time });
         }
         let spans = states.iter().zip(starts);

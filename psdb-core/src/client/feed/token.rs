@@ -24,15 +24,23 @@ pub(super) struct Token {
     /// The hash of the name of the database.
     name: u32,
     pub(super) feed: u64,
-    /// The time at which the reader has begun, or 0. It may begin inside earlier transactions.
-    pub(super) since: Timestamp,
+    /// For a reader that has begun at a time: that time, and the last count of each shard when it
+    /// began. Records are not sorted by time, so up to there it has to leave out earlier ones.
+    pub(super) since: Option<(Timestamp, Vec<u64>)>,
     /// In the order of the database's shards.
     pub(super) stamps: Vec<Stamp>,
 }
 
 impl Token {
     pub(super) fn new(database: &str, feed: u64, stamps: Vec<Stamp>) -> Token {
-        Token { name: hash(database), feed, since: Timestamp(0), stamps }
+        Token { name: hash(database), feed, since: None, stamps }
+    }
+
+    /// Whether a record of the n-th shard is from before the time at which the reader has begun.
+    pub(super) fn is_early(&self, n: usize, stamp: Stamp, time: Timestamp) -> bool {
+        self.since
+            .as_ref()
+            .is_some_and(|(since, ends)| time < *since && Some(&stamp.count) <= ends.get(n))
     }
 
     pub(super) fn to_text(&self) -> String {

@@ -9,7 +9,7 @@
 use futures_util::future::BoxFuture;
 use serde::{Deserialize, Serialize};
 
-use super::net::{Last, Net, NetEffects, PASS_DOCUMENTS};
+use super::net::{Last, Net, NetEffects};
 use super::source::{Source, Span, States};
 use super::token::{self, Token};
 use super::{ChangeId, Event, EventKind};
@@ -182,15 +182,13 @@ impl Undo {
     /// # Errors
     ///
     /// [`Error::FeedOff`], [`Error::FeedGap`], [`Error::AcrossClear`], [`Error::InvalidRequest`],
-    /// [`Error::DatabaseNotFound`], [`Error::Unavailable`].
+    /// [`Error::DatabaseNotFound`], [`Error::Unavailable`]. [`Error::NotReady`] if the retention
+    /// has no room for the writes of the undo.
     pub fn plan(self) -> BoxFuture<'static, Result<UndoReport>> {
-        let Undo { database, mut choice } = self;
+        let Undo { database, choice } = self;
         Box::pin(async move {
             choice.check()?;
             let (source, states, _) = Source::at_moment(&database).await?;
-            if let Some(change) = choice.change {
-                choice.since = time_of(&source, &states, change).await?;
-            }
 
             let plan = Plan { choice, end: source.end_of(&states) };
             let mut report = UndoReport { plan: token::seal(PLAN, &plan), ..UndoReport::default() };
@@ -202,17 +200,18 @@ impl Undo {
     }
 }
 
-/// The time of a change that the feed has.
-async fn time_of(source: &Source, states: &States, change: ChangeId) -> Result<Timestamp> {
-    let ChangeId { shard, stamp } = change;
-    let unknown = || Error::FeedGap {
-        reason: format!("the change {change} is not of this database, or is no longer kept"),
-    };
-    states.get(&shard).ok_or_else(unknown)?;
-    match source.piece(shard, stamp, 0).await {
-        Err(Error::FeedGap { .. }) => Err(unknown()),
-        first => Ok(source.whole(shard, stamp, &first?).await?.time),
+/// Refuses an undo that would push its own changes out of the feed. It could not be continued.
+fn check_retention(states: &States, largest_shard_bytes: usize) -> Result<()> {
+    let needed = (largest_shard_bytes * states.len()) as u64;
+    if states.values().all(|state| needed <= state.settings.bytes) {
+        return Ok(());
     }
+    let reason = format!(
+        "its own writes would push the old documents out of the feed; first raise the \
+         retention to at least {} MiB",
+        (needed + needed / 4).div_ceil(1 << 20)
+    );
+    Err(Error::NotReady { what: "this undo".into(), reason })
 }
 
 #[inline(never)]
@@ -278,14 +277,25 @@ impl Round<'_> {
                 "the plan is from before the feed was switched on, or from before a restore";
             return Err(Error::FeedGap { reason: reason.into() });
         }
-        let spans = Span::all_since(&source, states, choice.since, choice.change).await?;
+        let spans = match choice.change {
+            Some(change) => Span::all_from(&source, states, change).await?,
+            None => Span::all_since(&source, states, choice.since).await?,
+        };
+        // A directory that was put back from an older copy has other changes at these places.
+        for (shard, stamp) in states.keys().zip(&end.stamps) {
+            if spans.iter().any(|span| span.shard == *shard) {
+                source.page(*shard, *stamp, Wanted::Skip(Timestamp(0))).await?;
+            }
+        }
+
         source.wanted = choice.document.clone().map_or(Wanted::All, Wanted::Document);
         let chosen = |shard: ShardId, event: &Event| {
             let last = states.keys().zip(&end.stamps).find(|(known, _)| **known == shard);
             choice.has(event) && event.change.map(|it| it.stamp) <= last.map(|(_, stamp)| *stamp)
         };
 
-        let mut effects = NetEffects::new(&source, &spans, &chosen, PASS_DOCUMENTS);
+        let mut effects = NetEffects::new(&source, &spans, &chosen);
+        let mut batches = 0;
         while let Some(mut batch) = effects.next_batch().await? {
             while choice.change.is_some()
                 && let Some(more) = effects.next_batch().await?
@@ -293,6 +303,10 @@ impl Round<'_> {
                 batch.extend(more);
             }
             self.reverse(&source.database, &batch).await?;
+            batches += 1;
+        }
+        if !self.writes && batches > 1 && self.report.written() > 0 {
+            check_retention(states, effects.feed_bytes.values().copied().max().unwrap_or(0))?;
         }
         Ok(())
     }

@@ -8,7 +8,7 @@ use futures_util::stream::{self, BoxStream};
 use futures_util::{Stream, StreamExt};
 
 use super::merge::Merge;
-use super::source::Source;
+use super::source::{Source, States, moment_lost};
 use super::token::Token;
 use super::{Event, EventKind, FeedBatch};
 use crate::client::{Cursor, Database, Document};
@@ -157,8 +157,9 @@ impl Watch {
         let mut token = source.end_of(&states);
         let now = self.database.router().env().now();
         if let Start::Since(time) = self.start {
+            let time = outside_clearings(&states, time);
             token.stamps = source.locate(&states, time).await?;
-            token.since = time.min(now);
+            token.since = Some((time, states.values().map(|state| state.last().count).collect()));
         }
 
         let mut snapshot = None;
@@ -171,7 +172,7 @@ impl Watch {
                 _ => documents.find_all(),
             };
             let find = if self.is_strict { find.strict() } else { find };
-            snapshot = Some((find.await?.without_rerun(), now));
+            snapshot = Some((find.await.map_err(moment_lost)?.without_rerun(), now));
         }
 
         source.wanted = wanted;
@@ -227,6 +228,18 @@ impl Reader {
             ..Event::bare(EventKind::Snapshot, *time)
         };
         Ok(FeedBatch { events: documents.into_iter().map(event).collect(), token: None })
+    }
+}
+
+/// `time`, or the beginning of a clearing that only some shards had done then.
+fn outside_clearings(states: &States, mut time: Timestamp) -> Timestamp {
+    let all = || states.values().flat_map(|state| &state.clearings).copied();
+    loop {
+        let open = all().filter(|(_, done)| *done >= time).map(|(token, _)| token).min();
+        match all().filter(|(token, _)| Some(*token) == open).map(|(_, done)| done).min() {
+            Some(begun) if begun < time => time = begun,
+            _ => return time,
+        }
     }
 }
 

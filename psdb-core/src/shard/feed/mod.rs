@@ -23,7 +23,6 @@ use std::ops::Range;
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
-use tokio::sync::watch;
 
 use super::database::{Database, Effect};
 use super::persistence::damaged;
@@ -31,9 +30,9 @@ use super::{Response, Shard};
 use crate::codec::digest::Hasher;
 use crate::codec::frame;
 use crate::protocol::{Cause, Clearing, FeedRecord, FeedSettings, FeedState, Stamp};
-use crate::raft::{Position, StateError};
+use crate::raft::{News, Position, StateError};
 use crate::storage::{Snapshot, Store};
-use crate::types::{DatabaseId, LogIndex, PlantedBug, Timestamp, is_planted};
+use crate::types::{DatabaseId, PlantedBug, Timestamp, is_planted};
 
 const FEEDS: &[u8] = b"feeds";
 /// Into how many segments the retention is divided. About one more is kept.
@@ -48,6 +47,12 @@ const PIECE_BYTES: usize = 1 << 20;
 /// With this many bytes, new records should be stored.
 const MAX_UNSTORED_BYTES: usize = 256 << 10;
 
+/// By how much the time of a record is raised at most, to that of an earlier one. It covers clocks
+/// that differ as much as is accepted. A time that is further ahead is wrong, and is not kept.
+const MAX_RAISE_MILLIS: u64 = 10_000;
+/// How many clearings a feed lists.
+const CLEARINGS: usize = 64;
+
 /// The key of a piece.
 type Key = [u8; 20];
 
@@ -58,16 +63,20 @@ pub(crate) struct Feed {
     pub(super) settings: FeedSettings,
     /// The highest count so far.
     count: u64,
+    /// The latest time so far.
+    time: Timestamp,
     floor: Stamp,
     /// All records from this time on are kept.
     since: Timestamp,
     cleared: Clearing,
+    /// The token and the time of each recent clearing.
+    clearings: Vec<(u64, Timestamp)>,
     /// The counts that prepared transactions have proposed.
     proposed: Vec<u64>,
     segments: Vec<Segment>,
     /// The last entry after which readers may find more.
     #[serde(skip)]
-    news: watch::Sender<LogIndex>,
+    pub(crate) news: News,
 }
 
 /// The records in one tree.
@@ -118,8 +127,14 @@ impl Feed {
         self.count + 1
     }
 
+    /// The time of a change at `now`. It is not before that of a change that it may depend on.
+    pub(super) fn next_time(&self, now: Timestamp) -> Timestamp {
+        if self.time.0.saturating_sub(now.0) > MAX_RAISE_MILLIS { now } else { self.time.max(now) }
+    }
+
     /// Hides the records from this count on, until [`Feed::withdraw`].
-    pub(super) fn propose(&mut self, count: u64) {
+    pub(super) fn propose(&mut self, count: u64, at: Position) {
+        self.time = self.next_time(at.time);
         self.proposed.push(count);
     }
 
@@ -127,7 +142,7 @@ impl Feed {
         if let Some(place) = self.proposed.iter().position(|proposed| *proposed == count) {
             self.proposed.remove(place);
         }
-        self.news.send_replace(at.index);
+        self.news.announce(at.index);
     }
 
     /// Adds the record of these effects to `new`. Each expired document gets its own.
@@ -141,7 +156,9 @@ impl Feed {
     }
 
     fn add_record(&mut self, new: &mut NewRecords, origin: &Origin, effects: &[Effect]) {
-        let time = origin.time;
+        let time = if origin.stamp.is_some() { origin.time } else { self.next_time(origin.time) };
+        // A transaction that was prepared long ago does not show that the latest time is wrong.
+        self.time = if origin.stamp.is_some() { self.time.max(time) } else { time };
         let stamp = origin.stamp.unwrap_or(Stamp { count: self.next_count(), tag: time.0 });
         if stamp <= self.floor {
             // Its place was dropped while it was prepared. All readers are before it, in the gap.
@@ -150,6 +167,8 @@ impl Feed {
         }
         if let Cause::Clear(token) = origin.cause {
             self.cleared = Clearing { token, stamp, time };
+            self.clearings.push((token, time));
+            self.clearings.drain(..self.clearings.len().saturating_sub(CLEARINGS));
         }
         let number = self.segment_for(stamp, time);
         if origin.stamp.is_none() || !is_planted(PlantedBug::FeedCounterNotRaised) {
@@ -157,6 +176,8 @@ impl Feed {
         }
 
         let begin = new.bytes.len();
+        let documents = effects.iter().flat_map(|effect| effect.before.iter().chain(&effect.after));
+        new.bytes.reserve(documents.map(|document| document.bytes().len() + 32).sum());
         let changed = effects.iter().filter(|effect| effect.before != effect.after);
         let deltas = changed.map(|effect| ([&effect.before, &effect.after], [false; 2]));
         FeedRecord::write(&mut new.bytes, (time, &origin.cause), deltas);
@@ -205,7 +226,7 @@ impl Feed {
             let entries = pieces.iter().map(|(_, key, at)| (&key[..], &new.bytes[at.clone()]));
             let segment = &mut self.segments[pieces[0].0];
             segment.pieces += trees.insert_all(&segment.tree, &entries.collect::<Vec<_>>())?;
-            self.news.send_replace(at.index);
+            self.news.announce(at.index);
         }
         new.pieces.clear();
         new.bytes.clear();
@@ -228,7 +249,7 @@ impl Feed {
         self.floor = oldest.last;
         // A clock that was far ahead once must not forbid all later times.
         let after = |time: Timestamp| Timestamp(time.0.saturating_add(1));
-        self.since = self.since.max(after(oldest.latest)).min(after(now));
+        self.since = self.since.max(after(oldest.latest)).min(after(self.next_time(now)));
         Ok(trees.drop_tree(&oldest.tree)?)
     }
 
@@ -249,16 +270,20 @@ impl Feed {
         self.segments.first().map(|segment| segment.begun)
     }
 
-    /// The last entry after which readers may find more. It closes when the feed ends.
-    pub(crate) fn news(&self) -> watch::Receiver<LogIndex> {
-        self.news.subscribe()
-    }
-
     pub(crate) fn state(&self) -> FeedState {
         let Feed { settings, floor, since, cleared, .. } = *self;
         let segments = self.segments.iter().map(|it| (it.last, it.latest)).collect();
         let (records, bytes) = (self.records(), self.bytes());
-        FeedState { settings, floor, since, segments, cleared, records, bytes }
+        FeedState {
+            settings,
+            floor,
+            since,
+            segments,
+            cleared,
+            clearings: self.clearings.clone(),
+            records,
+            bytes,
+        }
     }
 
     pub(super) fn hash_into(&self, hasher: &mut Hasher) {
@@ -268,11 +293,19 @@ impl Feed {
     /// Reads the feed of a database, if it has one.
     pub(super) fn open(trees: &Snapshot, id: DatabaseId) -> Result<Option<Feed>, StateError> {
         let Some(bytes) = trees.get(FEEDS, &id.0.to_be_bytes())? else { return Ok(None) };
-        let feed: Feed = frame::decode(&bytes).map_err(|error| damaged(error.to_string()))?;
-        if feed.segments.iter().any(|segment| trees.entries(&segment.tree) != segment.pieces) {
+        let feed = Feed::decode(&bytes)?;
+        if feed.lacks_records(trees) {
             return Err(damaged(format!("the feed of database {id} lacks records")));
         }
         Ok(Some(feed))
+    }
+
+    fn decode(bytes: &[u8]) -> Result<Feed, StateError> {
+        frame::decode(bytes).map_err(|error| damaged(error.to_string()))
+    }
+
+    fn lacks_records(&self, trees: &Snapshot) -> bool {
+        self.segments.iter().any(|segment| trees.entries(&segment.tree) != segment.pieces)
     }
 
     pub(super) fn flush(&self, trees: &mut Store) -> Result<(), StateError> {
@@ -285,6 +318,21 @@ impl Feed {
         trees.remove(FEEDS, &self.database.0.to_be_bytes())?;
         Ok(self.segments.iter().try_for_each(|segment| trees.drop_tree(&segment.tree))?)
     }
+}
+
+/// Drops the records up to the last one that damage has destroyed. So a page file with all its
+/// documents can be repaired, and readers are told of the gap.
+pub(super) fn rebuild(trees: &mut Store, known: &Snapshot) -> Result<(), StateError> {
+    let mut unused: Vec<&Bytes> = known.trees().filter(|name| name.starts_with(b"feed/")).collect();
+    for entry in known.iter(FEEDS) {
+        let mut feed = Feed::decode(&entry?.1)?;
+        while feed.lacks_records(known) {
+            feed.drop_oldest(trees, feed.time)?;
+        }
+        feed.flush(trees)?;
+        unused.retain(|name| feed.segments.iter().all(|segment| segment.tree != **name));
+    }
+    Ok(unused.into_iter().try_for_each(|name| trees.drop_tree(name))?)
 }
 
 fn key(stamp: Stamp, piece: u32) -> Key {
@@ -314,12 +362,14 @@ impl Database {
             database: self.id,
             settings,
             count: 0,
+            time: at.time,
             floor: Stamp::default(),
             since: at.time,
             cleared: Clearing { token, ..Clearing::default() },
+            clearings: Vec::new(),
             proposed: Vec::new(),
             segments: Vec::new(),
-            news: watch::Sender::default(),
+            news: News::default(),
         });
         feed.settings = settings;
         feed.store(trees, &mut NewRecords::default(), at)
@@ -370,5 +420,37 @@ impl Shard {
             Ok(Response::Changed { removed: 0 })
         });
         changed.map(drop)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::env::SimDisk;
+    use crate::storage::PageCache;
+    use crate::types::{LogIndex, Term};
+
+    /// A lost record stops a replica. A repair makes it a gap, and keeps the later segments.
+    #[test]
+    fn a_repair_moves_the_floor_past_a_lost_record() -> Result<(), StateError> {
+        let (mut trees, _) = Store::open(&SimDisk::new(), "/g".as_ref(), PageCache::new(1 << 20))?;
+        let at = |n: u64| Position { term: Term(1), index: LogIndex(n), time: Timestamp(n * 100) };
+        let mut database = Database::new(DatabaseId(1), Vec::new(), 4).expect("it has no indexes");
+        let settings = FeedSettings { id: 1, age_millis: 1_000, bytes: 1 << 20, shards: 1 };
+        database.set_feed(&mut trees, Some(settings), at(0))?;
+        for n in 1..=3 {
+            database.clear(&mut trees, n, at(n))?;
+        }
+        let feed = database.feed.expect("it is on");
+        feed.flush(&mut trees)?;
+        let lost = &feed.segments[1];
+        trees.remove(&lost.tree, &key(lost.last, 0))?;
+
+        let known = trees.snapshot();
+        assert!(Feed::open(&known, database.id).is_err());
+        rebuild(&mut trees, &known)?;
+        let repaired = Feed::open(&trees.snapshot(), database.id)?.expect("it is on");
+        assert_eq!((repaired.floor, repaired.records()), (lost.last, 1));
+        Ok(())
     }
 }

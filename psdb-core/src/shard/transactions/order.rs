@@ -35,6 +35,7 @@ impl Shard {
         for (database, _) in effects {
             if let Some(feed) = self.feed(*database) {
                 order.count = order.count.max(feed.next_count());
+                order.time = order.time.max(feed.next_time(at.time));
                 order.parts.push((*database, None));
             }
         }
@@ -44,7 +45,7 @@ impl Shard {
 
         for (database, _) in &order.parts {
             self.change_feed(*database, &mut |feed| {
-                feed.propose(order.count);
+                feed.propose(order.count, at);
                 Ok(())
             })?;
         }
