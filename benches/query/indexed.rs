@@ -78,7 +78,7 @@ impl OneShard {
             Response::Written(results) => assert!(results.iter().all(Result::is_ok)),
             Response::Refused(error) => panic!("{error}"),
             Response::PutOff(_) => unreachable!("there are no transactions"),
-            Response::Changed { .. } | Response::Committed(_) => {}
+            Response::Changed { .. } | Response::Committed(_) | Response::Ordered(_) => {}
         }
     }
 
