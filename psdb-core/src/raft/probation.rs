@@ -15,7 +15,7 @@
 //!          our own log reaches the floor: an ordinary replica
 //! ```
 //! The floor is the leader's last committed entry. If there is no leader, it is the end of the
-//! longest log.
+//! longest log, except for a voter that is being removed.
 //!
 //! There are *enough* answers when at least one comes from each majority that this replica could
 //! have been a part of. Then one of them has every committed entry that this replica has lost. If
@@ -228,7 +228,10 @@ impl ProbationTask {
                 return;
             }
             if accounts.len() >= self.required_answers(needs_more_answers) {
-                let limit = VoteLimit::of(accounts.values().flatten());
+                let mut limit = VoteLimit::of(accounts.values().flatten());
+                if let Some(floor) = self.floor_in_joint_consensus(&accounts) {
+                    limit.floor = limit.floor.min(Some(floor));
+                }
                 // Entries committed since the first round cannot be lost ones, so the floor never
                 // rises.
                 let lowest = floor.map_or(limit.floor, |floor| limit.floor.min(floor));
@@ -249,6 +252,32 @@ impl ProbationTask {
             let pause = (FIRST_PAUSE * 2_u32.pow(rounds.min(10))).min(LONGEST_PAUSE);
             self.env.sleep(pause.mul_f64(0.5 + self.env.random_unit() / 2.0)).await;
         }
+    }
+
+    /// Returns the floor without the voters that are being removed, if that is safe. A leader that
+    /// alone has the entry which removes it cannot stand, and no candidate would reach its log.
+    ///
+    /// Its log is left out only if it continues ours. It then has the joint members, so each of its
+    /// further entries that is committed is on a majority of the new voters. All these must answer.
+    fn floor_in_joint_consensus(
+        &self,
+        accounts: &SortedMap<NodeId, Option<Account>>,
+    ) -> Option<LogId> {
+        let Recovered { node: own, members, .. } = &self.recovered;
+        let [_, staying] = &members.membership().get_joint_config()[..] else { return None };
+        // The members may be from an inquiry, or their entry may have been replaced since.
+        let joint = (*members.log_id())?;
+        let own_last =
+            self.last().filter(|last| last.leader_id == joint.leader_id && *last >= joint)?;
+
+        let mut floor = own_last;
+        for voter in members.voter_ids().filter(|voter| voter != own) {
+            let last = accounts.get(&voter)?.as_ref()?.last?;
+            if staying.contains(&voter) || last.leader_id != own_last.leader_id {
+                floor = floor.max(last);
+            }
+        }
+        (staying.len() > 1).then_some(floor)
     }
 
     /// Takes the members that an inquiry has named, and returns whether they are newer.

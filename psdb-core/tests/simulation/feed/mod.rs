@@ -173,10 +173,10 @@ impl<'a> Clients<'a> {
 }
 
 /// A few seeds. `scripts/simulate` runs many. In 34 and 44 a worker loses the moment with which a
-/// reader begins.
+/// reader begins. In 580 only a removed leader has the entry that removes it, and others restart.
 #[test]
 fn feeds_hold_under_random_faults() {
-    simulate([1, 2, 3, 4, 34, 44], feed_workload);
+    simulate([1, 2, 3, 4, 34, 44, 580], feed_workload);
 }
 
 /// Clocks differ and messages are late, so the times of a shard are not in the order of its
