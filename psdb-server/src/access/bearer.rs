@@ -91,8 +91,8 @@ impl Bearer {
     }
 
     /// Whether this is a login whose time is over. Its client may be able to log in again.
-    pub(crate) fn is_expired_login(&self) -> bool {
-        matches!(self, Bearer::Login { expires_at, .. } if *expires_at <= super::now())
+    pub(crate) fn is_expired_login(&self, now: Timestamp) -> bool {
+        matches!(self, Bearer::Login { expires_at, .. } if *expires_at <= now)
     }
 }
 

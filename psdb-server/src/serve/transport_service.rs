@@ -141,7 +141,7 @@ impl NodeService {
             refusal = access.revoked(&self.bearer, need_of_lock(&claim.lock)) => refusal,
             answered = answered => return answered,
         };
-        if self.bearer.is_expired_login() {
+        if self.bearer.is_expired_login(crate::access::now()) {
             // The client logs in again and repeats its claim, which keeps its place.
             return proto::reply::Result::Failed(refusal.to_string());
         }
