@@ -39,7 +39,7 @@ use super::state_machine::StateError;
 use crate::codec::frame::{self, FrameError};
 
 /// The newest level that this build understands.
-pub(crate) const NEWEST: u32 = 4;
+pub(crate) const NEWEST: u32 = 5;
 
 /// The highest level to which the groups of one node may be raised. Without masters this is the
 /// newest level.
