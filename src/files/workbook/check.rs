@@ -157,7 +157,7 @@ impl Held {
     }
 }
 
-fn too_much(reason: &str) -> io::Error {
+pub(super) fn too_much(reason: &str) -> io::Error {
     refusal(format!("{reason}; save the sheet as 'CSV UTF-8' and import that"))
 }
 

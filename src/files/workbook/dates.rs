@@ -32,25 +32,6 @@ pub(super) fn clock(days: f64) -> Option<String> {
     Some(text.trim_end_matches(".000").to_owned())
 }
 
-/// Whether a number format shows a time and no date, as `h:mm` and `mm:ss.0` do.
-pub(super) fn is_clock_format(format: &str) -> bool {
-    let format = format.to_ascii_lowercase().replace("am/pm", "").replace("a/p", "");
-    let mut signs = format.chars();
-    let mut has_time = false;
-    while let Some(sign) = signs.next() {
-        match sign {
-            ';' => break,
-            '"' => _ = signs.find(|next| *next == '"'),
-            '[' => _ = signs.find(|next| *next == ']'),
-            '\\' | '_' | '*' => _ = signs.next(),
-            'h' | 's' => has_time = true,
-            'a' | 'b' | 'd' | 'e' | 'g' | 'y' => return false,
-            _ => {}
-        }
-    }
-    has_time && !format.contains("mmm")
-}
-
 /// The text for a duration of some days, such as `PT36H30M0S`.
 pub(super) fn duration(days: f64) -> Option<String> {
     let millis = millis(days)?;
@@ -88,7 +69,7 @@ fn millis(days: f64) -> Option<i64> {
 mod tests {
     //! Proves both systems of dates at their ends. The values are those of ECMA-376, 18.17.4.
 
-    use super::{clock, duration, is_clock_format, moment};
+    use super::{clock, duration, moment};
 
     #[test]
     fn days_become_text() {
@@ -112,15 +93,5 @@ mod tests {
         assert_eq!(duration(1.5 + 90.25 / 86_400.0).as_deref(), Some("PT36H1M30.25S"));
         assert_eq!(duration(-0.25).as_deref(), Some("-PT6H0M0S"));
         assert_eq!(clock(-1.5 - 90.25 / 86_400.0).as_deref(), Some("-36:01:30.250"));
-    }
-
-    #[test]
-    fn a_clock_has_no_part_of_a_date() {
-        for format in ["h:mm", "mm:ss.0", "[$-de-DE]H:MM AM/PM;@", r#"h "days" mm\d"#] {
-            assert!(is_clock_format(format), "{format}");
-        }
-        for format in ["m/d/yy h:mm", "mmm h", "mm", "General", r#"0 "h""#] {
-            assert!(!is_clock_format(format), "{format}");
-        }
     }
 }

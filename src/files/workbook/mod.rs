@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! file ─► check ─► sheet ─► table: header, then columns, then documents
-//!                    └─ dates
+//!                    └─ formats, dates
 //! ```
 //! A workbook is a zip archive, whose list of parts is at its end. So a pipe is copied first.
 //!
@@ -11,6 +11,7 @@
 
 mod check;
 mod dates;
+mod formats;
 mod sheet;
 mod table;
 

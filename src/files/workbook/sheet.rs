@@ -1,7 +1,7 @@
 //! Chooses a sheet of a workbook, and reads its rows.
 //!
 //! Invariant: only cells with a value are kept, and only of one row. So the place of a cell costs
-//! neither memory nor time.
+//! neither memory nor time. Only a sheet with amounts needs a bit for each cell of its XML.
 
 use std::collections::{BTreeMap, HashMap};
 use std::io::{self, Read, Seek};
@@ -9,6 +9,8 @@ use std::ops::ControlFlow;
 
 use calamine::{DataRef, Reader as _, SheetType, SheetVisible, Xlsx};
 
+use super::check::too_much;
+use super::formats::Shown;
 use super::{damaged, dates, refusal};
 use crate::files::csv::notes::escaped;
 use crate::files::document_reader::MAX_LINE_BYTES;
@@ -18,6 +20,8 @@ use crate::files::source::Remarks;
 const LISTED_SHEETS: usize = 30;
 /// The number of columns of a sheet.
 const COLUMNS: u32 = 16_384;
+/// The most cells of a sheet with amounts. Their bits take 128 MiB.
+const MAX_CELLS: usize = 1 << 30;
 
 /// The value of a cell.
 #[derive(Clone, Debug)]
@@ -64,6 +68,26 @@ impl Row {
     }
 }
 
+/// A set of cells, by their positions in the XML of their sheet.
+#[derive(Default)]
+struct CellSet(Vec<u8>);
+
+impl CellSet {
+    /// Adds a cell that comes after all others of the set.
+    fn insert(&mut self, position: usize) -> io::Result<()> {
+        if position >= MAX_CELLS {
+            return Err(too_much(&format!("a sheet has more than {MAX_CELLS} cells")));
+        }
+        self.0.resize(position / 8 + 1, 0);
+        self.0[position / 8] |= 1 << (position % 8);
+        Ok(())
+    }
+
+    fn contains(&self, position: usize) -> bool {
+        self.0.get(position / 8).is_some_and(|bits| bits & (1 << (position % 8)) != 0)
+    }
+}
+
 /// One sheet of a workbook.
 pub(super) struct Sheet<F> {
     workbook: Xlsx<F>,
@@ -72,6 +96,8 @@ pub(super) struct Sheet<F> {
     merged: HashMap<(u64, usize), u64>,
     /// For a column with dates or times, whether all of them are shown without a date.
     clocks: HashMap<u32, bool>,
+    /// The cells whose format is [`Shown::Amount`].
+    amounts: CellSet,
 }
 
 impl<F: Read + Seek> Sheet<F> {
@@ -79,8 +105,8 @@ impl<F: Read + Seek> Sheet<F> {
     pub(super) fn open(file: F, wanted: Option<&str>, remarks: &Remarks) -> io::Result<Sheet<F>> {
         let workbook = Xlsx::new(file).map_err(damaged)?;
         let all = workbook.sheets_metadata().to_vec();
-        let (merged, clocks) = (HashMap::new(), HashMap::new());
-        let mut sheet = Sheet { workbook, name: String::new(), merged, clocks };
+        let (merged, clocks, amounts) = (HashMap::new(), HashMap::new(), CellSet::default());
+        let mut sheet = Sheet { workbook, name: String::new(), merged, clocks, amounts };
         match wanted {
             Some(wanted) => sheet.name = named(&all, wanted)?,
             None => sheet.choose(&all, remarks)?,
@@ -91,26 +117,32 @@ impl<F: Read + Seek> Sheet<F> {
             let first = (u64::from(range.start.0) + 1, range.start.1 as usize);
             sheet.merged.insert(first, u64::from(range.end.0) + 1);
         }
-        sheet.find_clocks()?;
+        sheet.read_formats()?;
         Ok(sheet)
     }
 
-    /// Fills `clocks`. It reads the sheet once more, because calamine returns either the style of a
-    /// cell or its formula.
-    fn find_clocks(&mut self) -> io::Result<()> {
+    /// Fills `clocks` and `amounts`. It reads the sheet once more, because calamine returns either
+    /// the style of a cell or its formula.
+    fn read_formats(&mut self) -> io::Result<()> {
         let mut cells = self.workbook.worksheet_cells_reader(&self.name).map_err(damaged)?;
         let formats = cells.styles().iter().map(|style| style.number_format.as_ref());
-        let are_clocks: Vec<bool> = formats
-            .map(|format| format.is_some_and(|it| dates::is_clock_format(&it.format_code)))
+        let styles: Vec<Shown> = formats
+            .map(|format| format.map_or(Shown::Other, |it| Shown::by(&it.format_code)))
             .collect();
-        if !are_clocks.contains(&true) {
+        if styles.iter().all(|shown| *shown == Shown::Other) {
             return Ok(());
         }
+
+        let mut position = 0;
         while let Some((cell, style)) = cells.next_cell_with_style_id().map_err(damaged)? {
+            let shown = styles.get(style).copied().unwrap_or(Shown::Other);
             let column = cell.get_position().1.min(COLUMNS);
-            if matches!(cell.get_value(), DataRef::DateTime(time) if time.is_datetime()) {
-                *self.clocks.entry(column).or_insert(true) &= are_clocks.get(style) == Some(&true);
+            if shown == Shown::Amount {
+                self.amounts.insert(position)?;
+            } else if matches!(cell.get_value(), DataRef::DateTime(time) if time.is_datetime()) {
+                *self.clocks.entry(column).or_insert(true) &= shown == Shown::Clock;
             }
+            position += 1;
         }
         Ok(())
     }
@@ -161,9 +193,18 @@ impl<F: Read + Seek> Sheet<F> {
         };
 
         let mut row = Row::default();
-        while let Some(read) = cells.next_cell_with_formula_metadata().map_err(damaged)? {
+        for position in 0.. {
+            let Some(read) = cells.next_cell_with_formula_metadata().map_err(damaged)? else {
+                break;
+            };
+            let value = match read.value {
+                DataRef::DateTime(time) if self.amounts.contains(position) => {
+                    DataRef::Float(time.as_f64())
+                }
+                value => value,
+            };
             let is_clock = self.clocks.get(&read.pos.1) == Some(&true);
-            let Some(cell) = cell(read.value, read.formula.is_some(), is_1904, is_clock) else {
+            let Some(cell) = cell(value, read.formula.is_some(), is_1904, is_clock) else {
                 continue;
             };
             if read.pos.1 >= COLUMNS {

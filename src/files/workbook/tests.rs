@@ -14,10 +14,14 @@ use crate::files::source::Remarks;
 use crate::files::{FileError, Import};
 
 const RELATIONS: &str = "http://schemas.openxmlformats.org/officeDocument/2006/relationships";
-/// Style 1 is a date, 2 a date with a time, 3 a time, and 4 a duration.
+/// Style 1 is a date, 2 a date with a time, 3 a time, 4 a duration, 5 and 6 are amounts, and 7 is a
+/// time with milliseconds.
 const STYLES: &str = r#"<styleSheet><numFmts><numFmt numFmtId="164" formatCode="dd\.mm\.yyyy hh:mm"/>
+    <numFmt numFmtId="165" formatCode="0.00 EUR"/><numFmt numFmtId="166" formatCode="0.0 h"/>
+    <numFmt numFmtId="167" formatCode="h:mm:ss.000"/>
     </numFmts><cellXfs><xf numFmtId="0"/><xf numFmtId="14"/><xf numFmtId="164"/><xf numFmtId="21"/>
-    <xf numFmtId="46"/></cellXfs></styleSheet>"#;
+    <xf numFmtId="46"/><xf numFmtId="165"/><xf numFmtId="166"/><xf numFmtId="167"/>
+    </cellXfs></styleSheet>"#;
 
 /// A zip archive that is not compressed, so that a test can change its text.
 fn zip(parts: &[(String, String)]) -> Vec<u8> {
@@ -141,6 +145,26 @@ fn a_column_keeps_one_kind_of_time_or_has_a_note() {
         let xml = cells(&format!("a\n45351@1\n{cell}"));
         assert_read(xml, CsvOptions::default(), &[day, &odd], &[&note]);
     }
+}
+
+/// The format of each cell counts, not that of its column.
+#[test]
+fn an_amount_with_a_unit_is_a_number() {
+    let xml = cells(
+        "price|hours|lap\n\
+         1250.5@5|7.5@6|0.5@7\n\
+         <c s=\"5\"><f>A2*2</f><v>2501</v></c>||1.25@7",
+    );
+    let documents = [
+        r#"{"price": 1250.5, "hours": 7.5, "lap": "12:00:00"}"#,
+        r#"{"price": 2501, "lap": "30:00:00"}"#,
+    ];
+    assert_read(xml, CsvOptions::default(), &documents, &[]);
+
+    let xml = cells(&format!("a{}", "\n45351@1\n45351@5||\n45351@1".repeat(30)));
+    let (day, number) = (r#"{"a": "2024-02-29"}"#, r#"{"a": 45351}"#);
+    let documents = [day, number, day].repeat(30);
+    assert_read(xml, CsvOptions::default(), &documents, &["numbers among its dates"]);
 }
 
 #[test]

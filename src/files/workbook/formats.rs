@@ -1,0 +1,127 @@
+//! Reads the number formats of cells, as far as they decide between a number and a time.
+//!
+//! calamine takes each format with a letter of a date for a date. But programs also write units
+//! without quotes, as in `0.00 kg`. As in calamine, only the first section of a format counts.
+
+/// What a format shows.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Shown {
+    /// A number with a unit whose letters could be taken for those of a date.
+    Amount,
+    /// A time and no date, as in `h:mm` and `mm:ss.0`.
+    Clock,
+    /// What calamine has detected.
+    Other,
+}
+
+impl Shown {
+    pub(super) fn by(format: &str) -> Shown {
+        let codes = codes(format);
+        if has_digits(&codes) {
+            let unit = codes.replace("general", "").replace("e+", "").replace("e-", "");
+            let has_unit = unit.contains(['a', 'b', 'd', 'e', 'g', 'h', 'm', 's', 'y']);
+            return if has_unit { Shown::Amount } else { Shown::Other };
+        }
+
+        let codes = codes.replace("am/pm", "").replace("a/p", "");
+        let has_date = codes.contains(['a', 'b', 'd', 'e', 'g', 'y']) || codes.contains("mmm");
+        if codes.contains(['h', 's']) && !has_date { Shown::Clock } else { Shown::Other }
+    }
+}
+
+/// The first section of a format in lower case, without literal text, colours and conditions.
+fn codes(format: &str) -> String {
+    let mut signs = format.chars().map(|sign| sign.to_ascii_lowercase());
+    let mut codes = String::new();
+    while let Some(sign) = signs.next() {
+        match sign {
+            ';' => break,
+            '"' => _ = signs.find(|next| *next == '"'),
+            '\\' | '_' | '*' => _ = signs.next(),
+            '[' => {
+                // Elapsed time, as in `[ss]`, is a code too.
+                let inner: String = signs.by_ref().take_while(|next| *next != ']').collect();
+                if inner.chars().all(|sign| "hms".contains(sign)) {
+                    codes += &inner;
+                }
+            }
+            _ => codes.push(sign),
+        }
+    }
+    codes
+}
+
+/// Whether the codes have a placeholder for digits. The zeros of `ss.00` are none.
+fn has_digits(codes: &str) -> bool {
+    let mut before = "";
+    let mut rest = codes;
+    if let Some((seconds, fraction)) = codes.split_once('0')
+        && ends_with_seconds(seconds.trim_end_matches(['.', ',']))
+    {
+        (before, rest) = (seconds, fraction.trim_start_matches('0'));
+    }
+    codes.contains("general") || [before, rest].iter().any(|it| it.contains(['0', '#', '?']))
+}
+
+/// Whether the codes end with seconds, and not with a word such as the currency `Rs`.
+fn ends_with_seconds(codes: &str) -> bool {
+    let is_word = |sign: char| sign.is_alphabetic() && sign != 'm';
+    codes.ends_with('s') && !codes.trim_end_matches('s').ends_with(is_word)
+}
+
+#[cfg(test)]
+mod tests {
+    //! Proves what formats show. The codes are those of ECMA-376, 18.8.31.
+
+    use super::Shown;
+
+    #[test]
+    fn digits_make_a_number_unless_they_are_fractions_of_seconds() {
+        let amounts = [
+            "#,##0.00 EUR",
+            "USD #,##0",
+            "0.00 kg",
+            "0.0 m²",
+            "0.00 s",
+            "0 h;-0 h",
+            "Rs.0",
+            "Rs.0.00",
+            "# ?/? mi",
+            "[Red][<1]0.0 ms",
+            "0.0E+00 kg",
+            "General kg",
+            "0 days",
+        ];
+        let clocks = [
+            "h:mm",
+            "mm:ss.0",
+            "mmss.0",
+            "hh:mm:ss,000",
+            r"h:mm:ss\.00",
+            "[ss].00",
+            "[$-de-DE]H:MM AM/PM;@",
+            r#"h "days" mm\d"#,
+            "[$-409]h:mm:ss.000 AM/PM",
+        ];
+        let others = [
+            "m/d/yy h:mm",
+            "mmm h",
+            "mm",
+            r#"yyyy-mm-dd"T"hh:mm:ss.000"+00:00""#,
+            r"d\#m",
+            "dd/mm/yyyy;0",
+            "[$-1070000]d/m/yy",
+            "General",
+            "0.00E+00",
+            r#"0 "h""#,
+            "",
+        ];
+        for (formats, shown) in
+            [(&amounts[..], Shown::Amount), (&clocks, Shown::Clock), (&others, Shown::Other)]
+        {
+            for format in formats {
+                assert_eq!(Shown::by(format), shown, "{format}");
+            }
+        }
+    }
+}
