@@ -1,4 +1,6 @@
 //! Reads the bodies of requests, within limits of size, time and memory.
+//!
+//! Invariant: a body ends without an error only if its sender has ended it.
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -8,6 +10,7 @@ use std::time::Duration;
 
 use axum::body::Body;
 use bytes::Bytes;
+use http::Version;
 use http_body::{Body as _, Frame, SizeHint};
 use http_body_util::BodyExt as _;
 use psdb::Error;
@@ -101,11 +104,14 @@ pub(super) async fn next(body: &mut Body) -> Result<Option<Bytes>, Status> {
 
 /// The same body, whose rest is read and thrown away when it is dropped. Many clients read the
 /// answer only after they have sent everything, and would see a reset instead of their error.
-pub(super) fn drained(body: tonic::body::Body) -> Body {
-    Body::new(Drained(body))
+pub(super) fn drained(body: tonic::body::Body, version: Version) -> Body {
+    Body::new(Drained { body, version })
 }
 
-struct Drained(tonic::body::Body);
+struct Drained {
+    body: tonic::body::Body,
+    version: Version,
+}
 
 impl http_body::Body for Drained {
     type Data = Bytes;
@@ -115,28 +121,32 @@ impl http_body::Body for Drained {
         mut self: Pin<&mut Self>,
         context: &mut Context<'_>,
     ) -> Poll<Option<Result<Frame<Bytes>, Status>>> {
-        let frame = ready!(Pin::new(&mut self.0).poll_frame(context));
+        let mut frame = ready!(Pin::new(&mut self.body).poll_frame(context));
+        // hyper reports a reset with `NO_ERROR` as the end. Only a real end has `END_STREAM`.
+        if frame.is_none() && self.version == Version::HTTP_2 && !self.body.is_end_stream() {
+            frame = Some(Err(Status::cancelled("the sender has reset the stream")));
+        }
         if !matches!(frame, Some(Ok(_))) {
-            self.0 = tonic::body::Body::empty();
+            self.body = tonic::body::Body::empty();
         }
         Poll::Ready(frame)
     }
 
     fn is_end_stream(&self) -> bool {
-        self.0.is_end_stream()
+        self.body.is_end_stream()
     }
 
     fn size_hint(&self) -> SizeHint {
-        self.0.size_hint()
+        self.body.size_hint()
     }
 }
 
 impl Drop for Drained {
     fn drop(&mut self) {
-        if !self.0.is_end_stream()
+        if !self.body.is_end_stream()
             && let Ok(runtime) = tokio::runtime::Handle::try_current()
         {
-            let mut rest = std::mem::take(&mut self.0);
+            let mut rest = std::mem::take(&mut self.body);
             let drain = async move { while let Some(Ok(_)) = rest.frame().await {} };
             runtime.spawn(async { timeout(DRAIN_TIMEOUT, drain).await });
         }
@@ -145,9 +155,16 @@ impl Drop for Drained {
 
 #[cfg(test)]
 mod tests {
-    //! Proves which senders are too slow, and that large bodies leave room for small ones.
+    //! Proves which senders are too slow, that large bodies leave room for small ones, and that no
+    //! reset passes for the end of a body.
+
+    use std::convert::Infallible;
 
     use futures_util::StreamExt as _;
+    use tokio::io::AsyncWriteExt as _;
+    use tokio::net::TcpStream;
+    use tonic::transport::Server;
+    use tonic::transport::server::TcpIncoming;
 
     use super::*;
 
@@ -168,6 +185,50 @@ mod tests {
         assert_eq!(send(vec![(0, 1 << 20), (21, 1)]).await.as_deref(), Some("BODY_TOO_SLOW"));
         assert_eq!(send(vec![(0, 2 << 20)]).await, None);
         assert_eq!(send(vec![(0, 2 << 20), (0, 1)]).await.as_deref(), Some("BODY_TOO_LARGE"));
+    }
+
+    /// A frame of HTTP/2 (RFC 9113, 4.1).
+    fn frame(kind: u8, flags: u8, stream: u8, payload: &[u8]) -> Vec<u8> {
+        [&[0, 0, payload.len() as u8, kind, flags, 0, 0, 0, stream], payload].concat()
+    }
+
+    /// Sends `1,2` to a server, and then the frame `end`. The body is read outside of the task of
+    /// its request, which a reset would end at any moment.
+    async fn upload(end: &[u8]) -> Result<Vec<u8>, Status> {
+        let incoming = TcpIncoming::bind(([127, 0, 0, 1], 0).into()).expect("a free port");
+        let address = incoming.local_addr().expect("it is bound");
+        let (sender, mut bodies) = tokio::sync::mpsc::unbounded_channel();
+        let service = tower::service_fn(move |request: http::Request<tonic::body::Body>| {
+            let version = request.version();
+            let _sent = sender.send(drained(request.into_body(), version));
+            std::future::pending::<Result<http::Response<String>, Infallible>>()
+        });
+        tokio::spawn(async { Server::builder().serve_with_incoming(service, incoming).await });
+
+        // The settings, the headers `POST`, `http` and `/`, and the data.
+        let preface = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n".to_vec();
+        let start =
+            [preface, frame(4, 0, 0, b""), frame(1, 4, 1, b"\x83\x86\x84"), frame(0, 0, 1, b"1,2")];
+        let mut stream = TcpStream::connect(address).await.expect("it listens");
+        stream.write_all(&start.concat()).await.expect("it reads");
+        let body = bodies.recv().await.expect("the request arrives");
+        stream.write_all(end).await.expect("it reads");
+        read(body, 100, &Budget::default().share()).await
+    }
+
+    #[tokio::test]
+    async fn a_body_of_http_2_is_whole_only_with_end_stream() {
+        let trailers = frame(1, 5, 1, b"\x00\x01a\x01b");
+        for (end, whole) in
+            [(frame(0, 1, 1, b"5"), "1,25"), (frame(0, 1, 1, b""), "1,2"), (trailers, "1,2")]
+        {
+            assert_eq!(upload(&end).await.expect("it is whole"), whole.as_bytes());
+        }
+        // `NO_ERROR`, `INTERNAL_ERROR` and `CANCEL`.
+        for code in [0, 2, 8] {
+            let cut = upload(&frame(3, 0, 1, &[0, 0, 0, code])).await;
+            assert_eq!(cut.expect_err("it is cut").code(), tonic::Code::InvalidArgument, "{code}");
+        }
     }
 
     #[test]

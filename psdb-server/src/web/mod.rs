@@ -114,7 +114,8 @@ impl Web {
     }
 
     pub(crate) async fn answer(&self, request: http::Request<Body>) -> http::Response<Body> {
-        let request = request.map(body::drained);
+        let version = request.version();
+        let request = request.map(|body| body::drained(body, version));
         let guest = self.door.sites.guest(request.headers());
         let mut answer = match self.door.check(&request, guest.is_some()) {
             Err(refusal) => failure::answer(&refusal, b""),
