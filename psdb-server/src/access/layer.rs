@@ -18,6 +18,7 @@ use tonic::body::Body;
 use tower::{Layer, Service};
 
 use super::audit::{AuditMode, OpenLine, Record, Slot};
+use super::rules::FIRST_ANSWER_TIMEOUT;
 use super::{Access, Bearer, check_with};
 use crate::answer_end;
 use crate::guard::time_left;
@@ -132,15 +133,11 @@ impl Access {
     /// # Errors
     ///
     /// [`Error::Unauthenticated`], [`Error::PermissionDenied`].
-    pub(crate) fn check_scrape(&self, headers: &HeaderMap) -> Result<(), Error> {
-        // Metrics are most useful when the masters do not answer, so nothing waits for the rules.
-        let rules = match self.rules.borrow().clone() {
-            Some(rules) => rules,
-            None if self.is_strict => {
-                let reason = "this node does not know the users yet".into();
-                return Err(Error::Unauthenticated { reason });
-            }
-            None => return Ok(()),
+    pub(crate) async fn check_scrape(&self, headers: &HeaderMap) -> Result<(), Error> {
+        // Within this time, a node that had no users goes on without the masters.
+        let Ok(Ok(rules)) = tokio::time::timeout(FIRST_ANSWER_TIMEOUT, self.rules()).await else {
+            let reason = "this node does not know the users yet; no master has answered it".into();
+            return Err(Error::Unauthenticated { reason });
         };
         let bearer = Bearer::of(headers, &rules)?;
         let user = self.user(&rules, &bearer)?;

@@ -5,8 +5,11 @@
 //!
 //! A node that starts asks the masters before it serves clients. If no master answers, it serves
 //! them only if there were no users at its last contact, which it has written down in its
-//! directory.
+//! directory. The same holds for its metrics.
+//!
+//! Invariant: that note is durably removed before the node confirms that it knows a user.
 
+use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
@@ -14,7 +17,7 @@ use std::time::Duration;
 use psdb::Client;
 use psdb::cluster::NodeHandler;
 use psdb::env::lock::Mutex;
-use psdb::env::{Disk as _, Instant, OpenMode, RealDisk};
+use psdb::env::{Disk, Instant, OpenMode, RealDisk};
 use psdb::master::Master;
 use psdb::protocol::{AccessRules, Symptom};
 use tokio::sync::watch;
@@ -30,7 +33,7 @@ const WAIT: Duration = Duration::from_secs(2);
 const RETRY_PAUSE: Duration = Duration::from_millis(200);
 /// How long a node that had no users waits for the masters at its start. Users may have been
 /// created while it was down.
-const FIRST_ANSWER_TIMEOUT: Duration = Duration::from_secs(3);
+pub(super) const FIRST_ANSWER_TIMEOUT: Duration = Duration::from_secs(3);
 /// The file in the node's directory that says that there were no users.
 const MARKER: &str = "no-users";
 
@@ -145,12 +148,13 @@ async fn follow(
         let warnings = warnings.into_iter().map(String::from).collect();
         match client.follow_access(&node, known, wait, warnings).await {
             Ok(Some(newer)) => {
-                note(marker.as_deref(), newer.version == 0);
+                let has_no_users = newer.version == 0;
                 rules.send_replace(Some(Arc::new(newer)));
+                note(marker.as_deref(), has_no_users).await;
             }
             Ok(None) => {
                 if rules.borrow().is_none() {
-                    note(marker.as_deref(), true);
+                    note(marker.as_deref(), true).await;
                     rules.send_replace(Some(Arc::default()));
                 } else if Instant::now().elapsed_since(asked) < WAIT / 4 {
                     // Masters of an earlier release do not wait.
@@ -166,15 +170,62 @@ async fn follow(
 }
 
 /// Writes down whether there are no users.
-fn note(marker: Option<&Path>, has_no_users: bool) {
-    let Some(marker) = marker.filter(|marker| marker.exists() != has_no_users) else { return };
-    let noted = if has_no_users {
-        let text = b"This node had no users at its last contact with the masters.\n";
-        RealDisk::new().open(marker, OpenMode::Create).and_then(|file| file.write_at(text, 0))
-    } else {
-        std::fs::remove_file(marker)
-    };
-    if let Err(error) = noted {
+async fn note(marker: Option<&Path>, has_no_users: bool) {
+    let Some(marker) = marker.map(Path::to_owned) else { return };
+    let write = move || set_marker(&RealDisk::new(), &marker, has_no_users);
+    let noted = tokio::task::spawn_blocking(write).await;
+    if let Err(error) = noted.unwrap_or_else(|error| Err(error.into())) {
         tracing::warn!(%error, "could not write down whether there are users");
+    }
+}
+
+/// Creates or removes the marker. Only the removal has to be durable: a node that has lost the
+/// marker waits for the masters.
+fn set_marker(disk: &dyn Disk, marker: &Path, has_no_users: bool) -> io::Result<()> {
+    match (has_no_users, disk.exists(marker)) {
+        (true, true) => Ok(()),
+        (true, false) => {
+            let text = b"This node had no users at its last contact with the masters.\n";
+            disk.open(marker, OpenMode::Create)?.write_at(text, 0)
+        }
+        (false, exists) => {
+            if exists {
+                disk.remove(marker)?;
+            }
+            // An earlier process may have ended between the removal and the sync.
+            marker.parent().map_or(Ok(()), |directory| disk.sync_dir(directory))
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    //! Proves that a loss of power does not bring the marker back.
+
+    use psdb::env::SimDisk;
+
+    use super::*;
+
+    #[test]
+    fn the_removal_of_the_marker_is_durable() -> io::Result<()> {
+        let directory = Path::new("/node");
+        let marker = directory.join(MARKER);
+        for seed in 0..32 {
+            let disk = SimDisk::with_seed(seed);
+            disk.create_dir_all(directory)?;
+            disk.sync_dir(Path::new("/"))?;
+            set_marker(&disk, &marker, true)?;
+            disk.sync_dir(directory)?;
+            assert!(disk.exists(&marker));
+
+            // In every second run, an earlier process has come as far as the removal.
+            if seed % 2 == 0 {
+                disk.remove(&marker)?;
+            }
+            set_marker(&disk, &marker, false)?;
+            disk.power_loss(seed);
+            assert!(disk.exists(directory) && !disk.exists(&marker), "seed {seed}");
+        }
+        Ok(())
     }
 }

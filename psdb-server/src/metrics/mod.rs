@@ -88,11 +88,13 @@ pub(crate) fn start(
         let ticket = under_way.begin();
         async move {
             let _under_way = ticket;
+            let request = request.map(drop);
             let refused = match refusal(&request, gate) {
                 Some(refusal) => Some(refusal),
                 None => api
                     .access()
                     .check_scrape(request.headers())
+                    .await
                     .err()
                     .map(|error| response(StatusCode::UNAUTHORIZED, format!("{error}\n"))),
             };
@@ -125,7 +127,7 @@ pub(crate) fn start(
 }
 
 /// The answer to a request for anything but the page; `None` for the page.
-fn refusal(request: &Request<Body>, gate: Gate) -> Option<Response<String>> {
+fn refusal(request: &Request<()>, gate: Gate) -> Option<Response<String>> {
     if let Some(error) = gate.refusal(request.extensions().get()) {
         return Some(response(StatusCode::UNAUTHORIZED, format!("{error}\n")));
     }

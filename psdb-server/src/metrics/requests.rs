@@ -5,7 +5,8 @@
 //! answer counts the request when it is dropped. A feed has no natural end, so its duration is the
 //! time until it has started.
 //!
-//! Invariant: callers cannot make the page grow. All methods that do not exist count as one.
+//! Invariant: callers cannot make the page grow. All methods that do not exist count as one. The
+//! path decides that, since a call may be refused before its method is looked up.
 //!
 //! **See also:** `traffic` counts the core's own messages, many of which share one request.
 
@@ -20,6 +21,7 @@ use std::time::Duration;
 use http::{HeaderMap, Request, Response};
 use psdb::env::Instant;
 use psdb::env::lock::{Mutex, rank};
+use psdb::wire::methods::operation_of;
 use tonic::Code;
 use tonic::body::Body;
 use tower::{Layer, Service};
@@ -34,6 +36,13 @@ const UNKNOWN_METHOD: &str = "unknown";
 /// How the methods begin that carry the core's own messages.
 const INTERNAL_PREFIX: &str = "psdb.internal.";
 const FEED_METHOD: &str = "psdb.v1.FeedService/Watch";
+/// The methods that a node serves besides those of PSDB.
+const STANDARD_METHODS: [&str; 4] = [
+    "grpc.health.v1.Health/Check",
+    "grpc.health.v1.Health/Watch",
+    "grpc.reflection.v1.ServerReflection/ServerReflectionInfo",
+    "grpc.reflection.v1alpha.ServerReflection/ServerReflectionInfo",
+];
 
 /// All requests so far, by method.
 #[derive(Debug, Default)]
@@ -63,8 +72,6 @@ impl Requests {
     }
 
     fn count(&self, method: String, code: Code, took: Duration) {
-        let method = if code == Code::Unimplemented { UNKNOWN_METHOD.to_owned() } else { method };
-
         let mut methods = self.ended.lock();
         let served = methods.entry(method).or_default();
         *served.codes.entry(name_of(code)).or_default() += 1;
@@ -73,6 +80,13 @@ impl Requests {
         }
         served.time += took;
     }
+}
+
+/// The name under which the calls of a path are counted; `None` for the core's own messages.
+fn method_of(path: &str) -> Option<&str> {
+    let method = path.strip_prefix('/').unwrap_or_default();
+    let exists = operation_of(path).is_some() || STANDARD_METHODS.contains(&method);
+    (!method.starts_with(INTERNAL_PREFIX)).then_some(if exists { method } else { UNKNOWN_METHOD })
 }
 
 /// The name of a code in the gRPC protocol.
@@ -131,10 +145,9 @@ where
     }
 
     fn call(&mut self, request: Request<Body>) -> Self::Future {
-        let method = request.uri().path().trim_start_matches('/').to_owned();
-        if method.starts_with(INTERNAL_PREFIX) {
+        let Some(method) = method_of(request.uri().path()).map(str::to_owned) else {
             return Box::pin(self.inner.call(request));
-        }
+        };
 
         let call = Call {
             #[cfg(feature = "opentelemetry")]
@@ -233,16 +246,19 @@ mod tests {
     #[tokio::test]
     async fn each_request_counts_once_by_its_code() {
         let requests = Arc::new(Requests::default());
-        ask(&requests, "/a.B/C", Some(Status::not_found("x"))).await;
-        ask(&requests, "/a.B/C", None).await;
+        let method = "psdb.v1.LockService/ListLocks";
+        ask(&requests, &format!("/{method}"), Some(Status::not_found("x"))).await;
+        ask(&requests, &format!("/{method}"), None).await;
         ask(&requests, "/made/up", Some(Status::unimplemented("x"))).await;
-        ask(&requests, "/made/up-too", Some(Status::unimplemented("x"))).await;
+        ask(&requests, "/made/up-too", Some(Status::unauthenticated("x"))).await;
+        ask(&requests, &format!("//{method}"), None).await;
         ask(&requests, "/psdb.internal.v1.TransportService/Call", None).await;
 
         let all = requests.all();
-        assert_eq!(all.keys().collect::<Vec<_>>(), ["a.B/C", UNKNOWN_METHOD]);
-        assert_eq!(all["a.B/C"].codes, BTreeMap::from([("CANCELLED", 1), ("NOT_FOUND", 1)]));
-        assert_eq!(all["a.B/C"].within.last(), Some(&2));
-        assert_eq!(all[UNKNOWN_METHOD].codes, BTreeMap::from([("UNIMPLEMENTED", 2)]));
+        assert_eq!(all.keys().collect::<Vec<_>>(), [method, UNKNOWN_METHOD]);
+        assert_eq!(all[method].codes, BTreeMap::from([("CANCELLED", 1), ("NOT_FOUND", 1)]));
+        assert_eq!(all[method].within.last(), Some(&2));
+        let codes = [("CANCELLED", 1), ("UNAUTHENTICATED", 1), ("UNIMPLEMENTED", 1)];
+        assert_eq!(all[UNKNOWN_METHOD].codes, BTreeMap::from(codes));
     }
 }

@@ -4,13 +4,16 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use bytes::Bytes;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 
 use super::support::deadline::eventually;
-use super::support::processes::{BINARY, Process, channel};
+use super::support::processes::{BINARY, Process, Processes, channel};
+use super::support::users::{Served, call, create_user};
 use psdb::proto::v1;
 use psdb::proto::v1::database_service_client::DatabaseServiceClient;
+use psdb::protocol::AccessChange;
 
 /// How long a value may take to change.
 const CHANGE_TIMEOUT: Duration = Duration::from_secs(30);
@@ -173,4 +176,68 @@ async fn a_dev_cluster_shows_all_its_nodes_and_counts_requests_of_grpc() {
     assert_eq!(sum(&seen, "psdb_raft_is_leader", "group=\"masters\""), 1.0);
     let nodes = seen.keys().filter(|sample| sample.starts_with("psdb_queries_running{node="));
     assert_eq!(nodes.count(), 6);
+}
+
+/// A made-up method gets no line of its own, whichever layer refuses the call.
+#[tokio::test]
+async fn callers_cannot_make_the_page_grow() {
+    let served = Served::start_with(&["--masters", "1", "--metrics-listen", "127.0.0.1:0"]).await;
+    let operator = served.tokens[4].as_str();
+    let channel = channel(&served.address).await;
+    let services =
+        ["a.B", "psdb.v1.LockService", "grpc.health.v1.Health", "grpc.reflection.v1.Other"];
+    for token in [None, Some("no token"), Some(operator)] {
+        for service in services {
+            call(&channel, &format!("/{service}/Other"), &Bytes::new(), token).await;
+        }
+    }
+    let real = [
+        "grpc.health.v1.Health/Check",
+        "grpc.reflection.v1.ServerReflection/ServerReflectionInfo",
+        "psdb.v1.LockService/ListLocks",
+    ];
+    for method in real {
+        call(&channel, &format!("/{method}"), &Bytes::new(), None).await;
+    }
+
+    let client = psdb::Connector::new(&served.address).token(operator).connect().await;
+    client.expect("connects").change_access(AccessChange::Require(false)).await.expect("it may");
+    let metrics = served.process.address("metrics");
+    let seen = eventually("all calls are counted", CHANGE_TIMEOUT, || async {
+        let seen = scrape(&metrics).await;
+        let ended = sum(&seen, "psdb_grpc_requests_total", "");
+        if ended == 15.0 { Ok(seen) } else { Err(ended) }
+    })
+    .await;
+    let calls = |method| sum(&seen, "psdb_grpc_requests_total", &format!("method=\"{method}\""));
+    assert_eq!(calls("unknown"), 12.0, "{seen:#?}");
+    assert_eq!(real.map(calls), [1.0; 3]);
+}
+
+/// A node that starts while no master answers shows its metrics only if it has known no users.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_restarted_node_keeps_its_metrics_closed_until_it_knows_the_users() {
+    let mut cluster = Processes::start(1, 1, 1).await;
+    let client = cluster.serving(&["m1"], |client| client.create_database("notes")).await;
+    scrape(&cluster.node("w1").address("metrics")).await;
+
+    for status in ["200", "401"] {
+        cluster.node("m1").kill();
+        cluster.node("w1").kill();
+        cluster.node("w1").start().await;
+        let metrics = cluster.node("w1").address("metrics");
+        let (head, _) = fetch(&metrics, "GET", "/metrics").await;
+        assert!(head.starts_with(&format!("HTTP/1.1 {status}")), "{head}");
+
+        if status == "200" {
+            cluster.node("m1").start().await;
+            create_user(&client, "ada", "cluster").await;
+            client.change_access(AccessChange::Require(true)).await.expect("ada may administer");
+            eventually("the worker needs a user", CHANGE_TIMEOUT, || async {
+                let (head, _) = fetch(&metrics, "GET", "/metrics").await;
+                if head.starts_with("HTTP/1.1 401") { Ok(()) } else { Err(head) }
+            })
+            .await;
+        }
+    }
 }
