@@ -8,7 +8,7 @@
 
 use std::time::Duration;
 
-use psdb::client::{CreateIndex, IndexInfo, UniqueIndex};
+use psdb::client::{CreateIndex, IndexDefinition, IndexInfo, UniqueIndex};
 use psdb::protocol::IndexState;
 use psdb::{Error, FieldPath};
 use tokio::time::Instant;
@@ -31,7 +31,7 @@ impl Runner {
         match index {
             Index::Create { fields, name, wait } => {
                 self.create_index(&database, &fields, name.as_deref(), wait).await?;
-                self.note_misspelt_field(&fields).await;
+                self.note_index_fields(&fields).await;
                 Ok(())
             }
             Index::CreateUnique { fields: on, name, condition } => {
@@ -41,7 +41,7 @@ impl Runner {
                 let text =
                     format!("Unique index '{name}' is ready: {}", counted(entries, "entries"));
                 self.index_answer(&database, Some(text), &indexed.list_indexes().await?).await?;
-                self.note_misspelt_field(&on).await;
+                self.note_index_fields(&on).await;
                 Ok(())
             }
             Index::List => {
@@ -53,6 +53,19 @@ impl Runner {
                 let left = indexed.list_indexes().await?;
                 self.index_answer(&database, Some(format!("Index '{name}' dropped")), &left).await
             }
+        }
+    }
+
+    /// Says what is doubtful about the fields of a new index.
+    async fn note_index_fields(&mut self, fields: &[String]) {
+        self.warn_of_lambdas(fields);
+        self.note_misspelt_field(fields).await;
+    }
+
+    /// Warns of each field of a new index that looks like a lambda, but is taken as a name.
+    pub(super) fn warn_of_lambdas(&mut self, fields: &[String]) {
+        for warning in fields.iter().filter_map(|field| IndexDefinition::warning_for(field)) {
+            self.output.note(&format!("warning: {warning}"));
         }
     }
 

@@ -213,6 +213,22 @@ index list
     assert!(ran.out.contains("lambda d: max(d['n'], 0)"), "{}", ran.out);
 }
 
+/// A lambda that ignores its document is the name of a field. Only quotes say that this is meant.
+#[test]
+fn an_index_on_a_constant_lambda_gets_a_warning() {
+    for (command, warnings) in [
+        ("index create 'lambda d: 1'", 1),
+        ("index create 'lambda d: 1' unique", 1),
+        (r#"create b ["n", "lambda d: 1"]"#, 1),
+        (r#"index create '"lambda d: 1"'"#, 0),
+        ("index create 'lambda d: d.n + 1'", 0),
+    ] {
+        let ran = run(&["-o", "simple"], format!("create a\nuse a\n{command}\n"));
+        let found = ran.err.matches("warning: ").count();
+        assert_eq!((ran.code, found), (0, warnings), "{command}: {}", ran.err);
+    }
+}
+
 /// A patch for MongoDB is stored as it is, and the shell names the form that works.
 #[test]
 fn operators_in_a_patch_get_a_note() {

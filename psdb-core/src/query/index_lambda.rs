@@ -51,16 +51,26 @@ pub(crate) fn path(text: &str) -> Result<FieldPath> {
     Ok(program.field().map_or_else(|| FieldPath::of_lambda(program.text()), |f| f.path.clone()))
 }
 
-/// Refuses the name of a field that is meant as a lambda: it is one that ignores its document, and
-/// has a parameter of one letter or uses the present time. `lambda max: nm` stays a name.
+/// Checks the name of a field that is meant as a lambda. One that no index may have is refused, and
+/// any other gets a warning in the log.
 pub(crate) fn check_name(written: &str) -> Result<()> {
-    let is_meant = |(parameter, _): (String, Node)| parameter.len() == 1 || now::may_be_in(written);
-    if FieldPath::is_lambda(written) || !parser::parse(written).is_ok_and(is_meant) {
-        return Ok(());
+    if let Some(warning) = name_warning(written) {
+        path(written)?;
+        tracing::warn!("{warning}");
     }
-    path(written)?;
-    let hint = Some("if this is the name of a field, put it in double quotes");
-    Err(invalid("the lambda of an index has to use its document", 1, hint))
+    Ok(())
+}
+
+/// The warning for the name of a field that is meant as a lambda: it is one that ignores its
+/// document, and has a parameter of one letter or uses the present time. `lambda max: nm` has none.
+pub(crate) fn name_warning(written: &str) -> Option<String> {
+    let is_meant = |(parameter, _): (String, Node)| parameter.len() == 1 || now::may_be_in(written);
+    (!FieldPath::is_lambda(written) && parser::parse(written).is_ok_and(is_meant)).then(|| {
+        format!(
+            "'{written}' does not use its document, so the index is on a field with this name; \
+             if you mean that field, put its name in double quotes"
+        )
+    })
 }
 
 /// Compiles a lambda that [`path`] has accepted.
