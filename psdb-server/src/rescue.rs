@@ -85,7 +85,7 @@ Documents, indexes and the places of replicas are kept. Later changes of these m
   - names of databases: a database that this master does not know is called recovered-ID
   - a restore that was not complete: its databases lack documents, and status does not say so
   - drains of workers, and deny_full_scan
-All nodes need this release afterwards. Recover only one master."
+All nodes need release 0.1.2 or later afterwards. Recover only one master."
     );
     confirm(arguments.yes)?;
 

@@ -40,7 +40,9 @@ impl Core {
             Ok(()) => return Ok(()),
             Err(Obstacle::Unconfirmed) => self.worker_obstacle(level),
             // In its group, a master that holds answers as an older one.
-            Err(Obstacle::Older(_)) if self.end_holds(true).await.is_none() => return Err(held()),
+            Err(Obstacle::Older(_)) if self.end_holds(level, true).await.is_none() => {
+                return Err(held());
+            }
             Err(obstacle) => Some(obstacle),
         };
         Err(obstacle.unwrap_or(Obstacle::Unconfirmed).refusal(what))
@@ -57,7 +59,8 @@ impl Core {
         // No hold ends while a node is in the way: the upgrade would finish by itself later.
         let mut obstacle = self.worker_obstacle(NEWEST_LEVEL);
         if obstacle.is_none() {
-            let (worker, master) = tokio::join!(self.ask_workers(), self.end_holds(true));
+            let (worker, master) =
+                tokio::join!(self.ask_workers(), self.end_holds(NEWEST_LEVEL, true));
             obstacle = worker.or(master);
         }
         if let Some(obstacle) = obstacle {
@@ -66,21 +69,22 @@ impl Core {
 
         self.permitted.allow(NEWEST_LEVEL);
         self.permitted.hold(false);
-        self.end_holds(false).await;
+        self.end_holds(NEWEST_LEVEL, false).await;
         self.group.reach_level(NEWEST_LEVEL, timeout).await.map_err(|_obstacle| {
             let reason = "not all masters have confirmed it yet".into();
             Error::Unavailable { what: WHAT.into(), reason, outcome: Outcome::Unknown }.into()
         })
     }
 
-    /// Asks the other masters to end their holds. Returns the first one that cannot.
-    async fn end_holds(&self, is_trial: bool) -> Option<Obstacle> {
+    /// Asks the other masters to end their holds. Returns the first one that cannot, or that does
+    /// not understand `level`.
+    async fn end_holds(&self, level: u32, is_trial: bool) -> Option<Obstacle> {
         let mut others = self.group.status().voters;
         others.remove(&self.group.node());
         for at in others.values() {
             let name = format!("the master at {at}");
             match self.ask_node(at, &MasterRequest::EndHold { is_trial }).await {
-                Some(Ok(MasterResponse::Level(level))) if level >= NEWEST_LEVEL => {}
+                Some(Ok(MasterResponse::Level(known))) if known >= level => {}
                 Some(_) => return Some(Obstacle::Older(name)),
                 None => return Some(Obstacle::Silent(name)),
             }
@@ -94,8 +98,8 @@ impl Core {
         for worker in self.group.state().workers() {
             let name = format!("worker '{}'", worker.name);
             match self.ask_node(&worker.address, &MasterRequest::GetRelease).await {
-                Some(Ok(_)) => {}
-                Some(Err(_)) => return Some(Obstacle::Older(name)),
+                Some(Ok(MasterResponse::Release(release))) if !release.is_older() => {}
+                Some(_) => return Some(Obstacle::Older(name)),
                 None => return Some(Obstacle::Silent(name)),
             }
         }

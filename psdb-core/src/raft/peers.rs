@@ -91,8 +91,12 @@ impl Peers {
                 self.env.note_clock(-ahead);
             }
             *self.accounts.lock() = answers;
-            if obstacle.is_none() && self.applier.level() < level && status.now().leads {
-                self.raise(level).await;
+
+            // A member of an earlier release keeps the group only from the levels that it lacks.
+            let known = round.members.iter().map(|(_, known)| known.unwrap_or(0));
+            let agreed = known.fold(level, u32::min);
+            if self.applier.level() < agreed && status.now().leads {
+                self.raise(agreed).await;
             }
 
             // Tell the requests that wait for a level.

@@ -1,12 +1,12 @@
 //! Lets one replica continue its group alone, after the majority was lost permanently.
 //!
 //! ```text
-//! its whole log │ members: only this replica │ raise to the newest level
+//! its whole log │ members: only this replica │ raise to the level of recoveries
 //!               └─ in the first term of a new generation, written together with the vote
 //! ```
 //! No entry is removed, since the survivor cannot know which of them were acknowledged. The new
 //! members are an ordinary entry, so learners and joint configurations end with it, wherever they
-//! are stored. The raise keeps earlier releases from running the group.
+//! are stored. The raise keeps releases that know no generations from running the group.
 //!
 //! Invariant: a replica refuses all requests from terms of an earlier generation, without naming
 //! its own term. Otherwise lost members that come back would learn that term, win the next one, and
@@ -23,12 +23,12 @@ use super::engine::message::RaftRequest;
 use super::engine::{Batch, Entry, LogId, Member, Request, Vote};
 use super::log::store::{LogStore, VOTE_SLOT};
 use super::offline::Offline;
-use super::state::level::{GroupCommand, NEWEST};
+use super::state::level::GroupCommand;
 use super::state::raft_state::RaftState;
 use crate::codec::frame;
 use crate::sorted::Gather as _;
 use crate::storage::{Record, RecoveredStream, Store, Wal, WalOptions};
-use crate::types::{Address, Error, Generation, GroupId, NodeId, Result, Timestamp};
+use crate::types::{Address, Error, Feature, Generation, GroupId, NodeId, Result, Timestamp};
 
 /// What a stopped replica knows at the end of its log.
 #[derive(Clone, Debug)]
@@ -97,7 +97,8 @@ impl Offline {
         let own = end.members.iter().filter(|(member, _)| **member == node);
         let own: BTreeMap<_, _> = own.map(|(node, at)| (*node, Member::new(at))).gather();
         let members = openraft::Membership::new(vec![[node].into()], own);
-        let raise = Request::new(None, GroupCommand::<()>::Raise(NEWEST).encode(0));
+        let raise = GroupCommand::<()>::Raise(Feature::Recovery.level());
+        let raise = Request::new(None, raise.encode(0));
         let raise = Batch { time: self.env.now(), requests: Arc::new([raise]) };
 
         let (stream, term) = (group.0, generation.first());

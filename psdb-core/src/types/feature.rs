@@ -38,6 +38,8 @@ pub(crate) enum Feature {
     FullMinority,
     /// Shards run the first steps of pipelines.
     Pipelines,
+    /// One surviving master continues the group.
+    Recovery,
     /// Fencing tokens can skip to a floor.
     TokenFloors,
     /// A claim to a lock can be withdrawn.
@@ -59,6 +61,7 @@ impl Feature {
             Feature::Scopes
             | Feature::UserTokens
             | Feature::OwnDatabases
+            | Feature::Recovery
             | Feature::TokenFloors
             | Feature::Withdrawals
             | Feature::Feed
@@ -78,6 +81,15 @@ impl Feature {
         level >= self.level()
     }
 
+    /// The first release that has it.
+    pub(crate) fn release(self) -> &'static str {
+        match self.level() {
+            ..=3 => "0.1.1",
+            4 => "0.1.2",
+            _ => "0.1.3",
+        }
+    }
+
     /// Its name in the error of a request that has to wait for it.
     pub(crate) fn what(self) -> &'static str {
         match self {
@@ -92,6 +104,7 @@ impl Feature {
             Feature::Lookups => "reading from several shards in one request",
             Feature::Pipelines => "a pipeline",
             Feature::Feed => "the change feed",
+            Feature::Recovery => "a recovery from one master",
             Feature::TokenFloors => "skipping fencing tokens",
             Feature::Withdrawals => "withdrawing a claim to a lock",
             Feature::FullMinority => "writing while one disk is nearly full",

@@ -381,7 +381,7 @@ impl Client {
     }
 
     /// Closes the way back from an upgrade that masters hold with `--hold-upgrade`. Returns when
-    /// the masters and all shards have the features of this release. If they have them, nothing
+    /// the masters and all shards have the features of their release. If they have them, nothing
     /// changes.
     ///
     /// # Errors
@@ -391,10 +391,7 @@ impl Client {
     pub async fn finish_upgrade(&self) -> Result<()> {
         let deadline = self.router.deadline(self.timeout);
         self.order(MasterRequest::FinishUpgrade).await?;
-        for ShardInfo { shard, .. } in self.shards().await? {
-            self.router.await_newest_level(shard, deadline).await?;
-        }
-        Ok(())
+        self.await_upgrade(deadline).await
     }
 
     async fn order(&self, request: MasterRequest) -> Result<()> {

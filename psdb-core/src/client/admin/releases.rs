@@ -1,4 +1,4 @@
-//! Finds out the release of each node.
+//! Finds out the release of each node, and whether an upgrade is finished.
 //!
 //! The client asks each node itself, so the answer does not depend on the release of the leading
 //! master. Releases 0.1.0 and 0.1.1 do not know the question, and both call themselves 0.1.0. They
@@ -21,10 +21,12 @@ use serde::de::DeserializeOwned;
 
 use crate::client::Client;
 use crate::codec::frame;
+use crate::env::Instant;
 use crate::protocol::{
     MasterInfo, MasterRequest, MasterResponse, NodeRelease, Reply, ShardInfo, ShardRequest,
     ShardResponse, WorkerInfo, WorkerStatus,
 };
+use crate::raft::NEWEST_LEVEL;
 use crate::transport::Service;
 use crate::types::{Address, Error, Feature, GroupId, NodeId, Result};
 
@@ -74,6 +76,31 @@ impl Client {
     pub async fn require_transactions(&self) -> Result<()> {
         let deadline = self.router.deadline(self.timeout);
         self.router.require_of_all_nodes(Feature::Transactions, deadline).await
+    }
+
+    /// Waits until all shards have followed the masters, who have agreed to finish an upgrade.
+    pub(super) async fn await_upgrade(&self, deadline: Instant) -> Result<()> {
+        // A leader of an earlier release knows no later level, so it sees nothing to finish.
+        let level = self.router.ask_level(GroupId::METADATA, deadline).await?;
+        if level < NEWEST_LEVEL {
+            self.check_one_release().await?;
+        }
+
+        for ShardInfo { shard, .. } in self.shards().await? {
+            self.router.await_level(shard, level, deadline).await?;
+        }
+        Ok(())
+    }
+
+    /// Refuses to finish an upgrade unless all nodes are known to have the same release.
+    async fn check_one_release(&self) -> Result<()> {
+        let releases = self.releases().await?;
+        let first = releases.values().next();
+        if releases.values().all(|release| release.is_some() && Some(release) == first) {
+            return Ok(());
+        }
+        let reason = "not all nodes run with the same release; 'status' shows their releases";
+        Err(Error::NotReady { what: "finishing the upgrade".into(), reason: reason.into() })
     }
 
     async fn master_release(&self, master: &MasterInfo) -> Option<String> {

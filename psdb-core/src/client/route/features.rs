@@ -11,7 +11,6 @@ use super::router::RouterCore;
 use crate::env::Instant;
 use crate::env::lock::{Mutex, rank};
 use crate::protocol::{MasterRequest, MasterResponse, ShardRequest, ShardResponse};
-use crate::raft::NEWEST_LEVEL;
 use crate::sorted::SortedMap;
 use crate::transport::BoxFuture;
 use crate::transport::leader_caller::means_older;
@@ -50,9 +49,14 @@ impl RouterCore {
         Err(not_ready(feature))
     }
 
-    /// Waits until a shard has followed the masters to the newest level.
-    pub(crate) async fn await_newest_level(&self, shard: ShardId, deadline: Instant) -> Result<()> {
-        while self.ask_level(GroupId::of_shard(shard), deadline).await? < NEWEST_LEVEL {
+    /// Waits until a shard has followed the masters to their `level`.
+    pub(crate) async fn await_level(
+        &self,
+        shard: ShardId,
+        level: u32,
+        deadline: Instant,
+    ) -> Result<()> {
+        while self.ask_level(GroupId::of_shard(shard), deadline).await? < level {
             if self.time_left(deadline) < 2 * RAISE_PAUSE {
                 let reason = "the masters have finished it; start all workers with the new \
                               program, and repeat the command";
@@ -181,7 +185,11 @@ impl RouterCore {
 
     /// Asks for the level of a group. It counts as 0 if a node cannot tell.
     #[inline(never)]
-    fn ask_level(&self, group: GroupId, deadline: Instant) -> BoxFuture<'_, Result<u32>> {
+    pub(crate) fn ask_level(
+        &self,
+        group: GroupId,
+        deadline: Instant,
+    ) -> BoxFuture<'_, Result<u32>> {
         Box::pin(async move {
             let asked = self.env().instant();
             let answer = if let Some(shard) = group.shard() {
@@ -213,8 +221,10 @@ impl RouterCore {
 }
 
 pub(crate) fn not_ready(feature: Feature) -> Error {
-    let reason = "it needs release 0.1.2 on all nodes; 'status' shows their releases, and whether \
-                  the upgrade is held"
-        .into();
+    let reason = format!(
+        "it needs release {} on all nodes; 'status' shows their releases, and whether the upgrade \
+         is held",
+        feature.release()
+    );
     Error::NotReady { what: feature.what().into(), reason }
 }

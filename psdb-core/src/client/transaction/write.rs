@@ -17,10 +17,9 @@ use crate::protocol::{
     DocumentChange, Edit, Expected, Fields, Progress, Returned, SkippedDocuments, Target,
 };
 use crate::query::{Bindings, BoundPrograms, Meter, Purpose, Skipped, id_of};
-use crate::raft::NEWEST_LEVEL;
 use crate::shard::{Editor, Planned};
 use crate::transport::BoxFuture;
-use crate::types::{DocumentId, Error, LogIndex, Result, Term};
+use crate::types::{DocumentId, Error, Feature, LogIndex, Result, Term};
 
 /// A change with all that it needs.
 pub(crate) struct Editing {
@@ -125,6 +124,11 @@ impl Transaction {
         Ok(present)
     }
 
+    /// Returns an editor with the rules that every shard with transactions has, also in an upgrade.
+    fn editor(&self, edit: &Edit, programs: &BoundPrograms) -> Result<Editor> {
+        Editor::new(edit, programs, Feature::Transactions.level(), self.router().env().now())
+    }
+
     /// The stored form of a new document.
     fn new_document(
         &self,
@@ -135,8 +139,7 @@ impl Transaction {
             return Ok((EncodedDocument::from_bytes(new.bytes.clone())?, Origin::Restored));
         }
         let edit = Edit::Replace(Fields::Given(new.bytes.clone()));
-        let now = self.router().env().now();
-        let editor = Editor::new(&edit, &BoundPrograms::default(), NEWEST_LEVEL, now)?;
+        let editor = self.editor(&edit, &BoundPrograms::default())?;
         let new = editor.insert(id, &Meter::brief())?.new;
         Ok((new.ok_or_else(|| Error::DocumentNotFound { id: id.clone() })?, Origin::Inserted))
     }
@@ -258,7 +261,7 @@ impl Transaction {
     async fn plan(&self, editing: Editing, found: Found) -> Result<Vec<Result<Planned>>> {
         let Editing { change, bindings, conditions, allows_any_name } = editing;
         let programs = BoundPrograms::new(self.router().programs(), bindings);
-        let editor = Editor::new(&change.edit, &programs, NEWEST_LEVEL, self.router().env().now())?;
+        let editor = self.editor(&change.edit, &programs)?;
         let editor = if allows_any_name { editor.allowing_any_name() } else { editor };
 
         let plan = move |meter: Meter| {

@@ -167,7 +167,6 @@ impl Core {
             databases,
         }));
         self.propose(&resume, RESUME_TIMEOUT).await.map_err(|error| error.to_string())?;
-        self.permitted.hold(false);
         self.report_recovery(&metadata);
         Ok(())
     }
