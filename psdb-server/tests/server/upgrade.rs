@@ -6,6 +6,7 @@
 //! leaders   of masters and shards: old ones with new followers, then new ones with old followers
 //! moves     old leaders send replicas to a new worker, new leaders to an old one
 //! clients   ours, and `psdb` of both builds, at old and new nodes all the time
+//! features  from 0.1.2 on: transactions, constraints, a feed, and retries of all earlier stages
 //! ```
 //! The released programs are next to the repository. If they are missing or do not run, the test is
 //! skipped and prints that.
@@ -25,6 +26,7 @@ use super::support::pace::Pace;
 use super::support::processes::{BINARY, Processes};
 use super::support::released::Released;
 use super::transactions;
+use super::upgrade_features::{self, PREVIOUS, Shop};
 
 /// How long a step of the upgrade may take.
 const STEP_TIMEOUT: Duration = Duration::from_mins(1);
@@ -180,6 +182,8 @@ struct Upgrade {
     client: Client,
     shells: Vec<String>,
     pace: Pace,
+    /// `None` if the old release has no transactions.
+    shop: Option<Shop>,
     /// How often all commands were run.
     rounds: usize,
 }
@@ -288,11 +292,17 @@ impl Upgrade {
     }
 
     /// Runs all commands with each shell at both nodes: an old one and a new one.
-    fn check_requests(&mut self, nodes: [&str; 2]) {
+    async fn check_requests(&mut self, nodes: [&str; 2]) {
+        let mut requests = REQUESTS.to_owned();
+        if let Some(shop) = &mut self.shop {
+            shop.use_at(nodes.map(|node| self.cluster.clients[node].as_str())).await;
+            requests += upgrade_features::REQUESTS;
+        }
+
         for shell in &self.shells {
             for node in nodes {
                 self.rounds += 1;
-                let script = REQUESTS.replace("NAME", &format!("extra{}", self.rounds));
+                let script = requests.replace("NAME", &format!("extra{}", self.rounds));
                 let commands: Vec<&str> = script.lines().filter(|line| !line.is_empty()).collect();
                 let answers = self.ask(shell, node, &script);
                 assert_eq!(answers.len(), commands.len(), "{answers:?}");
@@ -312,6 +322,11 @@ async fn a_cluster_of_9e68155_is_upgraded_node_by_node_and_back_while_clients_wr
 #[tokio::test(flavor = "multi_thread")]
 async fn a_cluster_of_16d7c18_is_upgraded_node_by_node_and_back_while_clients_write() {
     upgrade_from("16d7c18").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_cluster_of_ccd684f_is_upgraded_node_by_node_and_back_with_all_its_features() {
+    upgrade_from(PREVIOUS).await;
 }
 
 /// A cluster is upgraded while clients write, goes back in part, and is then completely upgraded.
@@ -353,7 +368,12 @@ async fn upgrade_from(commit: &str) {
     let leader = cluster.leading_master(&client).await;
     let followers: Vec<&str> = all.into_iter().filter(|name| *name != leader).collect();
     let pace = writers.pace.clone();
-    let mut upgrade = Upgrade { cluster, client: client.clone(), shells, pace, rounds: 0 };
+    let mut shop = None;
+    if commit == PREVIOUS {
+        let opened = shop.insert(Shop::open(&client, SHARDS, pace.clone()).await);
+        opened.use_at([&cluster.clients["m1"], &cluster.clients["w1"]]).await;
+    }
+    let mut upgrade = Upgrade { cluster, client: client.clone(), shells, pace, shop, rounds: 0 };
     upgrade.healthy().await;
 
     // Old leaders with new followers. A new worker gets its replicas from old ones.
@@ -361,7 +381,7 @@ async fn upgrade_from(commit: &str) {
     upgrade.pace.hurry_during(upgrade.wait_for_replicas("w4")).await;
     upgrade.replace(followers[0], new).await;
     upgrade.replace("w1", new).await;
-    upgrade.check_requests(["w1", "w2"]);
+    upgrade.check_requests(["w1", "w2"]).await;
 
     // New leaders with old followers. An old worker gets a replica from new ones.
     upgrade.replace(followers[1], new).await;
@@ -369,25 +389,31 @@ async fn upgrade_from(commit: &str) {
     upgrade.replace(&leader, old).await;
     upgrade.replace("w3", old).await;
     upgrade.move_one_to("w3", "w4").await;
-    upgrade.check_requests([&leader, followers[0]]);
+    upgrade.check_requests([&leader, followers[0]]).await;
     upgrade.healthy().await;
 
     // Some shards had only new members. An old worker can still read what these have written.
     upgrade.restart("w3").await;
-    transactions::check_not_ready(&upgrade.cluster.clients["w1"], "kept").await;
+    if upgrade.shop.is_none() {
+        transactions::check_not_ready(&upgrade.cluster.clients["w1"], "kept").await;
+    }
 
     // Nodes can go back as long as not all are new.
     upgrade.replace(followers[0], old).await;
     upgrade.replace("w1", old).await;
-    upgrade.check_requests(["w1", "w2"]);
+    upgrade.check_requests(["w1", "w2"]).await;
 
     // Upgrade the rest.
     for name in [followers[0], "w1", "w3", &leader] {
         upgrade.replace(name, new).await;
     }
-    upgrade.check_requests(["m1", "w3"]);
     transactions::wait_until_ready(&upgrade.cluster.clients["w1"], STEP_TIMEOUT).await;
+    eventually("all groups have the new rules", STEP_TIMEOUT, || client.finish_upgrade()).await;
+    upgrade.check_requests(["m1", "w3"]).await;
 
+    if let Some(shop) = upgrade.shop.take() {
+        shop.close(&upgrade.cluster.clients["w2"]).await;
+    }
     let acknowledged = writers.stop().await;
     println!("{} documents were acknowledged", acknowledged.len());
     check_documents(&kept, &acknowledged).await;

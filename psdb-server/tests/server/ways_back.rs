@@ -77,7 +77,7 @@ impl Manual {
 }
 
 /// Waits until the cluster is healthy. Returns how many masters hold the upgrade.
-async fn healthy(client: &Client) -> usize {
+pub(crate) async fn healthy(client: &Client) -> usize {
     eventually("the cluster is healthy", 2 * READY_TIMEOUT, || async {
         let status = client.status().await.map_err(|error| error.to_string())?;
         let held = status.warnings.iter().filter(|it| it.kind() == ProblemKind::UpgradeHeld);
@@ -335,7 +335,7 @@ async fn a_worker_that_goes_back_at_the_last_moment_gets_no_constraint() {
     assert!(matches!(client.finish_upgrade().await, Err(psdb::Error::NotReady { .. })));
 }
 
-async fn restart_with(cluster: &mut Processes, name: &str, program: &str) {
+pub(crate) async fn restart_with(cluster: &mut Processes, name: &str, program: &str) {
     let node = cluster.node(name);
     assert_eq!(node.stop("-TERM").await.code(), Some(0), "{}", node.errors());
     node.replace_program(program);
