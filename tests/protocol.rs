@@ -16,6 +16,7 @@ use prost_types::{DescriptorProto, EnumDescriptorProto, FieldDescriptorProto, Fi
 const RELEASED: &[(&str, &str)] = &[
     ("9e68155", include_str!("released/9e68155.txt")),
     ("16d7c18", include_str!("released/16d7c18.txt")),
+    ("ccd684f", include_str!("released/ccd684f.txt")),
 ];
 
 /// What programs speak, and what nodes speak among themselves.

@@ -16,3 +16,8 @@ fn scripts_for_9e68155_go_on_working() {
 fn scripts_for_16d7c18_go_on_working() {
     promises::check(env!("CARGO_BIN_EXE_psdb"), include_str!("../released/16d7c18.txt"));
 }
+
+#[test]
+fn scripts_for_ccd684f_go_on_working() {
+    promises::check(env!("CARGO_BIN_EXE_psdb"), include_str!("../released/ccd684f.txt"));
+}

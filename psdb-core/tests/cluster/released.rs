@@ -22,7 +22,10 @@
 //!                   cluster-expected/    as above
 //!                   cluster.lock.json    a lock that was held at that time
 //! ```
+//! From ccd684f on, each has a database `accounts` with constraints and a feed. The lists of its
+//! constraints and of its events, with their tokens, are beside its documents.
 
+mod accounts;
 mod archive;
 mod backup;
 mod expected;
@@ -40,8 +43,9 @@ use psdb_core::shard::Shard;
 use psdb_core::{Cluster, DocumentId, Error, GroupId, Timestamp};
 use serde_json::{Value, json};
 
+use self::accounts::{check_constraints, check_feed};
 use self::archive::{read, unpack};
-use self::expected::{check_database, check_definitions, lines};
+use self::expected::{check_content, check_database, lines, names};
 use self::nodes::Nodes;
 use crate::feed::{events, short};
 
@@ -59,11 +63,12 @@ fn check_files(directory: &Path) {
 }
 
 /// One archive for each version of the formats.
-const EMBEDDED: [&str; 4] = [
+const EMBEDDED: [&str; 5] = [
     "9e68155/embedded.tar.xz",
     "frame-3/embedded.tar.xz",
     "16d7c18/embedded.tar.xz",
     "level-4/embedded.tar.xz",
+    "ccd684f/embedded.tar.xz",
 ];
 
 /// A database that was closed properly has all its documents, indexes and settings, also after this
@@ -84,10 +89,7 @@ async fn check_embedded(archive: &str) {
     for round in 0..2 {
         let cluster = Cluster::open(&directory).await.expect("opens");
         let client = cluster.client();
-        for database in ["films", "guarded", "odd", "emptied"] {
-            check_database(&client.database(database), &lines(&expected, database)).await;
-        }
-        check_definitions(&client, &expected).await;
+        check_content(&client, &expected).await;
 
         let extra = client.create_database(&format!("new{round}")).await.expect("creates");
         extra.insert_json(r#"{"_id": "new"}"#).await.expect("inserts");
@@ -117,7 +119,7 @@ async fn check_killed(archive: &str) {
 
     let cluster = Cluster::open(&directory).await.expect("opens");
     let client = cluster.client();
-    for database in ["films", "guarded", "emptied"] {
+    for database in names(&expected).iter().filter(|name| *name != "odd") {
         check_database(&client.database(database), &lines(&expected, database)).await;
     }
 
@@ -135,6 +137,19 @@ async fn check_killed(archive: &str) {
     check_files(&directory);
 }
 
+#[tokio::test]
+async fn the_constraints_and_the_feed_of_ccd684f_go_on() {
+    let place = unpack("ccd684f/embedded.tar.xz");
+    let expected = place.path().join("embedded-expected");
+    for directory in ["embedded", "killed"].map(|name| place.path().join(name)) {
+        let cluster = Cluster::open(&directory).await.expect("opens");
+        check_constraints(&cluster.client(), &expected).await;
+        check_feed(&cluster.client(), &expected).await;
+        cluster.close().await.expect("closes");
+        check_files(&directory);
+    }
+}
+
 /// How long before the end of a lock's lease the cluster is started.
 const LEASE_LEFT: Duration = Duration::from_secs(20);
 
@@ -144,6 +159,7 @@ const LEASE_LEFT: Duration = Duration::from_secs(20);
 async fn a_cluster_has_all_its_content_and_a_lock_is_held_until_its_lease_ends() {
     check_cluster("9e68155", &[], Lease::EndsByClock).await;
     check_cluster("16d7c18", &["reader"], Lease::RestsWhileDown).await;
+    check_cluster("ccd684f", &["reader"], Lease::RestsWhileDown).await;
 }
 
 /// What the time in which a cluster is down means for a lease.
@@ -172,10 +188,7 @@ async fn check_cluster(commit: &str, users: &[&str], lease: Lease) {
     let refused = nightly.acquire().await.expect_err("it is held");
     assert!(matches!(refused, Error::LockHeld { token: held, .. } if held == token), "{refused}");
 
-    for database in ["films", "guarded", "odd", "emptied"] {
-        check_database(&client.database(database), &lines(&expected, database)).await;
-    }
-    check_definitions(&client, &expected).await;
+    check_content(&client, &expected).await;
     let rules = client.access().await.expect("lists the users");
     assert_eq!(rules.users.keys().collect::<Vec<_>>(), users);
 
@@ -187,6 +200,11 @@ async fn check_cluster(commit: &str, users: &[&str], lease: Lease) {
     let granted = nightly.acquire().await.expect("its lease ends");
     assert!(granted.token() > token, "token {} after {token}", granted.token());
     assert!(nodes.now() >= expires_at, "granted at {:?}, before {expires_at:?}", nodes.now());
+
+    if names(&expected).iter().any(|name| name == "accounts") {
+        check_constraints(&client, &expected).await;
+        check_feed(&client, &expected).await;
+    }
 
     nodes.stop().await;
     for node in ["m1", "m2", "m3", "w1", "w2", "w3"] {

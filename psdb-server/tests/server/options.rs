@@ -17,3 +17,8 @@ fn the_options_of_9e68155_go_on_working() {
 fn the_options_of_16d7c18_go_on_working() {
     promises::check(super::support::processes::BINARY, include_str!("../released/16d7c18.txt"));
 }
+
+#[test]
+fn the_options_of_ccd684f_go_on_working() {
+    promises::check(super::support::processes::BINARY, include_str!("../released/ccd684f.txt"));
+}

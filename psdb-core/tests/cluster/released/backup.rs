@@ -8,8 +8,9 @@ use std::path::Path;
 use psdb_core::Cluster;
 use psdb_core::client::IndexDefinition;
 
+use super::accounts::check_constraints;
 use super::archive::unpack;
-use super::expected::{check_database, check_definitions, lines};
+use super::expected::{check_content, check_database, lines};
 
 #[tokio::test]
 async fn a_backup_of_version_1_is_restored() {
@@ -40,12 +41,20 @@ async fn a_backup_of_16d7c18_is_restored() {
     let client = cluster.client();
 
     cluster.restore_from(place.path().join("backup")).await.expect("restores");
-    for database in ["films", "guarded", "odd", "emptied"] {
-        check_database(&client.database(database), &lines(&expected, database)).await;
-    }
-    check_definitions(&client, &expected).await;
+    check_content(&client, &expected).await;
 
     // That release counted its fencing tokens from 1, and did not save the last one.
     let token = client.lock("nightly").acquire().await.expect("it is free").token();
     assert!((1 << 40..1 << 53).contains(&token), "{token}");
+}
+
+#[tokio::test]
+async fn a_backup_of_ccd684f_is_restored_with_its_constraints() {
+    let place = unpack("ccd684f/embedded.tar.xz");
+    let expected = place.path().join("embedded-expected");
+    let cluster = Cluster::memory().await.expect("opens");
+
+    cluster.restore_from(place.path().join("backup")).await.expect("restores");
+    check_content(&cluster.client(), &expected).await;
+    check_constraints(&cluster.client(), &expected).await;
 }

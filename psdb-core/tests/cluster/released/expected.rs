@@ -30,12 +30,27 @@ pub(crate) async fn check_database(database: &Database, expected: &[String]) {
     assert_eq!(found.len(), expected.len(), "documents of {name}");
 }
 
-/// Checks that the databases, their settings and their indexes are the same, and that queries use
-/// the indexes.
-pub(crate) async fn check_definitions(client: &Client, expected: &Path) {
+/// The names of the databases that the released build has listed.
+pub(crate) fn names(expected: &Path) -> Vec<String> {
     let known = json_of(&expected.join("databases.json"));
     let known = known["databases"].as_array().expect("a list");
-    assert_eq!(known.len(), 4);
+    known.iter().map(|database| database["name"].as_str().expect("a name").to_owned()).collect()
+}
+
+/// Checks the documents and the definitions of all databases.
+pub(crate) async fn check_content(client: &Client, expected: &Path) {
+    for name in names(expected) {
+        check_database(&client.database(&name), &lines(expected, &name)).await;
+    }
+    check_definitions(client, expected).await;
+}
+
+/// Checks that the databases, their settings and their indexes are the same, and that queries use
+/// the indexes.
+async fn check_definitions(client: &Client, expected: &Path) {
+    let known = json_of(&expected.join("databases.json"));
+    let known = known["databases"].as_array().expect("a list");
+    assert!(known.len() >= 4, "{known:?}");
 
     let databases = client.list_databases().await.expect("lists");
     let names: Vec<&str> = databases.iter().map(|database| &*database.info.name).collect();
@@ -46,7 +61,9 @@ pub(crate) async fn check_definitions(client: &Client, expected: &Path) {
         assert_eq!(found.documents, known["documents"], "documents of {name}");
         assert_eq!(found.info.deny_full_scan, known["deny_full_scan"] == true, "{name}");
         let indexes = client.database(name).list_indexes().await.expect("lists");
-        let indexes: Vec<Value> = indexes.iter().map(described).collect();
+        let unique = client.database(name).constraints().await.expect("lists").unique;
+        let is_unique = |index: &IndexInfo| unique.iter().any(|it| it.name == index.name);
+        let indexes: Vec<Value> = indexes.iter().map(|it| described(it, is_unique(it))).collect();
         assert_eq!(known["indexes"].as_array().map(Vec::len), Some(indexes.len()), "{name}");
         if !indexes.is_empty() {
             let known = json_of(&expected.join(format!("{name}.indexes.json")));
@@ -64,20 +81,24 @@ pub(crate) async fn check_definitions(client: &Client, expected: &Path) {
     assert!(plan.contains("group,n"), "{plan}");
 }
 
-fn json_of(path: &Path) -> Value {
+pub(crate) fn json_of(path: &Path) -> Value {
     serde_json::from_str(&read(path)).expect("JSON")
 }
 
 /// An index as `psdb -o json index list` shows it.
-fn described(index: &IndexInfo) -> Value {
-    json!({
+fn described(index: &IndexInfo, is_unique: bool) -> Value {
+    let mut described = json!({
         "name": index.name.to_string(),
         "fields": index.fields,
         "state": if index.state == IndexState::Ready { "ready" } else { "building" },
         "entries": index.entries,
         "documents_done": index.documents_done,
         "documents": index.documents,
-    })
+    });
+    if is_unique {
+        described["unique"] = true.into();
+    }
+    described
 }
 
 /// Whether an exported document matches the query on the database `odd`.
