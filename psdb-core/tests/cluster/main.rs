@@ -30,6 +30,7 @@ mod identity;
 mod idle;
 mod index_builds;
 mod indexes;
+mod interrupted_changes;
 mod lambda_indexes;
 mod large_batches;
 mod lifecycle;

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use psdb_core::cluster::invariants::{Invariants, check_trees};
 use psdb_core::protocol::WorkerStatus;
+use psdb_core::{Cluster, Error};
 use serde_json::json;
 
 use crate::support::writers::{DELAY, Writers};
@@ -105,4 +106,82 @@ async fn a_master_that_does_not_run_is_not_added() {
     .await;
 
     client.create_database("notes").await.expect("the masters still work");
+}
+
+/// Each master is removed while some are dead. That is refused exactly if the living ones would be
+/// no majority of the rest. A refusal names the dead masters, and changes nothing.
+#[tokio::test(start_paused = true)]
+async fn no_removal_leaves_the_masters_without_a_living_majority() {
+    let name = |number: u32| format!("master-{number}");
+    for (masters, living) in [(2, 2), (3, 2), (4, 3), (5, 4), (5, 3)] {
+        // The leader, a living follower, and a dead one.
+        for removed in [1, 2, masters] {
+            let builder = three_and_three(44).masters(masters).workers(1).replicas(1).shards(1);
+            let cluster = builder.start().await.expect("starts");
+            let client = cluster.client();
+            cluster.settle(TIMEOUT).await.expect("settles");
+            client.move_leader(None, "master-1").await.expect("moves");
+            for dead in living + 1..=masters {
+                cluster.pause(&name(dead)).await.expect("pauses");
+            }
+
+            let result = client.remove_master(&name(removed)).await;
+            let case = format!("master {removed} of {masters}, {living} living: {result:?}");
+            let is_safe = 2 * (living - u32::from(removed <= living)) > masters - 1;
+            assert_eq!(result.is_ok(), is_safe, "{case}");
+            let left = client.masters().await.expect("answers").len();
+            assert_eq!(left, masters as usize - usize::from(is_safe), "{case}");
+            client.create_database("notes").await.expect("the masters still work");
+
+            let Err(refusal) = result else { continue };
+            let Error::NotReady { reason, .. } = refusal else { panic!("{case}") };
+            for master in 1..=masters {
+                assert_eq!(reason.contains(&name(master)), master > living, "{case}");
+            }
+            assert_eq!(leading_master(&cluster).await, "master-1", "{case}");
+            let again = client.add_master(&name(removed), name(removed).as_str().into()).await;
+            again.expect("its name is not used up");
+        }
+    }
+}
+
+/// A second master that dies before it has got its vote would take the majority with it.
+#[tokio::test(start_paused = true)]
+async fn a_master_that_has_caught_up_and_died_gets_no_vote() {
+    let builder = three_and_three(45).masters(1).workers(1).replicas(1).shards(1);
+    let cluster = builder.start().await.expect("starts");
+    let adding = cluster.clone();
+    let adding = cluster.env().spawn(async move { adding.add_master("master-2").await });
+
+    let has_caught_up = async |cluster: &Cluster| {
+        let leader = &cluster.master_status().await["master-1"];
+        leader.matched.values().filter(|matched| matched.0 > 0).count() == 2
+    };
+    while !has_caught_up(&cluster).await {
+        assert!(!adding.is_finished(), "it has not caught up");
+        cluster.env().sleep(Duration::from_millis(1)).await;
+    }
+    cluster.crash("master-2").await.expect("crashes");
+
+    let refused = adding.await.expect("runs").expect_err("it is dead");
+    assert!(refused.to_string().contains("master-2"), "{refused}");
+    cluster.client().create_database("notes").await.expect("the master still works");
+    assert_eq!(cluster.master_status().await["master-1"].matched.len(), 1, "a learner is left");
+}
+
+/// The only master is replaced. Its successor needs it no more as soon as the removal has returned.
+#[tokio::test(start_paused = true)]
+async fn the_only_master_is_replaced() {
+    let builder = three_and_three(46).masters(1).workers(1).replicas(1).shards(1);
+    let cluster = builder.start().await.expect("starts");
+    let client = cluster.client();
+    client.create_database("notes").await.expect("creates");
+    cluster.add_master("master-2").await.expect("joins");
+    cluster.settle(TIMEOUT).await.expect("settles");
+    cluster.remove_master("master-1").await.expect("goes");
+
+    cluster.crash("master-2").await.expect("crashes");
+    cluster.restart("master-2").await.expect("restarts");
+    assert_eq!(leading_master(&cluster).await, "master-2");
+    client.get_database("notes").await.expect("is there");
 }

@@ -302,3 +302,69 @@ async fn leaders_are_spread_evenly_at_the_start_and_after_a_crash() {
         cluster.env().sleep(Duration::from_millis(100)).await;
     }
 }
+
+/// Two of the three workers of a shard are dead. No order changes its members, and a move is refused
+/// with their names. As soon as a majority is back, the replica of the dead worker can be moved.
+#[tokio::test(start_paused = true)]
+async fn no_replica_moves_without_a_living_majority() {
+    let cluster = three_and_three(28).shards(1).start().await.expect("starts");
+    let client = cluster.client();
+    let shard = ShardId(0);
+    cluster.add_worker("worker-4").await.expect("starts");
+    for name in ["worker-2", "worker-3"] {
+        cluster.crash(name).await.expect("crashes");
+    }
+    eventually(&cluster, "two dead workers", || async {
+        let workers = client.workers().await.expect("answers");
+        workers.iter().filter(|worker| worker.status == WorkerStatus::Dead).count() == 2
+    })
+    .await;
+
+    for (from, dead) in [("worker-1", "worker-2"), ("worker-2", "worker-3")] {
+        let refused = client.move_shard(shard, from, "worker-4").await;
+        let Err(Error::NotReady { reason, .. }) = refused else { panic!("{from}: {refused:?}") };
+        assert!(reason.contains(dead), "{reason}");
+        client.remove_worker(from).await.expect_err("it holds a replica");
+    }
+    client.drain_worker("worker-1", true).await.expect("the drain waits");
+    cluster.env().sleep(Duration::from_secs(5)).await;
+    assert!(nothing_moves(&cluster).await);
+    client.drain_worker("worker-1", false).await.expect("the drain ends");
+
+    cluster.restart("worker-3").await.expect("restarts");
+    eventually(&cluster, "the move of the dead worker's replica", || async {
+        client.move_shard(shard, "worker-2", "worker-4").await.is_ok()
+    })
+    .await;
+    eventually(&cluster, "its end", || nothing_moves(&cluster)).await;
+    client.remove_worker("worker-2").await.expect("it holds nothing");
+}
+
+/// The masters learn of a death only after some seconds, so the group itself must refuse the step.
+#[tokio::test(start_paused = true)]
+async fn a_replica_that_has_caught_up_and_died_gets_no_vote() {
+    let builder = three_and_three(29).workers(1).replicas(1).shards(1);
+    let cluster = builder.start().await.expect("starts");
+    let client = cluster.client();
+    let shard = ShardId(0);
+    let notes = client.create_database("notes").await.expect("creates");
+    cluster.add_worker("worker-2").await.expect("starts");
+    eventually(&cluster, "the move", || async {
+        client.move_shard(shard, "worker-1", "worker-2").await.is_ok()
+    })
+    .await;
+
+    let deadline = cluster.env().instant() + TIMEOUT;
+    loop {
+        let leader = &cluster.shard_status(shard).await["worker-1"];
+        if leader.matched.values().filter(|matched| matched.0 > 0).count() == 2 {
+            break;
+        }
+        assert!(cluster.env().instant() < deadline, "it has not caught up");
+        cluster.env().sleep(Duration::from_millis(1)).await;
+    }
+    cluster.crash("worker-2").await.expect("crashes");
+
+    eventually(&cluster, "the cancelled move", || nothing_moves(&cluster)).await;
+    notes.insert_json("{}").await.expect("the shard still works");
+}
