@@ -3,21 +3,26 @@
 //! ```text
 //! Inquiry ─► Account    a restarted replica asks which of its entries the others have: `probation`
 //!                       a leader asks the members for their level, disk and clock: `peers`
+//!                       a leader asks who runs, before it changes the voters: `membership`
+//!                       a replica without a vote asks who lacks its entries: `election::outsider`
 //! ```
 //! A replica answers an inquiry at any time, even while it may not vote yet. A replica of an
 //! earlier release cannot read an inquiry, and refuses it. That is also an answer
 //! ([`InquiryResult::OldRelease`]).
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
+use futures_util::stream::FuturesUnordered;
 use openraft::ServerState;
 use serde::{Deserialize, Serialize};
 
 use super::engine::message::{RaftReply, RaftRequest, UNREADABLE};
-use super::engine::network::Link;
+use super::engine::network::{Link, Links};
 use super::engine::{LogId, Membership, Raft};
 use super::log::store::LogStore;
-use crate::types::{NodeId, Timestamp};
+use crate::transport::BoxFuture;
+use crate::types::{Address, NodeId, Timestamp};
 
 /// Asks a replica for its account.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -100,4 +105,19 @@ pub(crate) async fn inquire(link: &Link, inquiry: Inquiry, timeout: Duration) ->
         }
         _ => InquiryResult::NoAnswer,
     }
+}
+
+/// Asks several replicas at the same time. The results come in the order of their arrival.
+pub(crate) fn inquire_all(
+    links: &Links,
+    replicas: BTreeMap<NodeId, Address>,
+    inquiry: &Inquiry,
+    timeout: Duration,
+) -> FuturesUnordered<BoxFuture<'static, (NodeId, InquiryResult)>> {
+    let ask = |(node, address): (NodeId, Address)| -> BoxFuture<'static, (NodeId, InquiryResult)> {
+        let link = links.link(node, address);
+        let inquiry = inquiry.clone();
+        Box::pin(async move { (node, inquire(&link, inquiry, timeout).await) })
+    };
+    replicas.into_iter().map(ask).collect()
 }

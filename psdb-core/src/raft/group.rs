@@ -636,7 +636,7 @@ impl Parts {
             }
             RaftRequest::Fetch(fetch) => Box::pin(self.repair.serve(fetch)).await,
             RaftRequest::Inquire(Inquiry { from, time, members }) => {
-                self.probation.note_members(members);
+                self.probation.note_members(members, Some(from));
                 Box::pin(self.forget_old_snapshot()).await;
                 let now = self.options.env.now();
                 if let Some(usual) = time {

@@ -5,9 +5,17 @@
 //! the joint one. [`Group::reconfigure`] takes only the next step and returns. So if its caller
 //! stops between two steps, another caller can continue.
 //!
+//! A leader that has to leave first hands over to a voter that stays, which then removes it. If no
+//! voter stays, the new members first get their votes beside the leader.
+//!
 //! Invariants:
 //! 1. A member gets a vote only when it has answered and lacks at most [`CATCH_UP_ENTRIES`].
 //! 2. Only one change is under way. The engine refuses another one, and it is reported as not done.
+//! 3. A leader writes no configuration in which it has no vote. A voter does not receive the entry
+//!    that removes it either, so it can still stand and vote as long as the group may need it.
+//! 4. The voters change only just after a majority of the requested members has answered. A joint
+//!    configuration is in force as soon as it is written, and only a majority of both its sets can
+//!    finish or cancel it.
 //!
 //! **See also:** `master::placement`, which decides which members a shard's group should have.
 
@@ -15,13 +23,15 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::future::Future;
 use std::time::Duration;
 
-use futures_util::FutureExt as _;
+use futures_util::{FutureExt as _, StreamExt as _};
 use openraft::ChangeMembers;
 use openraft::error::{ClientWriteError, RaftError};
 
+use super::account::{self, Inquiry, InquiryResult};
 use super::engine::{Member, Membership};
 use super::group::{Group, Parts};
 use super::proposer::{ProposeError, group_name, known_leader, leads};
+use super::role_watch::RoleWatch;
 use super::state::state_machine::StateMachine;
 use super::status::GroupStatus;
 use crate::sorted::{Gather as _, SortedMap};
@@ -51,12 +61,15 @@ enum Step {
     /// Some members have new addresses.
     ChangeAddresses(BTreeMap<NodeId, Member>),
     ChangeVoters(BTreeSet<NodeId>),
+    /// The leader is not among the requested members, and another voter is.
+    HandOver,
     /// Some learners are not among the requested members.
     RemoveLearners(BTreeSet<NodeId>),
 }
 
 /// The state of a group, from which the next step follows.
 struct PlanInput<'a> {
+    leader: NodeId,
     membership: &'a Membership,
     committed: bool,
     last_log: LogIndex,
@@ -95,13 +108,18 @@ fn next_step(input: &PlanInput<'_>, wanted: &BTreeMap<NodeId, Member>) -> (Step,
     let behind = wanted.keys().filter(|node| !voters.contains(node)).map(lacks).max().unwrap_or(0);
 
     // Then change the voters, and remove the learners that are left.
-    let target: BTreeSet<NodeId> = wanted.keys().copied().gather();
+    let mut target: BTreeSet<NodeId> = wanted.keys().copied().gather();
     let is_final = membership.get_joint_config().len() == 1;
-    let step = if voters != target || !is_final {
-        if behind <= CATCH_UP_ENTRIES { Step::ChangeVoters(target) } else { Step::Wait }
-    } else {
+    let step = if voters == target && is_final {
         let extra: BTreeSet<_> = known.into_keys().filter(|node| !target.contains(node)).gather();
         if extra.is_empty() { Step::Done } else { Step::RemoveLearners(extra) }
+    } else if behind > CATCH_UP_ENTRIES {
+        Step::Wait
+    } else if target.contains(&input.leader) || voters.is_disjoint(&target) {
+        target.insert(input.leader);
+        Step::ChangeVoters(target)
+    } else {
+        Step::HandOver
     };
     (step, behind.min(input.last_log.0))
 }
@@ -110,18 +128,36 @@ impl<S: StateMachine> Group<S> {
     /// Takes the next step towards exactly these `members`, all with a vote.
     ///
     /// Only the leader can do this. Call it again until [`Reconfigured::done`] is true. If the
-    /// leader itself is not among `members`, it steps down when the change is committed.
+    /// leader itself is not among `members`, it hands over, and its successor continues.
     ///
     /// # Errors
     ///
-    /// [`ProposeError::NotLeader`] on any other replica. [`ProposeError::Failed`] with an unknown
-    /// outcome when a step takes longer than `timeout`. It is safe to call this again.
+    /// [`ProposeError::NotLeader`] on any other replica, and after a hand-over. [`Error::NotReady`]
+    /// when no majority of `members` answers, or none of them takes the lead over.
+    /// [`ProposeError::Failed`] with an unknown outcome when a step takes longer than `timeout`. It
+    /// is safe to call this again.
     pub async fn reconfigure(
         &self,
         members: &BTreeMap<NodeId, Address>,
         timeout: Duration,
     ) -> Result<Reconfigured, ProposeError> {
         self.0.reconfigure(members, timeout).await
+    }
+
+    /// Asks `members` whether they run. If no majority of them answers within `timeout`, returns
+    /// those that do not.
+    pub(crate) async fn missing_for_majority(
+        &self,
+        members: &BTreeMap<NodeId, Address>,
+        timeout: Duration,
+    ) -> Option<BTreeMap<NodeId, Address>> {
+        self.0.missing_for_majority(members, timeout).await
+    }
+
+    /// Hands the lead over to one of `members`. Returns the answer for the request that needs this:
+    /// who leads now, or why no member took over.
+    pub(crate) async fn give_way(&self, members: &BTreeMap<NodeId, Address>) -> ProposeError {
+        self.0.give_way(members).await
     }
 }
 
@@ -137,7 +173,14 @@ impl Parts {
 
             let raft = &self.raft;
             let done = step == Step::Done;
-            if matches!(step, Step::ChangeVoters(_)) {
+            let changes_voters = matches!(step, Step::ChangeVoters(_));
+            if (changes_voters || step == Step::HandOver)
+                && let Some(missing) = self.missing_for_majority(members, timeout).await
+            {
+                let what = format!("changing the members of {}", group_name(self.options.group));
+                return Err(no_majority(what, missing.values().map(ToString::to_string)).into());
+            }
+            if changes_voters {
                 // Another member may acknowledge writes from now on.
                 self.barrier.require_quorum_rounds();
             }
@@ -145,14 +188,51 @@ impl Parts {
                 |change: ChangeMembers<_, _>| raft.change_membership(change, false).boxed();
             let change = match step {
                 Step::Done | Step::Wait => return Ok(Reconfigured { done, behind }),
+                Step::HandOver => return Err(self.give_way(members).await),
                 Step::AddLearner(node, member) => raft.add_learner(node, member, false).boxed(),
                 Step::ChangeAddresses(moved) => change(ChangeMembers::SetNodes(moved)),
                 Step::ChangeVoters(voters) => change(ChangeMembers::ReplaceAllVoters(voters)),
                 Step::RemoveLearners(extra) => change(ChangeMembers::RemoveNodes(extra)),
             };
             self.run_engine_step(timeout, change).await?;
+
+            // Until the leader has left, the group needs both it and its successor.
+            if changes_voters && !members.contains_key(&self.options.node) {
+                return Err(self.give_way(members).await);
+            }
             Ok(Reconfigured { done, behind })
         })
+    }
+
+    fn missing_for_majority<'a>(
+        &'a self,
+        members: &'a BTreeMap<NodeId, Address>,
+        timeout: Duration,
+    ) -> BoxFuture<'a, Option<BTreeMap<NodeId, Address>>> {
+        Box::pin(async move {
+            let known = RoleWatch::new(&self.raft).now().members.as_ref().clone();
+            let inquiry = Inquiry { from: self.options.node, time: None, members: known };
+            let timeout = timeout.min(self.options.config.election_max);
+            let mut missing = members.clone();
+            missing.remove(&self.options.node);
+            let mut answers = account::inquire_all(&self.links, missing.clone(), &inquiry, timeout);
+
+            while 2 * missing.len() >= members.len() {
+                match answers.next().await {
+                    None => return Some(missing),
+                    Some((_, InquiryResult::NoAnswer)) => {}
+                    Some((node, _)) => drop(missing.remove(&node)),
+                }
+            }
+            None
+        })
+    }
+
+    async fn give_way(&self, members: &BTreeMap<NodeId, Address>) -> ProposeError {
+        match self.elections.pass_lead_among(Some(members.keys().copied().collect())).await {
+            Ok(()) => ProposeError::NotLeader(known_leader(&self.raft)),
+            Err(error) => error,
+        }
     }
 
     /// Returns the next step, and how many entries the slowest of the new members lacks.
@@ -172,6 +252,7 @@ impl Parts {
         let (membership, committed) = state.await.map_err(|fatal| self.unknown_outcome(&fatal))?;
         let status = GroupStatus::of(&self.raft.metrics().borrow());
         let input = PlanInput {
+            leader: self.options.node,
             membership: &membership,
             committed,
             last_log: status.last_log,
@@ -214,6 +295,24 @@ impl Parts {
     }
 }
 
+/// Returns the refusal of a change after which no majority would run. `missing` describes the
+/// members that do not answer.
+pub(crate) fn no_majority(what: String, missing: impl Iterator<Item = String>) -> Error {
+    let missing = missing.collect::<Vec<_>>().join(" and ");
+    let reason = format!(
+        "there is no answer from {missing}, so no majority of the members would run; first start \
+         or remove a member that does not answer"
+    );
+    Error::NotReady { what, reason }
+}
+
+/// Returns the voters other than `own`, of both sets of a joint configuration.
+pub(super) fn other_voters(members: &Membership, own: NodeId) -> BTreeMap<NodeId, Address> {
+    let members = members.membership();
+    let others = members.voter_ids().filter(|node| *node != own);
+    others.filter_map(|node| Some((node, members.get_node(&node)?.address()))).gather()
+}
+
 /// Returns whether the voters that count are a majority, in both halves of a joint configuration.
 pub(super) fn is_majority(members: &Membership, counts: impl Fn(&NodeId) -> bool) -> bool {
     let mut configs = members.membership().get_joint_config().iter();
@@ -240,7 +339,8 @@ mod tests {
         ids.iter().copied().map(NodeId).collect()
     }
 
-    /// Returns the step from these voters and learners towards `wanted`. The log ends at 1,000.
+    /// Returns the step from these voters and learners towards `wanted`. Node 1 leads, and its log
+    /// ends at 1,000.
     fn step(configs: &[&[u64]], all: &[u64], matched: &[(u64, u64)], wanted: &[u64]) -> Step {
         step_and_rest(configs, all, matched, wanted).0
     }
@@ -256,6 +356,7 @@ mod tests {
         let membership = Membership::new(None, config);
         let matched = matched.iter().map(|(node, at)| (NodeId(*node), LogIndex(*at))).collect();
         let input = PlanInput {
+            leader: NodeId(1),
             membership: &membership,
             committed: true,
             last_log: LogIndex(1_000),
@@ -296,6 +397,18 @@ mod tests {
     }
 
     #[test]
+    fn a_leader_hands_over_before_it_is_removed() {
+        let caught_up = [(4, 1_000)];
+        assert_eq!(step(&[&[1, 2, 3]], &[1, 2, 3], &[], &[2, 3]), Step::HandOver);
+        assert_eq!(step(&[&[1, 2, 3]], &[1, 2, 3, 4], &[], &[2, 3, 4]), Step::Wait);
+        assert_eq!(step(&[&[1, 2, 3]], &[1, 2, 3, 4], &caught_up, &[2, 3, 4]), Step::HandOver);
+
+        assert_eq!(step(&[&[1]], &[1, 4], &caught_up, &[4]), Step::ChangeVoters(ids(&[1, 4])));
+        assert_eq!(step(&[&[1, 4]], &[1, 4], &caught_up, &[4]), Step::HandOver);
+        assert_eq!(step(&[&[1], &[4]], &[1, 4], &caught_up, &[4]), Step::HandOver);
+    }
+
+    #[test]
     fn a_learner_nobody_asked_for_is_dismissed() {
         let voters: &[&[u64]] = &[&[1, 2, 3]];
         assert_eq!(step(voters, &[1, 2, 3, 4], &[], &[1, 2, 3]), Step::RemoveLearners(ids(&[4])));
@@ -308,6 +421,7 @@ mod tests {
         let membership = Membership::new(None, config);
         let matched = BTreeMap::new();
         let input = PlanInput {
+            leader: NodeId(1),
             membership: &membership,
             committed: true,
             last_log: LogIndex(5),

@@ -57,10 +57,12 @@ pub use config::RaftConfig;
 #[allow(unused_imports)]
 pub(crate) use election::Abstention;
 pub use engine::message::refuse;
+pub(crate) use engine::message::voters_named_in;
 pub use group::{Applied, Group, GroupOptions};
 pub(crate) use group::{AppliedTogether, Commands};
 pub use log::home::LogHome;
 pub use membership::Reconfigured;
+pub(crate) use membership::no_majority;
 pub(crate) use news::News;
 pub use offline::{Findings, Mended, Offline, Salvaged};
 pub use proposer::ProposeError;

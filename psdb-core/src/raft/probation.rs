@@ -15,12 +15,22 @@
 //!          our own log reaches the floor: an ordinary replica
 //! ```
 //! The floor is the leader's last committed entry. If there is no leader, it is the end of the
-//! longest log, except for a voter that is being removed.
+//! longest log. The replica with that log can stand, even if it has no vote (`election::outsider`).
 //!
 //! There are *enough* answers when at least one comes from each majority that this replica could
 //! have been a part of. Then one of them has every committed entry that this replica has lost. If
 //! some replicas do not answer for [`MAJORITY_AFTER_TIMEOUTS`] election timeouts, a majority is
 //! enough, since a node may be permanently gone.
+//!
+//! A joint configuration is two sets of voters, and each must have enough answers. The change may
+//! have been finished or cancelled since, so a lost entry may have been committed by either set
+//! alone. And a majority of each set can elect a leader, although it may be no majority of both
+//! together.
+//!
+//! A voter sets no floor if it has named newer members itself, among which it has no vote, and if
+//! each majority of these has answered. Those members follow a joint configuration that is
+//! committed, so a majority of them has every committed entry of its log. A leader of release 0.1.2
+//! that has removed itself needs this rule, because it never stands.
 //!
 //! All other voters may have been replaced while this replica was down. So each inquiry names the
 //! members. If too few of those that it knows answer, the replica asks the newest ones instead.
@@ -37,6 +47,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::StreamExt as _;
 use tokio::sync::watch;
 
 use super::account::{self, Account, Inquiry, InquiryResult};
@@ -46,9 +57,10 @@ use super::engine::message::RaftRequest;
 use super::engine::network::Links;
 use super::engine::{LogId, Membership};
 use super::log::store::LogStore;
+use super::membership::other_voters;
 use super::proposer::group_name;
 use crate::env::{Env, Task};
-use crate::sorted::{Gather as _, SortedMap};
+use crate::sorted::SortedMap;
 use crate::types::{Address, Error, GroupId, NodeId};
 
 /// After how many of the longest election timeouts a majority of answers is enough.
@@ -57,6 +69,9 @@ const MAJORITY_AFTER_TIMEOUTS: u32 = 2;
 const FIRST_PAUSE: Duration = Duration::from_millis(20);
 /// The longest pause between two rounds.
 const LONGEST_PAUSE: Duration = Duration::from_millis(500);
+
+/// The answers of other voters; `None` for a replica of an earlier release, which has no account.
+type Accounts = SortedMap<NodeId, Option<Account>>;
 
 /// The steps of a probation.
 #[derive(Clone, Debug)]
@@ -74,9 +89,16 @@ enum Standing {
 /// The probation of one replica.
 pub(crate) struct Probation {
     standing: Arc<watch::Sender<Standing>>,
-    /// The newest members that an inquiry has named.
-    named: watch::Sender<Membership>,
+    named: watch::Sender<Named>,
     _task: Option<Task<()>>,
+}
+
+/// The members that other replicas have named since this one started.
+#[derive(Default)]
+struct Named {
+    newest: Membership,
+    /// The newest that were named by a replica that has no vote among them, and that replica.
+    by_outsider: Option<(NodeId, Membership)>,
 }
 
 /// What a replica reads about itself when it starts.
@@ -93,9 +115,7 @@ pub(crate) struct Recovered {
 impl Recovered {
     /// Returns the other voters.
     pub(crate) fn others(&self) -> BTreeMap<NodeId, Address> {
-        let members = self.members.membership();
-        let others = members.voter_ids().filter(|node| *node != self.node);
-        others.filter_map(|node| Some((node, members.get_node(&node)?.address()))).gather()
+        other_voters(&self.members, self.node)
     }
 }
 
@@ -129,11 +149,16 @@ impl Probation {
         Probation { standing, named, _task: Some(task) }
     }
 
-    /// Notes the members that another replica has named.
-    pub(crate) fn note_members(&self, members: Membership) {
+    /// Notes the members that another replica has named. `by` is that replica, if it is known.
+    pub(crate) fn note_members(&self, members: Membership, by: Option<NodeId>) {
+        let outsider = by.filter(|by| members.voter_ids().all(|voter| voter != *by));
         self.named.send_modify(|named| {
-            if members.log_id() > named.log_id() {
-                *named = members;
+            let known = named.by_outsider.as_ref().and_then(|(_, known)| *known.log_id());
+            if let Some(outsider) = outsider.filter(|_| *members.log_id() > known) {
+                named.by_outsider = Some((outsider, members.clone()));
+            }
+            if members.log_id() > named.newest.log_id() {
+                named.newest = members;
             }
         });
     }
@@ -195,7 +220,7 @@ impl Probation {
 
 /// The task that asks the other replicas.
 struct ProbationTask {
-    named: watch::Receiver<Membership>,
+    named: watch::Receiver<Named>,
     env: Env,
     recovered: Recovered,
     log: LogStore,
@@ -209,7 +234,7 @@ struct ProbationTask {
 impl ProbationTask {
     async fn run(mut self) {
         let mut began = self.env.instant();
-        let mut accounts = SortedMap::new();
+        let mut accounts = Accounts::new();
         let mut floor = None;
         let mut rounds = 0;
         loop {
@@ -227,11 +252,9 @@ impl ProbationTask {
                 self.standing.send_replace(Standing::Refused(error));
                 return;
             }
-            if accounts.len() >= self.required_answers(needs_more_answers) {
-                let mut limit = VoteLimit::of(accounts.values().flatten());
-                if let Some(floor) = self.floor_in_joint_consensus(&accounts) {
-                    limit.floor = limit.floor.min(Some(floor));
-                }
+            let Recovered { node, members, .. } = &self.recovered;
+            if are_enough(members, *node, &accounts, needs_more_answers) {
+                let limit = VoteLimit::of(&accounts, self.removed_voter(&accounts));
                 // Entries committed since the first round cannot be lost ones, so the floor never
                 // rises.
                 let lowest = floor.map_or(limit.floor, |floor| limit.floor.min(floor));
@@ -254,38 +277,23 @@ impl ProbationTask {
         }
     }
 
-    /// Returns the floor without the voters that are being removed, if that is safe. A leader that
-    /// alone has the entry which removes it cannot stand, and no candidate would reach its log.
-    ///
-    /// Its log is left out only if it continues ours. It then has the joint members, so each of its
-    /// further entries that is committed is on a majority of the new voters. All these must answer.
-    fn floor_in_joint_consensus(
-        &self,
-        accounts: &SortedMap<NodeId, Option<Account>>,
-    ) -> Option<LogId> {
-        let Recovered { node: own, members, .. } = &self.recovered;
-        let [_, staying] = &members.membership().get_joint_config()[..] else { return None };
-        // The members may be from an inquiry, or their entry may have been replaced since.
-        let joint = (*members.log_id())?;
-        let own_last =
-            self.last().filter(|last| last.leader_id == joint.leader_id && *last >= joint)?;
-
-        let mut floor = own_last;
-        for voter in members.voter_ids().filter(|voter| voter != own) {
-            let last = accounts.get(&voter)?.as_ref()?.last?;
-            if staying.contains(&voter) || last.leader_id != own_last.leader_id {
-                floor = floor.max(last);
-            }
-        }
-        (staying.len() > 1).then_some(floor)
+    /// Returns the voter that sets no floor, because it has left and the others answer for its log.
+    fn removed_voter(&self, accounts: &Accounts) -> Option<NodeId> {
+        let named = self.named.borrow();
+        let (voter, members) = named.by_outsider.as_ref()?;
+        let is_newer = members.log_id() > self.recovered.members.log_id();
+        // A replica without an account says nothing about its log.
+        let is_covered = accounts.values().all(Option::is_some)
+            && are_enough(members, self.recovered.node, accounts, true);
+        (is_newer && is_covered).then_some(*voter)
     }
 
     /// Takes the members that an inquiry has named, and returns whether they are newer.
     fn take_newer_members(&mut self) -> bool {
         let named = self.named.borrow();
-        let is_newer = named.log_id() > self.recovered.members.log_id();
+        let is_newer = named.newest.log_id() > self.recovered.members.log_id();
         if is_newer {
-            self.recovered.members = named.clone();
+            self.recovered.members = named.newest.clone();
         }
         is_newer
     }
@@ -295,42 +303,26 @@ impl ProbationTask {
         self.log.summary().last.max(self.recovered.applied)
     }
 
-    /// Returns how many other replicas have to answer.
-    fn required_answers(&self, needs_more_answers: bool) -> usize {
-        let voters = self.recovered.others().len() + 1;
-        let majority = voters / 2 + 1;
-        if needs_more_answers { voters - majority + 1 } else { majority - 1 }
-    }
-
-    /// Asks all other voters. Returns the accounts of those that answer; `None` for a replica of an
-    /// earlier release, which has no account.
-    async fn ask_all(&self) -> SortedMap<NodeId, Option<Account>> {
-        // Ask all of them at the same time.
+    /// Asks all other voters, and returns the accounts of those that answer.
+    async fn ask_all(&self) -> Accounts {
         let Recovered { node: from, members, .. } = &self.recovered;
-        let timeout = self.ask_timeout;
-        let others = self.recovered.others().into_iter();
-        let asked: Vec<(NodeId, Task<InquiryResult>)> = others
-            .map(|(node, address)| {
-                let link = self.links.link(node, address);
-                let inquiry = Inquiry { from: *from, time: None, members: members.clone() };
-                let asked = async move { account::inquire(&link, inquiry, timeout).await };
-                (node, self.env.spawn(asked))
-            })
-            .collect();
+        let inquiry = Inquiry { from: *from, time: None, members: members.clone() };
+        let others = self.recovered.others();
+        let mut answers = account::inquire_all(&self.links, others, &inquiry, self.ask_timeout);
 
-        let mut answers = SortedMap::new();
-        for (node, answer) in asked {
-            match answer.await {
-                Ok(InquiryResult::Account(account)) => answers.insert(node, Some(account)),
-                Ok(InquiryResult::OldRelease) => answers.insert(node, None),
-                Ok(InquiryResult::NoAnswer) | Err(_) => continue,
+        let mut accounts = Accounts::new();
+        while let Some((node, answer)) = answers.next().await {
+            match answer {
+                InquiryResult::Account(account) => accounts.insert(node, Some(account)),
+                InquiryResult::OldRelease => accounts.insert(node, None),
+                InquiryResult::NoAnswer => continue,
             };
         }
-        answers
+        accounts
     }
 
     /// Returns the error if another replica has entries from this one that it lacks.
-    fn find_lost_entries(&self, accounts: &SortedMap<NodeId, Option<Account>>) -> Option<Error> {
+    fn find_lost_entries(&self, accounts: &Accounts) -> Option<Error> {
         let last = self.last();
         let term = self.log.summary().term;
         let witness = accounts.iter().find_map(|(node, account)| {
@@ -362,6 +354,24 @@ impl ProbationTask {
     }
 }
 
+/// Returns whether the replica `own` has enough answers from each set of voters: one from each
+/// majority that it could have been a part of, or else so many that they are a majority with it.
+fn are_enough(
+    members: &Membership,
+    own: NodeId,
+    accounts: &Accounts,
+    from_each_majority: bool,
+) -> bool {
+    members.membership().get_joint_config().iter().all(|voters| {
+        // It counts as a voter of each set, because it may have forgotten that it became one.
+        let others = voters.iter().filter(|voter| **voter != own).count();
+        let rest_of_majority = others.div_ceil(2);
+        let required =
+            if from_each_majority { others - rest_of_majority + 1 } else { rest_of_majority };
+        voters.iter().filter(|voter| accounts.contains_key(*voter)).count() >= required.min(others)
+    })
+}
+
 /// What follows from the accounts for the votes of a replica.
 #[derive(Debug, PartialEq)]
 struct VoteLimit {
@@ -370,11 +380,50 @@ struct VoteLimit {
 }
 
 impl VoteLimit {
-    fn of<'a>(accounts: impl Iterator<Item = &'a Account> + Clone) -> VoteLimit {
-        let term = accounts.clone().map(|account| account.term).max().unwrap_or(0);
-        let leader = accounts.clone().find(|account| account.leads && account.term == term);
-        let longest = accounts.filter_map(|account| account.last).max();
+    /// Returns the limit. The log of `removed` does not count.
+    fn of(answers: &Accounts, removed: Option<NodeId>) -> VoteLimit {
+        let accounts = || answers.values().flatten();
+        let term = accounts().map(|account| account.term).max().unwrap_or(0);
+        let leader = accounts().find(|account| account.leads && account.term == term);
+        let counted = answers.iter().filter(|(node, _)| Some(**node) != removed);
+        let longest = counted.filter_map(|(_, account)| account.as_ref()?.last).max();
         let floor = leader.map_or(longest, |leader| leader.committed);
         VoteLimit { floor, term }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    //! Proves which answers are enough, by comparing the count with all majorities.
+
+    use std::collections::BTreeSet;
+
+    use super::*;
+
+    const OWN: NodeId = NodeId(0);
+
+    fn nodes(mask: u32) -> BTreeSet<NodeId> {
+        (0..6_u64).filter(|node| mask & (1 << *node) != 0).map(NodeId).collect()
+    }
+
+    #[test]
+    fn each_set_of_a_joint_configuration_needs_its_answers() {
+        // The lowest bit is the replica that asks.
+        for sets in [[0b1, 0b10], [0b111, 0b1011], [0b1110, 0b111], [0b1_1111, 0b10_1111]] {
+            let all = nodes(sets[0] | sets[1]);
+            let members = openraft::Membership::new(sets.map(nodes).to_vec(), all);
+            let members = Membership::new(None, members);
+            for answering in (0..64_u32).step_by(2) {
+                let accounts: Accounts =
+                    nodes(answering).into_iter().map(|node| (node, None)).collect();
+                let is_majority = |part: u32, set: u32| {
+                    2 * ((part | 1) & (set | 1)).count_ones() > (set | 1).count_ones()
+                };
+                let has_majority = sets.iter().all(|set| is_majority(answering, *set));
+                let meets_all = sets.iter().all(|set| *set == 1 || !is_majority(!answering, *set));
+                assert_eq!(are_enough(&members, OWN, &accounts, false), has_majority);
+                assert_eq!(are_enough(&members, OWN, &accounts, true), meets_all);
+            }
+        }
     }
 }

@@ -16,6 +16,8 @@
 //! split the vote. A candidate that has not won waits for a new random time, which doubles while
 //! elections fail.
 //!
+//! A replica without a vote waits as long as one that abstains, and then continues in `outsider`.
+//!
 //! **Not supported:** a pre-vote by release 0.1.1. Such a voter counts as agreeing.
 
 use std::convert::Infallible;
@@ -41,8 +43,8 @@ const LEADER_ANSWER_HEARTBEATS: u32 = 2;
 const LEADER_ANSWER_FACTOR: u32 = 4;
 /// For how many of the longest election timeouts an answer of the leader replaces its heartbeats.
 const VETO_TIMEOUTS: u32 = 2;
-/// After how many of them without a leader a replica that abstains stands. It may be the only one
-/// that can win.
+/// After how many of them without a leader a replica stands that abstains or has no vote. It may
+/// be the only one that can win.
 const ABSTAIN_TIMEOUTS: u32 = 3;
 
 impl Elections {
@@ -72,7 +74,7 @@ impl Elections {
                 self.random_between(self.config.election_min, self.config.election_max)
             };
 
-            let is_voter = voters().any(|voter| voter == self.node);
+            let is_founded = voters().next().is_some();
             let closed = Notify::new();
             let has_changed = |now: &RoleStatus| {
                 (now.term, now.leader, now.leads, now.members.log_id())
@@ -80,14 +82,23 @@ impl Elections {
             };
             tokio::select! {
                 biased;
-                _changed_or_ended = roles.until(has_changed) => {}
+                _changed_or_ended = roles.until(has_changed) => continue,
                 never = self.hand_over_while_abstaining(), if leads => match never {},
                 never = self.watch_connection(&role, &closed), if !leads => match never {},
-                never = self.campaign(&role, timeout, &closed), if !leads && is_voter => {
-                    match never {}
-                }
+                () = self.campaign(&role, timeout, &closed), if !leads && is_founded => {}
+            }
+
+            if self.is_voter(&role) {
+                let _stopped = self.stand().await;
+                roles.until(has_changed).await;
+            } else {
+                Box::pin(self.stand_as_outsider(&role.members)).await;
             }
         }
+    }
+
+    fn is_voter(&self, role: &RoleStatus) -> bool {
+        role.members.voter_ids().any(|voter| voter == self.node)
     }
 
     /// Notes each end of the connection to the leader.
@@ -104,8 +115,9 @@ impl Elections {
         }
     }
 
-    /// Starts an election when no leader was heard for `timeout`, or its connection is `closed`.
-    async fn campaign(&self, role: &RoleStatus, timeout: Duration, closed: &Notify) -> Infallible {
+    /// Returns when the replica should stand: no leader was heard for `timeout`, or its connection
+    /// is `closed`, and a majority agrees.
+    async fn campaign(&self, role: &RoleStatus, timeout: Duration, closed: &Notify) {
         let began = self.env.instant();
         let silence = || self.contact.silence().min(self.env.instant().elapsed_since(began));
         let is_due = || self.contact.is_closed() || silence() >= timeout;
@@ -123,12 +135,11 @@ impl Elections {
             }
 
             let longest = self.config.election_max;
-            let may_stand = !self.abstains() || silence() >= longest * ABSTAIN_TIMEOUTS;
+            let is_willing = self.is_voter(role) && !self.abstains();
+            let may_stand = is_willing || silence() >= longest * ABSTAIN_TIMEOUTS;
             let with_veto = role.leader.filter(|_| silence() < longest * VETO_TIMEOUTS);
             if may_stand && self.pre_vote(role, with_veto).await && is_due() {
-                // The new term ends this campaign. So does an engine that has stopped.
-                let _stopped = self.stand().await;
-                return std::future::pending().await;
+                return;
             }
 
             rounds = MAX_DOUBLINGS.min(rounds + 1);

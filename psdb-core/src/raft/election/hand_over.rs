@@ -119,9 +119,18 @@ impl Elections {
         &self,
         to: Option<NodeId>,
     ) -> BoxFuture<'_, Result<(), ProposeError>> {
+        self.pass_lead_among(to.map(|to| vec![to]))
+    }
+
+    /// Hands the lead over to one of the voters in `to`, or to any voter.
+    pub(in crate::raft) fn pass_lead_among(
+        &self,
+        to: Option<Vec<NodeId>>,
+    ) -> BoxFuture<'_, Result<(), ProposeError>> {
         Box::pin(async move {
             self.check_leads()?;
-            if to == Some(self.node) {
+            let to = to.as_deref();
+            if to.is_some_and(|to| to.contains(&self.node)) {
                 return Ok(());
             }
 
@@ -170,10 +179,14 @@ impl Elections {
 
     /// Returns the voters that may follow this leader, with the number of entries that each lacks.
     /// The best one is first. Equal ones are in an order that differs between groups.
-    fn successors(&self, status: &GroupStatus, to: Option<NodeId>) -> Vec<(NodeId, Address, u64)> {
+    fn successors(
+        &self,
+        status: &GroupStatus,
+        to: Option<&[NodeId]>,
+    ) -> Vec<(NodeId, Address, u64)> {
         let mut successors = Vec::new();
         for (voter, address) in &status.voters {
-            if *voter != self.node && to.is_none_or(|to| to == *voter) {
+            if *voter != self.node && to.is_none_or(|to| to.contains(voter)) {
                 let matched = status.matched.get(voter).map_or(0, |matched| matched.0);
                 let lacks = status.last_log.0.saturating_sub(matched);
                 successors.push((*voter, address.clone(), lacks));

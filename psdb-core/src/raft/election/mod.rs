@@ -9,15 +9,17 @@
 //! - `contact`: when this replica last heard from a leader.
 //! - `campaign`: when a follower starts an election.
 //! - `hand_over`: how a leader makes another replica lead.
+//! - `outsider`: how a replica without a vote stands, if it has the longest log.
 //!
-//! Invariant: safety depends on nothing here. Raft allows an election at any time, and no read
-//! relies on a lease.
+//! Invariant: safety does not depend on when an election starts. Raft allows one at any time, and
+//! no read relies on a lease.
 //!
 //! **See also:** `probation`, before the end of which a replica does not stand for election.
 
 mod campaign;
 mod contact;
 mod hand_over;
+mod outsider;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -148,7 +150,7 @@ impl Elections {
             RaftRequest::Piece(piece) => piece.vote,
             RaftRequest::Chunk(chunk) => chunk.vote,
             RaftRequest::Election(ElectionRequest::PreVote { members, .. }) => {
-                return self.probation.note_members(members.clone());
+                return self.probation.note_members(members.clone(), None);
             }
             _ => return,
         };

@@ -108,3 +108,14 @@ pub(crate) enum ChunkReply {
 pub fn refuse(reason: &str) -> Bytes {
     crate::codec::frame::encode(&RaftReply::Refused(reason.to_owned()))
 }
+
+/// Returns the voters of the group as the sender of a message knows them, if it names them.
+pub(crate) fn voters_named_in(body: &[u8]) -> Option<Vec<NodeId>> {
+    match crate::codec::frame::decode::<RaftMessage>(body).ok()?.request {
+        RaftRequest::Inquire(Inquiry { members, .. })
+        | RaftRequest::Election(ElectionRequest::PreVote { members, .. }) => {
+            Some(members.voter_ids().collect())
+        }
+        _ => None,
+    }
+}

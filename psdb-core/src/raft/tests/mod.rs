@@ -2,3 +2,4 @@
 
 mod deposed;
 mod failures;
+mod outsiders;
