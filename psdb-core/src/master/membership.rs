@@ -6,6 +6,9 @@
 //! old process with that name might otherwise come back and vote, although it has forgotten its
 //! earlier votes.
 //!
+//! A removal is refused, before it changes anything, if no majority of the other masters answers.
+//! A leader that is removed hands over, and sends the client to its successor.
+//!
 //! Invariant: every step may be repeated, so a request whose answer was late or lost can be sent
 //! again to the current leader.
 //!
@@ -20,7 +23,7 @@ use super::rebalance::Course;
 use crate::env::Instant;
 use crate::metadata::{Command, Metadata, Response};
 use crate::protocol::WorkerStatus;
-use crate::raft::ProposeError;
+use crate::raft::{ProposeError, no_majority};
 use crate::types::{Address, Error, NodeId, Outcome, ShardId, validate_node_name};
 
 /// How long the leader waits between two steps of a change of members.
@@ -79,7 +82,7 @@ impl Core {
         let mut members = self.group.status().voters;
         if members.remove(&node).is_none() {
             if metadata.is_retired_master(node) {
-                return Ok(());
+                return Ok(self.admission.record_voters(&self.group).await?);
             }
             return Err(Error::NodeNotFound { name: name.to_owned() }.into());
         }
@@ -87,11 +90,25 @@ impl Core {
             return Err(refused("the last master cannot be removed; add another one first"));
         }
 
-        // The name is retired first, since a leader that has removed itself cannot propose.
-        self.propose(&Command::RetireMaster { master: node }, timeout).await?;
+        // The client should get the reason before it gives up.
         let deadline = self.env.instant() + timeout;
+        if let Some(missing) = self.group.missing_for_majority(&members, timeout / 2).await {
+            let names = self.admission.names();
+            let missing = missing.iter().map(|(node, address)| match names.get(node) {
+                Some(name) => format!("master '{name}'"),
+                None => format!("the master at {address}"),
+            });
+            return Err(no_majority(format!("removing master '{name}'"), missing).into());
+        }
+        if node == self.group.node() {
+            return Err(self.group.give_way(&members).await);
+        }
+
+        // The name is retired first, so that a repeated request recognizes it.
+        self.propose(&Command::RetireMaster { master: node }, timeout).await?;
         if self.change_members(&members, deadline).await? {
-            return Ok(());
+            // The operator may now stop that master, so the next start must not wait for it.
+            return Ok(self.admission.record_voters(&self.group).await?);
         }
         Err(ProposeError::Failed(Error::DeadlineExceeded {
             what: format!("removing master '{name}'"),
@@ -115,14 +132,8 @@ impl Core {
 
             match self.group.reconfigure(members, left).await {
                 Ok(step) if step.done => return Ok(true),
-                Ok(_) => {}
-                // This leader has just removed itself, which was the last step.
-                Err(ProposeError::NotLeader(_))
-                    if !members.contains_key(&self.group.node())
-                        && self.group.status().voters == *members =>
-                {
-                    return Ok(true);
-                }
+                // A member that does not answer may be back in time.
+                Ok(_) | Err(ProposeError::Failed(Error::NotReady { .. })) => {}
                 Err(ProposeError::Failed(error)) if error.is_retryable() => {}
                 Err(error) => return Err(error),
             }
@@ -206,7 +217,8 @@ impl Core {
         self.group.pass_lead(Some(master)).await
     }
 
-    /// Why a move would be cancelled as soon as it has begun; `None` if it would not.
+    /// Why a move could not proceed, or would be cancelled as soon as it has begun; `None` if
+    /// neither is the case.
     fn obstacle(&self, shard: ShardId, from: NodeId, to: NodeId) -> Option<String> {
         let metadata = self.group.state();
         let placement = metadata.map().shards.get(&shard)?;
@@ -217,6 +229,17 @@ impl Core {
         if !is_valid {
             // The command is then refused, with the reason.
             return None;
+        }
+
+        let holders = placement.replicas.keys().filter_map(|node| metadata.worker(*node));
+        let missing = holders.filter(|worker| worker.status != WorkerStatus::Alive);
+        let missing: Vec<_> = missing.map(|worker| format!("worker '{}'", worker.name)).collect();
+        if 2 * missing.len() >= placement.replicas.len() {
+            return Some(format!(
+                "there is no answer from {}, so no majority of its replicas runs; first start a \
+                 worker that does not answer",
+                missing.join(" and ")
+            ));
         }
 
         let workers = Workers::of(&metadata, self.env.now(), &self.options);

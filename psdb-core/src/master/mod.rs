@@ -333,7 +333,7 @@ impl Handler for Master {
             match message.service {
                 Service::Raft => match self.shared.core.get() {
                     Some(core) => core.group.handle(&message.body).await,
-                    None => crate::raft::refuse("this master has not been admitted yet"),
+                    None => self.shared.admission.refuse_replica(&message.body),
                 },
                 Service::Master => self.shared.master_message(&message).await,
                 Service::Shard => frame::encode(&Reply::<ShardResponse>::NotHere),

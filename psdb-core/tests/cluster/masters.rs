@@ -121,6 +121,7 @@ async fn no_removal_leaves_the_masters_without_a_living_majority() {
             let client = cluster.client();
             cluster.settle(TIMEOUT).await.expect("settles");
             client.move_leader(None, "master-1").await.expect("moves");
+            client.masters().await.expect("finds the new leader");
             for dead in living + 1..=masters {
                 cluster.pause(&name(dead)).await.expect("pauses");
             }
@@ -166,7 +167,10 @@ async fn a_master_that_has_caught_up_and_died_gets_no_vote() {
     let refused = adding.await.expect("runs").expect_err("it is dead");
     assert!(refused.to_string().contains("master-2"), "{refused}");
     cluster.client().create_database("notes").await.expect("the master still works");
-    assert_eq!(cluster.master_status().await["master-1"].matched.len(), 1, "a learner is left");
+    eventually(&cluster, "no learner", || async {
+        cluster.master_status().await["master-1"].matched.len() == 1
+    })
+    .await;
 }
 
 /// The only master is replaced. Its successor needs it no more as soon as the removal has returned.
@@ -184,4 +188,18 @@ async fn the_only_master_is_replaced() {
     cluster.restart("master-2").await.expect("restarts");
     assert_eq!(leading_master(&cluster).await, "master-2");
     client.get_database("notes").await.expect("is there");
+}
+
+/// A master was down while one of four was removed. With one other, it is a majority of the three.
+#[tokio::test(start_paused = true)]
+async fn a_master_that_has_missed_a_removal_is_admitted_by_the_smaller_majority() {
+    let builder = three_and_three(47).masters(4).workers(1).replicas(1).shards(1);
+    let cluster = builder.start().await.expect("starts");
+    cluster.settle(TIMEOUT).await.expect("settles");
+    cluster.crash("master-3").await.expect("crashes");
+    cluster.remove_master("master-1").await.expect("goes");
+    cluster.crash("master-4").await.expect("crashes");
+
+    cluster.restart("master-3").await.expect("restarts");
+    cluster.client().create_database("notes").await.expect("two of three masters do it");
 }

@@ -10,7 +10,8 @@
 //!
 //! - *A member of the group*, whose log has entries: a majority of the masters, itself included.
 //!   Without a majority it could do nothing anyway. Masters that have never had a replica do not
-//!   count, since they would admit any master.
+//!   count, since they would admit any master. If a running master names fewer voters than this one
+//!   has recorded, their number counts: this one may have missed a removal.
 //! - *A founder*: **all** other masters that are configured. If two of three masters were wiped,
 //!   they must not found a new cluster beside the third, which still has all data. So the first
 //!   start of a cluster waits for its slowest master; no later start does.
@@ -35,6 +36,7 @@ pub(super) mod peer_records;
 use std::collections::BTreeSet;
 use std::convert::Infallible;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -46,7 +48,7 @@ use crate::env::lock::{Mutex, rank};
 use crate::env::{Env, Task};
 use crate::metadata::Metadata;
 use crate::protocol::{Introduction, MasterRequest, MasterResponse, Reply, Stage};
-use crate::raft::{Group, GroupStatus, LogHome};
+use crate::raft::{self, Group, GroupStatus, LogHome};
 use crate::sorted::{SortedMap, SortedSet};
 use crate::storage::Directory;
 use crate::transport::{Message, Service, Transport};
@@ -88,6 +90,8 @@ pub(super) struct Admission {
     /// A random number that names this start.
     start: u64,
     peer_records: PeerRecords,
+    /// The smallest number of voters that a running master has named since this start.
+    named_voters: AtomicUsize,
     progress: Mutex<Progress, rank::Introduction>,
     /// Set when the peer records could not be written, or when this master was replaced.
     failure: watch::Sender<Option<Error>>,
@@ -155,6 +159,7 @@ impl Admission {
             configured_peers,
             start: env.random_u64(),
             peer_records,
+            named_voters: AtomicUsize::new(usize::MAX),
             progress: Mutex::new(Progress { stage, reached, applied: LogIndex(0) }),
             failure: watch::channel(None).0,
         })
@@ -186,6 +191,15 @@ impl Admission {
             }
         };
         frame::encode(&reply)
+    }
+
+    /// Answers a message to this master's replica, which does not run yet.
+    pub(super) fn refuse_replica(&self, body: &[u8]) -> Bytes {
+        let own = NodeId::from_name(&self.name);
+        if let Some(voters) = raft::voters_named_in(body).filter(|voters| voters.contains(&own)) {
+            self.named_voters.fetch_min(voters.len(), Ordering::Relaxed);
+        }
+        raft::refuse("this master has not been admitted yet")
     }
 
     /// The numbers of the masters that were removed.
@@ -228,6 +242,7 @@ impl Admission {
 
             let voters = self.peer_records.voters().len();
             let masters = if voters == 0 { self.configured_peers.len() + 1 } else { voters };
+            let masters = masters.min(self.named_voters.load(Ordering::Relaxed));
             let stage = self.stage();
             if let Some(start_mode) =
                 decide(stage, self.joins, &self.configured_peers, masters, &heard)
@@ -276,20 +291,17 @@ impl Admission {
             let status = group.status();
             if now.elapsed_since(last_report) >= PROGRESS_REPORT_INTERVAL || self.is_promoted(group)
             {
-                if self.note_progress(group, &status) {
+                // A master that is being removed asks until the others refuse it.
+                let is_leaving = group.state().is_retired_master(group.node());
+                if self.note_progress(group, &status) || is_leaving {
                     informed.clear();
                 }
                 last_report = now;
             }
 
-            let mut voters = status.voters;
-            let alone = voters.len() <= 1
-                && self.configured_peers.is_empty()
-                && self.peer_records.voters().is_empty();
-            if voters.contains_key(&group.node()) && !alone {
-                self.peer_records.follow(&voters, group.state().retired_masters()).await?;
-            }
+            self.record_voters(group).await?;
 
+            let mut voters = status.voters;
             voters.remove(&group.node());
             let voters: SortedSet<Address> = voters.into_values().collect();
             informed.retain(|address| voters.contains(address));
@@ -300,6 +312,22 @@ impl Admission {
 
             self.env.sleep(VOTER_CHECK_INTERVAL).await;
         }
+    }
+
+    /// Writes the present voters and the removed masters into the peer records.
+    ///
+    /// # Errors
+    ///
+    /// [`Error::Storage`].
+    pub(super) async fn record_voters(&self, group: &Group<Metadata>) -> Result<()> {
+        let voters = group.status().voters;
+        let alone = voters.len() <= 1
+            && self.configured_peers.is_empty()
+            && self.peer_records.voters().is_empty();
+        if alone || !voters.contains_key(&group.node()) {
+            return Ok(());
+        }
+        self.peer_records.follow(&voters, group.state().retired_masters()).await
     }
 
     fn stage(&self) -> Stage {

@@ -20,7 +20,8 @@
 //! 2. For each name only one directory is admitted, with its starts in order, and with a log that
 //!    is never shorter than it was reported before. (The directory may change as long as neither
 //!    side has ever voted.)
-//! 3. A name that was removed from the group is never admitted again, from any directory.
+//! 3. A name that was removed from the group is never admitted again, from any directory. Until it
+//!    has lost its vote, its own directory is still admitted: the removal may need that vote.
 //!
 //! **See also:** `master/admission/mod.rs`: when a master introduces itself, and which masters have
 //! to admit it.
@@ -57,7 +58,7 @@ struct StoredRecords {
     awaited: SortedSet<Address>,
     /// The voters, as this master last knew them.
     voters: BTreeMap<NodeId, Address>,
-    /// The numbers of the names that were removed from the group.
+    /// The numbers of the names that were removed from the group, or are being removed.
     removed: BTreeSet<NodeId>,
     /// How each master was last seen, by name.
     peers: BTreeMap<String, PeerRecord>,
@@ -179,7 +180,10 @@ impl StoredRecords {
     fn follow(&mut self, voters: &BTreeMap<NodeId, Address>, removed: &BTreeSet<NodeId>) {
         self.voters.clone_from(voters);
         self.removed.extend(removed);
-        self.peers.retain(|name, _| !self.removed.contains(&NodeId::from_name(name)));
+        self.peers.retain(|name, _| {
+            let node = NodeId::from_name(name);
+            !self.removed.contains(&node) || voters.contains_key(&node)
+        });
     }
 }
 
@@ -213,7 +217,9 @@ fn check_introduction(
 ) -> Result<()> {
     let Introduction { name, directory, incarnation, start, .. } = who;
 
-    if records.removed.contains(&NodeId::from_name(name)) {
+    let node = NodeId::from_name(name);
+    let still_votes = records.voters.contains_key(&node) && who.stage == Stage::Member;
+    if records.removed.contains(&node) && !still_votes {
         return Err(refused(who, "it was removed, and its name is used up", Remedy::Add));
     }
 

@@ -95,6 +95,21 @@ fn another_cluster_and_a_name_that_was_removed_are_refused() {
     assert!(refusal(&removed, Some(1), &ours).expect("refused").contains("used up"));
 }
 
+#[test]
+fn a_master_that_is_being_removed_is_admitted_with_its_log() {
+    let node = NodeId::from_name("m1");
+    let mut leaving = records(true, Stage::Member);
+    leaving.follow(&BTreeMap::from([(node, "m1".into())]), &BTreeSet::from([node]));
+    assert_eq!(refusal(&leaving, None, &master(7, 6, Stage::Member)), None);
+    assert!(refusal(&leaving, None, &master(7, 4, Stage::Member)).is_some());
+
+    // Release 0.1.2 has deleted its record by then.
+    leaving.peers.clear();
+    assert_eq!(refusal(&leaving, None, &master(7, 6, Stage::Member)), None);
+    let wiped = Introduction { joins: true, ..master(8, 1, Stage::New) };
+    assert!(refusal(&leaving, None, &wiped).is_some());
+}
+
 #[tokio::test]
 async fn records_survive_a_restart() {
     let env = Env::memory();
