@@ -60,8 +60,8 @@ pub use backup::saved_users::UsersLeftOut;
 pub use database::Database;
 pub use document::{Document, FromDocument, Stored};
 pub use feed::{
-    ChangeId, Event, EventKind, Feed, FeedBatch, FeedInfo, History, Retention, Undo, UndoAction,
-    UndoReport, Watch,
+    ChangeId, Event, EventKind, Feed, FeedBatch, FeedInfo, FeedPlace, History, Retention, Undo,
+    UndoAction, UndoReport, Watch,
 };
 pub use pipeline::{Pipeline, PipelineCursor};
 pub use read::count::Count;

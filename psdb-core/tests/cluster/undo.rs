@@ -1,8 +1,8 @@
 //! Proves that undo and copies return to an earlier state, and never overwrite a later write.
 
-use std::time::Duration;
+use std::time::{Duration, UNIX_EPOCH};
 
-use psdb_core::client::{EventKind, NamedRequest, Retention, UndoReport};
+use psdb_core::client::{EventKind, FeedPlace, NamedRequest, Retention, Undo, UndoReport};
 use psdb_core::types::Result;
 use psdb_core::{Cluster, Database, Document, Error, Timestamp};
 use serde_json::json;
@@ -27,6 +27,126 @@ async fn content(notes: &Database) -> Result<String> {
 
 async fn insert(notes: &Database, ids: &str, n: u64) -> Result<()> {
     notes.insert_all_or_none(ids.chars().map(|id| json!({"_id": id, "n": n}))).await.map(drop)
+}
+
+async fn apply(notes: &Database, undo: Undo) -> Result<[u64; 5]> {
+    let planned = undo.plan().await?;
+    let applied = notes.apply_undo(&planned.plan).await?;
+    assert_eq!(counts(&planned), counts(&applied));
+    Ok(counts(&applied))
+}
+
+/// The documents of a copy.
+async fn copied(cluster: &Cluster, notes: &Database, place: FeedPlace) -> Result<String> {
+    notes.copy_as_of(place, "copy").await?;
+    let content = content(&cluster.client().database("copy")).await;
+    cluster.client().delete_database("copy").await?;
+    content
+}
+
+/// The clock stands still while a good write, its reading, and a mistake happen.
+#[tokio::test(start_paused = true)]
+async fn a_reading_of_a_clock_orders_no_change_of_its_millisecond() -> Result<()> {
+    let (cluster, notes) = embedded().await?;
+    insert(&notes, "o", 1).await?;
+    let before = quiet_time(&cluster).await;
+    insert(&notes, "abc", 1).await?;
+    let time = cluster.env().now();
+    let reading = FeedPlace::from(UNIX_EPOCH + Duration::from_millis(time.0));
+    notes.update_one(&"a".into(), &json!({"n": 2})).await?;
+    assert_eq!(cluster.env().now(), time);
+    let after = quiet_time(&cluster).await;
+    notes.delete_one(&"b".into()).await?;
+    notes.update_one(&"o".into(), &json!({"n": 2})).await?;
+
+    for place in [reading.clone(), FeedPlace::start_of(time)] {
+        let refused = copied(&cluster, &notes, place.clone()).await;
+        assert!(matches!(refused, Err(Error::InvalidRequest { .. })), "{refused:?}");
+        assert_eq!(counts(&notes.undo_since(before).up_to(place).plan().await?), [0, 0, 0, 0, 3]);
+    }
+    assert_eq!(copied(&cluster, &notes, FeedPlace::during(before)).await?, "o1");
+    assert_eq!(copied(&cluster, &notes, FeedPlace::during(after)).await?, "a2 b1 c1 o1");
+
+    // The time of the events includes them, and an age counts from the end of a millisecond.
+    let age = FeedPlace::ago(Duration::from_secs(1), Timestamp(time.0 + 1_000));
+    for (place, expected) in [
+        (time.into(), [0, 1, 2, 1, 0]),
+        (FeedPlace::start_of(time), [0, 1, 2, 1, 0]),
+        (age.clone(), [1, 1, 0, 0, 0]),
+    ] {
+        assert_eq!(counts(&notes.undo_from(place).plan().await?), expected);
+    }
+    for place in [time.into(), age] {
+        assert_eq!(copied(&cluster, &notes, place).await?, "a2 b1 c1 o1");
+    }
+
+    // Only the changes of the chosen kind are in doubt.
+    let deletions = notes.undo_from(reading.clone()).kind(EventKind::Delete);
+    assert_eq!(counts(&deletions.plan().await?), [1, 0, 0, 0, 0]);
+    assert_eq!(apply(&notes, notes.undo_from(reading)).await?, [0, 1, 0, 0, 3]);
+    assert_eq!(content(&notes).await?, "a2 c1 o1");
+    Ok(())
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_token_divides_the_changes_of_one_millisecond() -> Result<()> {
+    let (cluster, notes) = embedded().await?;
+    let token = async || notes.feed_token().await.map(FeedPlace::token);
+    insert(&notes, "abc", 1).await?;
+    let start = token().await?;
+    notes.update_one(&"a".into(), &json!({"n": 2})).await?;
+    notes.delete_one(&"b".into()).await?;
+    let end = token().await?;
+    insert(&notes, "de", 1).await?;
+    let history = notes.history(&"a".into()).await?.try_collect().await?;
+    assert_eq!([history[0].time, history[1].time], [cluster.env().now(); 2]);
+
+    assert_eq!(copied(&cluster, &notes, start.clone()).await?, "a1 b1 c1");
+    assert_eq!(copied(&cluster, &notes, end.clone()).await?, "a2 c1");
+    let reversed = notes.undo_from(end.clone()).up_to(start.clone()).plan().await;
+    assert!(matches!(reversed, Err(Error::InvalidRequest { .. })), "{reversed:?}");
+    assert_eq!(apply(&notes, notes.undo_from(start).up_to(end)).await?, [1, 1, 0, 0, 0]);
+    assert_eq!(content(&notes).await?, "a1 b1 c1 d1 e1");
+    Ok(())
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_token_that_is_no_place_of_the_feed_is_refused() -> Result<()> {
+    let (cluster, notes) = embedded().await?;
+    let refusal = async |token: &str| {
+        let place = FeedPlace::token(token);
+        let undo = notes.undo_from(place.clone()).plan().await.expect_err("refuses");
+        assert_eq!(copied(&cluster, &notes, place).await, Err(undo.clone()));
+        undo
+    };
+    let other = cluster.client().create_database("other").shards(4).await?;
+    other.enable_feed(Retention::default()).await?;
+    for token in [other.feed_token().await?, notes.feed_token().await? + "x"] {
+        assert!(matches!(refusal(&token).await, Error::InvalidFeedToken { .. }));
+        let until = notes.undo_from(FeedPlace::token(notes.feed_token().await?));
+        let until = until.up_to(FeedPlace::token(token)).plan().await;
+        assert!(matches!(until, Err(Error::InvalidFeedToken { .. })), "{until:?}");
+    }
+
+    // A clear is before a token of its own millisecond.
+    let token = notes.feed_token().await?;
+    cluster.client().clear_database("notes").await?;
+    assert!(matches!(refusal(&token).await, Error::AcrossClear { .. }));
+    let token = notes.feed_token().await?;
+    insert(&notes, "a", 0).await?;
+    assert_eq!(copied(&cluster, &notes, FeedPlace::token(&token)).await?, "");
+
+    notes.enable_feed(Retention { bytes: 4 << 10, ..Retention::default() }).await?;
+    for n in 1..50 {
+        notes.update_one(&"a".into(), &json!({"n": n})).await?;
+    }
+    assert!(matches!(refusal(&token).await, Error::FeedGap { .. }));
+
+    let token = notes.feed_token().await?;
+    notes.disable_feed().await?;
+    notes.enable_feed(Retention::default()).await?;
+    assert!(matches!(refusal(&token).await, Error::FeedGap { .. }));
+    Ok(())
 }
 
 /// Writes after the plan stay: also one that leaves the document absent, as the plan has seen it.

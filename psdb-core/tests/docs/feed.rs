@@ -1,6 +1,6 @@
 //! Runs the Rust examples of the page on the change feed.
 
-use psdb_core::client::{EventKind, Retention};
+use psdb_core::client::{EventKind, FeedPlace, Retention};
 use psdb_core::{Cluster, Error};
 use serde_json::json;
 
@@ -26,5 +26,12 @@ async fn the_examples_of_the_feed_run() -> Result<(), Error> {
     assert_eq!((report.inserted, report.conflicts), (1, 0));
     orders.apply_undo(&report.plan).await?;
     assert_eq!(orders.count_all().await?.count, 1);
+
+    let before = FeedPlace::token(orders.feed_token().await?);
+    orders.update_many("lambda d: True", &json!({"total": 0})).await?;
+
+    orders.copy_as_of(before.clone(), "orders-before").await?;
+    let report = orders.undo_from(before).plan().await?;
+    assert_eq!((report.replaced, report.conflicts), (1, 0));
     Ok(())
 }

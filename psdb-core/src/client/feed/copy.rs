@@ -3,10 +3,10 @@
 
 use futures_util::future::BoxFuture;
 
-use super::Event;
 use super::net::{Net, NetEffects};
-use super::source::{Source, Span, moment_lost};
+use super::source::{Source, moment_lost};
 use super::watch::next_piece;
+use super::{Event, FeedPlace};
 use crate::client::{Client, Database, Document, Transaction};
 use crate::types::{DocumentId, Error, Outcome, Result, Timestamp, validate_database_name};
 
@@ -15,7 +15,7 @@ struct Unfinished(Option<(Client, String)>);
 
 impl<T> Database<T> {
     /// Creates the database `name` with the documents that this one had at a time, with their
-    /// versions and times. Returns how many they are.
+    /// versions and times. Returns how many they are. The copy has all changes of that millisecond.
     ///
     /// The copy has the present indexes, no constraints and no feed. If the call fails, it deletes
     /// the copy.
@@ -24,18 +24,27 @@ impl<T> Database<T> {
     ///
     /// [`Error::DatabaseExists`], and those of [`super::Undo::plan`].
     pub async fn copy_at(&self, time: Timestamp, name: &str) -> Result<u64> {
+        self.copy_as_of(time.into(), name).await
+    }
+
+    /// As [`Database::copy_at`], at a token or at any kind of time.
+    ///
+    /// # Errors
+    ///
+    /// Also [`Error::InvalidRequest`] if it is not known whether a change came before the time.
+    pub async fn copy_as_of(&self, place: FeedPlace, name: &str) -> Result<u64> {
         let database = self.untyped();
-        database.once(copy(&database, time, name)).await?;
+        database.once(copy(&database, place, name)).await?;
         Ok(database.sibling(name).stats().await.map_err(Error::unsettled)?.documents)
     }
 }
 
 #[inline(never)]
-fn copy<'a>(database: &'a Database, time: Timestamp, name: &'a str) -> BoxFuture<'a, Result<()>> {
+fn copy<'a>(database: &'a Database, place: FeedPlace, name: &'a str) -> BoxFuture<'a, Result<()>> {
     Box::pin(async move {
         validate_database_name(name)?;
         let (source, states, moment) = Source::at_moment(database).await?;
-        let spans = Span::all_since(&source, &states, Timestamp(time.0.saturating_add(1))).await?;
+        let (cut, spans) = place.for_copy(&source, &states).await?;
         let client = Client { named: None, ..database.client() };
         let indexes = client.get_database(database.name()).await?.indexes;
 
@@ -61,7 +70,7 @@ fn copy<'a>(database: &'a Database, time: Timestamp, name: &'a str) -> BoxFuture
             }
             drop((present, moment));
 
-            let is_later = |_, event: &Event| event.time > time;
+            let is_later = |shard, event: &Event| cut.precedes(&states, shard, event);
             let mut effects = NetEffects::new(&source, &spans, &is_later);
             while let Some(batch) = effects.next_batch().await? {
                 target.atomically(None, |within, _: Transaction| delete(within, &batch)).await?;

@@ -5,6 +5,8 @@
 //!                                    ├─► history
 //!                                    └─► net: first and last state of each document ─► undo, copy
 //! ```
+//! `place` says on which side of a time or a token a change is.
+//!
 //! **See also:** `shard::feed`, which keeps the records, and `docs/feed.md`.
 
 mod copy;
@@ -12,6 +14,7 @@ mod event;
 mod history;
 mod merge;
 mod net;
+mod place;
 mod settings;
 mod source;
 mod token;
@@ -20,6 +23,7 @@ mod watch;
 
 pub use event::{ChangeId, Event, EventKind, FeedBatch};
 pub use history::History;
+pub use place::FeedPlace;
 pub use settings::{FeedInfo, Retention};
 pub use undo::{Undo, UndoAction, UndoReport};
 pub use watch::{Feed, Watch};

@@ -28,7 +28,15 @@ const BATCH_DOCUMENTS: usize = 2_000;
 const BATCH_BYTES: usize = 4 << 20;
 
 /// Whether an event on a shard is one of the changes.
-pub(super) type Chosen<'a> = dyn Fn(ShardId, &Event) -> bool + Sync + 'a;
+pub(super) type Chosen<'a> = dyn Fn(ShardId, &Event) -> Certainty + Sync + 'a;
+
+/// An answer that may not be known. Two conditions together have the lower of their answers.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Certainty {
+    No,
+    Unknown,
+    Yes,
+}
 
 /// What the changes have done to one document.
 pub(super) struct Net {
@@ -47,6 +55,8 @@ pub(super) struct Last {
     bytes: u32,
     /// Whether another change came after the first chosen one.
     pub(super) has_other_change: bool,
+    /// Whether it has a change that may be chosen or not.
+    pub(super) is_in_doubt: bool,
 }
 
 /// Returns the net effects in batches.
@@ -66,6 +76,24 @@ pub(super) struct NetEffects<'a> {
     pub(super) feed_bytes: SortedMap<ShardId, usize>,
 }
 
+impl From<bool> for Certainty {
+    fn from(is_true: bool) -> Certainty {
+        if is_true { Certainty::Yes } else { Certainty::No }
+    }
+}
+
+impl std::ops::Not for Certainty {
+    type Output = Certainty;
+
+    fn not(self) -> Certainty {
+        match self {
+            Certainty::No => Certainty::Yes,
+            Certainty::Unknown => Certainty::Unknown,
+            Certainty::Yes => Certainty::No,
+        }
+    }
+}
+
 impl Last {
     pub(super) fn of(document: Option<&Document>) -> Last {
         let encoded = document.map(Document::encoded);
@@ -74,6 +102,7 @@ impl Last {
             fields: encoded.map_or(0, |it| digest::hash(it.without_metadata().bytes())),
             bytes: encoded.map_or(0, |it| it.bytes().len() as u32),
             has_other_change: false,
+            is_in_doubt: false,
         }
     }
 
@@ -139,11 +168,11 @@ impl<'a> NetEffects<'a> {
                 self.events = events.ok_or_else(Error::feed_replaced)?.into_iter();
                 continue;
             };
-            if (self.chosen)(span.shard, &event)
+            if (self.chosen)(span.shard, &event) != Certainty::No
                 && let Some(id) = event.id
                 && let Some(last) = self.documents.remove(&hash(&id))
             {
-                if !last.has_other_change {
+                if !last.has_other_change && !last.is_in_doubt {
                     *self.feed_bytes.entry(span.shard).or_default() +=
                         RECORD_BYTES + size(event.before.as_ref()) + last.bytes as usize;
                 }
@@ -166,13 +195,8 @@ impl<'a> NetEffects<'a> {
                 }
                 bytes += RECORD_BYTES + size(event.before.as_ref()) + size(event.after.as_ref());
                 if let Some(id) = &event.id {
-                    let is_chosen = (self.chosen)(span.shard, &event);
-                    pass.note(
-                        hash(id),
-                        is_chosen,
-                        &|| Last::of(event.after.as_ref()),
-                        PASS_DOCUMENTS,
-                    );
+                    let chosen = (self.chosen)(span.shard, &event);
+                    pass.note(hash(id), chosen, &|| Last::of(event.after.as_ref()), PASS_DOCUMENTS);
                 }
             }
         }
@@ -193,14 +217,16 @@ struct Pass {
 
 impl Pass {
     /// Notes a change. With more than `most` documents, the range becomes shorter.
-    fn note(&mut self, key: u128, is_chosen: bool, last: &dyn Fn() -> Last, most: usize) {
+    fn note(&mut self, key: u128, chosen: Certainty, last: &dyn Fn() -> Last, most: usize) {
         let is_in_range = key >= self.lowest && self.first_left_out.is_none_or(|end| key < end);
-        let has_other_change = match self.documents.get(&key) {
-            Some(known) => known.has_other_change || !is_chosen,
-            None if is_chosen && is_in_range => false,
+        let known = match self.documents.get(&key) {
+            Some(known) => *known,
+            None if chosen != Certainty::No && is_in_range => Last::of(None),
             None => return,
         };
-        self.documents.insert(key, Last { has_other_change, ..last() });
+        let has_other_change = known.has_other_change || chosen == Certainty::No;
+        let is_in_doubt = known.is_in_doubt || chosen == Certainty::Unknown;
+        self.documents.insert(key, Last { has_other_change, is_in_doubt, ..last() });
         if self.documents.len() > most {
             self.first_left_out = self.documents.pop_last().map(|(key, _)| key);
         }
@@ -229,7 +255,7 @@ mod tests {
                 let mut pass = Pass { lowest, ..Pass::default() };
                 for change in 0..120_u32 {
                     let last = || Last { bytes: change / 40, ..Last::of(None) };
-                    pass.note((change * 17 % 40).into(), true, &last, most);
+                    pass.note((change * 17 % 40).into(), Certainty::Yes, &last, most);
                     assert!(pass.documents.len() <= most);
                 }
                 found.extend(pass.documents.iter().map(|(key, last)| (*key, last.bytes)));

@@ -43,6 +43,18 @@ impl Token {
             .is_some_and(|(since, ends)| time < *since && Some(&stamp.count) <= ends.get(n))
     }
 
+    /// Whether a record of the n-th shard comes after this place.
+    pub(super) fn precedes(&self, n: usize, stamp: Stamp, time: Timestamp) -> bool {
+        self.stamps.get(n).is_some_and(|last| *last < stamp) && !self.is_early(n, stamp, time)
+    }
+
+    /// Whether it is before another token of its feed on some shard, and after it on none.
+    pub(super) fn is_behind(&self, other: &Token) -> bool {
+        self.since.is_none()
+            && self.stamps != other.stamps
+            && self.stamps.iter().zip(&other.stamps).all(|(own, other)| own <= other)
+    }
+
     pub(super) fn to_text(&self) -> String {
         seal(TOKEN, self)
     }

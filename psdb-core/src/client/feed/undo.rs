@@ -4,31 +4,39 @@
 //! Applying it reads the feed again, and writes the old fields in transactions. No progress is
 //! stored: a document that has its old fields is left alone, so the same call continues.
 //!
-//! Invariant: a document is written only if no other change has come after the chosen ones.
+//! Invariant: a document is written only if each of its changes is known to be chosen or not, and
+//! no other change has come after the chosen ones.
 
 use futures_util::future::BoxFuture;
 use serde::{Deserialize, Serialize};
 
-use super::net::{Last, Net, NetEffects};
+use super::net::{Certainty, Last, Net, NetEffects};
+use super::place::Cut;
 use super::source::{Source, Span, States};
 use super::token::{self, Token};
-use super::{ChangeId, Event, EventKind};
+use super::{ChangeId, Event, EventKind, FeedPlace};
 use crate::client::{Database, Transaction};
 use crate::protocol::Wanted;
 use crate::types::{DocumentId, Error, Result, ShardId, Timestamp, validate_document_id};
 
 /// The key of the checksum of plans.
-const PLAN: [u8; 16] = *b"psdb undo plan 1";
+const PLAN: [u8; 16] = *b"psdb undo plan 2";
+/// The same for plans that have only whole milliseconds. Release 0.1.2 knows these, and refuses the
+/// others.
+const MILLISECOND_PLAN: [u8; 16] = *b"psdb undo plan 1";
 /// How many writes a report names.
 const EXAMPLES: usize = 100;
 /// How many conflicts it names.
 const CONFLICT_EXAMPLES: usize = 1_000;
+/// The reason of a conflict with a change whose side of a time is not known.
+const IN_DOUBT: &str = "it has changed in the millisecond of the given time, and the order is not \
+                        known; give a token of the feed, or undo single changes of its history";
 
 /// Changes about to be reversed; call [`Undo::plan`].
 #[must_use = "nothing happens before `plan` is called"]
 pub struct Undo {
     database: Database,
-    choice: Choice,
+    choice: Choice<FeedPlace>,
 }
 
 /// What an undo does to a document.
@@ -56,7 +64,8 @@ pub struct UndoReport {
     pub deleted: u64,
     /// Those that are as they were already.
     pub unchanged: u64,
-    /// Those that stay as they are, because of a later change or a constraint.
+    /// Those that stay as they are, because of a later change, a constraint, or a change in the
+    /// millisecond of a clock's reading.
     pub conflicts: u64,
     /// The first 100 writes.
     pub examples: Vec<(DocumentId, UndoAction)>,
@@ -65,18 +74,18 @@ pub struct UndoReport {
 }
 
 /// Which changes are reversed.
-#[derive(Clone, Default, Serialize, Deserialize)]
-struct Choice {
+#[derive(Serialize, Deserialize)]
+struct Choice<P> {
     change: Option<ChangeId>,
-    since: Timestamp,
-    until: Option<Timestamp>,
+    since: P,
+    until: Option<P>,
     document: Option<DocumentId>,
     kind: Option<EventKind>,
 }
 
 #[derive(Serialize, Deserialize)]
-struct Plan {
-    choice: Choice,
+struct Plan<P = Cut> {
+    choice: Choice<P>,
     end: Token,
 }
 
@@ -111,13 +120,13 @@ impl<T> Database<T> {
     /// Prepares to reverse one write, or what one transaction has done to this database. If one of
     /// its documents has changed since, none is written.
     pub fn undo(&self, change: ChangeId) -> Undo {
-        Undo {
-            database: self.untyped(),
-            choice: Choice { change: Some(change), ..Choice::default() },
-        }
+        let mut undo = self.undo_since(Timestamp(0));
+        undo.choice.change = Some(change);
+        undo
     }
 
-    /// Prepares to reverse all changes from a time on.
+    /// Prepares to reverse all changes from a millisecond on, such as that of an event. For a token
+    /// or the reading of a clock, call [`Database::undo_from`].
     ///
     /// # Examples
     ///
@@ -142,7 +151,34 @@ impl<T> Database<T> {
     /// # Ok::<(), Box<dyn std::error::Error>>(())
     /// ```
     pub fn undo_since(&self, time: Timestamp) -> Undo {
-        Undo { database: self.untyped(), choice: Choice { since: time, ..Choice::default() } }
+        self.undo_from(time.into())
+    }
+
+    /// Prepares to reverse all changes after a token, or from any kind of time on.
+    ///
+    /// # Examples
+    ///
+    /// ```
+    /// use psdb_core::Cluster;
+    /// use psdb_core::client::{FeedPlace, Retention};
+    /// use serde_json::json;
+    ///
+    /// # tokio::runtime::Runtime::new()?.block_on(async {
+    /// let users = Cluster::memory().await?.client().create_database("users").await?;
+    /// users.enable_feed(Retention::default()).await?;
+    /// users.insert_one(&json!({"name": "Ada"})).await?;
+    ///
+    /// let before = FeedPlace::token(users.feed_token().await?);
+    /// users.delete_many("lambda d: True").await?;
+    /// users.apply_undo(&users.undo_from(before).plan().await?.plan).await?;
+    /// assert_eq!(users.count_all().await?.count, 1);
+    /// # Ok::<(), psdb_core::Error>(())
+    /// # })?;
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
+    pub fn undo_from(&self, place: FeedPlace) -> Undo {
+        let choice = Choice { change: None, since: place, until: None, document: None, kind: None };
+        Undo { database: self.untyped(), choice }
     }
 
     /// Carries out a plan of [`Undo::plan`], in transactions of up to 2,000 documents. The same
@@ -159,9 +195,14 @@ impl<T> Database<T> {
 }
 
 impl Undo {
-    /// Leaves out the changes after this time.
-    pub fn until(mut self, time: Timestamp) -> Undo {
-        self.choice.until = Some(time);
+    /// Leaves out the changes after this millisecond.
+    pub fn until(self, time: Timestamp) -> Undo {
+        self.up_to(time.into())
+    }
+
+    /// Leaves out the changes after a token, or after any kind of time.
+    pub fn up_to(mut self, place: FeedPlace) -> Undo {
+        self.choice.until = Some(place);
         self
     }
 
@@ -182,16 +223,16 @@ impl Undo {
     /// # Errors
     ///
     /// [`Error::FeedOff`], [`Error::FeedGap`], [`Error::AcrossClear`], [`Error::InvalidRequest`],
-    /// [`Error::DatabaseNotFound`], [`Error::Unavailable`]. [`Error::NotReady`] if the retention
-    /// has no room for the writes of the undo.
+    /// [`Error::InvalidFeedToken`], [`Error::DatabaseNotFound`], [`Error::Unavailable`].
+    /// [`Error::NotReady`] if the retention has no room for the writes of the undo.
     pub fn plan(self) -> BoxFuture<'static, Result<UndoReport>> {
         let Undo { database, choice } = self;
         Box::pin(async move {
-            choice.check()?;
+            let choice = choice.checked()?;
             let (source, states, _) = Source::at_moment(&database).await?;
 
             let plan = Plan { choice, end: source.end_of(&states) };
-            let mut report = UndoReport { plan: token::seal(PLAN, &plan), ..UndoReport::default() };
+            let mut report = UndoReport { plan: plan.to_text(), ..UndoReport::default() };
             let mut round =
                 Round { plan: &plan, writes: false, report: &mut report, has_met_unique: false };
             round.run(source, &states).await?;
@@ -217,7 +258,7 @@ fn check_retention(states: &States, largest_shard_bytes: usize) -> Result<()> {
 #[inline(never)]
 fn apply<'a>(database: &'a Database, text: &'a str) -> BoxFuture<'a, Result<UndoReport>> {
     Box::pin(async move {
-        let plan: Plan = token::open(PLAN, text).ok_or_else(|| Error::InvalidFeedToken {
+        let plan = Plan::from_text(text).ok_or_else(|| Error::InvalidFeedToken {
             reason: "it is no plan of an undo, or was changed; plan the undo again".into(),
         })?;
         plan.end.check_name(database.name())?;
@@ -247,25 +288,66 @@ fn apply<'a>(database: &'a Database, text: &'a str) -> BoxFuture<'a, Result<Undo
     })
 }
 
-impl Choice {
-    fn check(&self) -> Result<()> {
+impl Plan {
+    fn to_text(&self) -> String {
+        let choice = match (&self.choice.since, &self.choice.until) {
+            (Cut::Before(since), None) => self.choice.between(*since, None),
+            (Cut::Before(since), Some(Cut::Before(end))) => {
+                self.choice.between(*since, Some(Timestamp(end.0.saturating_sub(1))))
+            }
+            _ => return token::seal(PLAN, self),
+        };
+        token::seal(MILLISECOND_PLAN, &Plan { choice, end: self.end.clone() })
+    }
+
+    fn from_text(text: &str) -> Option<Plan> {
+        token::open(PLAN, text).or_else(|| {
+            let Plan::<Timestamp> { choice, end } = token::open(MILLISECOND_PLAN, text)?;
+            let choice = choice.between(Cut::Before(choice.since), choice.until.map(Cut::after));
+            Some(Plan { choice, end })
+        })
+    }
+}
+
+impl<P> Choice<P> {
+    /// The same choice between other places.
+    fn between<Q>(&self, since: Q, until: Option<Q>) -> Choice<Q> {
+        let Choice { change, kind, .. } = *self;
+        Choice { change, since, until, document: self.document.clone(), kind }
+    }
+}
+
+impl Choice<FeedPlace> {
+    fn checked(&self) -> Result<Choice<Cut>> {
         use EventKind::{Delete, Expire, Insert, Update};
         self.document.iter().try_for_each(|id| validate_document_id(id.as_str()))?;
+        let since = self.since.as_beginning()?;
+        let until = self.until.as_ref().map(FeedPlace::as_end).transpose()?;
+
+        let is_reversed = if let (Cut::Token(since), Some(Cut::Token(until))) = (&since, &until) {
+            since.feed == until.feed && until.is_behind(since)
+        } else {
+            let until = self.until.as_ref().and_then(FeedPlace::millisecond);
+            until.zip(self.since.millisecond()).is_some_and(|(until, since)| until < since)
+        };
         let reason = if !matches!(self.kind, None | Some(Insert | Update | Delete | Expire)) {
             "an undo reverses the kinds insert, update, delete and expire"
-        } else if self.until.is_some_and(|until| until < self.since) {
-            "the time 'until' of an undo is before its time 'since'"
+        } else if is_reversed {
+            "'until' of an undo is before its 'since'"
         } else {
-            return Ok(());
+            return Ok(self.between(since, until));
         };
         Err(Error::InvalidRequest { reason: reason.into() })
     }
+}
 
-    fn has(&self, event: &Event) -> bool {
-        event.time >= self.since
-            && self.until.is_none_or(|until| event.time <= until)
-            && self.kind.is_none_or(|kind| event.kind == kind)
-            && self.change.is_none_or(|change| event.change == Some(change))
+impl Choice<Cut> {
+    fn has(&self, states: &States, shard: ShardId, event: &Event) -> Certainty {
+        let is_wanted = self.kind.is_none_or(|kind| event.kind == kind)
+            && self.change.is_none_or(|change| event.change == Some(change));
+        let is_late = |until: &Cut| until.precedes(states, shard, event);
+        let is_late = self.until.as_ref().map_or(Certainty::No, is_late);
+        self.since.precedes(states, shard, event).min(!is_late).min(is_wanted.into())
     }
 }
 
@@ -279,8 +361,11 @@ impl Round<'_> {
         }
         let spans = match choice.change {
             Some(change) => Span::all_from(&source, states, change).await?,
-            None => Span::all_since(&source, states, choice.since).await?,
+            None => choice.since.spans(&source, states).await?,
         };
+        if let Some(until) = &choice.until {
+            until.check(&source, states).await?;
+        }
         // A directory that was put back from an older copy has other changes at these places.
         for (shard, stamp) in states.keys().zip(&end.stamps) {
             if spans.iter().any(|span| span.shard == *shard) {
@@ -291,7 +376,8 @@ impl Round<'_> {
         source.wanted = choice.document.clone().map_or(Wanted::All, Wanted::Document);
         let chosen = |shard: ShardId, event: &Event| {
             let last = states.keys().zip(&end.stamps).find(|(known, _)| **known == shard);
-            choice.has(event) && event.change.map(|it| it.stamp) <= last.map(|(_, stamp)| *stamp)
+            let is_planned = event.change.map(|it| it.stamp) <= last.map(|(_, stamp)| *stamp);
+            choice.has(states, shard, event).min(is_planned.into())
         };
 
         let mut effects = NetEffects::new(&source, &spans, &chosen);
@@ -349,6 +435,8 @@ impl Round<'_> {
 /// conflict leaves out all writes.
 fn judge(batch: &[Net], present: Vec<Last>, is_whole: bool) -> Vec<(&Net, Verdict)> {
     let verdict = |net: &Net, present: Last| match (&net.before, present.exists()) {
+        // Also if it is as it was before, because the change in doubt may have to stay.
+        _ if net.last.is_in_doubt => Verdict::Conflict(IN_DOUBT.into()),
         (before, _) if present.has_fields_of(before.as_ref()) => Verdict::Unchanged,
         (_, exists) if net.last.has_other_change || !present.is_same(net.last) => {
             let done = if exists { "changed" } else { "deleted" };
@@ -411,5 +499,22 @@ impl UndoReport {
                 _ => {}
             }
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Release 0.1.2 has made this plan. It means the same here, and is written in the same way.
+    #[test]
+    fn a_plan_of_whole_milliseconds_has_the_released_form() {
+        let text = "fAP0nQsu7ogEAAAH9-rTF2rgBAAABAWEBAPzPlHmt_VDyBDObrnhzAAEC_dRCy7uiAQAAH3\
+                    vlKwmTTI7y3TjcHdf-MQ";
+        let plan = Plan::from_text(text).expect("it is valid");
+        let before = |time| Timestamp::parse(time).map(Cut::Before);
+        assert_eq!(Some(&plan.choice.since), before("2026-12-28T08:36:29.863Z").as_ref());
+        assert_eq!(plan.choice.until, before("2030-01-01T00:00:00.251Z"));
+        assert_eq!(plan.to_text(), text);
     }
 }

@@ -8,9 +8,10 @@ use futures_util::stream::{self, BoxStream};
 use futures_util::{Stream, StreamExt};
 
 use super::merge::Merge;
+use super::place::Place;
 use super::source::{Source, States, moment_lost};
 use super::token::Token;
-use super::{Event, EventKind, FeedBatch};
+use super::{Event, EventKind, FeedBatch, FeedPlace};
 use crate::client::{Cursor, Database, Document};
 use crate::protocol::{ReadFilter, SkippedDocuments, Wanted};
 use crate::query::{Arguments, Lambda, Purpose};
@@ -96,6 +97,17 @@ impl<T> Database<T> {
     pub fn live(&self, filter: impl Into<Lambda>) -> Watch {
         Watch { is_live: true, ..self.watch().filter(filter).snapshot() }
     }
+
+    /// The token of this moment: after each write that is acknowledged, and before each that begins
+    /// later. Take it before a risky step, for [`Database::undo_from`], [`Database::copy_as_of`] or
+    /// [`Watch::after`].
+    ///
+    /// # Errors
+    ///
+    /// [`Error::FeedOff`], [`Error::DatabaseNotFound`], [`Error::Unavailable`].
+    pub fn feed_token(&self) -> BoxFuture<'static, Result<String>> {
+        token_of_now(self.untyped())
+    }
 }
 
 impl Watch {
@@ -117,6 +129,17 @@ impl Watch {
     /// Begins with the changes of a past time.
     pub fn since(self, time: Timestamp) -> Watch {
         Watch { start: Start::Since(time), ..self }
+    }
+
+    /// Begins after a token, or with all changes of the millisecond of a time.
+    pub fn starting_at(self, place: FeedPlace) -> Watch {
+        match place.into_place() {
+            Place::Token(token) => self.after(token),
+            Place::Whole(time)
+            | Place::During(time)
+            | Place::StartOf(time)
+            | Place::Ago(time, _) => self.since(time),
+        }
     }
 
     /// Begins with the present documents, and goes on exactly at their moment.
@@ -229,6 +252,14 @@ impl Reader {
         };
         Ok(FeedBatch { events: documents.into_iter().map(event).collect(), token: None })
     }
+}
+
+#[inline(never)]
+fn token_of_now(database: Database) -> BoxFuture<'static, Result<String>> {
+    Box::pin(async move {
+        let (source, states, _) = Source::at_moment(&database).await?;
+        Ok(source.end_of(&states).to_text())
+    })
 }
 
 /// `time`, or the beginning of a clearing that only some shards had done then.

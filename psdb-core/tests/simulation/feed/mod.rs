@@ -6,7 +6,7 @@
 //! |---|---|
 //! | `writers` | the feed has each acknowledged write, no refused one, and whole transactions |
 //! | `readers` | a token continues exactly, on any client and with any filter; snapshots and live queries end equal to the database |
-//! | `past` | `since`, `history`, `copy_at` and `undo` agree with the events |
+//! | `past` | `since`, `history`, and copies and undo by time and by token agree with the events |
 //! | `gaps` | with a tiny retention, or a feed that is switched off, a reader gets everything or an error |
 //! | `checker` | the checker finds each kind of violation |
 
@@ -200,7 +200,10 @@ fn a_time_cuts_no_transaction_and_no_clear() {
         let whole = clients.readers.rest(ITEMS, &clients.start).await;
         let past = Past::new(&clients, &whole, true);
         past.judge_since(40).await;
-        past.judge_copy().await;
+        for _ in 0..6 {
+            past.judge_copy().await;
+        }
+        past.judge_undo().await;
     });
 }
 

@@ -1,11 +1,12 @@
 //! Compares `since`, `history`, `copy_at` and `undo` with a model: the list of all events.
 //!
-//! A time names a place in the feed only if all clocks are close. Other seeds undo single changes.
+//! A time names a place in the feed only if all clocks are close. Other seeds have only tokens and
+//! single changes.
 
 use std::collections::BTreeMap;
 
 use futures_util::future::{join, join_all};
-use psdb_core::client::{Event, EventKind, FeedBatch, Undo};
+use psdb_core::client::{Event, EventKind, FeedBatch, FeedPlace, Undo};
 use psdb_core::{Client, Database, Document, DocumentId, Error, Result, Timestamp};
 use serde_json::json;
 
@@ -32,11 +33,24 @@ pub(super) struct Told {
     events: Vec<Event>,
 }
 
+/// A place in the list of all events.
+#[derive(Clone, Copy, Debug)]
+enum Place {
+    /// A time as events have it.
+    Whole(Timestamp),
+    /// The reading of a clock in this millisecond.
+    During(Timestamp),
+    /// The token of this batch, and how many events it has passed.
+    Token { batch: usize, passed: usize },
+}
+
 /// What the chosen changes have done to a document. Its states are the values of `n`.
 struct Reversal {
     old: Option<u64>,
     present: Option<u64>,
     has_later_change: bool,
+    /// Whether one of its changes may be chosen or not.
+    is_in_doubt: bool,
 }
 
 /// Asks for histories while clients write.
@@ -126,48 +140,81 @@ impl<'a> Past<'a> {
     }
 
     pub(super) async fn judge_copy(&self) {
-        let Some(time) = self.any_time() else { return };
-        let copied = self.items.copy_at(time, COPY).await;
-        let Some(count) = self.unless_cleared(copied, Timestamp(time.0 + 1)) else { return };
+        let Some(place) = self.any_place() else { return };
+        let mut included = Vec::new();
+        let mut is_in_doubt = false;
+        for (at, event) in self.events.iter().enumerate() {
+            match place.is_up_to(at, event) {
+                Some(true) => included.push(event),
+                Some(false) => {}
+                None => is_in_doubt = true,
+            }
+        }
+
+        let copied = self.items.copy_as_of(self.as_argument(place), COPY).await;
+        if is_in_doubt && matches!(copied, Err(Error::InvalidRequest { .. })) {
+            return;
+        }
+        let rest = match place {
+            Place::Whole(time) => Place::Whole(Timestamp(time.0 + 1)),
+            _ => place,
+        };
+        let Some(count) = self.unless_cleared(copied, rest) else { return };
+        assert!(!is_in_doubt, "the copy at {place:?} has guessed an order");
 
         let mut expected = BTreeMap::new();
-        for event in self.events.iter().filter(|event| event.time <= time) {
+        for event in included {
             match (&event.id, &event.after) {
                 (Some(id), Some(after)) => drop(expected.insert(id.clone(), after.clone())),
                 (Some(id), None) => drop(expected.remove(id)),
                 (None, _) => expected.clear(),
             }
         }
-        assert_eq!(all_documents(&self.stage.setting, COPY).await, expected, "the copy at {time}");
+        assert_eq!(
+            all_documents(&self.stage.setting, COPY).await,
+            expected,
+            "the copy at {place:?}"
+        );
         assert_eq!(count, expected.len() as u64);
+        self.stage.client().delete_database(COPY).await.expect("deletes");
     }
 
-    /// Undoes one change, or some of those since a time.
+    /// Undoes one change, or some of those since a time or a token.
     pub(super) async fn judge_undo(&self) {
-        let Some(since) = self.any_time() else {
+        let Some(since) = self.any_place().filter(|_| !self.stage.one_in(3)) else {
             let last = self.events.iter().rev().take_while(|it| it.kind != EventKind::Clear);
             let Some(event) = last.take(1 + self.stage.below(8) as usize).last() else { return };
             let undo = self.items.undo(event.change.expect("it is in no snapshot"));
-            return self.undo(undo, None, |other| other.change == event.change).await;
+            return self.undo(undo, None, |_, other| Some(other.change == event.change)).await;
         };
 
-        let undo = self.items.undo_since(since);
-        let until = self.any_time().filter(|until| *until >= since && self.stage.one_in(2));
-        let undo = until.into_iter().fold(undo, Undo::until);
+        let undo = self.items.undo_from(self.as_argument(since));
+        let until = self.any_place().filter(|it| !it.is_before(since) && self.stage.one_in(2));
+        let undo = until.map(|it| self.as_argument(it)).into_iter().fold(undo, Undo::up_to);
         let kind = self.stage.one_in(4).then(|| EventKind::ALL[self.stage.below(4) as usize]);
         let undo = kind.into_iter().fold(undo, Undo::kind);
-        let is_chosen = |event: &Event| {
-            event.time >= since
-                && until.is_none_or(|until| event.time <= until)
-                && kind.is_none_or(|kind| event.kind == kind)
+        let is_chosen = |at: usize, event: &Event| {
+            let all = [
+                since.is_from(at, event),
+                until.map_or(Some(true), |until| until.is_up_to(at, event)),
+                Some(kind.is_none_or(|kind| event.kind == kind)),
+            ];
+            if all.contains(&Some(false)) { Some(false) } else { all[0].and(all[1]) }
         };
         self.undo(undo, Some(since), is_chosen).await;
     }
 
-    /// Without `since`, it is the undo of one change, which is all or nothing.
-    async fn undo(&self, undo: Undo, since: Option<Timestamp>, is_chosen: impl Fn(&Event) -> bool) {
-        let from_first = self.events.iter().skip_while(|event| !is_chosen(event));
-        let is_cut = from_first.clone().any(|event| event.kind == EventKind::Clear);
+    /// Without `since`, it is the undo of one change, which is all or nothing. `is_chosen` returns
+    /// `None` if the order is not known.
+    async fn undo(
+        &self,
+        undo: Undo,
+        since: Option<Place>,
+        is_chosen: impl Fn(usize, &Event) -> Option<bool>,
+    ) {
+        let all = self.events.iter().enumerate().map(|(at, event)| (is_chosen(at, event), event));
+        let from_first = all.skip_while(|(chosen, _)| *chosen == Some(false));
+        let is_cut = from_first.clone().any(|(_, event)| event.kind == EventKind::Clear);
         let report = match (undo.plan().await, since) {
             (planned, Some(since)) => self.unless_cleared(planned, since),
             (Err(Error::AcrossClear { .. }), None) if is_cut => None,
@@ -177,14 +224,14 @@ impl<'a> Past<'a> {
         assert!(!is_cut, "{report:?} crosses a clear");
 
         let mut reversals = BTreeMap::new();
-        for event in from_first {
+        for (chosen, event) in from_first {
             let id = event.id.clone().expect("it is no clear");
             let [old, present] = [&event.before, &event.after].map(|it| it.as_ref().map(n_of));
-            if is_chosen(event) {
-                let first = Reversal { old, present, has_later_change: false };
+            if chosen != Some(false) {
+                let first = Reversal { old, present, has_later_change: false, is_in_doubt: false };
                 reversals.entry(id.clone()).or_insert(first);
             }
-            reversals.entry(id).and_modify(|it| it.change(present, !is_chosen(event)));
+            reversals.entry(id).and_modify(|it| it.change(present, chosen));
         }
         let conflicts = reversals.values().filter(|it| it.is_conflict()).count() as u64;
         let writes = writes_of(&reversals, since.is_none()).count() as u64;
@@ -195,7 +242,7 @@ impl<'a> Past<'a> {
         let id = self.clients.writers.any_id();
         let n = self.stage.next_number();
         self.items.replace_one(&id, &json!({"n": n})).upsert().await.expect("writes");
-        reversals.entry(id).and_modify(|it| it.change(Some(n), true));
+        reversals.entry(id).and_modify(|it| it.change(Some(n), Some(false)));
         let mut expected = self.numbers().await;
         for (id, reversal) in writes_of(&reversals, since.is_none()) {
             expected.remove(id);
@@ -226,15 +273,42 @@ impl<'a> Past<'a> {
         documents.into_iter().map(|(id, document)| (id, n_of(&document))).collect()
     }
 
-    /// The result of a call that reverses the changes since a time, if no clear forbids it.
-    fn unless_cleared<T>(&self, result: Result<T>, since: Timestamp) -> Option<T> {
-        let cleared = self.events.iter().rfind(|it| it.kind == EventKind::Clear).map(|it| it.time);
+    /// The result of a call that reverses the changes since a place, if no clear forbids it.
+    fn unless_cleared<T>(&self, result: Result<T>, since: Place) -> Option<T> {
+        let cleared = self.events.iter().rposition(|it| it.kind == EventKind::Clear);
+        let is_crossed =
+            cleared.is_some_and(|at| since.is_from(at, self.events[at]) != Some(false));
+        // Each shard has its own time for a clear.
+        let is_refused = |time| since.time().map_or(is_crossed, |since| time >= since);
         match result {
-            Err(Error::AcrossClear { time }) if cleared.is_some() && time >= since => None,
+            Err(Error::AcrossClear { time }) if cleared.is_some() && is_refused(time) => None,
             result => {
                 let value = result.expect("the feed has all changes");
-                assert!(cleared < Some(since), "{since} is before the clear at {cleared:?}");
+                assert!(!is_crossed, "{since:?} is before the clear, which is event {cleared:?}");
                 Some(value)
+            }
+        }
+    }
+
+    fn any_place(&self) -> Option<Place> {
+        match (self.any_time(), self.stage.below(3)) {
+            (Some(time), 0) => Some(Place::Whole(time)),
+            (Some(time), 1) => Some(Place::During(time)),
+            _ if self.whole.batches.is_empty() => None,
+            _ => {
+                let batch = self.stage.below(self.whole.batches.len() as u64) as usize;
+                let passed = self.whole.batches[..=batch].iter().map(|it| it.events.len()).sum();
+                Some(Place::Token { batch, passed })
+            }
+        }
+    }
+
+    fn as_argument(&self, place: Place) -> FeedPlace {
+        match place {
+            Place::Whole(time) => time.into(),
+            Place::During(time) => FeedPlace::during(time),
+            Place::Token { batch, .. } => {
+                FeedPlace::token(self.whole.batches[batch].token().expect("it has no snapshot"))
             }
         }
     }
@@ -248,14 +322,49 @@ impl<'a> Past<'a> {
     }
 }
 
+impl Place {
+    fn time(self) -> Option<Timestamp> {
+        match self {
+            Place::Whole(time) | Place::During(time) => Some(time),
+            Place::Token { .. } => None,
+        }
+    }
+
+    /// Whether the changes from here on have the event with this number; `None` if it is not known.
+    fn is_from(self, at: usize, event: &Event) -> Option<bool> {
+        match self {
+            Place::Whole(time) => Some(event.time >= time),
+            Place::During(time) => (event.time != time).then_some(event.time > time),
+            Place::Token { passed, .. } => Some(at >= passed),
+        }
+    }
+
+    /// The same for the changes up to here.
+    fn is_up_to(self, at: usize, event: &Event) -> Option<bool> {
+        match self {
+            Place::Whole(time) => Some(event.time <= time),
+            _ => self.is_from(at, event).map(|is_later| !is_later),
+        }
+    }
+
+    /// A time and a token have no order.
+    fn is_before(self, other: Place) -> bool {
+        match (self, other) {
+            (Place::Token { batch, .. }, Place::Token { batch: other, .. }) => batch < other,
+            _ => self.time().zip(other.time()).is_some_and(|(time, other)| time < other),
+        }
+    }
+}
+
 impl Reversal {
-    fn change(&mut self, present: Option<u64>, is_other: bool) {
+    fn change(&mut self, present: Option<u64>, is_chosen: Option<bool>) {
         self.present = present;
-        self.has_later_change |= is_other;
+        self.has_later_change |= is_chosen == Some(false);
+        self.is_in_doubt |= is_chosen.is_none();
     }
 
     fn is_conflict(&self) -> bool {
-        self.has_later_change && self.old != self.present
+        self.is_in_doubt || self.has_later_change && self.old != self.present
     }
 }
 
@@ -265,7 +374,7 @@ fn writes_of(
     is_all_or_nothing: bool,
 ) -> impl Iterator<Item = (&DocumentId, &Reversal)> {
     let is_refused = is_all_or_nothing && all.values().any(Reversal::is_conflict);
-    all.iter().filter(move |(_, it)| !is_refused && !it.has_later_change && it.old != it.present)
+    all.iter().filter(move |(_, it)| !is_refused && !it.is_conflict() && it.old != it.present)
 }
 
 fn n_of(document: &Document) -> u64 {
