@@ -4,10 +4,14 @@
 
 use std::time::Duration;
 
+use psdb_core::client::FeedPlace;
 use psdb_core::{Error, Timestamp};
 
 /// The longest duration that is accepted: a year. A longer one is probably a typing error.
 const MAX_DURATION: Duration = Duration::from_hours(365 * 24);
+
+/// No token of a feed is shorter. A shorter word is taken for a mistyped time.
+const MIN_TOKEN_BYTES: usize = 24;
 
 /// The units of an age with their milliseconds, the largest first.
 pub const AGE_UNITS: [(&str, u64); 5] =
@@ -66,18 +70,72 @@ pub fn parse(text: &str) -> Result<Duration, String> {
 /// ```
 pub fn parse_time(text: &str, now: Timestamp) -> Result<Timestamp, Error> {
     let text = text.trim();
-    let age = text.strip_suffix("ago").unwrap_or(text).trim_end();
-    let before_now = AGE_UNITS.into_iter().find_map(|(unit, millis)| {
-        let number: u64 = age.strip_suffix(unit)?.trim_end().parse().ok()?;
-        Some(Timestamp(now.0.saturating_sub(number.saturating_mul(millis))))
-    });
-    before_now.or_else(|| Timestamp::parse_any(&text.to_ascii_uppercase())).ok_or_else(|| {
-        let reason = format!(
-            "'{text:.60}' is no time; write 2026-11-22T08:15:30Z, milliseconds since 1970, or an \
-             age such as 30s, 10m, 2h or 1d"
-        );
-        Error::InvalidRequest { reason }
+    let before_now = age_millis(text).map(|age| Timestamp(now.0.saturating_sub(age)));
+    let time = before_now.or_else(|| Timestamp::parse_any(&text.to_ascii_uppercase()));
+    time.ok_or_else(|| no_time(text))
+}
+
+/// Reads a token of a feed, or a time as [`parse_time`] does.
+///
+/// A time with more than three digits after the seconds is a reading of a clock, also if the
+/// further digits are 0. Any other one names a whole millisecond, as the time of an event does.
+///
+/// # Errors
+///
+/// As [`parse_time`].
+///
+/// # Examples
+///
+/// ```
+/// use psdb::{Timestamp, client::FeedPlace, duration::parse_place};
+///
+/// let time = Timestamp(1_800_000_000_250);
+/// assert_eq!(parse_place("2027-01-15T08:00:00.250Z", time), Ok(time.into()));
+/// assert_eq!(parse_place("2027-01-15T08:00:00.2507Z", time), Ok(FeedPlace::during(time)));
+/// ```
+pub fn parse_place(text: &str, now: Timestamp) -> Result<FeedPlace, Error> {
+    let text = text.trim();
+    if text.starts_with('f') && text.len() >= MIN_TOKEN_BYTES {
+        return Ok(FeedPlace::token(text));
+    }
+    if let Some(age) = age_millis(text) {
+        return Ok(FeedPlace::ago(Duration::from_millis(age), now));
+    }
+
+    let (whole, finer) = without_finer_digits(text);
+    let time = parse_time(&whole, now).map_err(|_| no_time(text))?;
+    Ok(match finer {
+        "" => time.into(),
+        _ if finer.bytes().all(|digit| digit == b'0') => FeedPlace::start_of(time),
+        _ => FeedPlace::during(time),
     })
+}
+
+/// Reads an age such as `10m` or `10m ago`.
+fn age_millis(text: &str) -> Option<u64> {
+    let age = text.strip_suffix("ago").unwrap_or(text).trim_end();
+    AGE_UNITS.into_iter().find_map(|(unit, millis)| {
+        let number: u64 = age.strip_suffix(unit)?.trim_end().parse().ok()?;
+        Some(number.saturating_mul(millis))
+    })
+}
+
+/// A time without the digits after its milliseconds, and those digits.
+fn without_finer_digits(text: &str) -> (String, &str) {
+    // Any character can stand between the date and the time of day.
+    let mut points = text.match_indices(['.', ',']).map(|(at, _)| at);
+    let start = points.find(|at| *at > "2026-11-22".len()).map_or(text.len(), |at| at + 1);
+    let end = start + text[start..].bytes().take_while(u8::is_ascii_digit).count();
+    let cut = end.min(start + 3);
+    ([&text[..cut], &text[end..]].concat(), &text[cut..end])
+}
+
+fn no_time(text: &str) -> Error {
+    let reason = format!(
+        "'{text:.60}' is no time; write 2026-11-22T08:15:30Z, milliseconds since 1970, or an age \
+         such as 30s, 10m, 2h or 1d"
+    );
+    Error::InvalidRequest { reason }
 }
 
 /// Formats an age in the largest unit that keeps it exact, such as `30d` or `90m`.
@@ -90,7 +148,7 @@ pub fn age(age: Duration) -> String {
 
 #[cfg(test)]
 mod tests {
-    //! Proves which texts are durations.
+    //! Proves which texts are durations, and which place in a feed a text names.
 
     use super::*;
 
@@ -105,5 +163,27 @@ mod tests {
             assert!(message.contains("is no duration"), "{message}");
         }
         assert!(parse("8760h").is_ok() && parse("8761h").is_err());
+    }
+
+    #[test]
+    fn no_digit_of_a_time_is_lost() {
+        let time = Timestamp(1_800_000_000_250);
+        let now = Timestamp(time.0 + 60_000);
+        for (text, place) in [
+            ("1800000000250", time.into()),
+            ("2027-01-15T08:00:00.25Z", time.into()),
+            ("2027-01-15 09:00:00.250+01:00", time.into()),
+            ("2027-01-15T08:00:00.250000+00:00", FeedPlace::start_of(time)),
+            ("2027-01-15T08:00:00.250000001Z", FeedPlace::during(time)),
+            ("2027-01-15t08:00:00,2509999z", FeedPlace::during(time)),
+            ("20270115T090000.2505+0100", FeedPlace::during(time)),
+            ("1m ago", FeedPlace::ago(Duration::from_secs(60), now)),
+        ] {
+            assert_eq!(parse_place(text, now), Ok(place), "{text}");
+        }
+        for wrong in ["", "friday", "1800000000250.5", "2027-01-15T08:00:00.2505é"] {
+            let message = parse_place(wrong, now).expect_err(wrong).to_string();
+            assert!(message.contains(&format!("'{wrong}' is no time")), "{message}");
+        }
     }
 }

@@ -12,12 +12,12 @@ mod undo;
 use std::time::Duration;
 
 use futures_util::FutureExt as _;
-use psdb::client::{Retention, Watch};
+use psdb::client::{FeedPlace, Retention, Watch};
 use psdb::proto::v1;
 use psdb::proto::v1::feed_service_server::FeedService;
 use psdb::protocol::Operation;
 use psdb::wire::methods::Target;
-use psdb::{Address, Client, DocumentId, Error, Outcome, Timestamp};
+use psdb::{Address, Client, DocumentId, Error, Outcome};
 use tonic::{Request, Response, Status};
 
 use super::fields::{Fields, failed, failed_in};
@@ -68,13 +68,21 @@ impl FeedService for Api {
 
     async fn get_feed(&self, request: Request<v1::GetFeedRequest>) -> Answer<v1::GetFeedResponse> {
         let client = self.admit(&request).await?;
-        let found = client.database(&request.get_ref().database).feed_info().await;
-        let feed = found.map_err(failed)?.map(|feed| v1::Feed {
+        let request = request.into_inner();
+        let database = client.database(&request.database);
+
+        let found = database.feed_info().await.map_err(failed)?;
+        let token = match found {
+            Some(_) if request.with_token => database.feed_token().await.map_err(failed)?,
+            _ => String::new(),
+        };
+        let feed = found.map(|feed| v1::Feed {
             max_age_millis: millis(feed.retention.age),
             max_bytes: feed.retention.bytes,
             changes: feed.changes,
             bytes: feed.bytes,
             since: feed.since.to_string(),
+            token,
         });
         Ok(Response::new(v1::GetFeedResponse { feed }))
     }
@@ -89,6 +97,7 @@ impl FeedService for Api {
         let fields = Fields::with_parameters(&request.parameters);
         let watch = filtered(&client, &request).map_err(|error| fields.status(&error))?;
         let feed = with_start(watch, &client, &request)?.await.map_err(|error| match error {
+            Error::InvalidFeedToken { .. } if request.since.is_some() => failed_in(&error, "since"),
             Error::InvalidFeedToken { .. } => failed_in(&error, "after"),
             _ => fields.status(&error),
         })?;
@@ -144,10 +153,11 @@ impl FeedService for Api {
         let request = request.into_inner();
         permit.admit(Operation::Query.need(&request.database)).await.map_err(failed)?;
 
-        let time = time_in("at", &request.at, &client)?;
-        let copied = client.database(&request.database).copy_at(time, &request.to).await;
+        let place = place_in("at", &request.at, &client)?;
+        let copied = client.database(&request.database).copy_as_of(place, &request.to).await;
         let documents = copied.map_err(|error| match &error {
             Error::InvalidName { name, .. } if *name == request.to => failed_in(&error, "to"),
+            Error::InvalidFeedToken { .. } => failed_in(&error, "at"),
             _ => failed(error),
         })?;
         Ok(Response::new(v1::CopyDatabaseResponse { documents }))
@@ -198,7 +208,7 @@ fn with_start(watch: Watch, client: &Client, request: &v1::WatchRequest) -> Resu
     match (&request.after, &request.since, request.snapshot) {
         (None, None, false) => Ok(watch),
         (Some(token), None, false) => Ok(watch.after(token)),
-        (None, Some(time), false) => Ok(watch.since(time_in("since", time, client)?)),
+        (None, Some(time), false) => Ok(watch.starting_at(place_in("since", time, client)?)),
         (None, None, true) => Ok(watch.snapshot()),
         (.., snapshot) => {
             let field = if snapshot { "snapshot" } else { "since" };
@@ -214,9 +224,10 @@ fn deadline_exceeded(after: Duration) -> impl Future<Output = Error> {
     tokio::time::sleep(after).map(|()| error)
 }
 
-/// Reads the time in a field of a request.
-fn time_in(field: &str, text: &str, client: &Client) -> Result<Timestamp, Status> {
-    psdb::duration::parse_time(text, client.now()).map_err(|error| failed_in(&error, field))
+/// Reads the time or the token in a field of a request. They share the field, because a node that
+/// knows no tokens would ignore a new one, and undo too much.
+fn place_in(field: &str, text: &str, client: &Client) -> Result<FeedPlace, Status> {
+    psdb::duration::parse_place(text, client.now()).map_err(|error| failed_in(&error, field))
 }
 
 fn refused(field: &str, reason: &str) -> Status {

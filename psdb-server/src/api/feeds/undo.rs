@@ -6,7 +6,7 @@ use psdb::wire::status;
 use psdb::{Client, DocumentId};
 use tonic::Status;
 
-use super::{refused, time_in};
+use super::{place_in, refused};
 use crate::api::fields::failed_in;
 
 pub(super) fn read(client: &Client, request: v1::PlanUndoRequest) -> Result<Undo, Status> {
@@ -15,12 +15,12 @@ pub(super) fn read(client: &Client, request: v1::PlanUndoRequest) -> Result<Undo
         (Some(change), None) => {
             database.undo(change.parse().map_err(|error| failed_in(&error, "change"))?)
         }
-        (None, Some(time)) => database.undo_since(time_in("since", time, client)?),
+        (None, Some(time)) => database.undo_from(place_in("since", time, client)?),
         _ => return Err(refused("change", "an undo needs either change or since")),
     };
 
     if let Some(time) = &request.until {
-        undo = undo.until(time_in("until", time, client)?);
+        undo = undo.up_to(place_in("until", time, client)?);
     }
     if let Some(id) = request.id {
         undo = undo.document(DocumentId::from(id));

@@ -144,6 +144,32 @@ async fn an_undo_reverses_the_changes_that_its_options_select() {
 }
 
 #[tokio::test]
+async fn a_token_is_exact_where_a_finer_time_is_not() {
+    let (web, _node) = start(&[]).await;
+    let post = async |route: &str, body: Value| {
+        web.json(&format!("POST DB/{route}"), &body.to_string()).await
+    };
+    web.json("PUT DB/feed", "").await;
+    web.json("PUT DB/documents/a", r#"{"n": 1}"#).await;
+    let token = web.json("GET DB/feed?with_token=true", "").await.last()["feed"]["token"].take();
+    web.json("DELETE DB/documents/a", "").await;
+    let history = web.send("GET DB/history?id=a", &["Accept: application/json"], "").await.last();
+    let time = history["events"][1]["time"].as_str().expect("a time");
+    let finer = time.replace('Z', "000001Z");
+
+    assert_eq!(post("plan_undo", json!({"since": finer})).await.last()["report"]["conflicts"], 1);
+    assert_eq!(post("copy", json!({"at": finer, "to": "old"})).await.end(), "400 INVALID_REQUEST");
+    assert_eq!(post("copy", json!({"at": token, "to": "old"})).await.last()["documents"], 1);
+    assert_eq!(post("copy", json!({"at": time, "to": "new"})).await.last()["documents"], 0);
+
+    let nothing = post("plan_undo", json!({"since": token, "until": token})).await.last();
+    assert_eq!(nothing["report"]["inserted"], 0);
+    let plan = post("plan_undo", json!({"since": token})).await.last()["report"]["plan"].take();
+    post("undo", json!({"plan": plan})).await;
+    assert_eq!(web.json("GET DB/documents/a", "").await.last()["n"], 1);
+}
+
+#[tokio::test]
 async fn mistakes_name_their_field() {
     let (web, _node) = start(&[]).await;
     web.json("PUT DB/feed", "").await;
