@@ -318,11 +318,12 @@ pub(crate) const TOPICS: &[Topic] = &[
     ),
     topic(
         "feed",
-        "feed [on [age=AGE] [bytes=SIZE] | off [--yes]]",
-        "show the change feed of the database, or switch it on or off",
+        "feed [on [age=AGE] [bytes=SIZE] | off [--yes] | token]",
+        "show the change feed of the database or the token of now, or switch it on or off",
         "The feed records all changes, for 'watch', 'live', 'history', 'undo' and 'copy'. \
          It keeps them for an AGE and up to a SIZE, at first 24h and 1GiB. A limit that is \
-         left out stays as it is. 'off' deletes what is recorded.\n\n  \
+         left out stays as it is. 'off' deletes what is recorded. Take a 'token' before a risky \
+         step: it names that moment exactly, for 'undo' and 'copy'.\n\n  \
          feed on\n  \
          feed on age=7d bytes=10GiB",
     ),
@@ -354,14 +355,16 @@ pub(crate) const TOPICS: &[Topic] = &[
     ),
     topic(
         "undo",
-        "undo [inserts|updates|deletes|expiries] CHANGE|since TIME [until TIME] [document ID] [--yes] [--dry-run] | apply PLAN",
-        "reverse one write or transaction, or the changes since a time",
+        "undo [inserts|updates|deletes|expiries] CHANGE|since TIME|TOKEN [until TIME|TOKEN] [document ID] [--yes] [--dry-run] | apply PLAN",
+        "reverse one write or transaction, or the changes since a time or a token",
         "It shows its plan and asks. Without a terminal or --yes it changes nothing, and \
          prints the command that applies the plan. That command also continues an undo that \
          was stopped.\n\nA document that another write has changed since is a conflict, and \
          is not overwritten. A CHANGE, which 'history' and 'watch' show, is undone \
          completely or not at all. A TIME without an offset is in UTC, and \
-         'start' is the earliest that the feed has. Only a backup \
+         'start' is the earliest that the feed has. If a TIME \
+         is finer than a millisecond, the changes in that millisecond are conflicts. A TOKEN, \
+         as from 'feed token', is exact. Only a backup \
          reverses 'clear'.\n\n  \
          undo deletes since 10m\n  \
          undo since 1h document a1\n  \
@@ -369,10 +372,11 @@ pub(crate) const TOPICS: &[Topic] = &[
     ),
     topic(
         "copy",
-        "copy into NAME at TIME",
-        "create a database with the documents that this one had at a time",
-        "The feed has to reach back to TIME. The copy has the ordinary indexes, and no \
-         constraints.\n\n  \
+        "copy into NAME at TIME|TOKEN",
+        "create a database with the documents that this one had at a time or a token",
+        "The feed has to reach back to there. A TIME that is finer than a millisecond is refused \
+         if the database has changed in that millisecond. A TOKEN, as from 'feed token', is \
+         exact. The copy has the ordinary indexes, and no constraints.\n\n  \
          copy into films-before at 10m ago",
     ),
     topic(

@@ -1,6 +1,6 @@
 //! The commands on the change feed of a database, as data.
 //!
-//! Times are kept as written, because `10m` depends on when the command runs.
+//! Times and tokens are kept as written, because `10m` depends on when the command runs.
 
 use std::time::Duration;
 
@@ -11,6 +11,8 @@ use psdb::client::{ChangeId, EventKind};
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Feed {
     Show,
+    /// Shows the token of this moment.
+    Token,
     /// A limit that is `None` stays as it is, or has its default if the feed is off.
     On {
         age: Option<Duration>,

@@ -139,7 +139,7 @@ pub(crate) enum Command {
     ApplyUndo {
         plan: String,
     },
-    /// Creates a database with the documents that the current one had at a time.
+    /// Creates a database with the documents that the current one had at a time or a token.
     Copy {
         name: String,
         time: String,

@@ -45,7 +45,7 @@ impl Command {
             Command::Commit => Operation::Commit,
             Command::Abort => Operation::Abort,
             Command::Snapshot(command) | Command::Stale(_, command) => command.operation()?,
-            Command::Feed(Feed::Show) => Operation::GetFeed,
+            Command::Feed(Feed::Show | Feed::Token) => Operation::GetFeed,
             Command::Feed(Feed::On { .. }) => Operation::EnableFeed,
             Command::Feed(Feed::Off { .. }) => Operation::DisableFeed,
             Command::Watch(_) => Operation::Watch,

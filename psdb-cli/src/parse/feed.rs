@@ -16,9 +16,10 @@ impl Parser<'_> {
     pub(super) fn feed(&mut self) -> Parsed<Feed> {
         match self.tokens.word()? {
             None => Ok(Feed::Show),
+            Some("token") => Ok(Feed::Token),
             Some("on") => self.feed_on(),
             Some("off") => Ok(Feed::Off { yes: self.flag("--yes")? }),
-            Some(other) => Err(format!("unexpected '{other}'; the feed is on or off")),
+            Some(other) => Err(format!("unexpected '{other}'; write on, off or token")),
         }
     }
 
@@ -118,9 +119,9 @@ impl Parser<'_> {
         Ok(Command::Copy { name, time: self.time("at")? })
     }
 
-    /// Takes the time after `keyword`. `10m ago` needs no quotes.
+    /// Takes the time or the token after `keyword`. `10m ago` needs no quotes.
     fn time(&mut self, keyword: &str) -> Parsed<String> {
-        let time = self.word(&format!("a time after '{keyword}', such as 10m"))?;
+        let time = self.word(&format!("a time after '{keyword}', such as 10m, or a token"))?;
         Ok(if self.flag("ago")? { time + " ago" } else { time })
     }
 }

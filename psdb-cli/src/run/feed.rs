@@ -4,7 +4,7 @@
 
 use std::time::Duration;
 
-use psdb::client::{FeedInfo, Retention};
+use psdb::client::{FeedInfo, FeedPlace, Retention};
 use psdb::{DocumentId, Error, Timestamp};
 
 use super::{Done, Runner};
@@ -27,6 +27,11 @@ impl Runner {
             Feed::Show => {
                 let info = database.feed_info().await?;
                 (info.as_ref().map(|info| info.retention), info)
+            }
+            Feed::Token => {
+                let token = database.feed_token().await?;
+                let fields = vec![("database", Json::text(&name)), ("token", Json::text(&token))];
+                return self.output.answer("feed", &token, fields);
             }
             Feed::On { age, bytes } => {
                 let old =
@@ -85,11 +90,12 @@ impl Runner {
 
     pub(super) async fn copy(&mut self, name: &str, time: &str) -> Done {
         let source = self.current()?;
-        let time = self.time(time).await?;
+        let place = self.place(time).await?;
+        let time = place.millisecond().map(|time| time.to_string());
         let database = self.client().database(&source);
         let stop = Stop::begin();
         let count = tokio::select! {
-            count = database.copy_at(time, name) => count?,
+            count = database.copy_as_of(place, name) => count?,
             () = stop.asked() => {
                 self.wait_for_cleanup(name).await;
                 return Err(Failure::Interrupted);
@@ -97,10 +103,11 @@ impl Runner {
         };
 
         let documents = plural(count, "documents");
-        let text = format!("Database '{name}' created with {documents} of '{source}' at {time}");
+        let at = time.as_deref().unwrap_or("the token");
+        let text = format!("Database '{name}' created with {documents} of '{source}' at {at}");
         let fields = vec![
             ("database", Json::text(name)),
-            ("time", Json::text(time.to_string())),
+            ("time", time.map_or(Json::Null, Json::text)),
             ("documents", count.into()),
         ];
         self.output.answer("copy", &text, fields)
@@ -119,11 +126,11 @@ impl Runner {
         }
     }
 
-    /// Reads a time, an age that counts back from now, or `start`.
-    pub(super) async fn time(&self, text: &str) -> Result<Timestamp, Failure> {
+    /// Reads a token, a time, an age that counts back from now, or `start`.
+    pub(super) async fn place(&self, text: &str) -> Result<FeedPlace, Failure> {
         match text {
-            "start" => self.feed_start().await,
-            _ => Ok(psdb::duration::parse_time(text, self.client().now())?),
+            "start" => Ok(self.feed_start().await?.into()),
+            _ => Ok(psdb::duration::parse_place(text, self.client().now())?),
         }
     }
 

@@ -5,8 +5,8 @@
 //!
 //! Invariant: the plan that is applied is the one that was shown.
 
-use psdb::client::{UndoAction, UndoReport};
-use psdb::{DocumentId, Error, Timestamp};
+use psdb::client::{FeedPlace, UndoAction, UndoReport};
+use psdb::{DocumentId, Error};
 
 use super::{Done, Flow, Runner};
 use crate::command::{Changes, Command, Undo};
@@ -91,10 +91,10 @@ impl Runner {
         let database = self.client().database(name);
         let mut request = match &undo.changes {
             Changes::One(change) => database.undo(*change),
-            Changes::Since(time) => database.undo_since(self.undo_start(time, consent).await?),
+            Changes::Since(time) => database.undo_from(self.undo_start(time, consent).await?),
         };
         if let Some(time) = &undo.until {
-            request = request.until(self.time(time).await?);
+            request = request.up_to(self.place(time).await?);
         }
         if let Some(id) = &undo.document {
             request = request.document(id.clone());
@@ -107,18 +107,19 @@ impl Runner {
 
     /// Reads the time after `since`. If the feed begins later, a person who is asked gets a warning
     /// and a shorter plan. A script would not notice that, so its plan fails.
-    async fn undo_start(&mut self, text: &str, consent: Consent) -> Result<Timestamp, Failure> {
-        let time = self.time(text).await?;
-        if consent != Consent::Asked {
-            return Ok(time);
-        }
+    async fn undo_start(&mut self, text: &str, consent: Consent) -> Result<FeedPlace, Failure> {
+        let place = self.place(text).await?;
+        let Some(time) = place.millisecond().filter(|_| consent == Consent::Asked) else {
+            return Ok(place);
+        };
         let start = self.feed_start().await?;
-        if time < start {
-            let warning =
-                format!("warning: the feed begins at {start}; earlier changes are not undone");
-            self.output.before_question(&warning);
+        if time >= start {
+            return Ok(place);
         }
-        Ok(time.max(start))
+        let warning =
+            format!("warning: the feed begins at {start}; earlier changes are not undone");
+        self.output.before_question(&warning);
+        Ok(start.into())
     }
 
     /// The command that applies a plan: for this shell if it goes on, or else for a system shell.

@@ -74,7 +74,7 @@ impl Runner {
         };
         let request = match watch.start {
             Some(Start::After(token)) => request.after(token),
-            Some(Start::Since(time)) => request.since(self.time(&time).await?),
+            Some(Start::Since(time)) => request.starting_at(self.place(&time).await?),
             Some(Start::Snapshot) => request.snapshot(),
             None => request,
         };

@@ -314,7 +314,7 @@ fn feed_words(command: &str, second: Option<&str>, previous: &str) -> &'static [
         matches!(previous, "after" | "since" | "until" | "limit" | "document" | "into" | "at");
     match (command, second) {
         _ if needs_value => &[],
-        ("feed", None) => &["off", "on"],
+        ("feed", None) => &["off", "on", "token"],
         ("feed", Some("on")) => &["age=", "bytes="],
         ("watch", None) => &["after", "lambda d: ", "limit", "since", "snapshot"],
         ("watch", Some(_)) => &["after", "limit", "since", "snapshot", "strict"],

@@ -192,6 +192,32 @@ async fn an_undo_that_fails_prints_the_command_that_continues_it() {
 }
 
 #[tokio::test]
+async fn a_token_is_exact_where_a_finer_time_is_not() {
+    let (stage, _) = recorded().await;
+    answer(&stage, "update a {\"x\": 2}", 0).await;
+    let start = stage.run_as("simple", "feed token").await.out.trim().to_owned();
+    let end = text(&answer(&stage, "update a {\"x\": 3}\nfeed token", 0).await["token"]);
+    let time = text(&answer(&stage, "history a", 0).await["events"][1]["time"]);
+    let finer = time.replace('Z', "5Z");
+
+    assert_eq!(answer(&stage, &format!("undo since {finer} --yes"), 4).await["conflicts"], 1);
+    let refused = answer(&stage, &format!("copy into old at {finer}"), 2).await;
+    assert!(
+        text(&refused["error"]["message"]).contains(&format!("'{time}' includes")),
+        "{refused}"
+    );
+    let watched = answer(&stage, &format!("watch since {finer} limit 1"), 0).await;
+    assert_eq!(events(&watched), ["update a"]);
+
+    for (name, place, x) in [("one", &start, 2), ("two", &time, 3)] {
+        let script = format!("copy into {name} at {place}\nuse {name}\nread a");
+        assert_eq!(answer(&stage, &script, 0).await["document"]["x"], x);
+    }
+    let script = format!("undo since {start} until {end} --yes\nread a");
+    assert_eq!(answer(&stage, &script, 0).await["document"]["x"], 2);
+}
+
+#[tokio::test]
 async fn undo_and_copy_choose_by_change_document_and_time() {
     let (stage, _) = recorded().await;
     let start = moment(&stage).await;
