@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use psdb::client::{Retention, UndoReport};
+use psdb::client::{FeedPlace, Retention, UndoReport};
 use psdb::{Result, Timestamp};
 use pyo3::prelude::*;
 
@@ -21,7 +21,7 @@ pub(crate) struct Feeds {
     name: String,
 }
 
-/// A time as the shell reads it, or how long ago it was.
+/// A time or a token as the shell reads it, or how long ago it was.
 #[derive(FromPyObject)]
 enum Time {
     Text(String),
@@ -61,6 +61,10 @@ impl Feeds {
         })
     }
 
+    fn token(&self, py: Python<'_>) -> PyResult<Call> {
+        self.call(py, async move |database, _| Ok(database.feed_token().await?.as_str().into()))
+    }
+
     /// Returns a `FeedReader`. A live query has a filter.
     fn watch(
         &self,
@@ -84,7 +88,7 @@ impl Feeds {
             let watch = match (after, since, snapshot) {
                 (None, None, false) => watch,
                 (Some(token), None, false) => watch.after(token),
-                (None, Some(time), false) => watch.since(time.at(now)?),
+                (None, Some(time), false) => watch.starting_at(time.at(now)?),
                 (None, None, true) => watch.snapshot(),
                 _ => return Err(refused("give only one of after, since and snapshot").into()),
             };
@@ -113,11 +117,11 @@ impl Feeds {
         self.call(py, async move |database, now| {
             let mut undo = match (change, since) {
                 (Some(change), None) => database.undo(change.parse()?),
-                (None, Some(time)) => database.undo_since(time.at(now)?),
+                (None, Some(time)) => database.undo_from(time.at(now)?),
                 _ => return Err(refused("give either the change of an event, or since").into()),
             };
             if let Some(time) = until {
-                undo = undo.until(time.at(now)?);
+                undo = undo.up_to(time.at(now)?);
             }
             if let Some(id) = id {
                 undo = undo.document(id.0);
@@ -134,7 +138,7 @@ impl Feeds {
     }
 
     fn copy_at(&self, py: Python<'_>, time: Time, name: String) -> PyResult<Call> {
-        self.call(py, async move |it, now| Ok(it.copy_at(time.at(now)?, &name).await?.into()))
+        self.call(py, async move |it, now| Ok(it.copy_as_of(time.at(now)?, &name).await?.into()))
     }
 }
 
@@ -153,10 +157,10 @@ impl Feeds {
 }
 
 impl Time {
-    fn at(&self, now: Timestamp) -> Result<Timestamp> {
+    fn at(&self, now: Timestamp) -> Result<FeedPlace> {
         match self {
-            Time::Text(text) => psdb::duration::parse_time(text, now),
-            Time::Ago(age) => Ok(Timestamp(now.0.saturating_sub(age.as_millis() as u64))),
+            Time::Text(text) => psdb::duration::parse_place(text, now),
+            Time::Ago(age) => Ok(FeedPlace::ago(*age, now)),
         }
     }
 }

@@ -6,6 +6,7 @@ import time
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
 from datetime import UTC, datetime, timedelta, timezone
+from typing import Any
 
 import psdb
 import pytest
@@ -215,6 +216,37 @@ def test_a_copy_at_each_form_of_a_time(psdb_client, films):
     for use in (lambda: films.copy_at(then, "cleared"), lambda: films.plan_undo(since=then)):
         with pytest.raises(psdb.AcrossClear):
             use()
+
+
+def test_only_the_time_of_an_event_includes_its_millisecond(
+    psdb_client: psdb.Client, films: Any
+) -> None:
+    films.update("ran", {"year": 0})
+    [event] = films.history("ran")
+    assert type(event.time) is datetime and event.time.tzinfo == UTC
+    assert films.plan_undo(since=event.time, until=event.time)["examples"] == {"ran": "replace"}
+    films.copy_at(event.time, "own")
+    assert psdb_client["own"].get("ran")["year"] == 0
+
+    # A clock can show any of these, also the whole millisecond.
+    whole = datetime.fromisoformat(event.to_dict()["time"])
+    step = timedelta(microseconds=1)
+    for reading in (whole, whole + step, event.time + 999 * step):
+        with pytest.raises(psdb.InvalidArgument, match="token"):
+            films.copy_at(reading, "unknown")
+        assert films.plan_undo(since=event.time, until=reading)["conflicts"] == 1
+        assert films.plan_undo(since=reading)["conflicts"] == (reading != whole)
+        assert take(films.watch(since=reading), 1) == [("update", "ran")]
+
+
+def test_a_token_is_exact(psdb_client: psdb.Client, films: Any) -> None:
+    for n in range(10):
+        good = films.insert({"year": n})
+        token = films.feed_token()
+        films.update(good, {"year": None})
+        films.copy_at(token, f"copy-{n}")
+        assert films.apply_undo(films.plan_undo(since=token))["examples"] == {good: "replace"}
+        assert films.get(good)["year"] == psdb_client[f"copy-{n}"].get(good)["year"] == n
 
 
 def test_a_feed_that_was_switched_off_leaves_no_silent_gap(films):

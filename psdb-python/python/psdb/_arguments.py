@@ -8,6 +8,7 @@ from typing import Any, Literal, TypeAlias, TypeVar
 from uuid import UUID
 
 from ._errors import InvalidArgument, InvalidQuery, InvalidValue
+from ._events import EVENT_ZONE
 from ._lambdas import translate
 from ._models import reader, stored_path
 from ._native import stored
@@ -19,6 +20,7 @@ Document: TypeAlias = dict[str, Any]
 Id: TypeAlias = str | UUID
 Seconds: TypeAlias = float | timedelta
 # A time with its zone, how long ago it was, or a text such as "2026-03-01T12:00Z" or "10m ago".
+# A token of the feed can stand for it.
 Time: TypeAlias = datetime | timedelta | str
 Path: TypeAlias = str | PathLike[str]
 Parameters: TypeAlias = Mapping[str, object] | None
@@ -124,7 +126,12 @@ def moment(time: Time) -> str | timedelta:
     if isinstance(time, datetime):
         if time.utcoffset() is None:
             raise InvalidArgument(f"{time} has no time zone; for local time, add .astimezone()")
-        return time.astimezone(UTC).isoformat(timespec="milliseconds")
+        # pandas also has nanoseconds.
+        is_whole = time.microsecond % 1000 == 0 and not getattr(time, "nanosecond", 0)
+        if is_whole and time.tzinfo is EVENT_ZONE:
+            return time.isoformat(timespec="milliseconds")
+        utc = time.astimezone(UTC)
+        return utc.isoformat(timespec="microseconds" if is_whole else "auto")
     if not isinstance(time, str | timedelta):
         raise InvalidValue(f"a time is a datetime, a timedelta or a str, not {type(time).__name__}")
     if isinstance(time, timedelta) and time < timedelta():

@@ -495,6 +495,10 @@ class Database(Generic[T]):
         """Returns what the feed keeps, or None if it is off."""
         return self._run(self._feeds().info())
 
+    def feed_token(self) -> str:
+        """Returns the token of now. Take it before a risky step, for `plan_undo` or `copy_at`."""
+        return self._run(self._feeds().token())
+
     def watch(
         self,
         filter: Lambda[T] | None = None,
@@ -545,9 +549,10 @@ class Database(Generic[T]):
         id: Id | None = None,
         kind: WriteKind | None = None,
     ) -> UndoReport:
-        """Shows how to undo the `change` of an event, or all changes `since` a time.
+        """Shows how to undo the `change` of an event, or all changes `since` a token or a time.
 
         `until`, `id` and `kind` select among them. Nothing is written before `apply_undo`.
+        A change in the same millisecond as the reading of a clock is a conflict.
         """
         start, end = (None if time is None else moment(time) for time in (since, until))
         return self._run(self._feeds().plan_undo(change, start, end, id, kind))
@@ -561,7 +566,11 @@ class Database(Generic[T]):
         return self._run(self._feeds().apply_undo(text))
 
     def copy_at(self, time: Time, name: str) -> int:
-        """Creates the database `name` with the documents of that time. Returns their number."""
+        """Creates the database `name` with the documents of a token or a time.
+
+        Returns their number. Raises `InvalidArgument` if the time is the reading of a clock, and
+        the database has changed in the same millisecond.
+        """
         return self._run(self._feeds().copy_at(moment(time), name))
 
     # Files

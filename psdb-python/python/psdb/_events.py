@@ -2,7 +2,7 @@
 
 from collections.abc import Callable
 from dataclasses import dataclass
-from datetime import datetime
+from datetime import datetime, timedelta, timezone
 from functools import cached_property
 from typing import Any, Generic, Literal, TypeAlias, TypeVar
 
@@ -10,6 +10,11 @@ T = TypeVar("T")
 
 WriteKind: TypeAlias = Literal["insert", "update", "delete", "expire"]
 EventKind: TypeAlias = WriteKind | Literal["clear", "snapshot", "ready", "enter", "change", "leave"]
+
+# The zone of the times of events. It equals `UTC`, and its identity tells such a time from the
+# reading of a clock that falls on a whole millisecond. A subclass of `datetime` would do that too,
+# but libraries such as sqlite3 refuse subclasses.
+EVENT_ZONE = timezone(timedelta(), "UTC")
 
 
 class Event(Generic[T]):
@@ -43,8 +48,8 @@ class Event(Generic[T]):
 
     @property
     def time(self) -> datetime:
-        """When it happened, in UTC and exact to the millisecond."""
-        return datetime.fromisoformat(self._fields["time"])
+        """The millisecond in which it happened, in UTC. An undo or a copy includes all of it."""
+        return datetime.fromisoformat(self._fields["time"]).replace(tzinfo=EVENT_ZONE)
 
     def to_dict(self) -> dict[str, Any]:
         """Returns the event for `json.dumps`, with its documents as they are stored."""
