@@ -6,8 +6,9 @@ use std::time::Duration;
 use futures_util::future::{join, join_all};
 use psdb_core::client::{Expiry, NamedRequest};
 use psdb_core::cluster::invariants::Invariants;
+use psdb_core::env::{Env, SimDisk};
 use psdb_core::{Client, Cluster, Database, DocumentId, Error};
-use serde_json::json;
+use serde_json::{Value, json};
 
 use crate::{eventually, heal_and_check, restart_everything, three_and_three};
 
@@ -63,6 +64,91 @@ async fn every_kind_of_write_is_checked() {
         }
     }
     heal_and_check(&cluster, &mut Invariants::default()).await;
+}
+
+/// What a single insertion or restore does, with the unique indexes `x` and `y` and a rule `ok`.
+fn insert_into_model(model: &mut Vec<Value>, new: &Value) -> &'static str {
+    let is_taken = |name| !new[name].is_null() && model.iter().any(|it| it[name] == new[name]);
+    match model.iter().find(|it| it["_id"] == new["_id"]) {
+        Some(stored) if stored == new && !new["_version"].is_null() => "stored",
+        Some(_) => "exists",
+        None if new["ok"] == false => "breaks the rule",
+        None if is_taken("x") || is_taken("y") => "is taken",
+        None => {
+            model.push(new.clone());
+            "stored"
+        }
+    }
+}
+
+/// Few ids and values meet in many ways. Deletions between the calls leave dead claims.
+#[tokio::test(start_paused = true)]
+async fn many_documents_are_stored_as_single_ones_in_their_order() -> Result<(), Error> {
+    let cluster = Cluster::open_in(Env::simulated(1, SimDisk::new()), "/data").await?;
+    let below = |n| cluster.env().random_below(n);
+    let all = cluster.client().create_database("all").shards(3).unique("x").await?;
+    all.create_index("y").unique().await?;
+    all.set_rule("ok", "lambda d: d['ok']").await?;
+
+    let mut model: Vec<Value> = Vec::new();
+    for round in 0..120 {
+        let restores = round % 2 == 1;
+        let mut documents: Vec<Value> = Vec::new();
+        for n in 0..=below(12) {
+            let [x, y] = [(); 2].map(|()| Some(below(6)).filter(|it| *it < 4));
+            let id = below(5).to_string();
+            let mut new =
+                json!({"_id": id, "n": round * 100 + n, "x": x, "y": y, "ok": below(8) > 0});
+            if restores {
+                let time = format!("2020-01-01T00:00:0{}.000Z", below(2));
+                new["_version"] = json!(3);
+                new["_created_at"] = json!(time);
+                new["_updated_at"] = json!(time);
+            }
+            let copy = documents.get(below(20) as usize).cloned();
+            documents.push(copy.unwrap_or(new));
+        }
+
+        let store = async |key: Option<NamedRequest>| {
+            let all = key.map_or(all.clone(), |key| cluster.client().named(key).database("all"));
+            if restores {
+                all.restore_many(&documents).await
+            } else {
+                all.insert_many(&documents).await
+            }
+        };
+        let key = |is_retry| NamedRequest::new(&format!("key-{round}"), is_retry).ok();
+        let has_key = below(2) == 0;
+        let results = store(key(false).filter(|_| has_key)).await?;
+        let outcome = |result: &Result<_, Error>| match result {
+            Ok(_) => "stored",
+            Err(Error::DocumentExists { .. }) => "exists",
+            Err(Error::RuleViolated { .. }) => "breaks the rule",
+            Err(Error::UniqueViolation { .. }) => "is taken",
+            Err(error) => panic!("{error:?}"),
+        };
+        let found: Vec<_> = results.iter().map(outcome).collect();
+        let expected: Vec<_> =
+            documents.iter().map(|it| insert_into_model(&mut model, it)).collect();
+        assert_eq!(found, expected, "round {round}: {}", json!(documents));
+
+        // A retry inserts nothing again, also if the documents are gone.
+        let remainder = below(3);
+        let is_gone = psdb_core::lambda("lambda d: d['n'] % 3 != r").bind("r", &remainder);
+        all.delete_many(is_gone).await?;
+        model.retain(|it| it["n"].as_u64().is_some_and(|n| n % 3 == remainder));
+        if has_key {
+            for (again, first) in store(key(true)).await?.iter().zip(&results) {
+                assert!(again == first || first.is_err() && again.is_err(), "round {round}");
+            }
+        }
+
+        model.sort_by_key(|it| it["_id"].to_string());
+        let stored = all.find_all().select("lambda d: d['n']").typed::<u64>().await?;
+        let expected: Vec<_> = model.iter().filter_map(|it| it["n"].as_u64()).collect();
+        assert_eq!(stored.try_collect::<Vec<_>>().await?, expected, "round {round}");
+    }
+    Ok(())
 }
 
 #[tokio::test(start_paused = true)]

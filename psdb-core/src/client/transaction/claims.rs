@@ -9,7 +9,7 @@
 //!
 //! **See also:** `shard::unique`.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::Transaction;
 use super::state::{Origin, Write};
@@ -66,6 +66,20 @@ impl Transaction {
             self.0.state.lock().take_back(&(route.info.id, id.clone()));
         }
         Ok(refused)
+    }
+
+    /// Takes back the insertions of these documents. Their claims stay, and are dead.
+    pub(crate) async fn drop_inserted(
+        &self,
+        database: &Database,
+        ids: &[DocumentId],
+    ) -> Result<()> {
+        let _turn = self.turn().await?;
+        let route = self.route(database).await?;
+        for id in ids {
+            self.0.state.lock().take_back(&(route.info.id, id.clone()));
+        }
+        Ok(())
     }
 
     /// Takes the claims of one index for stored documents.
@@ -209,7 +223,10 @@ impl Transaction {
     ) -> Result<BTreeMap<DocumentId, DocumentId>> {
         let owners = claims.iter().map(|claim| Some(owner_in(claim.as_ref()?)?.0));
         let named = gains.iter().zip(owners).filter_map(|(gain, owner)| Some((gain, owner?)));
-        let named: Vec<_> = named.collect();
+        // A document that only now gains the value of its dead claim has to wait for its turn.
+        let gaining: BTreeSet<_> = gains.iter().map(|gain| (&gain.claim, &gain.id)).collect();
+        let named: Vec<_> =
+            named.filter(|(gain, owner)| !gaining.contains(&(&gain.claim, owner))).collect();
 
         let ids: Vec<_> = named.iter().map(|(_, owner)| owner.clone()).collect();
         let mut living = BTreeMap::new();

@@ -1,7 +1,13 @@
 //! Stores new documents: sorts them by shard, and writes all shards at the same time.
 //!
-//! Invariant: under an idempotency key, each attempt sends the same documents to the same shard in
-//! the same batches, also those whose ids the client generates. The answer has the first ids.
+//! A shard refuses a document that needs a claim, and a transaction inserts it afterwards. A
+//! *repeat*, which has the id of an earlier document of the call, must not overtake that one. So it
+//! is sent with a condition that needs a stored document, and without one it waits too.
+//!
+//! Invariants:
+//! 1. The results are those of single insertions in the order of the documents.
+//! 2. Under an idempotency key, each attempt sends the same documents to the same shard in the same
+//!    batches, also those whose ids the client generates. The answer has the first ids.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -17,10 +23,10 @@ use crate::client::route::shard_write::WriteCall;
 use crate::client::transaction::Transaction;
 use crate::codec::EncodedDocument;
 use crate::codec::digest::Hasher;
-use crate::protocol::{Commit, WriteOp, WriteReceipt};
+use crate::protocol::{Commit, Expected, WriteOp, WriteReceipt};
 use crate::sorted::{Gather as _, SortedMap};
 use crate::transport::BoxFuture;
-use crate::types::{DocumentId, Error, Outcome, Result, ShardId, validate_document_id};
+use crate::types::{DocumentId, Error, Outcome, Result, ShardId, Timestamp, validate_document_id};
 
 /// The most documents that one transaction inserts for a call that has not asked for one.
 const CLAIMED_DOCUMENTS: usize = 1_000;
@@ -53,17 +59,30 @@ impl NewDocument {
         Ok(NewDocument { id, bytes: stored.bytes().clone(), has_metadata: true })
     }
 
-    fn commit(&self, id: &DocumentId) -> Commit {
-        Commit::of(if self.has_metadata {
+    fn commit(&self, id: &DocumentId, is_repeat: bool) -> Commit {
+        let mut commit = Commit::of(if self.has_metadata {
             WriteOp::Restore { document: self.bytes.clone() }
         } else {
             WriteOp::Insert { id: id.clone(), body: self.bytes.clone() }
-        })
+        });
+        if is_repeat {
+            commit.conditions.push(Expected::CreatedAt { id: id.clone(), time: self.created_at() });
+        }
+        commit
+    }
+
+    /// When it was created, if it has metadata. A stored copy of it has the same time.
+    fn created_at(&self) -> Timestamp {
+        let stored = self.has_metadata.then(|| EncodedDocument::from_verified(self.bytes.clone()));
+        stored.and_then(|it| it.metadata().ok()).map_or(Timestamp(0), |it| it.created_at)
     }
 }
 
 /// The position of a document in its call, and its id.
 type Placed = (usize, DocumentId);
+
+/// The positions of the documents that have the id of an earlier one.
+type Repeats = BTreeSet<usize>;
 
 impl Database {
     /// The id that a document without one would get now. Each is greater than the one before.
@@ -146,11 +165,11 @@ impl Database {
         })
     }
 
-    /// Inserts the documents that shards have refused because they need claims. `unclaimed` has
-    /// their positions and ids, in order.
+    /// Inserts the documents that shards have refused because they need claims, and the repeats
+    /// that wait. `unclaimed` has their positions and ids, in order.
     async fn store_with_claims(
         &self,
-        documents: &[NewDocument],
+        (documents, repeats): (&[NewDocument], &Repeats),
         unclaimed: &[Placed],
         call: WriteCall,
         results: &mut [Option<Result<Inserted>>],
@@ -166,23 +185,30 @@ impl Database {
         }
         let group_of = |position: usize| groups.partition_point(|first| *first <= position) as u64;
 
+        // The ids that these rounds have stored. A retry finds the same ones in their receipts.
+        let mut stored = BTreeSet::new();
         for group in unclaimed.chunk_by(|a, b| group_of(a.0) == group_of(b.0)) {
-            // An earlier attempt of the call may have had only some of them.
+            // A round may do only some of them, and so may that of an earlier attempt of the call.
             let mut left = group.to_vec();
+            let mut most = left.len();
             for round in 0.. {
-                let insert = |database, transaction| {
-                    insert_claiming(database, transaction, documents, &left)
-                };
+                let part = next_part(&left[..most.min(left.len())], repeats, &stored);
+                let insert =
+                    |database, transaction| insert_claiming(database, transaction, documents, part);
                 let number = [group_of(group[0].0), round];
                 let done = self.write_atomically(call, Some(number), insert).await.unwrap_or_else(
                     |error| {
-                        left.iter().map(|(position, _)| (*position, Err(error.clone()))).collect()
+                        let failed = if error.is_retryable() { &left[..] } else { part };
+                        failed.iter().map(|(position, _)| (*position, Err(error.clone()))).collect()
                     },
                 );
+                // This bounds the work that is taken back when many rounds end early.
+                most = 2 * done.len().max(1);
                 left.retain(|(position, _)| {
                     done.binary_search_by_key(position, |it| it.0).is_err()
                 });
                 for (position, result) in done {
+                    stored.extend(result.as_ref().ok().map(|inserted| inserted.id.clone()));
                     results.get_mut(position).into_iter().for_each(|it| *it = Some(result.clone()));
                 }
                 if left.is_empty() {
@@ -204,10 +230,17 @@ impl Database {
             by_shard.entry(shard_of(route, &id)?).or_default().push((position, id));
         }
 
+        let mut repeats = Repeats::new();
+        for placed in by_shard.values().filter(|placed| !placed.is_sorted_by(|a, b| a.1 < b.1)) {
+            let mut ids = BTreeSet::new();
+            repeats.extend(placed.iter().filter(|(_, id)| !ids.insert(id)).map(|it| it.0));
+        }
+        let all = (documents, &repeats);
+
         // One task for each shard, which writes its batches in their order.
         let start = |(shard, placed): (ShardId, Vec<Placed>)| {
-            let at_once = if self.may_overlap(documents, &placed) { BATCHES_AT_ONCE } else { 1 };
-            let batches = self.batches(documents, placed);
+            let at_once = if self.may_overlap(all, &placed) { BATCHES_AT_ONCE } else { 1 };
+            let batches = self.batches(all, placed);
             let (router, place) = (self.router().clone(), (shard, route.info.id));
             let task = async move {
                 let write = |(placed, batch)| {
@@ -229,12 +262,12 @@ impl Database {
                 outcome: Outcome::Unknown,
             })?;
             for (placed, answer) in answers {
-                unclaimed.extend(place_results(documents, shard, placed, answer, &mut results)?);
+                unclaimed.extend(place_results(all, shard, placed, answer, &mut results)?);
             }
         }
         if !unclaimed.is_empty() {
             unclaimed.sort_unstable_by_key(|(position, _)| *position);
-            Box::pin(self.store_with_claims(documents, &unclaimed, call, &mut results)).await;
+            Box::pin(self.store_with_claims(all, &unclaimed, call, &mut results)).await;
         }
         let missing = || Err(Error::unexpected_response("a shard"));
         Ok(results.into_iter().map(|result| result.unwrap_or_else(missing)).collect())
@@ -242,18 +275,20 @@ impl Database {
 
     /// Whether a batch of these documents may be sent before the last one is answered. It may then
     /// overtake that one, so no id may come twice, and no idempotency key may count the batches.
-    fn may_overlap(&self, documents: &[NewDocument], placed: &[Placed]) -> bool {
+    fn may_overlap(
+        &self,
+        (documents, repeats): (&[NewDocument], &Repeats),
+        placed: &[Placed],
+    ) -> bool {
         let size = self.router().options.batch_operations.max(1);
         let is_small = |batch: &[Placed]| {
             let bytes = batch.iter().map(|(position, _)| documents[*position].bytes.len());
             bytes.sum::<usize>() <= OVERLAPPING_BYTES
         };
-        let mut ids = BTreeSet::new();
         placed.len() > size
             && self.named().is_none()
             && placed.chunks(size).all(is_small)
-            && (placed.is_sorted_by(|a, b| a.1 < b.1)
-                || placed.iter().all(|(_, id)| ids.insert(id)))
+            && !placed.iter().any(|(position, _)| repeats.contains(position))
     }
 
     /// Generates an id. Under an idempotency key it belongs to the same shard in each attempt.
@@ -268,7 +303,11 @@ impl Database {
     }
 
     /// Cuts one shard's documents into batches of bounded size.
-    fn batches(&self, documents: &[NewDocument], placed: Vec<Placed>) -> Vec<(Vec<Placed>, Batch)> {
+    fn batches(
+        &self,
+        (documents, repeats): (&[NewDocument], &Repeats),
+        placed: Vec<Placed>,
+    ) -> Vec<(Vec<Placed>, Batch)> {
         let options = self.router().options;
         let mut batches: Vec<(Vec<Placed>, Batch)> = Vec::new();
         let mut bytes = 0;
@@ -285,7 +324,7 @@ impl Database {
             }
             if let Some((taken, batch)) = batches.last_mut() {
                 batch.keeps_ids |= self.named().is_some() && document.id.is_none();
-                batch.commits.push(document.commit(&id));
+                batch.commits.push(document.commit(&id, repeats.contains(&position)));
                 taken.push((position, id));
             }
         }
@@ -293,7 +332,22 @@ impl Database {
     }
 }
 
-/// Inserts some of the documents with their claims. Each succeeds or fails by itself.
+/// The first documents, for one transaction. A repeat whose id is still free goes alone: no shard
+/// has checked it yet, and a broken rule would fail the whole transaction.
+fn next_part<'a>(
+    left: &'a [Placed],
+    repeats: &Repeats,
+    stored: &BTreeSet<DocumentId>,
+) -> &'a [Placed] {
+    let mut ids = BTreeSet::new();
+    let unchecked = left.iter().position(|(position, id)| {
+        ids.insert(id) && repeats.contains(position) && !stored.contains(id)
+    });
+    &left[..unchecked.map_or(left.len(), |at| at.max(1))]
+}
+
+/// Inserts some of the documents with their claims. Each succeeds or fails by itself. It ends
+/// before a repeat of a document that has not got its claims.
 async fn insert_claiming(
     database: Database,
     transaction: Transaction,
@@ -315,6 +369,15 @@ async fn insert_claiming(
             *result = Err(refusal.clone());
         }
     }
+
+    // Such a repeat may take the id, and values that later documents want.
+    let mut earlier = BTreeSet::new();
+    let end = placed.iter().position(|(_, id)| !earlier.insert(id) && refused.contains_key(id));
+    if let Some(end) = end {
+        let later: Vec<_> = ids.into_iter().filter(|id| !earlier.contains(id)).collect();
+        transaction.drop_inserted(&database, &later).await?;
+        results.truncate(end);
+    }
     Ok(placed.iter().map(|(position, _)| *position).zip(results).collect())
 }
 
@@ -330,9 +393,10 @@ fn hash_documents(documents: &[NewDocument], content: &mut Hasher) {
     }
 }
 
-/// Puts the results of one batch at the positions of its documents. Returns those that need claims.
+/// Puts the results of one batch at the positions of its documents. Returns those that need claims,
+/// and the repeats that have to wait.
 fn place_results(
-    documents: &[NewDocument],
+    (documents, repeats): (&[NewDocument], &Repeats),
     shard: ShardId,
     placed: Vec<Placed>,
     answer: Result<BatchResults>,
@@ -356,6 +420,14 @@ fn place_results(
     let mut unclaimed = Vec::new();
     for ((position, id), written) in placed.into_iter().zip(written) {
         let id = if documents[position].has_metadata { id } else { first_ids.next().unwrap_or(id) };
+        // A repeat can get the refusals of its condition.
+        let written = written.map_err(|error| match error {
+            Error::DocumentNotFound { .. } if repeats.contains(&position) => Error::unclaimed(),
+            Error::VersionConflict { id, .. } if repeats.contains(&position) => {
+                Error::DocumentExists { id }
+            }
+            error => error,
+        });
         if written.as_ref().is_err_and(Error::is_unclaimed) {
             unclaimed.push((position, id.clone()));
         }
