@@ -306,7 +306,7 @@ fn in_order(
 }
 
 /// Whether the error concerns only one document, so that others can still succeed.
-fn concerns_one_document(error: &Error) -> bool {
+pub(super) fn concerns_one_document(error: &Error) -> bool {
     matches!(error.code(), Code::InvalidArgument | Code::AlreadyExists)
         || matches!(error, Error::RuleViolated { .. })
 }

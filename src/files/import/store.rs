@@ -7,7 +7,7 @@ use std::pin::Pin;
 
 use futures_util::future::{BoxFuture, MaybeDone, join_all, maybe_done};
 
-use super::report::Report;
+use super::report::{Report, concerns_one_document};
 use super::{ImportOptions, OnConflict};
 use crate::client::WriteOne;
 use crate::files::batches::{BATCH_DOCUMENTS, Batch};
@@ -104,9 +104,44 @@ async fn store(
     if count == 0 {
         return Vec::new();
     }
-    let changes = matches!(on_conflict, OnConflict::Replace | OnConflict::Merge);
+    if !changes_existing(on_conflict) {
+        return store_run(database, documents, on_conflict).await;
+    }
+
+    // Changes come after insertions, so documents that share a unique value need separate runs.
+    let runs = match database.independent_runs(&documents).await {
+        Ok(runs) => runs,
+        Err(error) => return vec![Err(error); count],
+    };
+    let mut documents = documents.into_iter();
+    let mut results = Vec::with_capacity(count);
+    for length in runs {
+        let run = documents.by_ref().take(length).collect();
+        let stored = store_run(database, run, on_conflict).await;
+        let mut errors = stored.iter().filter_map(|result| result.as_ref().err());
+        let fatal = errors.find(|error| !concerns_one_document(error)).cloned();
+        results.extend(stored);
+        if let Some(error) = fatal {
+            results.resize(count, Err(error));
+            break;
+        }
+    }
+    results
+}
+
+fn changes_existing(on_conflict: OnConflict) -> bool {
+    matches!(on_conflict, OnConflict::Replace | OnConflict::Merge)
+}
+
+/// Inserts documents, and then resolves the conflicts of those that exist.
+async fn store_run(
+    database: &Database,
+    documents: Vec<NewDocument>,
+    on_conflict: OnConflict,
+) -> Vec<Result<Stored>> {
+    let count = documents.len();
     // The copies share their bytes with the documents.
-    let copies = changes.then(|| documents.clone());
+    let copies = changes_existing(on_conflict).then(|| documents.clone());
 
     let inserted = match database.restore_encoded(documents).await {
         Ok(inserted) => inserted,

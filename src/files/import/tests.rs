@@ -82,6 +82,63 @@ async fn the_last_document_with_an_id_wins() {
     }
 }
 
+/// A second database gets the same lines as single writes. Few ids and values meet in many ways.
+#[tokio::test]
+async fn with_a_unique_index_the_lines_are_stored_in_their_order() -> Result<(), Error> {
+    let (_cluster, client) = cluster().await;
+    let single = client.create_database("single").await?;
+    let imported = client.database("d");
+    for database in [&single, &imported] {
+        database.create_index("x").then("y").unique().await?;
+    }
+    let mut state = 1_u64;
+    let mut below = |n: u64| {
+        state = state.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1);
+        (state >> 33) % n
+    };
+
+    let modes = [OnConflict::Error, OnConflict::Skip, OnConflict::Replace, OnConflict::Merge];
+    for (round, on_conflict) in (0..60).zip(modes.into_iter().cycle()) {
+        let mut lines = Vec::new();
+        let mut expected = [0; 4];
+        for n in 0..8 {
+            let id = below(6).to_string();
+            let x = ["", r#""x": null, "#, r#""x": 1, "#, r#""x": 2, "#, r#""x": 3, "#];
+            let y = ["", r#""y": 1, "#, r#""y": 1, "#];
+            let (x, y) = (x[below(5) as usize], y[below(3) as usize]);
+            let fields = format!(r#"{x}{y}"n": {}"#, round * 10 + n);
+            let line = format!(r#"{{"_id": "{id}", {fields}}}"#);
+
+            let (id, fields) = (id.as_str().into(), format!("{{{fields}}}"));
+            let done = match (single.insert_json(&line).await, on_conflict) {
+                (Err(Error::DocumentExists { .. }), OnConflict::Skip) => Ok(2),
+                (Err(Error::DocumentExists { .. }), OnConflict::Replace) => {
+                    single.replace_one_json(&id, &fields).await.map(|_| 1)
+                }
+                (Err(Error::DocumentExists { .. }), OnConflict::Merge) => {
+                    single.update_one_json(&id, &fields).await.map(|_| 1)
+                }
+                (inserted, _) => inserted.map(|_| 0),
+            };
+            expected[done.unwrap_or(3)] += 1;
+            lines.push(line);
+        }
+
+        let text = lines.join("\n");
+        let import = of(&text).options(ImportOptions { on_conflict, ..ImportOptions::default() });
+        let summary = import.run(&client, Some("d")).await.expect("it reaches the end");
+        assert_eq!(counts(&summary), expected, "{on_conflict:?}\n{text}");
+        let mut contents = Vec::new();
+        for database in [&single, &imported] {
+            let all = database.find_all().select("lambda d: str([d['n'], d.get('x'), d.get('y')])");
+            contents.push(all.typed::<String>().await?.try_collect::<Vec<_>>().await?);
+            database.delete_many("lambda d: d['n'] % 2").await?;
+        }
+        assert_eq!(contents[0], contents[1], "{on_conflict:?}\n{text}");
+    }
+    Ok(())
+}
+
 #[tokio::test]
 async fn the_next_import_begins_behind_the_last_stored_document() {
     // The first batch ends with 1099, and the second with 2099. Only these lines have ids.

@@ -24,3 +24,4 @@ pub(super) mod many;
 pub(super) mod one;
 pub(super) mod patch;
 mod reinsert;
+mod runs;
