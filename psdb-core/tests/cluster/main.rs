@@ -22,6 +22,7 @@ mod elections;
 mod expiry;
 mod failover;
 mod feed;
+mod filled_disk;
 mod full_minority;
 mod group_and_select;
 mod health;
