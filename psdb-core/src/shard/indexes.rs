@@ -62,6 +62,9 @@ impl Database {
 
         self.indexes_version = version;
         self.set_feed(trees, definitions.iter().find_map(IndexDefinition::feed), at)?;
+        if let Some(feed) = self.feed.as_mut().filter(|_| Feature::FeedCuts.exists_at(level)) {
+            feed.cut_oldest(trees, at.time)?;
+        }
         let (rules, definitions) = rules::split(definitions);
         self.rules = rules;
         self.unique = UniqueKey::all(&mut definitions.iter());

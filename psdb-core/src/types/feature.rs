@@ -46,6 +46,8 @@ pub(crate) enum Feature {
     Withdrawals,
     /// The change feed.
     Feed,
+    /// A lower retention drops the oldest records of a feed, and not only whole segments.
+    FeedCuts,
 }
 
 impl Feature {
@@ -73,6 +75,7 @@ impl Feature {
             | Feature::FullMinority
             | Feature::Functions
             | Feature::Pipelines => 4,
+            Feature::FeedCuts => 5,
         }
     }
 
@@ -105,6 +108,7 @@ impl Feature {
             Feature::Pipelines => "a pipeline",
             Feature::Feed => "the change feed",
             Feature::Recovery => "a recovery from one master",
+            Feature::FeedCuts => "dropping single changes of a feed",
             Feature::TokenFloors => "skipping fencing tokens",
             Feature::Withdrawals => "withdrawing a claim to a lock",
             Feature::FullMinority => "writing while one disk is nearly full",

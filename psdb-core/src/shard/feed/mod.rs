@@ -21,7 +21,7 @@ mod read;
 
 use std::ops::Range;
 
-use bytes::Bytes;
+use bytes::{Buf as _, Bytes};
 use serde::{Deserialize, Serialize};
 
 use super::database::{Database, Effect};
@@ -44,6 +44,8 @@ const SMALL_RECORD_BYTES: usize = 32 << 10;
 const SMALL_PIECE_BYTES: usize = 2_000;
 /// The pieces of other records. A message has only one of them.
 const PIECE_BYTES: usize = 1 << 20;
+/// The most bytes of single records that a change of the retention drops. Writes wait meanwhile.
+const MAX_CUT_BYTES: u64 = 64 << 20;
 /// With this many bytes, new records should be stored.
 const MAX_UNSTORED_BYTES: usize = 256 << 10;
 
@@ -246,11 +248,59 @@ impl Feed {
 
     fn drop_oldest(&mut self, trees: &mut Store, now: Timestamp) -> Result<(), StateError> {
         let oldest = self.segments.remove(0);
-        self.floor = oldest.last;
+        self.raise_floor(oldest.last, oldest.latest, now);
+        Ok(trees.drop_tree(&oldest.tree)?)
+    }
+
+    /// Drops the first records of the oldest segment, if that was made for a higher retention. It
+    /// may be larger than all of the present one, and on a full disk no new record pushes it out.
+    pub(super) fn cut_oldest(
+        &mut self,
+        trees: &mut Store,
+        now: Timestamp,
+    ) -> Result<(), StateError> {
+        let surplus = self.bytes().saturating_sub(self.limit_bytes());
+        let Some(tree) = self.segments.first().map(|oldest| oldest.tree.clone()) else {
+            return Ok(());
+        };
+        if surplus <= 2 * self.limit_bytes() / SEGMENTS {
+            return Ok(());
+        }
+
+        let mut left = surplus.min(MAX_CUT_BYTES);
+        loop {
+            // The snapshot ends here, so that the removals keep no old pages.
+            let first = trees.snapshot().iter(&tree).next().transpose()?;
+            let Some((first_key, piece)) = first else { return Ok(()) };
+            let record = FeedRecord::read(piece.clone()).map_err(|it| damaged(it.to_string()))?;
+            let bytes = (piece.len() + record.missing_bytes + size_of::<Key>()) as u64;
+            let oldest = &mut self.segments[0];
+            oldest.begun = oldest.begun.max(record.time);
+            if bytes > left || oldest.records <= 1 {
+                return Ok(());
+            }
+
+            let mut numbers = &first_key[..];
+            let mut number = || numbers.try_get_u64().unwrap_or_default();
+            let stamp = Stamp { count: number(), tag: number() };
+            let mut pieces = 0;
+            while trees.remove(&tree, &key(stamp, pieces))? {
+                pieces += 1;
+            }
+            oldest.pieces -= u64::from(pieces);
+            oldest.records -= 1;
+            oldest.bytes = oldest.bytes.saturating_sub(bytes);
+            left -= bytes;
+            self.raise_floor(stamp, record.time, now);
+        }
+    }
+
+    /// Notes that the records up to `last` are dropped. `latest` is the latest of their times.
+    fn raise_floor(&mut self, last: Stamp, latest: Timestamp, now: Timestamp) {
+        self.floor = last;
         // A clock that was far ahead once must not forbid all later times.
         let after = |time: Timestamp| Timestamp(time.0.saturating_add(1));
-        self.since = self.since.max(after(oldest.latest)).min(after(self.next_time(now)));
-        Ok(trees.drop_tree(&oldest.tree)?)
+        self.since = self.since.max(after(latest)).min(after(self.next_time(now)));
     }
 
     fn limit_bytes(&self) -> u64 {
