@@ -103,7 +103,7 @@ impl Parts {
             }
 
             // This is the half for the log. The applier claims the room for the pages.
-            let mut claim = self.wal.claim_room();
+            let claim = self.wal.claim_room();
             claim.set(bytes / 2);
             Ok(claim)
         })

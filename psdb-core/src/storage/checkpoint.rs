@@ -103,6 +103,7 @@ impl Checkpoint {
         let written_before = self.shared.pager.pages_written();
 
         let superblock = self.write_pages(pages_per_sync)?;
+        self.shared.pager.fill_holes()?;
         self.shared.pager.sync()?;
 
         self.write_superblock(&superblock)?;
@@ -203,6 +204,28 @@ impl fmt::Debug for Checkpoint {
     }
 }
 
+/// A copy of the newest superblock over the older one, for a file that has no room for a
+/// checkpoint. It takes no room, and frees the pages and the log of the older checkpoint.
+#[must_use = "nothing is copied until this is written"]
+pub(crate) struct Mirror(pub(super) Arc<Shared>);
+
+impl Mirror {
+    /// Writes the copy durably. Blocks. No checkpoint may be begun meanwhile.
+    ///
+    /// # Errors
+    ///
+    /// As for [`Checkpoint::write`].
+    pub(crate) fn write(self) -> Result<(), StorageError> {
+        let Shared { pager, progress, .. } = &*self.0;
+        let newest = progress.lock().newest.clone();
+        let copy = Superblock { slot: 1 - newest.slot, ..newest };
+        pager.write_bytes(&copy.encode(), superblock::offset(copy.slot))?;
+        pager.sync()?;
+        progress.lock().older = Some(copy);
+        Ok(())
+    }
+}
+
 /// The durable checkpoints of a store.
 #[derive(Debug)]
 pub(super) struct Progress {
@@ -217,6 +240,11 @@ pub(super) struct Progress {
 impl Progress {
     fn advance(&mut self, superblock: Superblock) {
         self.older = Some(std::mem::replace(&mut self.newest, superblock));
+    }
+
+    /// Whether both superblocks lead to the newest checkpoint.
+    pub(super) fn is_mirrored(&self) -> bool {
+        self.older.as_ref().is_some_and(|older| older.generation == self.newest.generation)
     }
 
     /// The slot of the superblock that is overwritten next.

@@ -368,21 +368,33 @@ pub(crate) fn check_not_discarded(env: &Env, path: &Path) -> Result<()> {
     Err(Error::WrongIdentity { path: path.display().to_string(), reason, stale: true })
 }
 
-/// Writes the identity with its new incarnation. On a full disk the reserved space is used for it.
+/// Writes the identity with its new incarnation. On a full disk it first makes room for that, and
+/// for the first records of the log.
 fn write_identity(env: &Env, path: &Path, identity: &Identity) -> io::Result<()> {
+    let disk = &**env.disk();
     let bytes = frame::encode(identity);
-    let reserve = path.join(START_RESERVE);
-    match write(env, path, IDENTITY, &bytes) {
-        Err(error) if is_full(&error) && env.disk().exists(&reserve) => {
-            tracing::warn!(
-                path = %path.display(),
-                "the disk is full: the space reserved for a start is used; make room on the disk"
-            );
-            env.disk().remove(&reserve)?;
-            write(env, path, IDENTITY, &bytes)
+    if !disk.space(path).is_ok_and(|space| space.free_bytes < RESERVE_STEP_BYTES) {
+        match write(env, path, IDENTITY, &bytes) {
+            Err(error) if is_full(&error) => {}
+            written => return written,
         }
-        written => written,
     }
+
+    tracing::warn!(
+        path = %path.display(),
+        "the disk is full: the space reserved for a start is used; make room on the disk"
+    );
+    for folder in [path.join(PAGE_FILES), path.join(LOG)] {
+        // An earlier owner may still write there.
+        if let Ok(_lock) = disk.lock(&folder.join(LOCK)) {
+            super::cut_leftovers(disk, &folder, RESERVE_STEP_BYTES);
+        }
+    }
+    let reserve = path.join(START_RESERVE);
+    if disk.exists(&reserve) {
+        disk.remove(&reserve)?;
+    }
+    write(env, path, IDENTITY, &bytes)
 }
 
 /// Reserves some space, so that the directory can be opened and documents can be deleted after the

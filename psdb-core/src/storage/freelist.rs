@@ -176,6 +176,16 @@ impl Freelist {
         self.held.values().map(Vec::len).sum::<usize>() + self.retired.len()
     }
 
+    /// How many free pages wait for checkpoints.
+    pub(super) fn retired(&self) -> usize {
+        self.retired.len()
+    }
+
+    /// Whether the next page that is allocated comes before `id`.
+    pub(super) fn has_place_before(&self, id: PageId) -> bool {
+        self.available.lowest(self.lowest).is_some_and(|(lowest, _)| lowest < id)
+    }
+
     /// Whether any free page waits for a checkpoint.
     pub(super) fn has_retired(&self) -> bool {
         !self.retired.is_empty()

@@ -8,6 +8,7 @@
 //!   (the format of pages), `pager` (the cache), `freelist`, `superblock` and `checkpoint`.
 //! - `wal`: one log for many streams, with group commit.
 //! - `directory`: which node a data directory belongs to. `headroom`: whether its disk has room.
+//!   `leftovers`: the room that interrupted writes still take.
 //! - `error`: the errors of all these modules.
 //!
 //! Invariants:
@@ -31,12 +32,14 @@ mod checkpoint;
 mod directory;
 mod freelist;
 mod headroom;
+mod leftovers;
 mod page;
 mod pager;
 mod superblock;
 
 pub(crate) use directory::{Reserve, check_not_discarded, lock_existing, read_note, write_note};
-pub(crate) use headroom::{Claim, fits_above_floor};
+pub(crate) use headroom::{Claim, DiskRoom, FileRoom, fits_above_floor};
+pub(crate) use leftovers::cut_leftovers;
 #[cfg_attr(not(psdb_internals), doc(hidden))]
 pub use memory_tree as btree;
 pub use memory_tree::{BPlusTree, NotAscending};

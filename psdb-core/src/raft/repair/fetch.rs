@@ -223,7 +223,7 @@ impl Fetcher<'_> {
         let env = &self.links.env;
         let (disk, path) = (to.disk.clone(), to.path.clone());
         let file = env.blocking(move || disk.open(&path, OpenMode::Create)).await.map_err(text)?;
-        let mut claim = self.wal.claim_room();
+        let claim = self.wal.claim_room();
         let (mut offset, mut failures) = (0, 0);
         loop {
             let request = RaftRequest::Fetch(Fetch { offset, ..first });

@@ -32,18 +32,19 @@
 mod at_once;
 mod cache;
 
-use std::collections::HashMap;
+use std::collections::{BTreeSet, HashMap};
 use std::io;
+use std::panic::AssertUnwindSafe;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, OnceLock};
+use std::sync::{Arc, OnceLock, Weak};
 
 pub(crate) use at_once::without_waiting;
 use cache::Key;
 pub use cache::PageCache;
 
-use super::StorageError;
 use super::page::{Kind, PAGE_BYTES, Page, PageId, Pointer};
+use super::{FileRoom, StorageError};
 use crate::env::File;
 use crate::env::lock::{Mutex, rank};
 
@@ -89,7 +90,11 @@ pub(super) struct Pager {
     remembered: Mutex<HashMap<PageId, Remembered>, rank::PageChecksums>,
     failure: Mutex<Option<StorageError>, rank::PagerFailure>,
     has_failed: AtomicBool,
-    alarm: OnceLock<std::panic::AssertUnwindSafe<Alarm>>,
+    alarm: OnceLock<AssertUnwindSafe<Alarm>>,
+    /// The room into which the file grows, if its owner keeps track of that.
+    room: OnceLock<AssertUnwindSafe<Weak<FileRoom>>>,
+    /// The offsets of the places that writes behind the end of such a file have skipped.
+    holes: Mutex<BTreeSet<u64>, rank::PageChecksums>,
     /// Held while pages are written.
     write_lock: Mutex<(), rank::PageWriting>,
     /// The length of the file, in bytes.
@@ -116,6 +121,8 @@ impl Pager {
             failure: Mutex::default(),
             has_failed: AtomicBool::new(false),
             alarm: OnceLock::new(),
+            room: OnceLock::new(),
+            holes: Mutex::default(),
             write_lock: Mutex::default(),
             end,
             written_end: AtomicU64::new(0),
@@ -148,6 +155,20 @@ impl Pager {
     /// How many bytes the file lacks to hold `page_count` pages.
     pub(super) fn missing_bytes(&self, page_count: u32) -> u64 {
         PageId(page_count).offset().saturating_sub(self.end.load(Ordering::Relaxed))
+    }
+
+    /// How many whole pages the file has on disk.
+    pub(super) fn stored_pages(&self) -> u32 {
+        u32::try_from(self.end.load(Ordering::Relaxed) / PAGE_BYTES as u64).unwrap_or(u32::MAX)
+    }
+
+    /// Sets the room into which the file grows. Only the first call counts.
+    pub(super) fn grow_into(&self, room: &Arc<FileRoom>) {
+        let _second = self.room.set(AssertUnwindSafe(Arc::downgrade(room)));
+    }
+
+    pub(super) fn room(&self) -> Option<Arc<FileRoom>> {
+        self.room.get()?.0.upgrade()
     }
 
     fn key(&self, id: PageId) -> Key {
@@ -263,7 +284,7 @@ impl Pager {
 
     /// Sets what is called when a reader or the writer finds damage. Only the first call counts.
     pub(super) fn on_damage(&self, alarm: Alarm) {
-        let _second = self.alarm.set(std::panic::AssertUnwindSafe(alarm));
+        let _second = self.alarm.set(AssertUnwindSafe(alarm));
     }
 
     fn sound_alarm(&self, damage: &StorageError) {
@@ -490,9 +511,38 @@ impl Pager {
         self.check_usable()?;
         let written = self.file.write_at(bytes, offset);
         let end = offset + bytes.len() as u64;
-        self.end.fetch_max(end, Ordering::Relaxed);
+        let end_before = self.end.fetch_max(end, Ordering::Relaxed);
         self.written_end.fetch_max(end, Ordering::Relaxed);
+
+        if let Some(room) = self.room() {
+            room.grown(end.saturating_sub(end_before));
+            let mut holes = self.holes.lock();
+            if end_before < offset {
+                holes.extend(
+                    (end_before.next_multiple_of(PAGE_BYTES as u64)..offset).step_by(PAGE_BYTES),
+                );
+            }
+            for place in (offset..end).step_by(PAGE_BYTES) {
+                holes.remove(&place);
+            }
+        }
         written.map_err(|error| self.fail(StorageError::io("write", &self.path, error)))
+    }
+
+    /// Writes zeros to the places of pages that were freed before they were written. The system
+    /// has not allocated these. So using them would take room, although the file does not grow.
+    pub(super) fn fill_holes(&self) -> Result<(), StorageError> {
+        let holes: Vec<u64> = self.holes.lock().iter().copied().collect();
+        for offset in holes {
+            let _write_guard = self.write_lock.lock();
+            let id = PageId((offset / PAGE_BYTES as u64) as u32);
+            let will_be_written = self.cache.dirty_page(self.key(id)).is_some();
+            let is_hole = !will_be_written && self.holes.lock().remove(&offset);
+            if is_hole && offset < self.end.load(Ordering::Relaxed) {
+                self.write_bytes(&[0; PAGE_BYTES], offset)?;
+            }
+        }
+        Ok(())
     }
 
     /// Makes everything that was written durable.

@@ -14,7 +14,7 @@
 //! 1. A page is on the list of unwritten pages until its last image is on disk. So a checkpoint
 //!    that begins at any time finds all pages that it has to write.
 //! 2. If the owner is too slow, the store writes ahead during its changes, before dirty pages fill
-//!    the cache.
+//!    the cache. Only a lack of room on the disk prevents that (`growth`).
 //!
 //! The owner decides when to write ahead: it calls [`Store::surplus`] before each round of changes.
 
@@ -67,16 +67,18 @@ impl Store {
         self.shared.pager.cache().dirty_share() as u64
     }
 
-    /// Returns some of the oldest unwritten pages, if there are more than the cache has room for.
+    /// Returns some of the oldest unwritten pages, if there are more than the cache has room for,
+    /// and the disk has room for them.
     pub(crate) fn surplus(&mut self) -> Option<Surplus> {
         // Pages that are free now need not be written.
         self.take_back();
-        let pager = &self.shared.pager;
-        let wanted = match pager.cache().surplus(self.unwritten.len()) {
-            0 => return None,
-            surplus => surplus.clamp(MIN_PAGES, MAX_PAGES),
-        };
+        let surplus = self.shared.pager.cache().surplus(self.unwritten.len());
+        if surplus == 0 || !self.secure_room() {
+            return None;
+        }
 
+        let pager = &self.shared.pager;
+        let wanted = surplus.clamp(MIN_PAGES, MAX_PAGES);
         let mut pages = Vec::with_capacity(wanted);
         while pages.len() < wanted
             && let Some((id, birth)) = self.unwritten.pop_front()

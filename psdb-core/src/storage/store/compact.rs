@@ -136,7 +136,12 @@ impl Store {
     /// As for [`Store::insert`].
     pub fn begin_compaction(&mut self) -> Result<Compaction, StorageError> {
         self.begin_write()?;
-        let end = PageId(FIRST_PAGE + self.freelist.used().len() as u32);
+        let mut end = PageId(FIRST_PAGE + self.freelist.used().len() as u32);
+        if !self.secure_room() {
+            // No place gets free without checkpoints. So the places are for the pages that have
+            // none on disk.
+            end = end.max(PageId(self.shared.pager.stored_pages()));
+        }
         Ok(Compaction { end, tree: Bytes::new(), key: Vec::new() })
     }
 
@@ -252,7 +257,9 @@ impl Store {
             chained += 1 + length as usize / OVERFLOW_BYTES;
 
             let pages = super::value::chain_pages(&self.shared.pager, length, head)?;
-            if pages.iter().all(|pointer| pointer.id < end) {
+            if pages.iter().all(|pointer| pointer.id < end)
+                || pages.len() > self.freelist.available()
+            {
                 continue;
             }
 
@@ -268,9 +275,10 @@ impl Store {
         Ok((own, Moved { pages: 1 + chained, next: None }))
     }
 
-    /// Moves a page if it is at `end` or behind it. Returns the pointer to its new place.
+    /// Moves a page if it is at `end` or behind it, and there is a free place before it. Returns
+    /// the pointer to its new place.
     fn move_page(&mut self, pointer: Pointer, end: PageId) -> Result<Pointer, StorageError> {
-        if pointer.id < end {
+        if pointer.id < end || !self.freelist.has_place_before(pointer.id) {
             return Ok(pointer);
         }
         let mut page = self.shared.pager.get(pointer)?;

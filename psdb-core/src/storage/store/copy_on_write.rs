@@ -31,20 +31,23 @@ impl Store {
         }
 
         let count = cache.surplus(self.unwritten.len()).min(MAX_WRITTEN_AHEAD);
-        if count > 0 {
+        if count > 0 && self.secure_room() {
             self.shared.pager.write(self.unwritten.drain(..count))?;
         }
         Ok(())
     }
 
     /// Notes which snapshots there are, and reclaims the pages that are free now.
-    pub(super) fn take_back(&mut self) {
+    pub(crate) fn take_back(&mut self) {
         let discard = |id| self.shared.pager.discard(id);
         if self.shared.eras.refresh(&mut self.era) {
             self.freelist.reclaim_held(&self.era, &discard);
         }
         if self.freelist.has_retired() {
-            let durable = self.shared.progress.lock().newest.generation;
+            let progress = self.shared.progress.lock();
+            // A mirror frees as much as one more checkpoint.
+            let durable = progress.newest.generation + u64::from(progress.is_mirrored());
+            drop(progress);
             self.freelist.reclaim_retired(durable, &self.era, &discard);
         }
     }

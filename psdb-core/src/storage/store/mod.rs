@@ -20,6 +20,7 @@
 //! the checkpoint: by the next change, or by the owner between changes (`ahead`).
 //!
 //! - `open`, `draft`, `compact`: opening, making and shrinking a file. `catalog`: its trees.
+//! - `growth`: whether the disk has room for the pages.
 //! - `dropped`: trees that disappear at once and are freed little by little.
 //! - `insert`, `remove`: the writer's walks. `copy_on_write`: which pages it may change in place.
 //! - `value`: chains of overflow pages. `read`, `cursor`: lookups and ranges.
@@ -47,6 +48,7 @@ mod cursor;
 mod draft;
 mod dropped;
 mod estimate;
+mod growth;
 mod insert;
 mod leaves;
 mod open;
@@ -84,6 +86,7 @@ pub use cursor::{Direction, Range};
 pub use draft::Draft;
 pub(crate) use dropped::is_dropped;
 pub use estimate::Estimate;
+pub(crate) use growth::PageUse;
 pub use leaves::{Chain, Leaf, LeafValue, Leaves};
 pub use open::Opened;
 pub use salvage::Repaired;

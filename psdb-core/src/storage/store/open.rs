@@ -139,6 +139,16 @@ impl Store {
         Ok(())
     }
 
+    /// Returns the note of the older checkpoint of the file at `path`, and the length up to which
+    /// a checkpoint may use the file. `None` unless both superblocks can be read.
+    pub(crate) fn reach(disk: &dyn Disk, path: &Path) -> Option<(Bytes, u64)> {
+        let pager =
+            Pager::new(disk.open(path, OpenMode::Read).ok()?, path, PageCache::new(1 << 20));
+        let (first, second) = (read_superblock(&pager, 0).ok()?, read_superblock(&pager, 1).ok()?);
+        let end = PageId(first.page_count.max(second.page_count)).offset();
+        Some((if first.generation < second.generation { first.note } else { second.note }, end))
+    }
+
     /// Opens a page file that exists, and writes one superblock; see the module's documentation.
     fn open_existing(
         disk: &dyn Disk,

@@ -154,6 +154,11 @@ impl EntryIndex {
         !self.segments.0.contains_key(&segment)
     }
 
+    /// The bytes of the runs in `segment`.
+    pub(super) fn bytes_in(&self, segment: u64) -> u64 {
+        self.segments.0.get(&segment).map_or(0, |segment| segment.bytes)
+    }
+
     /// The bytes of all runs.
     pub(super) fn bytes(&self) -> u64 {
         self.segments.0.values().map(|segment| segment.bytes).sum()

@@ -23,7 +23,8 @@
 //! slots, so that it can be replayed without the segments before it. The oldest segment is removed
 //! when no stream has a live entry in it. When the log is long and less than half of it is live,
 //! the writer copies the live entries of the oldest segment to the end of the log. So one slow
-//! stream does not keep all segments.
+//! stream does not keep all segments. While the disk is nearly full, segments are small, none is
+//! prepared, and a log of any length counts as long. So purged entries soon return their room.
 //!
 //! Invariants:
 //! 1. `done(Ok)` is called only when the records are durable, and in the order of submission.
@@ -62,7 +63,7 @@ use bytes::Bytes;
 use tokio::sync::oneshot;
 
 use super::StorageError;
-use super::headroom::{Claim, Headroom};
+use super::headroom::{Claim, DiskRoom, FileRoom, Headroom};
 use crate::env::lock::{Mutex, rank};
 use crate::env::{Disk, Env, OpenMode, Task, lending};
 use crate::sorted::SortedMap;
@@ -185,11 +186,19 @@ struct Shared {
     queue: Queue,
     streams: Mutex<Streams, rank::WalLedger>,
     stats: Mutex<WalStats, rank::WalStats>,
-    headroom: Headroom,
+    headroom: Arc<Headroom>,
     reader: SegmentReader,
     env: Env,
     /// The streams that were forgotten before the log was opened; see [`Wal::forgotten`].
     forgotten: BTreeSet<u64>,
+}
+
+impl Shared {
+    fn room(&self) -> DiskRoom {
+        let written = self.stats.lock().bytes;
+        // `Wal::check_room` reports it if the system does not answer.
+        self.headroom.room(written).unwrap_or(DiskRoom::ENDLESS)
+    }
 }
 
 impl Wal {
@@ -222,7 +231,7 @@ impl Wal {
             queue: Queue::new(recovered.streams.bounds(), options.batch_bytes),
             streams: Mutex::new(recovered.streams),
             stats: Mutex::new(recovered.stats),
-            headroom: Headroom::new(env, dir),
+            headroom: Arc::new(Headroom::new(env, dir)),
             reader: SegmentReader::new(env.disk().clone(), dir),
             env: env.clone(),
             forgotten: recovered.forgotten,
@@ -449,9 +458,25 @@ impl Wal {
         self.handle.shared.headroom.fits(bytes)
     }
 
-    /// A claim for room on the disk of the log, for a page file on the same disk.
+    /// The room on the disk of the log. Costs as much as [`Wal::check_room`].
+    pub(crate) fn room(&self) -> DiskRoom {
+        self.handle.shared.room()
+    }
+
+    /// A claim for room on the disk of the log.
     pub(crate) fn claim_room(&self) -> Claim {
         self.handle.shared.headroom.claim()
+    }
+
+    /// Keeps room for records of `bytes` until the result is dropped; `None` if the disk does not
+    /// have it. Each call asks the system.
+    pub(crate) fn promise_room(&self, bytes: u64) -> Option<Claim> {
+        self.handle.shared.headroom.promise(bytes)
+    }
+
+    /// The room for a page file on the disk of the log.
+    pub(crate) fn file_room(&self) -> FileRoom {
+        FileRoom::new(&self.handle.shared.headroom)
     }
 
     /// The counters since the log was opened, and the present sizes.

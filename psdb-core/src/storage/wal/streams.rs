@@ -18,6 +18,7 @@ use bytes::Bytes;
 use super::entry_index::{EntryIndex, Place};
 use super::record::Record;
 use crate::sorted::SortedMap;
+use crate::storage::DiskRoom;
 
 /// The first and the last index of a stream, and its floor.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -236,11 +237,19 @@ impl Streams {
 
     /// The oldest segment, if all segments together have more than `limit` bytes and at most half
     /// of these are live. Over all segments, repeating the live entries then frees at least twice
-    /// as many bytes as it writes.
-    pub(super) fn repeatable(&self, limit: u64) -> Option<u64> {
-        let bytes: u64 = self.segments.iter().map(|segment| segment.bytes).sum();
+    /// as many bytes as it writes. On a nearly full disk there is no limit, and it is enough if that
+    /// holds for the oldest segment. Its live entries always have to fit well.
+    pub(super) fn repeatable(&self, limit: u64, room: DiskRoom) -> Option<u64> {
         let oldest = self.segments.front().filter(|_| self.segments.len() > 1)?;
-        (bytes > limit && 2 * self.entry_index.bytes() <= bytes).then_some(oldest.number)
+        let bytes: u64 = self.segments.iter().map(|segment| segment.bytes).sum();
+        let is_sparse = || 2 * self.entry_index.bytes() <= bytes;
+        let copied = 2 * self.entry_index.bytes_in(oldest.number);
+        let is_worth = if room.is_nearly_full() {
+            copied <= oldest.bytes || is_sparse()
+        } else {
+            bytes > limit && is_sparse()
+        };
+        (is_worth && copied <= room.unused_bytes).then_some(oldest.number)
     }
 
     /// The live entries in `segment`, in the order of the streams. Each item is a stream, the

@@ -37,8 +37,8 @@ use super::record::{Record, encode_checkpoint, encode_repeat, encode_seal, repea
 use super::segment::{Segment, SegmentHeader, file_name};
 use super::{DirectoryLock, Shared, WalOptions};
 use crate::env::Env;
-use crate::storage::StorageError;
 use crate::storage::headroom::is_scarce;
+use crate::storage::{DiskRoom, StorageError};
 
 /// How long the writer keeps its thread when there is nothing to do.
 const IDLE_TIMEOUT: Duration = Duration::from_millis(20);
@@ -50,6 +50,8 @@ const REPEATED_RUNS: usize = 64;
 const SPARE_STEP_BYTES: u64 = 256 << 10;
 /// A closed log without live entries begins a new segment if its last one has more bytes.
 const CLOSED_BYTES: u64 = 16 << 10;
+/// While the disk is nearly full, this many segments fit into its reserve.
+const SEGMENTS_IN_RESERVE: u64 = 16;
 /// The most bytes of a brief batch.
 const BRIEF_BYTES: usize = 16 << 10;
 /// How long a fast sync takes at most.
@@ -79,6 +81,8 @@ pub(super) struct Writer {
     fast_syncs: u32,
     /// The moving average of the sizes of batches.
     usual_bytes: usize,
+    /// The room on the disk before the last batch.
+    room: DiskRoom,
     _lock: DirectoryLock,
 }
 
@@ -191,6 +195,7 @@ impl Writer {
             prepared,
             fast_syncs: 0,
             usual_bytes: 0,
+            room: DiskRoom::ENDLESS,
             _lock: lock,
         }
     }
@@ -220,7 +225,7 @@ impl Writer {
             self.repeat_oldest()?;
             self.remove_free_segments()?;
             self.prepare_segment()?;
-            self.spare.fill(&**self.env.disk(), self.segment.number + 1, self.spare_due())?;
+            self.prepare_spare()?;
 
             let timeout = idle_timeout.filter(|_| !was_brief);
             work = timeout.and_then(|timeout| self.shared.queue.next_within(timeout));
@@ -245,15 +250,17 @@ impl Writer {
     fn needs_maintenance(&self) -> bool {
         let has_old_segment = {
             let streams = self.shared.streams.lock();
-            streams.removable().or(streams.repeatable(self.options.log_bytes)).is_some()
+            streams.removable().or(streams.repeatable(self.options.log_bytes, self.room)).is_some()
         };
         has_old_segment
             || self.unprepared().is_some()
+            || self.room.is_nearly_full() && self.spare.filled() > 0
             || self.spare.lacks(self.segment.number + 1, self.spare_due())
     }
 
     /// Makes a batch durable, and answers its callers.
     fn commit(&mut self, batch: Vec<Submission>) -> Result<(), Failure> {
+        self.room = self.shared.room();
         let records = batch.iter().flat_map(|submission| &submission.records);
         if let Err(error) = self.write(records.clone()).and_then(|()| self.apply(records)) {
             return Err(Failure { batch, error });
@@ -361,7 +368,8 @@ impl Writer {
     fn repeat_oldest(&mut self) -> Result<(), StorageError> {
         let (oldest, live) = {
             let streams = self.shared.streams.lock();
-            let Some(oldest) = streams.repeatable(self.options.log_bytes) else { return Ok(()) };
+            let oldest = streams.repeatable(self.options.log_bytes, self.room);
+            let Some(oldest) = oldest else { return Ok(()) };
             (oldest, streams.live_in(oldest).take(REPEATED_RUNS).collect::<Vec<_>>())
         };
 
@@ -402,7 +410,11 @@ impl Writer {
 
     /// The intended size of the segment that comes `after` segments after the current one.
     fn capacity(&self, after: u64) -> u64 {
-        preallocation::capacity(self.segment.number + after, self.options.segment_bytes)
+        let mut limit = self.options.segment_bytes;
+        if self.room.is_nearly_full() {
+            limit = limit.min((self.room.reserve_bytes / SEGMENTS_IN_RESERVE).max(CLOSED_BYTES));
+        }
+        preallocation::capacity(self.segment.number + after, limit)
     }
 
     /// Removes segments without live entries, the oldest first. The file of one of them may become
@@ -413,7 +425,7 @@ impl Writer {
         let capacity = self.capacity(1);
         while let Some(number) = { self.shared.streams.lock().removable() } {
             let disk = &**self.env.disk();
-            if self.spare.recycle(disk, number, next, capacity)? {
+            if !self.room.is_nearly_full() && self.spare.recycle(disk, number, next, capacity)? {
                 self.shared.stats.lock().recycled += 1;
             } else {
                 let path = self.dir.join(file_name(number));
@@ -447,14 +459,23 @@ impl Writer {
         self.segment.prepare(from, to)
     }
 
+    /// Lets the spare grow, or removes it if its room is needed.
+    fn prepare_spare(&mut self) -> Result<(), StorageError> {
+        let disk = &**self.env.disk();
+        if self.room.is_nearly_full() {
+            return self.spare.discard(disk);
+        }
+        self.spare.fill(disk, self.segment.number + 1, self.spare_due())
+    }
+
     /// How many bytes the file of the next segment should have by now. It is begun when the current
     /// segment is half full, and is complete when that is three quarters full.
     fn spare_due(&self) -> u64 {
-        if self.usual_bytes >= BULK_BYTES {
-            return 0;
-        }
         let current = self.capacity(0);
         let next = self.capacity(1);
+        if self.usual_bytes >= BULK_BYTES || self.room.surplus_bytes() < next {
+            return 0;
+        }
         let beyond_half = self.segment.len.saturating_sub(current / 2);
         let due = next * beyond_half / (current / 4).max(1);
         next.min(due.next_multiple_of(SPARE_STEP_BYTES)).min(self.spare.filled() + CATCH_UP_BYTES)
