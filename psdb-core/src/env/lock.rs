@@ -162,7 +162,7 @@ order_of_locks! {
     ReplicaView + DURING_IO: "What readers see of a replica's state.",
     RecentChanges: "The changes against which a shard tests the reads of transactions.",
     LastCheckpoint: "The last durable checkpoint of a replica.",
-    RoomClaim: "The room on the disk that a page file will need.",
+    RoomClaim: "Not used; release 0.1.2 has this type.",
     ReplicaFailure: "Not used; release 0.1.1 has this type.",
     GroupLog: "The newest entries of a group's log.",
     LeaderContact: "When a replica has last heard from its leader.",

@@ -35,6 +35,7 @@ use super::engine::{Answer, LogId, Member, Raft, Request};
 use super::heartbeats::Heartbeats;
 use super::intake::Intake;
 use super::log::store::LogStore;
+use super::pacing::Rewrites;
 use super::peers::{Accounts, MemberAccount};
 use super::probation::Probation;
 use super::proposer::{ProposeError, Proposer, Written, group_name, known_leader, leads};
@@ -218,6 +219,14 @@ impl<S: StateMachine> Group<S> {
             None => Ok(None),
             Some(Ok(())) => self.find_room(S::size_bytes(command)).await,
             Some(Err(full)) => Err(full.into()),
+        };
+        let rewrites = Rewrites { count: S::rewrites(command), size_bytes: S::size_bytes(command) };
+        let room = match room {
+            Ok(room) => {
+                let turn = self.take_turn(rewrites, |state| state.pages_to_copy(command), timeout);
+                turn.await.map(|turn| (room, turn)).map_err(ProposeError::Failed)
+            }
+            Err(refusal) => Err(refusal),
         };
         let _room = match room {
             Err(ProposeError::Failed(full)) => {

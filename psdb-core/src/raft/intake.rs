@@ -3,13 +3,18 @@
 //! | free space | entries that free space, or need little | entries that grow the state |
 //! |---|---|---|
 //! | more than the reserve | taken | taken |
-//! | nearly full: the reserve | taken | only while needed |
+//! | nearly full: the reserve | taken | a few at a time |
+//! | half of the reserve | taken | only while needed |
 //! | the floor: a quarter of the reserve | only while needed | only while needed to commit them |
+//!
+//! Equal disks do not fill at the same entry. The first half of the reserve lets the follower that
+//! fills first keep up until the leader refuses growth, so that it sees the deletions too.
 //!
 //! A follower is *needed* while its leader says that no majority has room (`room`). The leader then
 //! proposes nothing that grows, so the reserve is used only to reach the deletions in the log.
 //! A snapshot is taken only if its file and the new page file fit above the floor. On a small disk
-//! one entry can exceed the reserve. If it does not fit above the floor, the last row applies.
+//! one entry can exceed the reserve. If it does not fit above the floor, the last row applies. No
+//! entry is taken for which the log itself has no room.
 //!
 //! Invariants:
 //! 1. A refused message still counts as a heartbeat, so the follower starts no election.
@@ -182,7 +187,8 @@ impl Parts {
             };
             bytes += requests.iter().map(|it| room_for(it.command.len())).sum::<u64>();
             if !requests.iter().any(|it| (self.intake.grows)(&it.command)) {
-                return needed.is_some() || self.wal.fits(bytes);
+                return self.wal.fits(bytes)
+                    || needed.is_some() && self.wal.promise_room(bytes).is_some();
             }
 
             if !is_full && self.wal.fits(bytes) {
@@ -192,8 +198,10 @@ impl Parts {
             // An entry that was proposed before the leader knew would block all deletions.
             let is_blocking = |last| index <= last && Some(entry.log_id) > request.leader_commit;
             growing += 1;
+            let is_above_half = || self.wal.fits(bytes + self.log.room().reserve_bytes / 4);
             growing <= GROWING_AT_ONCE
-                && needed.is_some_and(|last| is_blocking(last) || self.wal.fits(bytes))
+                && needed
+                    .map_or_else(is_above_half, |last| is_blocking(last) || self.wal.fits(bytes))
                 && self.space().is_none_or(|space| bytes < space.free_bytes)
         });
         taken.count()

@@ -12,7 +12,8 @@
 //! Invariant: a follower without room holds no entries in the leader's log (`log::retention`),
 //! because the engine sees its refusals as failed messages.
 //!
-//! **See also:** `intake`, the follower's side; `large_write` for writes beyond the reserve.
+//! **See also:** `intake`, the follower's side; `large_write` for writes beyond the reserve;
+//! `pacing` for the room that deletions need.
 
 use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
@@ -24,6 +25,7 @@ use super::engine::message::{RaftReply, RaftRequest};
 use super::engine::network::Links;
 use super::group::{Group, Parts};
 use super::membership::is_majority;
+use super::pacing::Turns;
 use super::proposer::group_name;
 use super::role_watch::{RoleStatus, RoleWatch};
 use super::state::state_machine::StateMachine;
@@ -45,6 +47,7 @@ pub(crate) struct Room {
     members: Mutex<SortedMap<NodeId, Heard>, rank::MemberRoom>,
     /// Notified when a write has found the leader's own disk nearly full.
     is_full: Notify,
+    pub(super) turns: Turns,
 }
 
 /// The task that acts for a leader. It is started after its replica.
@@ -105,11 +108,11 @@ impl Parts {
     /// Fails if this leader must not propose a command that makes the state grow.
     pub(super) fn check_room(&self) -> Result<()> {
         let own = self.wal.check_room();
-        let now = self.options.env.instant();
-        if own.is_ok() && !self.links.room.members.lock().values().any(|it| it.lacks_room(now)) {
+        if own.is_ok() && !self.any_member_lacks_room() {
             return Ok(());
         }
 
+        let now = self.options.env.instant();
         let members = RoleWatch::new(&self.raft).now().members;
         let goes_on = Feature::FullMinority.exists_at(self.applier.level())
             && self.majority_has_room(&members, own.is_ok());
@@ -135,6 +138,12 @@ impl Parts {
         }
     }
 
+    /// Whether this leader has heard that another member has no room.
+    pub(super) fn any_member_lacks_room(&self) -> bool {
+        let now = self.options.env.instant();
+        self.links.room.members.lock().values().any(|it| it.lacks_room(now))
+    }
+
     /// Whether the voters that have room and answer can commit an entry.
     fn majority_has_room(&self, members: &Membership, has_room_here: bool) -> bool {
         is_majority(members, |node| {
@@ -154,6 +163,23 @@ impl<S: StateMachine> Group<S> {
     /// Returns whether the disk of this replica is nearly full.
     pub(crate) fn is_disk_full(&self) -> bool {
         self.0.log.is_disk_full()
+    }
+
+    /// Returns whether half of the reserve of this replica's disk is used.
+    pub(crate) fn is_disk_critical(&self) -> bool {
+        self.0.log.room().is_critical()
+    }
+
+    /// Lets this replica return the room that its log and its page file do not need. Call it
+    /// again and again while the disk is nearly full.
+    pub(crate) async fn free_room(&self) -> Result<()> {
+        self.0.links.retention.review();
+        self.0.applier.review_compaction();
+
+        // The log goes when both checkpoints have it, and the engine knows that.
+        let status = self.status();
+        let is_saved = status.snapshot >= status.applied && self.0.log.may_purge(status.applied.0);
+        if is_saved || status.applied.0 == 0 { Ok(()) } else { self.snapshot().await }
     }
 
     /// Returns whether another member has reported that it has no room.

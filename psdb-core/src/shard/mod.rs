@@ -25,6 +25,7 @@
 //! - `closed_databases`: the ids that are never opened again, in bounded memory.
 //! - `size`: the size of a document, as the limit counts it. `id_index`: the ids as an index on
 //!   `_id`.
+//! - `copies`: how many pages a change of documents copies.
 //! - `transactions`: votes, locks and the test for conflicts.
 //! - `unique`: the values that documents claim, and the hidden databases with the claims.
 //! - `editor`, `unset`: the mutation that an edit leads to. They run before an entry is proposed.
@@ -44,6 +45,7 @@
 mod closed_databases;
 mod command;
 mod conditions;
+mod copies;
 mod database;
 mod document_scan;
 mod editor;
@@ -424,6 +426,14 @@ impl StateMachine for Shard {
 
     fn stores(command: &Command) -> bool {
         command.stores()
+    }
+
+    fn rewrites(command: &Command) -> usize {
+        command.rewrites()
+    }
+
+    fn pages_to_copy(&self, command: &Command) -> u64 {
+        self.pages_for_command(command)
     }
 
     fn size_bytes(command: &Command) -> usize {

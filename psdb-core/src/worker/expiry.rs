@@ -18,9 +18,10 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use super::fast_path::at_once;
+use super::many::documents_per_entry;
 use super::service::Answer;
 use super::settle::{State, reads_of};
-use super::{Core, Worker};
+use super::{Core, Worker, feed};
 use crate::codec::EncodedDocument;
 use crate::env::Task;
 use crate::env::lock::{Mutex, rank};
@@ -108,7 +109,7 @@ impl Expiry {
         (documents > 0).then(|| {
             Symptom::ExpiryBacklog.finding(format!(
                 "of about {documents} (shards {}): reads may return these documents. Too many \
-                 expire at once, transactions lock them, or clocks differ",
+                 expire at once, transactions lock them, clocks differ, or a disk is full",
                 shards.join(", ")
             ))
         })
@@ -295,12 +296,15 @@ impl Core {
             timeout = self.holds.on(place, ids.iter()).pass(&self.env, timeout).await;
         }
         if let Expiring::Among(ids) = &documents {
-            // Large documents need several entries.
-            let mut left = ids.len() as u64;
-            while left > 0 {
-                let (_, removed) =
-                    self.propose_expiry(place, replica, documents.clone(), timeout).await?;
-                left = if removed == 0 { 0 } else { left.saturating_sub(removed) };
+            for ids in ids.chunks(documents_per_entry(replica, place.1, ids.len())) {
+                // Large documents need several entries.
+                let mut left = ids.len() as u64;
+                while left > 0 {
+                    let documents = Expiring::Among(ids.to_vec());
+                    let (_, removed) =
+                        self.propose_expiry(place, replica, documents, timeout).await?;
+                    left = if removed == 0 { 0 } else { left.saturating_sub(removed) };
+                }
             }
             return Ok(false);
         }
@@ -313,7 +317,9 @@ impl Core {
             return Ok(batches.backlog.load(Ordering::Relaxed) > 0);
         }
         let number = batches.begun.fetch_add(1, Ordering::Relaxed) + 1;
-        let (now, removed) = self.propose_expiry(place, replica, documents, timeout).await?;
+        let most = documents_per_entry(replica, place.1, BATCH_DOCUMENTS as usize);
+        let batch = Expiring::First(most as u32);
+        let (now, removed) = self.propose_expiry(place, replica, batch, timeout).await?;
         let view = replica.whole_state()?.database(place.1)?;
         let backlog = self.count_due(replica, view, now).await?;
         batches.backlog.store(backlog, Ordering::Relaxed);
@@ -321,8 +327,8 @@ impl Core {
         Ok(removed > 0 && backlog > 0)
     }
 
-    /// Proposes one deletion, unless the clocks differ. Returns its time, and how many documents it
-    /// has deleted.
+    /// Proposes one deletion, unless the clocks differ or the disk has no room for it. Returns its
+    /// time, and how many documents it has deleted.
     async fn propose_expiry(
         &self,
         (shard, database): Place,
@@ -344,13 +350,19 @@ impl Core {
             }
         };
 
+        // A feed would keep the documents. It may use half of the reserve for them.
+        if replica.is_disk_critical() && feed::check_room(replica, database).is_err() {
+            return Ok((now, 0));
+        }
+
         let command = Command::Expire { database, now, documents };
         match replica.propose(None, &command, timeout).await.map(|applied| applied.response) {
             Ok(Response::Changed { removed }) => {
                 self.expiry.expired.fetch_add(removed, Ordering::Relaxed);
                 Ok((now, removed))
             }
-            Ok(_) => Ok((now, 0)),
+            // Reads go on without the deletion.
+            Ok(_) | Err(ProposeError::Failed(Error::DiskFull { .. })) => Ok((now, 0)),
             // Whatever became of the deletion, the request that waits for it has changed nothing.
             Err(ProposeError::Failed(error)) if error.outcome() == Outcome::Unknown => {
                 Err(not_expired(shard, &error.to_string()).into())

@@ -10,8 +10,8 @@
 //!
 //! Invariants:
 //! 1. A document is changed only in a state in which it matched.
-//! 2. A step is bounded in documents, bytes and steps of lambdas. It is planned on a blocking
-//!    thread, so other writes wait only for its entry.
+//! 2. A step is bounded in documents, bytes, copied pages and steps of lambdas. It is planned on a
+//!    blocking thread, so other writes wait only for its entry.
 //! 3. Every step is logged, also one without commits. So all attempts of a step have one answer.
 //!
 //! **See also:** `client::write::many`, which sends the steps.
@@ -31,7 +31,9 @@ use crate::query::{
 };
 use crate::raft::Group;
 use crate::shard::{DatabaseView, Editor, Shard, unchanged};
-use crate::types::{Code, DocumentId, Error, Outcome, Result, ShardId, validate_document_id};
+use crate::types::{
+    Code, DatabaseId, DocumentId, Error, Outcome, Result, ShardId, validate_document_id,
+};
 
 /// The most documents that one step changes.
 const STEP_DOCUMENTS: usize = 2_000;
@@ -70,6 +72,9 @@ impl Core {
             drain(replica, timeout).await?;
         }
 
+        let most = STEP_DOCUMENTS.min(step.max_documents as usize);
+        step.max_documents = documents_per_entry(replica, write.database, most) as u32;
+
         let reads = || vec![Reads::of_filter(place.1, Some(&step.filter), &step.bindings, false)];
         let view = self.settled(place.0, replica, &reads, timeout).await?.1.database(place.1)?;
         let programs = BoundPrograms::new(&self.programs, std::mem::take(&mut step.bindings));
@@ -96,6 +101,17 @@ impl Core {
         let left = timeout.saturating_sub(took);
         answered(replica.propose_checked(Some(write.request), &command, left).await?)
     }
+}
+
+/// How many documents of a database the next entry should change or delete: `most`, or fewer if a
+/// disk has little room for the pages that they copy.
+pub(super) fn documents_per_entry(
+    replica: &Group<Shard>,
+    database: DatabaseId,
+    most: usize,
+) -> usize {
+    let pages = replica.step_pages();
+    replica.look(|shard| shard.documents_for(database, pages, most)).1
 }
 
 /// The commits of one step, while they are planned.
@@ -133,7 +149,7 @@ impl StepPlan {
             Asked { filter: Some(&self.filter), ..Asked::default() }.allowed(view)?;
         }
 
-        let found = match self.search(view, &among, STEP_DOCUMENTS.min(max_documents as usize)) {
+        let found = match self.search(view, &among, max_documents as usize) {
             Ok(found) => found,
             Err(error) if error.code() == Code::InvalidArgument => {
                 return Ok((Vec::new(), Progress { failure: Some(error), ..progress }));

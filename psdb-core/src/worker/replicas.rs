@@ -475,8 +475,18 @@ impl Replicas {
         self.home.wal().stats().bytes
     }
 
-    /// Takes snapshots of groups whose old entries keep many log segments from being deleted.
+    /// Takes snapshots of groups whose old entries keep many log segments from being deleted. On a
+    /// nearly full disk all groups return what they can.
     pub(super) async fn free_log(&self) {
+        if self.home.is_disk_full() {
+            for (shard, replica) in self.all() {
+                if let Err(error) = replica.free_room().await {
+                    tracing::warn!(%shard, %error, "could not take a snapshot to free the log");
+                }
+            }
+            // This writes the purges, which would wait for the next entry.
+            self.home.wal().submit(Vec::new(), drop);
+        }
         for (stream, last) in self.home.wal().old_entries(SEGMENTS_KEPT) {
             let group = GroupId(stream);
             let Some(replica) = group.shard().and_then(|shard| self.get(shard)) else { continue };

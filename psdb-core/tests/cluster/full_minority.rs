@@ -83,7 +83,6 @@ async fn a_follower_stops_in_time_and_waits_for_room_for_its_snapshot() {
     for _ in 0..400 {
         notes.insert_one(&note()).await.expect("the majority goes on");
     }
-    reports(&cluster, ProblemKind::DiskFull).await;
     eventually(&cluster, "a log that is not kept for it", || async {
         let all = cluster.shard_status(SHARD).await;
         all[leader].purged > all[full].last_log

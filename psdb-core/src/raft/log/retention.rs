@@ -13,6 +13,16 @@
 //! The engine never purges the log by itself. The task here requests it, after each checkpoint and
 //! when a hold ends.
 //!
+//! On a nearly full disk the log has to make room. But a follower there cannot take a snapshot, and
+//! deletions come in many small entries. So only bytes count then:
+//!
+//! | the replica | keeps |
+//! |---|---|
+//! | is the only member | nothing |
+//! | has had a nearly full disk for less than [`CATCH_UP_TIME`] | the usual bytes |
+//! | has had it for longer | half its share of the reserve; a leader also what a member lacks |
+//! | has used half of the reserve | half its share |
+//!
 //! Invariants:
 //! 1. The entries after a snapshot that was sent are kept as long as its receiver makes progress,
 //!    but at most [`MAX_HELD_ENTRIES`] of them.
@@ -31,13 +41,16 @@ use crate::env::{Env, Instant, Task};
 use crate::raft::engine::Raft;
 use crate::raft::status::{GroupStatus, Role, StatusWatch};
 use crate::sorted::SortedMap;
+use crate::storage::DiskRoom;
 use crate::types::{LogIndex, NodeId};
 
 /// The most entries that are held.
 const MAX_HELD_ENTRIES: u64 = 1_000_000;
 /// After this time without progress, nothing is held for a follower any more.
 const STALL_TIMEOUT: Duration = Duration::from_secs(30);
-/// How often the holds are checked.
+/// How long followers have to fetch the entries that they refused because their disks filled first.
+const CATCH_UP_TIME: Duration = Duration::from_secs(10);
+/// How often the holds and a nearly full disk are checked.
 const CHECK_INTERVAL: Duration = Duration::from_millis(250);
 
 /// Which entries are kept, and which are held for followers.
@@ -48,7 +61,8 @@ pub(crate) struct Retention {
     /// How many bytes these entries may have. Fewer entries are kept if they are large.
     keep_bytes: u64,
     holds: Mutex<SortedMap<NodeId, Hold>, rank::LogHolds>,
-    hold_added: Notify,
+    /// Notified when a hold was added, or the disk is nearly full.
+    review_due: Notify,
 }
 
 /// The first entries that are within the limits of what is kept.
@@ -84,7 +98,7 @@ impl Retention {
             keep_entries,
             keep_bytes,
             holds: Mutex::default(),
-            hold_added: Notify::new(),
+            review_due: Notify::new(),
         })
     }
 
@@ -95,8 +109,13 @@ impl Retention {
         let sending = holds.get(&to).map_or(0, |hold| hold.sending) + 1;
         let last_progress = self.env.instant();
         holds.insert(to, Hold { after: snapshot.0, sending, last_progress });
-        self.hold_added.notify_one();
+        self.review();
         Sending { retention: self.clone(), to }
+    }
+
+    /// Makes the task look at the holds and the disk again.
+    pub(crate) fn review(&self) {
+        self.review_due.notify_one();
     }
 
     /// Starts the task that requests purges of the log.
@@ -122,6 +141,38 @@ impl Retention {
 
     /// Returns the last entry that may be purged now.
     fn purgeable(&self, status: &GroupStatus, first_kept: FirstKept) -> LogIndex {
+        let surplus = status.snapshot.0.saturating_sub(self.keep_entries);
+        let too_large = first_kept.checkpoint.0.saturating_sub(1);
+        LogIndex(surplus.max(too_large)).min(self.last_unheld(status, first_kept))
+    }
+
+    /// Returns the last entry that a disk need not keep which is nearly full since `since`.
+    fn dispensable(
+        &self,
+        status: &GroupStatus,
+        log: &LogStore,
+        (room, since): (DiskRoom, Instant),
+    ) -> LogIndex {
+        let beyond = |bytes| {
+            LogIndex(log.first_within(status.snapshot, u64::MAX, bytes).0.saturating_sub(1))
+        };
+        if status.role == Role::Leader && status.voters.len() == 1 && status.matched.len() <= 1 {
+            return status.snapshot;
+        }
+
+        let beyond_share = beyond(self.keep_bytes.min(room.share_bytes() / 2));
+        if room.is_critical() {
+            return beyond_share;
+        }
+        let usual = beyond(self.keep_bytes);
+        if self.env.instant().elapsed_since(since) < CATCH_UP_TIME {
+            return usual;
+        }
+        status.matched.values().copied().fold(beyond_share, LogIndex::min).max(usual)
+    }
+
+    /// Returns the last entry that is not held for a follower.
+    fn last_unheld(&self, status: &GroupStatus, first_kept: FirstKept) -> LogIndex {
         let now = self.env.instant();
         let last = status.last_log.0;
 
@@ -144,10 +195,7 @@ impl Retention {
             status.role == Role::Leader && wanted && !too_much
         });
 
-        let held = holds.values().map(|hold| hold.after).min().unwrap_or(u64::MAX);
-        let surplus = status.snapshot.0.saturating_sub(self.keep_entries);
-        let too_large = first_kept.checkpoint.0.saturating_sub(1);
-        LogIndex(surplus.max(too_large).min(held))
+        LogIndex(holds.values().map(|hold| hold.after).min().unwrap_or(u64::MAX))
     }
 }
 
@@ -167,9 +215,18 @@ async fn purge_when_due(
     mut snapshots: watch::Receiver<LogIndex>,
 ) {
     let mut watch = StatusWatch::new(raft.metrics());
+    let mut full_since = None;
     loop {
         let status = GroupStatus::of(&raft.metrics().borrow());
-        let upto = retention.purgeable(&status, retention.first_kept(&log, &status));
+        let first_kept = retention.first_kept(&log, &status);
+        let room = log.room();
+        full_since = full_since.or(Some(retention.env.instant())).filter(|_| room.is_nearly_full());
+        let upto = match full_since {
+            None => retention.purgeable(&status, first_kept),
+            Some(since) => retention
+                .dispensable(&status, &log, (room, since))
+                .min(retention.last_unheld(&status, first_kept)),
+        };
         if upto > status.purged && raft.trigger().purge_log(upto.0).await.is_err() {
             return;
         }
@@ -179,7 +236,7 @@ async fn purge_when_due(
             snapshots.wait_for(|reached| *reached > status.snapshot).await.ok()?;
             watch.snapshot_after(status.snapshot).await
         };
-        let holding = retention.is_holding();
+        let may_change = retention.is_holding() || full_since.is_some();
         tokio::select! {
             biased;
             checkpoint = next_checkpoint => {
@@ -187,8 +244,8 @@ async fn purge_when_due(
                     return;
                 }
             }
-            () = retention.hold_added.notified() => {}
-            () = retention.env.sleep(CHECK_INTERVAL), if holding => {}
+            () = retention.review_due.notified() => {}
+            () = retention.env.sleep(CHECK_INTERVAL), if may_change => {}
         }
     }
 }

@@ -33,9 +33,10 @@
 //! 4. One checkpoint is written at a time, and none while a snapshot is installed.
 //! 5. All work on the page file holds the lock of the [`LogHome`](crate::raft::LogHome). After
 //!    [`Applier::close`] there is no such work.
+//! 6. A checkpoint for which the disk has no room is left out. The log keeps its entries.
 //!
 //! **See also:** when checkpoints are taken. The engine counts entries, `start` watches their
-//! bytes, and `group` takes one at the end.
+//! bytes, `give_back` needs some on a nearly full disk, and `group` takes one at the end.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU32, AtomicU64, AtomicUsize, Ordering};
@@ -46,7 +47,8 @@ use openraft::storage::RaftStateMachine;
 use openraft::{AnyError, OptionalSend, RaftSnapshotBuilder, StorageIOError};
 use tokio::sync::{Mutex as Turn, Notify, watch};
 
-use super::compactor::compact_closed;
+use super::compactor::{compact_closed, shrink_in_memory};
+use super::give_back;
 use super::integrity::{Grade, Integrity};
 use super::machine::{Machine, MachineKind, MachineView};
 use super::panic_guard::PanicGuard;
@@ -62,8 +64,8 @@ use crate::raft::engine::{
 use crate::raft::log::home::HomeLock;
 use crate::raft::log::store::LogStore;
 use crate::raft::snapshot::file::{SnapshotBody, Temporary};
-use crate::storage::store::ScrubPosition;
-use crate::storage::{self, Claim, StorageError, Store, fits_above_floor};
+use crate::storage::store::{PageUse, ScrubPosition};
+use crate::storage::{self, DiskRoom, FileRoom, StorageError, Store, fits_above_floor};
 use crate::types::{Error, LogIndex, Timestamp};
 
 /// After this many changes in a row that read no page, the next change probably reads none.
@@ -103,8 +105,10 @@ struct Shared {
     place: ReplicaPlace,
     limits: SessionLimits,
     log: LogStore,
-    /// The disk space that the page file will take when its pages are written.
-    disk_claim: Mutex<Claim, rank::RoomClaim>,
+    /// The room into which the page file grows.
+    file_room: Arc<FileRoom>,
+    /// How many bytes of entries came on a nearly full disk, since they last caused a checkpoint.
+    paced_bytes: AtomicU64,
     home_lock: HomeLock,
     /// Why the replica stopped, if its storage failed.
     failure: watch::Sender<Option<Error>>,
@@ -126,6 +130,8 @@ struct ReplicaNumbers {
     /// A [`CompactionNeed`].
     compaction_need: AtomicU8,
     unwritten_pages: AtomicUsize,
+    /// The fields of a [`PageUse`].
+    page_use: [AtomicU64; 4],
     pages_read: AtomicU64,
     level: AtomicU32,
     has_deadlines: AtomicBool,
@@ -138,6 +144,10 @@ impl ReplicaNumbers {
     fn update(&self, replica: &mut ReplicaState) {
         self.compaction_need.store(replica.compaction_need() as u8, Ordering::Relaxed);
         self.unwritten_pages.store(replica.trees().unwritten_pages(), Ordering::Relaxed);
+        let PageUse { all, available, retired, held } = replica.trees().page_use();
+        for (number, pages) in self.page_use.iter().zip([all, available, retired, held]) {
+            number.store(pages, Ordering::Relaxed);
+        }
         self.level.store(replica.level(), Ordering::Relaxed);
         self.has_deadlines.store(replica.machine().has_deadlines(), Ordering::Relaxed);
 
@@ -211,6 +221,8 @@ impl Applier {
         let (last_checkpoint, purgeable, checkpointed, mut replica) =
             opened.map_err(|error| public_error(&place, &error))?;
         log.allow_purge(purgeable)?;
+        let file_room = Arc::new(log.file_room());
+        replica.trees().grow_into(&file_room);
 
         let numbers = ReplicaNumbers::default();
         numbers.update(&mut replica);
@@ -242,7 +254,8 @@ impl Applier {
             kind,
             place,
             limits,
-            disk_claim: Mutex::new(log.claim_room()),
+            file_room,
+            paced_bytes: AtomicU64::new(0),
             log,
             home_lock,
             failure: watch::Sender::new(None),
@@ -367,6 +380,38 @@ impl Applier {
     /// Waits until an entry was applied after which the page file should be compacted.
     pub(crate) async fn compaction_due(&self) {
         self.0.compaction_due.notified().await;
+    }
+
+    /// Makes the compactor look at the page file again.
+    pub(crate) fn review_compaction(&self) {
+        self.0.compaction_due.notify_one();
+    }
+
+    /// Returns the room on the disk.
+    pub(crate) fn room(&self) -> DiskRoom {
+        self.0.log.room()
+    }
+
+    /// Counts the pages of the page file, without a lock.
+    pub(crate) fn page_use(&self) -> PageUse {
+        let numbers = self.0.numbers.page_use.each_ref();
+        let [all, available, retired, held] = numbers.map(|pages| pages.load(Ordering::Relaxed));
+        PageUse { all, available, retired, held }
+    }
+
+    /// Returns whether changed pages stay in memory, because the disk has no room for them.
+    pub(crate) fn waits_for_room(&self) -> bool {
+        self.0.file_room.is_denied()
+    }
+
+    /// Makes the old places of copied pages available, except those that readers still use.
+    pub(crate) async fn give_back(&self) -> Result<(), StateError> {
+        self.checkpoint_again(2).await?;
+        let take_back = |trees: &mut Store| {
+            trees.take_back();
+            Ok(())
+        };
+        self.move_pages(take_back).await.map(drop)
     }
 
     /// Returns whether the disk is so full that only deletions are allowed.
@@ -557,6 +602,36 @@ impl Applier {
         env.blocking(work).await
     }
 
+    /// Applies entries, and pauses between them for the checkpoints that a nearly full disk needs.
+    async fn apply_paced(&self, entries: Vec<Entry>) -> Result<Round, (LogId, StateError)> {
+        let mut room = self.room();
+        if room.is_nearly_full() {
+            self.0.limit_log(&entries, room);
+        }
+
+        let mut is_brief = self.0.is_likely_in_memory() || self.0.suits_lender(&entries);
+        let mut round = Round::new(entries);
+        while let Some(next) = round.next() {
+            if give_back::is_due(room, self.page_use()) {
+                Box::pin(self.give_back()).await.map_err(|error| (next, error))?;
+            }
+
+            let pages = give_back::step_pages(room, self.page_use());
+            if std::mem::take(&mut is_brief) {
+                // If no entry waits long for the disk, this is faster than another thread.
+                self.0.apply_in_memory(&mut round, pages)?;
+            } else {
+                let shared = self.0.clone();
+                let step = move || shared.apply(&mut round, pages).map(|()| round);
+                round = self.0.place.env.blocking(step).await?;
+            }
+            if round.next().is_some() {
+                room = self.room();
+            }
+        }
+        Ok(round)
+    }
+
     /// Applies the entries of the log up to `last` to a state that is not the replica's yet.
     async fn catch_up(
         &self,
@@ -668,7 +743,8 @@ impl Shared {
 
         // Freeze the trees. Only this step stops entries from being applied.
         let Some(frozen) = self.change_slowly(freeze)? else {
-            return Ok(()); // nothing has changed since the last checkpoint
+            // Nothing has changed since the last checkpoint, or there is no room.
+            return if self.file_room.is_denied() { self.mirror() } else { Ok(()) };
         };
 
         // Write the pages while entries are applied.
@@ -690,10 +766,24 @@ impl Shared {
         let (purgeable, checkpointed, unallocated_bytes) = self.change(|replica| {
             (replica.purgeable_up_to(), replica.checkpointed(), replica.unallocated_bytes())
         });
-        self.disk_claim.lock().set(unallocated_bytes);
+        self.file_room.claim(unallocated_bytes);
         self.numbers.set_checkpointed(checkpointed?);
+        self.allow_purge(purgeable?)
+    }
+
+    /// Gives up the older checkpoint, so that its log makes room for the next one. The caller has
+    /// the turn.
+    fn mirror(&self) -> Result<(), StateError> {
+        let mirror = self.change(|replica| replica.move_pages(|trees| Ok(trees.mirror())))?;
+        let Some(mirror) = mirror.flatten() else { return Ok(()) };
+        mirror.write()?;
+        let purgeable = self.change(|replica| replica.purgeable_up_to())?;
+        self.allow_purge(purgeable)
+    }
+
+    fn allow_purge(&self, up_to: Option<LogId>) -> Result<(), StateError> {
         if Arc::strong_count(&self.log_hold) == 1 {
-            self.log.allow_purge(purgeable?)?;
+            self.log.allow_purge(up_to)?;
         }
         Ok(())
     }
@@ -702,8 +792,16 @@ impl Shared {
     /// superblocks, so that the whole log can go, and a small page file is compacted. The caller
     /// has the turn.
     fn last_checkpoints(&self) -> Result<(), StateError> {
+        let is_alone = self.replica.read().membership().nodes().count() == 1;
+        let room = self.log.room();
+        if is_alone && room.is_nearly_full() {
+            // A program that only deletes and ends gives the compactor no time.
+            let _file_use = self.begin_file_use()?;
+            self.change(|replica| replica.move_pages(shrink_in_memory))?;
+        }
+
         self.checkpoint(ReplicaState::freeze)?;
-        if self.replica.read().membership().nodes().count() != 1 {
+        if !is_alone {
             if self.is_file_deleted() {
                 let (mut copy, _file) = self.copy("closing")?;
                 let _file_use = self.begin_file_use()?;
@@ -718,7 +816,13 @@ impl Shared {
         let last = self.last_checkpoint.lock().take();
         drop(last);
         let _file_use = self.begin_file_use()?;
-        self.change(|replica| replica.move_pages(compact_closed)).map(drop)
+        self.change(|replica| {
+            // If a checkpoint was left out, the note of the file is not that of these trees.
+            if replica.purgeable_up_to()? != replica.applied() {
+                return Ok(());
+            }
+            replica.move_pages(|trees| compact_closed(trees, room)).map(drop)
+        })
     }
 
     fn is_file_deleted(&self) -> bool {
@@ -760,15 +864,28 @@ impl Shared {
         self.place.cache.was_full() || self.place.cache.surplus(unwritten) > 0
     }
 
-    /// Applies entries on an async thread, as long as that does not wait for the disk.
-    fn apply_in_memory(&self, round: &mut Round) -> Result<(), (LogId, StateError)> {
+    /// Asks for a checkpoint whenever entries have taken a quarter of this replica's share.
+    fn limit_log(&self, entries: &[Entry], room: DiskRoom) {
+        let bytes = entries.iter().map(|entry| entry.size_bytes() as u64).sum();
+        if self.paced_bytes.fetch_add(bytes, Ordering::Relaxed) + bytes > room.share_bytes() / 4 {
+            self.paced_bytes.store(0, Ordering::Relaxed);
+            self.checkpoint_due.notify_one();
+        }
+    }
+
+    /// Applies entries on an async thread, as long as that does not wait for the disk, and until
+    /// they have changed `pages` pages.
+    fn apply_in_memory(&self, round: &mut Round, pages: u64) -> Result<(), (LogId, StateError)> {
         let _guard = self.panic_guard.guard();
         let _file_use = self.begin_file_use().map_err(|error| failed_before(round, error))?;
         let Some(mut replica) = self.replica.try_write_for(LOCK_ATTEMPT_TIMEOUT) else {
             return Ok(());
         };
 
-        let must_pause = |trees: &Store| self.needs_disk(trees.unwritten_pages());
+        let limit = replica.trees().changed_pages() + pages;
+        let must_pause = |trees: &Store| {
+            trees.changed_pages() >= limit || self.needs_disk(trees.unwritten_pages())
+        };
         let applied = replica.apply_some(round, self.limits, &must_pause);
 
         self.numbers.update(&mut replica);
@@ -778,19 +895,22 @@ impl Shared {
         applied
     }
 
-    /// Applies the rest of a round on a blocking thread.
-    fn apply(&self, round: &mut Round) -> Result<(), (LogId, StateError)> {
+    /// Applies entries on a blocking thread, until they have changed `pages` pages.
+    fn apply(&self, round: &mut Round, mut pages: u64) -> Result<(), (LogId, StateError)> {
         let _guard = self.panic_guard.guard();
         let _file_use = self.begin_file_use().map_err(|error| failed_before(round, error))?;
 
-        let must_pause = |trees: &Store| {
-            self.waiting_callers.load(Ordering::Relaxed) > 0
-                || self.place.cache.surplus(trees.unwritten_pages()) > 0
-        };
-        while round.next().is_some() {
+        while round.next().is_some() && pages > 0 {
             self.write_ahead().map_err(|error| failed_before(round, error))?;
             let (applied, due) = self.change_slowly(|replica| {
+                let limit = replica.trees().changed_pages() + pages;
+                let must_pause = |trees: &Store| {
+                    trees.changed_pages() >= limit
+                        || self.waiting_callers.load(Ordering::Relaxed) > 0
+                        || self.place.cache.surplus(trees.unwritten_pages()) > 0
+                };
                 let applied = replica.apply_some(round, self.limits, &must_pause);
+                pages = limit.saturating_sub(replica.trees().changed_pages());
                 (applied, DueWork::of(replica))
             });
             self.announce(&due);
@@ -807,7 +927,7 @@ impl Shared {
         if self.needs_compaction() {
             self.compaction_due.notify_one();
         }
-        self.disk_claim.lock().set(due.unallocated_bytes);
+        self.file_room.claim(due.unallocated_bytes);
     }
 
     /// Replaces the state with a snapshot that came from another replica.
@@ -835,6 +955,7 @@ impl Shared {
     fn switch_to(&self, mut replica: ReplicaState) -> Result<(), StateError> {
         replica.publish()?;
         replica.trees().leave_surplus();
+        replica.trees().grow_into(&self.file_room);
 
         let opened_at = replica.opened_at();
         let purgeable = replica.purgeable_up_to()?;
@@ -902,22 +1023,7 @@ impl RaftStateMachine<Engine> for Applier {
             return Ok(unanswered());
         }
 
-        let is_brief = self.0.is_likely_in_memory() || self.0.suits_lender(&entries);
-        let mut round = Round::new(entries);
-
-        // If no entry waits long for the disk, applying them here is faster than another thread.
-        let begun = if is_brief { self.0.apply_in_memory(&mut round) } else { Ok(()) };
-
-        // A blocking thread applies the entries that are left.
-        let applied = match begun {
-            Ok(()) if round.next().is_some() => {
-                let shared = self.0.clone();
-                let rest = move || shared.apply(&mut round).map(|()| round);
-                self.0.place.env.blocking(rest).await
-            }
-            begun => begun.map(|()| round),
-        };
-        match applied {
+        match self.apply_paced(entries).await {
             Ok(round) => Ok(round.into_answers()),
             Err((_, error)) if self.note_error(&error) => Ok(unanswered()),
             Err((log_id, error)) => {

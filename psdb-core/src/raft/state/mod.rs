@@ -2,6 +2,7 @@
 
 pub(super) mod applier;
 pub(super) mod compactor;
+pub(super) mod give_back;
 pub(super) mod integrity;
 pub(super) mod label;
 pub(super) mod level;

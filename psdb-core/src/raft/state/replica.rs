@@ -397,7 +397,7 @@ impl ReplicaState {
         {
             return Ok(None);
         }
-        self.run_or_break(ReplicaState::freeze_now).map(Some)
+        self.run_or_break(ReplicaState::freeze_now)
     }
 
     /// Begins a checkpoint even if nothing has changed, since each checkpoint frees pages. Returns
@@ -406,7 +406,7 @@ impl ReplicaState {
         if self.is_broken {
             return Ok(None);
         }
-        self.run_or_break(ReplicaState::freeze_now).map(Some)
+        self.run_or_break(ReplicaState::freeze_now)
     }
 
     /// Runs a step that only changes where pages are. Returns `None` if this replica has stopped.
@@ -452,14 +452,18 @@ impl ReplicaState {
         self.machine.flush(&mut self.trees)
     }
 
-    fn freeze_now(&mut self) -> Result<FrozenState, StateError> {
+    /// Begins a checkpoint, unless the disk has no room for it.
+    fn freeze_now(&mut self) -> Result<Option<FrozenState>, StateError> {
         self.trees.free_dropped(FREED_PER_ROUND)?;
         self.machine.flush(&mut self.trees)?;
         self.raft_state.flush(&mut self.trees)?;
         label::complete(&mut self.trees, &self.place)?;
+        if !self.trees.secure_room() {
+            return Ok(None);
+        }
         let checkpoint = self.trees.begin_checkpoint(&self.raft_state.note())?;
         self.command_bytes = 0;
-        Ok(FrozenState { meta: self.meta(), checkpoint, trees: self.trees.snapshot() })
+        Ok(Some(FrozenState { meta: self.meta(), checkpoint, trees: self.trees.snapshot() }))
     }
 
     /// Returns the snapshot that the page file held when it was opened. A page file without a

@@ -113,6 +113,17 @@ pub trait StateMachine: Sized + Send + Sync + 'static {
         Self::grows(command)
     }
 
+    /// Returns how many values `command` writes or removes at most. Each may copy pages, so
+    /// such commands are paced while the disk has little room. By default this is 0.
+    fn rewrites(_command: &Self::Command) -> usize {
+        0
+    }
+
+    /// Returns about how many pages `command` copies, if those values are far apart.
+    fn pages_to_copy(&self, command: &Self::Command) -> u64 {
+        Self::rewrites(command) as u64
+    }
+
     /// Returns about how many bytes a command takes, if it can be long. This only makes encoding
     /// faster.
     fn size_bytes(_command: &Self::Command) -> usize {

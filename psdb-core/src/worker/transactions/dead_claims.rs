@@ -58,8 +58,9 @@ impl Recovery {
             let state = replica.whole_state().ok()?;
             let unique = state.database(database).ok()?.unique();
             let all = state.database(database.hidden()).ok()?;
+            let most = crate::worker::many::documents_per_entry(replica, database.hidden(), BATCH);
             let read =
-                move || all.documents(after.as_ref()).take(BATCH).collect::<Result<Vec<_>, _>>();
+                move || all.documents(after.as_ref()).take(most).collect::<Result<Vec<_>, _>>();
             drop(state);
             let claims = self.core.env.blocking(read).await.ok()?;
             let Some(last) = claims.last() else { return Some(removed) };

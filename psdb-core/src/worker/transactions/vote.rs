@@ -12,7 +12,7 @@ use super::{check_reads, name_of};
 use crate::protocol::{
     Commit, FeedOrder, Reads, RequestOwner, TransactionPart, TransactionResponse, key_of,
 };
-use crate::raft::{Applied, Commands, Group, ProposeError, ScopedId};
+use crate::raft::{Applied, Commands, Group, ProposeError, Rewrites, ScopedId};
 use crate::shard::{Command, ReadSet, Response, Shard, TransactionStep};
 use crate::types::{
     Error, Limits, LogIndex, Outcome, PlantedBug, RequestId, Result, ShardId, is_planted,
@@ -48,6 +48,10 @@ impl Core {
             Err(ProposeError::Failed(full)) => (None, Some(full)),
             room => (room?, self.admit((shard, replica), holder, &part).err()),
         };
+        let count = if refusal.is_none() { part.commits().count() } else { 0 };
+        let rewrites = Rewrites { count, size_bytes: part.size_bytes() };
+        let turn = replica.take_turn(rewrites, |shard| shard.pages_for_part(&part), timeout).await;
+        let refusal = refusal.or_else(|| turn.as_ref().err().cloned());
 
         let commands = match refusal {
             Some(refusal) if is_planted(PlantedBug::VoteNotLogged) => {

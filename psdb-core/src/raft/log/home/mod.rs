@@ -48,13 +48,13 @@ use crate::raft::heartbeats::HeartbeatTimer;
 use crate::raft::repair::register::Repairs;
 use crate::raft::snapshot::file;
 use crate::raft::state::level::Permitted;
-use crate::raft::state::raft_state::RaftState;
+use crate::raft::state::raft_state::{RaftState, applied_of};
 use crate::raft::state::replica::ReplicaPlace;
 use crate::raft::state::state_machine::StateError;
 use crate::sorted::{Gather as _, SortedMap};
 use crate::storage::{
     Identity, PageCache, Record, RecoveredStream, StorageError, Store, Wal, WalOptions,
-    lock_directory,
+    cut_leftovers, fits_above_floor, lock_directory,
 };
 use crate::types::{Error, GroupId, LogIndex, NodeId, Outcome, Result};
 
@@ -115,8 +115,11 @@ impl LogHome {
         let check_env = env.clone();
         let check_dir = dir.to_owned();
         let check_cache = cache.clone();
-        let check = move || check_log_is_there(&check_env, &check_dir, &check_cache);
-        env.blocking(check).await?;
+        let check = move || {
+            check_log_is_there(&check_env, &check_dir, &check_cache)?;
+            Ok::<_, Error>(!fits_above_floor(&**check_env.disk(), &check_dir, 0))
+        };
+        let is_exhausted = env.blocking(check).await?;
 
         let (wal, recovered) = Wal::open(env, &dir.join("wal"), options).await?;
         for log in recovered.values() {
@@ -152,7 +155,48 @@ impl LogHome {
         for stream in home.wal.forgotten() {
             home.remove_given_up(GroupId(*stream)).await?;
         }
+        if is_exhausted {
+            home.make_room().await?;
+        }
         Ok(home)
+    }
+
+    /// Frees all that no replica needs, before the first one starts. Applying the log again may
+    /// copy as many pages as did not fit before. The checkpoints that give their room back need
+    /// some room themselves.
+    async fn make_room(&self) -> Result<()> {
+        let dir = self.groups.clone();
+        let find = move |disk: &dyn Disk| {
+            cut_leftovers(disk, &dir, u64::MAX);
+            let in_both = |group: GroupId| {
+                let (note, _) = Store::reach(disk, &dir.join(file::page_file(group)))?;
+                Some((group, applied_of(&note).ok()??))
+            };
+            let groups = file::groups_in(disk, &dir)?;
+            Ok::<Vec<_>, StorageError>(groups.into_iter().filter_map(in_both).collect())
+        };
+
+        // Purge the entries that are in both checkpoints of their group.
+        let mut purges = Vec::new();
+        for (group, last) in self.with_files(find).await? {
+            let mut replicas = self.replicas.lock();
+            let log = replicas.get_mut(&group).and_then(|known| known.log.as_mut());
+            let Some(log) = log.filter(|log| log.entries.contains_key(&last.index)) else {
+                continue;
+            };
+            let note = frame::encode(&last);
+            log.entries = log.entries.split_off(&(last.index + 1));
+            log.floor = Some((last.index, note.clone()));
+            purges.push(Record::Purge { stream: group.0, through: last.index, note });
+        }
+        let segments = self.wal.stats().segments;
+        self.wal.write(purges).await?;
+
+        // After each batch, even an empty one, the writer empties one more old segment.
+        for _ in 0..=segments {
+            self.wal.write(Vec::new()).await?;
+        }
+        Ok(())
     }
 
     /// Returns the groups that have a replica here. A replica whose number in Raft is not the
@@ -313,7 +357,7 @@ impl LogHome {
 
     /// Returns whether the disk is so full that only deletions are allowed.
     pub(crate) fn is_disk_full(&self) -> bool {
-        matches!(self.wal.check_room(), Err(StorageError::DiskFull { .. }))
+        self.wal.room().is_nearly_full()
     }
 
     pub(crate) fn wal(&self) -> &Wal {

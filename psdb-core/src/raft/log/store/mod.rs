@@ -38,7 +38,7 @@ use openraft::{AnyError, EntryPayload, LogState, OptionalSend, RaftLogReader, St
 use crate::codec::frame;
 use crate::env::lock::{Mutex, rank};
 use crate::raft::engine::{Engine, EngineError, Entry, EntrySize, LogId, Membership, Vote};
-use crate::storage::{Claim, Record, RecoveredStream, StorageError, Wal};
+use crate::storage::{DiskRoom, FileRoom, Record, RecoveredStream, StorageError, Wal};
 use crate::transport::BoxFuture;
 use crate::types::{GroupId, LogIndex, NodeId, PlantedBug, is_planted};
 
@@ -181,12 +181,17 @@ impl LogStore {
 
     /// Returns whether the log's disk is so full that only deletions are allowed.
     pub(crate) fn is_disk_full(&self) -> bool {
-        matches!(self.wal.check_room(), Err(StorageError::DiskFull { .. }))
+        self.room().is_nearly_full()
     }
 
-    /// Returns a claim with which the group's page file reserves space on the log's disk.
-    pub(crate) fn claim_room(&self) -> Claim {
-        self.wal.claim_room()
+    /// Returns the room on the log's disk.
+    pub(crate) fn room(&self) -> DiskRoom {
+        self.wal.room()
+    }
+
+    /// Returns the room for the group's page file, which is on the log's disk.
+    pub(crate) fn file_room(&self) -> FileRoom {
+        self.wal.file_room()
     }
 
     /// Allows entries up to `applied` to be purged: all checkpoints that recovery could choose have
