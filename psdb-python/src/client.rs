@@ -85,6 +85,11 @@ impl Client {
         Client { connection, scope: None, timeout: None, key: None, reading: Reading::Latest }
     }
 
+    /// This client without its idempotency key.
+    pub(crate) fn unkeyed(&self) -> Client {
+        Client { key: None, ..self.clone() }
+    }
+
     /// This client inside a transaction or a snapshot, whose client is `scope`.
     pub(crate) fn inside(&self, process: Process, scope: psdb::Client) -> Client {
         Client { scope: Some(Arc::new(process.local(scope))), key: None, ..self.clone() }

@@ -30,6 +30,10 @@ impl Locks {
         Locks(client.clone())
     }
 
+    fn without_key(&self) -> Locks {
+        Locks(self.0.unkeyed())
+    }
+
     fn acquire(
         &self,
         py: Python<'_>,

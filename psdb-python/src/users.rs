@@ -1,7 +1,7 @@
 //! `Users`: the users of a cluster, with their rights and tokens.
 
 use psdb::Result;
-use psdb::access::{NewToken, hash_password};
+use psdb::access::{NewToken, hash_password_with};
 use psdb::protocol::{AccessChange, Right};
 use pyo3::prelude::*;
 use serde_json::json;
@@ -52,15 +52,18 @@ impl Users {
         password: String,
         rights: Vec<String>,
     ) -> PyResult<Call> {
-        self.change(py, move || {
+        self.0.call(py, async move |client| {
             let rights = rights.iter().map(|right| Right::parse(right)).collect::<Result<_>>()?;
-            Ok(AccessChange::CreateUser { name, password: hash_password(&password)?, rights })
+            let password = hash_password_with(&password, client.password_salt(&name).await?)?;
+            let change = AccessChange::CreateUser { name, password, rights };
+            Ok(client.change_access(change).await?.into())
         })
     }
 
     fn set_password(&self, py: Python<'_>, name: String, password: String) -> PyResult<Call> {
-        self.change(py, move || {
-            Ok(AccessChange::SetPassword { name, password: hash_password(&password)? })
+        self.0.call(py, async move |client| {
+            let password = hash_password_with(&password, client.password_salt(&name).await?)?;
+            Ok(client.change_access(AccessChange::SetPassword { name, password }).await?.into())
         })
     }
 
@@ -101,7 +104,7 @@ impl Users {
 }
 
 impl Users {
-    /// The change is made inside the call, since hashing a password takes long.
+    /// A call that applies the change which `make` returns.
     fn change(
         &self,
         py: Python<'_>,

@@ -27,6 +27,12 @@ const LONGEST: usize = 1_024;
 /// # Ok::<(), psdb::Error>(())
 /// ```
 pub fn hash_password(password: &str) -> Result<Hidden<String>> {
+    hash_password_with(password, None)
+}
+
+/// As [`hash_password`], with the salt from [`psdb_core::Client::password_salt`] if there is one.
+#[cfg_attr(not(psdb_internals), doc(hidden))]
+pub fn hash_password_with(password: &str, salt: Option<[u8; 16]>) -> Result<Hidden<String>> {
     if password.chars().count() < SHORTEST || password.len() > LONGEST {
         return Err(Error::InvalidRequest {
             reason: format!(
@@ -35,11 +41,16 @@ pub fn hash_password(password: &str) -> Result<Hidden<String>> {
         });
     }
 
-    let mut salt = [0; 16];
-    SystemRandom::new().fill(&mut salt).map_err(|_| failed("the system has no random numbers"))?;
+    let salt = salt.map_or_else(random_salt, Ok)?;
     let salt = SaltString::encode_b64(&salt).map_err(|error| failed(&error.to_string()))?;
     let hash = Argon2::default().hash_password(password.as_bytes(), &salt);
     hash.map(|hash| Hidden(hash.to_string())).map_err(|error| failed(&error.to_string()))
+}
+
+fn random_salt() -> Result<[u8; 16]> {
+    let mut salt = [0; 16];
+    SystemRandom::new().fill(&mut salt).map_err(|_| failed("the system has no random numbers"))?;
+    Ok(salt)
 }
 
 fn failed(reason: &str) -> Error {

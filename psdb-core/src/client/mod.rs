@@ -147,11 +147,16 @@ impl Client {
     /// A write is applied once, however often the client retries it. With a key this is also true
     /// when the caller itself sends the write again, perhaps through another client: the write is
     /// applied once, and each answer is the first one, with the ids that were generated then.
-    /// Another write under the same key is refused by the shards that know the key.
+    /// Another write under the same key is refused by the masters or the shards that know the key.
     ///
     /// The key belongs to the client's user, and for a write of documents also to the database.
     pub fn named(&self, request: NamedRequest) -> Client {
         Client { named: Some(request.of_user(self.user)), ..self.clone() }
+    }
+
+    /// The same client without an idempotency key.
+    fn without_key(&self) -> Client {
+        Client { named: None, ..self.clone() }
     }
 
     /// The same client for a server that writes on behalf of a user: the keys that are given to

@@ -57,7 +57,8 @@ impl PageKey {
         (wrong == 0).then_some(bytes)
     }
 
-    fn tag(&self, payload: &[u8]) -> [u8; TAG_BYTES] {
+    /// The keyed hash of `payload`.
+    pub(crate) fn tag(&self, payload: &[u8]) -> [u8; TAG_BYTES] {
         SipHasher24::new_with_key(&self.0).hash(payload).as_bytes()
     }
 }

@@ -15,15 +15,15 @@ use std::time::Duration;
 use tokio::sync::watch;
 
 use super::Core;
+use super::retries::{ClientWrite, Sender};
 use super::service::Answer;
 use crate::env::lock::{Mutex, rank};
 use crate::env::{Env, Instant};
-use crate::metadata::{Command, Metadata, Response};
+use crate::metadata::{Command, Metadata};
 use crate::protocol::{
-    AccessChange, AccessRequest, AccessResponse, AccessRules, Hidden, NodeProblem, RequestOwner,
-    Right, SavedUser, SavedUsers, UserRecord, WorkerStatus,
+    AccessChange, AccessRequest, AccessResponse, AccessRules, Hidden, NodeProblem, Right,
+    SavedUser, SavedUsers, UserRecord, WorkerStatus,
 };
-use crate::raft::ScopedId;
 use crate::sorted::{Gather as _, SortedMap};
 use crate::types::{Error, Feature, Limits, Result, validate_database_name};
 
@@ -111,7 +111,7 @@ impl Core {
         &self,
         metadata: &Metadata,
         request: AccessRequest,
-        owner: RequestOwner,
+        sender: Sender,
         timeout: Duration,
     ) -> Answer<AccessResponse> {
         match request {
@@ -127,7 +127,7 @@ impl Core {
                 Ok(self.newer_rules(known, wait.min(timeout / 3 * 2)).await)
             }
             AccessRequest::Change { request, change } => {
-                self.change_access(ScopedId::new(request, owner, None), change, timeout).await?;
+                self.change_access(sender.write(request), change, timeout).await?;
                 Ok(AccessResponse::Changed)
             }
         }
@@ -153,7 +153,7 @@ impl Core {
 
     async fn change_access(
         &self,
-        request: ScopedId,
+        write: ClientWrite,
         change: AccessChange,
         timeout: Duration,
     ) -> Answer<()> {
@@ -165,10 +165,7 @@ impl Core {
             part.copy_from_slice(&self.env.random_u64().to_le_bytes());
         }
         let command = Command::ChangeAccess { change, key: Hidden(key) };
-        let applied = self.group.propose_in_scope(Some(request), &command, timeout).await?;
-        if let Response::Refused(error) = applied.response {
-            return Err(error.into());
-        }
+        self.propose_once(write, &command, timeout).await?;
 
         let version = self.group.state().access().version;
         self.followers.changed.send_replace(());

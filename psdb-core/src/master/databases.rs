@@ -8,13 +8,13 @@
 
 use std::time::Duration;
 
+use super::retries::Sender;
 use super::service::{Answer, Loads, incomplete};
 use super::{Core, Homes, placement};
 use crate::metadata::{Command, DatabaseRecord, Metadata, Response};
 use crate::protocol::{
-    DatabaseInfo, DatabaseState, IndexDefinition, MasterRequest, MasterResponse, RequestOwner,
+    DatabaseInfo, DatabaseState, IndexDefinition, MasterRequest, MasterResponse,
 };
-use crate::raft::ScopedId;
 use crate::sharding::RingSpec;
 use crate::sorted::SortedMap;
 use crate::types::{
@@ -30,7 +30,7 @@ impl Core {
         &self,
         metadata: &Metadata,
         request: MasterRequest,
-        owner: RequestOwner,
+        sender: Sender,
         timeout: Duration,
     ) -> Answer<DatabaseInfo> {
         if let MasterRequest::CreateDatabase { name, .. } = &request {
@@ -43,8 +43,10 @@ impl Core {
         if needs_functions(&command) {
             self.require(Feature::Functions, timeout).await?;
         }
-        let id = ScopedId::new(id, owner, None);
-        let database = self.propose_definition(id, &command, timeout).await?;
+        let response = self.propose_once(sender.write(id), &command, timeout).await?;
+        let Response::Database(database) = response else {
+            return Err(Error::unexpected_response("the metadata").into());
+        };
         match command {
             Command::CreateDatabase { .. } => {
                 self.reconciler.open(&database, timeout).await.map_err(incomplete)
@@ -103,34 +105,6 @@ impl Core {
             }
             _ => return Err(Error::InvalidRequest { reason: "this defines nothing".into() }),
         })
-    }
-
-    /// Proposes a command about a database, unless it has to wait for its creation or deletion. A
-    /// refusal in the log would be remembered, and every retry would get it too.
-    pub(super) async fn propose_in_time(
-        &self,
-        request: ScopedId,
-        command: &Command,
-        timeout: Duration,
-    ) -> Answer<Response> {
-        let applied = match self.group.state().check_in_time(command) {
-            Ok(()) => self.group.propose_in_scope(Some(request), command, timeout).await,
-            Err(early) => self.group.answered_in_scope(Some(request), early, timeout).await,
-        };
-        Ok(applied?.response)
-    }
-
-    async fn propose_definition(
-        &self,
-        request: ScopedId,
-        command: &Command,
-        timeout: Duration,
-    ) -> Answer<DatabaseInfo> {
-        match self.propose_in_time(request, command, timeout).await? {
-            Response::Database(database) => Ok(database),
-            Response::Refused(error) => Err(error.into()),
-            _ => Err(Error::unexpected_response("the metadata").into()),
-        }
     }
 
     /// Tells the shards of a database its current indexes, unless they know them.

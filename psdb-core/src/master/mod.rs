@@ -34,6 +34,7 @@ pub mod placement;
 pub mod rebalance;
 mod reconciler;
 mod recovery;
+mod retries;
 mod service;
 mod stopped;
 

@@ -5,7 +5,7 @@
 //! metadata, this is done before the answer.
 //!
 //! **See also:** `master/databases.rs` for requests that define databases and their indexes,
-//! `master/reconciler.rs` for the work outside of the metadata.
+//! `master/retries.rs` for request ids, `master/reconciler.rs` for the work outside of the metadata.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -15,13 +15,14 @@ use bytes::Bytes;
 use super::Core;
 use super::databases::list;
 use super::health::Health;
+use super::retries::{ClientWrite, Sender};
 use crate::codec::{PageKey, frame};
 use crate::metadata::{Command, Metadata, Registration, Response, moving_of};
 use crate::protocol::{
     DatabaseInfo, DatabaseState, Heartbeat, HeartbeatReply, MasterInfo, MasterRequest,
     MasterResponse, Ownable as _, Reply, ShardInfo, ShardLoad, WorkerInfo, WorkerStatus,
 };
-use crate::raft::{ProposeError, ScopedId};
+use crate::raft::ProposeError;
 use crate::sharding::Placement;
 use crate::sorted::{Gather as _, SortedMap};
 use crate::types::{Error, Feature, LogIndex, NodeId, Outcome, Result, ShardId};
@@ -66,7 +67,7 @@ impl Core {
         self.group.read_barrier(timeout).await?;
         let metadata = self.group.state();
         let (owner, request) = request.split_owner();
-        let owner = owner.unwrap_or_default();
+        let sender = Sender::new(owner.unwrap_or_default(), &request);
         if let Some(answer) = self.answer_for_recovery(&metadata, &request) {
             return answer;
         }
@@ -76,22 +77,30 @@ impl Core {
             | MasterRequest::CreateIndex { .. }
             | MasterRequest::DropIndex { .. }
             | MasterRequest::Redefine { .. }
-            | MasterRequest::ConfigureDatabase { .. }) => {
-                Ok(MasterResponse::Database(self.define(&metadata, request, owner, timeout).await?))
-            }
+            | MasterRequest::ConfigureDatabase { .. }) => Ok(MasterResponse::Database(
+                self.define(&metadata, request, sender, timeout).await?,
+            )),
             MasterRequest::GetDatabase { name } => {
                 Ok(MasterResponse::Database(find_database(&metadata, &name)?))
             }
             MasterRequest::ListDatabases => Ok(list(metadata.databases())),
             MasterRequest::ListOwnDatabases => Ok(list(metadata.own_databases())),
             MasterRequest::ClearDatabase { request, name } => {
-                let removed =
-                    self.clear(ScopedId::new(request, owner, None), name, timeout).await?;
+                let removed = self.clear(sender.write(request), name, timeout).await?;
                 Ok(MasterResponse::Cleared { removed })
             }
             MasterRequest::DeleteDatabase { request, name } => {
-                self.delete(ScopedId::new(request, owner, None), name, timeout).await?;
-                Ok(MasterResponse::Deleted)
+                self.delete(sender.write(request), &Command::BeginDelete { name }, timeout).await
+            }
+            MasterRequest::DeleteDatabaseById { request, name, id } => {
+                self.require(Feature::DeletionById, timeout).await?;
+                let command = Command::BeginDeleteById { name, id };
+                self.delete(sender.write(request), &command, timeout).await
+            }
+            MasterRequest::ReserveKey { request, .. } => {
+                self.require(Feature::KeyContents, timeout).await?;
+                self.propose_once(sender.write(request), &Command::ReserveKey, timeout).await?;
+                Ok(MasterResponse::Done)
             }
             MasterRequest::GetPageKey => Ok(MasterResponse::PageKey(page_key(&metadata)?)),
             MasterRequest::GetMap => {
@@ -137,7 +146,7 @@ impl Core {
             MasterRequest::ListMasters => Ok(MasterResponse::Masters(self.masters())),
             MasterRequest::ListShards => Ok(MasterResponse::Shards(self.shards(&metadata))),
             MasterRequest::Lock(request) => {
-                Ok(MasterResponse::Lock(self.lock(&metadata, request, owner, timeout).await?))
+                Ok(MasterResponse::Lock(self.lock(&metadata, request, sender, timeout).await?))
             }
             MasterRequest::GetTokenMark => Ok(MasterResponse::TokenMark(self.token_mark())),
             MasterRequest::SkipTokens { floor, database } => {
@@ -145,7 +154,7 @@ impl Core {
                 Ok(MasterResponse::Done)
             }
             MasterRequest::WithdrawClaim { request, name } => {
-                self.withdraw_claim(ScopedId::new(request, owner, None), name, timeout).await?;
+                self.withdraw_claim(sender.write(request).id, name, timeout).await?;
                 Ok(MasterResponse::Done)
             }
             MasterRequest::RightsOn { database } => {
@@ -165,7 +174,7 @@ impl Core {
                 Ok(MasterResponse::Index(self.group.index_before(age)))
             }
             MasterRequest::Access(request) => {
-                Ok(MasterResponse::Access(self.access(&metadata, request, owner, timeout).await?))
+                Ok(MasterResponse::Access(self.access(&metadata, request, sender, timeout).await?))
             }
             MasterRequest::ListProblems => {
                 Ok(MasterResponse::Problems(Box::pin(self.problems()).await))
@@ -183,24 +192,27 @@ impl Core {
         }
     }
 
-    async fn clear(&self, request: ScopedId, name: String, timeout: Duration) -> Answer<u64> {
-        let command = Command::BeginClear { name };
-        match self.propose_in_time(request, &command, timeout).await? {
+    async fn clear(&self, write: ClientWrite, name: String, timeout: Duration) -> Answer<u64> {
+        match self.propose_once(write, &Command::BeginClear { name }, timeout).await? {
             Response::Clearing { database, token } => {
                 self.reconciler.clear(&database, token, timeout).await.map_err(incomplete)
             }
-            Response::Refused(error) => Err(error.into()),
             _ => Err(Error::unexpected_response("the metadata").into()),
         }
     }
 
-    async fn delete(&self, request: ScopedId, name: String, timeout: Duration) -> Answer<()> {
-        let command = Command::BeginDelete { name };
-        match self.group.propose_in_scope(Some(request), &command, timeout).await?.response {
-            Response::Database(database) => {
-                self.reconciler.delete(&database, timeout).await.map_err(incomplete)
+    /// Proposes `begin`, and closes the database on its shards.
+    async fn delete(
+        &self,
+        write: ClientWrite,
+        begin: &Command,
+        timeout: Duration,
+    ) -> Answer<MasterResponse> {
+        match self.propose_once(write, begin, timeout).await? {
+            Response::Database(database) if database.state == DatabaseState::Deleting => {
+                self.reconciler.delete(&database, timeout).await.map_err(incomplete)?;
+                Ok(MasterResponse::Deleted)
             }
-            Response::Refused(error) => Err(error.into()),
             _ => Err(Error::unexpected_response("the metadata").into()),
         }
     }

@@ -8,8 +8,8 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-use super::Settings;
 use super::lock_command::{LockAnswer, LockCommand};
+use super::{KeyContent, Settings};
 use crate::codec::PageKey;
 use crate::protocol::{
     AccessChange, DatabaseInfo, Hidden, IndexDefinition, LockClaim, ShardLoad, WorkerInfo,
@@ -216,6 +216,23 @@ pub enum Command {
         /// The claim.
         claim: LockClaim,
     },
+    /// A command of a write with an idempotency key. From level 5 on.
+    Keyed {
+        /// What the write asks for.
+        content: KeyContent,
+        /// The command.
+        #[serde(deserialize_with = "crate::types::nested")]
+        command: Box<Command>,
+    },
+    /// Changes nothing. Inside [`Command::Keyed`] it gives the key an answer. From level 5 on.
+    ReserveKey,
+    /// As [`Command::BeginDelete`], unless another database has the name now. From level 5 on.
+    BeginDeleteById {
+        /// The database's name.
+        name: String,
+        /// Its id.
+        id: DatabaseId,
+    },
 }
 
 /// What a worker reports of itself when it starts.
@@ -275,4 +292,12 @@ pub enum Response {
     Refused(Error),
     /// To [`Command::Lock`].
     Lock(LockAnswer),
+    /// To [`Command::Keyed`].
+    Keyed {
+        /// The content of the write that has got this response.
+        content: KeyContent,
+        /// The response to its command.
+        #[serde(deserialize_with = "crate::types::nested")]
+        response: Box<Response>,
+    },
 }

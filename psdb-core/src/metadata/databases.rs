@@ -197,8 +197,12 @@ impl Metadata {
         Ok(Response::Database(self.put(record)))
     }
 
-    pub(super) fn begin_delete(&mut self, name: &str) -> Result<Response> {
+    /// Begins to delete the database called `name`; with an `id`, only if it has that one.
+    pub(super) fn begin_delete(&mut self, name: &str, id: Option<DatabaseId>) -> Result<Response> {
         let mut record = self.named(name)?;
+        if id.is_some_and(|id| id != record.info.id) {
+            return Err(Error::DatabaseNotFound { name: name.into() });
+        }
         record.info.state = DatabaseState::Deleting;
         record.pending_clear = None;
         Ok(Response::Database(self.put(record)))

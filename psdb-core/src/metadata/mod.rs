@@ -20,6 +20,7 @@
 //! - `command`: the commands and their answers.
 //! - `databases`: the life of a database.
 //! - `indexes`: which indexes a database should have, and how it may be read.
+//! - `key_content`: what tells a retry from another write with the same idempotency key.
 //! - `workers`: registration, health and reported load.
 //! - `moves`: moves of replicas, and workers that are drained and removed.
 //! - `shards`: the shard map, and the load of shards by the workers' reports.
@@ -45,6 +46,7 @@ mod access;
 mod command;
 mod databases;
 mod indexes;
+mod key_content;
 mod lock_command;
 mod locks;
 mod lost_log;
@@ -72,6 +74,7 @@ use crate::types::{DatabaseId, Error, NodeId, Outcome, Result, Timestamp};
 pub use command::{Command, Registration, Response};
 pub use databases::{Cleared, DatabaseRecord, Unfinished};
 pub use indexes::IndexNews;
+pub use key_content::KeyContent;
 pub use lock_command::{LockAnswer, LockCommand};
 pub use locks::ClaimState;
 pub(crate) use locks::PRESENCE_MILLIS;
@@ -221,7 +224,8 @@ impl Metadata {
             Command::ClearDone { id, token, removed } => {
                 self.clear_done(id, Cleared { token, removed })
             }
-            Command::BeginDelete { name } => self.begin_delete(&name),
+            Command::BeginDelete { name } => self.begin_delete(&name, None),
+            Command::BeginDeleteById { name, id } => self.begin_delete(&name, Some(id)),
             Command::DeleteDone { id } => self.delete_done(id),
             Command::RegisterWorker(registration) => self.register_worker(time, registration),
             Command::SetWorkerStatus { worker, status } => {
@@ -257,6 +261,11 @@ impl Metadata {
             }
             Command::ChangeAccess { change, key } => self.change_access(time, change, key),
             Command::Resume(found) => self.resume(time, *found),
+            Command::Keyed { content, command } => {
+                let response = Box::new(Metadata::apply(self, position, *command)?);
+                Ok(Response::Keyed { content, response })
+            }
+            Command::ReserveKey => Ok(Response::Done),
             Command::LogWasLost => {
                 self.log_was_lost();
                 Ok(Response::Done)

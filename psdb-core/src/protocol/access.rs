@@ -402,8 +402,12 @@ impl MasterRequest {
             }
             MasterRequest::CreateDatabase { name, .. } => (Operation::CreateDatabase, name),
             MasterRequest::ClearDatabase { name, .. } => (Operation::ClearDatabase, name),
-            MasterRequest::DeleteDatabase { name, .. } => (Operation::DeleteDatabase, name),
-            MasterRequest::ConfigureDatabase { name, .. } => (Operation::ConfigureDatabase, name),
+            MasterRequest::DeleteDatabase { name, .. }
+            | MasterRequest::DeleteDatabaseById { name, .. } => (Operation::DeleteDatabase, name),
+            MasterRequest::ConfigureDatabase { name, .. }
+            | MasterRequest::ReserveKey { database: name, .. } => {
+                (Operation::ConfigureDatabase, name)
+            }
             MasterRequest::ListDatabases | MasterRequest::ListOwnDatabases => {
                 (Operation::ListDatabases, "")
             }

@@ -435,6 +435,25 @@ pub enum MasterRequest {
     GetActivity,
     /// Asks for the caller's user. A master knows none: the node that checks users fills it in.
     GetSession,
+    /// Removes a database permanently, unless another one has its name now. From level 5 on.
+    DeleteDatabaseById {
+        /// Makes a repeated request apply once.
+        request: RequestId,
+        /// Its name.
+        name: String,
+        /// Its id.
+        id: DatabaseId,
+    },
+    /// Takes an idempotency key for a change that the client makes with several requests. It is
+    /// refused if another write has the key. From level 5 on.
+    ReserveKey {
+        /// The key.
+        request: RequestId,
+        /// The database that the change creates or administers.
+        database: String,
+        /// The hash of the change, with its target and its arguments.
+        content: u64,
+    },
 }
 
 /// The answer to a [`MasterRequest`], inside a [`super::Reply`].

@@ -96,6 +96,8 @@ impl Ownable for MasterRequest {
                 MasterRequest::CreateDatabase { .. }
                     | MasterRequest::ClearDatabase { .. }
                     | MasterRequest::DeleteDatabase { .. }
+                    | MasterRequest::DeleteDatabaseById { .. }
+                    | MasterRequest::ReserveKey { .. }
                     | MasterRequest::CreateIndex { .. }
                     | MasterRequest::DropIndex { .. }
                     | MasterRequest::Redefine { .. }

@@ -455,7 +455,7 @@ fn is_from_state_machine(error: &Error) -> bool {
             | Error::LockHeld { .. }
             | Error::LockNotHeld { .. }
             | Error::LockLimit { .. }
-    )
+    ) || *error == Error::key_of_another_write()
 }
 
 impl Attempts {

@@ -837,6 +837,21 @@ impl Error {
         }
     }
 
+    /// The refusal of a write whose idempotency key another write has.
+    pub(crate) fn key_of_another_write() -> Error {
+        let reason = "this request id was used for another write; give each write an id of its own";
+        Error::InvalidRequest { reason: reason.into() }
+    }
+
+    /// The refusal of a write whose idempotency key was used for an earlier database called `name`.
+    pub(crate) fn key_of_deleted_database(name: &str) -> Error {
+        let reason = format!(
+            "this request id was used for an earlier database '{name}', which was deleted; give \
+             each write an id of its own"
+        );
+        Error::InvalidRequest { reason }
+    }
+
     /// The same error with [`Outcome::NotApplied`], for a request that writes nothing.
     pub(crate) fn not_applied(self) -> Error {
         let outcome = Outcome::NotApplied;

@@ -48,6 +48,12 @@ pub(crate) enum Feature {
     Feed,
     /// A lower retention drops the oldest records of a feed, and not only whole segments.
     FeedCuts,
+    /// The masters keep the content of a write with its idempotency key.
+    KeyContents,
+    /// The masters delete a database by its id.
+    DeletionById,
+    /// A receipt can belong to a database, and is then removed with it.
+    DatabaseReceipts,
 }
 
 impl Feature {
@@ -75,7 +81,10 @@ impl Feature {
             | Feature::FullMinority
             | Feature::Functions
             | Feature::Pipelines => 4,
-            Feature::FeedCuts => 5,
+            Feature::FeedCuts
+            | Feature::KeyContents
+            | Feature::DeletionById
+            | Feature::DatabaseReceipts => 5,
         }
     }
 
@@ -109,6 +118,9 @@ impl Feature {
             Feature::Feed => "the change feed",
             Feature::Recovery => "a recovery from one master",
             Feature::FeedCuts => "dropping single changes of a feed",
+            Feature::KeyContents => "reserving an idempotency key",
+            Feature::DeletionById => "deleting a database by its id",
+            Feature::DatabaseReceipts => "a receipt that belongs to a database",
             Feature::TokenFloors => "skipping fencing tokens",
             Feature::Withdrawals => "withdrawing a claim to a lock",
             Feature::FullMinority => "writing while one disk is nearly full",

@@ -51,12 +51,12 @@ class Lock:
 
     def renew(self, token: int | None = None) -> int:
         """Extends the lease: that of this object, or the one with this token."""
-        call = self._locks.renew(self.name, self._ttl, token or self.token)
+        call = self._locks_for(token).renew(self.name, self._ttl, token or self.token)
         return self._run(call, self._granted)
 
     def release(self, token: int | None = None) -> None:
         """Ends the lease. Raises `FailedPrecondition` if it was lost before."""
-        return self._run(self._locks.release(self.name, token or self.token), nothing)
+        return self._run(self._locks_for(token).release(self.name, token or self.token), nothing)
 
     def __enter__(self) -> Self:
         need_blocking(self._run, "async with")
@@ -77,7 +77,11 @@ class Lock:
         self, kind: object, raised: BaseException | None, traceback: object
     ) -> None:
         with _behind(raised):
-            await need_async(self._run, "with")(self._locks.release(self.name, self.token))
+            await cast(Any, self.release())
+
+    def _locks_for(self, token: int | None) -> _native.Locks:
+        # If this object has acquired the lease, an idempotency key is that of the claim.
+        return self._locks if token and not self._lease else self._locks.without_key()
 
     def _granted(self, lease: tuple[int, int]) -> int:
         self._lease = (lease[0], lease[1], os.getpid())

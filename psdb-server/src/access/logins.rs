@@ -10,7 +10,7 @@ use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use psdb::access::{hash_password, is_password};
+use psdb::access::{hash_password, hash_password_with, is_password};
 use psdb::env::Instant;
 use psdb::env::lock::{Mutex, rank};
 use psdb::protocol::Hidden;
@@ -83,12 +83,16 @@ impl Access {
     /// # Errors
     ///
     /// [`Error::InvalidRequest`] when the password is too short or too long.
-    pub(crate) async fn hash(&self, password: &str) -> Result<Hidden<String>, Error> {
+    pub(crate) async fn hash(
+        &self,
+        password: &str,
+        salt: Option<[u8; 16]>,
+    ) -> Result<Hidden<String>, Error> {
         let password = password.to_owned();
         let permit = self.logins.checks.clone().acquire_owned().await;
         let hashed = tokio::task::spawn_blocking(move || {
             let _permit = permit;
-            hash_password(&password)
+            hash_password_with(&password, salt)
         });
         hashed.await.unwrap_or_else(|stopped| {
             Err(Error::Internal { reason: stopped.to_string(), outcome: Outcome::NotApplied })

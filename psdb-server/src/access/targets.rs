@@ -49,6 +49,7 @@ pub(super) fn describe_message(request: &MasterRequest) -> String {
         MasterRequest::Redefine { known, wanted, .. } => {
             named("Redefine", &[]) + &differences(known, wanted)
         }
+        MasterRequest::ReserveKey { .. } => named("ReserveKey", &[]),
         MasterRequest::DrainWorker { worker, draining } => {
             with(&[("name", worker), ("cancel", &!draining)])
         }

@@ -62,12 +62,13 @@ impl AccessService for Api {
         let action = describe_new_user(name, rights);
         self.permit(&request).describe_as(Operation::CreateUser.effect(), action).await;
         // The hash costs time, so it is made only for those who may use it.
-        self.admit(&request).await?;
+        let client = self.admit(&request).await?;
         let parse = |(position, right): (usize, &String)| {
             Right::parse(right).map_err(|error| failed_in(&error, &format!("rights[{position}]")))
         };
         let rights = rights.iter().enumerate().map(parse).collect::<Result<_, Status>>()?;
-        let password = self.access.hash(password).await;
+        let salt = client.password_salt(name).await.map_err(failed)?;
+        let password = self.access.hash(password, salt).await;
         let password = password.map_err(|error| failed_in(&error, "password"))?;
         let change = AccessChange::CreateUser { name: name.clone(), password, rights };
         self.change(&request, change).await?;
@@ -103,9 +104,10 @@ impl AccessService for Api {
     ) -> Answer<v1::SetPasswordResponse> {
         let v1::SetPasswordRequest { name, password, .. } = request.get_ref();
         // The hash costs time, so it is made only for those who may use it.
-        self.admit(&request).await?;
+        let client = self.admit(&request).await?;
         self.access.check_new_secret(&self.permit(&request).bearer).await.map_err(failed)?;
-        let password = self.access.hash(password).await;
+        let salt = client.password_salt(name).await.map_err(failed)?;
+        let password = self.access.hash(password, salt).await;
         let password = password.map_err(|error| failed_in(&error, "password"))?;
         let change = AccessChange::SetPassword { name: name.clone(), password };
         self.change(&request, change).await?;

@@ -5,6 +5,7 @@
 use std::time::Duration;
 
 use crate::client::Client;
+use crate::client::route::router::attempts_before;
 use crate::protocol::{
     AccessChange, AccessRequest, AccessResponse, AccessRules, MasterRequest, MasterResponse,
     NodeProblem, Right,
@@ -43,6 +44,22 @@ impl Client {
             MasterResponse::Access(AccessResponse::Changed) => Ok(()),
             _ => Err(Error::unexpected_response("the masters")),
         }
+    }
+
+    /// Returns the salt for a new password of `user`, if this client has an idempotency key.
+    ///
+    /// All attempts of the key get the same salt, so the masters can compare their hashes. It
+    /// differs between keys, users and clusters.
+    ///
+    /// # Errors
+    ///
+    /// [`Error::Unavailable`] when no master answers in time.
+    #[cfg_attr(not(psdb_internals), doc(hidden))]
+    pub async fn password_salt(&self, user: &str) -> Result<Option<[u8; 16]>> {
+        let Some(key) = self.named else { return Ok(None) };
+        let secret = self.router.page_key(self.router.deadline(self.timeout)).await;
+        let secret = secret.map_err(|error| attempts_before(self.named).unsent(error))?;
+        Ok(Some(secret.tag(&[b"salt/", &key.hash().to_le_bytes()[..], user.as_bytes()].concat())))
     }
 
     /// Returns the rules to the node called `node`, if they are not those of version `known`. Waits

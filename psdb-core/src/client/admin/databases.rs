@@ -81,7 +81,8 @@ impl CreateDatabase {
             return self.create().await;
         }
 
-        let database = self.client.database(&self.name);
+        // An idempotency key is that of the creation. An index can be asked for any number of times.
+        let database = self.client.without_key().database(&self.name);
         let indexes = self.indexes.clone();
         match self.create().await {
             Err(Error::DatabaseExists { .. }) => {}

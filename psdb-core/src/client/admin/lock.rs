@@ -222,7 +222,9 @@ impl Lock {
             let deadline = router.deadline(self.client.timeout);
             match router.command_masters(&request, deadline, &mut attempts).await? {
                 MasterResponse::Lock(LockResponse::Granted(lease)) => {
-                    return Ok(LockGuard { lock: self.clone(), lease });
+                    // An idempotency key is that of the claim, and not of a renewal or the release.
+                    let lock = Lock { client: self.client.without_key(), ..self.clone() };
+                    return Ok(LockGuard { lock, lease });
                 }
                 MasterResponse::Lock(LockResponse::Queued { ahead }) => {
                     // From now on the lock may be granted, even if the answer does not arrive.

@@ -72,12 +72,6 @@ pub(crate) enum KeyUse {
     Old,
 }
 
-/// The refusal of a write whose idempotency key another write has.
-pub(crate) fn used_by_another() -> Error {
-    let reason = "this request id was used for another write; give each write an id of its own";
-    Error::InvalidRequest { reason: reason.into() }
-}
-
 /// One write to one shard, with all its attempts.
 pub(crate) struct ShardWrite<'a> {
     router: &'a RouterCore,
@@ -146,7 +140,7 @@ impl ShardWrite<'_> {
         match self.send(ShardRequest::Commit(request)).await? {
             ShardResponse::Committed(answer) if answer.memo.content == content => Ok(Some(*answer)),
             ShardResponse::Committed(answer) if answer.memo.content.is_some() => {
-                Err(used_by_another())
+                Err(Error::key_of_another_write())
             }
             ShardResponse::Committed(_) | ShardResponse::Written(_) if content.is_some() => {
                 Ok(None)

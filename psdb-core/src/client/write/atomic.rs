@@ -9,7 +9,7 @@ use serde::de::DeserializeOwned;
 
 use crate::client::database::Database;
 use crate::client::route::idempotency::NamedRequest;
-use crate::client::route::shard_write::{WriteCall, used_by_another};
+use crate::client::route::shard_write::WriteCall;
 use crate::client::transaction::{Name, Transaction};
 use crate::client::{Client, scope::Scope};
 use crate::codec::frame;
@@ -114,7 +114,7 @@ impl Database {
         let Some(first) = first.map_err(Error::unsettled)? else { return Err(error) };
         match frame::decode::<(Option<u64>, T)>(&first) {
             Ok((content, result)) if content == call.content => Ok(result),
-            _ => Err(used_by_another()),
+            _ => Err(Error::key_of_another_write()),
         }
     }
 }

@@ -7,9 +7,9 @@ use futures_util::future::try_join_all;
 
 use crate::client::route::map_cache::Route;
 use crate::client::route::router::RouterCore;
-use crate::client::route::shard_write::{KeyUse, WriteCall, used_by_another};
+use crate::client::route::shard_write::{KeyUse, WriteCall};
 use crate::transport::BoxFuture;
-use crate::types::{Result, ShardId};
+use crate::types::{Error, Result, ShardId};
 
 impl RouterCore {
     /// Asks all shards about the key of a call. Returns whether a write of an earlier release has
@@ -17,7 +17,7 @@ impl RouterCore {
     ///
     /// # Errors
     ///
-    /// [`crate::Error::InvalidRequest`] if another write has it, and this call has not begun.
+    /// [`Error::InvalidRequest`] if another write has it, and this call has not begun.
     #[inline(never)]
     pub(crate) fn check_key<'a>(
         &'a self,
@@ -38,7 +38,7 @@ impl RouterCore {
 
             // A call that has begun must get its answer, whatever has used its key since.
             if uses.contains(&KeyUse::Other) && !uses.contains(&KeyUse::Own) {
-                return Err(used_by_another());
+                return Err(Error::key_of_another_write());
             }
             Ok(uses.contains(&KeyUse::Old) && !uses.contains(&KeyUse::Own))
         })

@@ -28,13 +28,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::Core;
+use super::retries::{ClientWrite, Sender};
 use super::service::{Answer, incomplete};
 use crate::env::Instant;
 use crate::metadata::{
     ClaimState, Command, LockAnswer, LockCommand, Metadata, PRESENCE_MILLIS, Response,
 };
 use crate::protocol::{
-    LockClaim, LockInfo, LockLease, LockRequest, LockResponse, RequestOwner, TokenMark, clock_floor,
+    LockClaim, LockInfo, LockLease, LockRequest, LockResponse, TokenMark, clock_floor,
 };
 use crate::raft::{ProposeError, ScopedId};
 use crate::types::{
@@ -79,10 +80,9 @@ impl Core {
         &self,
         metadata: &Metadata,
         request: LockRequest,
-        owner: RequestOwner,
+        sender: Sender,
         timeout: Duration,
     ) -> Answer<LockResponse> {
-        let scoped = |id| ScopedId::new(id, owner, None);
         match request {
             LockRequest::Acquire { request, name, holder, ttl, wait } => {
                 validate_lock_name(&name)?;
@@ -92,20 +92,22 @@ impl Core {
 
                 // The answer has to arrive before the client's timeout.
                 let until = self.env.instant() + timeout / 3 * 2;
-                let request = scoped(request);
-                let mut claim = self.claim_of(metadata, &name, &request);
+                let write = sender.write(request);
+                let mut claim = self.claim_of(metadata, &name, &write.id);
+                let command = LockCommand::Acquire {
+                    name: name.clone(),
+                    claim,
+                    holder,
+                    ttl_millis: millis(ttl),
+                    wait_millis: millis(wait),
+                };
                 let mut first_answer = None;
-                if metadata.lock_claim(&name, claim).is_none() {
-                    let command = LockCommand::Acquire {
-                        name: name.clone(),
-                        claim,
-                        holder,
-                        ttl_millis: millis(ttl),
-                        wait_millis: millis(wait),
-                    };
-                    first_answer = Some(self.change_locks(Some(request), command, timeout).await?);
+                if metadata.lock_claim(&name, claim).is_some() {
+                    self.check_retry(write, &Command::Lock(command))?;
+                } else {
+                    first_answer = Some(self.change_locks(Some(write), command, timeout).await?);
                     // An earlier attempt may have come first.
-                    claim = self.claim_of(&self.group.state(), &name, &request);
+                    claim = self.claim_of(&self.group.state(), &name, &write.id);
                 }
                 self.keep_place(&name, claim, timeout).await.map_err(claim_error)?;
                 self.await_claim(&name, claim, first_answer, until).await.map_err(claim_error)
@@ -114,7 +116,7 @@ impl Core {
                 validate_lock_name(&name)?;
                 validate_lock_ttl(ttl)?;
                 let command = LockCommand::Renew { name, token, ttl_millis: millis(ttl) };
-                match self.change_locks(Some(scoped(request)), command, timeout).await? {
+                match self.change_locks(Some(sender.write(request)), command, timeout).await? {
                     LockAnswer::Granted(lease) => Ok(LockResponse::Granted(self.with_date(lease))),
                     _ => Err(Error::unexpected_response("the metadata").into()),
                 }
@@ -122,7 +124,7 @@ impl Core {
             LockRequest::Release { request, name, token } => {
                 validate_lock_name(&name)?;
                 let command = LockCommand::Release { name, token };
-                self.change_locks(Some(scoped(request)), command, timeout).await?;
+                self.change_locks(Some(sender.write(request)), command, timeout).await?;
                 Ok(LockResponse::Released)
             }
             LockRequest::List => {
@@ -264,7 +266,7 @@ impl Core {
     /// Proposes a change of locks, with the current lease time.
     async fn change_locks(
         &self,
-        request: Option<ScopedId>,
+        write: Option<ClientWrite>,
         command: LockCommand,
         timeout: Duration,
     ) -> Answer<LockAnswer> {
@@ -272,7 +274,11 @@ impl Core {
             Some(time) => Command::LockAt { time, command },
             None => Command::Lock(command),
         };
-        match self.group.propose_in_scope(request, &command, timeout).await?.response {
+        let response = match write {
+            Some(write) => self.propose_once(write, &command, timeout).await?,
+            None => self.propose(&command, timeout).await?,
+        };
+        match response {
             Response::Lock(LockAnswer::Failed(error)) => Err(error.into()),
             Response::Lock(answer) => Ok(answer),
             _ => Err(Error::unexpected_response("the metadata").into()),
