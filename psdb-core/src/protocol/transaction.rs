@@ -15,7 +15,7 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 use super::{Commit, FeedOrder, ShardRequest, ShardResponse};
-use crate::codec::digest;
+use crate::codec::{digest, frame};
 use crate::query::{Bindings, Purpose};
 use crate::types::{DatabaseId, DocumentId, Error, LogIndex, RequestId, ShardId};
 
@@ -171,7 +171,7 @@ impl ReadFilter {
 
     /// Compares encoded forms, because lambdas can tell some equal values apart, such as 1 and 1.0.
     fn is_same(&self, other: &ReadFilter) -> bool {
-        self == other && crate::codec::frame::encode(self) == crate::codec::frame::encode(other)
+        self == other && frame::encode(self) == frame::encode(other)
     }
 }
 
@@ -202,6 +202,28 @@ pub struct Receipt {
     pub name: u64,
     /// What a retry has to know.
     pub note: Bytes,
+}
+
+/// A [`Receipt::note`] that belongs to a database, and is removed with it. From level 5 on.
+///
+/// Its frame has a version that no other note has.
+#[derive(Serialize, Deserialize)]
+pub(crate) struct DatabaseNote {
+    /// The database. The shard that keeps the receipt is one of its shards.
+    pub(crate) database: DatabaseId,
+    /// What a retry gets.
+    pub(crate) note: Bytes,
+}
+
+impl DatabaseNote {
+    pub(crate) fn encode(&self) -> Bytes {
+        frame::encode_as(frame::GROUP_VERSION, self)
+    }
+
+    /// Returns `None` for any other note.
+    pub(crate) fn decode(note: &[u8]) -> Option<DatabaseNote> {
+        frame::decode_as(frame::GROUP_VERSION, note).ok()
+    }
 }
 
 /// The part of a transaction for one shard.

@@ -274,6 +274,7 @@ impl Shard {
             removed = database.stats().documents;
             database.drop_trees(trees)?;
             database.feed.iter().try_for_each(|feed| feed.remove(trees))?;
+            transactions::drop_notes(trees, id)?;
             self.changed.insert(id);
         }
         self.note_definitions(id);

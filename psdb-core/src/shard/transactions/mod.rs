@@ -31,17 +31,18 @@ use super::write::Bodies;
 use super::{Response, Shard};
 use crate::codec::EncodedDocument;
 use crate::protocol::{
-    Cause, Commit, FeedOrder, Reads, Receipt, TransactionId, TransactionLock, TransactionPart,
-    Writes,
+    Cause, Commit, DatabaseNote, FeedOrder, Reads, Receipt, TransactionId, TransactionLock,
+    TransactionPart, Writes,
 };
 use crate::raft::{Position, StateError};
-use crate::storage::{Snapshot, Store};
-use crate::types::{DatabaseId, Error, LogIndex, PlantedBug, ShardId, is_planted};
+use crate::storage::Store;
+use crate::types::{DatabaseId, Error, Feature, LogIndex, PlantedBug, ShardId, is_planted};
 use conflict::{Change, KEPT_BYTES};
 use record::{Effects, StoredRecord, changes_of};
 
 pub(crate) use conflict::ReadSet;
 pub(crate) use receipts::Known;
+pub(super) use receipts::{drop_notes, known_name};
 pub(crate) use recent::Recent;
 pub(crate) use record::{Record, Records};
 pub use stored::{PreparedWrites, committed_transactions, prepared_writes};
@@ -126,11 +127,6 @@ impl Transactions {
     fn record_named(&self, name: u64) -> Option<&Arc<Record>> {
         self.records.iter().find(|record| record.has_name(name))
     }
-}
-
-/// What a shard knows of a name.
-pub(super) fn known_name(trees: &Snapshot, name: u64) -> Result<Known, StateError> {
-    receipts::decode(trees.get(receipts::RECEIPTS, &name.to_be_bytes())?)
 }
 
 fn no(reason: &str) -> Response {
@@ -362,8 +358,15 @@ impl Shard {
                     open.end_writes(context, &mut changes)
                 })?;
         }
-        if let Some(Receipt { name, note }) = receipt {
-            receipts::put(trees, *name, Some(note), at.time)?;
+
+        let Some(Receipt { name, note }) = receipt else { return Ok(DONE) };
+        match DatabaseNote::decode(note).filter(|_| Feature::DatabaseReceipts.exists_at(self.level))
+        {
+            Some(note) => {
+                let is_open = self.databases.contains_key(&note.database);
+                receipts::put_in_database(trees, *name, (note, is_open), at.time)?;
+            }
+            None => receipts::put(trees, *name, Some(note), at.time)?,
         }
         Ok(DONE)
     }
