@@ -34,8 +34,8 @@ use crate::protocol::{ShardRequest, ShardResponse, ShardStats};
 use crate::query::{Aggregate, Brief, BriefAnswer, Lambda, PlanTree};
 use crate::transport::BoxFuture;
 use crate::types::{
-    DocumentId, Error, Feature, Limits, Outcome, Result, ShardId, validate_database_name,
-    validate_document_id,
+    DatabaseId, DocumentId, Error, Feature, Limits, Outcome, Result, ShardId,
+    validate_database_name, validate_document_id,
 };
 
 /// A database. Reads are linearizable, writes durable on a quorum before they are acknowledged.
@@ -49,6 +49,8 @@ pub struct Database<T = Document> {
     name: Arc<str>,
     /// Whether PSDB keeps this database for itself. Only then its name may be a reserved one.
     is_own: bool,
+    /// The only database of this name that it writes to; `None` for whichever has the name.
+    id: Option<DatabaseId>,
     scope: Scope,
     _type: PhantomData<fn() -> T>,
 }
@@ -73,6 +75,7 @@ impl Database {
             named: client.named,
             name: Arc::from(name),
             is_own: false,
+            id: None,
             scope: client.scope.clone(),
             _type: PhantomData,
         }
@@ -86,7 +89,21 @@ impl Database {
 
     /// Another database with the same settings, in the same scope.
     pub(super) fn sibling(&self, name: &str) -> Database {
-        Database { name: Arc::from(name), is_own: false, ..self.clone() }
+        Database { name: Arc::from(name), is_own: false, id: None, ..self.clone() }
+    }
+
+    /// The same handle, whose writes and transactions fail with [`Error::DatabaseGone`] if another
+    /// database has the name.
+    pub(super) fn with_id(&self, id: DatabaseId) -> Database {
+        Database { id: Some(id), ..self.clone() }
+    }
+
+    /// Refuses the route to another database than that of [`Database::with_id`].
+    pub(super) fn check_route(&self, route: &Route) -> Result<()> {
+        match self.id {
+            Some(database) if database != route.info.id => Err(Error::DatabaseGone { database }),
+            _ => Ok(()),
+        }
     }
 
     /// Refuses a request that needs a feature which not all nodes know yet.
@@ -130,6 +147,7 @@ impl<T> Database<T> {
             named: self.named,
             name: self.name.clone(),
             is_own: self.is_own,
+            id: self.id,
             _type: PhantomData,
         }
     }
@@ -141,8 +159,8 @@ impl<T> Database<T> {
 
     /// As [`Database::untyped`], without a copy.
     pub(super) fn into_untyped(self) -> Database {
-        let Database { router, timeout, named, name, is_own, scope, .. } = self;
-        Database { router, timeout, named, name, is_own, scope, _type: PhantomData }
+        let Database { router, timeout, named, name, is_own, id, scope, .. } = self;
+        Database { router, timeout, named, name, is_own, id, scope, _type: PhantomData }
     }
 
     /// Refuses a name that no database of a user can have.
@@ -709,10 +727,14 @@ impl Database {
         self.check_name()?;
         self.check_alone("writing")?;
         let done = self.router.with_route(&self.name, call.deadline, |route| {
-            work(route).map(|done| match done {
+            if let Err(gone) = self.check_route(&route) {
+                return std::future::ready(Err(gone)).left_future();
+            }
+            let done = work(route).map(|done| match done {
                 Err(gone @ Error::DatabaseGone { .. }) => Err(gone),
                 done => Ok(done),
-            })
+            });
+            done.right_future()
         });
         done.await.map_err(|error| call.unsent(error))?
     }

@@ -3,12 +3,14 @@
 //!
 //! **See also:** `transaction::claims`, which takes the claims for all writes.
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use serde::Serialize;
 
 use super::database::Database;
 use super::document::{Document, FromDocument};
+use super::route::map_cache::Route;
 use super::route::receipt::{Inserted, Updated};
 use super::scope::Scope;
 use super::transaction::{Editing, Transaction};
@@ -146,7 +148,23 @@ impl Database {
                 content.bytes(index.as_bytes());
                 content.bytes(document.bytes());
             });
-            self.write_atomically(call, Some([0; 2]), upsert).await
+            if call.named.is_none() || self.transaction().is_some() {
+                return self.write_atomically(call, None, upsert).await;
+            }
+
+            // Other writes look for the key on the shards, so it is checked and noted there too.
+            let (router, upsert) = (self.router(), &upsert);
+            let write = |route: Arc<Route>| async move {
+                router.check_key(&route, call).await?;
+                let id = route.info.id;
+                let noting = |database, transaction| async move {
+                    let upserted: Inserted = upsert(database, transaction).await?;
+                    router.note_key((upserted.shard, id), call).await?;
+                    Ok(upserted)
+                };
+                self.with_id(id).write_atomically(call, Some([0; 2]), noting).await
+            };
+            self.write_routed(call, write).await
         })
     }
 

@@ -180,6 +180,11 @@ impl IndexDefinition {
         IndexDefinition { name: self.name.clone(), fields: self.key_fields().to_vec() }
     }
 
+    /// The indexes among some definitions, none of them unique.
+    pub(crate) fn all_ordinary(definitions: &[IndexDefinition]) -> Vec<IndexDefinition> {
+        definitions.iter().filter(|it| it.is_listed()).map(IndexDefinition::ordinary).collect()
+    }
+
     /// The same index as a unique one. `condition` comes from [`Predicate::checked`].
     pub(crate) fn to_unique(&self, condition: Option<&str>) -> IndexDefinition {
         let mut unique = self.ordinary();

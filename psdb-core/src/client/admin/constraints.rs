@@ -11,6 +11,7 @@ use super::indexes::BuildWait;
 use crate::client::Database;
 use crate::client::document::FromDocument;
 use crate::client::route::map_cache::Route;
+use crate::client::write::once::LongChange;
 use crate::protocol::{
     ConstraintRequest, ConstraintResponse, IndexDefinition, MasterRequest, ShardRequest,
     ShardResponse, VIOLATOR_EXAMPLES,
@@ -162,8 +163,7 @@ impl<T: FromDocument> Database<T> {
     /// # Ok::<(), Box<dyn std::error::Error>>(())
     /// ```
     pub async fn set_rule(&self, name: &str, rule: impl Into<Lambda>) -> Result<()> {
-        let database = self.untyped();
-        database.once(database.define_rule(name, rule.into())).await
+        self.untyped().define_rule(name, rule.into()).await
     }
 
     /// Drops a rule. When this returns, no shard checks it any more.
@@ -204,8 +204,9 @@ impl<T: FromDocument> Database<T> {
     /// # Ok::<(), Box<dyn std::error::Error>>(())
     /// ```
     pub async fn set_expiry(&self, expiry: Expiry) -> Result<()> {
-        let database = self.untyped();
-        database.once(database.define_expiry(Some(expiry.definition()?))).await
+        let (database, wanted) = (self.untyped(), expiry.definition()?);
+        let define = database.define_expiry(Some(wanted.clone()));
+        database.once(LongChange::Define(&wanted), define).await.map(drop)
     }
 
     /// Ends expiry, if the database has it. When this returns, no document expires any more.
@@ -215,7 +216,7 @@ impl<T: FromDocument> Database<T> {
     /// [`Error::DatabaseNotFound`], [`Error::Unavailable`].
     pub async fn drop_expiry(&self) -> Result<()> {
         let database = self.untyped();
-        database.once(database.define_expiry(None)).await
+        database.once(LongChange::DropExpiry, database.define_expiry(None)).await.map(drop)
     }
 }
 
@@ -247,12 +248,15 @@ impl Database {
             validate_rule_name(name)?;
             let lambda = Predicate::checked(&rule.to_text()?)?;
             let wanted = IndexDefinition::of_rule(name, &lambda);
-            // A rule that cannot be set should not refuse writes, not even for a moment.
-            if !self.definitions().await?.contains(&wanted) {
-                let searched = self.refuse_violators(name, &lambda).await;
-                self.unless_older(searched).await?;
-            }
-            self.establish(&wanted).await
+            let define = async {
+                // A rule that cannot be set should not refuse writes, not even for a moment.
+                if !self.definitions().await?.contains(&wanted) {
+                    let searched = self.refuse_violators(name, &lambda).await;
+                    self.unless_older(searched).await?;
+                }
+                self.establish(&wanted).await
+            };
+            self.once(LongChange::Define(&wanted), Box::pin(define)).await.map(drop)
         })
     }
 
@@ -261,23 +265,28 @@ impl Database {
         Box::pin(async move {
             validate_rule_name(name)?;
             let rule = IndexDefinition::of_rule(name, "");
-            let pending = rule.to_pending(0, false).name;
-            let was_pending = self.definitions().await?.iter().any(|it| it.name == pending);
-            if was_pending {
-                self.define(&pending, None).await?;
-            }
 
+            // This request comes first, since it may be refused for its idempotency key.
             let dropped = self.change_indexes(|request| MasterRequest::DropIndex {
                 request,
                 database: self.name().to_owned(),
                 index: rule.name.clone(),
             });
-            match dropped.await {
-                Ok(_) => self.await_shards(&rule.name).await.map(drop),
-                Err(Error::IndexNotFound { .. }) if was_pending => Ok(()),
-                Err(Error::IndexNotFound { .. }) => Err(Error::RuleNotFound { name: name.into() }),
-                Err(error) => Err(error),
+            let was_set = match dropped.await {
+                Ok(_) => true,
+                Err(Error::IndexNotFound { .. }) => false,
+                Err(error) => return Err(error),
+            };
+
+            let pending = rule.to_pending(0, false).name;
+            let was_pending = self.definitions().await?.iter().any(|it| it.name == pending);
+            if was_pending {
+                self.define(&pending, None).await?;
             }
+            if !was_set && !was_pending {
+                return Err(Error::RuleNotFound { name: name.into() });
+            }
+            self.await_shards(&rule.name).await.map(drop)
         })
     }
 

@@ -14,7 +14,10 @@ use crate::protocol::{
     ShardInfo, ShardStats, WorkerInfo,
 };
 use crate::transport::leader_caller::Attempts;
-use crate::types::{Address, Error, Result, ShardId, validate_database_name};
+use crate::types::{
+    Address, DatabaseId, Error, Feature, GroupId, RequestId, Result, ShardId,
+    validate_database_name,
+};
 
 /// A database and what it holds.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -114,22 +117,8 @@ impl CreateDatabase {
         };
         let indexes = self.indexes.iter().map(define).collect::<Result<Vec<_>>>()?;
 
-        let router = &self.client.router;
-        let deadline = router.deadline(self.client.timeout);
-        router.check_quoted_names(&indexes, deadline).await?;
-
-        let request = |request| MasterRequest::CreateDatabase {
-            request,
-            name: self.name.clone(),
-            indexes: indexes.clone(),
-            shards: self.shards,
-            deny_full_scan: self.deny_full_scan,
-        };
-        let created = router.command_masters_once(&request, deadline, self.client.named);
-        match created.await.map_err(clarify_error)? {
-            MasterResponse::Database(info) => router.learn(info),
-            _ => return Err(Error::unexpected_response("the masters")),
-        }
+        let settings = (self.shards, self.deny_full_scan);
+        self.client.create_with(&self.name, &indexes, settings).await?;
         Ok(self.client.database(&self.name))
     }
 }
@@ -187,6 +176,32 @@ impl Client {
         CreateDatabase { may_exist: true, ..self.create_database(name) }
     }
 
+    /// Creates a database with these definitions, and returns its id.
+    pub(crate) async fn create_with(
+        &self,
+        name: &str,
+        indexes: &[IndexDefinition],
+        (shards, deny_full_scan): (Option<u32>, bool),
+    ) -> Result<DatabaseId> {
+        let (router, deadline) = (&self.router, self.router.deadline(self.timeout));
+        router.check_quoted_names(indexes, deadline).await?;
+
+        let request = |request| MasterRequest::CreateDatabase {
+            request,
+            name: name.to_owned(),
+            indexes: indexes.to_vec(),
+            shards,
+            deny_full_scan,
+        };
+        let created = router.command_masters_once(&request, deadline, self.named).await;
+        let MasterResponse::Database(info) = created.map_err(clarify_error)? else {
+            return Err(Error::unexpected_response("the masters"));
+        };
+        let id = info.id;
+        router.learn(info);
+        Ok(id)
+    }
+
     /// Returns all databases, sorted by name, each with its exact size from its shards.
     ///
     /// # Errors
@@ -239,8 +254,36 @@ impl Client {
     pub(crate) async fn delete_any_database(&self, name: &str) -> Result<()> {
         self.scope.check_alone("deleting a database")?;
         let request = |request| MasterRequest::DeleteDatabase { request, name: name.to_owned() };
+        self.send_deletion(name, &request).await
+    }
+
+    /// Deletes a database, and never a later one of its name.
+    ///
+    /// # Errors
+    ///
+    /// [`Error::DatabaseNotFound`] if it is deleted already.
+    pub(crate) async fn delete_by_id(&self, name: &str, id: DatabaseId) -> Result<()> {
         let deadline = self.router.deadline(self.timeout);
-        match self.router.command_masters_once(&request, deadline, self.named).await? {
+        if self.router.supports(GroupId::METADATA, Feature::DeletionById, deadline).await? {
+            let request =
+                |request| MasterRequest::DeleteDatabaseById { request, name: name.to_owned(), id };
+            return self.send_deletion(name, &request).await;
+        }
+
+        // Masters of release 0.1.2 delete only by name.
+        if self.get_database(name).await?.id != id {
+            return Err(Error::DatabaseNotFound { name: name.into() });
+        }
+        self.delete_database(name).await
+    }
+
+    async fn send_deletion(
+        &self,
+        name: &str,
+        request: &(dyn Fn(RequestId) -> MasterRequest + Sync),
+    ) -> Result<()> {
+        let deadline = self.router.deadline(self.timeout);
+        match self.router.command_masters_once(request, deadline, self.named).await? {
             MasterResponse::Deleted => {
                 self.router.forget(name);
                 Ok(())

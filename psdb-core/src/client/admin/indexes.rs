@@ -15,6 +15,7 @@ use std::time::Duration;
 use super::quoted_fields::clarify_error;
 use crate::client::database::Database;
 use crate::client::document::{Document, FromDocument};
+use crate::client::write::once::LongChange;
 use crate::env::Instant;
 use crate::protocol::{
     DatabaseInfo, IndexDefinition, IndexState, MasterRequest, MasterResponse, ShardRequest,
@@ -127,7 +128,8 @@ impl CreateIndex {
         let condition = self.condition.map(|it| Predicate::checked(&it.to_text()?)).transpose()?;
         let created = if self.is_unique {
             let unique = index.to_unique(condition.as_deref());
-            self.database.once(Box::pin(self.database.establish(&unique))).await
+            let establish = Box::pin(self.database.establish(&unique));
+            self.database.once(LongChange::Define(&unique), establish).await.map(drop)
         } else if condition.is_some() {
             Err(Error::InvalidRequest { reason: "only a unique index has a condition".into() })
         } else {

@@ -38,9 +38,7 @@ use crate::client::write::commits::Batch;
 use crate::client::{Client, Retention};
 use crate::codec::EncodedDocument;
 use crate::env::{Disk, RealDisk};
-use crate::protocol::{
-    Commit, DatabaseTotals, IndexDefinition, MasterRequest, MasterResponse, SavedUsers, WriteOp,
-};
+use crate::protocol::{Commit, DatabaseTotals, IndexDefinition, SavedUsers, WriteOp};
 use crate::query::id_of;
 use crate::sorted::{SortedMap, SortedSet};
 use crate::types::{DatabaseId, DocumentId, Error, Result, ShardId, validate_database_name};
@@ -290,7 +288,7 @@ impl Restore {
         unfinished.save().await?;
 
         let lift = |all: &mut Vec<IndexDefinition>| {
-            *all = ordinary_indexes(all);
+            *all = IndexDefinition::all_ordinary(all);
             Ok(())
         };
         database.redefine(&lift).await?;
@@ -343,27 +341,12 @@ impl Restore {
     /// Creates a database with its indexes and settings, and returns its id; `None` if an earlier
     /// call has created it.
     async fn create(&self, saved: &SavedDatabase) -> Result<Option<DatabaseId>> {
-        let router = &self.client.router;
-        let deadline = router.deadline(self.client.timeout);
-        let indexes = ordinary_indexes(&saved.indexes);
-        router.check_quoted_names(&indexes, deadline).await?;
+        let indexes = IndexDefinition::all_ordinary(&saved.indexes);
         let existing = self.client.shards().await?.len() as u32;
-        let shards = saved.shards.min(existing).max(1);
+        let settings = (Some(saved.shards.min(existing).max(1)), saved.deny_full_scan);
 
-        let request = |request| MasterRequest::CreateDatabase {
-            request,
-            name: saved.name.clone(),
-            indexes: indexes.clone(),
-            shards: Some(shards),
-            deny_full_scan: saved.deny_full_scan,
-        };
-        match router.command_masters_once(&request, deadline, None).await {
-            Ok(MasterResponse::Database(info)) => {
-                let id = info.id;
-                router.learn(info);
-                Ok(Some(id))
-            }
-            Ok(_) => Err(Error::unexpected_response("the masters")),
+        match self.client.without_key().create_with(&saved.name, &indexes, settings).await {
+            Ok(id) => Ok(Some(id)),
             Err(Error::DatabaseExists { .. }) => Ok(None),
             Err(error) => Err(error),
         }
@@ -527,11 +510,6 @@ pub(super) fn action_of(single: Option<&str>) -> String {
                  for one database, name only that one"
             .into(),
     }
-}
-
-/// The indexes among some definitions, none of them unique.
-fn ordinary_indexes(definitions: &[IndexDefinition]) -> Vec<IndexDefinition> {
-    definitions.iter().filter(|it| it.is_listed()).map(IndexDefinition::ordinary).collect()
 }
 
 /// Notes which databases get the documents.

@@ -264,7 +264,7 @@ impl UnfinishedRestore {
                 if ids.contains(&info.id)
                     && client.database(&info.name).stats().await?.documents == 0
                 {
-                    client.delete_database(&info.name).await?;
+                    client.delete_by_id(&info.name, info.id).await?;
                 }
                 Ok(())
             };
@@ -401,7 +401,7 @@ impl Client {
         for database in self.databases_named(&unfinished.note.databases).await? {
             let delete = async {
                 if unfinished.owns(&database).await? {
-                    self.delete_database(&database.name).await?;
+                    self.delete_by_id(&database.name, database.id).await?;
                     deleted.push(database.name.clone());
                 }
                 Ok(())

@@ -1,17 +1,31 @@
 //! Copies a database as it was at a time: first its present documents, then the old states of those
 //! that have changed since. All parts of a transaction have one time, so none is cut.
+//!
+//! Invariant: a copy writes to and deletes only the database that it has created. Another one may
+//! get the name meanwhile.
+
+use std::hash::{Hash as _, Hasher as _};
 
 use futures_util::future::BoxFuture;
+use siphasher::sip::SipHasher24;
 
 use super::net::{Net, NetEffects};
 use super::source::{Source, moment_lost};
 use super::watch::next_piece;
 use super::{Event, FeedPlace};
+use crate::client::write::once::LongChange;
 use crate::client::{Client, Database, Document, Transaction};
-use crate::types::{DocumentId, Error, Outcome, Result, Timestamp, validate_database_name};
+use crate::protocol::IndexDefinition;
+use crate::types::{
+    DatabaseId, DocumentId, Error, Outcome, Result, Timestamp, validate_database_name,
+};
 
 /// Deletes a copy that is not complete, also when its future is dropped.
-struct Unfinished(Option<(Client, String)>);
+struct Unfinished {
+    client: Option<Client>,
+    name: String,
+    id: DatabaseId,
+}
 
 impl<T> Database<T> {
     /// Creates the database `name` with the documents that this one had at a time, with their
@@ -34,30 +48,48 @@ impl<T> Database<T> {
     /// Also [`Error::InvalidRequest`] if it is not known whether a change came before the time.
     pub async fn copy_as_of(&self, place: FeedPlace, name: &str) -> Result<u64> {
         let database = self.untyped();
-        database.once(copy(&database, place, name)).await?;
-        Ok(database.sibling(name).stats().await.map_err(Error::unsettled)?.documents)
+        validate_database_name(name)?;
+        let mut hasher = SipHasher24::new();
+        place.hash(&mut hasher);
+        let asked = LongChange::Copy { place: hasher.finish(), name };
+        let copied = database.once(asked, copy(&database, place, name)).await?;
+        let Some((id, documents)) = copied else {
+            return Ok(database.sibling(name).stats().await.map_err(Error::unsettled)?.documents);
+        };
+
+        // The answer may be that of an earlier attempt, whose copy was deleted since.
+        if database.named().is_some()
+            && database.client().get_database(name).await.map_err(Error::unsettled)?.id != id
+        {
+            return Err(Error::key_of_deleted_database(name));
+        }
+        Ok(documents)
     }
 }
 
+/// Makes a copy. Returns its id and the number of its documents.
 #[inline(never)]
-fn copy<'a>(database: &'a Database, place: FeedPlace, name: &'a str) -> BoxFuture<'a, Result<()>> {
+fn copy<'a>(
+    database: &'a Database,
+    place: FeedPlace,
+    name: &'a str,
+) -> BoxFuture<'a, Result<(DatabaseId, u64)>> {
     Box::pin(async move {
-        validate_database_name(name)?;
         let (source, states, moment) = Source::at_moment(database).await?;
         let (cut, spans) = place.for_copy(&source, &states).await?;
-        let client = Client { named: None, ..database.client() };
-        let indexes = client.get_database(database.name()).await?.indexes;
+        let client = database.client().without_key();
+        let indexes = distinct_indexes(&database.definitions().await?);
 
         // A task sees the end of the creation, also if this future is dropped.
-        let create = client.create_database(name).shards(states.len() as u32);
-        let created = (client.clone(), name.to_owned());
-        let task = client
-            .router
-            .env()
-            .spawn(async move { create.await.map(|_| Unfinished(Some(created))) });
+        let (creator, own_name, shards) = (client.clone(), name.to_owned(), states.len() as u32);
+        let task = client.router.env().spawn(async move {
+            let id = creator.create_with(&own_name, &indexes, (Some(shards), false)).await?;
+            Ok::<_, Error>(Unfinished { client: Some(creator), name: own_name, id })
+        });
         let mut unfinished =
             task.keep_running().await.map_err(|_| Error::unexpected_response("the masters"))??;
-        let target = client.database(name);
+        let id = unfinished.id;
+        let target = client.database(name).with_id(id);
 
         let fill = async {
             let mut present = moment.database(database.name()).find_all().await?;
@@ -78,20 +110,17 @@ fn copy<'a>(database: &'a Database, place: FeedPlace, name: &'a str) -> BoxFutur
                 store(&target, old).await?;
             }
 
-            for index in indexes {
-                match target.create_index_on(index.fields).name(index.name.as_str()).await {
-                    // Unique indexes with conditions can have the same fields.
-                    Ok(_) | Err(Error::IndexExists { .. }) => {}
-                    Err(error) => return Err(error),
-                }
+            let documents = target.stats().await?.documents;
+            if client.get_database(name).await?.id != id {
+                return Err(Error::DatabaseGone { database: id });
             }
-            Ok(())
+            Ok((id, documents))
         };
 
         let filled = fill.await.map_err(moment_lost);
         let is_left = filled.is_err()
-            && client.delete_database(name).await.is_err_and(|error| !error.is_not_found());
-        unfinished.0 = None;
+            && client.delete_by_id(name, id).await.is_err_and(|error| !error.is_not_found());
+        unfinished.client = None;
         match filled {
             Err(cause) if is_left => Err(Error::Unavailable {
                 what: "the cluster".into(),
@@ -101,6 +130,18 @@ fn copy<'a>(database: &'a Database, place: FeedPlace, name: &'a str) -> BoxFutur
             filled => filled,
         }
     })
+}
+
+/// The indexes among some definitions, none of them unique. Unique indexes with conditions can have
+/// the same fields, and count once.
+fn distinct_indexes(definitions: &[IndexDefinition]) -> Vec<IndexDefinition> {
+    let mut distinct: Vec<IndexDefinition> = Vec::new();
+    for index in IndexDefinition::all_ordinary(definitions) {
+        if distinct.iter().all(|known| known.fields != index.fields) {
+            distinct.push(index);
+        }
+    }
+    distinct
 }
 
 async fn store(target: &Database, documents: Vec<Document>) -> Result<()> {
@@ -120,9 +161,10 @@ async fn delete(within: Database, batch: &[Net]) -> Result<()> {
 
 impl Drop for Unfinished {
     fn drop(&mut self) {
-        let Some((client, name)) = self.0.take() else { return };
+        let Some(client) = self.client.take() else { return };
+        let (name, id) = (std::mem::take(&mut self.name), self.id);
         let env = client.router.env().clone();
-        if let Some(task) = env.try_spawn(async move { client.delete_database(&name).await }) {
+        if let Some(task) = env.try_spawn(async move { client.delete_by_id(&name, id).await }) {
             task.detach();
         }
     }

@@ -6,6 +6,7 @@ use futures_util::future::BoxFuture;
 
 use super::source::Source;
 use crate::client::Database;
+use crate::client::write::once::LongChange;
 use crate::protocol::{FeedSettings, IndexDefinition};
 use crate::types::{Error, Result, Timestamp};
 
@@ -42,6 +43,13 @@ impl Retention {
     pub(crate) fn of(settings: FeedSettings) -> Retention {
         Retention { age: Duration::from_millis(settings.age_millis), bytes: settings.bytes }
     }
+
+    /// The definition of the feed `id` with this retention, for a database with `shards` shards.
+    fn definition(self, id: u64, shards: u64) -> Result<IndexDefinition> {
+        let age_millis = u64::try_from(self.age.as_millis()).unwrap_or(u64::MAX);
+        let settings = FeedSettings { id, age_millis, bytes: self.bytes, shards };
+        IndexDefinition::of_feed(settings).checked()
+    }
 }
 
 impl<T> Database<T> {
@@ -55,7 +63,9 @@ impl<T> Database<T> {
     /// is of release 0.1.1, [`Error::DatabaseNotFound`], [`Error::Unavailable`].
     pub async fn enable_feed(&self, retention: Retention) -> Result<()> {
         let database = self.untyped();
-        database.once(database.define_feed(Some(retention))).await
+        let asked = retention.definition(0, 1)?;
+        let define = database.define_feed(Some(retention));
+        database.once(LongChange::Define(&asked), define).await.map(drop)
     }
 
     /// Switches the feed off, and drops its changes. Its readers get [`Error::FeedOff`].
@@ -65,7 +75,7 @@ impl<T> Database<T> {
     /// [`Error::DatabaseNotFound`], [`Error::Unavailable`].
     pub async fn disable_feed(&self) -> Result<()> {
         let database = self.untyped();
-        database.once(database.define_feed(None)).await
+        database.once(LongChange::DisableFeed, database.define_feed(None)).await.map(drop)
     }
 
     /// The retention and the size of the feed; `None` if it is off.
@@ -97,11 +107,7 @@ impl Database {
             let edit = |all: &mut Vec<IndexDefinition>| {
                 let id = all.iter().find_map(IndexDefinition::feed).map_or(new_id, |feed| feed.id);
                 all.retain(|definition| definition.feed().is_none());
-                if let Some(Retention { age, bytes }) = retention {
-                    let age_millis = u64::try_from(age.as_millis()).unwrap_or(u64::MAX);
-                    let settings = FeedSettings { id, age_millis, bytes, shards };
-                    all.push(IndexDefinition::of_feed(settings).checked()?);
-                }
+                all.extend(retention.map(|it| it.definition(id, shards)).transpose()?);
                 Ok(())
             };
             self.redefine(&edit).await?;

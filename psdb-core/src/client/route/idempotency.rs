@@ -27,7 +27,7 @@ use std::time::Duration;
 
 use crate::protocol::{Commit, RequestOwner, UserKey, WriteOp};
 use crate::sharding::HashVersion;
-use crate::types::{ClientId, DocumentId, Error, LogIndex, RequestId, Result};
+use crate::types::{ClientId, DatabaseId, DocumentId, Error, LogIndex, RequestId, Result, ShardId};
 
 /// The longest key, in bytes.
 const NAME_BYTES: usize = 64;
@@ -40,6 +40,9 @@ pub struct NamedRequest {
     retry: bool,
     sent_ago: Option<Duration>,
     names_documents: bool,
+    /// The shard that keeps the receipt of a transaction with this name, if that is not chosen by
+    /// the name.
+    home: Option<ShardId>,
 }
 
 impl NamedRequest {
@@ -66,6 +69,7 @@ impl NamedRequest {
             retry,
             sent_ago: None,
             names_documents: false,
+            home: None,
         })
     }
 
@@ -88,11 +92,28 @@ impl NamedRequest {
         NamedRequest { user, ..self }
     }
 
-    /// Another key of the same caller, for one of the transactions that its write needs.
-    pub(crate) fn derived(self, database: &str, [a, b]: [u64; 2]) -> NamedRequest {
+    /// The name of one of the transactions that a write to `database` needs. The shard `home` of
+    /// that database keeps its receipt.
+    pub(crate) fn part_in(
+        self,
+        (database, home): (DatabaseId, ShardId),
+        [a, b]: [u64; 2],
+    ) -> NamedRequest {
+        let own = [self.session.0, a, b, database.0].map(u64::to_le_bytes).concat();
+        let session = ClientId(HashVersion::V1.hash(&[b"part-in/", &own]));
+        NamedRequest { session, home: Some(home), ..self }
+    }
+
+    /// As [`NamedRequest::part_in`], but the same for all databases that ever have this name.
+    pub(crate) fn part_by_name(self, database: &str, [a, b]: [u64; 2]) -> NamedRequest {
         let own = [self.session.0, a, b].map(u64::to_le_bytes).concat();
         let session = HashVersion::V1.hash(&[b"part/", &own, database.as_bytes()]);
         NamedRequest { session: ClientId(session), ..self }
+    }
+
+    /// The shard that keeps the receipt of a [`NamedRequest::part_in`].
+    pub(crate) fn home(self) -> Option<ShardId> {
+        self.home
     }
 
     /// The hash of the key.

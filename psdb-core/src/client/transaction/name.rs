@@ -38,6 +38,9 @@ impl Name {
     /// The shard that keeps the outcome. In an embedded database it is the one that databases
     /// share, so a name costs no second entry.
     pub(super) async fn home(self, router: &RouterCore, deadline: Instant) -> Result<ShardId> {
+        if let Some(home) = self.key.home() {
+            return Ok(home);
+        }
         if router.finishes().is_some() {
             return Ok(ShardId(0));
         }

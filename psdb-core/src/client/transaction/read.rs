@@ -99,6 +99,7 @@ impl Transaction {
         database.check_name()?;
         let route = self.router().fresh_route(name, self.next_deadline()).await;
         let route = route.map_err(Error::not_applied)?;
+        database.check_route(&route)?;
         self.0.state.lock().routes.insert(name.to_owned(), route.clone());
         Ok(route)
     }

@@ -1,23 +1,47 @@
 //! Calls that need a transaction, also if their caller has none.
 //!
 //! Invariant: under an idempotency key such a call is applied once, and a retry gets the first
-//! answer. The answer is the note that the transaction keeps with its name.
+//! answer. The answer is the note of a receipt, which the transaction keeps with its name.
+//!
+//! | the call | the name of its transaction | its receipt is kept |
+//! |---|---|---|
+//! | an atomic insertion | its key | on the shard that the name selects |
+//! | any other write of documents | made from its key and the database's id | with the database |
+//!
+//! **See also:** `old_receipts` for the names of release 0.1.2, `once` for changes of constraints.
+
+use std::sync::Arc;
 
 use bytes::Bytes;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use crate::client::database::Database;
+use super::old_receipts::Inserts;
+use crate::client::database::{Database, shard_of};
 use crate::client::route::idempotency::NamedRequest;
+use crate::client::route::map_cache::Route;
 use crate::client::route::shard_write::WriteCall;
 use crate::client::transaction::{Name, Transaction};
 use crate::client::{Client, scope::Scope};
-use crate::codec::frame;
+use crate::codec::{digest, frame};
+use crate::protocol::{DatabaseNote, ShardRequest};
 use crate::transport::BoxFuture;
-use crate::types::{Error, Limits, Outcome, Result, TOO_LONG};
+use crate::types::{
+    DatabaseId, Error, Feature, GroupId, Limits, Outcome, Result, ShardId, TOO_LONG,
+};
 
 /// The name of a transaction, and what makes its note from its result.
 type Naming<'a, T> = (NamedRequest, &'a (dyn Fn(&T) -> Bytes + Sync));
+
+/// The receipt that a write leaves.
+struct ReceiptPlan {
+    /// The name of its transaction.
+    name: NamedRequest,
+    /// The hash of the call, which the note has before the result.
+    content: Option<u64>,
+    /// The database whose deletion removes the note.
+    database: Option<DatabaseId>,
+}
 
 impl Database {
     /// Runs `work` in the transaction of this database, or else in one of its own.
@@ -54,33 +78,6 @@ impl Database {
         }
     }
 
-    /// Makes a change of constraints, which takes several requests, unless an earlier call with the
-    /// same idempotency key has completed it.
-    #[inline(never)]
-    pub(crate) fn once<'a>(
-        &'a self,
-        change: BoxFuture<'a, Result<()>>,
-    ) -> BoxFuture<'a, Result<()>> {
-        Box::pin(async move {
-            const NUMBER: [u64; 2] = [u64::MAX; 2];
-            let Some(key) = self.named() else { return change.await };
-            let call = self.begin_call(&|_| {});
-            let name = Name { key: key.derived(self.name(), NUMBER) };
-            if name
-                .outcome(self.router(), false, call.deadline)
-                .await
-                .map_err(|it| call.unsent(it))?
-                .is_some()
-            {
-                return Ok(());
-            }
-            change.await?;
-            let noted =
-                self.write_atomically(call, Some(NUMBER), |_, _| std::future::ready(Ok(())));
-            noted.await.map_err(Error::unsettled)
-        })
-    }
-
     /// As [`Database::atomically`], for a write. `number` tells the transactions of one call apart.
     /// Without one, the key of the call is the name of the transaction.
     pub(crate) async fn write_atomically<T, F>(
@@ -90,7 +87,7 @@ impl Database {
         work: impl Fn(Database, Transaction) -> F,
     ) -> Result<T>
     where
-        T: Serialize + DeserializeOwned,
+        T: Serialize + DeserializeOwned + Inserts,
         F: Future<Output = Result<T>>,
     {
         if self.transaction().is_none() {
@@ -100,21 +97,116 @@ impl Database {
             return self.atomically(None, work).await;
         };
 
-        let key = number.map_or(key, |number| key.derived(self.name(), number));
-        let note = move |result: &T| frame::encode(&(call.content, result));
-        let error = match self.atomically(Some((key, &note)), work).await {
+        // Each transaction of a call has the whole time limit.
+        let (call, work) = (call.until(self.router().deadline(self.timeout())), &work);
+        let write = |route: Arc<Route>| async move {
+            let database = self.with_id(route.info.id);
+            Box::pin(database.write_with_receipt(&route, (call, key, number), work)).await
+        };
+        self.write_routed(call, write).await
+    }
+
+    /// Applies `work` to the database of `route`, unless an earlier attempt has left a receipt.
+    async fn write_with_receipt<T, F>(
+        &self,
+        route: &Route,
+        (call, key, number): (WriteCall, NamedRequest, Option<[u64; 2]>),
+        work: impl Fn(Database, Transaction) -> F,
+    ) -> Result<T>
+    where
+        T: Serialize + DeserializeOwned + Inserts,
+        F: Future<Output = Result<T>>,
+    {
+        let home = shard_of(route, &key.stand_in(0))?;
+        let receipt = self.receipt_of((route.info.id, home), (call, key, number)).await?;
+        if let Some(number) = number.filter(|_| receipt.database.is_some())
+            && let Some(first) = self.old_receipt(call, number, receipt.name).await?
+        {
+            return Ok(first);
+        }
+
+        let note = |result: &T| receipt.note(frame::encode(&(receipt.content, result)));
+        let error = match self.atomically(Some((receipt.name, &note)), work).await {
             Ok(result) => return Ok(result),
+            Err(gone @ Error::DatabaseGone { .. }) => return Err(gone),
             Err(error) if error.is_retryable() => return Err(call.unsent(error)),
             Err(error) => error,
         };
 
         // An earlier attempt may be the cause of the error.
-        let deadline = self.router().deadline(self.timeout());
-        let first = Name { key }.outcome(self.router(), false, deadline).await;
-        let Some(first) = first.map_err(Error::unsettled)? else { return Err(error) };
+        let Some(first) = self.first_note((route.info.id, home), receipt.name).await? else {
+            return Err(error);
+        };
         match frame::decode::<(Option<u64>, T)>(&first) {
-            Ok((content, result)) if content == call.content => Ok(result),
+            Ok((content, result)) if content == receipt.content => Ok(result),
+            Ok((content, result))
+                if content == call.content && self.has_old_result(key, &result).await? =>
+            {
+                Ok(result)
+            }
             _ => Err(Error::key_of_another_write()),
+        }
+    }
+
+    /// Chooses the receipt of a write to `database`, which has the shard `home`.
+    #[inline(never)]
+    fn receipt_of(
+        &self,
+        (database, home): (DatabaseId, ShardId),
+        (call, key, number): (WriteCall, NamedRequest, Option<[u64; 2]>),
+    ) -> BoxFuture<'_, Result<ReceiptPlan>> {
+        Box::pin(async move {
+            let (group, feature) = (GroupId::of_shard(home), Feature::DatabaseReceipts);
+            let has_ids = self.router().supports(group, feature, call.deadline).await;
+            let content = call.content;
+            Ok(match (has_ids.map_err(|error| call.unsent(error))?, number) {
+                (true, Some(number)) => {
+                    let name = key.part_in((database, home), number);
+                    ReceiptPlan { name, content, database: Some(database) }
+                }
+                (true, None) => {
+                    let content = Some(digest::hash(&frame::encode(&(content, database))));
+                    ReceiptPlan { name: key, content, database: None }
+                }
+                // A node of release 0.1.2 may get the retry.
+                (false, _) => {
+                    let name = number.map_or(key, |number| key.part_by_name(self.name(), number));
+                    ReceiptPlan { name, content, database: None }
+                }
+            })
+        })
+    }
+
+    /// The note of the transaction that is committed under `name`, if there is one.
+    ///
+    /// # Errors
+    ///
+    /// [`Error::DatabaseGone`] if there is one, and the route to `database` is outdated.
+    #[inline(never)]
+    fn first_note(
+        &self,
+        (database, home): (DatabaseId, ShardId),
+        name: NamedRequest,
+    ) -> BoxFuture<'_, Result<Option<Bytes>>> {
+        Box::pin(async move {
+            let (router, deadline) = (self.router(), self.router().deadline(self.timeout()));
+            let note = Name { key: name }.outcome(router, false, deadline).await;
+            let Some(note) = note.map_err(Error::unsettled)? else { return Ok(None) };
+            match router.ask_leader(home, &ShardRequest::Stats { database }, deadline).await {
+                Ok(_is_open) => Ok(Some(note)),
+                Err(gone @ Error::DatabaseGone { .. }) => Err(gone),
+                Err(error) => Err(error.unsettled()),
+            }
+        })
+    }
+}
+
+impl ReceiptPlan {
+    /// The note for an encoded answer.
+    fn note(&self, answer: Bytes) -> Bytes {
+        match self.database {
+            Some(database) => DatabaseNote { database, note: answer }.encode(),
+            None => answer,
         }
     }
 }

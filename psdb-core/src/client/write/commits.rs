@@ -75,6 +75,28 @@ impl RouterCore {
             Ok(BatchResults { receipt, ids })
         })
     }
+
+    /// Writes the batches of a call with an idempotency key, each with a label of the caller.
+    ///
+    /// After a failure the others get the same error. Another write may have the key, and a shard
+    /// notices that only for the batches which that write had too.
+    pub(crate) async fn write_in_order<L>(
+        &self,
+        place: Place,
+        batches: Vec<(L, Batch)>,
+        call: WriteCall,
+    ) -> Vec<(L, Result<BatchResults>)> {
+        let mut answers: Vec<(L, Result<BatchResults>)> = Vec::with_capacity(batches.len());
+        for (label, batch) in batches {
+            let failure = answers.last().and_then(|(_, answer)| answer.as_ref().err()).cloned();
+            let answer = match failure {
+                Some(error) => Err(error),
+                None => self.write_batch(place, batch, call).await,
+            };
+            answers.push((label, answer));
+        }
+        answers
+    }
 }
 
 impl Router {

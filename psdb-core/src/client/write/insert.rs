@@ -243,6 +243,9 @@ impl Database {
             let batches = self.batches(all, placed);
             let (router, place) = (self.router().clone(), (shard, route.info.id));
             let task = async move {
+                if call.named.is_some() {
+                    return router.write_in_order(place, batches, call).await;
+                }
                 let write = |(placed, batch)| {
                     router.write_batch(place, batch, call).map(|answer| (placed, answer))
                 };

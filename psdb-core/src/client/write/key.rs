@@ -5,9 +5,11 @@
 
 use futures_util::future::try_join_all;
 
+use crate::client::route::combiner::Place;
 use crate::client::route::map_cache::Route;
 use crate::client::route::router::RouterCore;
 use crate::client::route::shard_write::{KeyUse, WriteCall};
+use crate::protocol::Work;
 use crate::transport::BoxFuture;
 use crate::types::{Error, Result, ShardId};
 
@@ -42,5 +44,18 @@ impl RouterCore {
             }
             Ok(uses.contains(&KeyUse::Old) && !uses.contains(&KeyUse::Own))
         })
+    }
+
+    /// Gives the key of a call an answer on a shard that it writes to only in a transaction.
+    ///
+    /// # Errors
+    ///
+    /// [`Error::InvalidRequest`] if another write has the key there.
+    pub(crate) async fn note_key(&self, place: Place, call: WriteCall) -> Result<()> {
+        match self.begin_write(place, call, 1).commit(Work::Choose(None)).await {
+            // The receipt of the transaction decides whether a late retry is safe.
+            Ok(_) | Err(Error::SessionEvicted { .. }) => Ok(()),
+            Err(error) => Err(error),
+        }
     }
 }

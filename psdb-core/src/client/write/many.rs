@@ -240,7 +240,8 @@ async fn on_every_shard(
 ) -> Result<Progress> {
     let start = |shard| {
         let place = (shard, route.info.id);
-        let mut job = ShardJob { database: database.clone(), place, call, step: step.clone() };
+        let mut job =
+            ShardJob { database: database.with_id(route.info.id), place, call, step: step.clone() };
         // If the caller gives up, the handle stops the shards that are still searching.
         let handle = handle.clone();
         let work = async move {

@@ -21,6 +21,8 @@ pub(super) mod commits;
 pub(super) mod insert;
 mod key;
 pub(super) mod many;
+mod old_receipts;
+pub(super) mod once;
 pub(super) mod one;
 pub(super) mod patch;
 mod reinsert;

@@ -1,0 +1,149 @@
+//! Applies a change once that takes several requests: one of a constraint or the feed, or a copy.
+//!
+//! ```text
+//! is there a receipt? ─ no ─► reserve the key on the masters ─► the change ─► leave a receipt
+//! ```
+//! The steps of such a change can be repeated, so an attempt without a receipt begins again. The
+//! key belongs to the user, as that of any change on the masters. So they refuse it if another
+//! write has it.
+//!
+//! Invariant: a key stays with its database, and is refused for a later one of the same name.
+
+use bytes::Bytes;
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+
+use crate::client::database::Database;
+use crate::client::route::idempotency::NamedRequest;
+use crate::client::route::shard_write::WriteCall;
+use crate::client::transaction::Name;
+use crate::codec::{digest, frame};
+use crate::protocol::{IndexDefinition, MasterRequest};
+use crate::transport::BoxFuture;
+use crate::types::{DatabaseId, Error, Feature, GroupId, Result};
+
+/// The number of the transaction that leaves the receipt.
+const NUMBER: [u64; 2] = [u64::MAX; 2];
+
+/// What a caller has asked for. Its encoded form is hashed, so add variants only at the end.
+#[derive(Serialize)]
+pub(crate) enum LongChange<'a> {
+    /// A unique index, a rule, expiry or the feed, without what the client chooses for it.
+    Define(&'a IndexDefinition),
+    DropExpiry,
+    DisableFeed,
+    /// A copy, with the hash of its place in the feed.
+    Copy {
+        place: u64,
+        name: &'a str,
+    },
+}
+
+/// The note of a change that is complete.
+#[derive(Serialize, serde::Deserialize)]
+struct Completed {
+    /// The hash of the [`LongChange`].
+    content: u64,
+    database: DatabaseId,
+    /// Its encoded result.
+    result: Bytes,
+}
+
+impl Database {
+    /// Runs `change`, unless an earlier call with the same idempotency key has completed it.
+    /// Returns `None` if that call was one of release 0.1.2, which keeps no result.
+    ///
+    /// # Errors
+    ///
+    /// [`Error::InvalidRequest`] if another write has the key.
+    pub(crate) async fn once<T: Serialize + DeserializeOwned + Send>(
+        &self,
+        asked: LongChange<'_>,
+        change: BoxFuture<'_, Result<T>>,
+    ) -> Result<Option<T>> {
+        let Some(key) = self.named() else { return change.await.map(Some) };
+        let change = Box::pin(async move { change.await.map(|result| frame::encode(&result)) });
+        let result = self.once_under(key, &asked, change).await?;
+        let result = result.map(|result| frame::decode(&result)).transpose();
+        result.map_err(|_| Error::unexpected_response("a shard"))
+    }
+
+    #[inline(never)]
+    fn once_under<'a>(
+        &'a self,
+        key: NamedRequest,
+        asked: &'a LongChange<'_>,
+        change: BoxFuture<'a, Result<Bytes>>,
+    ) -> BoxFuture<'a, Result<Option<Bytes>>> {
+        Box::pin(async move {
+            self.check_name()?;
+            self.check_alone("a change with an idempotency key")?;
+            let (call, content) = (self.begin_call(&|_| {}), digest::hash(&frame::encode(asked)));
+            let unsent = |error| call.unsent(error);
+            let name = key.part_by_name(self.name(), NUMBER);
+            let note = Name { key: name }.outcome(self.router(), false, call.deadline).await;
+            let note = note.map_err(unsent)?;
+            let database = self.client().get_database(self.name()).await.map(|info| info.id);
+
+            match note.as_deref().map(frame::decode::<Completed>) {
+                Some(Ok(first)) => return first.answer(content, (self.name(), database)).map(Some),
+                // Release 0.1.2 has left it, maybe for another change or an earlier database.
+                Some(Err(_)) if key.is_retry() => return Ok(None),
+                Some(Err(_)) => {
+                    return match change.await {
+                        Err(Error::DatabaseExists { .. }) => Ok(None),
+                        changed => changed.map(Some),
+                    };
+                }
+                None => {}
+            }
+
+            let database = database.map_err(unsent)?;
+            self.reserve_key(call, asked, (content, database)).await?;
+            let result = change.await?;
+
+            let completed = frame::encode(&Completed { content, database, result: result.clone() });
+            let note = move |(): &()| completed.clone();
+            match self.atomically(Some((name, &note)), |_, _| std::future::ready(Ok(()))).await {
+                // Another attempt was faster.
+                Ok(()) | Err(Error::TransactionApplied) => Ok(Some(result)),
+                Err(error) => Err(error.unsettled()),
+            }
+        })
+    }
+
+    /// Takes the key of a call on the masters, as soon as they can compare contents.
+    async fn reserve_key(
+        &self,
+        call: WriteCall,
+        asked: &LongChange<'_>,
+        content: (u64, DatabaseId),
+    ) -> Result<()> {
+        let router = self.router();
+        let compares = router.supports(GroupId::METADATA, Feature::KeyContents, call.deadline);
+        if !compares.await.map_err(|error| call.unsent(error))? {
+            return Ok(());
+        }
+
+        // A copy needs the right to administer only its target.
+        let database = if let LongChange::Copy { name, .. } = asked { name } else { self.name() };
+        let content = digest::hash(&frame::encode(&content));
+        let request =
+            |request| MasterRequest::ReserveKey { request, database: database.into(), content };
+        router.command_masters_once(&request, call.deadline, call.named).await.map(drop)
+    }
+}
+
+impl Completed {
+    /// The answer to a call with this `content`. `present` is the database that is called `name`.
+    fn answer(self, content: u64, (name, present): (&str, Result<DatabaseId>)) -> Result<Bytes> {
+        if content != self.content {
+            return Err(Error::key_of_another_write());
+        }
+        match present {
+            Ok(id) if id != self.database => Err(Error::key_of_deleted_database(name)),
+            Ok(_) | Err(Error::DatabaseNotFound { .. }) => Ok(self.result),
+            Err(error) => Err(error.unsettled()),
+        }
+    }
+}
