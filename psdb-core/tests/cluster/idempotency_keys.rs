@@ -1,13 +1,25 @@
 //! Proves that an idempotency key belongs to its user, and that of a write of documents also to its
 //! database: the same key elsewhere is another write, and a retry is still applied once. Within its
 //! scope a key names one write.
+//!
+//! **See also:** `key_pairs`, which tries every pair of operations.
 
+use std::path::Path;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicI64, Ordering};
 use std::time::Duration;
 
-use psdb_core::client::NamedRequest;
-use psdb_core::protocol::UserKey;
+use bytes::Bytes;
+use psdb_core::client::{NamedRequest, Retention};
+use psdb_core::codec::frame;
+use psdb_core::env::{Env, SimDisk};
+use psdb_core::protocol::{ShardRequest, TransactionRequest, UserKey};
 use psdb_core::query::lambda;
-use psdb_core::{Client, Cluster, Database, Document, DocumentId, Error, Outcome, Result};
+use psdb_core::storage::{PageCache, Store};
+use psdb_core::transport::{BoxFuture, Message, Transport, TransportError};
+use psdb_core::{
+    Address, Client, ClientOptions, Cluster, Database, Document, DocumentId, Error, Outcome, Result,
+};
 use serde_json::json;
 
 use crate::outcomes::one_and_one;
@@ -225,4 +237,129 @@ async fn a_user_does_not_get_the_lock_of_another_one_with_the_same_key() {
     let refused = acquire(2, false).await.expect_err("the first user holds it");
     assert!(matches!(refused, Error::LockHeld { .. }), "{refused}");
     assert_eq!(acquire(1, true).await.expect("it is its own").token(), held.token());
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_call_with_several_writes_uses_its_key_for_the_first_only() {
+    let cluster = Cluster::memory().await.expect("opens");
+    let client = cluster.client();
+
+    let mut held = writer(&cluster, 1, "claim", false).lock("job").acquire().await.expect("free");
+    held.renew().await.expect("renews");
+    held.release().await.expect("releases");
+    assert_eq!(client.locks().await.expect("lists"), []);
+
+    client.create_database("films").await.expect("creates");
+    let opened = writer(&cluster, 1, "open", false).open_or_create("films");
+    let films = opened.index("year").unique("title").await.expect("adds the indexes");
+    assert_eq!(films.list_indexes().await.expect("lists").len(), 2);
+}
+
+/// The shard knows the key only for the first batch.
+#[tokio::test(start_paused = true)]
+async fn no_batch_of_a_refused_insertion_is_stored() {
+    let cluster = one_and_one(3_024).await;
+    let notes = writer(&cluster, 1, "load", false).database("notes");
+    notes.insert_one(&json!({})).await.expect("inserts");
+
+    let results = notes.insert_many(vec![json!({"n": 1}); 2_500]).await.expect("answers");
+    assert!(results.iter().all(|result| matches!(result, Err(Error::InvalidRequest { .. }))));
+    assert_eq!(notes.count_all().await.expect("counts").count, 1);
+}
+
+#[tokio::test(start_paused = true)]
+async fn receipts_keep_no_document_of_a_deleted_database() {
+    const SECRET: &[u8] = b"4111-1111-1111-1111";
+    let disk = SimDisk::with_seed(3_025);
+    let env = Env::simulated(3_025, disk.clone());
+    let is_stored = || {
+        let cache = PageCache::new(1 << 20);
+        let (store, _) = Store::open(&disk, Path::new("/d/groups/g1.psdb"), cache).expect("opens");
+        let trees = store.snapshot();
+        let receipts = trees.trees().filter(|tree| tree.starts_with(b"receipts"));
+        let mut entries = receipts.flat_map(|tree| trees.iter(tree));
+        entries.any(|entry| entry.expect("reads").1.windows(SECRET.len()).any(|it| it == SECRET))
+    };
+
+    let cluster = Cluster::open_in(env.clone(), "/d").await.expect("opens");
+    let cards = cluster.client().create_database("cards").unique("owner").await.expect("creates");
+    let number = std::str::from_utf8(SECRET).expect("text");
+    let id = cards.insert_one(&json!({"number": number})).await.expect("inserts").id;
+    let keyed = writer(&cluster, 1, "give", false).database("cards");
+    keyed.update_one(&id, &json!({"owner": "ada"})).returning_new().await.expect("updates");
+    cluster.close().await.expect("closes");
+    assert!(is_stored(), "a retry needs the document");
+
+    let cluster = Cluster::open_in(env, "/d").await.expect("opens");
+    cluster.client().delete_database("cards").await.expect("deletes");
+    cluster.close().await.expect("closes");
+    assert!(!is_stored());
+}
+
+/// Another client deletes the copy and creates a database of its name, after each number of the
+/// copy's requests in turn.
+#[tokio::test(start_paused = true)]
+async fn a_copy_leaves_a_later_database_of_its_name_alone() {
+    let cluster = one_and_one(3_026).await;
+    let notes = cluster.client().database("notes");
+    notes.create_index("n").await.expect("creates");
+    notes.enable_feed(Retention::default()).await.expect("enables");
+    notes.insert_all([json!({"_id": "a"}), json!({"_id": "b"})]).await.expect("inserts");
+    let time = cluster.env().now();
+    cluster.env().sleep(Duration::from_millis(5)).await;
+    notes.update_one(&"a".into(), &json!({"n": 1})).await.expect("updates");
+
+    let mut failures = 0;
+    for requests in 0.. {
+        let network = Replacing {
+            inner: cluster.transport("copier"),
+            stranger: cluster.new_client(),
+            left: AtomicI64::new(requests),
+        };
+        let (network, masters) = (Arc::new(network), vec![Address::from("master-1")]);
+        let options = ClientOptions::default();
+        let client = Client::new(cluster.env().clone(), network.clone(), masters, options);
+        let copied = client.database("notes").copy_at(time, "copy").await;
+        if network.left.load(Ordering::Relaxed) >= 0 {
+            assert_eq!(copied, Ok(2));
+            break;
+        }
+
+        let stranger = cluster.new_client().database("copy");
+        assert_eq!(versions(&stranger).await, [("a".into(), 1)], "after {requests}: {copied:?}");
+        assert_eq!(stranger.list_indexes().await.expect("lists"), []);
+        assert!(copied.is_err(), "after {requests}");
+        failures += u32::from(!matches!(copied, Err(Error::DatabaseExists { .. })));
+        cluster.client().delete_database("copy").await.expect("deletes");
+    }
+    assert!(failures > 3, "the copy was replaced while it was filled {failures} times");
+}
+
+/// A network on which another client takes the name `copy` before one of the requests.
+#[derive(Debug)]
+struct Replacing {
+    inner: Arc<dyn Transport>,
+    stranger: Client,
+    /// How many requests come before that one.
+    left: AtomicI64,
+}
+
+impl Transport for Replacing {
+    fn call(&self, to: &Address, message: Message) -> BoxFuture<'_, Result<Bytes, TransportError>> {
+        let to = to.clone();
+        Box::pin(async move {
+            // A snapshot ends with a message that the copy does not wait for.
+            let is_awaited = !matches!(
+                frame::decode(&message.body),
+                Ok(ShardRequest::Transaction(request))
+                    if matches!(*request, TransactionRequest::Unpin { .. })
+            );
+            if is_awaited && self.left.fetch_sub(1, Ordering::Relaxed) == 0 {
+                let _deleted_or_missing = self.stranger.delete_database("copy").await;
+                let own = self.stranger.create_database("copy").await.expect("creates");
+                own.insert_one(&json!({"_id": "a"})).await.expect("inserts");
+            }
+            self.inner.call(&to, message).await
+        })
+    }
 }

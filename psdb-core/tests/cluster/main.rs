@@ -32,6 +32,7 @@ mod idle;
 mod index_builds;
 mod indexes;
 mod interrupted_changes;
+mod key_pairs;
 mod lambda_indexes;
 mod large_batches;
 mod lifecycle;

@@ -1,13 +1,15 @@
 //! One client creates databases and deletes them again. An acknowledged change is seen by all
-//! later requests, also by those of other clients.
+//! later requests, also by those of other clients. An idempotency key names one change.
 
 use std::collections::BTreeMap;
 
+use psdb_core::client::{Expiry, NamedRequest};
 use psdb_core::env::Task;
-use psdb_core::{Error, Outcome};
+use psdb_core::{Client, Database, Error, Outcome};
 use serde_json::json;
 
 use crate::Setting;
+use crate::repeater::Repeater;
 
 /// The client. It returns the databases that exist or not; `None` if that is unknown.
 pub(crate) struct Catalog(Task<BTreeMap<String, Option<bool>>>);
@@ -48,13 +50,16 @@ async fn change(setting: Setting) -> BTreeMap<String, Option<bool>> {
         setting.pause(1_500).await;
 
         let name = format!("passing-{number}");
-        let created = client.create_database(&name).index("n").await;
+        let created = keyed(&client, &name).create_database(&name).index("n").await;
         let mut exists = after(created, true);
         if exists == Some(true) {
             let database = setting.new_client().database(&name);
             match database.insert_one(&json!({"n": number})).await {
                 Err(error) if error.is_not_found() => panic!("{name} was created: {error}"),
                 _ => {}
+            }
+            if number % 2 > 0 {
+                reuse_keys(&setting, &client, &name).await;
             }
             if number % 3 > 0 {
                 exists = after(client.delete_database(&name).await, false);
@@ -63,4 +68,27 @@ async fn change(setting: Setting) -> BTreeMap<String, Option<bool>> {
         databases.insert(name, exists);
     }
     databases
+}
+
+/// Sets expiry under a key. Then tries to delete the database with that key, and with the key of
+/// its creation.
+async fn reuse_keys(setting: &Setting, client: &Client, name: &str) {
+    let second = format!("{name}-expiry");
+    let expire = |database: Database| async move { database.set_expiry(Expiry::at("at")).await };
+    let is_set = Repeater::new(setting, name).send(&second, expire).await.is_some();
+
+    for key in [name].into_iter().chain(is_set.then_some(second.as_str())) {
+        match keyed(client, key).delete_database(name).await {
+            Err(Error::InvalidRequest { .. }) => {}
+            Err(error) if error.is_retryable() => {}
+            other => panic!("a deletion with the used key {key}: {other:?}"),
+        }
+    }
+    if let Ok(constraints) = client.database(name).constraints().await {
+        assert!(!is_set || constraints.expiry.is_some(), "{name} has lost its expiry");
+    }
+}
+
+fn keyed(client: &Client, key: &str) -> Client {
+    client.named(NamedRequest::new(key, false).expect("it is a valid key"))
 }

@@ -18,13 +18,13 @@ const TIMEOUTS_MILLIS: [u64; 4] = [10, 150, 1_000, 1_000];
 pub(crate) struct Repeater {
     setting: Setting,
     clients: [Client; 3],
-    database: &'static str,
+    database: String,
 }
 
 impl Repeater {
-    pub(crate) fn new(setting: &Setting, database: &'static str) -> Repeater {
+    pub(crate) fn new(setting: &Setting, database: &str) -> Repeater {
         let clients = [(); 3].map(|()| setting.new_client());
-        Repeater { setting: setting.clone(), clients, database }
+        Repeater { setting: setting.clone(), clients, database: database.into() }
     }
 
     /// Returns the answer to `request`, or `None` if every attempt was reported as not applied.
@@ -79,7 +79,7 @@ impl Repeater {
         let timeout = Draw(self.setting.world.clone()).one_of(&TIMEOUTS_MILLIS);
         let client = &self.clients[attempt % self.clients.len()];
         let name = NamedRequest::new(name, is_retry).expect("it is a valid name");
-        client.with_timeout(Duration::from_millis(timeout)).named(name).database(self.database)
+        client.with_timeout(Duration::from_millis(timeout)).named(name).database(&self.database)
     }
 }
 
