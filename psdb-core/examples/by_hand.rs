@@ -78,7 +78,7 @@ impl Transport for Switchboard {
 async fn home_of(env: &Env, name: &str) -> Result<(Directory, LogHome), psdb_core::Error> {
     let path = Path::new("/by-hand").join(name);
     let directory = Directory::open(env, &path, name).await?;
-    let home = LogHome::open(env, &path, WalOptions::default()).await?;
+    let home = LogHome::open(directory.env(), &path, WalOptions::default()).await?;
     Ok((directory, home))
 }
 

@@ -14,7 +14,7 @@ use crate::client::{Client, ClientOptions};
 use crate::env::{Env, SimDisk, SpillLimits, random, wake_order};
 use crate::raft::{NEWEST_LEVEL, RaftConfig};
 use crate::sorted::{Gather as _, SortedMap};
-use crate::storage::PageCache;
+use crate::storage::{PageCache, hold_directory};
 use crate::transport::BoxFuture;
 use crate::transport::in_process::Network;
 use crate::types::{Address, Error, Result, ShardId};
@@ -196,7 +196,10 @@ impl ClusterBuilder {
     fn start_nodes(self) -> BoxFuture<'static, Result<Cluster>> {
         Box::pin(async move {
             self.check()?;
-            let env = self.env();
+            let env = match &self.data_dir {
+                Some(path) => hold_directory(&self.env(), path).await?,
+                None => self.env(),
+            };
             self.spill_limits.iter().for_each(|limits| env.set_spill_limits(*limits));
             let settings = self.settings(&env);
             let network = Network::with_latency(env.clone(), self.latency);

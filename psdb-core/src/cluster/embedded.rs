@@ -22,7 +22,7 @@ use crate::master::Master;
 use crate::raft::{Group, GroupStatus, NEWEST_LEVEL, RaftConfig, Role, StateMachine};
 use crate::sharding::EMBEDDED_SHARDS;
 use crate::sorted::SortedMap;
-use crate::storage::PageCache;
+use crate::storage::{PageCache, hold_directory};
 use crate::transport::in_process::Network;
 use crate::transport::{BoxFuture, Transport};
 use crate::types::{Address, Result};
@@ -39,6 +39,8 @@ pub(super) fn start(
     cache_bytes: Option<u64>,
 ) -> BoxFuture<'_, Result<Cluster>> {
     Box::pin(async move {
+        // The client spills into the directory, so it has to hold it too.
+        let env = hold_directory(&env, path).await?;
         let settings = ClusterSettings {
             scrub_pause: crate::raft::SCRUB_PAUSE,
             masters: BTreeMap::from([(NODE_NAME.to_owned(), Address::from(NODE_NAME))]),

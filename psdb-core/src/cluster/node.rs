@@ -379,11 +379,11 @@ impl Node {
     ) -> Result<(Arc<NodeHandler>, LogHome)> {
         let options = WalOptions::default();
         let cache = settings.cache.clone();
-        let home = LogHome::open_with(&self.env, &self.directory, options, cache).await?;
+        let env = directory.env().clone();
+        let home = LogHome::open_with(&env, &self.directory, options, cache).await?;
         home.repairs().set_scrub_pause(settings.scrub_pause);
         let transport = network.transport(self.address.clone());
         let mut handler = NodeHandler::default();
-        let env = self.env.clone();
         let name = self.name.as_str();
 
         if self.role.is_master() {

@@ -90,6 +90,22 @@ pub trait Disk: Debug + Send + Sync + 'static {
     /// The error of the operating system.
     fn create_dir_all(&self, path: &Path) -> io::Result<()>;
 
+    /// Returns a disk on which `path` always means the directory that is there now, also after it
+    /// was moved or another has got its path. Other paths and the counters are those of this disk.
+    ///
+    /// Once a file in there was [locked](Disk::lock) through the new disk, calls and syncs in the
+    /// directory of that file fail if the file is removed. Root gives what it creates in there to
+    /// the owner of the directory, and follows no link in the directory of another user.
+    ///
+    /// The default implementation returns `None`: paths of this disk never change their meaning.
+    ///
+    /// # Errors
+    ///
+    /// `NotFound` when there is no such directory, or the error of the operating system.
+    fn hold_dir(&self, _path: &Path) -> io::Result<Option<Arc<dyn Disk>>> {
+        Ok(None)
+    }
+
     /// The names in a directory, sorted.
     ///
     /// # Errors

@@ -42,7 +42,8 @@ thread_local! {
 
 type LockFiles = MutexGuard<'static, Vec<Option<File>>>;
 
-/// Call this right before a fork.
+/// Call this right before a fork. It waits while another thread forks, so the caller must not hold
+/// a lock that this thread needs until then, such as Python's GIL.
 pub fn before() {
     FORKING.with_borrow_mut(|held| {
         held.get_or_insert_with(lock_files);
@@ -110,18 +111,16 @@ pub(super) struct FileLock {
 }
 
 impl FileLock {
-    /// Keeps the file that `lock` opens and locks, if it returns one.
-    pub(super) fn take(
-        lock: impl FnOnce() -> io::Result<Option<File>>,
-    ) -> io::Result<Option<FileLock>> {
+    /// Keeps the file that `lock` opens and locks.
+    pub(super) fn take(lock: impl FnOnce() -> io::Result<File>) -> io::Result<FileLock> {
         let mut files = lock_files();
-        let Some(file) = lock()? else { return Ok(None) };
+        let file = lock()?;
         let place = files.iter().position(Option::is_none).unwrap_or_else(|| {
             files.push(None);
             files.len() - 1
         });
         files[place] = Some(file);
-        Ok(Some(FileLock { place, process: std::process::id() }))
+        Ok(FileLock { place, process: std::process::id() })
     }
 }
 

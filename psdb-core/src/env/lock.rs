@@ -190,6 +190,7 @@ order_of_locks! {
 
     // The environment.
     BorrowingTask: "Whether a thread polls a task that may run on the thread of a caller.",
+    HeldDirectories: "The directories that a real disk reaches through descriptors.",
     SimDisk: "The names and the faults of a simulated disk.",
     SimFile: "The content of a simulated file.",
     LastId: "The last document id that was generated.",

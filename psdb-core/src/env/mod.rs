@@ -70,6 +70,8 @@ mod work;
 
 use std::fmt;
 use std::future::Future;
+use std::io;
+use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
@@ -206,6 +208,13 @@ impl Env {
         let shared = self.shared.clone();
         let (work, ahead_millis, difference, scratch) = Default::default();
         Env { shared, disk, work, ahead_millis, difference, scratch }
+    }
+
+    /// The same environment, with a disk that [holds](Disk::hold_dir) the directory at `path`.
+    /// This blocks.
+    pub(crate) fn holding(&self, path: &Path) -> io::Result<Env> {
+        let disk = self.disk.hold_dir(path)?.unwrap_or_else(|| self.disk.clone());
+        Ok(Env { disk, ..self.clone() })
     }
 
     /// The disk of this `Env`.

@@ -2,8 +2,6 @@
 //! planned, that a run repeats with its seed, and that tasks end with their owner.
 
 use super::*;
-use std::io;
-use std::path::Path;
 
 /// Checks what every disk must do. `root` is an absolute path that does not exist yet.
 fn check_disk(disk: &dyn Disk, root: &Path) -> io::Result<()> {
@@ -55,6 +53,8 @@ fn check_disk(disk: &dyn Disk, root: &Path) -> io::Result<()> {
 fn real_and_simulated_disks_behave_in_the_same_way() {
     let directory = tempfile::tempdir().unwrap();
     check_disk(&RealDisk::new(), &directory.path().join("x/y")).unwrap();
+    let holding = RealDisk::new().hold_dir(directory.path()).unwrap().unwrap();
+    check_disk(&*holding, &directory.path().join("held/y")).unwrap();
     check_disk(&SimDisk::new(), Path::new("/x/y")).unwrap();
     check_disk(&SimDisk::volatile(), Path::new("/x/y")).unwrap();
 }

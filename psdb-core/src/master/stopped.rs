@@ -58,6 +58,7 @@ impl StoppedMaster {
         let no_master = || refused("it has no data of a master; name the directory of one");
         let name = Identity::read(env, path)?.ok_or_else(no_master)?.node;
         let offline = Offline::open(env, path)?;
+        let env = &offline.env().clone();
         check_not_discarded(env, path)?;
 
         let group = GroupId::METADATA;

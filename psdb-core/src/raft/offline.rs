@@ -97,9 +97,14 @@ impl Offline {
     /// build wrote it, [`StorageError::NotDataDirectory`] when no node has used it,
     /// [`StorageError::Io`].
     pub fn open(env: &Env, dir: &Path) -> Result<Offline, StorageError> {
-        let lock = lock_existing(&**env.disk(), dir)?;
-        let cache = PageCache::for_process(env, None);
-        Ok(Offline { env: env.clone(), dir: dir.to_owned(), cache, _lock: lock })
+        let (env, lock) = lock_existing(env, dir)?;
+        let cache = PageCache::for_process(&env, None);
+        Ok(Offline { env, dir: dir.to_owned(), cache, _lock: lock })
+    }
+
+    /// Returns the environment that holds the directory.
+    pub(crate) fn env(&self) -> &Env {
+        &self.env
     }
 
     /// Returns the groups that have a page file here.

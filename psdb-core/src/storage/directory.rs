@@ -26,6 +26,7 @@
 //! 2. No two processes have the directory open (as far as the file system's locks reach).
 //! 3. If a file of the directory has a format that only newer builds read, nothing in the directory
 //!    is changed.
+//! 4. [`Directory::env`] reaches only the directory that was locked, whatever happens to its path.
 //!
 //! **See also:** `master::admission` and `metadata::workers`, which decide whether a master or a
 //! worker with this identity may join.
@@ -130,6 +131,7 @@ impl Directory {
         node: &str,
         reserve: Reserve,
     ) -> Result<Directory> {
+        let env = &hold_directory(env, path).await?;
         let deadline = env.instant() + LOCK_TIMEOUT;
         let ((lock, identity), is_complete) = loop {
             let task_env = env.clone();
@@ -175,6 +177,13 @@ impl Directory {
     /// The node and the cluster that the directory belongs to.
     pub fn identity(&self) -> Identity {
         self.identity.lock().clone()
+    }
+
+    /// The environment for everything that uses the files of the directory. Its disk
+    /// [holds](Disk::hold_dir) the directory, so it never writes into another that has got the
+    /// path, and its syncs fail when the directory was removed.
+    pub fn env(&self) -> &Env {
+        &self.env
     }
 
     /// The path of the directory.
@@ -290,10 +299,20 @@ fn named_with_owner(path: &Path, refusal: &io::Error) -> String {
     }
 }
 
+/// Creates a directory if necessary, and returns an environment that holds it.
+pub(crate) async fn hold_directory(env: &Env, path: &Path) -> Result<Env> {
+    let task_env = env.clone();
+    let path = path.to_owned();
+    let hold = move || {
+        task_env.disk().create_dir_all(&path).map_err(|error| failed("create", &path, &error))?;
+        task_env.holding(&path).map_err(|error| failed("open", &path, &error))
+    };
+    env.blocking(hold).await
+}
+
 /// Locks the directory, checks that `node` may use it, and counts this start.
 fn open(env: &Env, path: &Path, node: &str) -> Result<Opened> {
     let disk = env.disk();
-    disk.create_dir_all(path).map_err(|error| failed("create", path, &error))?;
     let lock = disk.lock(&path.join(LOCK)).map_err(|error| match error.kind() {
         io::ErrorKind::WouldBlock => Error::DirectoryInUse { path: named_with_owner(path, &error) },
         _ => failed("lock", path, &error),
@@ -324,16 +343,23 @@ fn open(env: &Env, path: &Path, node: &str) -> Result<Opened> {
     Ok((lock, identity))
 }
 
-/// Locks a directory that a node has used, without counting a start.
+/// Locks a directory that a node has used, without counting a start. Returns an environment that
+/// holds it, and the lock.
 ///
 /// # Errors
 ///
 /// [`StorageError::NotDataDirectory`], [`StorageError::InUse`], [`StorageError::NewerFormat`],
 /// [`StorageError::Io`].
 pub(crate) fn lock_existing(
-    disk: &dyn Disk,
+    env: &Env,
     path: &Path,
-) -> Result<Box<dyn Send + Sync>, StorageError> {
+) -> Result<(Env, Box<dyn Send + Sync>), StorageError> {
+    let env = env.holding(path).map_err(|error| match error.kind() {
+        io::ErrorKind::NotFound => StorageError::NotDataDirectory { path: path.to_owned() },
+        _ => StorageError::io("open", path, error),
+    })?;
+    let disk = &**env.disk();
+
     // Locking writes a file, which must not happen among the user's own files. One part is enough,
     // since a damaged directory may have lost the others.
     if ![IDENTITY, LOG, PAGE_FILES].iter().any(|part| disk.exists(&path.join(part))) {
@@ -345,7 +371,7 @@ pub(crate) fn lock_existing(
         _ => StorageError::io("lock", path, error),
     })?;
     check_formats(disk, path)?;
-    Ok(lock)
+    Ok((env, lock))
 }
 
 /// Reads the note `name` of a directory that the caller has locked.

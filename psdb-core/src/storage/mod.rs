@@ -37,7 +37,9 @@ mod page;
 mod pager;
 mod superblock;
 
-pub(crate) use directory::{Reserve, check_not_discarded, lock_existing, read_note, write_note};
+pub(crate) use directory::{
+    Reserve, check_not_discarded, hold_directory, lock_existing, read_note, write_note,
+};
 pub(crate) use headroom::{Claim, DiskRoom, FileRoom, fits_above_floor};
 pub(crate) use leftovers::cut_leftovers;
 #[cfg_attr(not(psdb_internals), doc(hidden))]

@@ -40,6 +40,8 @@ mod local_reads;
 mod locks;
 mod long_queries;
 mod lookups;
+#[cfg(unix)]
+mod lost_directories;
 mod masters;
 mod newer_formats;
 mod now;

@@ -12,11 +12,11 @@
 //!
 //! Invariant: the masters remove a worker only if it holds no replica, whatever happens here.
 
-use std::fs::File;
 use std::path::PathBuf;
 use std::time::Duration;
 
 use psdb::Error;
+use psdb::env::OpenMode;
 
 use super::Node;
 use super::stateful_set::StatefulSet;
@@ -115,7 +115,8 @@ async fn drain(node: &Node, size: u64) -> Result<Progress, Error> {
     }
 
     if !own.draining {
-        if let Err(error) = File::create(marker(node)).and_then(|file| file.sync_all()) {
+        let created = node.env.disk().open(&marker(node), OpenMode::Create);
+        if let Err(error) = created.and_then(|file| file.sync()) {
             tracing::warn!(%error, "could not write down that this worker is leaving");
         }
         client.drain_worker(name(node), true).await?;
@@ -151,7 +152,7 @@ async fn remove(node: &Node) {
 
 /// Lets the worker have replicas again, if it has begun to drain itself.
 async fn end_own_drain(node: &Node) -> Result<(), Error> {
-    if !marker(node).exists() {
+    if !node.env.disk().exists(&marker(node)) {
         return Ok(());
     }
     match node.client.with_timeout(MASTERS_TIMEOUT).drain_worker(name(node), false).await {
@@ -165,7 +166,7 @@ async fn end_own_drain(node: &Node) -> Result<(), Error> {
 
 fn forget_drain(node: &Node) {
     // A file that stays causes only one more request at the next start.
-    let _missing = std::fs::remove_file(marker(node));
+    let _missing = node.env.disk().remove(&marker(node));
 }
 
 fn marker(node: &Node) -> PathBuf {

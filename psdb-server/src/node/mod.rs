@@ -176,6 +176,7 @@ impl Node {
         env.set_spill_limits(settings.spill);
         let path = settings.data_dir.as_deref().unwrap_or(Path::new("."));
         let directory = Directory::open(&env, path, &settings.node_id).await?;
+        let env = directory.env().clone();
         let cache = PageCache::for_process(&env, settings.cache_bytes);
         let home = LogHome::open_with(&env, path, WalOptions::default(), cache.clone()).await?;
         if let Some(pause) = settings.scrub_pause {

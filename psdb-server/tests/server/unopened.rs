@@ -1,5 +1,6 @@
 //! Proves that a worker comes back with all acknowledged documents when its page file could not be
 //! opened for a moment, and that a worker whose log is missing is refused and keeps its page files.
+//! A worker whose directory is removed while it runs ends, and acknowledges no write.
 
 use std::fs;
 use std::path::PathBuf;
@@ -116,4 +117,23 @@ async fn workers_without_their_log_are_refused_with_65_and_keep_their_page_files
     let found = third.check::<Shard>(GroupId(1)).expect("it can be read").store;
     let documents = found.trees.iter().filter(|tree| tree.name.starts_with(b"documents/"));
     assert_eq!(documents.map(|tree| tree.entries).sum::<u64>(), 100);
+}
+
+#[tokio::test]
+async fn a_worker_whose_directory_is_replaced_ends_and_leaves_the_new_one_empty() {
+    let mut cluster = Processes::start(1, 1, 1).await;
+    let client = cluster.serving(&["m1"], |client| client.create_database("notes")).await;
+    insert(&client.database("notes"), 0, 10).await;
+
+    let path = cluster.directory().join("w1");
+    fs::rename(&path, cluster.directory().join("aside")).expect("it can be moved");
+    fs::create_dir(&path).expect("it can be made");
+    insert(&client.database("notes"), 10, 20).await;
+
+    fs::remove_dir_all(cluster.directory().join("aside")).expect("it can be removed");
+    let hasty = client.with_timeout(Duration::from_secs(2)).database("notes");
+    hasty.insert_one(&json!({})).await.expect_err("it has no place for the write");
+    assert!(!cluster.node("w1").end().await.success());
+    assert!(cluster.node("w1").errors().contains("removed or replaced"));
+    assert_eq!(fs::read_dir(&path).expect("it stays").count(), 0);
 }

@@ -2,6 +2,7 @@
 //!
 //! | | Linux | macOS | Windows |
 //! |---|---|---|---|
+//! | a file in a held directory | `openat` and its kin | the same | its path |
 //! | read and write | `pread`, `pwrite` | the same | `ReadFile`, `WriteFile` with an offset |
 //! | read without waiting | `preadv2` with `RWF_NOWAIT` | none | none |
 //! | sync of a file | `fdatasync` | `F_FULLFSYNC` | `FlushFileBuffers` |
@@ -11,8 +12,8 @@
 //! | free space | `statvfs` | `statfs` | `GetDiskFreeSpaceEx` |
 //! | memory | `/proc`, control groups | `hw.memsize` | `GlobalMemoryStatusEx` |
 //!
-//! `unix` and `windows` have the same functions. The loops around their calls are in `retry`, which
-//! is tested on every system. `.ci/other-systems` checks that the code for each system compiles.
+//! `unix` and `windows` have the same items. The loops around their calls are in `retry`, which is
+//! tested on every system. `.ci/other-systems` checks that the code for each system compiles.
 //!
 //! Space is preallocated by writing zeros, and the standard library reports a full disk with the
 //! same error kinds everywhere. So neither needs code here.

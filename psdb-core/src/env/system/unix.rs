@@ -1,59 +1,24 @@
 //! The calls of Linux, macOS and other Unix systems.
-//!
-//! Data directories and backups have documents and hashes of passwords. So only the owner can use a
-//! new directory or file. One that exists keeps its mode, and so does a file that is replaced.
 
-use std::fs::{self, File, OpenOptions, TryLockError};
+mod directory;
+
+use std::fs::File;
 use std::io;
-use std::os::unix::fs::{DirBuilderExt as _, FileExt as _, OpenOptionsExt as _};
+use std::os::unix::fs::FileExt as _;
 use std::path::Path;
 
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
 use crate::env::disk::Space;
 #[cfg(target_vendor = "apple")]
-use apple::{highest_descriptor_limit, sync};
+pub(in crate::env) use apple::memory_bytes;
 #[cfg(target_vendor = "apple")]
-pub(in crate::env) use apple::{memory_bytes, space};
+use apple::{highest_descriptor_limit, space, sync};
+pub(in crate::env) use directory::{Directory, NamedFile};
 #[cfg(not(target_vendor = "apple"))]
-use linux::{highest_descriptor_limit, sync};
+pub(in crate::env) use linux::memory_bytes;
 #[cfg(not(target_vendor = "apple"))]
-pub(in crate::env) use linux::{memory_bytes, space};
-
-/// The mode of a new directory.
-const DIRECTORY_MODE: u32 = 0o700;
-/// The mode of a new file.
-const FILE_MODE: u32 = 0o600;
-
-pub(in crate::env) fn create_dir(path: &Path) -> io::Result<()> {
-    fs::DirBuilder::new().mode(DIRECTORY_MODE).create(path)
-}
-
-pub(in crate::env) fn open(path: &Path, options: &mut OpenOptions) -> io::Result<File> {
-    options.mode(FILE_MODE).open(path)
-}
-
-/// Opens and locks a file. Returns `None` if it is locked already.
-pub(in crate::env) fn lock(path: &Path, options: &mut OpenOptions) -> io::Result<Option<File>> {
-    let file = open(path, options)?;
-    match file.try_lock() {
-        Ok(()) => Ok(Some(file)),
-        Err(TryLockError::WouldBlock) => Ok(None),
-        Err(TryLockError::Error(error)) => Err(error),
-    }
-}
-
-pub(in crate::env) fn rename(from: &Path, to: &Path) -> io::Result<()> {
-    if let Ok(replaced) = fs::metadata(to) {
-        // Some file systems refuse this. The file is then only closed to others.
-        let _unchanged = fs::set_permissions(from, replaced.permissions());
-    }
-    fs::rename(from, to)
-}
-
-pub(in crate::env) fn remove(path: &Path) -> io::Result<()> {
-    fs::remove_file(path)
-}
+use linux::{highest_descriptor_limit, space, sync};
 
 pub(in crate::env) fn read_at(file: &File, buffer: &mut [u8], offset: u64) -> io::Result<usize> {
     file.read_at(buffer, offset)
@@ -77,10 +42,6 @@ pub(in crate::env) fn write_at(file: &File, data: &[u8], offset: u64) -> io::Res
 
 pub(in crate::env) fn sync_file(file: &File) -> io::Result<()> {
     sync(file, File::sync_data)
-}
-
-pub(in crate::env) fn sync_dir(path: &Path) -> io::Result<()> {
-    sync(&File::open(path)?, File::sync_all)
 }
 
 pub(in crate::env) fn descriptor_limit() -> u64 {
@@ -108,8 +69,9 @@ mod linux {
         call(file)
     }
 
-    pub(in crate::env) fn space(path: &Path) -> io::Result<Space> {
-        let found = rustix::fs::statvfs(path)?;
+    /// The space of the disk of `open`, or else of `path`.
+    pub(super) fn space(open: Option<&File>, path: &Path) -> io::Result<Space> {
+        let found = open.map_or_else(|| rustix::fs::statvfs(path), rustix::fs::fstatvfs)?;
         let bytes = |blocks: u64| blocks.saturating_mul(found.f_frsize);
         Ok(Space { total_bytes: bytes(found.f_blocks), free_bytes: bytes(found.f_bavail) })
     }
@@ -148,8 +110,8 @@ mod apple {
     }
 
     /// `statvfs` counts blocks with only 32 bits here, which is too few for a large disk.
-    pub(in crate::env) fn space(path: &Path) -> io::Result<Space> {
-        let found = rustix::fs::statfs(path)?;
+    pub(super) fn space(open: Option<&File>, path: &Path) -> io::Result<Space> {
+        let found = open.map_or_else(|| rustix::fs::statfs(path), rustix::fs::fstatfs)?;
         let bytes = |blocks: u64| blocks.saturating_mul(found.f_bsize.into());
         Ok(Space { total_bytes: bytes(found.f_blocks), free_bytes: bytes(found.f_bavail) })
     }

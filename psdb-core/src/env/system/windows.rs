@@ -5,15 +5,18 @@
 //! that meets such a program is repeated.
 //!
 //! A new file or directory inherits the rights of the directory that contains it.
+//!
+//! Files are reached by their paths. That is safe because a locked file cannot be removed or
+//! renamed here, and neither can its directory.
 
 use std::fs::{self, File, OpenOptions};
 use std::io;
 use std::os::windows::fs::{FileExt as _, OpenOptionsExt as _};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::thread::sleep;
 
 use super::retry::{has_code, while_busy};
-use crate::env::disk::Space;
+use crate::env::disk::{OpenMode, Space};
 
 const ERROR_INVALID_FUNCTION: i32 = 1;
 const ERROR_ACCESS_DENIED: i32 = 5;
@@ -39,31 +42,99 @@ const UNSUPPORTED: &[i32] = &[ERROR_INVALID_FUNCTION, ERROR_NOT_SUPPORTED, ERROR
 /// How many handles a process may have. This is not a setting.
 const HANDLES: u64 = 1 << 24;
 
-pub(in crate::env) fn create_dir(path: &Path) -> io::Result<()> {
-    fs::create_dir(path)
-}
+/// The directory in which relative paths begin.
+pub(in crate::env) struct Directory(PathBuf);
 
-pub(in crate::env) fn open(path: &Path, options: &mut OpenOptions) -> io::Result<File> {
-    while_busy(BUSY_FILE, sleep, || options.open(path))
-}
+/// A locked file. It cannot lose its name.
+pub(in crate::env) struct NamedFile;
 
-/// Opens a file so that no other handle can write to it. Returns `None` if one can already.
-///
-/// `LockFileEx` would forbid reading, too. Then no other process could read who has the lock, and a
-/// copy of the directory would fail.
-pub(in crate::env) fn lock(path: &Path, options: &mut OpenOptions) -> io::Result<Option<File>> {
-    match options.share_mode(FILE_SHARE_READ).open(path) {
-        Err(error) if has_code(&error, &[ERROR_SHARING_VIOLATION]) => Ok(None),
-        opened => opened.map(Some),
+#[expect(clippy::unused_self, clippy::unnecessary_wraps, reason = "Unix needs both")]
+impl Directory {
+    /// The current directory of the process, whichever that is at the time of a call.
+    pub(in crate::env) const fn current() -> Directory {
+        Directory(PathBuf::new())
+    }
+
+    pub(in crate::env) fn open_dir(&self, path: &Path) -> io::Result<Directory> {
+        if !self.is_dir(path)? {
+            return Err(io::ErrorKind::NotADirectory.into());
+        }
+        std::path::absolute(self.0.join(path)).map(Directory)
+    }
+
+    /// Fails with `NotFound` if there is nothing at `path`.
+    pub(in crate::env) fn is_dir(&self, path: &Path) -> io::Result<bool> {
+        Ok(fs::metadata(self.0.join(path))?.is_dir())
+    }
+
+    pub(in crate::env) fn create_dir(&self, path: &Path) -> io::Result<()> {
+        fs::create_dir(self.0.join(path))
+    }
+
+    /// The names that are UTF-8, in any order.
+    pub(in crate::env) fn list(&self, path: &Path) -> io::Result<Vec<String>> {
+        let mut names = Vec::new();
+        for entry in fs::read_dir(self.0.join(path))? {
+            names.extend(entry?.file_name().into_string().ok());
+        }
+        Ok(names)
+    }
+
+    pub(in crate::env) fn open(&self, path: &Path, mode: OpenMode) -> io::Result<File> {
+        let is_new = mode == OpenMode::Create;
+        let mut options = OpenOptions::new();
+        options.read(true).write(mode != OpenMode::Read).create(is_new).truncate(is_new);
+        open(&self.0.join(path), &options)
+    }
+
+    /// Opens or creates a file so that no other handle can write to it. Fails with `WouldBlock` if
+    /// one can already.
+    ///
+    /// `LockFileEx` would forbid reading, too. Then no other process could read who has the lock,
+    /// and a copy of the directory would fail.
+    pub(in crate::env) fn lock(&self, path: &Path) -> io::Result<File> {
+        let mut options = OpenOptions::new();
+        options.read(true).write(true).create(true).truncate(false).share_mode(FILE_SHARE_READ);
+        match options.open(self.0.join(path)) {
+            Err(error) if has_code(&error, &[ERROR_SHARING_VIOLATION]) => {
+                Err(io::ErrorKind::WouldBlock.into())
+            }
+            opened => opened,
+        }
+    }
+
+    pub(in crate::env) fn rename(
+        &self,
+        from: &Path,
+        target: &Directory,
+        to: &Path,
+    ) -> io::Result<()> {
+        while_busy(BUSY_NAME, sleep, || fs::rename(self.0.join(from), target.0.join(to)))
+    }
+
+    pub(in crate::env) fn remove(&self, path: &Path) -> io::Result<()> {
+        while_busy(BUSY_NAME, sleep, || fs::remove_file(self.0.join(path)))
+    }
+
+    pub(in crate::env) fn sync_dir(&self, path: &Path) -> io::Result<()> {
+        sync_dir(&self.0.join(path))
+    }
+
+    pub(in crate::env) fn space(&self, path: &Path) -> io::Result<Space> {
+        space(&self.0.join(path))
+    }
+
+    pub(in crate::env) fn named(&self, _name: &Path, _file: &File) -> io::Result<NamedFile> {
+        Ok(NamedFile)
+    }
+
+    pub(in crate::env) fn has_lost(&self, _file: &NamedFile) -> bool {
+        false
     }
 }
 
-pub(in crate::env) fn rename(from: &Path, to: &Path) -> io::Result<()> {
-    while_busy(BUSY_NAME, sleep, || fs::rename(from, to))
-}
-
-pub(in crate::env) fn remove(path: &Path) -> io::Result<()> {
-    while_busy(BUSY_NAME, sleep, || fs::remove_file(path))
+fn open(path: &Path, options: &OpenOptions) -> io::Result<File> {
+    while_busy(BUSY_FILE, sleep, || options.open(path))
 }
 
 /// This is one call with an offset, so threads can share the file. It also moves the cursor, which
@@ -89,7 +160,7 @@ pub(in crate::env) fn sync_file(file: &File) -> io::Result<()> {
 /// drive, users have only the second.
 ///
 /// Network drives cannot sync a directory. Their server decides when a name is durable.
-pub(in crate::env) fn sync_dir(path: &Path) -> io::Result<()> {
+fn sync_dir(path: &Path) -> io::Result<()> {
     let open_with = |right| {
         open(path, OpenOptions::new().access_mode(right).custom_flags(FILE_FLAG_BACKUP_SEMANTICS))
     };
@@ -105,7 +176,7 @@ pub(in crate::env) fn sync_dir(path: &Path) -> io::Result<()> {
 }
 
 /// The quota of the user limits both numbers.
-pub(in crate::env) fn space(path: &Path) -> io::Result<Space> {
+fn space(path: &Path) -> io::Result<Space> {
     // The call accepts only a directory, and one on a network drive must end with a separator.
     let mut directory = std::path::absolute(path)?;
     if !fs::metadata(path)?.is_dir() {
