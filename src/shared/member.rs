@@ -11,8 +11,9 @@
 //! Invariants:
 //! 1. The socket exists before the cluster is opened, so others can tell a long recovery from a
 //!    stopped owner.
-//! 2. A member only ever uses the database that it first opened, even if another gets its path.
-//! 3. Root never takes over from another user, who could not use the files that it writes.
+//! 2. A member only ever uses the database that it first opened, and looks for a new owner only
+//!    while that database has its path.
+//! 3. Root never takes over from another user: not all processes of that user could join it.
 
 use std::io;
 use std::sync::Arc;
@@ -26,7 +27,7 @@ use tokio::sync::watch;
 
 use super::connection::Connection;
 use super::frame::{self, Greeting};
-use super::place::{Claim, Place, SocketFile, may_join, own_user};
+use super::place::{Claim, Place, ROOT, SocketFile, may_join, own_user, refusal};
 use super::route::{Publisher, State};
 use super::{OpenOptions, server};
 use crate::transport::check_protocol;
@@ -51,7 +52,7 @@ pub(super) struct Member {
     stopped: watch::Receiver<bool>,
     /// The number of the database, once it was open.
     number: Option<u64>,
-    /// Whether it has joined the owner of another user.
+    /// Whether it is root, and has joined the owner of another user.
     is_guest: bool,
     /// When the opening began, or an owner last greeted.
     heard_at: Instant,
@@ -67,12 +68,12 @@ enum Round {
 
 impl Member {
     pub(super) fn new(
-        env: Env,
         place: Place,
         options: OpenOptions,
         publisher: Publisher,
         stopped: watch::Receiver<bool>,
     ) -> Member {
+        let env = place.env().clone();
         let (number, is_guest, heard_at, pause) = (None, false, Instant::now(), FIRST_PAUSE);
         Member { env, place, options, publisher, stopped, number, is_guest, heard_at, pause }
     }
@@ -135,7 +136,8 @@ impl Member {
         // The file is dropped last: its lock tells others to wait until the cluster has closed.
         let (listener, _file) = socket.unzip();
         let (opened, target) = watch::channel(None);
-        let server = listener.map(|listener| self.env.spawn(server::serve(listener, target)));
+        let user = self.place.served_user();
+        let server = listener.map(|listener| self.env.spawn(server::serve(listener, user, target)));
 
         // This is not interrupted, since its work on the disk would go on without the lock.
         let (env, path) = (self.env.clone(), self.place.path());
@@ -194,13 +196,14 @@ impl Member {
                 Ok(Err(error)) => return Ok(error),
                 Err(_elapsed) => return Ok(io::Error::other("its process may be stopped")),
             };
-            if greeting.is_refused || !may_join(own_user(), owner) {
+            // Root decides itself whom it serves.
+            if greeting.is_refused || (owner != ROOT && !may_join(own_user(), owner)) {
                 return Err(self.refusal());
             }
             check_protocol("the owner", greeting.protocol, &greeting.version)
                 .map_err(|reason| self.unavailable(reason))?;
             self.heard_at = Instant::now();
-            self.is_guest = owner != own_user();
+            self.is_guest = owner != ROOT && owner != own_user();
             if greeting.is_ready {
                 break;
             }
@@ -224,7 +227,9 @@ impl Member {
     }
 
     async fn check_number(&self) -> Result<()> {
-        if self.number.is_none() || self.place.number().await? == self.number {
+        if self.number.is_none()
+            || (self.place.is_at_its_path() && self.place.number().await? == self.number)
+        {
             return Ok(());
         }
         Err(Error::WrongIdentity {
@@ -240,10 +245,7 @@ impl Member {
     }
 
     fn refusal(&self) -> Error {
-        Error::PermissionDenied {
-            user: format!("user {}", own_user()),
-            action: format!("use {}, which belongs to another user", self.place.path().display()),
-        }
+        refusal(self.place.path())
     }
 }
 
@@ -256,8 +258,12 @@ async fn until_stopped(mut stopped: watch::Receiver<bool>) {
 async fn until_replaced(place: &Place, socket: u64) {
     loop {
         sleep(CHECK_INTERVAL).await;
-        let has_successor = place.socket_number().is_ok_and(|now| now != socket);
-        if has_successor || matches!(place.claim().await, Claim::Won(_)) {
+        let is_replaced = match place.socket_number() {
+            Ok(now) => now != socket,
+            // A claim would create files in a directory that was emptied.
+            Err(_) => matches!(place.number().await, Ok(None)),
+        };
+        if is_replaced || matches!(place.claim().await, Claim::Won(_)) {
             return;
         }
     }

@@ -72,6 +72,9 @@ pub struct Shared {
 /// their requests through a socket in the directory. When the owner ends or is killed, one of them
 /// takes over. Requests go on, and each write is applied once.
 ///
+/// The database keeps to the directory that it has opened. If that is removed, its writes fail, and
+/// opening the path again returns a new database.
+///
 /// Tasks of the caller's runtime serve the other processes. So the runtime needs its I/O driver,
 /// and must keep running.
 ///
@@ -115,8 +118,8 @@ pub async fn open_with(path: impl AsRef<Path>, options: OpenOptions) -> Result<S
 
 impl Shared {
     async fn open(path: &Path, options: OpenOptions) -> Result<Shared> {
-        let env = Env::real();
-        let place = Place::create(&env, path).await?;
+        let place = Place::create(path).await?;
+        let env = place.env().clone();
         let (route, publisher) = Route::new();
         let (stop, stopped) = watch::channel(false);
         let stop = Arc::new(stop);
@@ -128,7 +131,7 @@ impl Shared {
             stop.clone(),
         );
 
-        env.spawn(Member::new(env.clone(), place, options, publisher, stopped).run()).detach();
+        env.spawn(Member::new(place, options, publisher, stopped).run()).detach();
         match route.until(|state| !matches!(state, State::Searching(_))).await {
             Some(State::Failed(error) | State::Closed(Err(error))) => Err(error),
             Some(_) => Ok(Shared { client, env, route, stop }),
@@ -178,6 +181,9 @@ impl Shared {
     /// Register it together with [`Shared::after_fork_in_parent`] and
     /// [`Shared::after_fork_in_child`], as for `pthread_atfork`. Without them a child keeps the
     /// lock of the directory, and no process can take over from a killed parent.
+    ///
+    /// It waits while another thread forks. So do not hold a lock that this thread needs to
+    /// finish its fork, such as Python's GIL.
     pub fn before_fork() {
         fork::before();
     }

@@ -6,37 +6,48 @@
 //! | any | held | an owner starts, serves or closes |
 //! | held | free | a process has the directory that does not share it |
 //!
-//! Invariant: only the holder of `socket.lock` creates or removes `socket`.
+//! Invariants:
+//! 1. Only the holder of `socket.lock` creates or removes `socket`.
+//! 2. These files are reached through the descriptor of the directory. Only a system that has no
+//!    paths for descriptors needs the directory's own path, for the address of the socket.
+//! 3. `socket` has its mode and its owner before it has its name.
 
-use std::fs::{self, File, Permissions};
+use std::fs::{self, File};
 use std::io;
 use std::os::fd::AsRawFd as _;
-use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _, symlink};
+use std::os::unix::fs::{MetadataExt as _, symlink};
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
-use psdb_core::env::Env;
+use psdb_core::env::{Disk as _, Env, RealDisk};
 use psdb_core::storage::Identity;
 use psdb_core::{Error, Result};
+use rustix::fs::{AtFlags, FileType, Mode, chmodat, statat};
 use tokio::net::{UnixListener, UnixStream};
 
 /// The lock that [`psdb_core::Cluster::open`] takes.
 const LOCK: &str = "lock";
 const SOCKET_LOCK: &str = "socket.lock";
 const SOCKET: &str = "socket";
-const SOCKET_MODE: u32 = 0o600;
+const UNFINISHED_SOCKET: &str = "socket.part";
+const SOCKET_MODE: Mode = Mode::RUSR.union(Mode::WUSR);
 /// The longest address of a socket that all systems accept.
 const MAX_ADDRESS_BYTES: usize = 103;
 /// Where Linux has a name for each descriptor.
 const DESCRIPTORS: &str = "/proc/self/fd";
-const ROOT: u32 = 0;
+pub(super) const ROOT: u32 = 0;
 
 type Lock = Box<dyn Send + Sync>;
 
 /// A data directory.
 #[derive(Clone)]
 pub(super) struct Place {
+    /// Its disk holds the directory.
     env: Env,
     path: PathBuf,
+    directory: Arc<File>,
+    /// The user that owns the directory.
+    user: u32,
 }
 
 /// The result of an attempt to become the owner.
@@ -54,48 +65,79 @@ pub(super) enum Claim {
 /// The socket's file, and the lock for it. Dropping this removes the file, and then unlocks.
 pub(super) struct SocketFile {
     place: Place,
-    /// It shows whether the file is still this one: the whole directory may have been replaced.
+    /// It shows whether the file is still this one.
     number: u64,
     _lock: Lock,
 }
 
-/// A path of the socket that fits into an address, as long as this exists.
-enum Address {
-    Direct(PathBuf),
-    /// Through a descriptor of the directory.
-    Descriptor(File),
-    /// Through a temporary symbolic link to the directory.
-    Link(PathBuf),
+/// A path of a socket that fits into an address, as long as this exists.
+struct Address {
+    path: PathBuf,
+    /// A temporary symbolic link to the directory, which the path goes through.
+    link: Option<PathBuf>,
 }
 
 impl Place {
-    /// Creates the directory if necessary. From now on, the current directory and symbolic links
-    /// may change.
-    pub(super) async fn create(env: &Env, path: &Path) -> Result<Place> {
-        let (disk, named) = (env.disk().clone(), path.to_owned());
-        let create = move || {
-            disk.create_dir_all(&named)?;
-            Path::new(".").join(named).canonicalize()
-        };
-        let path = env.blocking(create).await.map_err(|error| Error::Storage {
-            reason: format!("could not create {}: {error}", path.display()),
-        })?;
-        Ok(Place { env: env.clone(), path })
+    /// Opens the directory, and creates it if necessary. From now on, the current directory and
+    /// symbolic links may change.
+    pub(super) async fn create(path: &Path) -> Result<Place> {
+        let named = path.to_owned();
+        let created = Env::real().blocking(move || Place::create_now(&named)).await;
+        created.map_err(|error| {
+            let is_foreign = fs::metadata(path).is_ok_and(|it| !may_join(own_user(), it.uid()));
+            if is_foreign && error.kind() == io::ErrorKind::PermissionDenied {
+                return refusal(path);
+            }
+            Error::Storage { reason: format!("could not create {}: {error}", path.display()) }
+        })
+    }
+
+    fn create_now(path: &Path) -> io::Result<Place> {
+        let disk = RealDisk::new();
+        disk.create_dir_all(path)?;
+        let path = Path::new(".").join(path).canonicalize()?;
+        let directory = File::open(&path)?;
+
+        let disk = disk.hold_open_dir(&path, directory.try_clone()?)?;
+        let env = Env::real().with_disk(Arc::new(disk));
+        let user = directory.metadata()?.uid();
+        Ok(Place { env, path, directory: Arc::new(directory), user })
+    }
+
+    pub(super) fn env(&self) -> &Env {
+        &self.env
     }
 
     pub(super) fn path(&self) -> &Path {
         &self.path
     }
 
+    /// The user whose processes may join an owner in this process, besides those of root.
+    pub(super) fn served_user(&self) -> u32 {
+        if own_user() == ROOT { self.user } else { own_user() }
+    }
+
+    /// Whether the directory still has its path.
+    pub(super) fn is_at_its_path(&self) -> bool {
+        self.is_at(&self.path)
+    }
+
+    fn is_at(&self, path: &Path) -> bool {
+        match (fs::metadata(path), self.directory.metadata()) {
+            (Ok(named), Ok(own)) => (named.dev(), named.ino()) == (own.dev(), own.ino()),
+            _ => false,
+        }
+    }
+
     /// Whether the directory or its lock belongs to a user whose files this one may not use.
     pub(super) fn is_of_another_user(&self) -> bool {
-        let owner = fs::metadata(self.path.join(LOCK)).or_else(|_| fs::metadata(&self.path));
-        owner.is_ok_and(|file| !may_join(own_user(), file.uid()))
+        let lock = statat(&self.directory, LOCK, AtFlags::empty());
+        !may_join(own_user(), lock.map_or(self.user, |lock| lock.st_uid))
     }
 
     /// The random number of the database that is in the directory now.
     pub(super) async fn number(&self) -> Result<Option<u64>> {
-        let Place { env, path } = self.clone();
+        let Place { env, path, .. } = self.clone();
         let identity = self.env.blocking(move || Identity::read(&env, &path)).await?;
         Ok(identity.map(|identity| identity.directory))
     }
@@ -136,69 +178,139 @@ impl Place {
 
     /// Creates the socket, in place of one that a killed owner has left.
     pub(super) fn listen(&self, lock: Lock) -> io::Result<(UnixListener, SocketFile)> {
-        let path = self.path.join(SOCKET);
-        let _missing = fs::remove_file(&path);
-        let listener = UnixListener::bind(self.address()?.path())?;
-        let file = SocketFile { place: self.clone(), number: self.socket_number()?, _lock: lock };
+        let disk = self.env.disk();
+        let unfinished = self.path.join(UNFINISHED_SOCKET);
+        let _missing = disk.remove(&unfinished);
+        let listener = UnixListener::bind(&self.address(UNFINISHED_SOCKET)?.path)?;
+
         // A process of another user that connects before this is refused by the server.
-        fs::set_permissions(path, Permissions::from_mode(SOCKET_MODE))?;
+        let finished = if self.acts_for_user() {
+            self.give_socket()
+        } else {
+            chmodat(&self.directory, UNFINISHED_SOCKET, SOCKET_MODE, AtFlags::empty())
+                .map_err(io::Error::from)
+        };
+        if let Err(error) =
+            finished.and_then(|()| disk.rename(&unfinished, &self.path.join(SOCKET)))
+        {
+            let _next_owner_does_it = disk.remove(&unfinished);
+            return Err(error);
+        }
+
+        let file = SocketFile { place: self.clone(), number: self.socket_number()?, _lock: lock };
         Ok((listener, file))
     }
 
     pub(super) async fn connect(&self) -> io::Result<UnixStream> {
-        let address = self.address()?;
-        UnixStream::connect(address.path()).await
+        // The user could put a link to another socket there.
+        #[cfg(target_os = "linux")]
+        if self.acts_for_user() && Path::new(DESCRIPTORS).is_dir() {
+            let socket = self.open_socket(SOCKET)?;
+            return UnixStream::connect(path_of(&socket)).await;
+        }
+        let address = self.address(SOCKET)?;
+        UnixStream::connect(&address.path).await
     }
 
     /// A number that differs for the socket of the next owner, while the old socket is open.
     pub(super) fn socket_number(&self) -> io::Result<u64> {
-        Ok(fs::symlink_metadata(self.path.join(SOCKET))?.ino())
+        let found = statat(&self.directory, SOCKET, AtFlags::SYMLINK_NOFOLLOW)?;
+        if FileType::from_raw_mode(found.st_mode) != FileType::Socket {
+            return Err(no_socket(SOCKET));
+        }
+        Ok(found.st_ino)
     }
 
-    fn address(&self) -> io::Result<Address> {
-        let direct = self.path.join(SOCKET);
-        if direct.as_os_str().len() <= MAX_ADDRESS_BYTES {
-            Ok(Address::Direct(direct))
-        } else if Path::new(DESCRIPTORS).is_dir() {
-            File::open(&self.path).map(Address::Descriptor)
+    /// Whether this is root in the directory of another user.
+    fn acts_for_user(&self) -> bool {
+        self.served_user() != own_user()
+    }
+
+    /// Gives the unfinished socket its mode, and the owner of the directory.
+    #[cfg(target_os = "linux")]
+    fn give_socket(&self) -> io::Result<()> {
+        let socket = self.open_socket(UNFINISHED_SOCKET)?;
+        rustix::fs::chmod(path_of(&socket), SOCKET_MODE)?;
+        let group = self.directory.metadata()?.gid();
+        // Root in a container may lack the right. Its own processes can still join.
+        let _stays = std::os::unix::fs::chown(path_of(&socket), Some(self.user), Some(group));
+        Ok(())
+    }
+
+    /// Without a descriptor of the socket, the user could make root give away another file.
+    #[cfg(not(target_os = "linux"))]
+    #[expect(clippy::unused_self, reason = "Linux needs it")]
+    fn give_socket(&self) -> io::Result<()> {
+        Err(io::Error::other("root cannot give a socket to another user on this system"))
+    }
+
+    /// Returns a descriptor of a socket's file. Refuses a link.
+    #[cfg(target_os = "linux")]
+    fn open_socket(&self, name: &str) -> io::Result<File> {
+        use rustix::fs::{OFlags, openat};
+
+        let flags = OFlags::PATH | OFlags::NOFOLLOW | OFlags::CLOEXEC;
+        let socket = File::from(openat(&self.directory, name, flags, Mode::empty())?);
+        let opened = rustix::fs::fstat(&socket)?;
+        // The count of the open file would miss a link that was removed after the opening.
+        let named = statat(&self.directory, name, AtFlags::SYMLINK_NOFOLLOW)?;
+        let is_only_name = named.st_ino == opened.st_ino && named.st_nlink == 1;
+        let is_socket = FileType::from_raw_mode(opened.st_mode) == FileType::Socket;
+        if is_only_name && is_socket { Ok(socket) } else { Err(no_socket(name)) }
+    }
+
+    fn address(&self, name: &str) -> io::Result<Address> {
+        let held = path_of(&self.directory);
+        let direct = self.path.join(name);
+        if self.is_at(&held) {
+            Ok(Address { path: held.join(name), link: None })
+        } else if !self.is_at_its_path() {
+            Err(io::Error::other("the directory was moved or removed"))
+        } else if direct.as_os_str().len() <= MAX_ADDRESS_BYTES {
+            Ok(Address { path: direct, link: None })
         } else {
-            self.link()
+            self.link(name)
         }
     }
 
-    fn link(&self) -> io::Result<Address> {
+    fn link(&self, name: &str) -> io::Result<Address> {
         // `TMPDIR` may be too long itself.
         let link = PathBuf::from(format!("/tmp/psdb-{:016x}", self.env.random_u64()));
         symlink(&self.path, &link)?;
-        Ok(Address::Link(link))
+        Ok(Address { path: link.join(name), link: Some(link) })
     }
 }
 
 impl Drop for SocketFile {
     fn drop(&mut self) {
         if self.place.socket_number().is_ok_and(|number| number == self.number) {
-            let _next_owner_does_it = fs::remove_file(self.place.path.join(SOCKET));
-        }
-    }
-}
-
-impl Address {
-    fn path(&self) -> PathBuf {
-        match self {
-            Address::Direct(path) => path.clone(),
-            Address::Descriptor(file) => {
-                format!("{DESCRIPTORS}/{}/{SOCKET}", file.as_raw_fd()).into()
-            }
-            Address::Link(link) => link.join(SOCKET),
+            let _next_owner_does_it = self.place.env.disk().remove(&self.place.path.join(SOCKET));
         }
     }
 }
 
 impl Drop for Address {
     fn drop(&mut self) {
-        if let Address::Link(link) = self {
+        if let Some(link) = &self.link {
             let _harmless = fs::remove_file(link);
         }
+    }
+}
+
+/// The path of a descriptor, on a system that has such paths.
+fn path_of(file: &File) -> PathBuf {
+    Path::new(DESCRIPTORS).join(file.as_raw_fd().to_string())
+}
+
+fn no_socket(name: &str) -> io::Error {
+    io::Error::other(format!("'{name}' is a link, or not a socket"))
+}
+
+/// The error for a directory that this user must not use.
+pub(super) fn refusal(path: &Path) -> Error {
+    Error::PermissionDenied {
+        user: format!("user {}", own_user()),
+        action: format!("use {}, which belongs to another user", path.display()),
     }
 }
 
@@ -207,7 +319,7 @@ pub(super) fn own_user() -> u32 {
     rustix::process::geteuid().as_raw()
 }
 
-/// Whether a process of `user` may use an owner that `owner` runs. Root can read the files anyway.
+/// Whether a process of `user` may use the database of `owner`. Root can read the files anyway.
 pub(super) fn may_join(user: u32, owner: u32) -> bool {
     user == owner || user == ROOT
 }
@@ -222,11 +334,11 @@ mod tests {
     async fn a_link_reaches_a_long_path_and_is_removed() {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("long".repeat(50));
-        let place = Place::create(&Env::real(), &path).await.unwrap();
-        let link = place.link().unwrap().path();
+        let place = Place::create(&path).await.unwrap();
+        let link = place.link(SOCKET).unwrap().path.clone();
         assert!(fs::symlink_metadata(link.parent().unwrap()).is_err());
 
-        let _listener = UnixListener::bind(place.link().unwrap().path()).unwrap();
+        let _listener = UnixListener::bind(&place.link(SOCKET).unwrap().path).unwrap();
         place.connect().await.unwrap();
     }
 }

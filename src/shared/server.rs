@@ -18,7 +18,7 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, watch};
 use tokio::task::JoinSet;
 
 use super::frame::{self, Answer, Greeting, Reader, Writer};
-use super::place::{may_join, own_user};
+use super::place::may_join;
 use crate::proto::internal::{self as proto, reply};
 use crate::transport::{PROTOCOL, VERSION, is_feed_poll};
 
@@ -40,12 +40,12 @@ struct Unsent {
     _shares: (OwnedSemaphorePermit, Option<OwnedSemaphorePermit>),
 }
 
-/// Serves the processes that connect.
-pub(super) async fn serve(listener: UnixListener, target: Target) -> Infallible {
+/// Serves the processes of `user` and of root that connect.
+pub(super) async fn serve(listener: UnixListener, user: u32, target: Target) -> Infallible {
     let mut connections = JoinSet::new();
     loop {
         match listener.accept().await {
-            Ok((stream, _)) => drop(connections.spawn(serve_one(stream, target.clone()))),
+            Ok((stream, _)) => drop(connections.spawn(serve_one(stream, user, target.clone()))),
             Err(error) => {
                 tracing::debug!(%error, "a process could not be accepted");
                 sleep(ACCEPT_PAUSE).await;
@@ -55,8 +55,8 @@ pub(super) async fn serve(listener: UnixListener, target: Target) -> Infallible 
     }
 }
 
-async fn serve_one(stream: UnixStream, mut target: Target) -> io::Result<()> {
-    let is_refused = !may_join(stream.peer_cred()?.uid(), own_user());
+async fn serve_one(stream: UnixStream, user: u32, mut target: Target) -> io::Result<()> {
+    let is_refused = !may_join(stream.peer_cred()?.uid(), user);
     let (reader, mut writer) = frame::split(stream);
 
     let cluster = loop {

@@ -4,10 +4,10 @@
 use std::collections::BTreeSet;
 use std::fs;
 use std::io::Write as _;
-use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _, chown};
+use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _, chown, symlink};
 use std::os::unix::net::{UnixListener, UnixStream};
 use std::os::unix::process::CommandExt as _;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
@@ -19,6 +19,8 @@ use crate::support::{Conversation, psdb, run};
 
 /// How long a test waits for a condition.
 const PATIENCE: Duration = Duration::from_mins(1);
+/// Users without an account, for tests that root runs.
+const USERS: [u32; 2] = [60_001, 60_002];
 
 fn place() -> (TempDir, String) {
     let directory = tempfile::tempdir().expect("a temporary directory");
@@ -91,6 +93,42 @@ fn mock_owner(path: &str) -> (fs::File, UnixListener) {
 fn greet(stream: &mut UnixStream, protocol: u32, is_ready: bool) {
     let greeting = [8, protocol as u8, 18, 3, b'9', b'.', b'9', 24, is_ready.into()];
     stream.write_all(&[&9_u32.to_le_bytes()[..], &greeting].concat()).expect("it is connected");
+}
+
+/// Makes `path` a new directory of the first user, and returns a function that prepares a shell of
+/// a user there. Returns `None` unless this is root, who alone can start such processes.
+fn of_user(path: &str) -> Option<impl Fn(u32) -> Command> {
+    if !rustix::process::geteuid().is_root() {
+        return None;
+    }
+    let outside = Path::new(path).parent().expect("it is in a temporary directory");
+    let program = outside.join("psdb");
+    // A copy by this process could be inherited by a child of another test, and be busy.
+    let copy = Command::new("cp").arg(env!("CARGO_BIN_EXE_psdb")).arg(&program).status();
+    assert!(copy.expect("it runs").success());
+    allow(outside);
+
+    let _missing = fs::remove_dir_all(path);
+    fs::create_dir(path).expect("a directory");
+    chown(path, Some(USERS[0]), Some(USERS[0])).expect("root may");
+    Some(move |user| {
+        let mut command = Command::new(&program);
+        command.env_clear().current_dir(outside).uid(user).gid(user).args(["--data-dir", path]);
+        command
+    })
+}
+
+fn allow(path: &Path) {
+    fs::set_permissions(path, fs::Permissions::from_mode(0o777)).expect("its owner may");
+}
+
+/// Everything below `path`. It follows no link.
+fn tree(path: &Path) -> Vec<PathBuf> {
+    if path.is_symlink() {
+        return Vec::new();
+    }
+    let entries = fs::read_dir(path).into_iter().flatten().flatten().map(|entry| entry.path());
+    entries.flat_map(|entry| tree(&entry).into_iter().chain([entry])).collect()
 }
 
 /// Each count makes a new version. So it is there once if no other answer has its version, and the
@@ -302,7 +340,7 @@ fn a_database_stays_open_while_it_is_used_and_is_never_confused_with_another() {
     let (directory, path) = place();
     let notes = open(&path).client().create_database("c").wait().unwrap();
     let link = directory.path().join("current");
-    std::os::unix::fs::symlink(&path, &link).unwrap();
+    symlink(&path, &link).unwrap();
     let joined = open(link.to_str().unwrap());
     fs::remove_file(link).unwrap();
     assert!(!joined.is_owner());
@@ -360,33 +398,15 @@ fn an_owner_is_replaced_although_its_connections_stay_open() {
 
 #[test]
 fn only_the_same_user_and_root_join_and_root_does_not_take_over() {
-    const USERS: [u32; 2] = [60_001, 60_002];
-    let (directory, path) = place();
+    let (_directory, path) = place();
     let owner = shell(&path);
     let files = ["socket", "socket.lock"].map(|name| Path::new(&path).join(name));
     for file in &files {
         assert_eq!(fs::metadata(file).unwrap().mode() & 0o777, 0o600);
     }
     assert_eq!(owner.end().code, 0);
-    // Only root can start processes of other users.
-    if !rustix::process::geteuid().is_root() {
-        return;
-    }
 
-    let allow = |path: &Path| fs::set_permissions(path, fs::Permissions::from_mode(0o777)).unwrap();
-    let program = directory.path().join("psdb");
-    // A copy by this process could be inherited by a child of another test, and be busy.
-    let copy = Command::new("cp").arg(env!("CARGO_BIN_EXE_psdb")).arg(&program).status();
-    assert!(copy.unwrap().success());
-    allow(directory.path());
-    fs::remove_dir_all(&path).unwrap();
-    fs::create_dir(&path).unwrap();
-    chown(&path, Some(USERS[0]), None).unwrap();
-    let as_user = |user| {
-        let mut command = Command::new(&program);
-        command.env_clear().current_dir(directory.path()).uid(user).args(["--data-dir", &path]);
-        command
-    };
+    let Some(as_user) = of_user(&path) else { return };
     let mut owner = as_user(USERS[0]).stdin(Stdio::piped()).spawn().unwrap();
     until("it listens", || Path::new(&path).join("identity").exists());
     assert!(as_user(USERS[0]).args(["create", "c"]).output().unwrap().status.success());
@@ -407,4 +427,101 @@ fn only_the_same_user_and_root_join_and_root_does_not_take_over() {
     let mut owner = as_user(USERS[0]).stdin(Stdio::piped()).spawn().unwrap();
     assert_eq!(count(&patient), 0);
     assert!(owner.wait().unwrap().success());
+}
+
+#[test]
+fn a_user_shares_and_keeps_a_directory_that_root_has_opened_first() {
+    let (_directory, path) = place();
+    let Some(as_user) = of_user(&path) else { return };
+    let foreign = || {
+        let is_foreign = |file: &PathBuf| {
+            fs::metadata(file).is_ok_and(|it| (it.uid(), it.gid()) != (USERS[0], USERS[0]))
+        };
+        tree(Path::new(&path)).into_iter().filter(is_foreign).collect::<Vec<_>>()
+    };
+    let inserts = |user| as_user(user).args(["-d", "c", "insert", "{}"]).output().unwrap();
+
+    let mut root = shell(&path);
+    assert!(inserts(USERS[0]).status.success(), "{:?}", inserts(USERS[0]));
+    let socket = fs::metadata(Path::new(&path).join("socket")).unwrap();
+    assert_eq!((socket.uid(), socket.mode() & 0o777), (USERS[0], 0o600));
+    allow(&Path::new(&path).join("socket"));
+    allow(&Path::new(&path).join("socket.lock"));
+    assert!(String::from_utf8(inserts(USERS[1]).stderr).unwrap().contains("another user"));
+    assert_eq!(root.done("count")["count"], 1);
+    assert_eq!((root.end().code, foreign()), (0, vec![]));
+
+    // An offline tool creates a log, and a killed root leaves its socket.
+    fs::remove_dir_all(Path::new(&path).join("wal")).unwrap();
+    run(&["check", "--repair", &path], "");
+    assert!(Path::new(&path).join("wal").exists());
+    shell(&path).kill();
+    assert!(inserts(USERS[0]).status.success());
+    assert_eq!(foreign(), Vec::<PathBuf>::new());
+}
+
+#[test]
+fn root_follows_no_link_in_the_directory_of_a_user() {
+    let (directory, path) = place();
+    let Some(_as_user) = of_user(&path) else { return };
+    let outside = directory.path().join("outside");
+    let secret = outside.join("lock");
+    fs::create_dir(&outside).unwrap();
+    fs::write(&secret, "of root").unwrap();
+    let mode = fs::metadata(&secret).unwrap().mode();
+
+    let files = ["lock", "socket.lock", "socket", "socket.part", "identity.part", "kept"];
+    let files = files.into_iter().chain(["wal/lock", "wal/00000001.log.tmp", "groups/lock"]);
+    let links = files.flat_map(|name| [(name, "lock"), (name, "new"), (name, "hard")]);
+    for (name, target) in links.chain([("wal", ""), ("groups", "")]) {
+        for entry in tree(Path::new(&path)) {
+            fs::remove_file(&entry).or_else(|_| fs::remove_dir(&entry)).unwrap();
+        }
+        let link = Path::new(&path).join(name);
+        fs::create_dir_all(link.parent().unwrap()).unwrap();
+        match target {
+            "hard" => fs::hard_link(&secret, &link).unwrap(),
+            _ => symlink(outside.join(target), &link).unwrap(),
+        }
+
+        let ran = run(&["--data-dir", &path, "create", "c"], "");
+        assert!(ran.code == 0 || ran.err.contains("is a link"), "{name}: {ran:?}");
+        let found = fs::metadata(&secret).unwrap();
+        assert_eq!((found.uid(), found.mode()), (0, mode), "{name} -> {target}");
+        assert_eq!(fs::read_to_string(&secret).unwrap(), "of root", "{name} -> {target}");
+        assert_eq!(tree(&outside), std::slice::from_ref(&secret), "{name} -> {target}");
+    }
+}
+
+#[test]
+fn the_owner_of_a_directory_can_keep_its_log_behind_a_link() {
+    let (directory, path) = place();
+    let other_disk = directory.path().join("other");
+    fs::create_dir(&other_disk).unwrap();
+    fs::create_dir(&path).unwrap();
+    symlink(&other_disk, Path::new(&path).join("wal")).unwrap();
+
+    assert_eq!(shell(&path).end().code, 0);
+    assert!(other_disk.join("00000001.log").exists());
+}
+
+#[test]
+fn no_process_writes_when_the_directory_is_removed_and_the_next_keeps_its_socket() {
+    let (_directory, path) = place();
+    let (owner, joined) = (open(&path), open(&path));
+    let notes = joined.client().create_database("c").wait().unwrap();
+    fs::remove_dir_all(&path).unwrap();
+    let mut next = shell(&path);
+
+    let error = notes.insert_one(&json!({})).wait().unwrap_err().to_string();
+    assert!(error.contains("removed or replaced"), "{error}");
+    owner.client().database("c").insert_one(&json!({})).wait().unwrap_err();
+    for old in [owner, joined] {
+        let _has_lost_its_files = old.close().wait();
+    }
+
+    let again = open(&path);
+    again.client().database("c").insert_one(&json!({})).wait().unwrap();
+    assert!(!again.is_owner());
+    assert_eq!(next.done("count")["count"], 1);
 }
