@@ -1,11 +1,14 @@
 //! `Connection`: a directory, a database in memory or a cluster, from its opening to `close`.
 //!
-//! A child of `fork` opens a directory or a cluster again at its first request.
+//! A child of `fork` opens a directory or a cluster again at its first request. It refuses a
+//! directory that is not the one that its parent has opened.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
+use psdb::env::Env;
+use psdb::storage::Identity;
 use psdb::{
     ClientOptions, Cluster, ClusterBuilder, ConnectOptions, Connector, OpenOptions, Shared,
 };
@@ -31,9 +34,19 @@ pub(crate) struct Connection {
 
 #[derive(Clone)]
 enum Place {
-    Directory { path: PathBuf, cache_bytes: Option<u64> },
+    /// `number` is that of the directory, from its first opening on.
+    Directory {
+        path: PathBuf,
+        cache_bytes: Option<u64>,
+        number: Option<u64>,
+    },
     Memory,
-    Nodes { masters: u32, workers: u32, shards: u32, replicas: Option<u32> },
+    Nodes {
+        masters: u32,
+        workers: u32,
+        shards: u32,
+        replicas: Option<u32>,
+    },
     Remote(Connector),
 }
 
@@ -53,7 +66,8 @@ pub(crate) enum Host {
 
 #[pyfunction]
 pub(crate) fn open(py: Python<'_>, path: PathBuf, cache_bytes: Option<u64>) -> PyResult<Call> {
-    Place::Directory { path: std::path::absolute(path)?, cache_bytes }.first_opening(py)
+    Place::Directory { path: std::path::absolute(path)?, cache_bytes, number: None }
+        .first_opening(py)
 }
 
 #[pyfunction]
@@ -99,18 +113,19 @@ pub(crate) fn connect(
     Place::Remote(connector).first_opening(py)
 }
 
-/// Returns the calls that close all directories, for the end of the interpreter.
-#[pyfunction]
-pub(crate) fn close_directories(py: Python<'_>) -> PyResult<Vec<Call>> {
-    let listed = std::mem::take(&mut *DIRECTORIES.lock());
-    listed.iter().filter_map(Weak::upgrade).map(|connection| connection.close(py)).collect()
+/// The connections to directories that have not been dropped.
+pub(crate) fn directories() -> Vec<Arc<Connection>> {
+    DIRECTORIES.lock().iter().filter_map(Weak::upgrade).collect()
 }
 
 impl Place {
-    fn first_opening(self, py: Python<'_>) -> PyResult<Call> {
+    fn first_opening(mut self, py: Python<'_>) -> PyResult<Call> {
         let process = Process::current(py)?;
         Ok(Call::new(process, async move {
             let opened = process.local(Arc::new(self.clone().open(None).await?));
+            if let Place::Directory { path, number, .. } = &mut self {
+                *number = number_of(path).await?;
+            }
             let connection = Connection { place: self, opened: Mutex::new(Some(opened)) };
             Ok(Reply::Object(Box::new(move |py| {
                 Ok(Bound::new(py, Client::new(connection.listed()))?.into_any())
@@ -121,7 +136,15 @@ impl Place {
     async fn open(self, timeout: Option<Duration>) -> psdb::Result<Opened> {
         let here = |cluster: Cluster| (cluster.client(), Host::Here(cluster));
         let (client, host) = match self {
-            Place::Directory { path, cache_bytes } => {
+            Place::Directory { path, cache_bytes, number } => {
+                if number.is_some() && number_of(&path).await? != number {
+                    return Err(psdb::Error::WrongIdentity {
+                        path: path.display().to_string(),
+                        reason: "it was removed or replaced while it was open; open it again"
+                            .into(),
+                        stale: false,
+                    });
+                }
                 let usual = ClientOptions::default();
                 let client = ClientOptions { timeout: timeout.unwrap_or(usual.timeout), ..usual };
                 let shared = psdb::open_with(path, OpenOptions { cache_bytes, client }).await?;
@@ -183,24 +206,42 @@ impl Connection {
     }
 
     pub(crate) fn close(&self, py: Python<'_>) -> PyResult<Call> {
-        /// How long the queries of this client get to stop on a cluster.
-        const STOP_QUERIES: Duration = Duration::from_secs(1);
-
-        let opened = self.opened.lock().take();
+        let opened = self.take();
         Ok(Call::new(Process::current(py)?, async move {
-            let Some((_, opened)) = opened.as_ref().and_then(Local::here) else {
-                return Ok(Reply::NONE);
-            };
-            opened.closed.send_replace(true);
-            match &opened.host {
-                Host::Directory(shared) => shared.close().await?,
-                Host::Here(cluster) => cluster.close().await?,
-                Host::Remote => {
-                    let stopped = opened.client.queries_stopped();
-                    let _too_late = tokio::time::timeout(STOP_QUERIES, stopped).await;
-                }
+            if let Some((_, opened)) = opened.as_ref().and_then(Local::here) {
+                opened.close().await?;
             }
             Ok(Reply::NONE)
         }))
     }
+
+    /// Refuses further requests, and returns what the caller has to close.
+    pub(crate) fn take(&self) -> Option<Local<Arc<Opened>>> {
+        self.opened.lock().take()
+    }
+}
+
+impl Opened {
+    pub(crate) async fn close(&self) -> psdb::Result<()> {
+        /// How long the queries of this client get to stop on a cluster.
+        const STOP_QUERIES: Duration = Duration::from_secs(1);
+
+        self.closed.send_replace(true);
+        match &self.host {
+            Host::Directory(shared) => shared.close().await,
+            Host::Here(cluster) => cluster.close().await,
+            Host::Remote => {
+                let stopped = self.client.queries_stopped();
+                let _too_late = tokio::time::timeout(STOP_QUERIES, stopped).await;
+                Ok(())
+            }
+        }
+    }
+}
+
+/// The random number of the database at `path`; `None` if there is none.
+async fn number_of(path: &Path) -> psdb::Result<Option<u64>> {
+    let path = path.to_owned();
+    let identity = Env::real().blocking(move || Identity::read(&Env::real(), &path)).await?;
+    Ok(identity.map(|identity| identity.directory))
 }

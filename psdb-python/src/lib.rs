@@ -22,11 +22,13 @@ mod client;
 mod connection;
 mod databases;
 mod documents;
+mod exit;
 mod failure;
 mod faults;
 mod feed_reader;
 mod feeds;
 mod files;
+mod forks;
 mod input;
 mod locks;
 mod mutex;
@@ -40,9 +42,11 @@ mod users;
 
 use pyo3::prelude::*;
 
-#[pymodule(name = "_native")]
+// The GIL keeps other threads out of the locks of this crate while one forks.
+#[pymodule(name = "_native", gil_used = true)]
 fn native(module: &Bound<'_, PyModule>) -> PyResult<()> {
-    process::watch_forks(module.py())?;
+    forks::watch(module.py())?;
+    exit::watch(module.py())?;
     module.add("VERSION", env!("CARGO_PKG_VERSION"))?;
     module.add_class::<bell::Bell>()?;
     module.add_class::<call::Call>()?;
@@ -63,7 +67,6 @@ fn native(module: &Bound<'_, PyModule>) -> PyResult<()> {
     module.add_function(wrap_pyfunction!(connection::memory, module)?)?;
     module.add_function(wrap_pyfunction!(connection::cluster, module)?)?;
     module.add_function(wrap_pyfunction!(connection::connect, module)?)?;
-    module.add_function(wrap_pyfunction!(connection::close_directories, module)?)?;
     module.add_function(wrap_pyfunction!(files::prune_backups, module)?)?;
     module.add_function(wrap_pyfunction!(files::verify_backup, module)?)?;
     module.add_function(wrap_pyfunction!(input::stored, module)?)?;

@@ -4,9 +4,7 @@
 //! its own. The values of the parent may hold locks that no thread will release, and dropping them
 //! could change the parent's files. So the child leaks them.
 
-use psdb::Shared;
 use pyo3::prelude::*;
-use pyo3::types::{PyCFunction, PyDict};
 use tokio::runtime::{Builder, Runtime};
 
 use crate::failure;
@@ -26,19 +24,6 @@ pub(crate) struct Process {
 pub(crate) struct Local<T> {
     process: Process,
     value: Option<T>,
-}
-
-/// Has Python tell the library about each `fork`, so that no child keeps a directory locked.
-pub(crate) fn watch_forks(py: Python<'_>) -> PyResult<()> {
-    let hooks = PyDict::new(py);
-    for (when, hook) in [
-        ("before", Shared::before_fork as fn()),
-        ("after_in_parent", Shared::after_fork_in_parent),
-        ("after_in_child", Shared::after_fork_in_child),
-    ] {
-        hooks.set_item(when, PyCFunction::new_closure(py, None, None, move |_, _| hook())?)?;
-    }
-    py.import("os")?.call_method("register_at_fork", (), Some(&hooks)).map(drop)
 }
 
 impl Process {

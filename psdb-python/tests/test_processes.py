@@ -1,12 +1,16 @@
 """Proves what needs real processes: signals, threads, `fork`, and a directory that is shared."""
 
+import contextlib
 import signal
 import subprocess
 from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
 
 import psdb
 import pytest
 from conftest import PROGRAMS, until
+
+WITHOUT_CTYPES = "sys.modules['ctypes'] = None"
 
 
 def test_other_threads_run_while_one_waits(psdb_client):
@@ -77,6 +81,120 @@ threading.Thread(target=other.lock("busy", wait=600).acquire, daemon=True).start
         assert db["numbers"].count() == 1000
 
 
+@pytest.mark.parametrize("is_owner", [True, False])
+def test_a_program_writes_until_its_end_and_then_closes(
+    run, tmp_path: Path, is_owner: bool
+) -> None:
+    with contextlib.nullcontext() if is_owner else psdb.open(tmp_path / "data"):
+        run("""
+import atexit, logging, logging.handlers
+atexit.register(lambda: logs.insert({"_id": "early handler"}))
+import psdb
+logs = psdb.open("data").create("logs")
+atexit.register(lambda: logs.insert({"_id": "late handler"}))
+
+class Store(logging.Handler):
+    def emit(self, record):
+        logs.insert({"_id": record.getMessage()})
+
+class Last:
+    def __del__(self):
+        logs.insert({"_id": "destructor"})
+
+last = Last()
+logging.getLogger().addHandler(logging.handlers.MemoryHandler(100, target=Store()))
+logging.warning("buffered record")
+""")
+    # Only closing removes the socket.
+    assert not (tmp_path / "data/socket").exists()
+    with psdb.open(tmp_path / "data") as db:
+        stored = set(db["logs"].find(select="_id"))
+    assert stored == {"early handler", "late handler", "buffered record", "destructor"}
+
+
+def test_the_directory_is_closed_while_daemon_threads_use_it(run, tmp_path: Path) -> None:
+    run("""
+import threading, psdb
+numbers = psdb.open("data").create("numbers")
+busy = threading.Barrier(5)
+
+def work(request):
+    request()
+    busy.wait()
+    while True:
+        request()
+
+for request in [lambda: numbers.insert({}), lambda: numbers.find().to_list()] * 2:
+    threading.Thread(target=work, args=[request], daemon=True).start()
+busy.wait()
+""")
+    assert not (tmp_path / "data/socket").exists()
+
+
+@pytest.mark.parametrize("end", ["pass", "old.close()", "del old, old_films"])
+def test_a_cell_that_removes_its_directory_can_run_twice(run, tmp_path: Path, end: str) -> None:
+    run(f"""
+import contextlib, shutil, psdb
+old = psdb.open("data")
+old_films = old.create("films")
+old_films.insert_many({{"text": "x" * 100}} for _ in range(300))
+shutil.rmtree("data")
+films = psdb.open("data").create("films")
+films.insert_many({{"text": "x" * 100}} for _ in range(200))
+with contextlib.suppress(psdb.Error):
+    {end}
+""")
+    with psdb.open(tmp_path / "data") as db:
+        assert db["films"].count() == 200
+
+
+def test_neither_parent_nor_child_writes_when_the_directory_is_replaced(run) -> None:
+    printed = run("""
+import os, shutil, warnings, psdb
+warnings.simplefilter("ignore", DeprecationWarning)
+old = psdb.open("data").create("films")
+shutil.rmtree("data")
+new = psdb.open("data").create("films")
+if is_parent := os.fork():
+    os.wait()
+try:
+    old.insert({})
+except psdb.Error as error:
+    print("removed or replaced" in str(error), new.count())
+""")
+    assert printed == "True 0\nTrue 0\n"
+
+
+@pytest.mark.parametrize("first", ["", WITHOUT_CTYPES])
+def test_threads_fork_at_the_same_time(run, first: str) -> None:
+    printed = run(f"""
+import faulthandler, os, sys, threading, warnings
+from concurrent.futures import ThreadPoolExecutor
+warnings.simplefilter("ignore", DeprecationWarning)
+faulthandler.dump_traceback_later(60, exit=True)
+# It runs after the handlers that are registered later, and lets the other threads run.
+os.register_at_fork(before=lambda: os.stat("."))
+{first}
+import psdb
+films = psdb.open("data").create("films")
+together = threading.Barrier(4)
+
+def fork(_):
+    together.wait()
+    if (child := os.fork()) == 0:
+        try:
+            films.insert({{}})
+        finally:
+            os._exit(0)
+    os.waitpid(child, 0)
+
+with ThreadPoolExecutor(4) as pool:
+    list(pool.map(fork, range(40)))
+print(films.count())
+""")
+    assert printed == "40\n"
+
+
 def test_children_of_fork_use_the_handles_of_their_parent(run):
     printed = run("""
 import multiprocessing, warnings, psdb
@@ -144,20 +262,39 @@ print([name for name in set(sys.modules) - before if name.startswith("psdb")])
     assert printed == "[]\n"
 
 
-def test_a_child_takes_over_from_its_killed_parent(start):
-    program = start("""
-import os, signal, sys, warnings, psdb
+@pytest.mark.parametrize(
+    ("first", "fork"),
+    [
+        ("", "os.fork"),
+        (WITHOUT_CTYPES, "os.fork"),
+        # As uWSGI does it: without the handlers of Python.
+        ("import ctypes", "ctypes.PyDLL(None).fork"),
+    ],
+)
+def test_a_child_keeps_no_lock_of_its_killed_parent(
+    start, tmp_path: Path, first: str, fork: str
+) -> None:
+    program = start(f"""
+import os, signal, sys, warnings
 warnings.simplefilter("ignore", DeprecationWarning)
+{first}
+import psdb
 db = psdb.open("data")
 films = db.create("films")
-films.insert({})
-if os.fork() != 0:
+films.insert({{}})
+if {fork}() != 0:
     os.kill(os.getpid(), signal.SIGKILL)
+print("forked")
 sys.stdin.readline()
 print(films.count(), db.is_owner)
 """)
     assert program.wait(timeout=60) == -signal.SIGKILL
-    assert program.communicate("\n", timeout=60) == ("1 True\n", "")
+    assert program.stdout.readline() == "forked\n"
+
+    # The child has made no request yet.
+    with psdb.open(tmp_path / "data") as db:
+        db["films"].insert({})
+    assert program.communicate("\n", timeout=60) == ("2 True\n", "")
 
 
 COUNTER = """

@@ -2,14 +2,12 @@
 
 from __future__ import annotations
 
-import atexit
-import contextlib
 import os
 
 from . import _native
 from ._arguments import Path, Seconds
 from ._client import Client, Cluster
-from ._errors import Error, InvalidArgument
+from ._errors import InvalidArgument
 from ._reports import PrunedBackups, VerifiedBackup
 from ._runner import Runner
 
@@ -79,11 +77,3 @@ class Opener:
 
     def _client(self, client: _native.Client) -> Client:
         return Client(self._run, client)
-
-
-@atexit.register
-def _close_directories() -> None:
-    # Nothing would be lost without this, but the next start would take longer.
-    for call in _native.close_directories():
-        with contextlib.suppress(Error):
-            call.wait()
