@@ -10,16 +10,17 @@
 //! Invariant: that note is durably removed before the node confirms that it knows a user.
 
 use std::io;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
 use psdb::Client;
 use psdb::cluster::NodeHandler;
 use psdb::env::lock::Mutex;
-use psdb::env::{Disk, Instant, OpenMode, RealDisk};
+use psdb::env::{Disk, Instant, OpenMode};
 use psdb::master::Master;
 use psdb::protocol::{AccessRules, Symptom};
+use psdb::storage::Directory;
 use tokio::sync::watch;
 
 use super::logins::Logins;
@@ -43,7 +44,7 @@ pub(crate) struct Origin<'a> {
     /// The name of this node.
     pub(crate) node: &'a str,
     /// `None` for a cluster in memory.
-    pub(crate) directory: Option<&'a Path>,
+    pub(crate) directory: Option<&'a Directory>,
     /// Whether this node refuses requests without a user from its start on.
     pub(crate) is_strict: bool,
     pub(crate) audit: AuditMode,
@@ -59,8 +60,9 @@ impl Access {
     /// Starts to follow the rules.
     pub(crate) fn start(origin: Origin<'_>) -> Arc<Access> {
         let Origin { client, node, directory, is_strict, audit, exposure, tls, roles } = origin;
-        let marker = directory.map(|directory| directory.join(MARKER));
-        let had_no_users = marker.as_ref().is_some_and(|marker| marker.exists());
+        let directory = directory.cloned();
+        let had_no_users =
+            directory.as_ref().is_some_and(|it| it.env().disk().exists(&it.path().join(MARKER)));
         let (sender, rules) = watch::channel(None);
         if had_no_users && !is_strict {
             tokio::spawn(assume_no_users_later(sender.clone()));
@@ -70,7 +72,7 @@ impl Access {
             master.expect_followers();
         }
         let node = node.to_owned();
-        tokio::spawn(follow(client.clone(), node, marker, exposure.clone(), tls, roles, sender));
+        tokio::spawn(follow(client.clone(), node, directory, exposure.clone(), tls, roles, sender));
         Access::with(rules, is_strict, client, audit, exposure)
     }
 
@@ -115,7 +117,7 @@ async fn assume_no_users_later(rules: watch::Sender<Option<Arc<AccessRules>>>) {
 async fn follow(
     client: Client,
     node: String,
-    marker: Option<PathBuf>,
+    directory: Option<Directory>,
     exposure: Option<Exposure>,
     tls: Option<Arc<Tls>>,
     roles: Option<Arc<NodeHandler>>,
@@ -150,11 +152,11 @@ async fn follow(
             Ok(Some(newer)) => {
                 let has_no_users = newer.version == 0;
                 rules.send_replace(Some(Arc::new(newer)));
-                note(marker.as_deref(), has_no_users).await;
+                note(directory.as_ref(), has_no_users).await;
             }
             Ok(None) => {
                 if rules.borrow().is_none() {
-                    note(marker.as_deref(), true).await;
+                    note(directory.as_ref(), true).await;
                     rules.send_replace(Some(Arc::default()));
                 } else if Instant::now().elapsed_since(asked) < WAIT / 4 {
                     // Masters of an earlier release do not wait.
@@ -170,9 +172,11 @@ async fn follow(
 }
 
 /// Writes down whether there are no users.
-async fn note(marker: Option<&Path>, has_no_users: bool) {
-    let Some(marker) = marker.map(Path::to_owned) else { return };
-    let write = move || set_marker(&RealDisk::new(), &marker, has_no_users);
+async fn note(directory: Option<&Directory>, has_no_users: bool) {
+    let Some(directory) = directory else { return };
+    let disk = directory.env().disk().clone();
+    let marker = directory.path().join(MARKER);
+    let write = move || set_marker(&*disk, &marker, has_no_users);
     let noted = tokio::task::spawn_blocking(write).await;
     if let Err(error) = noted.unwrap_or_else(|error| Err(error.into())) {
         tracing::warn!(%error, "could not write down whether there are users");

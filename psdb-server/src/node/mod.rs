@@ -81,7 +81,7 @@ pub(crate) async fn run(settings: &Settings) -> Result<(), Failure> {
     let access = Access::start(Origin {
         client: node.client.clone(),
         node: &settings.node_id,
-        directory: Some(node.directory.path()),
+        directory: Some(&node.directory),
         is_strict: settings.protection.needs_users,
         audit: settings.protection.audit,
         exposure: settings.exposure(vec![
