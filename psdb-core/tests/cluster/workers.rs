@@ -303,7 +303,7 @@ async fn leaders_are_spread_evenly_at_the_start_and_after_a_crash() {
     }
 }
 
-/// Two of the three workers of a shard are dead. No order changes its members, and a move is refused
+/// Two of three workers of a shard are dead. No order changes its members, and a move is refused
 /// with their names. As soon as a majority is back, the replica of the dead worker can be moved.
 #[tokio::test(start_paused = true)]
 async fn no_replica_moves_without_a_living_majority() {

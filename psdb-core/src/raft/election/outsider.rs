@@ -1,10 +1,10 @@
 //! Lets a replica without a vote stand for election (Raft thesis, section 4.2.2).
 //!
-//! Such an *outsider* can have the longest log: a leader of release 0.1.2 that has written the entry
-//! which removes it, or a learner that alone has the last entries of a dead leader. Voters whose
-//! logs end in a joint configuration may need its vote, and it refuses them. Voters on probation
-//! wait for a log as long as its own. So it has to stand, but the engine lets only voters do that.
-//! It runs this election itself, and leads only until one voter has its log:
+//! Such an *outsider* can have the longest log: a leader of release 0.1.2 that has written the
+//! entry which removes it, or a learner that alone has the last entries of a dead leader. Voters
+//! whose logs end in a joint configuration may need its vote, and it refuses them. Voters on
+//! probation wait for a log as long as its own. So it has to stand, but the engine lets only voters
+//! do that. It runs this election itself, and leads only until one voter has its log:
 //!
 //! ```text
 //! no voter has its last entry ─► votes of a majority ─► its log to one voter ─► it is silent again

@@ -271,7 +271,7 @@ async fn three_voters_do_without_a_removed_leader_that_never_stands() {
     nodes.check_recovery(&["before".to_owned()], "a leader").await;
 }
 
-/// The first leader alone has the joint entry. The entry of the second one reaches only the learner.
+/// The first leader alone has the joint entry. The next leader reaches only the learner.
 #[tokio::test(start_paused = true)]
 async fn a_group_recovers_whose_learner_has_the_longest_log() {
     let mut nodes = Nodes::found(&[1, 2, 3], &[1, 2, 4]).await;
