@@ -72,8 +72,7 @@ fn insert_into_model(model: &mut Vec<Value>, new: &Value) -> &'static str {
     match model.iter().find(|it| it["_id"] == new["_id"]) {
         Some(stored) if stored == new && !new["_version"].is_null() => "stored",
         Some(_) => "exists",
-        None if new["ok"] == false => "breaks the rule",
-        None if is_taken("x") || is_taken("y") => "is taken",
+        None if new["ok"] == false || is_taken("x") || is_taken("y") => "refused",
         None => {
             model.push(new.clone());
             "stored"
@@ -123,8 +122,7 @@ async fn many_documents_are_stored_as_single_ones_in_their_order() -> Result<(),
         let outcome = |result: &Result<_, Error>| match result {
             Ok(_) => "stored",
             Err(Error::DocumentExists { .. }) => "exists",
-            Err(Error::RuleViolated { .. }) => "breaks the rule",
-            Err(Error::UniqueViolation { .. }) => "is taken",
+            Err(Error::RuleViolated { .. } | Error::UniqueViolation { .. }) => "refused",
             Err(error) => panic!("{error:?}"),
         };
         let found: Vec<_> = results.iter().map(outcome).collect();

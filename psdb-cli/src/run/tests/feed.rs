@@ -197,15 +197,13 @@ async fn a_token_is_exact_where_a_finer_time_is_not() {
     answer(&stage, "update a {\"x\": 2}", 0).await;
     let start = stage.run_as("simple", "feed token").await.out.trim().to_owned();
     let end = text(&answer(&stage, "update a {\"x\": 3}\nfeed token", 0).await["token"]);
-    let time = text(&answer(&stage, "history a", 0).await["events"][1]["time"]);
+    let history = stage.client.database("films").history(&"a".into()).await.expect("it is on");
+    let time = history.try_collect().await.expect("reads")[1].time.to_string();
     let finer = time.replace('Z', "5Z");
 
     assert_eq!(answer(&stage, &format!("undo since {finer} --yes"), 4).await["conflicts"], 1);
     let refused = answer(&stage, &format!("copy into old at {finer}"), 2).await;
-    assert!(
-        text(&refused["error"]["message"]).contains(&format!("'{time}' includes")),
-        "{refused}"
-    );
+    assert!(text(&refused["error"]["message"]).contains("give a token"), "{refused}");
     let watched = answer(&stage, &format!("watch since {finer} limit 1"), 0).await;
     assert_eq!(events(&watched), ["update a"]);
 
