@@ -1,7 +1,7 @@
 //! Finds the writes of a list whose order does not matter to a unique index.
 //!
 //! An import that changes existing documents inserts the new ones first, and then changes several
-//! at a time. If two documents want or give up the same value, their order decides which one has it.
+//! at a time. If two documents want or give up the same value, their order decides the owner.
 //!
 //! Invariant: no two documents of a run can have the same id or the same claim, before or after
 //! their writes.
