@@ -177,7 +177,7 @@ mod tests {
             ("2027-01-15T08:00:00.250000001Z", FeedPlace::during(time)),
             ("2027-01-15t08:00:00,2509999z", FeedPlace::during(time)),
             ("20270115T090000.2505+0100", FeedPlace::during(time)),
-            ("1m ago", FeedPlace::ago(Duration::from_secs(60), now)),
+            ("1m ago", FeedPlace::ago(Duration::from_mins(1), now)),
         ] {
             assert_eq!(parse_place(text, now), Ok(place), "{text}");
         }

@@ -477,7 +477,7 @@ impl Shared {
                 never = own_work => match never {},
             }
         };
-        self.stop.unless(ended).await
+        self.stop.unless(Box::pin(ended)).await
     }
 }
 

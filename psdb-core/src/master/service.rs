@@ -5,7 +5,7 @@
 //! metadata, this is done before the answer.
 //!
 //! **See also:** `master/databases.rs` for requests that define databases and their indexes,
-//! `master/retries.rs` for request ids, `master/reconciler.rs` for the work outside of the metadata.
+//! `master/retries.rs` for request ids, `master/reconciler.rs` for the work on the shards.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

@@ -100,11 +100,10 @@ impl Trial {
         let (result, has_changed) = self.call(second, &self.cluster.client(), is_marked).await;
         let expected = expected(first, between, second);
         let is_right = match (expected, &result) {
-            (Expected::NewWrite, Ok(_)) | (Expected::Applied, Err(Error::TransactionApplied)) => {
-                true
-            }
+            (Expected::NewWrite, Ok(_))
+            | (Expected::Refused, Err(Error::InvalidRequest { .. }))
+            | (Expected::Applied, Err(Error::TransactionApplied)) => true,
             (Expected::Retry, Ok(result)) => *result == self.result,
-            (Expected::Refused, Err(Error::InvalidRequest { .. })) => true,
             // As a retry, it may have been applied to the database that was deleted.
             (Expected::Refused, Err(Error::Unsettled { cause })) => {
                 first == second && is_marked && matches!(**cause, Error::InvalidRequest { .. })

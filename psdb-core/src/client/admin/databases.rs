@@ -84,7 +84,7 @@ impl CreateDatabase {
             return self.create().await;
         }
 
-        // An idempotency key is that of the creation. An index can be asked for any number of times.
+        // An idempotency key is that of the creation. Creating an index can be repeated.
         let database = self.client.without_key().database(&self.name);
         let indexes = self.indexes.clone();
         match self.create().await {

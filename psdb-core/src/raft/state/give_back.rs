@@ -37,7 +37,7 @@ pub(crate) fn small_step_pages(room: DiskRoom) -> u64 {
 /// the room besides the reserve.
 pub(crate) fn step_pages(room: DiskRoom, pages: PageUse) -> u64 {
     // Other files may have taken most of the reserve.
-    let possible = (pages.available + pages_in(room.unused_bytes / room.files)) / 2;
+    let possible = pages.available.midpoint(pages_in(room.unused_bytes / room.files));
     let small = small_step_pages(room).min(possible).max(1);
     pages_in(room.surplus_bytes() / 2 / room.files).max(small)
 }
