@@ -417,7 +417,7 @@ impl Run {
         for _ in 0..30 {
             eventually(&self.cluster, &self.story, || async {
                 match self.notes().insert_one(&document).await {
-                    Err(Error::DiskFull { .. }) => false,
+                    Err(error) if is_full(&error) => false,
                     inserted => self.must(inserted).await.version == 1,
                 }
             })
