@@ -1,9 +1,9 @@
 //! Growth: a page file is written only when its disk has room for all its pages.
 //!
 //! A failed write stops a store, and after a restart the owner's log leads to the same write. So a
-//! store that knows its [`FileRoom`] asks first. Without room it writes nothing ahead, and its owner
-//! begins no checkpoint. The pages stay in memory, and the log has their changes. A [`Mirror`] then
-//! frees what only the older checkpoint needs.
+//! store that knows its [`FileRoom`] asks first. Without room it writes nothing ahead, and its
+//! owner begins no checkpoint. The pages stay in memory, and the log has their changes. A
+//! [`Mirror`] then frees what only the older checkpoint needs.
 //!
 //! Invariant: a refusal changes nothing but the number of free pages behind the file's end.
 //!

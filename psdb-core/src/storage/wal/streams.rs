@@ -237,8 +237,8 @@ impl Streams {
 
     /// The oldest segment, if all segments together have more than `limit` bytes and at most half
     /// of these are live. Over all segments, repeating the live entries then frees at least twice
-    /// as many bytes as it writes. On a nearly full disk there is no limit, and it is enough if that
-    /// holds for the oldest segment. Its live entries always have to fit well.
+    /// as many bytes as it writes. On a nearly full disk there is no limit, and it is enough if
+    /// that holds for the oldest segment. Its live entries always have to fit well.
     pub(super) fn repeatable(&self, limit: u64, room: DiskRoom) -> Option<u64> {
         let oldest = self.segments.front().filter(|_| self.segments.len() > 1)?;
         let bytes: u64 = self.segments.iter().map(|segment| segment.bytes).sum();
