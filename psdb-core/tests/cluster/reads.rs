@@ -258,11 +258,12 @@ async fn reads_stay_linearizable_while_an_only_replica_moves() {
             assert!(n < 10_000, "the shard does not move");
             let replicas = cluster.shard_status(ShardId(0)).await;
 
+            // The old replica does not get the entry that removes it.
             let only_the_new_one_votes = replicas
-                .values()
-                .all(|replica| replica.voters.values().all(|at| at.as_str() == to));
+                .get(to)
+                .is_some_and(|new| new.voters.values().map(psdb_core::Address::as_str).eq([to]));
             if replicas.len() == 2 && only_the_new_one_votes && cut_off_at.is_none() {
-                // The new replica will lead. Neither it nor the master can tell the old one.
+                // The new replica leads. Neither it nor the master can tell the old one.
                 cluster.partition(&[&from], &[to, "master-1"]);
                 cut_off_at = Some(n);
             }
