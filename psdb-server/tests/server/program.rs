@@ -364,10 +364,8 @@ async fn a_cluster_in_one_process_ends_with_the_first_node_that_fails() {
     let client = psdb::connect(&format!("psdb://{}", cluster.address("clients"))).await;
     let notes = client.expect("it answers").create_database("notes").await.expect("creates");
 
-    // The worker cannot create its next log segment, because a file has replaced the folder.
-    let log = data.join("worker-1/wal");
-    std::fs::rename(&log, data.join("aside")).expect("it can be moved");
-    std::fs::write(&log, "").expect("it can be written");
+    // The worker cannot sync its log, because the folder is gone.
+    std::fs::remove_dir_all(data.join("worker-1/wal")).expect("it can be removed");
     let text = "x".repeat(10_000);
     for n in 0..1_000 {
         let document = serde_json::json!({"n": n, "text": text});
