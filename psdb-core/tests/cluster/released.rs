@@ -10,6 +10,7 @@
 //! killed with commits of the client and of the leader in its log. Its `transactions/` was killed
 //! during its 21st commit on four shards, and `backup/` has the same constraints. Its `feed/` has
 //! a transaction in its checkpoint and one in its log, and `feed.token` is from before both.
+//! `level-5/` has a database that was killed after writes with idempotency keys.
 //!
 //! ```text
 //! embedded.tar.xz   embedded/            an embedded database, closed properly
@@ -35,6 +36,7 @@ use std::collections::BTreeSet;
 use std::path::Path;
 use std::time::Duration;
 
+use psdb_core::client::{NamedRequest, Retention};
 use psdb_core::env::Env;
 use psdb_core::metadata::Metadata;
 use psdb_core::protocol::IndexState;
@@ -306,5 +308,30 @@ async fn a_feed_of_level_4_goes_on_from_its_token() -> Result<(), Error> {
         cluster.close().await?;
         check_files(&place.path().join("feed"));
     }
+    Ok(())
+}
+
+/// The keys `create`, `insert` and `feed` are in its checkpoints, `later` and `upsert` in its logs.
+#[tokio::test]
+async fn keys_of_level_5_keep_their_writes() -> Result<(), Error> {
+    let place = unpack("level-5/keys.tar.xz");
+    let directory = place.path().join("keys");
+    let cluster = Cluster::open(&directory).await?;
+    let keyed = |key| cluster.client().named(NamedRequest::new(key, true).expect("a key"));
+
+    keyed("create").create_database("users").unique("email").shards(2).await?;
+    keyed("later").create_database("later").await?;
+    keyed("insert").database("users").insert_one(&json!({"_id": "ada", "email": "a"})).await?;
+    keyed("feed").database("users").enable_feed(Retention::default()).await?;
+    let bob = keyed("upsert").database("users").upsert_by("email", &json!({"email": "b"})).await?;
+    assert_eq!(bob.version, 1);
+
+    for key in ["create", "feed", "later"] {
+        let refused = keyed(key).delete_database("users").await;
+        assert!(matches!(refused, Err(Error::InvalidRequest { .. })), "{key}: {refused:?}");
+    }
+    assert_eq!(cluster.client().database("users").count_all().await?.count, 2);
+    cluster.close().await?;
+    check_files(&directory);
     Ok(())
 }
