@@ -239,7 +239,7 @@ impl Opened {
     }
 }
 
-/// The random number of the database at `path`; `None` if there is none.
+/// The random number of the database at `path`, or `None` if `path` holds no database.
 async fn number_of(path: &Path) -> psdb::Result<Option<u64>> {
     let path = path.to_owned();
     let identity = Env::real().blocking(move || Identity::read(&Env::real(), &path)).await?;

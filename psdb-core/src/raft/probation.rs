@@ -355,7 +355,7 @@ impl ProbationTask {
 }
 
 /// Returns whether the replica `own` has enough answers from each set of voters: one from each
-/// majority that it could have been a part of, or else so many that they are a majority with it.
+/// majority that it could have been a part of, or else a majority together with it.
 fn are_enough(
     members: &Membership,
     own: NodeId,

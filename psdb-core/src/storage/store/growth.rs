@@ -56,7 +56,7 @@ impl Store {
         room.secure(self.shared.pager.missing_bytes(pages.saturating_add(lists as u32)))
     }
 
-    /// Returns the mirror of the newest checkpoint, unless there is none or it has one.
+    /// Returns a mirror to write if the newest checkpoint lacks one and no checkpoint is under way.
     pub(crate) fn mirror(&self) -> Option<Mirror> {
         let progress = self.shared.progress.lock();
         let is_useful = !progress.newest.note.is_empty() && !progress.is_mirrored();
