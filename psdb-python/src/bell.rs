@@ -47,7 +47,7 @@ impl Bell {
         let shared = self.shared(py)?;
         let (process, work) = call.take(py)?;
         let bell = shared.clone();
-        let task = process.runtime.spawn(async move { bell.ring(number, work.await) });
+        let task = process.spawn(async move { bell.ring(number, work.await) });
         shared.running.lock().insert(number, task.abort_handle());
         Ok(())
     }

@@ -60,17 +60,16 @@ impl Call {
 /// Runs a future on this thread, without the GIL, until it ends or a signal raises an exception.
 pub(crate) fn wait<T: Send>(
     py: Python<'_>,
-    Process { runtime, .. }: Process,
+    process: Process,
     mut work: impl Future<Output = T> + Send + Unpin,
 ) -> PyResult<T> {
     loop {
         let a_while = async { tokio::time::timeout(SIGNAL_INTERVAL, &mut work).await };
-        if let Ok(result) = py.detach(|| runtime.block_on(a_while)) {
+        if let Ok(result) = py.detach(|| process.block_on(a_while)) {
             return Ok(result);
         }
         if let Err(interruption) = py.check_signals() {
-            let _inside = runtime.enter();
-            drop(work);
+            process.inside(|| drop(work));
             return Err(interruption);
         }
     }

@@ -45,7 +45,7 @@ impl Drop for Closer {
             let opened = connection.take();
             let Some((process, opened)) = opened.as_ref().and_then(Local::here) else { continue };
             let closing = async { tokio::time::timeout(CLOSE_TIMEOUT, opened.close()).await };
-            let _next_start_recovers = process.runtime.block_on(closing);
+            let _next_start_recovers = process.block_on(closing);
         }
     }
 }

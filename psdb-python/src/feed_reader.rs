@@ -110,7 +110,7 @@ impl FeedReader {
         shared.closed.send_replace(true);
         // A call that waits has the feed until it wakes.
         let shared = shared.clone();
-        process.runtime.spawn(async move {
+        process.spawn(async move {
             *shared.feed.lock().await = None;
             shared.queue.lock().batches.clear();
         });

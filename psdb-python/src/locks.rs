@@ -50,7 +50,7 @@ impl Locks {
             Ok::<_, psdb::Error>(Grant(process.local(unclaimed)))
         };
         Ok(Call::new(process, async move {
-            match process.runtime.spawn(claim).await {
+            match process.spawn(claim).await {
                 Ok(grant) => Ok(Reply::object(grant?)),
                 Err(ended) => std::panic::resume_unwind(ended.into_panic()),
             }

@@ -4,8 +4,11 @@
 //! its own. The values of the parent may hold locks that no thread will release, and dropping them
 //! could change the parent's files. So the child leaks them.
 
+use std::panic::resume_unwind;
+
 use pyo3::prelude::*;
-use tokio::runtime::{Builder, Runtime};
+use tokio::runtime::{Builder, Handle, Runtime};
+use tokio::task::JoinHandle;
 
 use crate::failure;
 use crate::mutex::Mutex;
@@ -17,11 +20,11 @@ static CURRENT: Mutex<Option<Process>> = Mutex::new(None);
 #[derive(Clone, Copy)]
 pub(crate) struct Process {
     id: u32,
-    pub(crate) runtime: &'static Runtime,
+    runtime: &'static Runtime,
 }
 
 /// A value that only its process uses, and drops inside its runtime.
-pub(crate) struct Local<T> {
+pub(crate) struct Local<T: Send> {
     process: Process,
     value: Option<T>,
 }
@@ -42,12 +45,31 @@ impl Process {
         self.id == std::process::id()
     }
 
-    pub(crate) fn local<T>(self, value: T) -> Local<T> {
+    pub(crate) fn local<T: Send>(self, value: T) -> Local<T> {
         Local { process: self, value: Some(value) }
+    }
+
+    /// Runs `work` in the context of the runtime, so that it can start tasks and timers.
+    pub(crate) fn inside<T: Send>(self, work: impl FnOnce() -> T + Send) -> T {
+        with_thread_locals(|| {
+            let _inside = self.runtime.enter();
+            work()
+        })
+    }
+
+    pub(crate) fn block_on<T: Send>(self, work: impl Future<Output = T> + Send) -> T {
+        with_thread_locals(|| self.runtime.block_on(work))
+    }
+
+    pub(crate) fn spawn<T: Send + 'static>(
+        self,
+        work: impl Future<Output = T> + Send + 'static,
+    ) -> JoinHandle<T> {
+        self.runtime.spawn(work)
     }
 }
 
-impl<T> Local<T> {
+impl<T: Send> Local<T> {
     /// The value, unless this is a child of its process.
     pub(crate) fn here(&self) -> Option<(Process, &T)> {
         let value = self.value.as_ref().filter(|_| self.process.is_current())?;
@@ -66,16 +88,27 @@ impl<T> Local<T> {
     }
 }
 
-impl<T> Drop for Local<T> {
+impl<T: Send> Drop for Local<T> {
     fn drop(&mut self) {
         let Some(value) = self.value.take() else { return };
         if self.process.is_current() {
-            let _inside = self.process.runtime.enter();
-            drop(value);
+            self.process.inside(|| drop(value));
         } else {
             std::mem::forget(value);
         }
     }
+}
+
+/// Runs `work` on this thread, or on a new one if this one has lost its thread-local values.
+///
+/// The `exit` of C destroys those values before it calls its handlers. uWSGI ends the interpreter
+/// in such a handler, so Python code still runs then.
+fn with_thread_locals<T: Send>(work: impl FnOnce() -> T + Send) -> T {
+    if !Handle::try_current().is_err_and(|error| error.is_thread_local_destroyed()) {
+        return work();
+    }
+    let ended = std::thread::scope(|scope| scope.spawn(work).join());
+    ended.unwrap_or_else(|panic| resume_unwind(panic))
 }
 
 fn inherited(py: Python<'_>, what: &str) -> PyErr {

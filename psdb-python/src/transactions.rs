@@ -33,8 +33,7 @@ impl Transaction {
     #[new]
     fn begin(py: Python<'_>, client: &Client) -> PyResult<Transaction> {
         let (process, core) = client.core(py)?;
-        let _inside = process.runtime.enter();
-        Ok(Transaction::new(process, client, core.begin()))
+        Ok(Transaction::new(process, client, process.inside(|| core.begin())))
     }
 
     /// Returns the client of a snapshot.
@@ -71,15 +70,13 @@ impl Transaction {
 
     fn abort(&self) {
         if let Some((process, transaction)) = self.transaction.here() {
-            let _inside = process.runtime.enter();
-            transaction.abort();
+            process.inside(|| transaction.abort());
         }
     }
 
     fn again(&self, py: Python<'_>) -> PyResult<Transaction> {
         let (process, transaction) = self.transaction.get(py, WHAT)?;
-        let _inside = process.runtime.enter();
-        Ok(Transaction::new(process, &self.client, transaction.again()))
+        Ok(Transaction::new(process, &self.client, process.inside(|| transaction.again())))
     }
 }
 
@@ -94,8 +91,8 @@ impl Attempts {
     #[new]
     fn new(py: Python<'_>, client: &Client) -> PyResult<Attempts> {
         let (process, core) = client.core(py)?;
-        let _inside = process.runtime.enter();
-        let attempt = Arc::new(Mutex::new(Some(core.first_attempt().or_raise(py)?)));
+        let attempt = process.inside(|| core.first_attempt()).or_raise(py)?;
+        let attempt = Arc::new(Mutex::new(Some(attempt)));
         Ok(Attempts { client: client.clone(), attempt: process.local(attempt) })
     }
 
@@ -123,8 +120,7 @@ impl Attempts {
 
     fn abort(&self) {
         if let Some((process, slot)) = self.attempt.here() {
-            let _inside = process.runtime.enter();
-            drop(slot.try_lock().map(|mut slot| slot.take()));
+            process.inside(|| drop(slot.try_lock().map(|mut slot| slot.take())));
         }
     }
 }

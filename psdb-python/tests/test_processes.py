@@ -112,6 +112,41 @@ logging.warning("buffered record")
     assert stored == {"early handler", "late handler", "buffered record", "destructor"}
 
 
+def test_a_program_works_when_python_ends_in_an_exit_handler_of_c(run, tmp_path: Path) -> None:
+    """As in uWSGI. The thread has lost its thread-local values by then."""
+    run("""
+import atexit, ctypes, os, warnings, psdb
+warnings.simplefilter("ignore", DeprecationWarning)
+db = psdb.open("data")
+logs = db.create("logs", unique=["name"])
+logs.enable_feed()
+
+def work(name):
+    with logs.watch() as feed, db.lock("work"):
+        made = logs.insert({"name": name, "n": 0})
+        assert next(feed).id == made
+    db.run_transaction(lambda tx: tx["logs"].update(made, lambda d: {"n": d["n"] + 1}))
+    with db.transaction() as tx:
+        tx["logs"].update(made, {"n": tx["logs"].get(made)["n"] + 1})
+    assert logs.find("lambda d: re.match('[a-z]+$', d['name'])").to_list()
+    assert logs.pipeline().sort("name").to_list()
+    logs.export(name + ".csv")
+    assert db.create(name).import_file(name + ".csv")["inserted"]
+    if (child := os.fork()) == 0:
+        os._exit(0)
+    assert os.waitpid(child, 0)[1] == 0
+
+work("early")
+atexit.register(work, "late")
+c = ctypes.PyDLL(None)
+c["__cxa_atexit"](ctypes.pythonapi.Py_Finalize, None, None)
+c.exit(0)
+""")
+    assert not (tmp_path / "data/socket").exists()
+    with psdb.open(tmp_path / "data") as db:
+        assert {it["name"]: it["n"] for it in db["logs"].find()} == {"early": 2, "late": 2}
+
+
 def test_the_directory_is_closed_while_daemon_threads_use_it(run, tmp_path: Path) -> None:
     run("""
 import threading, psdb

@@ -17,6 +17,7 @@
 use std::cell::RefCell;
 use std::fs::File;
 use std::io;
+use std::mem::ManuallyDrop;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 // tidy-allow(locks): it is held during a fork, so it must not use the table of `parking_lot`.
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -36,8 +37,10 @@ static IS_FORKING: AtomicBool = AtomicBool::new(false);
 static GENERATION: AtomicUsize = AtomicUsize::new(0);
 
 thread_local! {
-    /// Keeps other threads from opening a lock file while this one forks.
-    static FORKING: RefCell<Option<LockFiles>> = const { RefCell::new(None) };
+    /// Keeps other threads from opening a lock file while this one forks. It has no destructor, so
+    /// a thread that is ending can fork too.
+    static FORKING: ManuallyDrop<RefCell<Option<LockFiles>>> =
+        const { ManuallyDrop::new(RefCell::new(None)) };
 }
 
 type LockFiles = MutexGuard<'static, Vec<Option<File>>>;
@@ -45,8 +48,8 @@ type LockFiles = MutexGuard<'static, Vec<Option<File>>>;
 /// Call this right before a fork. It waits while another thread forks, so the caller must not hold
 /// a lock that this thread needs until then, such as Python's GIL.
 pub fn before() {
-    FORKING.with_borrow_mut(|held| {
-        held.get_or_insert_with(lock_files);
+    FORKING.with(|held| {
+        held.borrow_mut().get_or_insert_with(lock_files);
     });
     IS_FORKING.store(true, Ordering::SeqCst);
     let begun = Instant::now();
@@ -57,14 +60,15 @@ pub fn before() {
 
 /// Call this in the parent after a fork, also if that has failed.
 pub fn after_in_parent() {
-    if let Some(_held) = FORKING.take() {
+    if let Some(_held) = FORKING.with(|held| held.take()) {
         IS_FORKING.store(false, Ordering::SeqCst);
     }
 }
 
 /// Call this in the child after a fork. It never waits.
 pub fn after_in_child() {
-    if let Some(mut files) = FORKING.take().or_else(|| LOCK_FILES.try_lock().ok()) {
+    if let Some(mut files) = FORKING.with(|held| held.take()).or_else(|| LOCK_FILES.try_lock().ok())
+    {
         // Closing a copy of a descriptor leaves the parent's lock as it is.
         files.clear();
     }

@@ -250,7 +250,7 @@ impl<R: Rank> Registration<R> {
 
     fn add(taken_at: &'static Location<'static>) {
         let lock = HeldLock { place: R::PLACE, name: R::NAME, during_io: R::DURING_IO, taken_at };
-        HELD_LOCKS.with_borrow_mut(|all| all.push(lock));
+        with_held_locks(|all| all.push(lock));
     }
 }
 
@@ -258,12 +258,17 @@ impl<R: Rank> Drop for Registration<R> {
     #[inline]
     fn drop(&mut self) {
         if cfg!(debug_assertions) {
-            HELD_LOCKS.with_borrow_mut(|all| {
+            with_held_locks(|all| {
                 let last = all.iter().rposition(|held| held.place == R::PLACE);
                 all.remove(last.expect("it was added when the lock was taken"));
             });
         }
     }
+}
+
+/// Returns `None` on a thread that is ending and has lost its list. Its locks are not checked.
+fn with_held_locks<T>(work: impl FnOnce(&mut Vec<HeldLock>) -> T) -> Option<T> {
+    HELD_LOCKS.try_with(|all| work(&mut all.borrow_mut())).ok()
 }
 
 /// Panics if the thread holds a lock for which `is_wrong` returns true. `event` is what happens
@@ -275,11 +280,11 @@ fn panic_if_held(is_wrong: impl Fn(&HeldLock) -> bool, event: impl Fn() -> Strin
         return;
     }
 
-    let wrong = HELD_LOCKS.with_borrow(|all| {
+    let wrong = with_held_locks(|all| {
         let wrong = all.iter().find(|held| is_wrong(held));
         wrong.map(|held| format!("{} was held, taken at {}", held.name, held.taken_at))
     });
-    if let Some(wrong) = wrong {
+    if let Some(wrong) = wrong.flatten() {
         panic!("{} while {wrong}; see the order of locks in env/lock.rs", event());
     }
 }
