@@ -17,7 +17,7 @@ pub(super) enum Shown {
 impl Shown {
     pub(super) fn by(format: &str) -> Shown {
         let codes = codes(format);
-        if has_digits(&codes) {
+        if has_digits(&codes) && !has_date_pattern(&codes) {
             let unit = codes.replace("general", "").replace("e+", "").replace("e-", "");
             let has_unit = unit.contains(['a', 'b', 'd', 'e', 'g', 'h', 'm', 's', 'y']);
             return if has_unit { Shown::Amount } else { Shown::Other };
@@ -63,6 +63,18 @@ fn has_digits(codes: &str) -> bool {
     codes.contains("general") || [before, rest].iter().any(|it| it.contains(['0', '#', '?']))
 }
 
+/// Whether the codes have a part of a date or a time that no unit has. Then their digits are text,
+/// as in `hh:mm:00` and `yyyy-mm-01`.
+fn has_date_pattern(codes: &str) -> bool {
+    let mut words = codes.split(|sign: char| !sign.is_alphabetic());
+    let is_code = |word: &str| {
+        word.chars().all(|sign| "ymdhs".contains(sign))
+            && ["yy", "mmm", "dd", "hh"].iter().any(|code| word.contains(code))
+    };
+    let beginnings = ["h:", "m:", "mm:", "d/m", "d.m", "d-m", "m/d", "m-d"];
+    words.any(is_code) || beginnings.iter().any(|pattern| codes.starts_with(pattern))
+}
+
 /// Whether the codes end with seconds, and not with a word such as the currency `Rs`.
 fn ends_with_seconds(codes: &str) -> bool {
     let is_word = |sign: char| sign.is_alphabetic() && sign != 'm';
@@ -91,11 +103,19 @@ mod tests {
             "0.0E+00 kg",
             "General kg",
             "0 days",
+            "0.0 mm",
+            "0 mm/d",
+            "DM 0.00",
+            "S/.0.00",
+            "0 added",
         ];
         let clocks = [
             "h:mm",
             "mm:ss.0",
             "mmss.0",
+            "hh:00",
+            "h:mm:00",
+            "hh:mm:ss.###",
             "hh:mm:ss,000",
             r"h:mm:ss\.00",
             "[ss].00",
@@ -106,6 +126,11 @@ mod tests {
         let others = [
             "m/d/yy h:mm",
             "mmm h",
+            "yyyy-mm-dd hh:mm:00",
+            "yyyy-mm-dd hh:mm:ss +0000",
+            "yyyy-mm-01",
+            "dd/mm/20yy",
+            "d.m.2024",
             "mm",
             r#"yyyy-mm-dd"T"hh:mm:ss.000"+00:00""#,
             r"d\#m",
