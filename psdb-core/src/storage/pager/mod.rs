@@ -152,9 +152,11 @@ impl Pager {
         self.pages_written.load(Ordering::Relaxed)
     }
 
-    /// How many bytes the file lacks to hold `page_count` pages.
+    /// How many bytes the file lacks to hold `page_count` pages: behind its end, and in holes.
     pub(super) fn missing_bytes(&self, page_count: u32) -> u64 {
-        PageId(page_count).offset().saturating_sub(self.end.load(Ordering::Relaxed))
+        let holes = self.holes.lock();
+        let behind = PageId(page_count).offset().saturating_sub(self.end.load(Ordering::Relaxed));
+        behind + (holes.len() * PAGE_BYTES) as u64
     }
 
     /// How many whole pages the file has on disk.
@@ -511,21 +513,21 @@ impl Pager {
         self.check_usable()?;
         let written = self.file.write_at(bytes, offset);
         let end = offset + bytes.len() as u64;
+        let room = self.room();
+        let mut holes = self.holes.lock();
         let end_before = self.end.fetch_max(end, Ordering::Relaxed);
         self.written_end.fetch_max(end, Ordering::Relaxed);
 
-        if let Some(room) = self.room() {
-            room.grown(end.saturating_sub(end_before));
-            let mut holes = self.holes.lock();
-            if end_before < offset {
-                holes.extend(
-                    (end_before.next_multiple_of(PAGE_BYTES as u64)..offset).step_by(PAGE_BYTES),
-                );
-            }
-            for place in (offset..end).step_by(PAGE_BYTES) {
-                holes.remove(&place);
-            }
+        if let Some(room) = &room {
+            // A place that is skipped takes its room only when it is written.
+            holes.extend(
+                (end_before.next_multiple_of(PAGE_BYTES as u64)..offset).step_by(PAGE_BYTES),
+            );
+            let filled = (offset..end).step_by(PAGE_BYTES).filter(|place| holes.remove(place));
+            let filled_bytes = (filled.count() * PAGE_BYTES) as u64;
+            room.grown(end.saturating_sub(end_before.max(offset)) + filled_bytes);
         }
+        drop(holes);
         written.map_err(|error| self.fail(StorageError::io("write", &self.path, error)))
     }
 
@@ -537,8 +539,8 @@ impl Pager {
             let _write_guard = self.write_lock.lock();
             let id = PageId((offset / PAGE_BYTES as u64) as u32);
             let will_be_written = self.cache.dirty_page(self.key(id)).is_some();
-            let is_hole = !will_be_written && self.holes.lock().remove(&offset);
-            if is_hole && offset < self.end.load(Ordering::Relaxed) {
+            let is_hole = self.holes.lock().contains(&offset);
+            if is_hole && !will_be_written {
                 self.write_bytes(&[0; PAGE_BYTES], offset)?;
             }
         }
@@ -566,6 +568,7 @@ impl Pager {
         if self.end.fetch_min(end, Ordering::Relaxed) <= end {
             return Ok(());
         }
+        self.holes.lock().retain(|place| *place < end);
         let cut = self.file.set_len(end);
         cut.map_err(|error| self.fail(StorageError::io("cut", &self.path, error)))
     }
@@ -591,12 +594,41 @@ impl Drop for Pager {
 
 #[cfg(test)]
 mod tests {
-    //! Proves that an old image never replaces a newer page.
+    //! Proves that an old image never replaces a newer page, and that holes keep their room.
 
     use std::iter::{from_fn, once};
 
     use super::*;
-    use crate::env::{Disk, OpenMode, SimDisk};
+    use crate::env::{Disk, Env, OpenMode, SimDisk};
+    use crate::storage::headroom::Headroom;
+
+    #[tokio::test(start_paused = true)]
+    async fn the_room_of_skipped_places_is_not_promised_to_another_file() {
+        const PAGE: u64 = PAGE_BYTES as u64;
+        // The file is elsewhere, so this disk counts no holes, as a real one does not.
+        let measured = SimDisk::new();
+        measured.set_capacity(Some(100 * PAGE));
+        let headroom = Arc::new(Headroom::new(&Env::simulated(1, measured), Path::new("/")));
+        let (own, other) = (Arc::new(FileRoom::new(&headroom)), FileRoom::new(&headroom));
+        let path = Path::new("/pages");
+        let file = SimDisk::new().open(path, OpenMode::Create).unwrap();
+        let pager = Pager::new(file, path, PageCache::new(1 << 20));
+        pager.grow_into(&own);
+
+        assert!(own.secure(pager.missing_bytes(60)));
+        pager.write_bytes(&[1; PAGE_BYTES], 59 * PAGE).unwrap();
+        assert_eq!(pager.missing_bytes(60), 59 * PAGE);
+        assert!(!other.secure(50 * PAGE));
+
+        pager.fill_holes().unwrap();
+        assert_eq!(pager.missing_bytes(60), 0);
+        assert!(other.secure(50 * PAGE));
+
+        pager.write_bytes(&[1; PAGE_BYTES], 69 * PAGE).unwrap();
+        pager.begin_cut();
+        pager.cut(62).unwrap();
+        assert_eq!(pager.missing_bytes(62), 2 * PAGE);
+    }
 
     #[test]
     fn an_old_image_does_not_replace_a_newer_page() {
