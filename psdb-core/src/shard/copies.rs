@@ -4,12 +4,14 @@
 //! leaf of the documents, and each document one for each of its index entries. A feed also stores
 //! the document. New documents are taken to be neighbours, except claims, whose ids are hashes.
 //!
-//! **Not supported:** looking at the documents. Each counts as an average one of its database.
+//! In a command each document counts as an average one of its database. A leader that chooses the
+//! documents of a step also counts their own index entries ([`PageBudget`]).
 //!
 //! **See also:** `raft::pacing`, which needs these numbers while a disk has little room.
 
 use super::database::Database;
-use super::{Command, Expiring, Shard};
+use super::{Command, DatabaseView, Expiring, Shard};
+use crate::codec::EncodedDocument;
 use crate::protocol::{Commit, TransactionPart, WriteOp};
 use crate::storage::PAGE_BYTES;
 use crate::types::DatabaseId;
@@ -89,6 +91,41 @@ impl Shard {
 
     fn pages_for(&self, database: DatabaseId, touched: Touched) -> u64 {
         self.databases.get(&database).map_or(0, |open| open.pages_for(touched))
+    }
+}
+
+/// The pages that a step may still copy.
+pub(crate) struct PageBudget<'v> {
+    database: &'v Database,
+    /// `None` if they are enough for the whole database.
+    left: Option<u64>,
+}
+
+impl DatabaseView {
+    pub(crate) fn page_budget(&self, pages: u64) -> PageBudget<'_> {
+        let database = self.database();
+        let all = database.pages_for(Touched::stored(database.totals.documents));
+        PageBudget { database, left: (all > pages).then_some(pages) }
+    }
+}
+
+impl PageBudget<'_> {
+    pub(crate) fn is_endless(&self) -> bool {
+        self.left.is_none()
+    }
+
+    pub(crate) fn is_spent(&self) -> bool {
+        self.left == Some(0)
+    }
+
+    /// Counts a stored document that the step changes or deletes.
+    pub(crate) fn spend(&mut self, document: &EncodedDocument) {
+        let Some(left) = &mut self.left else { return };
+        let mut pages = 1;
+        for index in &self.database.indexes {
+            index.fields.visit_entries("", document.root(), &mut Vec::new(), |_, _| pages += 1);
+        }
+        *left = left.saturating_sub(pages);
     }
 }
 

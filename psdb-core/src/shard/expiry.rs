@@ -115,6 +115,24 @@ impl DatabaseView {
         Ok(about.entries.max(1))
     }
 
+    /// How many of the first `most` due documents one command deletes that may copy `pages` pages.
+    pub(crate) fn due_for_pages(&self, now: Timestamp, most: usize, pages: u64) -> Result<usize> {
+        let mut budget = self.page_budget(pages);
+        let Some(due) = self.database().due(now).filter(|_| !budget.is_endless()) else {
+            return Ok(most);
+        };
+        let ids = self.index_ids(&due.index.definition.name, (FIRST_KEY, &due.end()));
+        for (before, id) in ids.take(most).enumerate() {
+            if let Some(document) = self.document(id?.as_str())? {
+                budget.spend(&document);
+            }
+            if budget.is_spent() {
+                return Ok(before + 1);
+            }
+        }
+        Ok(most)
+    }
+
     /// Those of these documents that are due.
     pub(crate) fn due_among(&self, ids: &[DocumentId], now: Timestamp) -> Result<Vec<DocumentId>> {
         let mut found = Vec::new();

@@ -318,6 +318,9 @@ impl Core {
         }
         let number = batches.begun.fetch_add(1, Ordering::Relaxed) + 1;
         let most = documents_per_entry(replica, place.1, BATCH_DOCUMENTS as usize);
+        let view = replica.whole_state()?.database(place.1)?;
+        let (now, pages) = (self.env.now(), replica.step_pages());
+        let most = self.read_pages(replica, move || view.due_for_pages(now, most, pages)).await?;
         let batch = Expiring::First(most as u32);
         let (now, removed) = self.propose_expiry(place, replica, batch, timeout).await?;
         let view = replica.whole_state()?.database(place.1)?;

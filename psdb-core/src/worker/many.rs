@@ -29,7 +29,7 @@ use crate::protocol::{Commit, ManyStep, Note, Progress, Reads, ShardResponse, Sk
 use crate::query::{
     Among, Asked, BoundPrograms, Meter, Program, Purpose, Skipped, candidates, id_of,
 };
-use crate::raft::Group;
+use crate::raft::{Group, ProposeError};
 use crate::shard::{DatabaseView, Editor, Shard, unchanged};
 use crate::types::{
     Code, DatabaseId, DocumentId, Error, Outcome, Result, ShardId, validate_document_id,
@@ -80,11 +80,11 @@ impl Core {
         let programs = BoundPrograms::new(&self.programs, std::mem::take(&mut step.bindings));
         let described = Described::of_filter(step.handle, &step.filter, &programs);
         let (level, now) = (replica.level(), self.env.now());
-        let (source, stop) = (view.clone(), running.stop());
+        let (source, stop, pages) = (view.clone(), running.stop(), replica.step_pages());
         let plan = move || {
             let editor = Editor::new(&step.edit, &programs, level, now)?.allowing_any_name();
             let filter = programs.compile(Purpose::Filter, &step.filter)?;
-            StepPlan { filter, editor, meter: Meter::new(Some(stop)) }.make(&source, step)
+            StepPlan { filter, editor, meter: Meter::new(Some(stop)), pages }.make(&source, step)
         };
         let planned = self.run(&running, plan).await;
 
@@ -97,9 +97,18 @@ impl Core {
         }
 
         let (commits, progress) = planned.map_err(|error| retryable(error, write.shard))?;
+        let documents = commits.len();
         let command = write.command(commits, Note::Many(Box::new(progress)));
         let left = timeout.saturating_sub(took);
-        answered(replica.propose_checked(Some(write.request), &command, left).await?)
+        match replica.propose_checked(Some(write.request), &command, left).await {
+            // Other writes have taken room since the step was planned. Its next attempt is smaller.
+            Err(ProposeError::Failed(full @ Error::DiskFull { .. }))
+                if documents_per_entry(replica, write.database, documents) < documents =>
+            {
+                Err(unavailable(&full, write.shard).into())
+            }
+            applied => answered(applied?),
+        }
     }
 }
 
@@ -119,6 +128,8 @@ struct StepPlan {
     filter: Program,
     editor: Editor,
     meter: Meter,
+    /// How many pages its entry should copy at most.
+    pages: u64,
 }
 
 /// What a step has found so far.
@@ -175,12 +186,17 @@ impl StepPlan {
         let mut found = Matches::default();
         let documents = candidates(view, &self.filter, among, &self.meter)?;
         let max_fuel = self.meter.spent() + STEP_FUEL;
+        let mut pages = view.page_budget(self.pages);
         for document in documents {
-            let document = document?;
+            let (document, before) = (document?, found.commits.len());
             self.consider(&document, &mut found)
                 .map_err(|error| naming(error, id_of(&document)))?;
+            if found.commits.len() > before {
+                pages.spend(&document);
+            }
 
             if found.commits.len() >= max_documents.max(1)
+                || pages.is_spent()
                 || found.changed_bytes >= STEP_BYTES
                 || found.searched_bytes >= SEARCHED_BYTES
                 || self.meter.spent() >= max_fuel
@@ -215,13 +231,15 @@ impl StepPlan {
 /// A search that was stopped has written nothing, so the next leader can make its step.
 fn retryable(error: Error, shard: ShardId) -> Error {
     match error {
-        Error::QueryLimit { .. } if error.code() == Code::Unavailable => Error::Unavailable {
-            what: format!("shard {shard}"),
-            reason: error.to_string(),
-            outcome: Outcome::NotApplied,
-        },
+        Error::QueryLimit { .. } if error.code() == Code::Unavailable => unavailable(&error, shard),
         error => error,
     }
+}
+
+/// The error after which the client sends its step again.
+fn unavailable(cause: &Error, shard: ShardId) -> Error {
+    let (what, reason) = (format!("shard {shard}"), cause.to_string());
+    Error::Unavailable { what, reason, outcome: Outcome::NotApplied }
 }
 
 /// The same error, which says at which document it happened.

@@ -477,6 +477,32 @@ fn three_replicas_recover_from_their_full_disks() {
     run_seeds(Shape::Workers(3));
 }
 
+/// The index entries of a few documents are far apart, and take several times the reserve.
+#[tokio::test(start_paused = true)]
+async fn documents_with_many_more_index_entries_than_the_others_are_deleted() {
+    for expires in [false, true] {
+        let mut run = Run::start(Shape::Embedded, 12).await;
+        run.cluster.close().await.expect("closes");
+        run.cache_bytes = 4 << 20;
+        run.reopen().await;
+        let (notes, ends) = (run.notes(), run.ends.map(|ends| ends.to_string()));
+        for _ in 0..250 {
+            let tag = |_| format!("{:0100}", run.dice.random_u64());
+            let tags: Vec<String> = (0..100).map(tag).collect();
+            run.must(notes.insert_one(&json!({"n": -2, "tags": tags, "ends": ends})).await).await;
+        }
+        run.fill(Duration::from_secs(2)).await;
+
+        if expires {
+            run.expire().await;
+        } else {
+            run.must(notes.delete_many("lambda d: d['n'] == -2").await).await;
+        }
+        assert_eq!(run.must(notes.count("lambda d: d['n'] == -2").await).await.count, 0);
+        run.recovers(10).await;
+    }
+}
+
 /// Release 0.1.2 ended in a checkpoint that had filled the disk to the last byte, with deletions in
 /// its log that copy more pages than the disk can ever take.
 #[tokio::test(start_paused = true)]
