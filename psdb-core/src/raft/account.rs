@@ -96,6 +96,20 @@ pub(crate) enum InquiryResult {
     NoAnswer,
 }
 
+/// Inquiries that are under way.
+pub(crate) type Inquiries = FuturesUnordered<BoxFuture<'static, (NodeId, InquiryResult)>>;
+
+impl InquiryResult {
+    /// The highest level that the replica understands, if it has answered.
+    pub(crate) fn level(&self) -> Option<u32> {
+        match self {
+            InquiryResult::Account(account) => Some(account.level),
+            InquiryResult::OldRelease => Some(0),
+            InquiryResult::NoAnswer => None,
+        }
+    }
+}
+
 /// Asks the replica at the other end of `link` for its account.
 pub(crate) async fn inquire(link: &Link, inquiry: Inquiry, timeout: Duration) -> InquiryResult {
     match link.request(RaftRequest::Inquire(inquiry), timeout).await {
@@ -113,7 +127,7 @@ pub(crate) fn inquire_all(
     replicas: BTreeMap<NodeId, Address>,
     inquiry: &Inquiry,
     timeout: Duration,
-) -> FuturesUnordered<BoxFuture<'static, (NodeId, InquiryResult)>> {
+) -> Inquiries {
     let ask = |(node, address): (NodeId, Address)| -> BoxFuture<'static, (NodeId, InquiryResult)> {
         let link = links.link(node, address);
         let inquiry = inquiry.clone();

@@ -9,7 +9,9 @@
 //! voter stays, the new members first get their votes beside the leader.
 //!
 //! Invariants:
-//! 1. A member gets a vote only when it has answered and lacks at most [`CATCH_UP_ENTRIES`].
+//! 1. A member gets a vote only when it lacks at most [`CATCH_UP_ENTRIES`], and has just answered
+//!    that it understands the group's level. One of an earlier release stores the log, and ends
+//!    when it applies it.
 //! 2. Only one change is under way. The engine refuses another one, and it is reported as not done.
 //! 3. A leader writes no configuration in which it has no vote. A voter does not receive the entry
 //!    that removes it either, so it can still stand and vote as long as the group may need it.
@@ -27,7 +29,7 @@ use futures_util::{FutureExt as _, StreamExt as _};
 use openraft::ChangeMembers;
 use openraft::error::{ClientWriteError, RaftError};
 
-use super::account::{self, Inquiry, InquiryResult};
+use super::account::{self, Inquiries, Inquiry, InquiryResult};
 use super::engine::{Member, Membership};
 use super::group::{Group, Parts};
 use super::proposer::{ProposeError, group_name, known_leader, leads};
@@ -180,7 +182,10 @@ impl Parts {
                 let what = format!("changing the members of {}", group_name(self.options.group));
                 return Err(no_majority(what, missing.values().map(ToString::to_string)).into());
             }
-            if changes_voters {
+            if let Step::ChangeVoters(voters) = &step {
+                if !self.can_all_vote(voters, timeout).await {
+                    return Ok(Reconfigured { done, behind: behind.max(1) });
+                }
                 // Another member may acknowledge writes from now on.
                 self.barrier.require_quorum_rounds();
             }
@@ -210,12 +215,9 @@ impl Parts {
         timeout: Duration,
     ) -> BoxFuture<'a, Option<BTreeMap<NodeId, Address>>> {
         Box::pin(async move {
-            let known = RoleWatch::new(&self.raft).now().members.as_ref().clone();
-            let inquiry = Inquiry { from: self.options.node, time: None, members: known };
-            let timeout = timeout.min(self.options.config.election_max);
             let mut missing = members.clone();
             missing.remove(&self.options.node);
-            let mut answers = account::inquire_all(&self.links, missing.clone(), &inquiry, timeout);
+            let mut answers = self.inquire(missing.clone(), timeout);
 
             while 2 * missing.len() >= members.len() {
                 match answers.next().await {
@@ -226,6 +228,29 @@ impl Parts {
             }
             None
         })
+    }
+
+    /// Whether each of `voters` that has no vote yet runs, and understands the group's level.
+    async fn can_all_vote(&self, voters: &BTreeSet<NodeId>, timeout: Duration) -> bool {
+        let known = RoleWatch::new(&self.raft).now().members;
+        let known = known.membership();
+        let new = known.learner_ids().filter(|node| voters.contains(node));
+        let new = new.filter_map(|node| Some((node, known.get_node(&node)?.address()))).gather();
+
+        let mut answers = self.inquire(new, timeout);
+        while let Some((_, answer)) = answers.next().await {
+            if answer.level().is_none_or(|level| level < self.applier.level()) {
+                return false;
+            }
+        }
+        true
+    }
+
+    fn inquire(&self, replicas: BTreeMap<NodeId, Address>, timeout: Duration) -> Inquiries {
+        let members = RoleWatch::new(&self.raft).now().members.as_ref().clone();
+        let inquiry = Inquiry { from: self.options.node, time: None, members };
+        let timeout = timeout.min(self.options.config.election_max);
+        account::inquire_all(&self.links, replicas, &inquiry, timeout)
     }
 
     async fn give_way(&self, members: &BTreeMap<NodeId, Address>) -> ProposeError {

@@ -174,18 +174,13 @@ impl Peers {
         let mut accounts = SortedMap::new();
         let mut levels = Vec::new();
         for (node, answer) in asked {
-            let level = match answer.await {
-                Ok(InquiryResult::Account(account)) => {
-                    let level = account.level;
-                    let ahead_millis = account.time.0.wrapping_sub(self.env.now().0) as i64;
-                    let heard_at = self.env.instant();
-                    accounts.insert(node, MemberAccount { account, ahead_millis, heard_at });
-                    Some(level)
-                }
-                Ok(InquiryResult::OldRelease) => Some(0),
-                Ok(InquiryResult::NoAnswer) | Err(_) => None,
-            };
-            levels.push((members[&node].clone(), level));
+            let answer = answer.await.unwrap_or(InquiryResult::NoAnswer);
+            levels.push((members[&node].clone(), answer.level()));
+            if let InquiryResult::Account(account) = answer {
+                let ahead_millis = account.time.0.wrapping_sub(self.env.now().0) as i64;
+                let heard_at = self.env.instant();
+                accounts.insert(node, MemberAccount { account, ahead_millis, heard_at });
+            }
         }
         (accounts, levels)
     }

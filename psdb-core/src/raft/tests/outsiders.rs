@@ -1,5 +1,6 @@
 //! Proves that a group gets a leader and keeps its writes when the longest log is on a replica
 //! without a vote. The engine is called as release 0.1.2 calls it, whose leader removes itself.
+//! Also proves that a replica of an earlier release stays without a vote.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -13,7 +14,7 @@ use tokio::sync::watch;
 use crate::codec::frame;
 use crate::env::{Env, SimDisk, Task};
 use crate::raft::engine::Member;
-use crate::raft::engine::message::{RaftMessage, RaftRequest};
+use crate::raft::engine::message::{RaftMessage, RaftReply, RaftRequest};
 use crate::raft::{
     Group, GroupOptions, LogHome, Position, RaftConfig, StateError, StateMachine, refuse,
 };
@@ -59,6 +60,8 @@ struct Losses {
     limits: BTreeMap<u64, u64>,
     /// The candidate whose requests for votes are lost.
     candidate: Option<NodeId>,
+    /// The node whose accounts say that it lacks the newest level.
+    older: Option<NodeId>,
 }
 
 struct Replica {
@@ -77,8 +80,17 @@ impl Handler for Replica {
             RaftRequest::Vote(vote) => vote.vote.leader_id.voted_for == losses.candidate,
             _ => false,
         };
+        let is_older = losses.older == Some(to);
         Box::pin(async move {
-            if is_lost { refuse("lost") } else { self.group.handle(&message.body).await }
+            let reply =
+                if is_lost { refuse("lost") } else { self.group.handle(&message.body).await };
+            match frame::decode(&reply) {
+                Ok(RaftReply::Account(mut account)) if is_older => {
+                    account.level -= 1;
+                    frame::encode(&RaftReply::Account(account))
+                }
+                _ => reply,
+            }
         })
     }
 }
@@ -286,5 +298,19 @@ async fn a_group_recovers_whose_learner_has_the_longest_log() {
     nodes.until("its entry", || nodes.end(4) > end).await;
     nodes.crash(&[nodes.leader().expect("leads")]).await;
     nodes.start(1).await;
+    nodes.check_recovery(&["before".to_owned()], "a leader").await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_learner_gets_its_vote_only_when_it_understands_the_level() {
+    let nodes = Nodes::found(&[1], &[1, 2]).await;
+    let wanted = [1, 2].map(|node| (NodeId(node), address(node))).into();
+    for (older, voters) in [(Some(NodeId(2)), 1), (None, 2)] {
+        nodes.losses.send_modify(|losses| losses.older = older);
+        for _ in 0..3 {
+            nodes.group(1).reconfigure(&wanted, TIMEOUT).await.expect("leads");
+        }
+        assert_eq!(nodes.group(1).status().voters.len(), voters);
+    }
     nodes.check_recovery(&["before".to_owned()], "a leader").await;
 }
