@@ -204,7 +204,8 @@ fn obstacle(workers: &[WorkerInfo], shards: &[ShardInfo], leaving: &str) -> Opti
 ///
 /// # Errors
 ///
-/// [`Error::NotReady`] if the masters have cancelled the move.
+/// [`Error::NotReady`] if the masters have cancelled the move; [`Error::Unavailable`] if it cannot
+/// go on, because the shard has lost its majority.
 async fn is_moving(client: &Client, shard: ShardId, from: &str, to: &str) -> psdb::Result<bool> {
     // Ask for the workers each time: one may have restarted with another address.
     let workers = client.workers().await?;
@@ -216,7 +217,20 @@ async fn is_moving(client: &Client, shard: ShardId, from: &str, to: &str) -> psd
     let found = shards.iter().find(|info| info.shard == shard).ok_or_else(missing)?;
 
     if found.moving.as_ref().is_some_and(|(from, to)| *from == source && *to == target) {
-        return Ok(true);
+        let holders = workers.iter().filter(|worker| found.replicas.contains(&worker.address));
+        let dead = holders.filter(|worker| worker.status == WorkerStatus::Dead);
+        let dead: Vec<_> = dead.map(|worker| format!("worker '{}'", worker.name)).collect();
+        if 2 * dead.len() < found.replicas.len() {
+            return Ok(true);
+        }
+        return Err(Error::Unavailable {
+            what: format!("shard {shard}"),
+            reason: format!(
+                "there is no answer from {}, so no majority of its replicas runs, and the move waits",
+                dead.join(" and ")
+            ),
+            outcome: psdb::Outcome::Unknown,
+        });
     }
     if found.replicas.contains(&target) && !found.replicas.contains(&source) {
         return Ok(false);

@@ -17,12 +17,14 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use futures_util::future::join_all;
+
 use super::Core;
 use super::mover::Workers;
 use super::rebalance::Course;
 use crate::env::Instant;
-use crate::metadata::{Command, Metadata, Response};
-use crate::protocol::WorkerStatus;
+use crate::metadata::{Command, Metadata, Response, WorkerRecord};
+use crate::protocol::{MasterRequest, WorkerStatus};
 use crate::raft::{ProposeError, no_majority};
 use crate::types::{Address, Error, NodeId, Outcome, ShardId, validate_node_name};
 
@@ -66,7 +68,9 @@ impl Core {
         self.change_members(&before, undo_deadline).await?;
         Err(ProposeError::Failed(Error::Unavailable {
             what: format!("master '{name}' at {address}"),
-            reason: "it did not catch up in time; is it running, and reached there?".into(),
+            reason: "it did not catch up in time; is it running, reached there, and not of an \
+                     earlier release than the cluster?"
+                .into(),
             outcome: Outcome::NotApplied,
         }))
     }
@@ -177,7 +181,7 @@ impl Core {
                 return Err(Error::NodeNotFound { name: name.to_owned() }.into());
             }
         }
-        if let Some(reason) = self.obstacle(shard, from_node, to_node) {
+        if let Some(reason) = self.obstacle(shard, from_node, to_node, timeout / 2).await {
             let what = format!("moving a replica of shard {shard} from '{from}' to '{to}'");
             return Err(Error::NotReady { what, reason }.into());
         }
@@ -219,7 +223,13 @@ impl Core {
 
     /// Why a move could not proceed, or would be cancelled as soon as it has begun; `None` if
     /// neither is the case.
-    fn obstacle(&self, shard: ShardId, from: NodeId, to: NodeId) -> Option<String> {
+    async fn obstacle(
+        &self,
+        shard: ShardId,
+        from: NodeId,
+        to: NodeId,
+        timeout: Duration,
+    ) -> Option<String> {
         let metadata = self.group.state();
         let placement = metadata.map().shards.get(&shard)?;
         let target = metadata.worker(to)?;
@@ -231,14 +241,28 @@ impl Core {
             return None;
         }
 
-        let holders = placement.replicas.keys().filter_map(|node| metadata.worker(*node));
-        let missing = holders.filter(|worker| worker.status != WorkerStatus::Alive);
-        let missing: Vec<_> = missing.map(|worker| format!("worker '{}'", worker.name)).collect();
+        // A worker that has just died still counts as alive.
+        let holders: Vec<_> =
+            placement.replicas.keys().filter_map(|node| metadata.worker(*node)).collect();
+        let mut asked = Vec::new();
+        for worker in &holders {
+            asked.push(self.runs(worker, timeout));
+        }
+        let answers = holders.iter().zip(join_all(asked).await);
+        let missing = answers.filter(|(_, runs)| !runs).map(|(worker, _)| &worker.name);
+        let missing: Vec<_> = missing.map(|name| format!("worker '{name}'")).collect();
         if 2 * missing.len() >= placement.replicas.len() {
             return Some(format!(
                 "there is no answer from {}, so no majority of its replicas runs; first start a \
                  worker that does not answer",
                 missing.join(" and ")
+            ));
+        }
+
+        if self.reported_level(&target.name).is_some_and(|level| level < self.group.level()) {
+            return Some(format!(
+                "worker '{}' is of an earlier release than the cluster; upgrade it first",
+                target.name
             ));
         }
 
@@ -262,6 +286,13 @@ impl Core {
              or wait until it is back or replaced",
             silent.name
         ))
+    }
+
+    /// Whether a worker counts as alive, and answers within `timeout`.
+    async fn runs(&self, worker: &WorkerRecord, timeout: Duration) -> bool {
+        let answer = self.ask_node(&worker.address, &MasterRequest::GetRelease);
+        worker.status == WorkerStatus::Alive
+            && matches!(self.env.timeout(timeout, answer).await, Ok(Some(_)))
     }
 
     /// Proposes a command about the node called `name`. If there is no such node, the error has its

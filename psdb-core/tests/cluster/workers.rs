@@ -314,6 +314,9 @@ async fn no_replica_moves_without_a_living_majority() {
     for name in ["worker-2", "worker-3"] {
         cluster.crash(name).await.expect("crashes");
     }
+    let at_once = client.move_shard(shard, "worker-1", "worker-4").await;
+    let Err(Error::NotReady { reason, .. }) = at_once else { panic!("{at_once:?}") };
+    assert!(reason.contains("'worker-2'") && reason.contains("'worker-3'"), "{reason}");
     eventually(&cluster, "two dead workers", || async {
         let workers = client.workers().await.expect("answers");
         workers.iter().filter(|worker| worker.status == WorkerStatus::Dead).count() == 2

@@ -191,6 +191,18 @@ async fn a_move_waits_until_the_replica_has_moved() {
 }
 
 #[tokio::test]
+async fn the_wait_for_a_move_ends_when_its_shard_has_lost_the_majority() {
+    let dead = WorkerInfo { status: WorkerStatus::Dead, ..worker("w2", 1, false) };
+    let stage = Stage::empty().await;
+    let _changes = answer_changes(&stage, Ok(MasterResponse::Done));
+    list_workers(&stage, [vec![worker("w1", 1, false), dead, worker("w4", 0, false)]]);
+    list_shards(&stage, [vec![shard(&["w1", "w2"], Some(("w1", "w4")))]]);
+    let ran = stage.run(&["-o", "simple"], "shard move 0 w1 w4").await;
+    assert_eq!(ran.exit, 5, "{}", ran.err);
+    assert!(ran.err.contains("no answer from worker 'w2'"), "{}", ran.err);
+}
+
+#[tokio::test]
 async fn other_changes_are_answered_at_once() {
     let script = "worker undrain w1\nworker remove w1\nmaster add m4=h:1\nmaster remove m1\n";
     let stage = Stage::empty().await;
