@@ -37,10 +37,8 @@ impl Feeds {
 
     fn enable(&self, py: Python<'_>, age: Option<Seconds>, bytes: Option<u64>) -> PyResult<Call> {
         self.call(py, async move |database, _| {
-            let present = database.feed_info().await?.map(|it| it.retention).unwrap_or_default();
-            let age = age.map_or(present.age, |age| age.0);
-            let bytes = bytes.unwrap_or(present.bytes);
-            Ok(database.enable_feed(Retention { age, bytes }).await?.into())
+            database.adjust_feed(age.map(|age| age.0), bytes).await?;
+            Ok(().into())
         })
     }
 

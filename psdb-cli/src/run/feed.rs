@@ -4,7 +4,7 @@
 
 use std::time::Duration;
 
-use psdb::client::{FeedInfo, FeedPlace, Retention};
+use psdb::client::{FeedInfo, FeedPlace};
 use psdb::{DocumentId, Error, Timestamp};
 
 use super::{Done, Runner};
@@ -33,14 +33,7 @@ impl Runner {
                 let fields = vec![("database", Json::text(&name)), ("token", Json::text(&token))];
                 return self.output.answer("feed", &token, fields);
             }
-            Feed::On { age, bytes } => {
-                let old =
-                    database.feed_info().await?.map(|info| info.retention).unwrap_or_default();
-                let new =
-                    Retention { age: age.unwrap_or(old.age), bytes: bytes.unwrap_or(old.bytes) };
-                database.enable_feed(new).await?;
-                (Some(new), None)
-            }
+            Feed::On { age, bytes } => (Some(database.adjust_feed(age, bytes).await?), None),
             Feed::Off { .. } => {
                 database.disable_feed().await?;
                 (None, None)

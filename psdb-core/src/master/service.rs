@@ -99,8 +99,15 @@ impl Core {
             }
             MasterRequest::ReserveKey { request, .. } => {
                 self.require(Feature::KeyContents, timeout).await?;
-                self.propose_once(sender.write(request), &Command::ReserveKey, timeout).await?;
-                Ok(MasterResponse::Done)
+                match self
+                    .propose_once(sender.write(request), &Command::ReserveKey, timeout)
+                    .await?
+                {
+                    Response::KeyReserved { last_database } => {
+                        Ok(MasterResponse::KeyReserved { last_database })
+                    }
+                    _ => Err(Error::unexpected_response("the metadata").into()),
+                }
             }
             MasterRequest::GetPageKey => Ok(MasterResponse::PageKey(page_key(&metadata)?)),
             MasterRequest::GetMap => {

@@ -300,4 +300,9 @@ pub enum Response {
         #[serde(deserialize_with = "crate::types::nested")]
         response: Box<Response>,
     },
+    /// To [`Command::ReserveKey`].
+    KeyReserved {
+        /// The database that was created last.
+        last_database: DatabaseId,
+    },
 }

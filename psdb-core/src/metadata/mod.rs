@@ -265,7 +265,9 @@ impl Metadata {
                 let response = Box::new(Metadata::apply(self, position, *command)?);
                 Ok(Response::Keyed { content, response })
             }
-            Command::ReserveKey => Ok(Response::Done),
+            Command::ReserveKey => {
+                Ok(Response::KeyReserved { last_database: DatabaseId(self.last_database) })
+            }
             Command::LogWasLost => {
                 self.log_was_lost();
                 Ok(Response::Done)

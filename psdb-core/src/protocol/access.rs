@@ -593,7 +593,9 @@ impl ShardRequest {
                     }
                     TransactionRequest::Finish { commits: true, .. } => Operation::Commit,
                     TransactionRequest::Finish { .. } => Operation::Abort,
-                    TransactionRequest::Outcome { .. } => Operation::GetOutcome,
+                    TransactionRequest::Outcome { .. } | TransactionRequest::HasForgotten => {
+                        Operation::GetOutcome
+                    }
                     _ => Operation::Begin,
                 };
                 return Some((operation, Subject::Nothing));

@@ -510,4 +510,9 @@ pub enum MasterResponse {
     Activity(Box<WorkerActivity>),
     /// The caller's user with its rights, if it has one.
     Session(Option<(String, Vec<Right>)>),
+    /// The answer to [`MasterRequest::ReserveKey`].
+    KeyReserved {
+        /// The database that was created last before the key was first reserved.
+        last_database: DatabaseId,
+    },
 }

@@ -349,6 +349,8 @@ pub enum TransactionRequest {
         #[serde(deserialize_with = "crate::types::nested")]
         request: Option<Box<ShardRequest>>,
     },
+    /// Returns whether the shard has forgotten any outcome. From level 5 on.
+    HasForgotten,
 }
 
 /// The answer to a [`TransactionRequest`].
@@ -377,6 +379,8 @@ pub enum TransactionResponse {
     Outcome(Option<Bytes>),
     /// The attempts that are prepared and not finished.
     Undecided(Vec<TransactionId>),
+    /// The answer to [`TransactionRequest::HasForgotten`].
+    HasForgotten(bool),
 }
 
 impl From<TransactionRequest> for ShardRequest {

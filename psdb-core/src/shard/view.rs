@@ -21,7 +21,7 @@ use super::document_scan::visit_documents;
 use super::feed::Feed;
 use super::id_index;
 use super::index::Index;
-use super::transactions::{Known, Recent, Record, Records, known_name};
+use super::transactions::{Known, Recent, Record, Records, has_forgotten_names, known_name};
 use super::{Shard, UniqueKey};
 use crate::codec::document::{EncodedDocument, ObjectRef};
 use crate::codec::entry::id_in;
@@ -91,6 +91,11 @@ impl ShardView {
     /// What the shard knows of the name of a transaction.
     pub(crate) fn known_name(&self, name: u64) -> Result<Known> {
         known_name(&self.0.trees, name).map_err(|error| error.to_public())
+    }
+
+    /// Whether the shard has forgotten the name of any transaction.
+    pub(crate) fn has_forgotten_names(&self) -> Result<bool> {
+        has_forgotten_names(&self.0.trees).map_err(|error| error.to_public())
     }
 
     /// One of its databases.

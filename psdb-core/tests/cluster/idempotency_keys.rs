@@ -18,7 +18,8 @@ use psdb_core::query::lambda;
 use psdb_core::storage::{PageCache, Store};
 use psdb_core::transport::{BoxFuture, Message, Transport, TransportError};
 use psdb_core::{
-    Address, Client, ClientOptions, Cluster, Database, Document, DocumentId, Error, Outcome, Result,
+    Address, Client, ClientOptions, Cluster, Database, Document, DocumentId, Error, Outcome,
+    Result, Timestamp,
 };
 use serde_json::json;
 
@@ -294,6 +295,134 @@ async fn receipts_keep_no_document_of_a_deleted_database() {
     cluster.client().delete_database("cards").await.expect("deletes");
     cluster.close().await.expect("closes");
     assert!(!is_stored());
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_key_of_a_feed_is_tied_only_to_the_retention_that_was_given() -> Result<()> {
+    let cluster = one_and_one(3_027).await;
+    let keyed = |retry| writer(&cluster, 1, "feed", retry).database("notes");
+    let (notes, age) = (cluster.client().database("notes"), Duration::from_secs(99));
+    let first = keyed(false).adjust_feed(Some(age), None).await?;
+    assert_eq!(first, Retention { age, ..Retention::default() });
+
+    let smaller = notes.adjust_feed(None, Some(5 << 20)).await?;
+    assert_eq!(smaller, Retention { age, bytes: 5 << 20 });
+    assert_eq!(keyed(true).adjust_feed(Some(age), None).await, Ok(first));
+    let other = keyed(false).adjust_feed(None, None).await;
+    assert!(matches!(other, Err(Error::InvalidRequest { .. })), "{other:?}");
+    assert_eq!(notes.feed_info().await?.map(|feed| feed.retention), Some(smaller));
+    Ok(())
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_retry_of_an_index_that_was_dropped_does_not_deny_its_creation() -> Result<()> {
+    let cluster = one_and_one(3_028).await;
+    for name in ["plain", "unique"] {
+        let create = |retry| {
+            let create = writer(&cluster, 1, name, retry).database("notes").create_index(name);
+            if name == "unique" { create.unique() } else { create }
+        };
+        create(false).await?;
+        let notes = cluster.client().database("notes");
+        notes.drop_index(name).await?;
+        assert_eq!(create(true).await.expect_err("it is gone").outcome(), Outcome::Unknown);
+        assert_eq!(notes.list_indexes().await?, []);
+    }
+    Ok(())
+}
+
+/// Receipts are kept for two hours. Each new one removes two that are older.
+#[tokio::test(start_paused = true)]
+async fn a_late_retry_is_not_applied_again_when_its_receipt_is_gone() -> Result<()> {
+    let cluster = one_and_one(3_031).await;
+    let (notes, id) = (cluster.client().database("notes"), DocumentId::from("a"));
+    notes.create_index("n").unique().await?;
+    notes.insert_one(&json!({"_id": "a", "n": 0})).await?;
+    let keyed = |key| cluster.client().named(key).database("notes");
+    let count_up = async |key| keyed(key).update_one(&id, "lambda d: {'n': d['n'] + 1}").await;
+
+    // Nothing is forgotten yet, so a retry without an age may be the first attempt that arrives.
+    let (counting, feed) = (NamedRequest::new("count", true)?, NamedRequest::new("feed", true)?);
+    assert_eq!(count_up(counting).await?, count_up(counting).await?);
+    keyed(feed).enable_feed(Retention::default()).await?;
+    notes.disable_feed().await?;
+
+    let age = Duration::from_hours(3);
+    for node in cluster.nodes().await {
+        cluster.set_clock_ahead(&node.name, age).await?;
+    }
+    cluster.env().sleep(Duration::from_secs(5)).await;
+    for n in 10..13 {
+        let key = NamedRequest::new(&format!("new-{n}"), false)?;
+        keyed(key.first_sent_ago(Duration::from_secs(5))).insert_one(&json!({"n": n})).await?;
+    }
+
+    let late = [
+        count_up(counting).await.map(drop),
+        count_up(counting.first_sent_ago(age)).await.map(drop),
+        keyed(feed).enable_feed(Retention::default()).await,
+    ];
+    assert!(late.iter().all(|it| matches!(it, Err(Error::SessionEvicted { .. }))), "{late:?}");
+    assert_eq!(versions(&notes).await.into_iter().map(|it| it.1).max(), Some(2));
+    assert_eq!(notes.feed_info().await?, None);
+    Ok(())
+}
+
+/// Returns a cluster with a slow network, and a time at which `notes` had two documents.
+async fn before_a_copy(seed: u64) -> Result<(Cluster, Timestamp)> {
+    let cluster = one_and_one(seed).await;
+    let notes = cluster.client().database("notes");
+    notes.enable_feed(Retention::default()).await?;
+    notes.insert_all([json!({"_id": "a"}), json!({"_id": "b"})]).await?;
+    let time = cluster.env().now();
+    cluster.env().sleep(Duration::from_millis(5)).await;
+    cluster.delay(Duration::from_millis(4));
+    Ok((cluster, time))
+}
+
+/// The second attempt begins at each moment of the first one in turn.
+#[tokio::test(start_paused = true)]
+async fn attempts_of_a_copy_that_overlap_do_not_deny_it() -> Result<()> {
+    let (cluster, time) = before_a_copy(3_029).await?;
+    let mut answered = 0;
+    for millis in (0..300).step_by(6) {
+        let name = format!("copy-{millis}");
+        let attempt = async |delay| {
+            cluster.env().sleep(Duration::from_millis(delay)).await;
+            writer(&cluster, 1, &name, false).database("notes").copy_at(time, &name).await
+        };
+        let (first, second) = tokio::join!(attempt(0), attempt(millis));
+        for result in [&first, &second] {
+            let is_unknown =
+                |error: &Error| error.is_retryable() && error.outcome() == Outcome::Unknown;
+            assert!(
+                *result == Ok(2) || result.as_ref().is_err_and(is_unknown),
+                "{name}: {result:?}"
+            );
+        }
+        answered += u32::from(first == second);
+        assert_eq!(attempt(0).await, Ok(2));
+    }
+    assert!(answered > 40, "only {answered} attempts have waited for the other one");
+
+    let taken = writer(&cluster, 1, "taken", true).database("notes").copy_at(time, "copy-0").await;
+    assert!(matches!(taken, Err(Error::DatabaseExists { .. })), "{taken:?}");
+    Ok(())
+}
+
+/// The caller gives up after each time in turn, as a server does.
+#[tokio::test(start_paused = true)]
+async fn a_copy_that_runs_out_of_time_can_be_retried() -> Result<()> {
+    let (cluster, time) = before_a_copy(3_030).await?;
+    for millis in (2..200).step_by(3) {
+        let (name, limit) = (format!("copy-{millis}"), Duration::from_millis(millis));
+        let hurried = writer(&cluster, 1, &name, false).with_timeout(limit).database("notes");
+        let _ended = cluster.env().timeout(limit * 4, hurried.copy_at(time, &name)).await;
+        let retried = writer(&cluster, 1, &name, true).database("notes").copy_at(time, &name).await;
+        assert_eq!(retried, Ok(2), "{name}");
+        cluster.client().delete_database(&name).await?;
+    }
+    Ok(())
 }
 
 /// Another client deletes the copy and creates a database of its name, after each number of the

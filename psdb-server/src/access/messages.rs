@@ -183,7 +183,9 @@ fn note_transaction(request: &TransactionRequest, record: &mut Record) {
         TransactionRequest::Finish { id, commits, .. } => {
             record.action = format!("{} {}", if *commits { "commit" } else { "abort" }, shown(id));
         }
-        TransactionRequest::Outcome { .. } => record.action = "ask for an outcome".into(),
+        TransactionRequest::Outcome { .. } | TransactionRequest::HasForgotten => {
+            record.action = "ask for an outcome".into();
+        }
         _ if record.action.is_empty() => record.action = "continue a transaction".into(),
         _ => {}
     }

@@ -149,10 +149,13 @@ impl CreateIndex {
                 self.database.list_indexes().await.map_err(still_in_effect)?.into_iter();
             let Some(found) = found.find(|index| index.name == name) else {
                 // Another client dropped it meanwhile.
-                if self.is_unique {
-                    return Err(Error::dropped_meanwhile());
-                }
-                return Err(Error::IndexNotFound { name: name.to_string() });
+                let gone = if self.is_unique {
+                    Error::dropped_meanwhile()
+                } else {
+                    Error::IndexNotFound { name: name.to_string() }
+                };
+                // The key is used up, so the write must not count as one that was never applied.
+                return Err(if self.database.named().is_some() { gone.unsettled() } else { gone });
             };
             if self.background || found.state == IndexState::Ready {
                 return Ok(found);

@@ -5,6 +5,7 @@
 //! get the name meanwhile.
 
 use std::hash::{Hash as _, Hasher as _};
+use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use siphasher::sip::SipHasher24;
@@ -19,6 +20,10 @@ use crate::protocol::IndexDefinition;
 use crate::types::{
     DatabaseId, DocumentId, Error, Outcome, Result, Timestamp, validate_database_name,
 };
+
+/// How long the creation and the deletion of a target may take at least. They go on after the time
+/// limit of their caller, so that no incomplete copy stays.
+const CLEANUP_TIMEOUT: Duration = Duration::from_mins(1);
 
 /// Deletes a copy that is not complete, also when its future is dropped.
 struct Unfinished {
@@ -80,14 +85,19 @@ fn copy<'a>(
         let client = database.client().without_key();
         let indexes = distinct_indexes(&database.definitions().await?);
 
-        // A task sees the end of the creation, also if this future is dropped.
-        let (creator, own_name, shards) = (client.clone(), name.to_owned(), states.len() as u32);
-        let task = client.router.env().spawn(async move {
+        // A task sees the end of the creation, also if this future gives up or is dropped.
+        let creator = client.with_timeout(client.timeout().max(CLEANUP_TIMEOUT));
+        let (env, own_name, shards) = (client.router.env(), name.to_owned(), states.len() as u32);
+        let task = env.spawn(async move {
             let id = creator.create_with(&own_name, &indexes, (Some(shards), false)).await?;
             Ok::<_, Error>(Unfinished { client: Some(creator), name: own_name, id })
         });
-        let mut unfinished =
-            task.keep_running().await.map_err(|_| Error::unexpected_response("the masters"))??;
+        let Ok(created) = env.timeout(client.timeout(), task.keep_running()).await else {
+            let what = format!("creating the copy '{name}'");
+            let (after, outcome) = (client.timeout(), Outcome::Unknown);
+            return Err(Error::DeadlineExceeded { what, after, outcome });
+        };
+        let mut unfinished = created.map_err(|_| Error::unexpected_response("the masters"))??;
         let id = unfinished.id;
         let target = client.database(name).with_id(id);
 
@@ -120,11 +130,15 @@ fn copy<'a>(
         let filled = fill.await.map_err(moment_lost);
         let is_left = filled.is_err()
             && client.delete_by_id(name, id).await.is_err_and(|error| !error.is_not_found());
-        unfinished.client = None;
+        if !is_left {
+            unfinished.client = None;
+        }
         match filled {
             Err(cause) if is_left => Err(Error::Unavailable {
                 what: "the cluster".into(),
-                reason: format!("the copy '{name}' is incomplete, so delete it: {cause}"),
+                reason: format!(
+                    "the copy '{name}' is incomplete, so delete it if it stays: {cause}"
+                ),
                 outcome: Outcome::Unknown,
             }),
             filled => filled,

@@ -68,6 +68,46 @@ impl<T> Database<T> {
         database.once(LongChange::Define(&asked), define).await.map(drop)
     }
 
+    /// As [`Database::enable_feed`]. What is not given stays as it is, or gets its default if the
+    /// feed is off. Returns the retention.
+    ///
+    /// # Errors
+    ///
+    /// As [`Database::enable_feed`].
+    #[cfg_attr(not(psdb_internals), doc(hidden))]
+    pub async fn adjust_feed(
+        &self,
+        age: Option<Duration>,
+        bytes: Option<u64>,
+    ) -> Result<Retention> {
+        let over = move |old: Retention| Retention {
+            age: age.unwrap_or(old.age),
+            bytes: bytes.unwrap_or(old.bytes),
+        };
+        let database = self.untyped();
+        if let (Some(age), Some(bytes)) = (age, bytes) {
+            let retention = Retention { age, bytes };
+            return database.enable_feed(retention).await.map(|()| retention);
+        }
+        over(Retention::default()).definition(0, 1)?;
+
+        // A key is tied to what was asked. The rest may have changed when a retry comes.
+        let wanted = || async {
+            Ok::<_, Error>(over(
+                database.feed_info().await?.map(|it| it.retention).unwrap_or_default(),
+            ))
+        };
+        let define = Box::pin(async {
+            let retention = wanted().await?;
+            database.define_feed(Some(retention)).await?;
+            Ok((retention.age, retention.bytes))
+        });
+        match database.once(LongChange::AdjustFeed { age, bytes }, define).await? {
+            Some((age, bytes)) => Ok(Retention { age, bytes }),
+            None => wanted().await.map_err(Error::unsettled),
+        }
+    }
+
     /// Switches the feed off, and drops its changes. Its readers get [`Error::FeedOff`].
     ///
     /// # Errors

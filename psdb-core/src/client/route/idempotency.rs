@@ -137,6 +137,11 @@ impl NamedRequest {
         format!("{:016x}-{position}", self.session.0).into()
     }
 
+    /// See [`NamedRequest::with_ids_from_name`].
+    pub(crate) fn names_documents(self) -> bool {
+        self.names_documents
+    }
+
     /// Whether these commits only insert documents whose `_id` is made from this key.
     pub(crate) fn makes_ids_of(self, commits: &[Commit]) -> bool {
         let is_insert = |operation: &WriteOp| matches!(operation, WriteOp::Insert { .. });

@@ -14,7 +14,7 @@ use crate::protocol::{
     Ownable as _, ShardRequest, ShardResponse, TransactionRequest, TransactionResponse,
 };
 use crate::transport::BoxFuture;
-use crate::types::{Error, Feature, LogIndex, Result, ShardId};
+use crate::types::{Error, Feature, GroupId, LogIndex, Result, ShardId};
 
 /// For how long an outcome is certain to be known.
 const KNOWN_FOR: Duration = Duration::from_hours(1);
@@ -73,6 +73,31 @@ impl Name {
                 _ => Err(Error::unexpected_response(&what)),
             }
         })
+    }
+
+    /// Whether this is a retry whose first attempt may be too old to be known.
+    pub(crate) fn may_be_late(self) -> bool {
+        self.key.is_retry() && self.key.sent_ago().is_none_or(|age| age > KNOWN_FOR)
+    }
+
+    /// Refuses a retry of unknown age for which [`Name::outcome`] has found nothing, if the home
+    /// may have forgotten the first attempt.
+    pub(crate) async fn check_memory(self, router: &RouterCore, deadline: Instant) -> Result<()> {
+        if !self.may_be_late() {
+            return Ok(());
+        }
+        let home = self.home(router, deadline).await?;
+        if !router.supports(GroupId::of_shard(home), Feature::DatabaseReceipts, deadline).await? {
+            return Ok(());
+        }
+        let what = format!("shard {home}");
+        match router.ask_shard(home, &TransactionRequest::HasForgotten.into(), deadline).await? {
+            ShardResponse::Transaction(TransactionResponse::HasForgotten(false)) => Ok(()),
+            ShardResponse::Transaction(TransactionResponse::HasForgotten(true)) => {
+                Err(Error::SessionEvicted { what, horizon: LogIndex(0) })
+            }
+            _ => Err(Error::unexpected_response(&what)),
+        }
     }
 }
 

@@ -125,17 +125,19 @@ impl Database {
             return Ok(first);
         }
 
-        let note = |result: &T| receipt.note(frame::encode(&(receipt.content, result)));
-        let error = match self.atomically(Some((receipt.name, &note)), work).await {
-            Ok(result) => return Ok(result),
-            Err(gone @ Error::DatabaseGone { .. }) => return Err(gone),
-            Err(error) if error.is_retryable() => return Err(call.unsent(error)),
-            Err(error) => error,
-        };
-
-        // An earlier attempt may be the cause of the error.
-        let Some(first) = self.first_note((route.info.id, home), receipt.name).await? else {
-            return Err(error);
+        let place = (route.info.id, home);
+        let first = if let Some(first) = self.note_for_late_retry(place, receipt.name).await? {
+            first
+        } else {
+            let note = |result: &T| receipt.note(frame::encode(&(receipt.content, result)));
+            let error = match self.atomically(Some((receipt.name, &note)), work).await {
+                Ok(result) => return Ok(result),
+                Err(gone @ Error::DatabaseGone { .. }) => return Err(gone),
+                Err(error) if error.is_retryable() => return Err(call.unsent(error)),
+                Err(error) => error,
+            };
+            // An earlier attempt may be the cause of the error.
+            self.first_note(place, receipt.name).await?.ok_or(error)?
         };
         match frame::decode::<(Option<u64>, T)>(&first) {
             Ok((content, result)) if content == receipt.content => Ok(result),
@@ -174,6 +176,32 @@ impl Database {
                     ReceiptPlan { name, content, database: None }
                 }
             })
+        })
+    }
+
+    /// As [`Database::first_note`] for a retry whose receipt may be gone, and else `None`. Such a
+    /// retry must not simply be tried: without the receipt it would be applied again.
+    ///
+    /// # Errors
+    ///
+    /// [`Error::SessionEvicted`] if it is not known whether an earlier attempt was applied.
+    #[inline(never)]
+    fn note_for_late_retry(
+        &self,
+        place: (DatabaseId, ShardId),
+        key: NamedRequest,
+    ) -> BoxFuture<'_, Result<Option<Bytes>>> {
+        Box::pin(async move {
+            let name = Name { key };
+            if !name.may_be_late() || key.names_documents() {
+                return Ok(None);
+            }
+            let first = self.first_note(place, key).await?;
+            if first.is_none() {
+                let deadline = self.router().deadline(self.timeout());
+                name.check_memory(self.router(), deadline).await.map_err(Error::unsettled)?;
+            }
+            Ok(first)
         })
     }
 

@@ -3,11 +3,13 @@
 //! ```text
 //! is there a receipt? ─ no ─► reserve the key on the masters ─► the change ─► leave a receipt
 //! ```
-//! The steps of such a change can be repeated, so an attempt without a receipt begins again. The
-//! key belongs to the user, as that of any change on the masters. So they refuse it if another
-//! write has it.
+//! The steps of such a change can be repeated, so an attempt without a receipt begins again. Only a
+//! copy first waits until the target of an earlier attempt is complete or deleted. The key belongs
+//! to the user, as that of any change on the masters. So they refuse it if another write has it.
 //!
 //! Invariant: a key stays with its database, and is refused for a later one of the same name.
+
+use std::time::Duration;
 
 use bytes::Bytes;
 use serde::Serialize;
@@ -18,12 +20,14 @@ use crate::client::route::idempotency::NamedRequest;
 use crate::client::route::shard_write::WriteCall;
 use crate::client::transaction::Name;
 use crate::codec::{digest, frame};
-use crate::protocol::{IndexDefinition, MasterRequest};
+use crate::protocol::{IndexDefinition, MasterRequest, MasterResponse};
 use crate::transport::BoxFuture;
-use crate::types::{DatabaseId, Error, Feature, GroupId, Result};
+use crate::types::{DatabaseId, Error, Feature, GroupId, Outcome, Result};
 
 /// The number of the transaction that leaves the receipt.
 const NUMBER: [u64; 2] = [u64::MAX; 2];
+/// How often a copy looks whether an earlier attempt has ended.
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 /// What a caller has asked for. Its encoded form is hashed, so add variants only at the end.
 #[derive(Serialize)]
@@ -36,6 +40,11 @@ pub(crate) enum LongChange<'a> {
     Copy {
         place: u64,
         name: &'a str,
+    },
+    /// The feed, with a part of its retention.
+    AdjustFeed {
+        age: Option<Duration>,
+        bytes: Option<u64>,
     },
 }
 
@@ -81,8 +90,10 @@ impl Database {
             let (call, content) = (self.begin_call(&|_| {}), digest::hash(&frame::encode(asked)));
             let unsent = |error| call.unsent(error);
             let name = key.part_by_name(self.name(), NUMBER);
-            let note = Name { key: name }.outcome(self.router(), false, call.deadline).await;
-            let note = note.map_err(unsent)?;
+            let receipt = || async move {
+                Name { key: name }.outcome(self.router(), false, call.deadline).await
+            };
+            let note = receipt().await.map_err(unsent)?;
             let database = self.client().get_database(self.name()).await.map(|info| info.id);
 
             match note.as_deref().map(frame::decode::<Completed>) {
@@ -95,12 +106,32 @@ impl Database {
                         changed => changed.map(Some),
                     };
                 }
-                None => {}
+                None => {
+                    let remembers = Name { key: name }.check_memory(self.router(), call.deadline);
+                    remembers.await.map_err(unsent)?;
+                }
             }
 
             let database = database.map_err(unsent)?;
-            self.reserve_key(call, asked, (content, database)).await?;
-            let result = change.await?;
+            let last_database = self.reserve_key(call, asked, (content, database)).await?;
+            let env = self.router().env();
+            while let Some(begun) = self.begun_copy(asked, last_database).await.map_err(unsent)? {
+                // The caller should get the reason before it gives up.
+                if env.instant() + 2 * POLL_INTERVAL >= call.deadline {
+                    return Err(begun);
+                }
+                env.sleep(POLL_INTERVAL).await;
+                if receipt().await.map_err(Error::unsettled)?.is_some() {
+                    return self.once_under(key, asked, change).await;
+                }
+            }
+            let result = match change.await {
+                Err(exists @ Error::DatabaseExists { .. }) => {
+                    let begun = self.begun_copy(asked, last_database).await;
+                    return Err(begun.map_err(Error::unsettled)?.unwrap_or(exists));
+                }
+                changed => changed?,
+            };
 
             let completed = frame::encode(&Completed { content, database, result: result.clone() });
             let note = move |(): &()| completed.clone();
@@ -112,17 +143,40 @@ impl Database {
         })
     }
 
-    /// Takes the key of a call on the masters, as soon as they can compare contents.
+    /// The error for a copy whose target was created after `last_database`, so that another attempt
+    /// may have created it.
+    async fn begun_copy(
+        &self,
+        asked: &LongChange<'_>,
+        last_database: Option<DatabaseId>,
+    ) -> Result<Option<Error>> {
+        let (LongChange::Copy { name, .. }, Some(last)) = (asked, last_database) else {
+            return Ok(None);
+        };
+        match self.client().get_database(name).await {
+            Ok(target) if target.id > last => Ok(Some(Error::Unavailable {
+                what: format!("the copy '{name}'"),
+                reason: "another attempt has not completed it; if none is running, delete it"
+                    .into(),
+                outcome: Outcome::Unknown,
+            })),
+            Ok(_) | Err(Error::DatabaseNotFound { .. }) => Ok(None),
+            Err(error) => Err(error),
+        }
+    }
+
+    /// Takes the key of a call on the masters, as soon as they can compare contents. Returns the
+    /// database that was created last before the first attempt.
     async fn reserve_key(
         &self,
         call: WriteCall,
         asked: &LongChange<'_>,
         content: (u64, DatabaseId),
-    ) -> Result<()> {
+    ) -> Result<Option<DatabaseId>> {
         let router = self.router();
         let compares = router.supports(GroupId::METADATA, Feature::KeyContents, call.deadline);
         if !compares.await.map_err(|error| call.unsent(error))? {
-            return Ok(());
+            return Ok(None);
         }
 
         // A copy needs the right to administer only its target.
@@ -130,7 +184,10 @@ impl Database {
         let content = digest::hash(&frame::encode(&content));
         let request =
             |request| MasterRequest::ReserveKey { request, database: database.into(), content };
-        router.command_masters_once(&request, call.deadline, call.named).await.map(drop)
+        match router.command_masters_once(&request, call.deadline, call.named).await? {
+            MasterResponse::KeyReserved { last_database } => Ok(Some(last_database)),
+            _ => Err(Error::unexpected_response("the masters")),
+        }
     }
 }
 

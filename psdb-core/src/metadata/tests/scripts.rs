@@ -321,7 +321,9 @@ fn placement(text: &str) -> (ShardId, Placement) {
 fn describe(response: &Response) -> String {
     match response {
         Response::Settings(settings) => format!("{settings:?}"),
-        Response::Keyed { .. } => unreachable!("no command of a script has an idempotency key"),
+        Response::Keyed { .. } | Response::KeyReserved { .. } => {
+            unreachable!("no command of a script has an idempotency key")
+        }
         Response::Database(info) => database(info),
         Response::Clearing { database: info, token } => {
             format!("token {token}, {}", database(info))

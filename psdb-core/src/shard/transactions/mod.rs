@@ -42,7 +42,7 @@ use record::{Effects, StoredRecord, changes_of};
 
 pub(crate) use conflict::ReadSet;
 pub(crate) use receipts::Known;
-pub(super) use receipts::{drop_notes, known_name};
+pub(super) use receipts::{drop_notes, has_forgotten_names, known_name};
 pub(crate) use recent::Recent;
 pub(crate) use record::{Record, Records};
 pub use stored::{PreparedWrites, committed_transactions, prepared_writes};
@@ -178,7 +178,7 @@ impl Shard {
                     return Ok(Response::PutOff(record.lock()));
                 }
                 if receipts::get(trees, name)? == Known::Nothing {
-                    receipts::put(trees, name, None, at.time)?;
+                    receipts::put(trees, name, None, (at.time, self.level))?;
                 }
                 Ok(DONE)
             }
@@ -364,9 +364,9 @@ impl Shard {
         {
             Some(note) => {
                 let is_open = self.databases.contains_key(&note.database);
-                receipts::put_in_database(trees, *name, (note, is_open), at.time)?;
+                receipts::put_in_database(trees, *name, (note, is_open), (at.time, self.level))?;
             }
-            None => receipts::put(trees, *name, Some(note), at.time)?,
+            None => receipts::put(trees, *name, Some(note), (at.time, self.level))?,
         }
         Ok(DONE)
     }

@@ -4,6 +4,7 @@
 //! tree receipts         name, 8 bytes ─▶ frame: the note; none if the name can never commit
 //! tree receipts/ages    time, name    ─▶ nothing
 //! tree receipts/of/ID   name          ─▶ the note, if it belongs to this database
+//! tree receipts/lost    nothing       ─▶ nothing; from level 5 on, once a receipt was removed
 //! ```
 //! Each new receipt removes up to two old ones, so no timer is needed.
 //!
@@ -17,10 +18,11 @@ use crate::protocol::DatabaseNote;
 use crate::raft::StateError;
 use crate::shard::persistence::damaged;
 use crate::storage::{Snapshot, Store};
-use crate::types::{DatabaseId, Timestamp};
+use crate::types::{DatabaseId, Feature, Timestamp};
 
 const RECEIPTS: &[u8] = b"receipts";
 const AGES: &[u8] = b"receipts/ages";
+const LOST: &[u8] = b"receipts/lost";
 /// How long a receipt is kept: the hour that is promised, and one more for clocks that differ.
 const KEPT_MILLIS: u64 = 2 * 3_600_000;
 
@@ -42,6 +44,11 @@ pub(in crate::shard) fn known_name(trees: &Snapshot, name: u64) -> Result<Known,
     Ok(Known::Committed(trees.get(&tree_of(database), &name)?.unwrap_or_default()))
 }
 
+/// Whether the shard has removed a receipt because of its age.
+pub(in crate::shard) fn has_forgotten_names(trees: &Snapshot) -> Result<bool, StateError> {
+    Ok(trees.get(LOST, &[])?.is_some())
+}
+
 /// As [`known_name`], but a note that belongs to a database is not read.
 pub(super) fn get(trees: &Store, name: u64) -> Result<Known, StateError> {
     decode(trees.get(RECEIPTS, &name.to_be_bytes())?)
@@ -52,7 +59,7 @@ pub(super) fn put(
     trees: &mut Store,
     name: u64,
     note: Option<&Bytes>,
-    now: Timestamp,
+    (now, level): (Timestamp, u32),
 ) -> Result<(), StateError> {
     let limit = now.0.saturating_sub(KEPT_MILLIS).to_be_bytes();
     let oldest = trees.snapshot().iter(AGES).take(2).collect::<Result<Vec<_>, _>>()?;
@@ -63,6 +70,9 @@ pub(super) fn put(
         }
         trees.remove(AGES, key)?;
         trees.remove(RECEIPTS, old)?;
+        if Feature::DatabaseReceipts.exists_at(level) && trees.get(LOST, &[])?.is_none() {
+            trees.insert(LOST, &[], &[])?;
+        }
     }
 
     trees.insert(RECEIPTS, &name.to_be_bytes(), &frame::encode(&note))?;
@@ -76,9 +86,14 @@ pub(super) fn put_in_database(
     trees: &mut Store,
     name: u64,
     (DatabaseNote { database, note }, is_open): (DatabaseNote, bool),
-    now: Timestamp,
+    time_and_level: (Timestamp, u32),
 ) -> Result<(), StateError> {
-    put(trees, name, Some(&DatabaseNote { database, note: Bytes::new() }.encode()), now)?;
+    put(
+        trees,
+        name,
+        Some(&DatabaseNote { database, note: Bytes::new() }.encode()),
+        time_and_level,
+    )?;
     if is_open {
         trees.insert(&tree_of(database), &name.to_be_bytes(), &note)?;
     }

@@ -128,6 +128,10 @@ impl Core {
             TransactionRequest::Outcome { name, settles } => {
                 Box::pin(outcome(replica, name_of(name, owner), settles, timeout)).await
             }
+            TransactionRequest::HasForgotten => {
+                replica.read_barrier(timeout).await?;
+                Ok(TransactionResponse::HasForgotten(replica.whole_state()?.has_forgotten_names()?))
+            }
             TransactionRequest::Inquire { id, since } => {
                 let command = step(TransactionStep::Inquire { id, since });
                 let applied = Box::pin(replica.propose(None, &command, timeout)).await?;

@@ -45,15 +45,9 @@ impl FeedService for Api {
         let request = request.into_inner();
         let database = client.database(&request.database);
 
-        let present = match (request.max_age_millis, request.max_bytes) {
-            (Some(_), Some(_)) => None,
-            _ => database.feed_info().await.map_err(failed)?,
-        };
-        let present = present.map(|feed| feed.retention).unwrap_or_default();
-        let age = request.max_age_millis.map_or(present.age, Duration::from_millis);
-        let bytes = request.max_bytes.unwrap_or(present.bytes);
-
-        database.enable_feed(Retention { age, bytes }).await.map_err(failed)?;
+        let age = request.max_age_millis.map(Duration::from_millis);
+        let Retention { age, bytes } =
+            database.adjust_feed(age, request.max_bytes).await.map_err(failed)?;
         Ok(Response::new(v1::EnableFeedResponse { max_age_millis: millis(age), max_bytes: bytes }))
     }
 
