@@ -34,11 +34,10 @@ mod nodes;
 
 use std::collections::BTreeSet;
 use std::path::Path;
-use std::sync::Arc;
 use std::time::Duration;
 
 use psdb_core::client::{NamedRequest, Retention};
-use psdb_core::env::{Env, RealDisk, SimDisk};
+use psdb_core::env::Env;
 use psdb_core::metadata::Metadata;
 use psdb_core::protocol::IndexState;
 use psdb_core::raft::Offline;
@@ -313,13 +312,11 @@ async fn a_feed_of_level_4_goes_on_from_its_token() -> Result<(), Error> {
 }
 
 /// The keys `create`, `insert` and `feed` are in its checkpoints, `later` and `upsert` in its logs.
-#[tokio::test(start_paused = true)]
+#[tokio::test]
 async fn keys_of_level_5_keep_their_writes() -> Result<(), Error> {
     let place = unpack("level-5/keys.tar.xz");
     let directory = place.path().join("keys");
-    // By the real clock the keys have expired. A simulated one begins before they were used.
-    let env = Env::simulated(5, SimDisk::new()).with_disk(Arc::new(RealDisk::new()));
-    let cluster = Cluster::open_in(env, &directory).await?;
+    let cluster = Cluster::open(&directory).await?;
     let keyed = |key| cluster.client().named(NamedRequest::new(key, true).expect("a key"));
 
     keyed("create").create_database("users").unique("email").shards(2).await?;

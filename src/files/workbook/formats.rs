@@ -71,8 +71,11 @@ fn has_date_pattern(codes: &str) -> bool {
         word.chars().all(|sign| "ymdhs".contains(sign))
             && ["yy", "mmm", "dd", "hh"].iter().any(|code| word.contains(code))
     };
-    let beginnings = ["h:", "m:", "mm:", "d/m", "d.m", "d-m", "m/d", "m-d"];
-    words.any(is_code) || beginnings.iter().any(|pattern| codes.starts_with(pattern))
+    let beginnings = ["h:", "h.", "m:", "mm:", "d/m", "d.m", "d-m", "m/d", "m-d"];
+    words.any(is_code)
+        || codes.contains(":mm")
+        || codes.contains(":ss")
+        || beginnings.iter().any(|pattern| codes.starts_with(pattern))
 }
 
 /// Whether the codes end with seconds, and not with a word such as the currency `Rs`.
@@ -115,6 +118,9 @@ mod tests {
             "mmss.0",
             "hh:00",
             "h:mm:00",
+            "00:mm:ss",
+            "00:00:ss",
+            "[h].00",
             "hh:mm:ss.###",
             "hh:mm:ss,000",
             r"h:mm:ss\.00",
