@@ -1,11 +1,16 @@
-//! Tells systemd when the node is ready, and when it stops (`Type=notify`).
-//!
-//! Without systemd this does nothing.
+//! Tells whoever has started the node when it is ready, and when it stops: by a line of output, and
+//! through systemd if that is there (`Type=notify`).
+
+use std::io::Write as _;
 
 use sd_notify::NotifyState;
 
 /// The node serves requests.
-pub(crate) fn ready() {
+pub(crate) fn ready(line: &str) {
+    // The output may be a file on the full disk that this node has to free.
+    if let Err(error) = writeln!(std::io::stdout(), "{line}") {
+        tracing::warn!(%error, "could not write to standard output: {line}");
+    }
     notify(NotifyState::Ready);
 }
 

@@ -86,8 +86,7 @@ pub(crate) async fn run(settings: &Settings) -> Result<(), Failure> {
         let under_way = serving.under_way();
         serving.add(metrics::start(source, scrapers, under_way, &services));
     }
-    println!("{ready_line}");
-    service_manager::ready();
+    service_manager::ready(&ready_line);
 
     let ended = tokio::select! {
         biased;

@@ -118,8 +118,7 @@ pub(crate) async fn run(settings: &Settings) -> Result<(), Failure> {
         let under_way = serving.under_way();
         serving.add(metrics::start(source, scrapers, under_way, &services));
     }
-    println!("{ready_line}");
-    service_manager::ready();
+    service_manager::ready(&ready_line);
 
     let dialer = tls.as_ref().and_then(|tls| tls.dialer());
     let wait_for_mismatch =

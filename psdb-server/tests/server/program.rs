@@ -66,6 +66,26 @@ async fn a_node_says_where_it_serves_and_stops_with_0_on_both_signals() {
     }
 }
 
+#[cfg(target_os = "linux")]
+#[tokio::test]
+async fn a_node_starts_although_its_output_is_on_a_full_disk() {
+    let directory = tempfile::tempdir().expect("a directory for the test");
+    let (data, log) = (directory.path().join("w"), directory.path().join("log"));
+    let file = |path: &Path| std::fs::File::create(path).expect("opens");
+    let mut command = Command::new(BINARY);
+    command.args(worker("w7", &data.display().to_string()));
+    let node = command.stdout(file(Path::new("/dev/full"))).stderr(file(&log)).spawn();
+    let mut node = node.expect("the binary starts");
+
+    let said = eventually("the ready line", Duration::from_secs(30), || async {
+        let said = std::fs::read_to_string(&log).expect("it is readable");
+        if said.contains("No space left") { Ok(said) } else { Err(said) }
+    });
+    let said = said.await;
+    node.kill().and_then(|()| node.wait()).expect("ends");
+    assert!(said.contains("w7 ready") && !said.contains("panicked"), "{said}");
+}
+
 /// A node that stops does not wait for clients to close their connections, and they find it again
 /// after its restart.
 #[tokio::test]
