@@ -38,6 +38,9 @@ const PLENTY_BYTES: u64 = 1 << 20;
 const FEW_PAGES: u64 = 64;
 /// About what the log takes for a command besides its values.
 const ENTRY_BYTES: u64 = 512;
+/// How long a command waits for room in the log, and how often it asks.
+const LOG_ROOM_TIMEOUT: Duration = Duration::from_secs(1);
+const LOG_ROOM_PAUSE: Duration = Duration::from_millis(10);
 
 /// The parts of a step that no command has taken.
 pub(super) struct Turns(Arc<Semaphore>);
@@ -126,10 +129,28 @@ impl Parts {
             }
 
             let pages = self.claim_pages(rewrites, pages).await?;
-            let no_room = || self.refusal(room, log_bytes, "where the reserve is used up too");
-            let log = self.wal.promise_room(log_bytes).ok_or_else(no_room)?;
+            let log = self.promise_log(log_bytes, timeout).await?;
             Ok(Turn { _parts: parts, _log: log, _pages: pages })
         })
+    }
+
+    /// Keeps room in the log. A checkpoint may have asked for all of it, so this waits a moment.
+    async fn promise_log(&self, bytes: u64, timeout: Duration) -> Result<Claim> {
+        let env = &self.options.env;
+        let deadline = env.instant() + LOG_ROOM_TIMEOUT.min(timeout / 4);
+        loop {
+            if let Some(promise) = self.wal.promise_room(bytes) {
+                return Ok(promise);
+            }
+            if env.instant() >= deadline {
+                return Err(self.refusal(
+                    self.wal.room(),
+                    bytes,
+                    "where the reserve is used up too",
+                ));
+            }
+            env.sleep(LOG_ROOM_PAUSE).await;
+        }
     }
 
     /// Claims the room for the pages that find no free place in the file.

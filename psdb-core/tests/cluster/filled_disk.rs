@@ -486,9 +486,9 @@ async fn documents_with_many_more_index_entries_than_the_others_are_deleted() {
         run.cache_bytes = 4 << 20;
         run.reopen().await;
         let (notes, ends) = (run.notes(), run.ends.map(|ends| ends.to_string()));
-        for _ in 0..250 {
+        for _ in 0..500 {
             let tag = |_| format!("{:0100}", run.dice.random_u64());
-            let tags: Vec<String> = (0..100).map(tag).collect();
+            let tags: Vec<String> = (0..40).map(tag).collect();
             run.must(notes.insert_one(&json!({"n": -2, "tags": tags, "ends": ends})).await).await;
         }
         run.fill(Duration::from_secs(2)).await;

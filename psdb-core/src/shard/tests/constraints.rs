@@ -84,6 +84,29 @@ fn a_document_that_a_prepared_transaction_has_read_expires_after_it() {
 }
 
 #[test]
+fn a_step_of_expiry_counts_the_index_entries_of_its_own_documents() {
+    let tags = IndexDefinition::new(None, vec!["tags".to_owned()]).unwrap();
+    let indexes = vec![IndexDefinition::of_expiry("at", Some(10)), tags];
+    let mut shard = TestShard::default().at_level(NEWEST_LEVEL);
+    apply(&mut shard, 1, Command::Open { database: DATABASE, indexes });
+    let insert = |n: u64| {
+        let tags = if n == 0 { format!("{:?}", Vec::from_iter(0..100)) } else { n.to_string() };
+        let json = format!(r#"{{"at": {}, "tags": {tags}}}"#, NOON - 1_000 + n);
+        let body = EncodedDocument::from_json(json.as_bytes(), &Limits::DEFAULT).unwrap();
+        WriteOp::Insert { id: n.to_string().into(), body: body.bytes().clone() }
+    };
+    let operations = (0..1_000).map(insert).collect();
+    apply(&mut shard, 2, Command::Write { database: DATABASE, operations });
+
+    let step = |shard: &TestShard, pages| {
+        shard.database(DATABASE).unwrap().due_for_pages(Timestamp(NOON + 10), 50, pages).unwrap()
+    };
+    assert_eq!([step(&shard, 15), step(&shard, 10_000)], [1, 50]);
+    apply(&mut shard, 3, expire(Expiring::First(1)));
+    assert_eq!(step(&shard, 15), 5, "each of the others copies three pages");
+}
+
+#[test]
 fn constraints_stay_with_their_shard() {
     for mut copy in [shard().reopen(), shard().reloaded(), shard().repaired()] {
         assert_eq!((copy.hash(), copy.expiring()), (shard().hash(), vec![DATABASE]));
