@@ -9,8 +9,11 @@
 //! A removal is refused, before it changes anything, if no majority of the other masters answers.
 //! A leader that is removed hands over, and sends the client to its successor.
 //!
-//! Invariant: every step may be repeated, so a request whose answer was late or lost can be sent
-//! again to the current leader.
+//! Invariants:
+//! 1. Every step may be repeated, so a request whose answer was late or lost can be sent again to
+//!    the current leader.
+//! 2. One master is added or removed at a time. Each change begins with the present voters, and
+//!    would undo another one.
 //!
 //! **See also:** `master/mover.rs`, which carries out the moves.
 
@@ -18,6 +21,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use futures_util::future::join_all;
+use tokio::sync::MutexGuard;
 
 use super::Core;
 use super::mover::Workers;
@@ -37,7 +41,6 @@ impl Core {
     /// Makes the master called `name`, which waits at `address`, a member of the group.
     pub(super) async fn add_master(
         &self,
-        metadata: &Metadata,
         name: &str,
         address: Address,
         timeout: Duration,
@@ -47,8 +50,9 @@ impl Core {
         if address.as_str().trim().is_empty() {
             return Err(refused(format!("master '{name}' needs an address; write HOST:PORT")));
         }
+        let (_turn, timeout) = self.turn_to_change(timeout).await?;
         let node = NodeId::from_name(name);
-        if metadata.is_retired_master(node) {
+        if self.group.state().is_retired_master(node) {
             return Err(refused(format!(
                 "master '{name}' was removed, and its name is used up; start it under a new name \
                  with an empty directory"
@@ -76,16 +80,12 @@ impl Core {
     }
 
     /// Removes the master called `name` from the group, permanently.
-    pub(super) async fn remove_master(
-        &self,
-        metadata: &Metadata,
-        name: &str,
-        timeout: Duration,
-    ) -> Answer<()> {
+    pub(super) async fn remove_master(&self, name: &str, timeout: Duration) -> Answer<()> {
+        let (_turn, timeout) = self.turn_to_change(timeout).await?;
         let node = NodeId::from_name(name);
         let mut members = self.group.status().voters;
         if members.remove(&node).is_none() {
-            if metadata.is_retired_master(node) {
+            if self.group.state().is_retired_master(node) {
                 return Ok(self.admission.record_voters(&self.group).await?);
             }
             return Err(Error::NodeNotFound { name: name.to_owned() }.into());
@@ -108,6 +108,8 @@ impl Core {
             return Err(self.group.give_way(&members).await);
         }
 
+        self.await_workers(self.env.instant() + timeout / 3).await?;
+
         // The name is retired first, so that a repeated request recognizes it.
         self.propose(&Command::RetireMaster { master: node }, timeout).await?;
         if self.change_members(&members, deadline).await? {
@@ -119,6 +121,32 @@ impl Core {
             after: timeout,
             outcome: Outcome::Unknown,
         }))
+    }
+
+    /// Waits until no other master is added or removed. Returns also what is left of `timeout`.
+    async fn turn_to_change(&self, timeout: Duration) -> Answer<(MutexGuard<'_, ()>, Duration)> {
+        let deadline = self.env.instant() + timeout;
+        let turn = self.env.timeout(timeout / 3, self.changing_members.lock()).await;
+        let turn = turn.map_err(|_| not_now("another master is being added or removed".into()))?;
+        Ok((turn, deadline.elapsed_since(self.env.instant())))
+    }
+
+    /// Waits until each living worker has reached this leader. Before that, a worker may know only
+    /// the master that is to be removed.
+    async fn await_workers(&self, deadline: Instant) -> Answer<()> {
+        loop {
+            let metadata = self.group.state();
+            let is_missing =
+                |it: &&WorkerRecord| it.status == WorkerStatus::Alive && self.health.is_silent(it);
+            let Some(worker) = metadata.workers().find(is_missing) else { return Ok(()) };
+            if self.env.instant() >= deadline {
+                return Err(not_now(format!(
+                    "worker '{}' has not found their leader",
+                    worker.name
+                )));
+            }
+            self.env.sleep(STEP_PAUSE).await;
+        }
     }
 
     /// Changes the members of the group step by step until they are `members`. Returns `false` if
@@ -312,6 +340,11 @@ impl Core {
     pub(super) fn master_addresses(&self) -> Vec<Address> {
         self.group.status().voters.into_values().collect()
     }
+}
+
+/// The refusal of a request that the client sends again.
+fn not_now(reason: String) -> ProposeError {
+    Error::Unavailable { what: "the masters".into(), reason, outcome: Outcome::NotApplied }.into()
 }
 
 fn refused(reason: impl Into<String>) -> ProposeError {

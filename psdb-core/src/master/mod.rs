@@ -176,6 +176,8 @@ struct Core {
     mover: Arc<Mover>,
     /// Held while the cluster is founded or its shards are placed.
     founding: tokio::sync::Mutex<()>,
+    /// Held while a master is added or removed.
+    changing_members: tokio::sync::Mutex<()>,
     /// Wakes the leader when a worker has registered.
     worker_joined: Notify,
     /// Measures the time of leases while this master leads.
@@ -411,6 +413,7 @@ impl Shared {
             reconciler,
             mover,
             founding: tokio::sync::Mutex::default(),
+            changing_members: tokio::sync::Mutex::default(),
             worker_joined: Notify::new(),
             lease_clock: Mutex::default(),
             conditions: Mutex::default(),

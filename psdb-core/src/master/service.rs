@@ -138,11 +138,11 @@ impl Core {
                 Ok(MasterResponse::Done)
             }
             MasterRequest::AddMaster { name, address } => {
-                self.add_master(&metadata, &name, address, timeout).await?;
+                self.add_master(&name, address, timeout).await?;
                 Ok(MasterResponse::Done)
             }
             MasterRequest::RemoveMaster { name } => {
-                self.remove_master(&metadata, &name, timeout).await?;
+                self.remove_master(&name, timeout).await?;
                 Ok(MasterResponse::Done)
             }
             MasterRequest::FinishUpgrade => {

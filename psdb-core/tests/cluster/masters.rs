@@ -190,6 +190,39 @@ async fn the_only_master_is_replaced() {
     client.get_database("notes").await.expect("is there");
 }
 
+#[tokio::test(start_paused = true)]
+async fn workers_know_the_new_master_when_the_only_one_is_gone() {
+    let cluster = three_and_three(48).masters(1).shards(1).start().await.expect("starts");
+    cluster.add_master("master-2").await.expect("joins");
+    cluster.remove_master("master-1").await.expect("goes");
+
+    cluster.env().sleep(Duration::from_secs(15)).await;
+    let workers = cluster.client().workers().await.expect("answers");
+    assert!(workers.iter().all(|worker| worker.status == WorkerStatus::Alive), "{workers:?}");
+}
+
+/// The removal begins at each moment of the addition in turn.
+#[tokio::test(start_paused = true)]
+async fn an_addition_and_a_removal_at_the_same_time_both_hold() {
+    for millis in (0..400).step_by(25) {
+        let builder = three_and_three(49).workers(1).replicas(1).shards(1);
+        let cluster = builder.start().await.expect("starts");
+        cluster.settle(TIMEOUT).await.expect("settles");
+        let leader = leading_master(&cluster).await;
+        let leaving = if leader == "master-1" { "master-2" } else { "master-1" };
+
+        cluster.delay(Duration::from_millis(5));
+        let remove = async {
+            cluster.env().sleep(Duration::from_millis(millis)).await;
+            cluster.client().remove_master(leaving).await
+        };
+        assert_eq!(tokio::join!(cluster.add_master("master-4"), remove), (Ok(()), Ok(())));
+        let masters = cluster.client().masters().await.expect("answers");
+        let has = |name: &str| masters.iter().any(|master| master.address.as_str() == name);
+        assert!(has("master-4") && !has(leaving), "after {millis} ms: {masters:?}");
+    }
+}
+
 /// A master was down while one of four was removed. With one other, it is a majority of the three.
 #[tokio::test(start_paused = true)]
 async fn a_master_that_has_missed_a_removal_is_admitted_by_the_smaller_majority() {
