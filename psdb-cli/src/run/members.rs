@@ -217,16 +217,22 @@ async fn is_moving(client: &Client, shard: ShardId, from: &str, to: &str) -> psd
     let found = shards.iter().find(|info| info.shard == shard).ok_or_else(missing)?;
 
     if found.moving.as_ref().is_some_and(|(from, to)| *from == source && *to == target) {
-        let holders = workers.iter().filter(|worker| found.replicas.contains(&worker.address));
-        let dead = holders.filter(|worker| worker.status == WorkerStatus::Dead);
-        let dead: Vec<_> = dead.map(|worker| format!("worker '{}'", worker.name)).collect();
-        if 2 * dead.len() < found.replicas.len() {
+        let is_needed =
+            |worker: &&WorkerInfo| found.replicas.contains(&worker.address) || worker.name == to;
+        let dead = workers.iter().filter(is_needed).filter(|it| it.status == WorkerStatus::Dead);
+        // The shard needs a majority of its old replicas, and later of its new ones.
+        let blocks = |without: &str| {
+            2 * dead.clone().filter(|worker| worker.name != without).count() >= found.replicas.len()
+        };
+        if found.leader.is_some() || !(blocks(to) || blocks(from)) {
             return Ok(true);
         }
+        let dead: Vec<_> = dead.map(|worker| format!("worker '{}'", worker.name)).collect();
         return Err(Error::Unavailable {
             what: format!("shard {shard}"),
             reason: format!(
-                "there is no answer from {}, so no majority of its replicas runs, and the move waits",
+                "there is no answer from {}, so no majority of its replicas runs, and the move \
+                 waits",
                 dead.join(" and ")
             ),
             outcome: psdb::Outcome::Unknown,

@@ -196,10 +196,12 @@ async fn the_wait_for_a_move_ends_when_its_shard_has_lost_the_majority() {
     let stage = Stage::empty().await;
     let _changes = answer_changes(&stage, Ok(MasterResponse::Done));
     list_workers(&stage, [vec![worker("w1", 1, false), dead, worker("w4", 0, false)]]);
-    list_shards(&stage, [vec![shard(&["w1", "w2"], Some(("w1", "w4")))]]);
-    let ran = stage.run(&["-o", "simple"], "shard move 0 w1 w4").await;
-    assert_eq!(ran.exit, 5, "{}", ran.err);
-    assert!(ran.err.contains("no answer from worker 'w2'"), "{}", ran.err);
+    for (replicas, to) in [(&["w1", "w2"][..], "w4"), (&["w1"], "w2")] {
+        list_shards(&stage, [vec![shard(replicas, Some(("w1", to)))]]);
+        let ran = stage.run(&["-o", "simple"], &format!("shard move 0 w1 {to}")).await;
+        assert_eq!(ran.exit, 5, "{}", ran.err);
+        assert!(ran.err.contains("no answer from worker 'w2'"), "{}", ran.err);
+    }
 }
 
 #[tokio::test]
