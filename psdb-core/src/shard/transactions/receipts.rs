@@ -4,12 +4,16 @@
 //! tree receipts         name, 8 bytes ─▶ frame: the note; none if the name can never commit
 //! tree receipts/ages    time, name    ─▶ nothing
 //! tree receipts/of/ID   name          ─▶ the note, if it belongs to this database
-//! tree receipts/lost    nothing       ─▶ nothing; from level 5 on, once a receipt was removed
+//! tree receipts/facts   "lost", "lag" ─▶ see [`LOST`] and [`LAG`]; from level 5 on
 //! ```
-//! Each new receipt removes up to two old ones, so no timer is needed.
+//! Each new receipt removes up to two old ones, so no timer is needed. From level 5 on, a
+//! receipt is at most [`MAX_STEP_MILLIS`] younger than the one before it. So a clock that jumps
+//! does not make the receipts old.
 //!
 //! The note of a write to a database can have one of its documents. So from level 5 on, `receipts`
 //! only names the database ([`DatabaseNote`]), and the note goes when the database is closed.
+
+use std::ops::Bound;
 
 use bytes::Bytes;
 
@@ -17,12 +21,18 @@ use crate::codec::frame;
 use crate::protocol::DatabaseNote;
 use crate::raft::StateError;
 use crate::shard::persistence::damaged;
-use crate::storage::{Snapshot, Store};
+use crate::storage::{Direction, Snapshot, Store};
 use crate::types::{DatabaseId, Feature, Timestamp};
 
 const RECEIPTS: &[u8] = b"receipts";
 const AGES: &[u8] = b"receipts/ages";
-const LOST: &[u8] = b"receipts/lost";
+const FACTS: &[u8] = b"receipts/facts";
+/// This key exists once a receipt was removed.
+const LOST: &[u8] = b"lost";
+/// This key has the milliseconds by which the times of new receipts are behind the clock.
+const LAG: &[u8] = b"lag";
+/// A longer time between two receipts counts only as this long.
+const MAX_STEP_MILLIS: u64 = 10 * 60_000;
 /// How long a receipt is kept: the hour that is promised, and one more for clocks that differ.
 const KEPT_MILLIS: u64 = 2 * 3_600_000;
 
@@ -46,7 +56,7 @@ pub(in crate::shard) fn known_name(trees: &Snapshot, name: u64) -> Result<Known,
 
 /// Whether the shard has removed a receipt because of its age.
 pub(in crate::shard) fn has_forgotten_names(trees: &Snapshot) -> Result<bool, StateError> {
-    Ok(trees.get(LOST, &[])?.is_some())
+    Ok(trees.get(FACTS, LOST)?.is_some())
 }
 
 /// As [`known_name`], but a note that belongs to a database is not read.
@@ -61,6 +71,8 @@ pub(super) fn put(
     note: Option<&Bytes>,
     (now, level): (Timestamp, u32),
 ) -> Result<(), StateError> {
+    let has_facts = Feature::DatabaseReceipts.exists_at(level);
+    let now = if has_facts { steady_time(trees, now)? } else { now };
     let limit = now.0.saturating_sub(KEPT_MILLIS).to_be_bytes();
     let oldest = trees.snapshot().iter(AGES).take(2).collect::<Result<Vec<_>, _>>()?;
     for (key, _) in oldest.iter().filter(|(key, _)| key[..] < limit[..]) {
@@ -70,14 +82,38 @@ pub(super) fn put(
         }
         trees.remove(AGES, key)?;
         trees.remove(RECEIPTS, old)?;
-        if Feature::DatabaseReceipts.exists_at(level) && trees.get(LOST, &[])?.is_none() {
-            trees.insert(LOST, &[], &[])?;
+        if has_facts && trees.get(FACTS, LOST)?.is_none() {
+            trees.insert(FACTS, LOST, &[])?;
         }
     }
 
     trees.insert(RECEIPTS, &name.to_be_bytes(), &frame::encode(&note))?;
     trees.insert(AGES, &[now.0.to_be_bytes(), name.to_be_bytes()].concat(), &[])?;
     Ok(())
+}
+
+/// The time of a new receipt: that of the clock, without its jumps.
+fn steady_time(trees: &mut Store, now: Timestamp) -> Result<Timestamp, StateError> {
+    let ages = trees.snapshot();
+    let last = ages.range(AGES, Bound::Unbounded, Bound::Unbounded, Direction::Descending).next();
+    drop(ages);
+    let Some((key, _)) = last.transpose()? else { return Ok(now) };
+    let (newest, lag) = (number(&key)?, trees.get(FACTS, LAG)?.map_or(Ok(0), |it| number(&it))?);
+
+    // A lag wraps around if the clock was set back.
+    let shown = now.0.wrapping_sub(lag);
+    if shown.abs_diff(newest) <= MAX_STEP_MILLIS {
+        return Ok(Timestamp(shown));
+    }
+    let steady = shown.clamp(newest, newest.saturating_add(MAX_STEP_MILLIS));
+    trees.insert(FACTS, LAG, &now.0.wrapping_sub(steady).to_be_bytes())?;
+    Ok(Timestamp(steady))
+}
+
+/// The number with which a key or a value begins.
+fn number(bytes: &[u8]) -> Result<u64, StateError> {
+    let number = bytes.first_chunk().map(|bytes| u64::from_be_bytes(*bytes));
+    number.ok_or_else(|| damaged("a time of the receipts is too short".to_owned()))
 }
 
 /// Stores the commit of a name that has no outcome. The note is kept only if its database
