@@ -315,8 +315,24 @@ async fn the_key_of_a_feed_is_tied_only_to_the_retention_that_was_given() -> Res
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_retry_of_an_index_that_was_dropped_does_not_deny_its_creation() -> Result<()> {
+async fn two_limits_of_a_feed_that_are_set_at_the_same_time_both_hold() -> Result<()> {
+    let cluster = one_and_one(3_032).await;
+    let [one, other] = [(); 2].map(|()| cluster.new_client().database("notes"));
+    let (age, bytes) = (Duration::from_secs(99), 5 << 20);
+    cluster.delay(Duration::from_millis(4));
+    tokio::try_join!(one.adjust_feed(Some(age), None), other.adjust_feed(None, Some(bytes)))?;
+    assert_eq!(one.feed_info().await?.map(|feed| feed.retention), Some(Retention { age, bytes }));
+    Ok(())
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_retry_does_not_deny_the_creation_of_what_was_deleted_since() -> Result<()> {
     let cluster = one_and_one(3_028).await;
+    let create = |retry| writer(&cluster, 1, "database", retry).create_database("gone");
+    create(false).await?;
+    cluster.client().delete_database("gone").await?;
+    assert_eq!(create(true).await.expect_err("it is gone").outcome(), Outcome::Unknown);
+
     for name in ["plain", "unique"] {
         let create = |retry| {
             let create = writer(&cluster, 1, name, retry).database("notes").create_index(name);
@@ -347,16 +363,25 @@ async fn a_late_retry_is_not_applied_again_when_its_receipt_is_gone() -> Result<
     keyed(feed).enable_feed(Retention::default()).await?;
     notes.disable_feed().await?;
 
-    let age = Duration::from_hours(3);
-    for node in cluster.nodes().await {
-        cluster.set_clock_ahead(&node.name, age).await?;
-    }
-    cluster.env().sleep(Duration::from_secs(5)).await;
-    for n in 10..13 {
+    let write_at = async |ahead, n| {
+        for node in cluster.nodes().await {
+            cluster.set_clock_ahead(&node.name, ahead).await?;
+        }
+        cluster.env().sleep(Duration::from_secs(1)).await;
         let key = NamedRequest::new(&format!("new-{n}"), false)?;
-        keyed(key.first_sent_ago(Duration::from_secs(5))).insert_one(&json!({"n": n})).await?;
-    }
+        keyed(key.first_sent_ago(Duration::from_secs(1))).insert_one(&json!({"n": n})).await
+    };
 
+    // A jump of the clock makes no receipt old.
+    let age = Duration::from_hours(3);
+    for n in 10..14 {
+        write_at(age, n).await?;
+    }
+    assert_eq!(count_up(counting.first_sent_ago(Duration::from_secs(5))).await?.version, 2);
+
+    for step in 1..20 {
+        write_at(age + Duration::from_mins(9) * step, 100 + step).await?;
+    }
     let late = [
         count_up(counting).await.map(drop),
         count_up(counting.first_sent_ago(age)).await.map(drop),
@@ -382,28 +407,16 @@ async fn before_a_copy(seed: u64) -> Result<(Cluster, Timestamp)> {
 
 /// The second attempt begins at each moment of the first one in turn.
 #[tokio::test(start_paused = true)]
-async fn attempts_of_a_copy_that_overlap_do_not_deny_it() -> Result<()> {
+async fn attempts_of_a_copy_that_overlap_have_one_answer() -> Result<()> {
     let (cluster, time) = before_a_copy(3_029).await?;
-    let mut answered = 0;
     for millis in (0..300).step_by(6) {
         let name = format!("copy-{millis}");
         let attempt = async |delay| {
             cluster.env().sleep(Duration::from_millis(delay)).await;
             writer(&cluster, 1, &name, false).database("notes").copy_at(time, &name).await
         };
-        let (first, second) = tokio::join!(attempt(0), attempt(millis));
-        for result in [&first, &second] {
-            let is_unknown =
-                |error: &Error| error.is_retryable() && error.outcome() == Outcome::Unknown;
-            assert!(
-                *result == Ok(2) || result.as_ref().is_err_and(is_unknown),
-                "{name}: {result:?}"
-            );
-        }
-        answered += u32::from(first == second);
-        assert_eq!(attempt(0).await, Ok(2));
+        assert_eq!(tokio::join!(attempt(0), attempt(millis)), (Ok(2), Ok(2)), "{name}");
     }
-    assert!(answered > 40, "only {answered} attempts have waited for the other one");
 
     let taken = writer(&cluster, 1, "taken", true).database("notes").copy_at(time, "copy-0").await;
     assert!(matches!(taken, Err(Error::DatabaseExists { .. })), "{taken:?}");

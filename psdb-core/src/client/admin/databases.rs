@@ -194,7 +194,12 @@ impl Client {
             deny_full_scan,
         };
         let created = router.command_masters_once(&request, deadline, self.named).await;
-        let MasterResponse::Database(info) = created.map_err(clarify_error)? else {
+        let created = created.map_err(|error| match error {
+            // It was created, and deleted since. The key is used up.
+            Error::DatabaseGone { .. } if self.named.is_some() => error.unsettled(),
+            error => clarify_error(error),
+        });
+        let MasterResponse::Database(info) = created? else {
             return Err(Error::unexpected_response("the masters"));
         };
         let id = info.id;

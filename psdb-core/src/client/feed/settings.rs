@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use futures_util::TryFutureExt as _;
 use futures_util::future::BoxFuture;
 
 use super::source::Source;
@@ -31,6 +32,19 @@ pub struct FeedInfo {
     pub bytes: u64,
     /// It has all changes from this time on.
     pub since: Timestamp,
+}
+
+/// The parts of a retention that a caller sets.
+#[derive(Clone, Copy)]
+struct Adjustment {
+    age: Option<Duration>,
+    bytes: Option<u64>,
+}
+
+impl Adjustment {
+    fn over(self, old: Retention) -> Retention {
+        Retention { age: self.age.unwrap_or(old.age), bytes: self.bytes.unwrap_or(old.bytes) }
+    }
 }
 
 impl Default for Retention {
@@ -64,8 +78,9 @@ impl<T> Database<T> {
     pub async fn enable_feed(&self, retention: Retention) -> Result<()> {
         let database = self.untyped();
         let asked = retention.definition(0, 1)?;
-        let define = database.define_feed(Some(retention));
-        database.once(LongChange::Define(&asked), define).await.map(drop)
+        let both = Adjustment { age: Some(retention.age), bytes: Some(retention.bytes) };
+        let define = database.define_feed(Some(both)).map_ok(drop);
+        database.once(LongChange::Define(&asked), Box::pin(define)).await.map(drop)
     }
 
     /// As [`Database::enable_feed`]. What is not given stays as it is, or gets its default if the
@@ -80,31 +95,21 @@ impl<T> Database<T> {
         age: Option<Duration>,
         bytes: Option<u64>,
     ) -> Result<Retention> {
-        let over = move |old: Retention| Retention {
-            age: age.unwrap_or(old.age),
-            bytes: bytes.unwrap_or(old.bytes),
-        };
-        let database = self.untyped();
-        if let (Some(age), Some(bytes)) = (age, bytes) {
-            let retention = Retention { age, bytes };
-            return database.enable_feed(retention).await.map(|()| retention);
+        let (database, asked) = (self.untyped(), Adjustment { age, bytes });
+        let over_default = asked.over(Retention::default());
+        if age.is_some() && bytes.is_some() {
+            return database.enable_feed(over_default).await.map(|()| over_default);
         }
-        over(Retention::default()).definition(0, 1)?;
+        over_default.definition(0, 1)?;
 
         // A key is tied to what was asked. The rest may have changed when a retry comes.
-        let wanted = || async {
-            Ok::<_, Error>(over(
-                database.feed_info().await?.map(|it| it.retention).unwrap_or_default(),
-            ))
-        };
-        let define = Box::pin(async {
-            let retention = wanted().await?;
-            database.define_feed(Some(retention)).await?;
-            Ok((retention.age, retention.bytes))
-        });
-        match database.once(LongChange::AdjustFeed { age, bytes }, define).await? {
-            Some((age, bytes)) => Ok(Retention { age, bytes }),
-            None => wanted().await.map_err(Error::unsettled),
+        let define = database.define_feed(Some(asked)).map_ok(|it| it.map(|it| (it.age, it.bytes)));
+        match database.once(LongChange::AdjustFeed { age, bytes }, Box::pin(define)).await? {
+            Some(Some((age, bytes))) => Ok(Retention { age, bytes }),
+            _ => {
+                let present = database.feed_info().await.map_err(Error::unsettled)?;
+                Ok(present.map_or(over_default, |feed| asked.over(feed.retention)))
+            }
         }
     }
 
@@ -115,7 +120,8 @@ impl<T> Database<T> {
     /// [`Error::DatabaseNotFound`], [`Error::Unavailable`].
     pub async fn disable_feed(&self) -> Result<()> {
         let database = self.untyped();
-        database.once(LongChange::DisableFeed, database.define_feed(None)).await.map(drop)
+        let define = database.define_feed(None).map_ok(drop);
+        database.once(LongChange::DisableFeed, Box::pin(define)).await.map(drop)
     }
 
     /// The retention and the size of the feed; `None` if it is off.
@@ -138,20 +144,24 @@ impl<T> Database<T> {
 }
 
 impl Database {
+    /// Switches the feed on and adjusts it, or switches it off. Returns its retention.
     #[inline(never)]
-    fn define_feed(&self, retention: Option<Retention>) -> BoxFuture<'_, Result<()>> {
+    fn define_feed(&self, asked: Option<Adjustment>) -> BoxFuture<'_, Result<Option<Retention>>> {
         Box::pin(async move {
             self.check_feeds().await?;
             let shards = self.client().get_database(self.name()).await?.shards.len() as u64;
             let new_id = self.router().env().random_u64();
             let edit = |all: &mut Vec<IndexDefinition>| {
-                let id = all.iter().find_map(IndexDefinition::feed).map_or(new_id, |feed| feed.id);
+                let present = all.iter().find_map(IndexDefinition::feed);
+                let id = present.map_or(new_id, |feed| feed.id);
+                let old = present.map(Retention::of).unwrap_or_default();
                 all.retain(|definition| definition.feed().is_none());
-                all.extend(retention.map(|it| it.definition(id, shards)).transpose()?);
+                all.extend(asked.map(|it| it.over(old).definition(id, shards)).transpose()?);
                 Ok(())
             };
-            self.redefine(&edit).await?;
-            self.await_shards(&IndexDefinition::feed_name()).await.map(drop)
+            let defined = self.redefine(&edit).await?;
+            self.await_shards(&IndexDefinition::feed_name()).await?;
+            Ok(defined.iter().find_map(IndexDefinition::feed).map(Retention::of))
         })
     }
 }

@@ -9,6 +9,7 @@
 //!
 //! Invariant: a key stays with its database, and is refused for a later one of the same name.
 
+use std::future::ready;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -90,10 +91,8 @@ impl Database {
             let (call, content) = (self.begin_call(&|_| {}), digest::hash(&frame::encode(asked)));
             let unsent = |error| call.unsent(error);
             let name = key.part_by_name(self.name(), NUMBER);
-            let receipt = || async move {
-                Name { key: name }.outcome(self.router(), false, call.deadline).await
-            };
-            let note = receipt().await.map_err(unsent)?;
+            let note = Name { key: name }.outcome(self.router(), false, call.deadline).await;
+            let note = note.map_err(unsent)?;
             let database = self.client().get_database(self.name()).await.map(|info| info.id);
 
             match note.as_deref().map(frame::decode::<Completed>) {
@@ -114,28 +113,21 @@ impl Database {
 
             let database = database.map_err(unsent)?;
             let last_database = self.reserve_key(call, asked, (content, database)).await?;
-            let env = self.router().env();
-            while let Some(begun) = self.begun_copy(asked, last_database).await.map_err(unsent)? {
-                // The caller should get the reason before it gives up.
-                if env.instant() + 2 * POLL_INTERVAL >= call.deadline {
-                    return Err(begun);
-                }
-                env.sleep(POLL_INTERVAL).await;
-                if receipt().await.map_err(Error::unsettled)?.is_some() {
-                    return self.once_under(key, asked, change).await;
-                }
+            let other_attempt = || self.await_other_copy(call, name, asked, last_database);
+            if other_attempt().await? {
+                return self.once_under(key, asked, change).await;
             }
             let result = match change.await {
-                Err(exists @ Error::DatabaseExists { .. }) => {
-                    let begun = self.begun_copy(asked, last_database).await;
-                    return Err(begun.map_err(Error::unsettled)?.unwrap_or(exists));
+                // Two attempts have begun at the same moment.
+                Err(exists @ Error::DatabaseExists { .. }) if other_attempt().await? => {
+                    return self.once_under(key, asked, Box::pin(ready(Err(exists)))).await;
                 }
                 changed => changed?,
             };
 
             let completed = frame::encode(&Completed { content, database, result: result.clone() });
             let note = move |(): &()| completed.clone();
-            match self.atomically(Some((name, &note)), |_, _| std::future::ready(Ok(()))).await {
+            match self.atomically(Some((name, &note)), |_, _| ready(Ok(()))).await {
                 // Another attempt was faster.
                 Ok(()) | Err(Error::TransactionApplied) => Ok(Some(result)),
                 Err(error) => Err(error.unsettled()),
@@ -143,25 +135,40 @@ impl Database {
         })
     }
 
-    /// The error for a copy whose target was created after `last_database`, so that another attempt
-    /// may have created it.
-    async fn begun_copy(
+    /// Waits while the target of a copy may be that of another attempt: it was created after
+    /// `last_database`. Returns whether such an attempt has left the receipt.
+    async fn await_other_copy(
         &self,
+        call: WriteCall,
+        receipt: NamedRequest,
         asked: &LongChange<'_>,
         last_database: Option<DatabaseId>,
-    ) -> Result<Option<Error>> {
+    ) -> Result<bool> {
         let (LongChange::Copy { name, .. }, Some(last)) = (asked, last_database) else {
-            return Ok(None);
+            return Ok(false);
         };
-        match self.client().get_database(name).await {
-            Ok(target) if target.id > last => Ok(Some(Error::Unavailable {
-                what: format!("the copy '{name}'"),
-                reason: "another attempt has not completed it; if none is running, delete it"
-                    .into(),
-                outcome: Outcome::Unknown,
-            })),
-            Ok(_) | Err(Error::DatabaseNotFound { .. }) => Ok(None),
-            Err(error) => Err(error),
+        let (router, env) = (self.router(), self.router().env());
+        loop {
+            match self.client().get_database(name).await {
+                Ok(target) if target.id > last => {}
+                Ok(_) | Err(Error::DatabaseNotFound { .. }) => return Ok(false),
+                Err(error) => return Err(error.unsettled()),
+            }
+            let note = Name { key: receipt }.outcome(router, false, call.deadline).await;
+            if note.map_err(Error::unsettled)?.is_some() {
+                return Ok(true);
+            }
+
+            // The caller should get the reason before it gives up.
+            if env.instant() + 2 * POLL_INTERVAL >= call.deadline {
+                let reason = format!(
+                    "a database '{name}' was created after the first attempt began. It is an \
+                     incomplete copy, or someone else's database: find out which"
+                );
+                let (what, outcome) = (format!("the copy '{name}'"), Outcome::Unknown);
+                return Err(Error::Unavailable { what, reason, outcome });
+            }
+            env.sleep(POLL_INTERVAL).await;
         }
     }
 
