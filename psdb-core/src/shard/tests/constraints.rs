@@ -90,7 +90,8 @@ fn a_step_of_expiry_counts_the_index_entries_of_its_own_documents() {
     let mut shard = TestShard::default().at_level(NEWEST_LEVEL);
     apply(&mut shard, 1, Command::Open { database: DATABASE, indexes });
     let insert = |n: u64| {
-        let tags = if n == 0 { format!("{:?}", Vec::from_iter(0..100)) } else { n.to_string() };
+        let tags =
+            if n == 0 { format!("{:?}", (0..100).collect::<Vec<_>>()) } else { n.to_string() };
         let json = format!(r#"{{"at": {}, "tags": {tags}}}"#, NOON - 1_000 + n);
         let body = EncodedDocument::from_json(json.as_bytes(), &Limits::DEFAULT).unwrap();
         WriteOp::Insert { id: n.to_string().into(), body: body.bytes().clone() }
