@@ -36,7 +36,8 @@ impl Process {
         if let Some(process) = current.filter(Process::is_current) {
             return Ok(process);
         }
-        let runtime = Builder::new_multi_thread().thread_name("psdb").enable_all().build()?;
+        let start = || Builder::new_multi_thread().thread_name("psdb").enable_all().build();
+        let runtime = with_thread_locals(start)?;
         let process = Process { id: std::process::id(), runtime: Box::leak(Box::new(runtime)) };
         Ok(*current.insert(process))
     }

@@ -147,6 +147,23 @@ c.exit(0)
         assert {it["name"]: it["n"] for it in db["logs"].find()} == {"early": 2, "late": 2}
 
 
+def test_the_first_call_of_a_child_may_be_in_an_exit_handler_of_c(run, tmp_path: Path) -> None:
+    """As in a worker of uWSGI that has served no request."""
+    run("""
+import atexit, ctypes, os, warnings, psdb
+warnings.simplefilter("ignore", DeprecationWarning)
+logs = psdb.open("data").create("logs")
+if (child := os.fork()) == 0:
+    atexit.register(lambda: logs.insert({"name": "late"}))
+    c = ctypes.PyDLL(None)
+    c["__cxa_atexit"](ctypes.pythonapi.Py_Finalize, None, None)
+    c.exit(0)
+assert os.waitpid(child, 0)[1] == 0
+""")
+    with psdb.open(tmp_path / "data") as db:
+        assert [it["name"] for it in db["logs"].find()] == ["late"]
+
+
 def test_the_directory_is_closed_while_daemon_threads_use_it(run, tmp_path: Path) -> None:
     run("""
 import threading, psdb
