@@ -37,7 +37,9 @@ fn codes(format: &str) -> String {
         match sign {
             ';' => break,
             '"' => _ = signs.find(|next| *next == '"'),
-            '\\' | '_' | '*' => _ = signs.next(),
+            // A colon belongs to a time also when it is escaped.
+            '\\' => codes.extend(signs.next().filter(|next| *next == ':')),
+            '_' | '*' => _ = signs.next(),
             '[' => {
                 // Elapsed time, as in `[ss]`, is a code too.
                 let inner: String = signs.by_ref().take_while(|next| *next != ']').collect();
@@ -119,6 +121,7 @@ mod tests {
             "hh:00",
             "h:mm:00",
             "00:mm:ss",
+            r"00\:mm\:ss",
             "00:00:ss",
             "[h].00",
             "hh:mm:ss.###",
