@@ -23,6 +23,8 @@ use crate::output::simple::counted;
 
 /// The time between two questions for the progress of a change.
 const PROGRESS_INTERVAL: Duration = Duration::from_millis(500);
+/// For how many of these intervals a move may lack a majority. The masters may still cancel it.
+const BLOCKED_INTERVALS: u32 = 8;
 
 impl Runner {
     pub(super) async fn change_members(&mut self, change: MemberChange) -> Done {
@@ -116,8 +118,8 @@ impl Runner {
         self.output.progress(&format!(
             "shard {shard} moves from '{from}' to '{to}'; Ctrl-C stops only the waiting"
         ));
-        while wait && is_moving(&self.client(), shard, from, to).await.map_err(still_in_effect)? {
-            tokio::time::sleep(PROGRESS_INTERVAL).await;
+        if wait {
+            await_move(&self.client(), shard, from, to).await.map_err(still_in_effect)?;
         }
         self.output.clear_progress();
 
@@ -200,13 +202,42 @@ fn obstacle(workers: &[WorkerInfo], shards: &[ShardInfo], leaving: &str) -> Opti
     ))
 }
 
-/// Whether the move is not complete yet.
+/// How far a move is.
+enum Move {
+    Done,
+    Running,
+    /// These workers are dead, and no majority is left without them.
+    Blocked(Vec<String>),
+}
+
+/// Waits until a move is complete.
 ///
 /// # Errors
 ///
 /// [`Error::NotReady`] if the masters have cancelled the move; [`Error::Unavailable`] if it cannot
 /// go on, because the shard has lost its majority.
-async fn is_moving(client: &Client, shard: ShardId, from: &str, to: &str) -> psdb::Result<bool> {
+async fn await_move(client: &Client, shard: ShardId, from: &str, to: &str) -> psdb::Result<()> {
+    let mut blocked = 0;
+    loop {
+        match progress(client, shard, from, to).await? {
+            Move::Done => return Ok(()),
+            Move::Running => blocked = 0,
+            Move::Blocked(_) if blocked < BLOCKED_INTERVALS => blocked += 1,
+            Move::Blocked(dead) => {
+                let dead = dead.join(" and ");
+                let reason = format!(
+                    "there is no answer from {dead}, so no majority of its replicas runs, and the \
+                     move waits"
+                );
+                let (what, outcome) = (format!("shard {shard}"), psdb::Outcome::Unknown);
+                return Err(Error::Unavailable { what, reason, outcome });
+            }
+        }
+        tokio::time::sleep(PROGRESS_INTERVAL).await;
+    }
+}
+
+async fn progress(client: &Client, shard: ShardId, from: &str, to: &str) -> psdb::Result<Move> {
     // Ask for the workers each time: one may have restarted with another address.
     let workers = client.workers().await?;
     let shards = client.shards().await?;
@@ -224,22 +255,13 @@ async fn is_moving(client: &Client, shard: ShardId, from: &str, to: &str) -> psd
         let blocks = |without: &str| {
             2 * dead.clone().filter(|worker| worker.name != without).count() >= found.replicas.len()
         };
-        if found.leader.is_some() || !(blocks(to) || blocks(from)) {
-            return Ok(true);
+        if !(blocks(to) || blocks(from)) {
+            return Ok(Move::Running);
         }
-        let dead: Vec<_> = dead.map(|worker| format!("worker '{}'", worker.name)).collect();
-        return Err(Error::Unavailable {
-            what: format!("shard {shard}"),
-            reason: format!(
-                "there is no answer from {}, so no majority of its replicas runs, and the move \
-                 waits",
-                dead.join(" and ")
-            ),
-            outcome: psdb::Outcome::Unknown,
-        });
+        return Ok(Move::Blocked(dead.map(|worker| format!("worker '{}'", worker.name)).collect()));
     }
     if found.replicas.contains(&target) && !found.replicas.contains(&source) {
-        return Ok(false);
+        return Ok(Move::Done);
     }
     Err(Error::NotReady {
         what: format!("moving a replica of shard {shard} from '{from}' to '{to}'"),
