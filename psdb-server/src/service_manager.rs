@@ -1,5 +1,5 @@
-//! Tells whoever has started the node when it is ready, and when it stops: by a line of output, and
-//! through systemd if that is there (`Type=notify`).
+//! Prints the ready line. Under systemd (`Type=notify`), also reports when the node is ready and
+//! when it stops.
 
 use std::io::Write as _;
 
