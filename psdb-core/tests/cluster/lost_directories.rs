@@ -110,6 +110,23 @@ async fn no_write_is_acknowledged_without_its_files_and_none_is_created_again() 
     }
 }
 
+/// A job that cleans up files named `*.log` does this.
+#[tokio::test]
+async fn no_write_is_acknowledged_when_the_files_of_the_log_are_removed() {
+    let place = tempfile::tempdir().unwrap();
+    let (cluster, notes) = filled(place.path(), 10).await;
+    for file in entries(&place.path().join("wal")) {
+        if file.extension().is_some_and(|extension| extension == "log") {
+            Fate::Removed.strike(&file);
+        }
+    }
+
+    notes.insert_one(&json!({})).await.unwrap_err();
+    let failure = cluster.failed().await.to_string();
+    assert!(failure.contains("was removed while it was open"), "{failure}");
+    let _has_lost_its_log = cluster.close().await;
+}
+
 #[tokio::test]
 async fn a_moved_database_spills_and_creates_its_files_where_it_is() {
     let place = tempfile::tempdir().unwrap();
