@@ -28,6 +28,8 @@ use tokio::sync::{RwLock, mpsc, oneshot};
 
 use super::config::RaftConfig;
 use super::engine::{Answer, Batch, LogId, Raft, Request};
+use super::state::applier::Applier;
+use super::state::level::GroupCommand;
 use crate::env::{Env, Instant, Task, lending, task};
 use crate::protocol::TransactionLock;
 use crate::transport::BoxFuture;
@@ -178,14 +180,15 @@ impl Proposer {
     pub(crate) fn start(
         env: &Env,
         group: GroupId,
-        raft: Raft,
+        (raft, applier): (Raft, Applier),
         config: &RaftConfig,
         gate: Gate,
     ) -> Proposer {
         let (queue, waiting) = mpsc::channel(config.waiting_requests);
         let quorum =
             QuorumWatch { env: env.clone(), group, raft, max_silence: 2 * config.election_max };
-        let batcher = Batcher { quorum: quorum.clone(), waiting, config: config.clone(), gate };
+        let batcher =
+            Batcher { quorum: quorum.clone(), applier, waiting, config: config.clone(), gate };
         let task = lending::spawn(batcher.run());
         Proposer { queue, quorum, limit: config.waiting_requests, _task: task }
     }
@@ -256,6 +259,7 @@ fn stopped(group: GroupId, outcome: Outcome) -> Error {
 /// The task that writes log entries.
 struct Batcher {
     quorum: QuorumWatch,
+    applier: Applier,
     waiting: mpsc::Receiver<WaitingProposal>,
     config: RaftConfig,
     gate: Gate,
@@ -298,9 +302,9 @@ impl Batcher {
             was_shared = batch.len() > 1;
 
             if is_bulk(&batch) {
-                let quorum = self.quorum.clone();
+                let (quorum, applier) = (self.quorum.clone(), self.applier.clone());
                 let last = earlier.replace(Box::pin(async move {
-                    write_entry(&quorum, batch).await;
+                    write_entry(&quorum, &applier, batch).await;
                     drop(open);
                 }));
                 if let Some(last) = last {
@@ -310,7 +314,7 @@ impl Batcher {
                 if let Some(earlier) = earlier.take() {
                     earlier.await;
                 }
-                write_entry(&self.quorum, batch).await;
+                write_entry(&self.quorum, &self.applier, batch).await;
             }
         }
     }
@@ -354,7 +358,7 @@ async fn beside<T>(other: &mut Option<BoxFuture<'static, ()>>, work: impl Future
 }
 
 /// Writes a batch as one log entry, and answers its proposals.
-async fn write_entry(quorum: &QuorumWatch, mut batch: Vec<WaitingProposal>) {
+async fn write_entry(quorum: &QuorumWatch, applier: &Applier, mut batch: Vec<WaitingProposal>) {
     let QuorumWatch { env, group, raft, .. } = quorum;
     if !leads(raft) {
         // The batch has waited during a hand-over. An error of the engine would leave its outcome
@@ -394,6 +398,11 @@ async fn write_entry(quorum: &QuorumWatch, mut batch: Vec<WaitingProposal>) {
         return;
     }
 
+    let jump = applier.clock_jump(time, now);
+    if let Some(millis) = jump {
+        requests.insert(0, Request::new(None, GroupCommand::<()>::ClockJump(millis).encode(0)));
+    }
+
     let count = requests.len();
     let entry = Batch { time, requests: Arc::from(requests) };
     let limit = (deadline, deadline.elapsed_since(now));
@@ -402,7 +411,7 @@ async fn write_entry(quorum: &QuorumWatch, mut batch: Vec<WaitingProposal>) {
     let failed = match written {
         Ok(Ok(response)) if response.data.0.len() == count => {
             let log_id = Some(response.log_id);
-            let mut answers = response.data.0.into_iter();
+            let mut answers = response.data.0.into_iter().skip(usize::from(jump.is_some()));
             for (caller, requests) in callers {
                 let answers = answers.by_ref().take(requests).collect();
                 let _gave_up = caller.send(Ok(Written { log_id, time, answers }));

@@ -470,6 +470,10 @@ impl StateMachine for Shard {
         self.level = level;
     }
 
+    fn skip_time(&mut self, trees: &mut Store, millis: u64) -> Result<(), StateError> {
+        transactions::skip_time(trees, millis)
+    }
+
     fn apply(
         &mut self,
         trees: &mut Store,

@@ -54,6 +54,8 @@ pub(crate) enum Feature {
     DeletionById,
     /// A receipt can belong to a database, and is then removed with it.
     DatabaseReceipts,
+    /// The log has the jumps of the clock, which then make no session or receipt older.
+    ClockJumps,
 }
 
 impl Feature {
@@ -84,7 +86,8 @@ impl Feature {
             Feature::FeedCuts
             | Feature::KeyContents
             | Feature::DeletionById
-            | Feature::DatabaseReceipts => 5,
+            | Feature::DatabaseReceipts
+            | Feature::ClockJumps => 5,
         }
     }
 
@@ -121,6 +124,7 @@ impl Feature {
             Feature::KeyContents => "reserving an idempotency key",
             Feature::DeletionById => "deleting a database by its id",
             Feature::DatabaseReceipts => "a receipt that belongs to a database",
+            Feature::ClockJumps => "noting a jump of the clock",
             Feature::TokenFloors => "skipping fencing tokens",
             Feature::Withdrawals => "withdrawing a claim to a lock",
             Feature::FullMinority => "writing while one disk is nearly full",

@@ -10,10 +10,20 @@ use crate::{TIMEOUT, eventually, leading_master, three_and_three};
 
 const YEAR: Duration = Duration::from_hours(365 * 24);
 
-async fn set_clocks_ahead(cluster: &Cluster, by: Duration) {
+pub(crate) async fn set_clocks_ahead(cluster: &Cluster, by: Duration) {
     for node in cluster.nodes().await {
         cluster.set_clock_ahead(&node.name, by).await.expect("exists");
     }
+}
+
+/// Stops all nodes until their clocks are ahead `by` this time. For them that time has passed.
+pub(crate) async fn stop_until_ahead(cluster: &Cluster, by: Duration) {
+    cluster.crash_all().await;
+    set_clocks_ahead(cluster, by).await;
+    for node in cluster.nodes().await {
+        cluster.restart(&node.name).await.expect("restarts");
+    }
+    cluster.settle(TIMEOUT).await.expect("settles");
 }
 
 /// How many milliseconds the time of a new document is ahead of the true time.

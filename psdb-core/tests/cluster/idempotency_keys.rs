@@ -23,6 +23,7 @@ use psdb_core::{
 };
 use serde_json::json;
 
+use crate::clocks::stop_until_ahead;
 use crate::outcomes::one_and_one;
 use crate::three_and_three;
 
@@ -364,15 +365,12 @@ async fn a_late_retry_is_not_applied_again_when_its_receipt_is_gone() -> Result<
     notes.disable_feed().await?;
 
     let write_at = async |ahead, n| {
-        for node in cluster.nodes().await {
-            cluster.set_clock_ahead(&node.name, ahead).await?;
-        }
-        cluster.env().sleep(Duration::from_secs(1)).await;
+        stop_until_ahead(&cluster, ahead).await;
         let key = NamedRequest::new(&format!("new-{n}"), false)?;
         keyed(key.first_sent_ago(Duration::from_secs(1))).insert_one(&json!({"n": n})).await
     };
 
-    // A jump of the clock makes no receipt old.
+    // One jump of the clock makes no receipt old, even if the shard does not see it.
     let age = Duration::from_hours(3);
     for n in 10..14 {
         write_at(age, n).await?;

@@ -5,9 +5,10 @@ use std::time::Duration;
 
 use psdb_core::client::{Inserted, NamedRequest};
 use psdb_core::raft::RaftConfig;
-use psdb_core::{Cluster, Code, DocumentId, Error, Outcome, Result};
+use psdb_core::{Cluster, Code, DocumentId, Error, Outcome, Result, ShardId};
 use serde_json::json;
 
+use crate::clocks::{set_clocks_ahead, stop_until_ahead};
 use crate::support::lost_replies::lossy_client;
 use crate::{TIMEOUT, three_and_three};
 
@@ -30,14 +31,10 @@ async fn write_by_others(cluster: &Cluster) {
     }
 }
 
-/// Other clients write every five minutes, for `minutes` minutes. Only the clocks are set ahead,
-/// because only they count.
+/// Other clients write every five minutes, for `minutes` minutes.
 async fn write_for(cluster: &Cluster, minutes: u64, begun: u64) {
     for minute in (begun..=begun + minutes).step_by(5) {
-        for node in cluster.nodes().await {
-            let ahead = Duration::from_mins(minute);
-            cluster.set_clock_ahead(&node.name, ahead).await.expect("exists");
-        }
+        stop_until_ahead(cluster, Duration::from_mins(minute)).await;
         write_by_others(cluster).await;
     }
 }
@@ -63,7 +60,11 @@ async fn a_retry_of_a_forgotten_write_is_refused_and_not_applied_twice() {
         .spawn(async move { counters.update_one(&again, &json!({"n": 2})).await.map(drop) });
     replies.wait_until_lost(&cluster).await;
 
-    write_for(&cluster, 120, 0).await;
+    // Clocks that are set back make the shard forget before the client's timeout.
+    for hours in (0..10).rev() {
+        set_clocks_ahead(&cluster, Duration::from_hours(hours)).await;
+        write_by_others(&cluster).await;
+    }
     replies.report_loss();
 
     let error =
@@ -106,6 +107,44 @@ async fn a_retry_works_for_an_hour_and_is_refused_after_it() {
         }
     }
     assert_eq!(version(&cluster, &id).await, 5, "a write was applied twice");
+}
+
+/// The leader's clock jumps ahead, or the lead moves to a worker whose clock is ahead of it.
+#[tokio::test(start_paused = true)]
+async fn jumps_of_the_clock_make_no_write_older() {
+    for moves_lead in [false, true] {
+        let (cluster, id) = forgetful(96).await;
+        let counters = cluster.client().database("counters");
+        counters.create_index("unique").unique().await.expect("creates");
+        let key = |name: &str| NamedRequest::new(name, false).expect("a name");
+        let keyed = |key| cluster.new_client().named(key).database("counters");
+        // The shard keeps a session for the first field, and a receipt for the second.
+        let write_both = async |age| {
+            for field in ["plain", "unique"] {
+                let (key, patch) = (key(field).first_sent_ago(age), json!({field: 1}));
+                keyed(key).update_one(&id, &patch).await.expect("updates");
+            }
+        };
+        let first_sent = cluster.env().instant();
+        write_both(Duration::ZERO).await;
+
+        for step in 1..=16 {
+            let ahead = Duration::from_hours(3) * step;
+            if moves_lead {
+                let next = format!("worker-{}", step % 3 + 1);
+                cluster.set_clock_ahead(&next, ahead).await.expect("exists");
+                cluster.client().move_leader(Some(ShardId(0)), &next).await.expect("moves");
+            } else {
+                set_clocks_ahead(&cluster, ahead).await;
+            }
+            write_by_others(&cluster).await;
+            let other = json!({"unique": -i64::from(step)});
+            keyed(key(&format!("other-{step}"))).insert_one(&other).await.expect("inserts");
+        }
+
+        write_both(cluster.env().instant().elapsed_since(first_sent)).await;
+        assert_eq!(version(&cluster, &id).await, 3, "a write was applied twice");
+    }
 }
 
 /// The shard keeps the returned document as long as the key, also when the key has left its memory.

@@ -50,12 +50,14 @@ use tokio::sync::{Mutex as Turn, Notify, watch};
 use super::compactor::{compact_closed, shrink_in_memory};
 use super::give_back;
 use super::integrity::{Grade, Integrity};
+use super::log_clock::LogClock;
 use super::machine::{Machine, MachineKind, MachineView};
 use super::panic_guard::PanicGuard;
 use super::replica::{CompactionNeed, Digests, FrozenState, ReplicaPlace, ReplicaState, Round};
 use super::scope::ScopedId;
 use super::sessions::{Recall, SessionLimits};
 use super::state_machine::StateError;
+use crate::env::Instant;
 use crate::env::lending::is_thread_lent;
 use crate::env::lock::{Mutex, RwLock, RwLockReadGuard, rank};
 use crate::raft::engine::{
@@ -66,7 +68,7 @@ use crate::raft::log::store::LogStore;
 use crate::raft::snapshot::file::{SnapshotBody, Temporary};
 use crate::storage::store::{PageUse, ScrubPosition};
 use crate::storage::{self, DiskRoom, FileRoom, StorageError, Store, fits_above_floor};
-use crate::types::{Error, LogIndex, Timestamp};
+use crate::types::{Error, Feature, LogIndex, Timestamp};
 
 /// After this many changes in a row that read no page, the next change probably reads none.
 const CHANGES_WITHOUT_READS: u32 = 64;
@@ -105,6 +107,7 @@ struct Shared {
     place: ReplicaPlace,
     limits: SessionLimits,
     log: LogStore,
+    log_clock: LogClock,
     /// The room into which the page file grows.
     file_room: Arc<FileRoom>,
     /// How many bytes of entries came on a nearly full disk, since they last caused a checkpoint.
@@ -256,6 +259,7 @@ impl Applier {
             limits,
             file_room,
             paced_bytes: AtomicU64::new(0),
+            log_clock: LogClock::new(env.instant(), log.last_index()),
             log,
             home_lock,
             failure: watch::Sender::new(None),
@@ -271,6 +275,12 @@ impl Applier {
     /// Returns the level of the group: by which rules entries are applied.
     pub(crate) fn level(&self) -> u32 {
         self.0.numbers.level.load(Ordering::Relaxed)
+    }
+
+    /// Returns by how many milliseconds a clock that shows `time` has jumped ahead since the last
+    /// entry, if the group takes note of jumps.
+    pub(crate) fn clock_jump(&self, time: Timestamp, now: Instant) -> Option<u64> {
+        self.0.log_clock.jump(time, now).filter(|_| Feature::ClockJumps.exists_at(self.level()))
     }
 
     /// Returns whether the state has deadlines, without a lock.
@@ -1016,6 +1026,7 @@ impl RaftStateMachine<Engine> for Applier {
         let entries: Vec<Entry> = entries.into_iter().collect();
         let mut passed = self.0.passed.lock().await;
         *passed = entries.last().map(|entry| entry.log_id).or(*passed);
+        self.0.log_clock.set(&entries, self.0.place.env.instant());
         // The proposer takes an entry without answers for one with an unknown outcome.
         let count = entries.len();
         let unanswered = || vec![Answers::default(); count];

@@ -22,7 +22,7 @@
 //! | 2 | the metadata may have users |
 //! | 3 | a new index of more than one batch is built from sorted runs |
 //! | 4 | a request id belongs to its user and database; tokens are limited for each user; PSDB may have databases of its own; writes are commits; the lambdas of indexes compute with times, and indexes whose results may change are built again |
-//! | 5 | the masters keep the content of a write with its idempotency key, and delete a database by its id; a receipt can belong to a database; a lower retention drops single records of a feed |
+//! | 5 | the masters keep the content of a write with its idempotency key, and delete a database by its id; a receipt can belong to a database; a lower retention drops single records of a feed; the log has the jumps of the clock |
 //!
 //! Invariant: the level of a group never falls.
 //!
@@ -38,6 +38,7 @@ use serde::{Deserialize, Serialize};
 use super::scope::Scope;
 use super::state_machine::StateError;
 use crate::codec::frame::{self, FrameError};
+use crate::raft::engine::Batch;
 
 /// The newest level that this build understands.
 pub(crate) const NEWEST: u32 = 5;
@@ -104,6 +105,9 @@ pub(crate) enum GroupCommand<C> {
     Raise(u32),
     /// A command, with the scope of its request id (`scope`). From level 4 on.
     Scoped(Scope, C),
+    /// The time of this entry is this many milliseconds later than the time that has passed would
+    /// make it (`log_clock`). It is the first request of its entry. From level 5 on.
+    ClockJump(u64),
     /// A command alone. Its frame has only the command, in the version of the first release.
     #[serde(skip)]
     Plain(C),
@@ -137,6 +141,18 @@ impl<C: DeserializeOwned> GroupCommand<C> {
                 StateError::Decode { what: "a command of the log", reason: damage.to_string() }
             }
         })
+    }
+}
+
+/// Returns the milliseconds of the jump with which an entry begins.
+pub(super) fn clock_jump(batch: &Batch) -> Option<u64> {
+    // Only the group's own commands have this version and no id.
+    let first = batch.requests.first().filter(|first| {
+        first.id.is_none() && frame::version_of(&first.command) == Some(frame::GROUP_VERSION)
+    })?;
+    match GroupCommand::<()>::decode(&first.command) {
+        Ok(GroupCommand::ClockJump(millis)) => Some(millis),
+        _ => None,
     }
 }
 

@@ -42,7 +42,7 @@ impl MachineKind {
                 Ok(GroupCommand::Plain(command) | GroupCommand::Scoped(_, command)) => {
                     S::stores(&command)
                 }
-                Ok(GroupCommand::Raise(_)) | Err(_) => false,
+                Ok(GroupCommand::Raise(_) | GroupCommand::ClockJump(_)) | Err(_) => false,
             },
         }
     }
@@ -105,6 +105,10 @@ impl<S: StateMachine> Machine for S {
                     raft_state.level = level;
                     StateMachine::raise(self, level, raft_state.time);
                 }
+                return Ok(Answer::Applied(Bytes::new()));
+            }
+            GroupCommand::ClockJump(millis) => {
+                self.skip_time(trees, millis)?;
                 return Ok(Answer::Applied(Bytes::new()));
             }
             GroupCommand::Scoped(scope, command) => (Some(scope), command),

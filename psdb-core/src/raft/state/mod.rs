@@ -6,6 +6,7 @@ pub(super) mod give_back;
 pub(super) mod integrity;
 pub(super) mod label;
 pub(super) mod level;
+mod log_clock;
 pub(super) mod machine;
 pub(super) mod panic_guard;
 pub(super) mod raft_state;

@@ -125,6 +125,11 @@ impl RaftState {
         Ok(())
     }
 
+    /// Notes a jump of the clock before the next entry. It makes no session older.
+    pub(crate) fn skip_time(&mut self, millis: u64) {
+        self.shelves.skip_time(millis);
+    }
+
     /// Notes the time of the next entry, and forgets the sessions that are too old by then.
     pub(crate) fn advance_time(
         &mut self,

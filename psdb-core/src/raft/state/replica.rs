@@ -23,6 +23,7 @@ use openraft::EntryPayload;
 
 use super::compactor::{ONE_HALF, ONE_SIXTEENTH};
 use super::label;
+use super::level::clock_jump;
 use super::machine::{Machine, MachineKind, MachineView};
 use super::raft_state::{RaftState, applied_of};
 use super::scope::ScopedId;
@@ -350,6 +351,9 @@ impl ReplicaState {
         batch: &Batch,
         limits: SessionLimits,
     ) -> Result<Answers, StateError> {
+        if let Some(millis) = clock_jump(batch) {
+            self.raft_state.skip_time(millis);
+        }
         self.raft_state.advance_time(&mut self.trees, LogIndex(log_id.index), batch.time)?;
         let position = Position {
             term: Term(log_id.leader_id.term),

@@ -144,6 +144,16 @@ pub trait StateMachine: Sized + Send + Sync + 'static {
         // Most state machines have no rules that depend on the level.
     }
 
+    /// Notes that the clock has jumped ahead: of the time between the last [`Position`] and the
+    /// next, `_millis` have not passed.
+    ///
+    /// # Errors
+    ///
+    /// As for [`StateMachine::apply`].
+    fn skip_time(&mut self, _trees: &mut Store, _millis: u64) -> Result<(), StateError> {
+        Ok(())
+    }
+
     /// Applies one command.
     ///
     /// # Errors

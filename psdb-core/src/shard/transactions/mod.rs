@@ -42,7 +42,7 @@ use record::{Effects, StoredRecord, changes_of};
 
 pub(crate) use conflict::ReadSet;
 pub(crate) use receipts::Known;
-pub(super) use receipts::{drop_notes, has_forgotten_names, known_name};
+pub(super) use receipts::{drop_notes, has_forgotten_names, known_name, skip_time};
 pub(crate) use recent::Recent;
 pub(crate) use record::{Record, Records};
 pub use stored::{PreparedWrites, committed_transactions, prepared_writes};

@@ -6,9 +6,9 @@
 //! tree receipts/of/ID   name          ─▶ the note, if it belongs to this database
 //! tree receipts/facts   "lost", "lag" ─▶ see [`LOST`] and [`LAG`]; from level 5 on
 //! ```
-//! Each new receipt removes up to two old ones, so no timer is needed. From level 5 on, a
-//! receipt is at most [`MAX_STEP_MILLIS`] younger than the one before it. So a clock that jumps
-//! does not make the receipts old.
+//! Each new receipt removes up to two old ones, so no timer is needed. From level 5 on, the jumps of
+//! the clock that the log has do not make the receipts older. The log lacks those while the shard
+//! was stopped, so a receipt is also at most [`MAX_STEP_MILLIS`] younger than the one before it.
 //!
 //! The note of a write to a database can have one of its documents. So from level 5 on, `receipts`
 //! only names the database ([`DatabaseNote`]), and the note goes when the database is closed.
@@ -98,16 +98,29 @@ fn steady_time(trees: &mut Store, now: Timestamp) -> Result<Timestamp, StateErro
     let last = ages.range(AGES, Bound::Unbounded, Bound::Unbounded, Direction::Descending).next();
     drop(ages);
     let Some((key, _)) = last.transpose()? else { return Ok(now) };
-    let (newest, lag) = (number(&key)?, trees.get(FACTS, LAG)?.map_or(Ok(0), |it| number(&it))?);
+    let newest = number(&key)?;
 
     // A lag wraps around if the clock was set back.
-    let shown = now.0.wrapping_sub(lag);
+    let shown = now.0.wrapping_sub(lag(trees)?);
     if shown.abs_diff(newest) <= MAX_STEP_MILLIS {
         return Ok(Timestamp(shown));
     }
     let steady = shown.clamp(newest, newest.saturating_add(MAX_STEP_MILLIS));
     trees.insert(FACTS, LAG, &now.0.wrapping_sub(steady).to_be_bytes())?;
     Ok(Timestamp(steady))
+}
+
+/// Leaves a jump of the clock out of the times of later receipts.
+pub(in crate::shard) fn skip_time(trees: &mut Store, millis: u64) -> Result<(), StateError> {
+    if trees.entries(AGES) > 0 {
+        let lag = lag(trees)?.wrapping_add(millis);
+        trees.insert(FACTS, LAG, &lag.to_be_bytes())?;
+    }
+    Ok(())
+}
+
+fn lag(trees: &Store) -> Result<u64, StateError> {
+    trees.get(FACTS, LAG)?.map_or(Ok(0), |lag| number(&lag))
 }
 
 /// The number with which a key or a value begins.

@@ -17,8 +17,8 @@
 //! 2. All replicas decide in the same way: they use only the times in the log and the number of
 //!    shelves.
 //! 3. Because of wrong clocks, repeated requests may be refused for about an hour. A request could
-//!    be applied twice only if the clocks of two leaders differ by more than ten minutes, and the
-//!    answer to the first attempt is forgotten.
+//!    be applied twice only if the clock gains more than ten minutes in jumps that the log does not
+//!    have (`log_clock`), and the answer to the first attempt is forgotten.
 //!
 //! **See also:** `sessions`, which decides which sessions are evicted.
 
@@ -78,6 +78,13 @@ impl Shelves {
         let is_empty = trees.entries(&oldest) == 0;
         trees.drop_tree(&oldest)?;
         Ok((!is_empty).then_some(self.0[0].begun))
+    }
+
+    /// Makes the times of the shelves those of a clock that has jumped ahead by `millis`.
+    pub(crate) fn skip_time(&mut self, millis: u64) {
+        for shelf in &mut self.0 {
+            shelf.time = Timestamp(shelf.time.0.saturating_add(millis));
+        }
     }
 
     /// Stores a session on the newest shelf. Returns false if there is no shelf yet.
