@@ -312,6 +312,7 @@ async fn a_feed_of_level_4_goes_on_from_its_token() -> Result<(), Error> {
 }
 
 /// The keys `create`, `insert` and `feed` are in its checkpoints, `later` and `upsert` in its logs.
+/// Both also have a jump of the clock.
 #[tokio::test]
 async fn keys_of_level_5_keep_their_writes() -> Result<(), Error> {
     let place = unpack("level-5/keys.tar.xz");
@@ -331,6 +332,7 @@ async fn keys_of_level_5_keep_their_writes() -> Result<(), Error> {
         assert!(matches!(refused, Err(Error::InvalidRequest { .. })), "{key}: {refused:?}");
     }
     assert_eq!(cluster.client().database("users").count_all().await?.count, 2);
+    assert_eq!(cluster.client().database("later").count_all().await?.count, 1);
     cluster.close().await?;
     check_files(&directory);
     Ok(())
