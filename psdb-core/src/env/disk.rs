@@ -236,6 +236,12 @@ pub trait File: Debug + Send + Sync {
         Ok(self.len()? == 0)
     }
 
+    /// Whether `path` has stopped leading to this file, as far as the disk can tell. The system
+    /// lets a process write and sync a file that was removed or replaced.
+    fn has_lost_name(&self, _path: &Path) -> bool {
+        false
+    }
+
     /// Cuts the file to `len` bytes, or extends it with zeros.
     ///
     /// # Errors

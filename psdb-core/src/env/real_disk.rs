@@ -309,6 +309,14 @@ impl File for RealFile {
         Ok(self.file.metadata()?.len())
     }
 
+    fn has_lost_name(&self, path: &Path) -> bool {
+        before_io();
+        self.held.as_ref().is_some_and(|held| {
+            let name = path.strip_prefix(&held.path);
+            name.is_ok_and(|name| held.directory.has_lost_open(name, &self.file))
+        })
+    }
+
     fn set_len(&self, len: u64) -> io::Result<()> {
         before_io();
         self.file.set_len(len)

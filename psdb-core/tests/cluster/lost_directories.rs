@@ -110,21 +110,23 @@ async fn no_write_is_acknowledged_without_its_files_and_none_is_created_again() 
     }
 }
 
-/// A job that cleans up files named `*.log` does this.
+/// Jobs that clean up, rotate or copy back files named `*.log` do this.
 #[tokio::test]
-async fn no_write_is_acknowledged_when_the_files_of_the_log_are_removed() {
-    let place = tempfile::tempdir().unwrap();
-    let (cluster, notes) = filled(place.path(), 10).await;
-    for file in entries(&place.path().join("wal")) {
-        if file.extension().is_some_and(|extension| extension == "log") {
-            Fate::Removed.strike(&file);
+async fn no_write_is_acknowledged_when_the_file_of_the_log_has_lost_its_name() {
+    for (fate, is_replaced) in [(Fate::Removed, false), (Fate::Moved, false), (Fate::Moved, true)] {
+        let place = tempfile::tempdir().unwrap();
+        let (cluster, notes) = filled(place.path(), 10).await;
+        let segment = place.path().join("wal/00000001.log");
+        fate.strike(&segment);
+        if is_replaced {
+            fs::copy(moved(&segment), &segment).unwrap();
         }
-    }
 
-    notes.insert_one(&json!({})).await.unwrap_err();
-    let failure = cluster.failed().await.to_string();
-    assert!(failure.contains("was removed while it was open"), "{failure}");
-    let _has_lost_its_log = cluster.close().await;
+        notes.insert_one(&json!({})).await.unwrap_err();
+        let failure = cluster.failed().await.to_string();
+        assert!(failure.contains("the file was removed or replaced"), "{fate:?}: {failure}");
+        let _has_lost_its_log = cluster.close().await;
+    }
 }
 
 #[tokio::test]

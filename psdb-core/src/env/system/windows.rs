@@ -131,6 +131,10 @@ impl Directory {
     pub(in crate::env) fn has_lost(&self, _file: &NamedFile) -> bool {
         false
     }
+
+    pub(in crate::env) fn has_lost_open(&self, _name: &Path, _file: &File) -> bool {
+        false
+    }
 }
 
 fn open(path: &Path, options: &OpenOptions) -> io::Result<File> {

@@ -181,15 +181,14 @@ impl Segment {
     }
 
     /// Appends a finished batch and syncs it.
-    pub(super) fn append(&mut self, disk: &dyn Disk, batch: &[u8]) -> Result<(), StorageError> {
+    pub(super) fn append(&mut self, batch: &[u8]) -> Result<(), StorageError> {
         self.put(batch)?;
         self.sync()?;
-        // The system lets a process write and sync a file that was removed.
-        if disk.exists(&self.path) {
-            return Ok(());
+        if self.file.has_lost_name(&self.path) {
+            let lost = io::Error::other("the file was removed or replaced while it was open");
+            return Err(StorageError::io("write", &self.path, lost));
         }
-        let removed = io::Error::other("the file was removed while it was open");
-        Err(StorageError::io("write", &self.path, removed))
+        Ok(())
     }
 
     /// Writes zeros behind the batches, from `from` to below `to`, and syncs them. Writes fewer if

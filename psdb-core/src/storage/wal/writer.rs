@@ -323,7 +323,7 @@ impl Writer {
         self.batch_at = self.segment.len;
         self.usual_bytes = (3 * self.usual_bytes + bytes.len()) / 4;
         let began = self.env.instant();
-        self.segment.append(&**self.env.disk(), bytes)?;
+        self.segment.append(bytes)?;
         let was_fast = self.env.instant().elapsed_since(began) <= FAST_SYNC;
         self.fast_syncs = if was_fast { self.fast_syncs.saturating_add(1) } else { 0 };
         self.chain = chain;

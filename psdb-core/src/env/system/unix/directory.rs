@@ -156,10 +156,19 @@ impl Directory {
 
     /// Whether the file has lost its name, as far as the system says.
     pub(in crate::env) fn has_lost(&self, file: &NamedFile) -> bool {
+        self.lacks(&file.name, &file.status)
+    }
+
+    /// As [`Directory::has_lost`], for an open file that should have this name.
+    pub(in crate::env) fn has_lost_open(&self, name: &Path, file: &File) -> bool {
+        fstat(file).is_ok_and(|status| self.lacks(name, &status))
+    }
+
+    fn lacks(&self, name: &Path, file: &Stat) -> bool {
         use io::ErrorKind::{NotFound, StaleNetworkFileHandle};
 
-        match self.status(&file.name) {
-            Ok(found) => !is_same_file(&found, &file.status),
+        match self.status(name) {
+            Ok(found) => !is_same_file(&found, file),
             Err(error) => matches!(error.kind(), NotFound | StaleNetworkFileHandle),
         }
     }
