@@ -109,10 +109,11 @@ async fn a_retry_works_for_an_hour_and_is_refused_after_it() {
     assert_eq!(version(&cluster, &id).await, 5, "a write was applied twice");
 }
 
-/// The leader's clock jumps ahead, or the lead moves to a worker whose clock is ahead of it.
+/// The leader's clock jumps ahead, also right after a start, or the lead moves to a worker whose
+/// clock is ahead of it.
 #[tokio::test(start_paused = true)]
 async fn jumps_of_the_clock_make_no_write_older() {
-    for moves_lead in [false, true] {
+    for (moves_lead, restarts) in [(false, false), (false, true), (true, false)] {
         let (cluster, id) = forgetful(96).await;
         let counters = cluster.client().database("counters");
         counters.create_index("unique").unique().await.expect("creates");
@@ -130,6 +131,9 @@ async fn jumps_of_the_clock_make_no_write_older() {
 
         for step in 1..=16 {
             let ahead = Duration::from_hours(3) * step;
+            if restarts {
+                stop_until_ahead(&cluster, Duration::from_hours(3) * (step - 1)).await;
+            }
             if moves_lead {
                 let next = format!("worker-{}", step % 3 + 1);
                 cluster.set_clock_ahead(&next, ahead).await.expect("exists");

@@ -259,7 +259,7 @@ impl Applier {
             limits,
             file_room,
             paced_bytes: AtomicU64::new(0),
-            log_clock: LogClock::new(env.instant(), log.last_index()),
+            log_clock: LogClock::new(&env, log.last_index()),
             log,
             home_lock,
             failure: watch::Sender::new(None),

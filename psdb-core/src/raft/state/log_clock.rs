@@ -8,8 +8,8 @@
 //! Invariant: a jump is never measured too small, because an entry is applied after its time was
 //! read. If it is too large, writes are only remembered for longer.
 //!
-//! **Not supported:** a jump between the last entry before the start of a replica and its first
-//! one. Only the wall clock tells how long the replica was stopped.
+//! **Not supported:** a jump between the last entry before a replica stops and its next start.
+//! Only the wall clock tells how long the replica was stopped.
 //!
 //! [`GroupCommand::ClockJump`]: super::level::GroupCommand::ClockJump
 
@@ -17,23 +17,24 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use openraft::EntryPayload;
 
-use crate::env::Instant;
 use crate::env::wall_clock::MOST_APART;
+use crate::env::{Env, Instant};
 use crate::raft::engine::Entry;
 use crate::types::Timestamp;
 
-/// A clock that is set by each new entry, and runs with the monotonic clock.
+/// A clock that begins with the wall clock, is set by each new entry, and runs with the monotonic
+/// clock.
 pub(super) struct LogClock {
     started: Instant,
     /// The last index of the log at the start.
     old_end: Option<u64>,
-    /// What the clock would have shown at the start; 0 until it is set.
+    /// What the clock would have shown at the start.
     time_at_start: AtomicU64,
 }
 
 impl LogClock {
-    pub(super) fn new(started: Instant, old_end: Option<u64>) -> LogClock {
-        LogClock { started, old_end, time_at_start: AtomicU64::new(0) }
+    pub(super) fn new(env: &Env, old_end: Option<u64>) -> LogClock {
+        LogClock { time_at_start: AtomicU64::new(env.now().0), started: env.instant(), old_end }
     }
 
     /// Sets the clock by entries that are applied `now`.
@@ -50,10 +51,10 @@ impl LogClock {
     pub(super) fn jump(&self, time: Timestamp, now: Instant) -> Option<u64> {
         let own = self.time_at_start.load(Ordering::Relaxed);
         let ahead = self.at_start(time, now).saturating_sub(own);
-        (own > 0 && ahead > MOST_APART.as_millis() as u64).then_some(ahead)
+        (ahead > MOST_APART.as_millis() as u64).then_some(ahead)
     }
 
     fn at_start(&self, time: Timestamp, now: Instant) -> u64 {
-        time.0.saturating_sub(now.elapsed_since(self.started).as_millis() as u64).max(1)
+        time.0.saturating_sub(now.elapsed_since(self.started).as_millis() as u64)
     }
 }
