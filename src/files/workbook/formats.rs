@@ -36,8 +36,12 @@ fn codes(format: &str) -> String {
     while let Some(sign) = signs.next() {
         match sign {
             ';' => break,
-            '"' => _ = signs.find(|next| *next == '"'),
-            // A colon belongs to a time also when it is escaped.
+            // A colon belongs to a time also when it is quoted or escaped.
+            '"' => {
+                if signs.by_ref().take_while(|next| *next != '"').collect::<String>() == ":" {
+                    codes.push(':');
+                }
+            }
             '\\' => codes.extend(signs.next().filter(|next| *next == ':')),
             '_' | '*' => _ = signs.next(),
             '[' => {
@@ -122,6 +126,7 @@ mod tests {
             "h:mm:00",
             "00:mm:ss",
             r"00\:mm\:ss",
+            r#"00":"mm":"ss"#,
             "00:00:ss",
             "[h].00",
             "hh:mm:ss.###",
