@@ -6,9 +6,9 @@
 //! tree receipts/of/ID   name          ─▶ the note, if it belongs to this database
 //! tree receipts/facts   "lost", "lag" ─▶ see [`LOST`] and [`LAG`]; from level 5 on
 //! ```
-//! Each new receipt removes up to two old ones, so no timer is needed. From level 5 on, the jumps of
-//! the clock that the log has do not make the receipts older. The log lacks those while the shard
-//! was stopped, so a receipt is also at most [`MAX_STEP_MILLIS`] younger than the one before it.
+//! Each new receipt removes up to two old ones, so no timer is needed. From level 5 on, the jumps
+//! of the clock that the log has make no receipt older. The log lacks those while the shard was
+//! stopped, so a receipt is also at most [`MAX_STEP_MILLIS`] younger than the one before it.
 //!
 //! The note of a write to a database can have one of its documents. So from level 5 on, `receipts`
 //! only names the database ([`DatabaseNote`]), and the note goes when the database is closed.
