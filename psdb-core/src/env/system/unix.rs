@@ -1,6 +1,7 @@
 //! The calls of Linux, macOS and other Unix systems.
 
 mod directory;
+mod inode;
 
 use std::fs::File;
 use std::io;

@@ -22,6 +22,7 @@ use rustix::fs::{
 use rustix::io::{Errno, retry_on_intr};
 use rustix::process::geteuid;
 
+use super::inode::Inode;
 use super::{space, sync};
 use crate::env::disk::{OpenMode, Space, is_full};
 
@@ -48,7 +49,7 @@ struct User {
 /// A file, and the name that it had in its directory.
 pub(in crate::env) struct NamedFile {
     name: PathBuf,
-    status: Stat,
+    inode: Inode,
     /// While the file is open, no other gets its inode number.
     _open: File,
 }
@@ -151,24 +152,24 @@ impl Directory {
     pub(in crate::env) fn named(&self, name: &Path, file: &File) -> io::Result<NamedFile> {
         // A duplicate of the descriptor would keep the lock of the file.
         let open = self.open(name, OpenMode::Read)?;
-        Ok(NamedFile { name: name.to_owned(), status: fstat(file)?, _open: open })
+        Ok(NamedFile { name: name.to_owned(), inode: Inode::of(file)?, _open: open })
     }
 
     /// Whether the file has lost its name, as far as the system says.
     pub(in crate::env) fn has_lost(&self, file: &NamedFile) -> bool {
-        self.lacks(&file.name, &file.status)
+        self.lacks(&file.name, file.inode)
     }
 
     /// As [`Directory::has_lost`], for an open file that should have this name.
     pub(in crate::env) fn has_lost_open(&self, name: &Path, file: &File) -> bool {
-        fstat(file).is_ok_and(|status| self.lacks(name, &status))
+        Inode::of(file).is_ok_and(|inode| self.lacks(name, inode))
     }
 
-    fn lacks(&self, name: &Path, file: &Stat) -> bool {
+    fn lacks(&self, name: &Path, file: Inode) -> bool {
         use io::ErrorKind::{NotFound, StaleNetworkFileHandle};
 
-        match self.status(name) {
-            Ok(found) => !is_same_file(&found, file),
+        match self.in_parent(name, |parent, name| Ok(Inode::at(parent, name, self.at_links())?)) {
+            Ok(found) => found != file,
             Err(error) => matches!(error.kind(), NotFound | StaleNetworkFileHandle),
         }
     }
@@ -194,7 +195,7 @@ impl Directory {
         if opened.st_uid != user.id && kind(&opened) != FileType::Directory {
             // The count of the open file would miss a link that was removed after the opening.
             let named = self.status(path)?;
-            if named.st_nlink > 1 || !is_same_file(&named, &opened) {
+            if named.st_nlink > 1 || Inode::from(&named) != Inode::from(&opened) {
                 return Err(refused_link(path));
             }
         }
@@ -252,9 +253,13 @@ impl Directory {
     }
 
     fn status_in(&self, parent: BorrowedFd<'_>, name: &Path) -> io::Result<Stat> {
-        let flags = if self.user.is_some() { AtFlags::SYMLINK_NOFOLLOW } else { AtFlags::empty() };
-        let status = statat(parent, name, flags)?;
+        let status = statat(parent, name, self.at_links())?;
         if kind(&status) == FileType::Symlink { Err(refused_link(name)) } else { Ok(status) }
+    }
+
+    /// Whether a name that is a symbolic link means the link or its target.
+    fn at_links(&self) -> AtFlags {
+        if self.user.is_some() { AtFlags::SYMLINK_NOFOLLOW } else { AtFlags::empty() }
     }
 }
 
@@ -271,10 +276,6 @@ impl User {
 
 fn kind(status: &Stat) -> FileType {
     FileType::from_raw_mode(status.st_mode)
-}
-
-fn is_same_file(one: &Stat, other: &Stat) -> bool {
-    (one.st_dev, one.st_ino) == (other.st_dev, other.st_ino)
 }
 
 fn refused_link(name: &Path) -> io::Error {
