@@ -21,7 +21,7 @@ impl Inode {
     pub(super) fn of(file: &File) -> Result<Inode> {
         #[cfg(target_os = "linux")]
         if let Some(found) = without_times(file, Path::new(""), AtFlags::EMPTY_PATH) {
-            return found;
+            return Ok(found);
         }
         Ok(Inode::from(&fstat(file)?))
     }
@@ -29,7 +29,7 @@ impl Inode {
     pub(super) fn at(parent: BorrowedFd<'_>, name: &Path, flags: AtFlags) -> Result<Inode> {
         #[cfg(target_os = "linux")]
         if let Some(found) = without_times(parent, name, flags) {
-            return found;
+            return Ok(found);
         }
         Ok(Inode::from(&statat(parent, name, flags)?))
     }
@@ -41,16 +41,11 @@ impl From<&Stat> for Inode {
     }
 }
 
-/// `None` if the kernel has no `statx`, or a sandbox forbids it.
+/// `None` after any error: a sandbox can forbid `statx` at any time, and with any code.
 #[cfg(target_os = "linux")]
-fn without_times(at: impl std::os::fd::AsFd, name: &Path, flags: AtFlags) -> Option<Result<Inode>> {
+fn without_times(at: impl std::os::fd::AsFd, name: &Path, flags: AtFlags) -> Option<Inode> {
     use rustix::fs::{StatxFlags, makedev, statx};
 
-    match statx(at, name, flags, StatxFlags::INO) {
-        Err(rustix::io::Errno::NOSYS) => None,
-        found => Some(found.map(|found| Inode {
-            device: makedev(found.stx_dev_major, found.stx_dev_minor),
-            number: found.stx_ino,
-        })),
-    }
+    let found = statx(at, name, flags, StatxFlags::INO).ok()?;
+    Some(Inode { device: makedev(found.stx_dev_major, found.stx_dev_minor), number: found.stx_ino })
 }
