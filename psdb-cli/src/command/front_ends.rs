@@ -390,7 +390,7 @@ fn options() -> Vec<(&'static str, [Cell; 4])> {
             ],
         ),
         (
-            "one moment over all shards",
+            "a consistent snapshot of all shards",
             [
                 call!(|db: &Database| db.at_one_moment()),
                 fields!(QueryDocumentsRequest.at_one_moment, GroupDocumentsRequest.at_one_moment),
@@ -479,20 +479,13 @@ fn shown(cells: &[Cell]) -> String {
 #[test]
 fn each_front_end_has_each_operation_or_a_reason() {
     let mut operations =
-        "| operation | Rust | gRPC | shell | Python | right | limit | audit |\n".to_owned();
-    operations.push_str("|---|---|---|---|---|---|---|---|\n");
+        "| operation | Rust | gRPC | shell | Python | limit | audit |\n".to_owned();
+    operations.push_str("|---|---|---|---|---|---|---|\n");
     for operation in Operation::ALL.iter().copied() {
         let cells = shown(&[in_rust, in_grpc, in_shell, in_python].map(|cell| cell(operation)));
-        let right = match operation.need("") {
-            _ if operation.is_open() => "none".to_owned(),
-            Need::Database(role, _) => format!("`{}`", role.as_str()),
-            Need::Cluster => "`cluster`".to_owned(),
-            Need::Own(_) => "that user, or `cluster`".to_owned(),
-            Need::User | Need::Node => "any user".to_owned(),
-        };
         let limit = match operation.limit_class() {
             LimitClass::Query => "queries",
-            LimitClass::Claim => "claims",
+            LimitClass::Claim => "lock requests",
             LimitClass::Feed => "feeds",
             _ => "others",
         };
@@ -501,7 +494,7 @@ fn each_front_end_has_each_operation_or_a_reason() {
             Effect::Writes => "writes",
             Effect::Administers => "admin",
         };
-        writeln!(operations, "| {operation:?} | {cells} | {right} | {limit} | `{audit}` |")
+        writeln!(operations, "| {operation:?} | {cells} | {limit} | `{audit}` |")
             .expect("a string has room");
     }
 
@@ -515,4 +508,32 @@ fn each_front_end_has_each_operation_or_a_reason() {
     let page = std::fs::read_to_string(path).expect("the manual has this page");
     let is_current = page.contains(&operations) && page.contains(&shared);
     assert!(is_current, "docs/operations.md needs these tables:\n\n{operations}\n{shared}");
+}
+
+/// The tests of the server compare the permissions of the gRPC methods with the manual. This one
+/// covers the operations that have no method of their own, and those that need less than it shows.
+#[test]
+fn the_manual_has_the_permissions_that_no_method_shows() {
+    let mut table = "| operation | needs |\n|---|---|\n".to_owned();
+    for operation in Operation::ALL.iter().copied() {
+        let has_own_method = in_grpc(operation).is_ok()
+            && !matches!(operation, Operation::PipelineInto | Operation::BeginReadOnly);
+        let needs_less = operation.is_open() || matches!(operation.need(""), Need::Own(_));
+        if has_own_method && !needs_less {
+            continue;
+        }
+
+        let permission = match operation.need("") {
+            _ if operation.is_open() => "no user".to_owned(),
+            Need::Database(role, _) => format!("`{}`", role.as_str()),
+            Need::Cluster => "`cluster`".to_owned(),
+            Need::Own(_) => "that user, or `cluster`".to_owned(),
+            Need::User | Need::Node => "any user".to_owned(),
+        };
+        writeln!(table, "| {operation:?} | {permission} |").expect("a string has room");
+    }
+
+    let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/security.md");
+    let page = std::fs::read_to_string(path).expect("the manual has this page");
+    assert!(page.contains(&table), "docs/security.md needs this table:\n\n{table}");
 }

@@ -202,7 +202,6 @@ pub(crate) fn is_feed(path: &str) -> bool {
 mod tests {
     //! Proves that each method has a route or a reason, and that the manual lists all routes.
 
-    use psdb::protocol::Need;
     use psdb::wire::methods::METHODS;
 
     use super::*;
@@ -218,22 +217,9 @@ mod tests {
     }
 
     #[test]
-    fn the_manual_has_each_route_with_its_right() {
-        let row = |(route, (line, method, _)): (&Route, &(&str, &str, Content))| {
-            let right = match route.operation.need("") {
-                _ if route.operation.is_open() => "none".to_owned(),
-                _ if route.operation == Operation::Batch => "that of each step".to_owned(),
-                _ if route.operation == Operation::CopyDatabase => {
-                    "`read`, and `admin` of the copy".to_owned()
-                }
-                Need::Database(role, _) => format!("`{}`", role.as_str()),
-                Need::Cluster => "`cluster`".to_owned(),
-                Need::Own(_) => "that user, or `cluster`".to_owned(),
-                Need::User | Need::Node => "any user".to_owned(),
-            };
-            format!("| `{line}` | `{method}` | {right} |\n")
-        };
-        let table: String = ROUTES.iter().zip(TABLE).map(row).collect();
+    fn the_manual_has_each_route_with_its_method() {
+        let rows = TABLE.iter().map(|(line, method, _)| format!("| `{line}` | `{method}` |\n"));
+        let table = rows.collect::<Vec<_>>().concat();
 
         let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/http.md");
         let page = std::fs::read_to_string(path).expect("the manual has this page");
