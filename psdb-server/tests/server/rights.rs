@@ -35,7 +35,7 @@ use super::support::processes::channel;
 use super::support::users::{RIGHTS, Served, call, create_user, with_token};
 
 /// The columns of the table for the users of [`RIGHTS`].
-const COLUMNS: &str = "no right | `read` | `write` | `admin` | `cluster`";
+const COLUMNS: &str = "no permission | `read` | `write` | `admin` | `cluster`";
 
 /// A request for each method of the API, about the database or the lock `films`.
 fn calls() -> BTreeMap<&'static str, Vec<u8>> {
