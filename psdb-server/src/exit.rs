@@ -8,7 +8,7 @@
 //! | 70 | a bug |
 //! | 74 | the operating system refused: disk, socket |
 //! | 75 | another process uses the data directory |
-//! | 78 | wrong identity or configuration, or a directory that only newer builds read |
+//! | 78 | wrong identity or configuration, a directory of a newer build, or a too old cluster |
 
 use std::process::ExitCode;
 
@@ -47,6 +47,7 @@ impl From<Error> for Failure {
             Error::DirectoryInUse { .. } => 75,
             Error::WrongIdentity { .. }
             | Error::NewerFormat { .. }
+            | Error::NotReady { .. }
             | Error::InvalidRequest { .. }
             | Error::InvalidName { .. } => 78,
             _ => 70,

@@ -1,7 +1,6 @@
 //! Groups with several aggregates, in any order.
 //!
-//! Such a request is a pipeline: a filter, a group, a sort and a limit. While a node of 0.1.1 is in
-//! the cluster, `legacy_groups` answers it.
+//! Such a request is a pipeline: a filter, a group, a sort and a limit.
 
 use std::time::Duration;
 
@@ -9,9 +8,8 @@ use psdb_core::client::PipelineCursor;
 use psdb_core::protocol::SkippedDocuments;
 use psdb_core::query::pipeline::{PipelineSpec, SortKey, Step, Summary};
 use psdb_core::query::{Aggregate, Lambda, Parameters};
-use psdb_core::{Error, Result, Value};
+use psdb_core::{Result, Value};
 
-use super::legacy_groups::LegacyGroups;
 use super::{Documents, refused};
 
 /// Which groups to make, and what to compute for each.
@@ -53,12 +51,9 @@ pub struct GroupRow {
 }
 
 /// The groups of a request. Dropping them stops it.
-pub struct Groups(Source);
-
-enum Source {
-    /// The results, and the number of aggregates.
-    Pipeline(PipelineCursor, usize),
-    Legacy(LegacyGroups),
+pub struct Groups {
+    results: PipelineCursor,
+    aggregates: usize,
 }
 
 impl GroupSpec {
@@ -113,26 +108,19 @@ impl Documents {
             return Err(refused(format!("there is no aggregate {position} to sort by")));
         }
 
-        Ok(Groups(match self.steps(spec.as_pipeline()).await {
-            Err(Error::NotReady { .. }) => Source::Legacy(self.legacy_groups(&spec).await?),
-            results => Source::Pipeline(results?, count),
-        }))
+        Ok(Groups { results: self.steps(spec.as_pipeline()).await?, aggregates: count })
     }
 }
 
 impl Groups {
     /// The next group; `None` after the last.
     pub async fn next(&mut self) -> Result<Option<GroupRow>> {
-        let (results, count) = match &mut self.0 {
-            Source::Pipeline(results, count) => (results, *count),
-            Source::Legacy(groups) => return groups.next().await,
-        };
-        let Some(Value::Object(fields)) = results.next().await.transpose()? else {
+        let Some(Value::Object(fields)) = self.results.next().await.transpose()? else {
             return Ok(None);
         };
 
         // Aggregates are named by their positions.
-        let mut group = GroupRow { key: Value::Null, values: vec![Value::Null; count] };
+        let mut group = GroupRow { key: Value::Null, values: vec![Value::Null; self.aggregates] };
         for (name, value) in fields {
             let aggregate = name.parse().ok().and_then(|at: usize| group.values.get_mut(at));
             *aggregate.unwrap_or(&mut group.key) = value;
@@ -142,17 +130,11 @@ impl Groups {
 
     /// The documents on which a lambda raised an exception; complete after the last group.
     pub fn skipped(&self) -> SkippedDocuments {
-        match &self.0 {
-            Source::Pipeline(results, _) => results.skipped(),
-            Source::Legacy(groups) => groups.skipped(),
-        }
+        self.results.skipped()
     }
 
     /// How old the groups may be. Zero unless the read is stale.
     pub fn age(&self) -> Duration {
-        match &self.0 {
-            Source::Pipeline(results, _) => results.age(),
-            Source::Legacy(groups) => groups.age(),
-        }
+        self.results.age()
     }
 }

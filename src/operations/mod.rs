@@ -34,7 +34,6 @@
 mod describe;
 mod groups;
 mod insert;
-mod legacy_groups;
 mod read;
 #[cfg(test)]
 mod tests;

@@ -113,12 +113,6 @@ impl Runner {
                 "{constraint} was not ready in the backup, and is not enforced; set it again"
             ));
         }
-        if !done.continues_lock_tokens {
-            self.output.note(
-                "a node is of an older release, so new fencing tokens can be lower than those of \
-                 the old cluster; if you use locks, upgrade all nodes and restore again",
-            );
-        }
         let left_out = done.constraints_left_out.iter().map(Json::text).collect();
 
         let mut users = match done.users {

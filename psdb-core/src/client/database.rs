@@ -34,8 +34,8 @@ use crate::protocol::{ShardRequest, ShardResponse, ShardStats};
 use crate::query::{Aggregate, Brief, BriefAnswer, Lambda, PlanTree};
 use crate::transport::BoxFuture;
 use crate::types::{
-    DatabaseId, DocumentId, Error, Feature, Limits, Outcome, Result, ShardId,
-    validate_database_name, validate_document_id,
+    DatabaseId, DocumentId, Error, Limits, Outcome, Result, ShardId, validate_database_name,
+    validate_document_id,
 };
 
 /// A database. Reads are linearizable, writes durable on a quorum before they are acknowledged.
@@ -104,18 +104,6 @@ impl Database {
             Some(database) if database != route.info.id => Err(Error::DatabaseGone { database }),
             _ => Ok(()),
         }
-    }
-
-    /// Refuses a request that needs a feature which not all nodes know yet.
-    pub(super) async fn require_of_all_nodes(&self, feature: Feature) -> Result<()> {
-        let (router, deadline) = (&self.router, self.router.deadline(self.timeout));
-        if router.any_group_has(feature) {
-            return Ok(());
-        }
-        // A shard is asked, since queries work without the masters.
-        let route = router.route(self.name(), deadline).await?;
-        let Some(shard) = route.info.shards.first() else { return Ok(()) };
-        router.require(*shard, feature, deadline).await
     }
 
     /// The same database, as one that PSDB keeps for itself.
@@ -737,12 +725,6 @@ impl Database {
             done.right_future()
         });
         done.await.map_err(|error| call.unsent(error))?
-    }
-
-    /// Refuses a write whose conditions a shard cannot check yet.
-    pub(super) async fn require_commits(&self, shard: ShardId, call: WriteCall) -> Result<()> {
-        let required = self.router.require(shard, Feature::Commits, call.deadline).await;
-        required.map_err(|error| call.unsent(error))
     }
 }
 

@@ -27,7 +27,6 @@ mod backup;
 mod database;
 mod document;
 mod feed;
-mod legacy;
 mod moment;
 mod pipeline;
 mod read;

@@ -22,9 +22,7 @@ use crate::env::Instant;
 use crate::protocol::{DatabaseInfo, Reads, Seen, ShardRequest, TransactionRequest};
 use crate::sorted::{Sort as _, SortedMap};
 use crate::transport::BoxFuture;
-use crate::types::{
-    Address, DatabaseId, Error, Feature, Outcome, PlantedBug, Result, ShardId, is_planted,
-};
+use crate::types::{Address, DatabaseId, Error, Outcome, PlantedBug, Result, ShardId, is_planted};
 
 /// The databases of each shard, in the order of their ids.
 pub(crate) type ByShard = SortedMap<ShardId, Vec<DatabaseId>>;
@@ -59,8 +57,6 @@ impl Moment {
     ) -> BoxFuture<'a, Result<Moment>> {
         Box::pin(async move {
             let (env, limit) = (router.env(), router.time_left(deadline));
-            let require = |shard: &ShardId| router.require(*shard, Feature::Transactions, deadline);
-            try_join_all(databases.keys().map(require)).await?;
 
             for attempt in 0.. {
                 let (handle, begun) = (env.random_u64(), env.instant());

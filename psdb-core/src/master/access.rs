@@ -25,7 +25,7 @@ use crate::protocol::{
     SavedUser, SavedUsers, UserRecord, WorkerStatus,
 };
 use crate::sorted::{Gather as _, SortedMap};
-use crate::types::{Error, Feature, Limits, Result, validate_database_name};
+use crate::types::{Error, Limits, Result, validate_database_name};
 
 /// A node that has not asked for this time is not waited for.
 const SILENCE: Duration = Duration::from_secs(6);
@@ -157,8 +157,6 @@ impl Core {
         change: AccessChange,
         timeout: Duration,
     ) -> Answer<()> {
-        self.require(Feature::Users, timeout).await?;
-
         let change = checked(change)?;
         let mut key = [0; 32];
         for part in key.chunks_mut(8) {

@@ -15,7 +15,8 @@ use super::Core;
 use crate::env::Instant;
 use crate::env::wall_clock::{is_wrong, usual};
 use crate::metadata::Metadata;
-use crate::protocol::{Condition, NodeProblem, Symptom};
+use crate::protocol::{Condition, NodeProblem, Symptom, WorkerStatus};
+use crate::raft::BASE_LEVEL;
 use crate::sorted::{Sort as _, SortedMap};
 
 /// After this time a worker's report is forgotten.
@@ -48,13 +49,21 @@ impl Core {
         let mut conditions = self.conditions.lock();
         conditions.retain(|_, known| at.elapsed_since(known.at) < REPORT_LIFETIME);
         conditions.insert(name, report);
+        drop(conditions);
+        self.permit_common_level(metadata);
+    }
 
+    /// Permits the highest level that all workers understand.
+    pub(super) fn permit_common_level(&self, metadata: &Metadata) {
         // A worker that is down counts, too: it has to understand the entries that it gets when it
-        // is back.
-        let levels = metadata
-            .workers()
-            .map(|worker| conditions.get(&worker.name).map(|report| report.level));
-        self.permitted.allow_only(levels.min().flatten().unwrap_or(0).max(self.group.level()));
+        // is back. One that runs reports in a moment.
+        let levels = metadata.workers().map(|worker| {
+            let assumed = if worker.status == WorkerStatus::Alive { 0 } else { BASE_LEVEL };
+            self.reported_level(&worker.name).unwrap_or(assumed)
+        });
+        if let Some(common) = levels.min() {
+            self.permitted.allow_only(common.max(self.group.level()));
+        }
     }
 
     /// The highest level that a worker understands, if it has reported that.

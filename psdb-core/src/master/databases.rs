@@ -18,7 +18,7 @@ use crate::protocol::{
 use crate::sharding::RingSpec;
 use crate::sorted::SortedMap;
 use crate::types::{
-    Error, Feature, Outcome, OwnDatabase, RequestId, Result, ShardId, validate_database_name,
+    Error, Outcome, OwnDatabase, RequestId, Result, ShardId, validate_database_name,
 };
 
 /// How long the answer to a change of indexes waits until the shards know of it.
@@ -33,16 +33,12 @@ impl Core {
         sender: Sender,
         timeout: Duration,
     ) -> Answer<DatabaseInfo> {
-        if let MasterRequest::CreateDatabase { name, .. } = &request {
-            self.check_new_name(name, timeout).await?;
+        if let MasterRequest::CreateDatabase { name, .. } = &request
+            && OwnDatabase::named(name).is_none()
+        {
+            validate_database_name(name)?;
         }
         let (id, command) = self.command_for(metadata, request)?;
-        if is_about_constraints(&command) {
-            self.require(Feature::Constraints, timeout).await?;
-        }
-        if needs_functions(&command) {
-            self.require(Feature::Functions, timeout).await?;
-        }
         let response = self.propose_once(sender.write(id), &command, timeout).await?;
         let Response::Database(database) = response else {
             return Err(Error::unexpected_response("the metadata").into());
@@ -55,14 +51,6 @@ impl Core {
                 Ok(self.tell_indexes(database, timeout).await)
             }
             _ => Ok(database),
-        }
-    }
-
-    /// Checks the name of a new database. One of PSDB's own needs masters that know it.
-    async fn check_new_name(&self, name: &str, timeout: Duration) -> Answer<()> {
-        match OwnDatabase::named(name) {
-            Some(_) => self.require(Feature::OwnDatabases, timeout).await,
-            None => Ok(validate_database_name(name)?),
         }
     }
 
@@ -161,26 +149,6 @@ impl Core {
             placement::ShardLoadSummary { shard, documents, bytes, databases: summary.databases }
         });
         Ok(placement::home_shards(count as usize, &loads.collect::<Vec<_>>()))
-    }
-}
-
-fn is_about_constraints(command: &Command) -> bool {
-    match command {
-        Command::CreateDatabase { indexes, .. } => {
-            indexes.iter().any(IndexDefinition::is_constraint)
-        }
-        command => matches!(command, Command::Redefine { .. }),
-    }
-}
-
-/// Whether a command adds an index that workers of earlier releases would compute differently.
-fn needs_functions(command: &Command) -> bool {
-    match command {
-        Command::CreateDatabase { indexes, .. } => {
-            indexes.iter().any(IndexDefinition::needs_functions)
-        }
-        Command::CreateIndex { index, .. } => index.needs_functions(),
-        _ => false,
     }
 }
 

@@ -14,6 +14,9 @@ use crate::protocol::{MasterRequest, MasterResponse};
 use crate::raft::{NEWEST_LEVEL, Obstacle};
 use crate::types::{Error, Feature, Outcome};
 
+/// Why a feature waits although all nodes may have it.
+const HELD: &str = "the upgrade is held; 'upgrade finish' ends that";
+
 impl Core {
     /// Waits until the masters' group has `feature`, for a request that may take `timeout`.
     ///
@@ -25,39 +28,50 @@ impl Core {
             return Ok(());
         }
         let (level, what) = (feature.level(), feature.what());
-        self.refuse_older_workers(level, what)?;
-        let held = || Error::NotReady { what: what.into(), reason: Feature::HELD.into() }.into();
-        if self.permitted.is_held() {
+        if let Some(older @ Obstacle::Older(_)) = self.worker_obstacle(level) {
+            return Err(older.refusal_for(feature));
+        }
+        let can_be_held = feature != Feature::Base;
+        let held = || Error::NotReady { what: what.into(), reason: HELD.into() }.into();
+        if can_be_held && self.permitted.is_held() {
             return Err(held());
         }
+
         // Before the first worker has joined, no report permits a level. That worker may be of an
         // earlier release, so the group goes only as far as this request needs.
-        if self.group.state().workers().next().is_none() {
+        let metadata = self.group.state();
+        if metadata.workers().next().is_none() {
             self.permitted.allow(level);
+        } else {
+            self.permit_common_level(&metadata);
         }
 
         let obstacle = match self.group.reach_level(level, timeout).await {
             Ok(()) => return Ok(()),
             Err(Obstacle::Unconfirmed) => self.worker_obstacle(level),
             // In its group, a master that holds answers as an older one.
-            Err(Obstacle::Older(_)) if self.end_holds(level, true).await.is_none() => {
+            Err(Obstacle::Older(_))
+                if can_be_held && self.end_holds(level, true).await.is_none() =>
+            {
                 return Err(held());
             }
             Err(obstacle) => Some(obstacle),
         };
-        Err(obstacle.unwrap_or(Obstacle::Unconfirmed).refusal(what))
+        Err(obstacle.unwrap_or(Obstacle::Unconfirmed).refusal_for(feature))
     }
 
     /// Ends the holds of all masters, and waits until their group has the newest level.
     pub(super) async fn finish_upgrade(&self, timeout: Duration) -> Answer<()> {
         const WHAT: &str = "finishing the upgrade";
-        self.refuse_older_workers(NEWEST_LEVEL, WHAT)?;
+        let mut obstacle = self.worker_obstacle(NEWEST_LEVEL);
+        if let Some(older @ Obstacle::Older(_)) = obstacle {
+            return Err(older.refusal(WHAT));
+        }
         if self.group.level() == NEWEST_LEVEL {
             return Ok(());
         }
 
         // No hold ends while a node is in the way: the upgrade would finish by itself later.
-        let mut obstacle = self.worker_obstacle(NEWEST_LEVEL);
         if obstacle.is_none() {
             let (worker, master) =
                 tokio::join!(self.ask_workers(), self.end_holds(NEWEST_LEVEL, true));
@@ -104,13 +118,6 @@ impl Core {
             }
         }
         None
-    }
-
-    fn refuse_older_workers(&self, level: u32, what: &str) -> Answer<()> {
-        match self.worker_obstacle(level) {
-            Some(older @ Obstacle::Older(_)) => Err(older.refusal(what)),
-            _ => Ok(()),
-        }
     }
 
     /// Returns the worker that keeps the cluster from `level`, an older one before a silent one.

@@ -57,6 +57,7 @@ use crate::raft::{
 };
 use crate::sorted::Gather as _;
 use crate::storage::Directory;
+use crate::transport::old_nodes::check_masters;
 use crate::transport::{BoxFuture, Handler, Message, Service, Transport};
 use crate::types::{Address, Error, GroupId, NodeId, Result};
 use access::Followers;
@@ -486,8 +487,11 @@ impl Shared {
 
 /// Runs a master until it is stopped or cannot continue. Reports in `failure` why it cannot.
 async fn run_until_stopped(shared: Arc<Shared>) {
+    let has_joined = shared.directory.identity().cluster.is_some();
+    let masters: Vec<Address> = shared.options.masters.values().cloned().collect();
     let ended = tokio::select! {
         biased;
+        Err(refusal) = check_masters(&*shared.transport, &masters, has_joined) => Some(refusal),
         failure = shared.admission.failed() => Some(failure),
         ended = shared.run() => ended,
     };

@@ -310,21 +310,9 @@ impl Mover {
     ) -> crate::transport::BoxFuture<'static, crate::types::Result<()>> {
         let caller = self.shards.clone();
         let replicas: Vec<Address> = placement.replicas.values().cloned().collect();
-        let mut workers = placement.replicas.iter();
-        let successor = workers.find(|(worker, _)| placement.replica_of(**worker) == Some(to));
-        let successor = successor.map(|(_, address)| address.clone());
         Box::pin(async move {
             let group = GroupId::of_shard(shard);
             let what = format!("shard {shard}");
-
-            // A leader of release 0.1.1 would hold all requests back to hand over to itself.
-            let request = ShardRequest::ReadIndex;
-            let answer = caller.call(&what, Service::Shard, group, &replicas, &request, timeout);
-            let _: ShardResponse = answer.await?;
-            if successor.is_some() && caller.known_leader(group) == successor {
-                return Ok(());
-            }
-
             let request = ShardRequest::HandOver { to };
             let answer = caller.call(&what, Service::Shard, group, &replicas, &request, timeout);
             answer.await.map(|_: ShardResponse| ())

@@ -65,11 +65,15 @@ impl Core {
 
         // The barrier comes first: every decision below uses the state that it confirms.
         self.group.read_barrier(timeout).await?;
-        let metadata = self.group.state();
+        let mut metadata = self.group.state();
         let (owner, request) = request.split_owner();
         let sender = Sender::new(owner.unwrap_or_default(), &request);
         if let Some(answer) = self.answer_for_recovery(&metadata, &request) {
             return answer;
+        }
+        if request.has_request_id() && !self.group.supports(Feature::Base) {
+            Box::pin(self.require(Feature::Base, timeout)).await?;
+            metadata = self.group.state();
         }
 
         match request {
@@ -165,10 +169,7 @@ impl Core {
                 Ok(MasterResponse::Done)
             }
             MasterRequest::RightsOn { database } => {
-                // A node of an earlier release would pass the answer on without a check.
-                let is_checked = self.group.supports(Feature::Scopes);
-                let rights = is_checked.then(|| metadata.access().rights_on(&database));
-                Ok(MasterResponse::Rights(rights.unwrap_or_default()))
+                Ok(MasterResponse::Rights(metadata.access().rights_on(&database)))
             }
             MasterRequest::ReportCondition(condition) => {
                 self.note_condition(condition, &metadata);
@@ -176,7 +177,13 @@ impl Core {
                 self.group.finish_raise().await;
                 Ok(MasterResponse::Level(self.group.level()))
             }
-            MasterRequest::GetLevel => Ok(MasterResponse::Level(self.group.level())),
+            MasterRequest::GetLevel => {
+                if !self.group.supports(Feature::Base) {
+                    // The caller may wait for the base, and no worker may be there to report.
+                    self.permit_common_level(&metadata);
+                }
+                Ok(MasterResponse::Level(self.group.level()))
+            }
             MasterRequest::IndexBefore { age } => {
                 Ok(MasterResponse::Index(self.group.index_before(age)))
             }

@@ -10,8 +10,8 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 use super::Order;
-use crate::query::{Bindings, ByPurpose};
-use crate::types::{DocumentId, LogIndex, Result, Term};
+use crate::query::ByPurpose;
+use crate::types::{DocumentId, LogIndex, Term};
 
 /// A change of one document.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -38,23 +38,6 @@ impl DocumentChange {
                 [filter.as_deref(), order.as_ref().map(|order| order.key.as_str()), patch]
             }
         }
-    }
-
-    /// The same change with the values of its parameters as constants in the texts.
-    ///
-    /// # Errors
-    ///
-    /// [`crate::Error::InvalidQuery`] if they are too large for that.
-    pub(crate) fn with_constants(&self, bindings: &Bindings) -> Result<DocumentChange> {
-        let mut change = self.clone();
-        let patch = change.edit.lambda_mut();
-        bindings.put_into(match &mut change.target {
-            Target::Id(_) => [None, None, patch],
-            Target::First { filter, order, .. } => {
-                [filter.as_mut(), order.as_mut().map(|order| &mut order.key), patch]
-            }
-        })?;
-        Ok(change)
     }
 }
 
@@ -93,14 +76,6 @@ pub enum Edit {
 impl Edit {
     /// The lambda that computes the fields, if there is one.
     pub fn lambda(&self) -> Option<&String> {
-        match self {
-            Edit::Update { fields: Fields::Computed(lambda), .. }
-            | Edit::Replace(Fields::Computed(lambda)) => Some(lambda),
-            _ => None,
-        }
-    }
-
-    pub(crate) fn lambda_mut(&mut self) -> Option<&mut String> {
         match self {
             Edit::Update { fields: Fields::Computed(lambda), .. }
             | Edit::Replace(Fields::Computed(lambda)) => Some(lambda),

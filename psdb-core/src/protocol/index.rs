@@ -96,12 +96,6 @@ impl IndexDefinition {
         Ok(self)
     }
 
-    /// Returns whether it has quoted field names or lambdas. Nodes of the first release would read
-    /// them as other fields.
-    pub(crate) fn needs_new_nodes(&self) -> bool {
-        self.key_fields().iter().any(|field| FieldPath::needs_new_nodes(field))
-    }
-
     /// Returns whether one of its lambdas may have other results below level 4.
     pub(crate) fn needs_functions(&self) -> bool {
         let mut lambdas = self.key_fields().iter().filter_map(|field| FieldPath::lambda_in(field));
@@ -180,7 +174,6 @@ mod tests {
         // For the first release quotes are a part of names.
         let first = IndexDefinition { name: "q".into(), fields: vec!["\"a.b\"".into()] };
         assert_eq!(first.clone().checked(), Ok(first.clone()));
-        assert!(!first.needs_new_nodes());
         let shown = first.clone().shown().fields;
         assert_eq!(shown, ["\"\\\"a\".b\""]);
         let again = IndexDefinition::new(Some("q"), shown).expect("it is listed as it is written");

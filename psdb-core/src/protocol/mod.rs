@@ -44,7 +44,7 @@ pub use commit::{
 };
 #[cfg_attr(not(psdb_internals), doc(hidden))]
 pub use constraint::{ConstraintRequest, ConstraintResponse};
-pub(crate) use constraint::{VIOLATOR_EXAMPLES, is_mark, without_marks};
+pub(crate) use constraint::{VIOLATOR_EXAMPLES, without_marks};
 pub use feed::{
     Clearing, FeedOrder, FeedPage, FeedRequest, FeedSettings, FeedState, Stamp, Wanted,
 };
@@ -60,7 +60,6 @@ pub use master::{
     MasterResponse, NodeProblem, ShardInfo, ShardLoad, WorkerInfo, WorkerStatus, WorkerTraits,
 };
 pub use operation::{Effect, LimitClass, Operation};
-pub(crate) use owner::without_owner;
 pub use owner::{Ownable, RequestOwner, UserKey};
 pub use problem::ProblemKind;
 #[cfg_attr(not(psdb_internals), doc(hidden))]

@@ -4,18 +4,13 @@
 //! therefore sent together with its owner, and its group keeps the ids of different owners apart.
 //! The node that has checked the user sets [`RequestOwner::user`], whatever a client has put there.
 //!
-//! Nodes of earlier releases cannot decode such a request. They get the request without its owner,
-//! which loses nothing: as long as there is such a node, no group looks at owners.
-//!
 //! **See also:** `raft::state::scope` for the group's half.
 
 use std::fmt;
 
-use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 use super::{AccessRequest, Hidden, LockRequest, MasterRequest, ShardRequest, TransactionRequest};
-use crate::codec::frame;
 
 /// A secret that stands for one user. Only nodes know it, so a client cannot compute a request id
 /// that equals one of another user.
@@ -107,10 +102,4 @@ impl Ownable for MasterRequest {
             ),
         }
     }
-}
-
-/// Encodes the request in `body` without its owner; `None` if it has none.
-pub(crate) fn without_owner<R: Ownable + for<'de> Deserialize<'de>>(body: &[u8]) -> Option<Bytes> {
-    let (owner, request) = frame::decode::<R>(body).ok()?.split_owner();
-    owner.map(|_| frame::encode(&request))
 }

@@ -340,44 +340,6 @@ impl ShardRequest {
         }
     }
 
-    /// Whether it is a query with a lambda that needs release 0.1.2.
-    pub(crate) fn has_new_lambda(&self) -> bool {
-        let (bindings, request) = match self {
-            ShardRequest::Bound { bindings, request } => (&**bindings, &**request),
-            request => (&Bindings::default(), request),
-        };
-        bindings.has_new_lambda(match request {
-            ShardRequest::Query { query, .. } | ShardRequest::Explain { query, .. } => {
-                query.lambdas()
-            }
-            ShardRequest::Count { filter, .. } => [filter.as_deref(), None, None],
-            ShardRequest::Group { grouping: GroupQuery { filter, key, aggregate, .. }, .. } => {
-                [filter.as_deref(), Some(key.as_str()), aggregate.lambda()]
-            }
-            _ => [None, None, None],
-        })
-    }
-
-    /// The same query with the values of its parameters as constants in the texts.
-    ///
-    /// # Errors
-    ///
-    /// [`Error::InvalidQuery`] if they are too large for that.
-    pub(crate) fn with_constants(self) -> Result<ShardRequest, Error> {
-        let (bindings, mut request) = self.split_bindings();
-        bindings.put_into(match &mut request {
-            ShardRequest::Query { query, .. } | ShardRequest::Explain { query, .. } => {
-                query.lambdas_mut()
-            }
-            ShardRequest::Count { filter, .. } => [filter.as_mut(), None, None],
-            ShardRequest::Group { grouping: GroupQuery { filter, key, aggregate, .. }, .. } => {
-                [filter.as_mut(), Some(key), aggregate.lambda_mut()]
-            }
-            _ => [None, None, None],
-        })?;
-        Ok(request)
-    }
-
     /// Returns the database, if this is a query that may be short enough for a lookup.
     pub(crate) fn lookup_database(&self) -> Option<DatabaseId> {
         match self {

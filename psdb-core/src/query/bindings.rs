@@ -166,12 +166,6 @@ impl Bindings {
         self.0.iter().flatten().any(|(name, _)| name == NOW)
     }
 
-    /// Whether one of these lambdas needs release 0.1.2 on the worker that runs it.
-    pub(crate) fn has_new_lambda(&self, texts: ByPurpose<Option<&str>>) -> bool {
-        let mut lambdas = texts.into_iter().zip(&self.0);
-        lambdas.any(|(text, values)| text.is_some_and(|text| super::release::is_new(text, values)))
-    }
-
     /// The values of one lambda.
     pub(crate) fn only(&self, purpose: Purpose) -> Bindings {
         let mut only = Bindings::default();

@@ -3,7 +3,7 @@
 //!
 //! A request has the text of each lambda and the values of its parameters apart (`bindings`), so
 //! the text is parsed and compiled once for all values (`program_cache`). A lambda can also be
-//! printed with its values as constants, for a node of an earlier release:
+//! printed with its values as constants:
 //!
 //! ```text
 //! lambda d: d['name'] == name      name = "O'Brien"

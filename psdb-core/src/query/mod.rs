@@ -35,7 +35,6 @@ mod plan;
 mod predicate;
 mod program;
 mod program_cache;
-mod release;
 mod source;
 mod spec;
 pub(crate) mod spill;

@@ -6,9 +6,7 @@
 //!                       a leader asks who runs, before it changes the voters: `membership`
 //!                       a replica without a vote asks who lacks its entries: `election::outsider`
 //! ```
-//! A replica answers an inquiry at any time, even while it may not vote yet. A replica of an
-//! earlier release cannot read an inquiry, and refuses it. That is also an answer
-//! ([`InquiryResult::OldRelease`]).
+//! A replica answers an inquiry at any time, even while it may not vote yet.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -17,7 +15,7 @@ use futures_util::stream::FuturesUnordered;
 use openraft::ServerState;
 use serde::{Deserialize, Serialize};
 
-use super::engine::message::{RaftReply, RaftRequest, UNREADABLE};
+use super::engine::message::{RaftReply, RaftRequest};
 use super::engine::network::{Link, Links};
 use super::engine::{LogId, Membership, Raft};
 use super::log::store::LogStore;
@@ -86,38 +84,14 @@ impl Account {
     }
 }
 
-/// The result of an inquiry.
-#[derive(Clone, Debug, PartialEq)]
-pub(crate) enum InquiryResult {
-    Account(Account),
-    /// The replica answers, but its release does not know inquiries.
-    OldRelease,
-    /// No replica answered.
-    NoAnswer,
-}
-
 /// Inquiries that are under way.
-pub(crate) type Inquiries = FuturesUnordered<BoxFuture<'static, (NodeId, InquiryResult)>>;
+pub(crate) type Inquiries = FuturesUnordered<BoxFuture<'static, (NodeId, Option<Account>)>>;
 
-impl InquiryResult {
-    /// The highest level that the replica understands, if it has answered.
-    pub(crate) fn level(&self) -> Option<u32> {
-        match self {
-            InquiryResult::Account(account) => Some(account.level),
-            InquiryResult::OldRelease => Some(0),
-            InquiryResult::NoAnswer => None,
-        }
-    }
-}
-
-/// Asks the replica at the other end of `link` for its account.
-pub(crate) async fn inquire(link: &Link, inquiry: Inquiry, timeout: Duration) -> InquiryResult {
+/// Asks the replica at the other end of `link` for its account; `None` if it does not answer.
+pub(crate) async fn inquire(link: &Link, inquiry: Inquiry, timeout: Duration) -> Option<Account> {
     match link.request(RaftRequest::Inquire(inquiry), timeout).await {
-        Ok(RaftReply::Account(account)) => InquiryResult::Account(account),
-        Ok(RaftReply::Refused(reason)) if reason.starts_with(UNREADABLE) => {
-            InquiryResult::OldRelease
-        }
-        _ => InquiryResult::NoAnswer,
+        Ok(RaftReply::Account(account)) => Some(account),
+        _ => None,
     }
 }
 
@@ -128,10 +102,11 @@ pub(crate) fn inquire_all(
     inquiry: &Inquiry,
     timeout: Duration,
 ) -> Inquiries {
-    let ask = |(node, address): (NodeId, Address)| -> BoxFuture<'static, (NodeId, InquiryResult)> {
-        let link = links.link(node, address);
-        let inquiry = inquiry.clone();
-        Box::pin(async move { (node, inquire(&link, inquiry, timeout).await) })
-    };
+    let ask =
+        |(node, address): (NodeId, Address)| -> BoxFuture<'static, (NodeId, Option<Account>)> {
+            let link = links.link(node, address);
+            let inquiry = inquiry.clone();
+            Box::pin(async move { (node, inquire(&link, inquiry, timeout).await) })
+        };
     replicas.into_iter().map(ask).collect()
 }

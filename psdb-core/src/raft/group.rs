@@ -29,7 +29,7 @@ use super::account::{Account, Inquiry};
 use super::config::RaftConfig;
 use super::election::{Elections, until_elected};
 use super::engine::append_size::Collector;
-use super::engine::message::{RaftMessage, RaftReply, RaftRequest, UNREADABLE};
+use super::engine::message::{RaftMessage, RaftReply, RaftRequest};
 use super::engine::network::Links;
 use super::engine::{Answer, LogId, Member, Raft, Request};
 use super::heartbeats::Heartbeats;
@@ -90,13 +90,8 @@ pub(crate) enum Commands<C> {
     Late { bytes: usize, make: LateCommands<C> },
 }
 
-/// The answers to commands that were proposed together.
-pub(crate) struct AppliedTogether<R> {
-    /// The time of the log entry.
-    pub(crate) time: Timestamp,
-    /// The answer to each command, in order.
-    pub(crate) answers: Vec<Result<Applied<R>>>,
-}
+/// The answers to commands that were proposed together, in their order.
+pub(crate) type AppliedTogether<R> = Vec<Result<Applied<R>>>;
 
 /// A response, with the term and the log index of its entry.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -302,10 +297,10 @@ impl<S: StateMachine> Group<S> {
             }
         };
 
-        let Written { log_id, time, answers } = written;
+        let Written { log_id, answers } = written;
         let log_id = log_id.unwrap_or_default();
         let answers = answers.into_iter().map(|answer| self.outcome(log_id, answer));
-        Ok(AppliedTogether { time, answers: answers.collect() })
+        Ok(answers.collect())
     }
 
     /// Returns the first response to a request, if this replica has applied it and remembers it.
@@ -606,7 +601,7 @@ impl Parts {
                     self.options.node
                 )),
                 Ok(message) => self.answer(message.request).await,
-                Err(error) => RaftReply::Refused(format!("{UNREADABLE}: {error}")),
+                Err(error) => RaftReply::Refused(format!("the message does not decode: {error}")),
             };
             frame::encode(&reply)
         })

@@ -16,9 +16,7 @@
 //! one entry can exceed the reserve. If it does not fit above the floor, the last row applies. No
 //! entry is taken for which the log itself has no room.
 //!
-//! Invariants:
-//! 1. A refused message still counts as a heartbeat, so the follower starts no election.
-//! 2. No entry is refused before all members understand that ([`Feature::FullMinority`]).
+//! Invariant: a refused message still counts as a heartbeat, so the follower starts no election.
 
 use std::time::Duration;
 
@@ -32,7 +30,6 @@ use super::large_write::{LARGE_BYTES, room_for};
 use crate::env::Instant;
 use crate::env::lock::{Mutex, rank};
 use crate::storage::Claim;
-use crate::types::Feature;
 
 /// How long a follower is needed after its leader has said so.
 const NEEDED_FOR: Duration = Duration::from_secs(2);
@@ -123,7 +120,7 @@ impl Parts {
         let wanted = page_file.saturating_add(total.saturating_sub(chunk.offset));
 
         // The claim of a transfer may itself make the disk nearly full.
-        let is_spared = claimed == 0 && self.spares_reserve() && self.needed_up_to().is_none();
+        let is_spared = claimed == 0 && self.log.is_disk_full() && self.needed_up_to().is_none();
         if is_spared || !self.wal.fits(wanted.saturating_sub(claimed)) {
             return self.refuse_snapshot().await;
         }
@@ -153,17 +150,13 @@ impl Parts {
     async fn refuse_snapshot(&self) -> RaftReply {
         self.receiver.abandon().await;
         self.intake.claim(0);
-        if Feature::FullMinority.exists_at(self.applier.level()) {
-            RaftReply::NoRoom
-        } else {
-            RaftReply::Chunk(ChunkReply::Failed("the disk has no room for it".into()))
-        }
+        RaftReply::NoRoom
     }
 
     /// Returns how many of the first entries of a message this replica takes.
     fn count_taken(&self, request: &Append) -> usize {
-        if request.entries.is_empty() || !Feature::FullMinority.exists_at(self.applier.level()) {
-            return request.entries.len();
+        if request.entries.is_empty() {
+            return 0;
         }
         let is_full = self.log.is_disk_full();
         let all_bytes: usize = request.entries.iter().map(EntrySize::size_bytes).sum();
@@ -205,11 +198,6 @@ impl Parts {
                 && self.space().is_none_or(|space| bytes < space.free_bytes)
         });
         taken.count()
-    }
-
-    /// Whether the disk is nearly full, and the group may go on without this replica.
-    fn spares_reserve(&self) -> bool {
-        Feature::FullMinority.exists_at(self.applier.level()) && self.log.is_disk_full()
     }
 
     /// The end of the leader's log, if the leader needs this replica now.

@@ -26,7 +26,7 @@ use super::state::state_machine::StateMachine;
 use crate::env::Space;
 use crate::storage::Claim;
 use crate::transport::BoxFuture;
-use crate::types::{Error, Feature};
+use crate::types::Error;
 
 /// A smaller write fits into the reserve of a disk of 64 MiB.
 pub(super) const LARGE_BYTES: usize = 2 << 20;
@@ -63,8 +63,7 @@ impl Parts {
         Box::pin(async move {
             let own = self.options.node;
             let members = RoleWatch::new(&self.raft).now().members;
-            let can_ask = Feature::FullMinority.exists_at(self.applier.level());
-            let others = members.voter_ids().filter(|voter| *voter != own && can_ask);
+            let others = members.voter_ids().filter(|voter| *voter != own);
             let mut answers: FuturesUnordered<_> = others
                 .filter_map(|voter| Some((voter, self.links.to_member(&members, voter)?)))
                 .map(|(voter, link)| async move {

@@ -29,7 +29,7 @@ use futures_util::{FutureExt as _, StreamExt as _};
 use openraft::ChangeMembers;
 use openraft::error::{ClientWriteError, RaftError};
 
-use super::account::{self, Inquiries, Inquiry, InquiryResult};
+use super::account::{self, Inquiries, Inquiry};
 use super::engine::{Member, Membership};
 use super::group::{Group, Parts};
 use super::proposer::{ProposeError, group_name, known_leader, leads};
@@ -222,7 +222,7 @@ impl Parts {
             while 2 * missing.len() >= members.len() {
                 match answers.next().await {
                     None => return Some(missing),
-                    Some((_, InquiryResult::NoAnswer)) => {}
+                    Some((_, None)) => {}
                     Some((node, _)) => drop(missing.remove(&node)),
                 }
             }
@@ -239,7 +239,7 @@ impl Parts {
 
         let mut answers = self.inquire(new, timeout);
         while let Some((_, answer)) = answers.next().await {
-            if answer.level().is_none_or(|level| level < self.applier.level()) {
+            if answer.is_none_or(|account| account.level < self.applier.level()) {
                 return false;
             }
         }

@@ -72,7 +72,7 @@ pub(crate) use raising::Obstacle;
 pub(crate) use repair::at_start::Replacement;
 pub(crate) use repair::register::SCRUB_PAUSE;
 pub use repair::register::{RepairFigures, Repairs};
-pub(crate) use state::level::{NEWEST as NEWEST_LEVEL, Permitted};
+pub(crate) use state::level::{BASE as BASE_LEVEL, NEWEST as NEWEST_LEVEL, Permitted};
 pub(crate) use state::scope::ScopedId;
 pub(crate) use state::sessions::Recall;
 pub use state::state_machine::{Inspector, Position, RESERVED_TREES, StateError, StateMachine};

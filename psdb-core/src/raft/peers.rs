@@ -7,11 +7,11 @@
 //! When a level has just been permitted, the leader asks at once and then more often for a moment:
 //! the last replica of a new group starts a little after the others have elected a leader.
 //!
-//! A candidate asks too. A restarted member of release 0.1.1 learns only from that who the members
-//! are now, and it may need this before it can vote (`probation`).
+//! A candidate asks too. A restarted member learns from that who the members are now, and it may
+//! need this before it can vote (`probation`).
 //!
-//! Invariant: a level is proposed only after every member, with or without a vote, has reported
-//! that it understands the level.
+//! Invariant: a level above the base is proposed only after every member, with or without a vote,
+//! has reported that it understands the level.
 //!
 //! **See also:** `account` for the reports of replicas; `raising` for requests that need a level.
 
@@ -19,14 +19,14 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::account::{self, Account, Inquiry, InquiryResult};
+use super::account::{self, Account, Inquiry};
 use super::engine::network::Links;
 use super::engine::{Member, Raft, Request};
 use super::proposer::Proposer;
 use super::raising::{Obstacle, Raising, Round};
 use super::role_watch::{RoleStatus, RoleWatch};
 use super::state::applier::Applier;
-use super::state::level::{GroupCommand, NEWEST};
+use super::state::level::{BASE, GroupCommand, NEWEST};
 use crate::env::lock::{Mutex, rank};
 use crate::env::wall_clock::usual;
 use crate::env::{Env, Instant, Task};
@@ -93,7 +93,7 @@ impl Peers {
             *self.accounts.lock() = answers;
 
             // A member of an earlier release keeps the group only from the levels that it lacks.
-            let known = round.members.iter().map(|(_, known)| known.unwrap_or(0));
+            let known = round.members.iter().map(|(_, known)| known.unwrap_or(BASE));
             let agreed = known.fold(level, u32::min);
             if self.applier.level() < agreed && status.now().leads {
                 self.raise(agreed).await;
@@ -161,7 +161,7 @@ impl Peers {
         time: Option<Timestamp>,
     ) -> (SortedMap<NodeId, MemberAccount>, Vec<(Address, Option<u32>)>) {
         let known = RoleWatch::new(&self.raft).now().members.as_ref().clone();
-        let asked: Vec<(NodeId, Task<InquiryResult>)> = members
+        let asked: Vec<(NodeId, Task<Option<Account>>)> = members
             .iter()
             .map(|(node, address)| {
                 let link = self.links.link(*node, address.clone());
@@ -174,9 +174,9 @@ impl Peers {
         let mut accounts = SortedMap::new();
         let mut levels = Vec::new();
         for (node, answer) in asked {
-            let answer = answer.await.unwrap_or(InquiryResult::NoAnswer);
-            levels.push((members[&node].clone(), answer.level()));
-            if let InquiryResult::Account(account) = answer {
+            let answer = answer.await.ok().flatten();
+            levels.push((members[&node].clone(), answer.as_ref().map(|account| account.level)));
+            if let Some(account) = answer {
                 let ahead_millis = account.time.0.wrapping_sub(self.env.now().0) as i64;
                 let heard_at = self.env.instant();
                 accounts.insert(node, MemberAccount { account, ahead_millis, heard_at });

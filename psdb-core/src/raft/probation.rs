@@ -50,7 +50,7 @@ use std::time::Duration;
 use futures_util::StreamExt as _;
 use tokio::sync::watch;
 
-use super::account::{self, Account, Inquiry, InquiryResult};
+use super::account::{self, Account, Inquiry};
 use super::config::RaftConfig;
 use super::election::ElectionRequest;
 use super::engine::message::RaftRequest;
@@ -70,8 +70,8 @@ const FIRST_PAUSE: Duration = Duration::from_millis(20);
 /// The longest pause between two rounds.
 const LONGEST_PAUSE: Duration = Duration::from_millis(500);
 
-/// The answers of other voters; `None` for a replica of an earlier release, which has no account.
-type Accounts = SortedMap<NodeId, Option<Account>>;
+/// The answers of other voters.
+type Accounts = SortedMap<NodeId, Account>;
 
 /// The steps of a probation.
 #[derive(Clone, Debug)]
@@ -282,9 +282,7 @@ impl ProbationTask {
         let named = self.named.borrow();
         let (voter, members) = named.by_outsider.as_ref()?;
         let is_newer = members.log_id() > self.recovered.members.log_id();
-        // A replica without an account says nothing about its log.
-        let is_covered = accounts.values().all(Option::is_some)
-            && are_enough(members, self.recovered.node, accounts, true);
+        let is_covered = are_enough(members, self.recovered.node, accounts, true);
         (is_newer && is_covered).then_some(*voter)
     }
 
@@ -312,11 +310,7 @@ impl ProbationTask {
 
         let mut accounts = Accounts::new();
         while let Some((node, answer)) = answers.next().await {
-            match answer {
-                InquiryResult::Account(account) => accounts.insert(node, Some(account)),
-                InquiryResult::OldRelease => accounts.insert(node, None),
-                InquiryResult::NoAnswer => continue,
-            };
+            accounts.extend(answer.map(|account| (node, account)));
         }
         accounts
     }
@@ -326,7 +320,6 @@ impl ProbationTask {
         let last = self.last();
         let term = self.log.summary().term;
         let witness = accounts.iter().find_map(|(node, account)| {
-            let account = account.as_ref()?;
             // If this replica knows a later term, a later leader may have removed the entries.
             (account.seen > last && term <= account.term).then_some((node, account.seen?))
         });
@@ -356,10 +349,10 @@ impl ProbationTask {
 
 /// Returns whether the replica `own` has enough answers from each set of voters: one from each
 /// majority that it could have been a part of, or else a majority together with it.
-fn are_enough(
+fn are_enough<A>(
     members: &Membership,
     own: NodeId,
-    accounts: &Accounts,
+    accounts: &SortedMap<NodeId, A>,
     from_each_majority: bool,
 ) -> bool {
     members.membership().get_joint_config().iter().all(|voters| {
@@ -382,11 +375,11 @@ struct VoteLimit {
 impl VoteLimit {
     /// Returns the limit. The log of `removed` does not count.
     fn of(answers: &Accounts, removed: Option<NodeId>) -> VoteLimit {
-        let accounts = || answers.values().flatten();
+        let accounts = || answers.values();
         let term = accounts().map(|account| account.term).max().unwrap_or(0);
         let leader = accounts().find(|account| account.leads && account.term == term);
         let counted = answers.iter().filter(|(node, _)| Some(**node) != removed);
-        let longest = counted.filter_map(|(_, account)| account.as_ref()?.last).max();
+        let longest = counted.filter_map(|(_, account)| account.last).max();
         let floor = leader.map_or(longest, |leader| leader.committed);
         VoteLimit { floor, term }
     }
@@ -414,8 +407,8 @@ mod tests {
             let members = openraft::Membership::new(sets.map(nodes).to_vec(), all);
             let members = Membership::new(None, members);
             for answering in (0..64_u32).step_by(2) {
-                let accounts: Accounts =
-                    nodes(answering).into_iter().map(|node| (node, None)).collect();
+                let accounts: SortedMap<NodeId, ()> =
+                    nodes(answering).into_iter().map(|node| (node, ())).collect();
                 let is_majority = |part: u32, set: u32| {
                     2 * ((part | 1) & (set | 1)).count_ones() > (set | 1).count_ones()
                 };

@@ -66,11 +66,10 @@ enum Work {
     Late { bytes: usize, make: MakeRequests },
 }
 
-/// The position and the time of a log entry, and the answers to one caller's requests in it. The
+/// The position of a log entry, and the answers to one caller's requests in it. The
 /// position is `None` if there were no requests.
 pub(crate) struct Written {
     pub(crate) log_id: Option<LogId>,
-    pub(crate) time: Timestamp,
     pub(crate) answers: Vec<Answer>,
 }
 
@@ -388,7 +387,7 @@ async fn write_entry(quorum: &QuorumWatch, applier: &Applier, mut batch: Vec<Wai
             Work::Late { make, .. } => make(time),
         };
         if made.is_empty() {
-            let _gave_up = answer.send(Ok(Written { log_id: None, time, answers: Vec::new() }));
+            let _gave_up = answer.send(Ok(Written { log_id: None, answers: Vec::new() }));
             continue;
         }
         callers.push((answer, made.len()));
@@ -414,7 +413,7 @@ async fn write_entry(quorum: &QuorumWatch, applier: &Applier, mut batch: Vec<Wai
             let mut answers = response.data.0.into_iter().skip(usize::from(jump.is_some()));
             for (caller, requests) in callers {
                 let answers = answers.by_ref().take(requests).collect();
-                let _gave_up = caller.send(Ok(Written { log_id, time, answers }));
+                let _gave_up = caller.send(Ok(Written { log_id, answers }));
             }
             return;
         }

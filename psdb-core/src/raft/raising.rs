@@ -16,7 +16,7 @@ use super::group::Group;
 use super::proposer::{ProposeError, known_leader};
 use super::state::level::Permitted;
 use super::state::state_machine::StateMachine;
-use crate::types::{Address, Error, Feature};
+use crate::types::{Address, Error, Feature, Outcome};
 
 /// How long a request waits for a level at most.
 const LEVEL_TIMEOUT: Duration = Duration::from_secs(2);
@@ -90,6 +90,20 @@ impl Obstacle {
         };
         Error::NotReady { what: what.into(), reason }.into()
     }
+
+    /// Returns the refusal of a request that needs `feature`.
+    pub(crate) fn refusal_for(self, feature: Feature) -> ProposeError {
+        let reason = match self {
+            obstacle if feature != Feature::Base => return obstacle.refusal(feature.what()),
+            Obstacle::NotLeader(leader) => return ProposeError::NotLeader(leader),
+            Obstacle::Older(node) => return Error::too_old(feature.what(), &node).into(),
+            // A group gets the base by itself, so the caller only has to wait.
+            Obstacle::Silent(node) => format!("{node} has not confirmed its release yet"),
+            Obstacle::Unconfirmed => "not all nodes have confirmed their releases yet".into(),
+        };
+        let what = "the cluster".into();
+        Error::Unavailable { what, reason, outcome: Outcome::NotApplied }.into()
+    }
 }
 
 impl<S: StateMachine> Group<S> {
@@ -122,7 +136,7 @@ impl<S: StateMachine> Group<S> {
             return Ok(());
         }
         let reached = Box::pin(self.reach_level(feature.level(), timeout)).await;
-        reached.map_err(|obstacle| obstacle.refusal(feature.what()))
+        reached.map_err(|obstacle| obstacle.refusal_for(feature))
     }
 
     /// Waits until the group has `level`, for a request that may take `timeout`.

@@ -6,8 +6,7 @@
 //! | yes, but its own disk is nearly full | hands its lead to a voter with room |
 //! | no | refuses growth, and tells the full voters to use their reserve for deletions |
 //!
-//! It learns who has room from the answers to all its messages. Before the group has
-//! [`Feature::FullMinority`], a member takes every entry, so one nearly full disk refuses growth.
+//! It learns who has room from the answers to all its messages.
 //!
 //! Invariant: a follower without room holds no entries in the leader's log (`log::retention`),
 //! because the engine sees its refusals as failed messages.
@@ -32,7 +31,7 @@ use super::state::state_machine::StateMachine;
 use crate::env::lock::{Mutex, rank};
 use crate::env::{Instant, Task};
 use crate::sorted::SortedMap;
-use crate::types::{Error, Feature, NodeId, Outcome, Result};
+use crate::types::{Error, NodeId, Outcome, Result};
 
 /// How often a leader looks at the disks, and offers entries to a follower that has refused them.
 const CHECK_INTERVAL: Duration = Duration::from_millis(500);
@@ -114,8 +113,7 @@ impl Parts {
 
         let now = self.options.env.instant();
         let members = RoleWatch::new(&self.raft).now().members;
-        let goes_on = Feature::FullMinority.exists_at(self.applier.level())
-            && self.majority_has_room(&members, own.is_ok());
+        let goes_on = self.majority_has_room(&members, own.is_ok());
         match own {
             Ok(()) if goes_on => Ok(()),
             Ok(()) => {
@@ -216,9 +214,6 @@ impl<S: StateMachine> Group<S> {
             return;
         }
 
-        if !self.supports(Feature::FullMinority) {
-            return;
-        }
         for (to, address) in others.filter(|(node, _)| self.0.is_able(**node)) {
             match self.pass_lead(Some(*to)).await {
                 Ok(()) => {

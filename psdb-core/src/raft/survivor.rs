@@ -97,7 +97,7 @@ impl Offline {
         let own = end.members.iter().filter(|(member, _)| **member == node);
         let own: BTreeMap<_, _> = own.map(|(node, at)| (*node, Member::new(at))).gather();
         let members = openraft::Membership::new(vec![[node].into()], own);
-        let raise = GroupCommand::<()>::Raise(Feature::Recovery.level());
+        let raise = GroupCommand::<()>::Raise(Feature::Base.level());
         let raise = Request::new(None, raise.encode(0));
         let raise = Batch { time: self.env.now(), requests: Arc::new([raise]) };
 

@@ -29,7 +29,7 @@ use super::{Message, Service, Transport, TransportError};
 use crate::codec::frame;
 use crate::env::lock::{Mutex, rank};
 use crate::env::{Env, Instant};
-use crate::protocol::{MasterRequest, Reply, ShardRequest, without_owner};
+use crate::protocol::Reply;
 use crate::sorted::SortedMap;
 use crate::types::{Address, Error, GroupId, Outcome, PlantedBug, Result, is_planted};
 
@@ -285,65 +285,12 @@ impl LeaderCaller {
         others.cloned().chain(known.clone()).collect()
     }
 
-    /// Sends the request to one node, and notes the result. A node that does not know owners gets
-    /// the request without its owner. This is decided again for each attempt, because the node may
-    /// be upgraded before the next one.
+    /// Sends one message, and notes the result.
     async fn attempt<A: DeserializeOwned>(
         &self,
         target: Target<'_>,
         to: &Address,
         body: &Bytes,
-        deadline: Instant,
-        attempt: Duration,
-        attempts: &mut Attempts,
-    ) -> Step<A> {
-        let mut body = body.clone();
-        loop {
-            let step = self.send(target, to, body.clone(), deadline, attempt, attempts).await;
-            let plain = match (&step, target.service) {
-                (Step::Failed(Error::InvalidRequest { .. }), Service::Master) => {
-                    without_owner::<MasterRequest>(&body)
-                }
-                (Step::Failed(Error::InvalidRequest { .. }), Service::Shard) => {
-                    without_owner::<ShardRequest>(&body)
-                }
-                _ => None,
-            };
-            let Some(plain) = plain else { return step };
-            match self.is_older(target, to, deadline).await {
-                Some(true) => body = plain,
-                Some(false) => return step,
-                None => return Step::Next,
-            }
-        }
-    }
-
-    /// Whether a node is of a release that cannot tell its level; `None` if it does not answer.
-    #[inline(never)]
-    fn is_older<'a>(
-        &'a self,
-        Target { service, group, .. }: Target<'a>,
-        to: &'a Address,
-        deadline: Instant,
-    ) -> BoxFuture<'a, Option<bool>> {
-        Box::pin(async move {
-            let body = match service {
-                Service::Master => frame::encode(&MasterRequest::GetLevel),
-                _ => frame::encode(&ShardRequest::Level),
-            };
-            let timeout = deadline.elapsed_since(self.env.instant()).min(ATTEMPT);
-            let reply = self.transport.call(to, Message { service, group, timeout, body }).await;
-            let reply = frame::decode::<Reply<()>>(&reply.ok()?);
-            Some(matches!(reply, Ok(Reply::Failed(error)) if means_older(&error)))
-        })
-    }
-
-    /// Sends one message, and notes the result.
-    async fn send<A: DeserializeOwned>(
-        &self,
-        target: Target<'_>,
-        to: &Address,
-        body: Bytes,
         deadline: Instant,
         attempt: Duration,
         attempts: &mut Attempts,
@@ -355,7 +302,8 @@ impl LeaderCaller {
 
         let timeout = left.min(attempt);
         let waited = || left.saturating_sub(deadline.elapsed_since(self.env.instant()));
-        let message = Message { service: target.service, group: target.group, timeout, body };
+        let message =
+            Message { service: target.service, group: target.group, timeout, body: body.clone() };
         let reply = match self.transport.call(to, message).await {
             Ok(reply) => reply,
             Err(error) => {
@@ -388,6 +336,11 @@ impl LeaderCaller {
                 attempts.overload =
                     Some(error).filter(|error| matches!(error, Error::Overloaded { .. }));
                 if attempts.overload.is_some() { Step::Busy } else { Step::Next }
+            }
+            Ok(Reply::Failed(Error::InvalidRequest { reason }))
+                if reason.starts_with(frame::UNKNOWN_PAYLOAD) =>
+            {
+                Step::Failed(Error::too_old("this request", &format!("the node at {to}")))
             }
             Ok(Reply::Failed(error)) => Step::Failed(error),
             Err(error) => {
@@ -433,12 +386,6 @@ impl LeaderCaller {
             Ok(())
         })
     }
-}
-
-/// Returns whether this answer to the question for a level comes from a release before 0.1.2. The
-/// question has no arguments, so it is invalid only for a node that does not know it.
-pub(crate) fn means_older(error: &Error) -> bool {
-    matches!(error, Error::InvalidRequest { .. })
 }
 
 /// Returns whether `error` is a state machine's answer to a request, and never a refusal before the

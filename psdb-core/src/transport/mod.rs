@@ -10,6 +10,7 @@
 //!
 //! - `leader_caller`: finds a group's leader among its replicas.
 //! - `successor`: notices that a silent leader was replaced.
+//! - `old_nodes`: refuses a cluster of a release that is too old.
 //! - `in_process`: a network inside one process.
 //! - `bundle`: messages of one moment, sent together.
 //! - `fault`: seeded loss, delay, duplication and partitions for that network.
@@ -28,6 +29,7 @@ mod bundle;
 mod fault;
 pub mod in_process;
 pub mod leader_caller;
+pub(crate) mod old_nodes;
 mod successor;
 
 pub use crate::protocol as message;

@@ -177,11 +177,6 @@ impl FieldPath {
         definition.strip_prefix(LAMBDA)
     }
 
-    /// Whether nodes of the first release would not understand this path of a definition.
-    pub(crate) fn needs_new_nodes(definition: &str) -> bool {
-        FieldPath::quoted_in(definition).or(FieldPath::lambda_in(definition)).is_some()
-    }
-
     /// The path of an index definition as users write it.
     pub(crate) fn shown(definition: &str) -> String {
         match FieldPath::quoted_in(definition).or(FieldPath::lambda_in(definition)) {

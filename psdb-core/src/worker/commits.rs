@@ -10,7 +10,7 @@
 //! If a shard has one replica, a write that is alone on its worker lends its thread to the tasks of
 //! the group (`env::lending`). It then passes through the log without a change of threads.
 //!
-//! **See also:** `legacy` for the writes of earlier releases.
+//! **See also:** `old_clients` for the writes of clients before release 0.1.2.
 
 use std::pin::pin;
 use std::sync::Arc;
@@ -29,7 +29,7 @@ use crate::protocol::{
 use crate::query::BoundPrograms;
 use crate::raft::{Applied, Group, ProposeError, Recall, ScopedId};
 use crate::shard::{Command, Response, Shard, check_sent};
-use crate::types::{DatabaseId, Error, Feature, Result, ShardId, validate_document_id};
+use crate::types::{DatabaseId, Error, Result, ShardId, validate_document_id};
 
 /// The most mutations in one request.
 const MAX_MUTATIONS: usize = 10_000;
@@ -129,7 +129,6 @@ impl Core {
         CommitRequest { request, database, content, work }: CommitRequest,
         timeout: Duration,
     ) -> Answer<ShardResponse> {
-        replica.require(Feature::Commits, timeout).await?;
         let request = ScopedId::new(request, owner, Some(database));
         let write = Received { shard, database, request, content };
         if owner.has_key

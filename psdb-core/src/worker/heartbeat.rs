@@ -31,6 +31,7 @@ use crate::sharding::ShardMap;
 use crate::sorted::Gather as _;
 use crate::transport::Service;
 use crate::transport::leader_caller::LeaderCaller;
+use crate::transport::old_nodes::check_masters;
 use crate::types::{Address, Error, Generation, GroupId, Result, ShardId};
 
 /// How often a worker without a map sends a heartbeat.
@@ -149,7 +150,6 @@ impl Heartbeats {
                 self.core.replicas.all().values().for_each(Group::begin_raise);
             }
             Ok(_) => {}
-            // Masters of an earlier release do not know this request.
             Err(error) => {
                 tracing::debug!(%error, "could not report this worker's condition to the masters");
             }
@@ -211,6 +211,15 @@ impl Heartbeats {
             tracing::error!(%error, "the directory could not be marked as an older copy");
         }
         self.core.refusal.send_replace(Some(error));
+    }
+}
+
+/// Ends this worker if its masters are too old.
+pub(super) async fn refuse_old_masters(core: Arc<Core>) {
+    let has_joined = core.directory.identity().cluster.is_some();
+    let checked = check_masters(&*core.transport, &core.options.masters, has_joined);
+    if let Some(Err(refusal)) = core.stop.unless(checked).await {
+        core.refusal.send_replace(Some(refusal));
     }
 }
 

@@ -39,10 +39,10 @@ mod fence;
 mod heartbeat;
 mod holds;
 mod index_builder;
-mod legacy;
 mod long_poll;
 mod lookups;
 mod many;
+mod old_clients;
 mod queries;
 mod query_bounds;
 mod replicas;
@@ -263,7 +263,8 @@ impl Worker {
         let heartbeats = core.env.spawn(Heartbeats::new(core.clone()).run());
         let builder = core.env.spawn(index_builder::run(core.clone()));
         let recovery = core.env.spawn(transactions::recovery::run(core.clone()));
-        *self.tasks.lock() = vec![heartbeats, builder, recovery];
+        let releases = core.env.spawn(heartbeat::refuse_old_masters(core.clone()));
+        *self.tasks.lock() = vec![heartbeats, builder, recovery, releases];
     }
 
     /// Waits until the worker has followed a map, and has tried to start its replicas.

@@ -27,7 +27,7 @@ use crate::query::{Bindings, BoundPrograms};
 use crate::raft::{Group, NEWEST_LEVEL, ProposeError, Reconfigured, ScopedId};
 use crate::shard::{Command, DatabaseView, Response, Shard, ShardView};
 use crate::transport::Message;
-use crate::types::{DatabaseId, DocumentId, Error, Feature, Outcome, Result, ShardId};
+use crate::types::{DatabaseId, DocumentId, Error, Feature, Outcome, ShardId};
 
 /// After how many bytes the answer to [`ShardRequest::GetFirst`] ends.
 const FIRST_BYTES: usize = 1 << 20;
@@ -115,10 +115,16 @@ impl Core {
             let request = ScopedId::new(id, owner, Some(database));
             Received { shard, database, request, content: None }
         };
+        if !replica.supports(Feature::Base) && needs_base(&request) {
+            Box::pin(replica.require(Feature::Base, timeout)).await?;
+        }
+        // The client has the id of a deleted database, and the key may have an answer from there.
+        // It has to learn that, since the write is for the database that has this name now.
         if owner.has_key
             && let Some(database) = request.written_database()
+            && replica.look(|shard| shard.has_closed(database)).1
         {
-            Box::pin(admit_key(replica, database)).await?;
+            return Err(Error::DatabaseGone { database }.into());
         }
         if replica.has_deadlines() && request.written_database().is_some() {
             timeout =
@@ -127,7 +133,6 @@ impl Core {
 
         match request {
             ShardRequest::OpenDatabase { database, indexes } => {
-                require_features_of(replica, &indexes, timeout).await?;
                 let command = Command::Open { database, indexes };
                 database_changed(replica, &command, timeout).await
             }
@@ -218,10 +223,7 @@ impl Core {
                 Ok(ShardResponse::HandedOver)
             }
             ShardRequest::WhoLeads => Ok(ShardResponse::Leader(replica.who_leads(timeout).await)),
-            ShardRequest::TakeOver => {
-                replica.take_over().await?;
-                Ok(ShardResponse::HandedOver)
-            }
+            ShardRequest::TakeOver => Err(Error::too_old("taking the lead", "the leader").into()),
             ShardRequest::IndexBefore { age } => {
                 replica.read_barrier(timeout).await?;
                 Ok(ShardResponse::ReadIndex(replica.index_before(age)))
@@ -271,9 +273,6 @@ impl Core {
                 self.stale_query(shard, replica, request, max_age, timeout).await?
             }
             request => {
-                if request == ShardRequest::ReadIndex {
-                    replica.require(Feature::QuotedNames, timeout).await?;
-                }
                 let age = self.fresh_within(shard, replica, max_age, timeout).await?;
                 let (request, state) =
                     self.state_for((shard, replica), request, Caller::Earlier, timeout).await?;
@@ -387,19 +386,15 @@ fn ask_again(shard: ShardId, request: &[u8], damage: Error) -> Error {
     Error::Unavailable { what, reason: damage.to_string(), outcome }
 }
 
-/// Prepares a write with an idempotency key.
-async fn admit_key(replica: &Group<Shard>, database: DatabaseId) -> Result<()> {
-    // A new shard keeps the keys of different owners apart from its first write on.
-    if !replica.supports(Feature::Scopes) {
-        replica.finish_raise().await;
-    }
-
-    // The client has the id of a deleted database, and the key may have an answer from there. It
-    // has to learn that, since the write is for the database that has this name now.
-    if replica.look(|shard| shard.has_closed(database)).1 {
-        return Err(Error::DatabaseGone { database });
-    }
-    Ok(())
+/// Whether a request may write an entry that only the rules of the base level apply correctly.
+fn needs_base(request: &ShardRequest) -> bool {
+    request.written_database().is_some()
+        || matches!(
+            request,
+            ShardRequest::OpenDatabase { .. }
+                | ShardRequest::EnsureIndexes { .. }
+                | ShardRequest::Transaction(_)
+        )
 }
 
 async fn database_changed(
@@ -417,22 +412,6 @@ async fn database_changed(
     }
 }
 
-/// Returns an error for indexes that some replicas could read differently: constraints, and those
-/// with quoted names (`client::admin::quoted_fields`).
-async fn require_features_of(
-    replica: &Group<Shard>,
-    indexes: &[IndexDefinition],
-    timeout: Duration,
-) -> Answer<()> {
-    if indexes.iter().any(IndexDefinition::is_constraint) {
-        replica.require(Feature::Constraints, timeout).await
-    } else if indexes.iter().any(IndexDefinition::needs_new_nodes) {
-        replica.require(Feature::QuotedNames, timeout).await
-    } else {
-        Ok(())
-    }
-}
-
 /// Sets the indexes of a database, unless it has these or later ones already.
 async fn ensure_indexes(
     replica: &Group<Shard>,
@@ -444,7 +423,6 @@ async fn ensure_indexes(
     replica.read_barrier(timeout).await?;
     let has_them = |shard: &Shard| shard.has_indexes(database, version, &definitions);
     if !replica.look(has_them).1? {
-        require_features_of(replica, &definitions, timeout).await?;
         let command = Command::SetIndexes { database, version, definitions };
         database_changed(replica, &command, timeout).await?;
     }

@@ -28,21 +28,14 @@ const WORKERS: [&str; 3] = ["worker-1", "worker-2", "worker-3"];
 #[derive(Debug)]
 struct Counting {
     inner: Arc<dyn Transport>,
-    /// Whether shards cannot tell their level, as in an earlier release.
-    is_old: bool,
     lookups: AtomicUsize,
     others: AtomicUsize,
 }
 
 impl Transport for Counting {
-    fn call(
-        &self,
-        to: &Address,
-        mut message: Message,
-    ) -> BoxFuture<'_, Result<Bytes, TransportError>> {
+    fn call(&self, to: &Address, message: Message) -> BoxFuture<'_, Result<Bytes, TransportError>> {
         if message.service == Service::Shard {
             match frame::decode(&message.body) {
-                Ok(ShardRequest::Level) if self.is_old => message.body = frame::encode(&u32::MAX),
                 Ok(ShardRequest::Level) => {}
                 Ok(ShardRequest::Lookups(_)) => _ = self.lookups.fetch_add(1, Ordering::Relaxed),
                 _ => _ = self.others.fetch_add(1, Ordering::Relaxed),
@@ -79,9 +72,9 @@ async fn with_notes(seed: u64) -> Cluster {
 }
 
 /// The notes, for a client that knows all leaders.
-async fn counted_notes(cluster: &Cluster, is_old: bool) -> (Database, Arc<Counting>) {
+async fn counted_notes(cluster: &Cluster) -> (Database, Arc<Counting>) {
     let inner = cluster.transport("counted");
-    let counting = Arc::new(Counting { inner, is_old, lookups: 0.into(), others: 0.into() });
+    let counting = Arc::new(Counting { inner, lookups: 0.into(), others: 0.into() });
     let masters = ["master-1", "master-2", "master-3"].map(Address::from).to_vec();
     let options = ClientOptions::default();
     let client = Client::new(cluster.env().clone(), counting.clone(), masters, options);
@@ -109,7 +102,7 @@ async fn leader(cluster: &Cluster, shard: ShardId) -> String {
 #[tokio::test(start_paused = true)]
 async fn a_find_by_index_is_one_request_to_each_worker() {
     let cluster = with_notes(1).await;
-    let (notes, counting) = counted_notes(&cluster, false).await;
+    let (notes, counting) = counted_notes(&cluster).await;
 
     let before = cluster.raft_traffic().messages;
     for number in 0..DOCUMENTS {
@@ -124,19 +117,11 @@ async fn a_find_by_index_is_one_request_to_each_worker() {
     assert!(messages < DOCUMENTS as u64, "{messages} messages between replicas");
 }
 
-#[tokio::test(start_paused = true)]
-async fn nodes_of_an_earlier_release_get_no_lookups() {
-    let cluster = with_notes(2).await;
-    let (notes, counting) = counted_notes(&cluster, true).await;
-    find(&notes, 7).await.expect("finds");
-    assert_eq!(counting.take(), (0, SHARDS as usize));
-}
-
 /// A failing query, a long one and a document that does not exist are among the others.
 #[tokio::test(start_paused = true)]
 async fn busy_reads_share_requests_and_each_has_its_own_result() {
     let cluster = with_notes(3).await;
-    let (notes, counting) = &counted_notes(&cluster, false).await;
+    let (notes, counting) = &counted_notes(&cluster).await;
     cluster.delay(Duration::from_millis(2));
 
     let finds = join_all((0..DOCUMENTS).map(|number| find(notes, number)));
@@ -164,8 +149,8 @@ async fn busy_reads_share_requests_and_each_has_its_own_result() {
 async fn a_deposed_leader_is_not_believed() {
     for reaches_the_others in [true, false] {
         let cluster = with_notes(4).await;
-        let (finder, _) = counted_notes(&cluster, false).await;
-        let (getter, _) = counted_notes(&cluster, false).await;
+        let (finder, _) = counted_notes(&cluster).await;
+        let (getter, _) = counted_notes(&cluster).await;
         let writer = cluster.client().database("notes");
         let shard = writer.update_one(&id(0), &json!({"k": 1})).await.expect("updates").shard;
 
@@ -194,7 +179,7 @@ async fn a_deposed_leader_is_not_believed() {
 #[tokio::test(start_paused = true)]
 async fn a_silent_worker_delays_only_the_reads_of_its_own_shards() {
     let cluster = &with_notes(5).await;
-    let (notes, _) = &counted_notes(cluster, false).await;
+    let (notes, _) = &counted_notes(cluster).await;
     let mut leaders = Vec::new();
     for number in 0..DOCUMENTS {
         let updated = notes.update_one(&id(number), &json!({"k": 1})).await.expect("updates");

@@ -1,19 +1,9 @@
 //! Proves that fields can be indexed whatever their names are, and that the index which `explain`
-//! advises helps. An older node would take such a name for another field, so it is detected before
-//! it builds an index.
+//! advises helps.
 
-use std::sync::{Arc, Mutex};
-use std::time::Duration;
-
-use bytes::Bytes;
-use psdb_core::codec::frame;
-use psdb_core::protocol::{Reply, ShardRequest, ShardResponse};
 use psdb_core::query::PlanTree;
-use psdb_core::transport::{BoxFuture, Message, Service, Transport, TransportError};
-use psdb_core::{Address, Client, ClientOptions, Cluster, Code, Database, Error, FieldPath, Value};
+use psdb_core::{Cluster, Database, FieldPath, Value};
 use serde_json::json;
-
-use crate::three_and_three;
 
 const NAMES: [&str; 8] =
     ["zip.code", "a,b", "first name", "it's", "5\" wide", "\"x\"", "$HOME", "tab\there"];
@@ -70,70 +60,4 @@ async fn the_index_that_explain_advises_helps_whatever_the_name_is() {
         let shown = known.indexes.iter().flat_map(|index| &index.fields);
         assert!(shown.clone().all(|field| !field.contains('\0')), "{known:?}");
     }
-}
-
-/// A network on which workers answer as they do during an upgrade, when some do not know names in
-/// quotes.
-#[derive(Debug)]
-struct Mixed {
-    inner: Arc<dyn Transport>,
-    refusal: Mutex<Option<Error>>,
-}
-
-impl Transport for Mixed {
-    fn call(&self, to: &Address, message: Message) -> BoxFuture<'_, Result<Bytes, TransportError>> {
-        let refusal = self.refusal.lock().expect("no test panics with it").clone();
-        let refusal = refusal.filter(|_| message.service == Service::Shard);
-        let refusal = refusal.and_then(|refusal| match frame::decode(&message.body) {
-            Ok(ShardRequest::Level) => Some(Error::InvalidRequest { reason: "unknown".into() }),
-            Ok(ShardRequest::Stale { request, .. }) if *request == ShardRequest::ReadIndex => {
-                Some(refusal)
-            }
-            _ => None,
-        });
-        if let Some(refusal) = refusal {
-            let reply = frame::encode(&Reply::<ShardResponse>::Failed(refusal));
-            return Box::pin(async move { Ok(reply) });
-        }
-        self.inner.call(to, message)
-    }
-}
-
-/// While some nodes are too old for names in quotes, an index with such a name is refused. Other
-/// indexes can be created.
-#[tokio::test(start_paused = true)]
-async fn an_index_that_an_old_node_would_misread_is_refused() {
-    let cluster = three_and_three(93).start().await.expect("starts");
-    let masters = cluster.client().masters().await.expect("lists");
-    let masters = masters.into_iter().map(|master| master.address).collect();
-
-    let inner = cluster.transport("client-of-both");
-    let refusal = Mutex::new(None);
-    let transport = Arc::new(Mixed { inner, refusal });
-    let options = ClientOptions { timeout: Duration::from_secs(20), ..ClientOptions::default() };
-    let client = Client::new(cluster.env().clone(), transport.clone(), masters, options);
-
-    let users = client.create_database("users").index("addr.city").await.expect("creates");
-    let refusals = [
-        // The answer of a leader of the first release, and of a later one with such members.
-        Error::InvalidRequest { reason: "this is no simple read".into() },
-        Error::NotReady {
-            what: "names in quotes".into(),
-            reason: "w2 is of an older release".into(),
-        },
-    ];
-    for refusal in refusals {
-        *transport.refusal.lock().expect("no test panics with it") = Some(refusal);
-        let refused = users.create_index("\"zip.code\"").await.expect_err("a node is too old");
-        assert_eq!(refused.code(), Code::FailedPrecondition, "{refused}");
-        assert!(refused.to_string().contains("older release"), "{refused}");
-
-        let refused = client.create_database("more").index("\"zip.code\"").await;
-        assert!(matches!(refused, Err(Error::NotReady { .. })), "{refused:?}");
-        assert_eq!(users.list_indexes().await.expect("lists").len(), 1);
-    }
-
-    users.create_index("role").await.expect("every release knows plain names");
-    *transport.refusal.lock().expect("no test panics with it") = None;
-    users.create_index("\"zip.code\"").await.expect("all nodes know quotes");
 }

@@ -7,7 +7,9 @@ use std::time::Duration;
 use bytes::Bytes;
 use psdb_core::codec::frame;
 use psdb_core::env::{Env, SimDisk};
-use psdb_core::protocol::{AccessChange, Hidden, MasterRequest, Reply, ShardRequest};
+use psdb_core::protocol::{
+    AccessChange, Hidden, MasterRequest, MasterResponse, Reply, ShardRequest,
+};
 use psdb_core::transport::{BoxFuture, Message, Service, Transport, TransportError};
 use psdb_core::{Address, Client, ClientOptions, Cluster, Document, Error};
 use serde_json::json;
@@ -97,9 +99,7 @@ async fn each_node_has_its_true_release_or_none() {
     let cluster = three_and_three(1_026).start().await.expect("starts");
     assert_eq!(releases(&cluster.client()).await, [RELEASE; 6]);
 
-    let masters = ["master-1", "master-2", "master-3"].map(Address::from).into();
-    let transport = Arc::new(Mixed(cluster.transport("client-of-all")));
-    let mixed = Client::new(cluster.env().clone(), transport, masters, ClientOptions::default());
+    let mixed = client_through(&cluster, Arc::new(Mixed(cluster.transport("client-of-all"))));
     assert_eq!(releases(&mixed).await, ["0.1.0", "0.1.1", RELEASE, "0.1.0", "0.1.1", RELEASE]);
 
     // Another worker answers at the address of one that is down.
@@ -113,74 +113,60 @@ async fn each_node_has_its_true_release_or_none() {
     .await;
 }
 
-/// A network on which workers, as in release 0.1.1, know neither their level nor bound values.
+/// A network on which the masters have not finished the upgrade to release 0.1.2.
 #[derive(Debug)]
-struct OldWorkers(Arc<dyn Transport>);
+struct LevelThree(Arc<dyn Transport>);
 
-impl Transport for OldWorkers {
-    fn call(
-        &self,
-        to: &Address,
-        mut message: Message,
-    ) -> BoxFuture<'_, Result<Bytes, TransportError>> {
-        let request = match frame::decode(&message.body) {
-            Ok(ShardRequest::Stale { request, .. }) => Some(*request),
-            other => other.ok(),
-        };
-        if !matches!(message.service, Service::Master)
-            && matches!(request, Some(ShardRequest::Level | ShardRequest::Bound { .. }))
+impl Transport for LevelThree {
+    fn call(&self, to: &Address, message: Message) -> BoxFuture<'_, Result<Bytes, TransportError>> {
+        if message.service == Service::Master
+            && frame::decode(&message.body) == Ok(MasterRequest::GetLevel)
         {
-            message.body = frame::encode(&u32::MAX);
+            return Box::pin(async { Ok(frame::encode(&Reply::Done(MasterResponse::Level(3)))) });
         }
         self.0.call(to, message)
     }
 }
 
+fn client_through(cluster: &Cluster, transport: Arc<dyn Transport>) -> Client {
+    let masters = ["master-1", "master-2", "master-3"].map(Address::from).into();
+    Client::new(cluster.env().clone(), transport, masters, ClientOptions::default())
+}
+
+/// An old worker would run some lambdas with other results. An operator still sees the cluster.
 #[tokio::test(start_paused = true)]
-async fn new_lambdas_wait_for_the_end_of_an_upgrade() {
-    const OLD: &str = "lambda d: datetime.fromisoformat(d.at.replace('/', '-')).day == 3";
-    const NEW: &str = "lambda d: datetime.fromisoformat(d.at).replace(hour=0).day == 3";
-    const MINUTE: Duration = Duration::from_mins(1);
+async fn no_document_is_read_or_written_before_the_upgrade_to_0_1_2_is_finished() {
     let cluster = three_and_three(1_027).start().await.expect("starts");
-    let events = cluster.client().create_database("events").shards(1).await.expect("creates");
-    let event = |n| json!({"_id": format!("e{n}"), "at": "2024-03-03"});
-    events.insert_all((0..9).map(event)).await.expect("inserts");
-    cluster.env().sleep(Duration::from_secs(1)).await;
-    let through = |transport: Arc<dyn Transport>| {
-        let masters = ["master-1", "master-2", "master-3"].map(Address::from).into();
-        let options = ClientOptions::default();
-        Client::new(cluster.env().clone(), transport, masters, options).database("events")
-    };
+    cluster.client().create_database("events").await.expect("creates");
+    let client = client_through(&cluster, Arc::new(LevelThree(cluster.transport("early"))));
 
-    let events = through(Arc::new(OldWorkers(cluster.transport("early"))));
-    let patch = "lambda d: {'seen': now}";
-    let results = [
-        events.count(NEW).await.map(drop),
-        events.stale_ok(MINUTE).count(Some(NEW)).await.map(drop),
-        events.find(OLD).select("lambda d: math.pi").await.map(drop),
-        events.delete_many(NEW).await.map(drop),
-        events.update_many(OLD, patch).await.map(drop),
-        events.update_one(&"e1".into(), patch).await.map(drop),
-        events.find_one_and_update(OLD, patch).await.map(drop),
-    ];
-    for (at, result) in results.into_iter().enumerate() {
-        assert!(matches!(result, Err(Error::NotReady { .. })), "{at}: {result:?}");
+    let events = client.database("events");
+    for result in [
+        events.count("lambda d: True").await.map(drop),
+        events.stale_ok(Duration::from_mins(1)).count(Some("lambda d: True")).await.map(drop),
+        events.insert_json("{}").await.map(drop),
+    ] {
+        let Err(Error::NotReady { reason, .. }) = result else { panic!("{result:?}") };
+        assert!(reason.contains("upgrade all nodes to 0.1.2 first"), "{reason}");
     }
-    events.stale_ok(MINUTE).count(Some(OLD)).await.expect("counts");
-    events.update_many(OLD, "lambda d: {'n': 1}").await.expect("updates");
-    let once = events.count("lambda d: d['_version'] == 2").await;
-    assert_eq!(once.expect("counts").count, 9);
+    assert_eq!(releases(&client).await, [RELEASE; 6]);
+}
 
-    // After the upgrade, a client that knows no level reads without a leader.
-    let events = through(cluster.transport("late"));
+#[tokio::test(start_paused = true)]
+async fn a_stale_read_needs_no_leader_to_tell_a_level() {
+    const MINUTE: Duration = Duration::from_mins(1);
+    let cluster = three_and_three(1_028).start().await.expect("starts");
+    let events = cluster.client().create_database("events").shards(1).await.expect("creates");
+    events.insert_one(&json!({"_id": "e1", "at": "2024-03-03"})).await.expect("inserts");
     cluster.settle(MINUTE).await.expect("settles");
+
+    let events = client_through(&cluster, cluster.transport("late")).database("events");
     for _ in 0..20 {
         events.stale_ok(MINUTE).get(&"e1".into()).await.expect("reads");
     }
     cluster.env().sleep(Duration::from_secs(1)).await;
     cluster.crash("worker-1").await.expect("crashes");
     cluster.crash("worker-2").await.expect("crashes");
-    for lambda in [OLD, NEW] {
-        events.stale_ok(MINUTE).count(Some(lambda)).await.expect(lambda);
-    }
+    let lambda = "lambda d: datetime.fromisoformat(d.at).replace(hour=0).day == 3";
+    assert_eq!(events.stale_ok(MINUTE).count(Some(lambda)).await.expect("counts").value.count, 1);
 }

@@ -146,7 +146,6 @@ async fn follow(
         // The first answer has to come at once.
         let wait = if present.is_none() { Duration::ZERO } else { WAIT };
         let known = present.map_or(0, |rules| rules.version);
-        let asked = Instant::now();
         let warnings = warnings.into_iter().map(String::from).collect();
         match client.follow_access(&node, known, wait, warnings).await {
             Ok(Some(newer)) => {
@@ -158,9 +157,6 @@ async fn follow(
                 if rules.borrow().is_none() {
                     note(directory.as_ref(), true).await;
                     rules.send_replace(Some(Arc::default()));
-                } else if Instant::now().elapsed_since(asked) < WAIT / 4 {
-                    // Masters of an earlier release do not wait.
-                    tokio::time::sleep(WAIT).await;
                 }
             }
             Err(error) => {

@@ -26,8 +26,6 @@ impl Api {
         permit.describe(Operation::Begin, "").await;
         let user = permit.admit(Operation::Begin.need("")).await?;
         let name = request.request_id.as_ref().map(key_of).transpose()?.map(|key| key.name());
-        // A node of an earlier release would ignore the id in a request, and write at once.
-        self.client_of(user, permit.timeout).require_transactions().await?;
 
         let owner = permit.owner().await?;
         let transaction = self.transactions.again(owner, name, &request.retry_of);
@@ -47,7 +45,6 @@ impl Api {
         }
         let user = permit.admit_all(&needs).await?;
         let client = self.client_of(user, permit.timeout);
-        client.require_transactions().await?;
         let snapshot = client.snapshot(databases).await?;
         self.transactions.add(permit.owner().await?, None, Work::Reading(snapshot))
     }

@@ -15,7 +15,6 @@ use serde_json::json;
 
 use super::support::deadline::eventually;
 use super::support::processes::{Process, Processes};
-use super::support::released::Released;
 
 const TIMEOUT: Duration = Duration::from_mins(1);
 /// The exit code of a node whose folder belongs to another cluster.
@@ -216,27 +215,6 @@ async fn the_administrator_of_a_database_restores_it() {
     assert_eq!(documents(&single).await, documents(&old.client()).await);
     assert!(single.lock("notes").acquire().await.expect("it is free").token() > 1 << 40);
     client.backup_to(&broken).await.expect("no restore is unfinished");
-}
-
-/// A node of 0.1.1 would show a database of PSDB's own to users, so there is none while it runs.
-#[tokio::test(flavor = "multi_thread")]
-async fn a_restore_beside_a_node_of_0_1_1_has_its_note_where_that_release_looks() {
-    let released = match Released::unpack("16d7c18") {
-        Ok(released) => released,
-        Err(reason) => return println!("SKIPPED backups: {reason}"),
-    };
-    let mut cluster = Processes::describe(1, 1, 2);
-    cluster.node("w1").replace_program(&released.server);
-    cluster.start_all().await;
-    let client = cluster.serving(&["m1"], |client| client.create_database("notes")).await;
-    client.database("notes").insert_one(&json!({"n": 1})).await.expect("inserts");
-
-    let saved = cluster.directory().join("saved");
-    client.backup_to(&saved).await.expect("writes");
-    fail_to_restore(&client, &saved).await;
-    client.get_database("psdb-restore").await.expect("it has the note");
-    assert_eq!(client.abandon_restore().await, Ok(Some(vec!["notes".to_owned()])));
-    assert_eq!(client.list_databases().await, Ok(Vec::new()));
 }
 
 /// Deletes the database `notes`, and restores it from a backup that has lost its documents.

@@ -3,8 +3,6 @@
 //!
 //! **See also:** the core's test of the same name, which tries every kind of write of documents.
 
-use std::time::Duration;
-
 use bytes::Bytes;
 use prost::Message as _;
 use psdb::client::NamedRequest;
@@ -19,7 +17,8 @@ use tonic::Code;
 use super::support::deadline::eventually;
 use super::support::processes::{BINARY, Processes, READY_TIMEOUT, channel};
 use super::support::released::Released;
-use super::support::users::{Served, call, create_user};
+use super::support::users::{PASSWORD, Served, call, create_user};
+use super::upgrade::run_until_done;
 
 #[allow(clippy::unnecessary_wraps, reason = "it is the value of an optional field")]
 fn key(id: &str, retry: bool) -> Option<v1::RequestId> {
@@ -176,92 +175,53 @@ async fn a_claim_that_is_repeated_takes_one_job_and_its_key_serves_no_other_writ
     assert_eq!(jobs.count_all().await.expect("counts").count, 7);
 }
 
-/// Starts a node again with this build.
-async fn upgrade(cluster: &mut Processes, name: &str) {
-    let node = cluster.node(name);
-    assert_eq!(node.stop("-TERM").await.code(), Some(0), "{}", node.errors());
-    node.replace_program(BINARY);
-    node.start().await;
-}
-
-/// Writes are sent to released nodes, and to a cluster with nodes of both builds. They are repeated
-/// at every stage of the upgrade, through old and new nodes.
+/// Writes are sent to nodes of release 0.1.1, which has neither owners of keys nor memos. They are
+/// repeated after the upgrade.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_retry_that_crosses_the_upgrade_is_applied_once() {
     let released = match Released::unpack("16d7c18") {
         Ok(released) => released,
         Err(reason) => return println!("SKIPPED a retry across the upgrade: {reason}"),
     };
-    for order in [["m1", "w1"], ["w1", "m1"]] {
-        let mut cluster = Processes::describe(1, 1, 1);
-        for node in cluster.nodes.values_mut() {
-            node.replace_program(&released.server);
-        }
-        cluster.start_all().await;
-        let open = cluster.serving(&order, |client| client.create_database("films")).await;
-        let counter = json!({"_id": "counter", "n": 0});
-        open.database("films").insert_one(&counter).await.expect("inserts");
-        let ada = create_user(&open, "ada", "admin").await;
-        let bob = create_user(&open, "bob", "admin").await;
-        let nodes = order.map(|name| cluster.clients[name].clone());
-
-        let mut stages = Vec::new();
-        for (stage, next) in [("old", Some(order[0])), ("mixed", Some(order[1])), ("new", None)] {
-            if next.is_none() {
-                wait_for_scopes(&open, &nodes[0], [&ada, &bob]).await;
-            }
-
-            // The first attempt goes through the node that is upgraded first.
-            let calls = |stage: &str, retry| {
-                let create = create_database(stage, key(&format!("create-{stage}"), retry));
-                [
-                    count_up(key(stage, retry)),
-                    create,
-                    acquire(key("claim", retry || stage != "old")),
-                ]
-            };
-            for call in calls(stage, false) {
-                assert_eq!(send(&nodes[0], &ada, call).await, Code::Ok, "{stage}");
-            }
-            stages.push(stage);
-            for node in &nodes {
-                for call in stages.iter().flat_map(|stage| calls(stage, true)) {
-                    let method = call.0;
-                    assert_eq!(send(node, &ada, call).await, Code::Ok, "{method} at {stage}");
-                }
-            }
-            assert_eq!(counted(&open).await, stages.len() as u64, "{stage}");
-
-            if let Some(name) = next {
-                upgrade(&mut cluster, name).await;
-                counted(&open).await;
-                open.list_databases().await.expect("the master is back");
-            }
-        }
-
-        // A key from before the upgrade does not swallow the new write of another user.
-        assert_eq!(send(&nodes[0], &bob, count_up(key("old", false))).await, Code::Ok);
-        assert_eq!(counted(&open).await, 4);
-        let create = create_database("cars", key("create-old", false));
-        assert_eq!(send(&nodes[0], &bob, create).await, Code::Ok);
-        open.get_database("cars").await.expect("it was created");
+    let mut cluster = Processes::describe(1, 1, 1);
+    for node in cluster.nodes.values_mut() {
+        node.replace_program(&released.server);
     }
-}
+    cluster.start_all().await;
+    let nodes = ["m1", "w1"].map(|name| cluster.clients[name].clone());
+    let run = async |script: &str| run_until_done(&released.shell, &nodes[0], script).await;
+    run("create films").await;
+    run("use films\ninsert {\"_id\": \"counter\", \"n\": 0}").await;
+    let password = cluster.directory().join("password");
+    std::fs::write(&password, PASSWORD).expect("writes");
+    run(&format!("user create ada admin password_file={}", password.display())).await;
+    let created = run("user token create ada test").await;
+    let ada = created["token"].as_str().expect("it shows the token").to_owned();
 
-/// Waits until the shard keeps the keys of two users apart. The masters do that before it.
-async fn wait_for_scopes(client: &Client, node: &str, tokens: [&str; 2]) {
-    let probes = client.create_database("probes").await.expect("creates");
-    let mut round = 0;
-    eventually("keys belong to their users", Duration::from_mins(1), || {
-        round += 1;
-        let (name, probes) = (format!("probe-{round}"), &probes);
-        async move {
-            send(node, tokens[0], insert(probes.name(), "{}", key(&name, false))).await;
-            match send(node, tokens[1], insert(probes.name(), "{}", key(&name, false))).await {
-                Code::AlreadyExists => Ok(()),
-                code => Err(code),
-            }
+    let calls = |retry| {
+        let create = create_database("old", key("create", retry));
+        [count_up(key("count", retry)), create, acquire(key("claim", retry))]
+    };
+    for call in calls(false) {
+        assert_eq!(send(&nodes[0], &ada, call).await, Code::Ok);
+    }
+
+    cluster.stop_for(BINARY).await;
+    cluster.start_all().await;
+    let open = cluster.serving(&["m1"], |client| client.create_database("new")).await;
+    let bob = create_user(&open, "bob", "admin").await;
+    for node in &nodes {
+        for call in calls(true) {
+            let method = call.0;
+            assert_eq!(send(node, &ada, call).await, Code::Ok, "{method}");
         }
-    })
-    .await;
+    }
+    assert_eq!(counted(&open).await, 1);
+
+    // A key from before the upgrade does not swallow the new write of another user.
+    assert_eq!(send(&nodes[0], &bob, count_up(key("count", false))).await, Code::Ok);
+    assert_eq!(counted(&open).await, 2);
+    let create = create_database("cars", key("create", false));
+    assert_eq!(send(&nodes[0], &bob, create).await, Code::Ok);
+    open.get_database("cars").await.expect("it was created");
 }

@@ -21,7 +21,7 @@ use super::support::certificates::Certificates;
 use super::support::deadline::eventually;
 use super::support::pace::Pace;
 use super::support::processes::{BINARY, Processes, channel};
-use super::support::released::Released;
+use super::support::released::{PREVIOUS, Released};
 use super::upgrade::{check_documents, insert};
 
 const STEP_TIMEOUT: Duration = Duration::from_mins(1);
@@ -76,7 +76,7 @@ async fn roll(
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_running_cluster_gets_tls_and_users_while_clients_write() {
-    let released = match Released::unpack("9e68155") {
+    let released = match Released::unpack(PREVIOUS) {
         Ok(released) => released,
         Err(reason) => return println!("SKIPPED securing: {reason}"),
     };

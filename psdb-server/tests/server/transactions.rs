@@ -19,7 +19,6 @@ use tonic::{Code, Request, Status};
 use tonic_types::StatusExt as _;
 
 use super::metrics::{scrape, sum};
-use super::support::deadline::eventually;
 use super::support::processes::channel;
 use super::support::users::{Served, create_user, with_token};
 
@@ -402,27 +401,4 @@ async fn an_atomic_message_inserts_all_its_documents_or_none() {
     let count = v1::CountDocumentsRequest { at_one_moment: true, ..all_orders() };
     let counted = shop.ada.documents().count_documents(shop.ada.request(count)).await;
     assert_eq!(counted.expect("it counts").get_ref().count, 4);
-}
-
-/// Checks that the node at `address` refuses transactions, since another node is too old.
-pub(crate) async fn check_not_ready(address: &str, database: &str) {
-    let mut transactions = TransactionServiceClient::new(channel(address).await);
-    let insert = v1::InsertDocumentRequest { database: database.into(), ..order() };
-    let steps = vec![v1::BatchStep { step: Some(Step::Insert(insert)) }];
-    let batch =
-        transactions.execute_batch(v1::ExecuteBatchRequest { steps, request_id: None }).await;
-    let begun = transactions.begin_transaction(v1::BeginTransactionRequest::default()).await;
-    for refused in [batch.map(drop), begun.map(drop)] {
-        assert!(format!("{refused:?}").contains("release 0.1.2"), "{refused:?}");
-        check_failure(refused, "NOT_READY", "not_applied");
-    }
-}
-
-/// Waits until the node at `address` begins transactions.
-pub(crate) async fn wait_until_ready(address: &str, timeout: Duration) {
-    let transactions = TransactionServiceClient::new(channel(address).await);
-    eventually("transactions begin", timeout, || async {
-        transactions.clone().begin_transaction(v1::BeginTransactionRequest::default()).await
-    })
-    .await;
 }

@@ -6,8 +6,10 @@
 //! leaders   of masters and shards: old ones with new followers, then new ones with old followers
 //! moves     old leaders send replicas to a new worker, new leaders to an old one
 //! clients   ours, and `psdb` of both builds, at old and new nodes all the time
-//! features  from 0.1.2 on: transactions, constraints, a feed, and retries of all earlier stages
+//! features  transactions, constraints, a feed, and retries of all earlier stages
 //! ```
+//! A cluster of an earlier release refuses a new node, and is upgraded with all nodes at once.
+//!
 //! The released programs are next to the repository. If they are missing or do not run, the test is
 //! skipped and prints that.
 
@@ -24,9 +26,8 @@ use super::support::deadline::eventually;
 use super::support::faults::pass;
 use super::support::pace::Pace;
 use super::support::processes::{BINARY, Processes};
-use super::support::released::Released;
-use super::transactions;
-use super::upgrade_features::{self, PREVIOUS, Shop};
+use super::support::released::{PREVIOUS, Released};
+use super::upgrade_features::{self, Shop};
 
 /// How long a step of the upgrade may take.
 const STEP_TIMEOUT: Duration = Duration::from_mins(1);
@@ -182,8 +183,7 @@ struct Upgrade {
     client: Client,
     shells: Vec<String>,
     pace: Pace,
-    /// `None` if the old release has no transactions.
-    shop: Option<Shop>,
+    shop: Shop,
     /// How often all commands were run.
     rounds: usize,
 }
@@ -236,7 +236,7 @@ impl Upgrade {
     /// Waits until the cluster is healthy and no replica moves.
     async fn healthy(&self) {
         eventually("the cluster is healthy", STEP_TIMEOUT, || async {
-            let answers = self.ask(&self.shells[0], "m1", "status");
+            let answers = ask(&self.shells[0], &self.cluster.clients["m1"], "status");
             let status = &answers[0]["status"];
             let is_settled = status["healthy"] == true && status["shards"]["moving"] == 0;
             if is_settled {
@@ -279,61 +279,120 @@ impl Upgrade {
         moved.expect("it is moved");
     }
 
-    /// Runs a script with a shell at a node.
-    fn ask(&self, shell: &str, node: &str, script: &str) -> Vec<Value> {
-        let arguments = ["--masters", &self.cluster.clients[node], "-o", "json", "--keep-going"];
-        let mut child = shell_command(shell, &arguments).spawn().expect("the shell starts");
-        let mut input = child.stdin.take().expect("it is a pipe");
-        input.write_all(script.as_bytes()).expect("it reads");
-        drop(input);
-        let output = child.wait_with_output().expect("it ends");
-        let answers = String::from_utf8(output.stdout).expect("text");
-        answers.lines().map(|line| serde_json::from_str(line).expect("JSON")).collect()
-    }
-
     /// Runs all commands with each shell at both nodes: an old one and a new one.
     async fn check_requests(&mut self, nodes: [&str; 2]) {
-        let mut requests = REQUESTS.to_owned();
-        if let Some(shop) = &mut self.shop {
-            shop.use_at(nodes.map(|node| self.cluster.clients[node].as_str())).await;
-            requests += upgrade_features::REQUESTS;
-        }
+        self.shop.use_at(nodes.map(|node| self.cluster.clients[node].as_str())).await;
+        let requests = REQUESTS.to_owned() + upgrade_features::REQUESTS;
 
         for shell in &self.shells {
             for node in nodes {
                 self.rounds += 1;
                 let script = requests.replace("NAME", &format!("extra{}", self.rounds));
-                let commands: Vec<&str> = script.lines().filter(|line| !line.is_empty()).collect();
-                let answers = self.ask(shell, node, &script);
-                assert_eq!(answers.len(), commands.len(), "{answers:?}");
-                for (command, answer) in commands.iter().zip(answers) {
-                    assert_eq!(answer["ok"], true, "{shell} at {node}: {command}: {answer}");
-                }
+                check_script(shell, &self.cluster.clients[node], &script);
             }
         }
     }
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn a_cluster_of_9e68155_is_upgraded_node_by_node_and_back_while_clients_write() {
-    upgrade_from("9e68155").await;
+/// Runs a script with a shell at the node with this address.
+fn ask(shell: &str, address: &str, script: &str) -> Vec<Value> {
+    let arguments = ["--masters", address, "-o", "json", "--keep-going"];
+    let mut child = shell_command(shell, &arguments).spawn().expect("the shell starts");
+    let mut input = child.stdin.take().expect("it is a pipe");
+    input.write_all(script.as_bytes()).expect("it reads");
+    drop(input);
+    let output = child.wait_with_output().expect("it ends");
+    let answers = String::from_utf8(output.stdout).expect("text");
+    answers.lines().map(|line| serde_json::from_str(line).expect("JSON")).collect()
+}
+
+/// Fails unless each command of a script succeeds.
+fn check_script(shell: &str, address: &str, script: &str) {
+    let commands: Vec<&str> = script.lines().filter(|line| !line.is_empty()).collect();
+    let answers = ask(shell, address, script);
+    assert_eq!(answers.len(), commands.len(), "{answers:?}");
+    for (command, answer) in commands.iter().zip(answers) {
+        assert_eq!(answer["ok"], true, "{shell} at {address}: {command}: {answer}");
+    }
+}
+
+/// Runs a script until its last command succeeds, and returns the answer to that.
+pub(crate) async fn run_until_done(shell: &str, address: &str, script: &str) -> Value {
+    eventually(script, STEP_TIMEOUT, || async {
+        let last = ask(shell, address, script).pop().unwrap_or_default();
+        if last["ok"] == true { Ok(last) } else { Err(last) }
+    })
+    .await
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_cluster_of_16d7c18_is_upgraded_node_by_node_and_back_while_clients_write() {
-    upgrade_from("16d7c18").await;
+async fn a_cluster_of_9e68155_refuses_a_new_node_and_is_upgraded_at_once() {
+    upgrade_at_once("9e68155").await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_cluster_of_ccd684f_is_upgraded_node_by_node_and_back_with_all_its_features() {
-    upgrade_from(PREVIOUS).await;
+async fn a_cluster_of_16d7c18_refuses_a_new_node_and_is_upgraded_at_once() {
+    upgrade_at_once("16d7c18").await;
+}
+
+async fn upgrade_at_once(commit: &str) {
+    const ADVICE: &str = "upgrade all nodes to 0.1.2 first";
+    let Released { server, shell } = match Released::unpack(commit) {
+        Ok(released) => released,
+        Err(reason) => return println!("SKIPPED the upgrade from {commit}: {reason}"),
+    };
+    let mut cluster = Processes::describe(3, 3, SHARDS);
+    for node in cluster.nodes.values_mut() {
+        node.replace_program(&server);
+    }
+    cluster.start_all().await;
+    let at = cluster.clients["m1"].clone();
+    run_until_done(&shell, &at, r#"create kept ["n"]"#).await;
+    let mut acknowledged = BTreeSet::new();
+    let mut insert_some = |stage: &str| {
+        for n in 0..10 {
+            let id = format!("{stage}-{n}");
+            check_script(&shell, &at, &format!("use kept\ninsert {}", json!({"_id": id, "n": n})));
+            acknowledged.insert(id);
+        }
+    };
+    insert_some("old");
+
+    // New clients and nodes are refused, and the old program continues with their directories.
+    let refused = cluster.client(&["m1"]).await.database("kept").count_all().await;
+    assert!(refused.as_ref().is_err_and(|it| it.to_string().contains(ADVICE)), "{refused:?}");
+    for name in ["m3", "w3"] {
+        let node = cluster.node(name);
+        node.stop("-TERM").await;
+        node.replace_program(BINARY);
+        let ended = node.run();
+        let said = String::from_utf8_lossy(&ended.stderr);
+        assert!(ended.status.code() == Some(78) && said.contains(ADVICE), "{name}: {ended:?}");
+        node.replace_program(&server);
+        node.start().await;
+        insert_some(name);
+    }
+
+    // A master and a worker are late, and the others need not wait for them.
+    cluster.stop_for(BINARY).await;
+    for name in ["m1", "m2", "w1", "w2"] {
+        cluster.node(name).start().await;
+    }
+    let client = cluster.serving(&["m1"], |client| client.create_database("new")).await;
+    insert_some("new");
+    cluster.start_all().await;
+    eventually("all groups have the new rules", STEP_TIMEOUT, || client.finish_upgrade()).await;
+
+    check_script(&shell, &at, &REQUESTS.replace("NAME", "extra"));
+    check_documents(&client.database("kept"), &acknowledged).await;
 }
 
 /// A cluster is upgraded while clients write, goes back in part, and is then completely upgraded.
-async fn upgrade_from(commit: &str) {
-    let released = match Released::unpack(commit) {
+#[tokio::test(flavor = "multi_thread")]
+async fn a_cluster_of_ccd684f_is_upgraded_node_by_node_and_back_with_all_its_features() {
+    let released = match Released::unpack(PREVIOUS) {
         Ok(released) => released,
-        Err(reason) => return println!("SKIPPED the upgrade from {commit}: {reason}"),
+        Err(reason) => return println!("SKIPPED the upgrade from {PREVIOUS}: {reason}"),
     };
     let old = released.server.as_str();
     let new = BINARY;
@@ -368,11 +427,8 @@ async fn upgrade_from(commit: &str) {
     let leader = cluster.leading_master(&client).await;
     let followers: Vec<&str> = all.into_iter().filter(|name| *name != leader).collect();
     let pace = writers.pace.clone();
-    let mut shop = None;
-    if commit == PREVIOUS {
-        let opened = shop.insert(Shop::open(&client, SHARDS, pace.clone()).await);
-        opened.use_at([&cluster.clients["m1"], &cluster.clients["w1"]]).await;
-    }
+    let mut shop = Shop::open(&client, SHARDS, pace.clone()).await;
+    shop.use_at([&cluster.clients["m1"], &cluster.clients["w1"]]).await;
     let mut upgrade = Upgrade { cluster, client: client.clone(), shells, pace, shop, rounds: 0 };
     upgrade.healthy().await;
 
@@ -394,9 +450,6 @@ async fn upgrade_from(commit: &str) {
 
     // Some shards had only new members. An old worker can still read what these have written.
     upgrade.restart("w3").await;
-    if upgrade.shop.is_none() {
-        transactions::check_not_ready(&upgrade.cluster.clients["w1"], "kept").await;
-    }
 
     // Nodes can go back as long as not all are new.
     upgrade.replace(followers[0], old).await;
@@ -407,13 +460,10 @@ async fn upgrade_from(commit: &str) {
     for name in [followers[0], "w1", "w3", &leader] {
         upgrade.replace(name, new).await;
     }
-    transactions::wait_until_ready(&upgrade.cluster.clients["w1"], STEP_TIMEOUT).await;
     eventually("all groups have the new rules", STEP_TIMEOUT, || client.finish_upgrade()).await;
     upgrade.check_requests(["m1", "w3"]).await;
 
-    if let Some(shop) = upgrade.shop.take() {
-        shop.close(&upgrade.cluster.clients["w2"]).await;
-    }
+    upgrade.shop.close(&upgrade.cluster.clients["w2"]).await;
     let acknowledged = writers.stop().await;
     println!("{} documents were acknowledged", acknowledged.len());
     check_documents(&kept, &acknowledged).await;

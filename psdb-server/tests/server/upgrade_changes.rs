@@ -1,7 +1,7 @@
 //! Proves that no change is lost or applied twice while a cluster is upgraded node by node. Clients
 //! of both releases count up, claim jobs and update many documents all the time.
 //!
-//! The old clients are the released shell, which has no claims, and the nodes that are not upgraded
+//! The old clients are the shell of 0.1.1, which has no claims, and the nodes that are not upgraded
 //! yet, which answer gRPC with their own client. Without the released programs the test is skipped.
 //!
 //! **See also:** `upgrade`, which also moves replicas and goes back.
@@ -14,7 +14,7 @@ use std::time::Duration;
 use psdb::proto::v1;
 use psdb::proto::v1::document_service_client::DocumentServiceClient;
 use psdb::wire::status::outcome_of;
-use psdb::{Database, Document, DocumentId, Error, Outcome};
+use psdb::{Database, Document, Outcome};
 use serde_json::{Value, json};
 use tonic::transport::{Channel, Endpoint};
 
@@ -22,8 +22,8 @@ use super::support::deadline::eventually;
 use super::support::faults::pass;
 use super::support::pace::Pace;
 use super::support::processes::{BINARY, Processes};
-use super::support::released::Released;
-use super::upgrade::shell_command;
+use super::support::released::{PREVIOUS, Released};
+use super::upgrade::{run_until_done, shell_command};
 
 const STEP_TIMEOUT: Duration = Duration::from_mins(2);
 const NODES: [&str; 4] = ["w1", "m1", "w2", "w3"];
@@ -36,7 +36,7 @@ const IS_ITEM: &str = "lambda d: d['kind'] == 'item'";
 const IS_NEW: &str = "lambda d: d['kind'] == 'new'";
 const TAKE: &str = "lambda d: {'kind': 'taken', 'n': d['n'] + 1}";
 
-/// A filter with a parameter. Old nodes get its value in the text, and new ones beside it.
+/// A filter with a parameter.
 fn of_kind(kind: &str) -> psdb::query::Lambda {
     psdb::lambda("lambda d: d['kind'] == kind").bind("kind", kind)
 }
@@ -99,7 +99,7 @@ impl Caller {
             }
         };
         assert_eq!(matched, ITEMS);
-        // The released way to update gives up on a busy document.
+        // The shell of 0.1.1 gives up on a busy document.
         if modified == ITEMS { Ok(()) } else { Err(Outcome::Unknown) }
     }
 
@@ -239,11 +239,12 @@ fn count_of(document: &Document) -> u64 {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn no_change_is_lost_or_doubled_while_a_cluster_of_16d7c18_is_upgraded() {
-    let released = match Released::unpack("16d7c18") {
-        Ok(released) => released,
-        Err(reason) => return println!("SKIPPED changes during an upgrade: {reason}"),
-    };
+async fn no_change_is_lost_or_doubled_while_a_cluster_is_upgraded() {
+    let (released, earlier) =
+        match Released::unpack(PREVIOUS).and_then(|it| Ok((it, Released::unpack("16d7c18")?))) {
+            Ok(released) => released,
+            Err(reason) => return println!("SKIPPED changes during an upgrade: {reason}"),
+        };
     let mut cluster = Processes::describe(1, 3, 2);
     for node in cluster.nodes.values_mut() {
         node.replace_program(&released.server);
@@ -254,11 +255,8 @@ async fn no_change_is_lost_or_doubled_while_a_cluster_of_16d7c18_is_upgraded() {
     let work = client.database(DATABASE);
 
     let items = (0..ITEMS).map(|_| json!({"kind": "item", "n": 0}));
-    let others = ["counter", "probe", "new"].map(|id| json!({"_id": id, "kind": id, "n": 0}));
+    let others = ["counter", "new"].map(|id| json!({"_id": id, "kind": id, "n": 0}));
     work.insert_all(items.chain(others)).await.expect("inserts");
-    let probe = DocumentId::from("probe");
-    let created_at = work.get(&probe).await.expect("reads").expect("is there").created_at();
-    let use_new_feature = || work.update_one(&probe, COUNT).if_created_at(created_at).into_future();
 
     // An old node answers calls with keys, which are repeated after the upgrade.
     let told = Arc::<Told>::default();
@@ -276,7 +274,7 @@ async fn no_change_is_lost_or_doubled_while_a_cluster_of_16d7c18_is_upgraded() {
         Caller::Library(cluster.client(&NODES).await.database(DATABASE)),
         grpc("w1"),
         grpc("w3"),
-        Caller::Shell { program: released.shell, nodes },
+        Caller::Shell { program: earlier.shell, nodes },
     ];
     let pace = Pace::default();
     let start = |(number, caller)| {
@@ -286,18 +284,14 @@ async fn no_change_is_lost_or_doubled_while_a_cluster_of_16d7c18_is_upgraded() {
 
     for name in NODES {
         told.wait_for_rounds(&format!("before {name} is upgraded")).await;
-        if name == "w3" {
-            let refused = use_new_feature().await;
-            assert!(matches!(refused, Err(Error::NotReady { .. })), "{refused:?}");
-        }
-
         let node = cluster.node(name);
         let status = pace.hurry_during(node.stop("-TERM")).await;
         assert_eq!(status.code(), Some(0), "{name}: {}", node.errors());
         node.replace_program(BINARY);
         node.start().await;
     }
-    pace.hurry_during(eventually("all nodes are new", STEP_TIMEOUT, use_new_feature)).await;
+    pace.hurry_during(eventually("all nodes are new", STEP_TIMEOUT, || client.finish_upgrade()))
+        .await;
     told.wait_for_rounds("after the upgrade").await;
 
     pace.stop();
@@ -307,13 +301,12 @@ async fn no_change_is_lost_or_doubled_while_a_cluster_of_16d7c18_is_upgraded() {
     }
     println!("{told:?}");
 
-    // The retries may fail, but they change nothing.
+    // The retries get the first answers, and change nothing.
     work.insert_one(&json!({"kind": "new", "n": 0})).await.expect("inserts");
     let before = (find(&work, "item").await, find(&work, "taken").await);
     let retrying = with_key(&cluster, true);
-    assert_ne!(retrying.update_items().await, Err(Outcome::NotApplied));
-    let again = retrying.claim().await;
-    assert!(again == Ok(Some(early_job)) || again == Err(Outcome::Unknown), "{again:?}");
+    assert_eq!(retrying.update_items().await, Ok(()));
+    assert_eq!(retrying.claim().await, Ok(Some(early_job)));
     let (items, taken) = (find(&work, "item").await, find(&work, "taken").await);
     assert_eq!((&items, &taken), (&before.0, &before.1));
 
@@ -329,4 +322,39 @@ async fn no_change_is_lost_or_doubled_while_a_cluster_of_16d7c18_is_upgraded() {
     for job in claimed {
         assert!(taken.remove(&job), "{job} was returned twice, or its claim is lost");
     }
+}
+
+/// Release 0.1.1 has numbered the writes of such calls in another way.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_retry_of_a_call_of_0_1_1_changes_nothing_more() {
+    let released = match Released::unpack("16d7c18") {
+        Ok(released) => released,
+        Err(reason) => return println!("SKIPPED retries of 0.1.1: {reason}"),
+    };
+    let mut cluster = Processes::describe(1, 1, 2);
+    for node in cluster.nodes.values_mut() {
+        node.replace_program(&released.server);
+    }
+    cluster.start_all().await;
+    let node = cluster.clients["w1"].clone();
+    run_until_done(&released.shell, &node, &format!("create {DATABASE}")).await;
+    for kind in ["item"; ITEMS as usize].into_iter().chain(["new"; 2]) {
+        let script = format!("use {DATABASE}\ninsert {}", json!({"kind": kind, "n": 0}));
+        run_until_done(&released.shell, &node, &script).await;
+    }
+
+    let with_key = |retry| {
+        let request_id = Some(v1::RequestId { id: "early".into(), retry, ..Default::default() });
+        Caller::Grpc { node: node.clone(), request_id }
+    };
+    assert_eq!(with_key(false).update_items().await, Ok(()));
+    with_key(false).claim().await.expect("claims").expect("a job");
+
+    cluster.stop_for(BINARY).await;
+    cluster.start_all().await;
+    let work = cluster.serving(&["w1"], |it| it.create_database("more")).await.database(DATABASE);
+    assert_eq!(with_key(true).update_items().await, Err(Outcome::Unknown));
+    assert_eq!(with_key(true).claim().await, Err(Outcome::Unknown));
+    let counts: Vec<u64> = find(&work, "item").await.iter().map(count_of).collect();
+    assert_eq!((counts, find(&work, "taken").await.len()), (vec![1; ITEMS as usize], 1));
 }

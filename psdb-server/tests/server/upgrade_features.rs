@@ -22,12 +22,10 @@ use super::support::deadline::eventually;
 use super::support::faults::pass;
 use super::support::pace::Pace;
 use super::support::processes::{BINARY, Processes, channel};
-use super::support::released::Released;
+use super::support::released::{PREVIOUS, Released};
 use super::support::users::call;
 use super::ways_back::{healthy, restart_with};
 
-/// The commit of release 0.1.2.
-pub(crate) const PREVIOUS: &str = "ccd684f";
 const STEP_TIMEOUT: Duration = Duration::from_mins(1);
 const SHOP: &str = "shop";
 /// The documents between which a client moves money all the time.

@@ -4,6 +4,7 @@
 use std::collections::VecDeque;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output};
+use std::time::Duration;
 
 use psdb::Client;
 use psdb::protocol::{AccessChange, ProblemKind};
@@ -11,7 +12,7 @@ use serde_json::json;
 
 use super::support::deadline::eventually;
 use super::support::processes::{BINARY, Process, Processes, READY_TIMEOUT, free_ports};
-use super::support::released::Released;
+use super::support::released::{PREVIOUS, Released};
 use super::support::users::{PASSWORD, create_user};
 
 /// The commands of a section of the manual, and the place where they run.
@@ -191,7 +192,7 @@ async fn a_password_is_reset_once_through_a_disk() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_held_upgrade_goes_back_until_it_is_finished() {
     const HOLD: &str = "--hold-upgrade";
-    let released = match Released::unpack("16d7c18") {
+    let released = match Released::unpack(PREVIOUS) {
         Ok(released) => released,
         Err(reason) => return println!("SKIPPED the held upgrade: {reason}"),
     };
@@ -202,7 +203,7 @@ async fn a_held_upgrade_goes_back_until_it_is_finished() {
     cluster.start_all().await;
     let client = cluster.serving(&["m1", "m2"], |client| client.create_database("notes")).await;
     create_user(&client, "ada", "read").await;
-    let mut manual = Manual::section("upgrade.md", "Keep the way back open", &cluster);
+    let mut manual = Manual::section("upgrade.md", "Keep a rollback possible", &cluster);
     assert!(manual.text.contains(HOLD));
     manual.exports.push(format!("export PSDB_MASTERS={}", cluster.clients["m1"]));
     let (status, finish) = (manual.next(), manual.next());
@@ -212,10 +213,8 @@ async fn a_held_upgrade_goes_back_until_it_is_finished() {
         assert_eq!(node.stop("-TERM").await.code(), Some(0), "{}", node.errors());
         node.replace_program(program);
         // One master that holds is enough, whether it leads or not.
-        match (name, program == BINARY) {
-            ("m2", true) => node.add_flags(&[HOLD]),
-            ("m2", false) => node.remove_arguments(&[HOLD]),
-            _ => {}
+        if name == "m2" {
+            node.add_flags(&[HOLD]);
         }
         node.start().await;
         healthy(&client).await;
@@ -236,19 +235,6 @@ async fn a_held_upgrade_goes_back_until_it_is_finished() {
     more.update_one(&"a".into(), &json!({"n": 2})).await.expect("updates");
     let _held = client.lock("door").acquire().await.expect("is free");
     create_user(&client, "eve", "read").await;
-    let waits = more.set_rule("any", "lambda d: True").await.expect_err("it is a new feature");
-    assert!(matches!(waits, psdb::Error::NotReady { .. }), "{waits}");
-
-    // Fencing tokens could not continue above those of another cluster.
-    let other = psdb::Cluster::memory().await.expect("starts");
-    other.client().create_database("films").await.expect("creates");
-    let backup = manual.directory.join("backup");
-    other.client().backup_to(&backup).await.expect("saves");
-    for leader in ["m2", "m1"] {
-        eventually("the lead moves", READY_TIMEOUT, || client.move_leader(None, leader)).await;
-        let waits = client.restore_from(&backup).await.expect_err("it waits for the upgrade");
-        assert!(waits.to_string().contains("upgrade finish"), "{waits}");
-    }
 
     for name in ["w1", "m3"] {
         replace(name, &released.server).await;
@@ -267,7 +253,6 @@ async fn a_held_upgrade_goes_back_until_it_is_finished() {
         if output.status.success() { Ok(()) } else { Err(output) }
     })
     .await;
-    more.set_rule("any", "lambda d: True").await.expect("new features work at once");
     let master = cluster.node("m1");
     master.stop("-TERM").await;
     master.replace_program(&released.server);
@@ -276,8 +261,8 @@ async fn a_held_upgrade_goes_back_until_it_is_finished() {
 
 /// The masters count on a worker's last report of its release, and the worker goes back.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_worker_that_goes_back_at_the_last_moment_gets_no_constraint() {
-    let released = match Released::unpack("16d7c18") {
+async fn a_worker_that_goes_back_at_the_last_moment_serves_its_shards() {
+    let released = match Released::unpack(PREVIOUS) {
         Ok(released) => released,
         Err(reason) => return println!("SKIPPED the late rollback: {reason}"),
     };
@@ -288,11 +273,12 @@ async fn a_worker_that_goes_back_at_the_last_moment_gets_no_constraint() {
     cluster.start_all().await;
     let client = cluster.serving(&["m1", "m2"], |client| client.create_database("notes")).await;
     let notes = client.database("notes");
+    let impatient = client.with_timeout(Duration::from_secs(2));
     let is_refused_for = async |cause: &str| {
         eventually(cause, READY_TIMEOUT, || async {
-            match notes.set_expiry(psdb::client::Expiry::at("ends")).await {
+            match impatient.finish_upgrade().await {
                 Err(error) if error.to_string().contains(cause) => Ok(()),
-                answer => Err(answer.expect_err("no expiry may be set")),
+                answer => Err(answer.expect_err("the upgrade must not finish")),
             }
         })
         .await;
@@ -303,7 +289,7 @@ async fn a_worker_that_goes_back_at_the_last_moment_gets_no_constraint() {
         healthy(&client).await;
     }
     cluster.node("m3").stop("-TERM").await;
-    is_refused_for("the node at").await;
+    is_refused_for("the master at").await;
 
     // A worker that has gone back keeps the masters at their level.
     restart_with(&mut cluster, "w1", &released.server).await;
@@ -316,16 +302,19 @@ async fn a_worker_that_goes_back_at_the_last_moment_gets_no_constraint() {
     // One that is down does not, if it has just reported the new release.
     cluster.node("m3").stop("-TERM").await;
     restart_with(&mut cluster, "w1", BINARY).await;
-    is_refused_for("the node at").await;
+    is_refused_for("the master at").await;
     cluster.node("w1").stop("-KILL").await;
     cluster.node("m3").start().await;
-    eventually("the masters are raised", READY_TIMEOUT, || client.require_transactions()).await;
+    // The masters are raised, and only the shard is missing.
+    is_refused_for("shard 0").await;
     cluster.node("w1").replace_program(&released.server);
     cluster.node("w1").start().await;
 
-    is_refused_for("it needs release").await;
-    let rule = notes.set_rule("any", "lambda d: True").await;
-    assert!(matches!(rule, Err(psdb::Error::NotReady { .. })), "{rule:?}");
+    // A new client knows the level of the masters, which says that all nodes are new.
+    let notes = cluster.client(&["m1"]).await.database(notes.name());
+    eventually("it writes", READY_TIMEOUT, || notes.insert_json(r#"{"n": 1}"#)).await;
+    let found = notes.count(psdb::lambda("lambda d: d['n'] == n").bind("n", &1)).await;
+    assert!(found.expect("counts").count >= 1);
     eventually("status names the worker", READY_TIMEOUT, || async {
         let problems = client.status().await.map(|status| status.problems).unwrap_or_default();
         let is_named = problems.iter().any(|problem| problem.kind().as_str() == "old_release");

@@ -32,7 +32,7 @@ impl Client {
     /// # Errors
     ///
     /// [`Error::UserNotFound`], [`Error::UserExists`], [`Error::InvalidRequest`];
-    /// [`Error::NotReady`] while a node has an older release; [`Error::Unavailable`].
+    /// [`Error::Unavailable`].
     #[cfg_attr(not(psdb_internals), doc(hidden))]
     pub async fn change_access(&self, change: AccessChange) -> Result<()> {
         let request = |request| {
@@ -78,47 +78,38 @@ impl Client {
         warnings: Vec<String>,
     ) -> Result<Option<AccessRules>> {
         let request = AccessRequest::Follow { node: node.to_owned(), known, wait, warnings };
-        match self.ask_about_access(request).await {
-            Ok(AccessResponse::Rules(rules)) => Ok(Some(rules)),
-            Ok(AccessResponse::Unchanged) => Ok(None),
-            Ok(_) => Err(Error::unexpected_response("the masters")),
-            // Masters of an earlier release cannot read the request, and have no users.
-            Err(Error::InvalidRequest { .. }) if known == 0 => Ok(None),
-            Err(error) => Err(error),
+        match self.ask_about_access(request).await? {
+            AccessResponse::Rules(rules) => Ok(Some(rules)),
+            AccessResponse::Unchanged => Ok(None),
+            _ => Err(Error::unexpected_response("the masters")),
         }
     }
 
     /// Returns the rights that name a database, each with its user. They remain when the database
     /// is deleted, and apply to a new one of this name.
     ///
-    /// A user without the right `cluster` gets only its own. The list is empty while a node is of
-    /// release 0.1.1.
+    /// A user without the right `cluster` gets only its own.
     ///
     /// # Errors
     ///
     /// [`Error::PermissionDenied`] without a right for the database, [`Error::Unavailable`].
     pub async fn rights_on(&self, database: &str) -> Result<Vec<(String, Right)>> {
-        match self.ask(&MasterRequest::RightsOn { database: database.into() }).await {
-            Ok(MasterResponse::Rights(rights)) => Ok(rights),
-            Ok(_) => Err(Error::unexpected_response("the masters")),
-            Err(Error::InvalidRequest { .. }) => Ok(Vec::new()),
-            Err(error) => Err(error),
+        match self.ask(&MasterRequest::RightsOn { database: database.into() }).await? {
+            MasterResponse::Rights(rights) => Ok(rights),
+            _ => Err(Error::unexpected_response("the masters")),
         }
     }
 
-    /// Returns the user of this client with its rights; `None` without a user, and from masters
-    /// before 0.1.2.
+    /// Returns the user of this client with its rights; `None` without a user.
     ///
     /// # Errors
     ///
     /// [`Error::Unavailable`] when no master answers in time.
     #[cfg_attr(not(psdb_internals), doc(hidden))]
     pub async fn session(&self) -> Result<Option<(String, Vec<Right>)>> {
-        match self.ask(&MasterRequest::GetSession).await {
-            Ok(MasterResponse::Session(user)) => Ok(user),
-            Ok(_) => Err(Error::unexpected_response("the masters")),
-            Err(Error::InvalidRequest { .. }) => Ok(None),
-            Err(error) => Err(error),
+        match self.ask(&MasterRequest::GetSession).await? {
+            MasterResponse::Session(user) => Ok(user),
+            _ => Err(Error::unexpected_response("the masters")),
         }
     }
 
@@ -137,13 +128,11 @@ impl Client {
         }
     }
 
-    /// What nodes warn of; nothing if the leading master is of an earlier release.
+    /// What nodes warn of.
     pub(crate) async fn warnings(&self) -> Result<Vec<NodeProblem>> {
-        match self.ask_about_access(AccessRequest::ListWarnings).await {
-            Ok(AccessResponse::Warnings(warnings)) => Ok(warnings),
-            Ok(_) => Err(Error::unexpected_response("the masters")),
-            Err(Error::InvalidRequest { .. }) => Ok(Vec::new()),
-            Err(error) => Err(error),
+        match self.ask_about_access(AccessRequest::ListWarnings).await? {
+            AccessResponse::Warnings(warnings) => Ok(warnings),
+            _ => Err(Error::unexpected_response("the masters")),
         }
     }
 

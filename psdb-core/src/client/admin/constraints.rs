@@ -251,8 +251,7 @@ impl Database {
             let define = async {
                 // A rule that cannot be set should not refuse writes, not even for a moment.
                 if !self.definitions().await?.contains(&wanted) {
-                    let searched = self.refuse_violators(name, &lambda).await;
-                    self.unless_older(searched).await?;
+                    self.refuse_violators(name, &lambda).await?;
                 }
                 self.establish(&wanted).await
             };

@@ -5,10 +5,9 @@
 use std::future::{Future, IntoFuture};
 use std::pin::Pin;
 
+use super::indexes::with_shown_fields;
 use super::own_databases::hide_own;
-use super::quoted_fields::clarify_error;
 use crate::client::{Client, Database};
-use crate::codec::frame::UNKNOWN_PAYLOAD;
 use crate::protocol::{
     DatabaseInfo, IndexDefinition, MasterInfo, MasterRequest, MasterResponse, NodeProblem,
     ShardInfo, ShardStats, WorkerInfo,
@@ -184,7 +183,6 @@ impl Client {
         (shards, deny_full_scan): (Option<u32>, bool),
     ) -> Result<DatabaseId> {
         let (router, deadline) = (&self.router, self.router.deadline(self.timeout));
-        router.check_quoted_names(indexes, deadline).await?;
 
         let request = |request| MasterRequest::CreateDatabase {
             request,
@@ -197,7 +195,7 @@ impl Client {
         let created = created.map_err(|error| match error {
             // It was created, and deleted since. The key is used up.
             Error::DatabaseGone { .. } if self.named.is_some() => error.unsettled(),
-            error => clarify_error(error),
+            error => with_shown_fields(error),
         });
         let MasterResponse::Database(info) = created? else {
             return Err(Error::unexpected_response("the masters"));
@@ -447,17 +445,9 @@ impl Client {
         self.scope.check_alone("changing the cluster")?;
         let deadline = self.router.deadline(self.timeout);
         let mut attempts = Attempts::default();
-        match self.router.command_masters(&request, deadline, &mut attempts).await {
-            Ok(MasterResponse::Done) => Ok(()),
-            Ok(_) => Err(Error::unexpected_response("the masters")),
-            Err(Error::InvalidRequest { reason }) if reason.starts_with(UNKNOWN_PAYLOAD) => {
-                Err(Error::NotReady {
-                    what: "this change of the cluster".into(),
-                    reason: "the leading master is of an older release; upgrade all nodes first"
-                        .into(),
-                })
-            }
-            Err(error) => Err(error),
+        match self.router.command_masters(&request, deadline, &mut attempts).await? {
+            MasterResponse::Done => Ok(()),
+            _ => Err(Error::unexpected_response("the masters")),
         }
     }
 

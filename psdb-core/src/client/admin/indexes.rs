@@ -12,7 +12,6 @@ use std::future::{Future, IntoFuture};
 use std::pin::Pin;
 use std::time::Duration;
 
-use super::quoted_fields::clarify_error;
 use crate::client::database::Database;
 use crate::client::document::{Document, FromDocument};
 use crate::client::write::once::LongChange;
@@ -22,7 +21,7 @@ use crate::protocol::{
     without_marks,
 };
 use crate::query::{Lambda, Predicate, index_lambda};
-use crate::types::{Error, IndexName, Outcome, Result};
+use crate::types::{Error, FieldPath, IndexName, Outcome, Result};
 
 /// The first pause before the shards are asked again whether an index is ready.
 pub(super) const FIRST_PAUSE: Duration = Duration::from_millis(5);
@@ -121,9 +120,6 @@ impl CreateIndex {
         };
         let name = index.name.clone();
         let database = self.database.name().to_owned();
-        let router = self.database.router();
-        let deadline = router.deadline(self.database.timeout());
-        router.check_quoted_names(std::slice::from_ref(&index), deadline).await?;
 
         let condition = self.condition.map(|it| Predicate::checked(&it.to_text()?)).transpose()?;
         let created = if self.is_unique {
@@ -140,7 +136,7 @@ impl CreateIndex {
             };
             self.database.change_indexes(request).await.map(drop)
         };
-        created.map_err(clarify_error)?;
+        created.map_err(with_shown_fields)?;
 
         // Ask the shards until all have built their parts.
         let mut wait = BuildWait::new();
@@ -383,4 +379,11 @@ impl<T: FromDocument> Database<T> {
             _ => Err(Error::unexpected_response("the masters")),
         }
     }
+}
+
+/// The same error, with the fields of an index as users write them and not as they are stored.
+pub(super) fn with_shown_fields(error: Error) -> Error {
+    let Error::IndexExists { name, fields } = error else { return error };
+    let fields = fields.iter().map(|field| FieldPath::shown(field)).collect();
+    Error::IndexExists { name, fields }
 }

@@ -8,7 +8,6 @@ pub(super) mod databases;
 pub(super) mod indexes;
 pub(super) mod lock;
 pub(super) mod own_databases;
-pub(super) mod quoted_fields;
 mod redefine;
 pub(super) mod releases;
 pub(super) mod status;

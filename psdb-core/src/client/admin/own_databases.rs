@@ -7,7 +7,7 @@
 
 use crate::client::{Client, Database};
 use crate::protocol::{DatabaseInfo, MasterRequest, MasterResponse};
-use crate::types::{Error, Feature, GroupId, OwnDatabase, Result};
+use crate::types::{Error, OwnDatabase, Result};
 
 impl Client {
     /// One of PSDB's own databases, which need not exist yet; nothing is sent.
@@ -19,8 +19,7 @@ impl Client {
     ///
     /// # Errors
     ///
-    /// [`Error::InvalidName`] when the leading master is of a release that does not know it,
-    /// [`Error::NotReady`] while another node is, [`Error::Unavailable`].
+    /// [`Error::Unavailable`].
     pub(crate) async fn create_own_database(
         &self,
         own: OwnDatabase<'_>,
@@ -58,10 +57,6 @@ impl Client {
     /// [`Error::Unavailable`] when no master answers in time.
     #[cfg_attr(not(psdb_internals), doc(hidden))]
     pub async fn own_databases(&self) -> Result<Vec<DatabaseInfo>> {
-        let deadline = self.router.deadline(self.timeout);
-        if !self.router.supports(GroupId::METADATA, Feature::OwnDatabases, deadline).await? {
-            return Ok(Vec::new());
-        }
         match self.ask(&MasterRequest::ListOwnDatabases).await? {
             MasterResponse::Databases(found) => Ok(found),
             _ => Err(Error::unexpected_response("the masters")),

@@ -15,14 +15,12 @@
 //! **See also:** `protocol::constraint` for the definitions.
 
 use super::indexes::{FIRST_PAUSE, LONGEST_PAUSE};
-use super::quoted_fields::needs_upgrade;
 use crate::client::Database;
-use crate::env::Instant;
 use crate::protocol::{
     IndexDefinition, IndexState, IndexStatus, MasterRequest, MasterResponse, ShardRequest,
     ShardResponse,
 };
-use crate::types::{Error, Feature, GroupId, IndexName, Outcome, Result};
+use crate::types::{Error, IndexName, Outcome, Result};
 
 /// How often a client begins again when others change the same constraint.
 const ATTEMPTS: usize = 3;
@@ -88,9 +86,6 @@ impl Database {
             if wanted == known && has_asked {
                 return Ok(known);
             }
-            if wanted.iter().any(|it| it.is_constraint() && !known.contains(it)) {
-                self.require_of_shards(deadline).await?;
-            }
 
             let request = |request| MasterRequest::Redefine {
                 request,
@@ -99,38 +94,13 @@ impl Database {
                 wanted: wanted.clone(),
             };
             let answer = router.command_masters_once(&request, deadline, None).await;
-            let MasterResponse::Database(info) = self.unless_older(answer).await? else {
+            let MasterResponse::Database(info) = answer? else {
                 return Err(Error::unexpected_response("the masters"));
             };
             known.clone_from(&info.indexes);
             router.learn(info);
             has_asked = true;
         }
-    }
-
-    /// Refuses a new constraint while a shard is behind the masters' level. It may have a worker of
-    /// an earlier release, which would take the constraint for an ordinary index.
-    async fn require_of_shards(&self, deadline: Instant) -> Result<()> {
-        let (router, feature) = (self.router(), Feature::Constraints);
-        // Otherwise the masters refuse it, and say which node is in the way.
-        if router.supports(GroupId::METADATA, feature, deadline).await? {
-            for shard in &router.route(self.name(), deadline).await?.info.shards {
-                router.require(*shard, feature, deadline).await?;
-            }
-        }
-        Ok(())
-    }
-
-    /// Returns `answer`, or a clearer error if a node could not read the request.
-    pub(super) async fn unless_older<T>(&self, answer: Result<T>) -> Result<T> {
-        let deadline = self.router().deadline(self.timeout());
-        if let Err(Error::InvalidRequest { .. }) = answer {
-            if !self.router().supports(GroupId::METADATA, Feature::Constraints, deadline).await? {
-                return Err(needs_upgrade(Feature::Constraints, "a node"));
-            }
-            self.require_of_shards(deadline).await?;
-        }
-        answer
     }
 
     /// Waits until each shard has the same definition of this name as the masters, or none like

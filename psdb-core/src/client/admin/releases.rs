@@ -28,7 +28,7 @@ use crate::protocol::{
 };
 use crate::raft::NEWEST_LEVEL;
 use crate::transport::Service;
-use crate::types::{Address, Error, Feature, GroupId, NodeId, Result};
+use crate::types::{Address, Error, GroupId, NodeId, Result};
 
 /// How long a node may take for one answer.
 const NODE_TIMEOUT: Duration = Duration::from_secs(1);
@@ -75,7 +75,7 @@ impl Client {
     #[cfg_attr(not(psdb_internals), doc(hidden))]
     pub async fn require_transactions(&self) -> Result<()> {
         let deadline = self.router.deadline(self.timeout);
-        self.router.require_of_all_nodes(Feature::Transactions, deadline).await
+        self.router.require_base(deadline).await
     }
 
     /// Waits until all shards have followed the masters, who have agreed to finish an upgrade.

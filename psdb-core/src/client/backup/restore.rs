@@ -84,8 +84,7 @@ pub struct RestoreSummary {
     pub constraints_left_out: Vec<String>,
     /// Whether requests without a user are refused since this restore.
     pub requires_users: bool,
-    /// Whether later fencing tokens exceed those of the backup's cluster. Only a node of release
-    /// 0.1.1 prevents that.
+    /// Always `true`: later fencing tokens exceed those of the backup's cluster.
     pub continues_lock_tokens: bool,
     /// How long it took.
     pub took: Duration,
@@ -188,8 +187,7 @@ impl Restore {
         let single = names.first().filter(|_| !is_whole && names.len() == 1).map(String::as_str);
         let denied = |error| denied_as(&action_of(single), error);
         let earlier = self.find_earlier(&note, single).await.map_err(denied)?;
-        let mut continues_lock_tokens =
-            saved_tokens::continue_above(&self.client, &saved, single).await?;
+        saved_tokens::continue_above(&self.client, &saved, single).await?;
         let mut unfinished = match earlier {
             Some(unfinished) => unfinished,
             None => UnfinishedRestore::begin(&self.client, note, single).await.map_err(denied)?,
@@ -198,11 +196,6 @@ impl Restore {
         let mut created = Vec::new();
         if let Err(error) = self.fill(manifest, &databases, &mut unfinished, &mut created).await {
             return Err(unfinished.failure(error, &created).await);
-        }
-        if !continues_lock_tokens {
-            // The masters of a new cluster may not have heard all workers before.
-            continues_lock_tokens =
-                saved_tokens::continue_above(&self.client, &saved, single).await?;
         }
         let (added, left_out) = saved_users::add(&self.client, &users).await?;
         let requires_users = is_whole && left_out.is_none() && unfinished.note.requires_users;
@@ -224,7 +217,7 @@ impl Restore {
             users_left_out: left_out,
             constraints_left_out: pending.collect(),
             requires_users,
-            continues_lock_tokens,
+            continues_lock_tokens: true,
             took: env.instant().elapsed_since(begun),
         })
     }

@@ -8,8 +8,7 @@
 //!         └► manifest, when all files are durable
 //! ```
 //! A snapshot can be lost, for example when its worker dies. Then the backup takes a new moment on
-//! all shards, and only the blocks that have changed since are sent. While a node is of release
-//! 0.1.1 there are no moments and no transactions, and each shard has a moment of its own.
+//! all shards, and only the blocks that have changed since are sent.
 //!
 //! Invariant: the documents in a backup have the counts and digests that the shards had at the
 //! moments of their snapshots.
@@ -100,8 +99,7 @@ pub struct BackupSummary {
     /// Files of earlier backups that are missing or damaged. This backup does not use them, but the
     /// earlier backups that do cannot be restored.
     pub damaged_files: Vec<PathBuf>,
-    /// Zero, because all shards are as they were at one moment. While a node is of release 0.1.1,
-    /// each shard has a moment of its own, and all these are within this time.
+    /// Zero, because all shards are as they were at one moment.
     pub spread: Duration,
     /// How long it took.
     pub took: Duration,
@@ -211,7 +209,7 @@ impl Backup {
         let mut files = SortedMap::new();
         let mut lost = 0;
         let written = |files: &Files| files.values().map(|file| file.written_bytes).sum::<u64>();
-        let (Taken { began_at, databases, spread }, shards) = loop {
+        let (Taken { began_at, databases }, shards) = loop {
             let before = written(&files);
             match self.save_once(&directory, &previous, &mut files).await {
                 Ok(saved) => break saved,
@@ -231,7 +229,7 @@ impl Backup {
             number: directory.number(),
             cluster,
             began_at,
-            spread,
+            spread: Duration::ZERO,
             databases: databases.into_iter().map(|info| saved_database(info, &shards)).collect(),
             users: users.unwrap_or_default(),
             blocks: shards.into_iter().flat_map(|shard| shard.blocks).collect(),
@@ -283,25 +281,22 @@ impl Backup {
         Ok(databases)
     }
 
-    /// Takes a moment of all databases; `None` while a node is of an earlier release.
-    async fn take_moment(&self) -> Result<(Vec<DatabaseInfo>, Option<Moment>)> {
+    /// Takes a moment of all databases.
+    async fn take_moment(&self) -> Result<(Vec<DatabaseInfo>, Moment)> {
         let router = &self.client.router;
         let mut databases = self.databases().await?;
         let mut created = 0;
         loop {
             let (shards, deadline) =
                 (by_shard(&mut databases.iter()), router.deadline(self.client.timeout));
-            let moment = match Moment::take(router, &shards, deadline).await {
-                Err(Error::NotReady { .. }) => return Ok((databases, None)),
-                moment => moment?,
-            };
+            let moment = Moment::take(router, &shards, deadline).await?;
 
             // A transaction in the moment may have written to a database that was not in the list.
             let now = self.databases().await?;
             let is_known = |new: &DatabaseInfo| databases.iter().any(|old| old.id == new.id);
             if now.iter().all(is_known) || created == CREATED_DATABASES {
                 forget_dropped_constraints(&mut databases, &now);
-                return Ok((databases, Some(moment)));
+                return Ok((databases, moment));
             }
             (databases, created) = (now, created + 1);
         }
@@ -322,20 +317,10 @@ impl Backup {
         let take = |(shard, databases): (&ShardId, &Vec<DatabaseId>)| {
             let saved =
                 databases.iter().map(|database| previous.totals(*shard, *database)).collect();
-            ShardSnapshot::take(
-                router,
-                timeout,
-                (*shard, moment.as_ref()),
-                databases.clone(),
-                saved,
-            )
+            ShardSnapshot::take(router, timeout, (*shard, Some(&moment)), databases.clone(), saved)
         };
         let snapshots = try_join_all(shards.iter().map(take)).await;
-        let snapshots = snapshots.map_err(|error| (error, moment.is_some()))?;
-        let first = snapshots.iter().map(|snapshot| snapshot.taken.0).min();
-        let last = snapshots.iter().map(|snapshot| snapshot.taken.1).max();
-        let spread = first.zip(last).filter(|_| moment.is_none());
-        let spread = spread.map_or(Duration::ZERO, |(first, last)| last.elapsed_since(first));
+        let snapshots = snapshots.map_err(|error| (error, true))?;
         drop(moment);
 
         let all = snapshots.iter().flat_map(|snapshot| &snapshot.totals);
@@ -356,7 +341,7 @@ impl Backup {
 
         // All shards go on after a failure, so that no write to a file outlasts this call.
         let saved = join_all(saving).await.into_iter().collect::<Result<_>>();
-        Ok((Taken { began_at, databases, spread }, saved.map_err(|error| (error, true))?))
+        Ok((Taken { began_at, databases }, saved.map_err(|error| (error, true))?))
     }
 
     /// Saves the documents of one shard.
@@ -471,7 +456,6 @@ struct Shared<'a> {
 struct Taken {
     began_at: Timestamp,
     databases: Vec<DatabaseInfo>,
-    spread: Duration,
 }
 
 /// The files of a backup. They outlast a lost snapshot.

@@ -11,46 +11,39 @@ use super::unfinished_restore::denied_as;
 use crate::backup::SavedBackup;
 use crate::client::Client;
 use crate::protocol::{MasterRequest, MasterResponse, TokenMark, clock_floor};
-use crate::types::{Error, Feature, Result};
+use crate::types::{Error, Result};
 
 /// Reads the mark for a backup; `None` if the cluster still counts from 1.
 pub(super) async fn read(client: &Client) -> Result<Option<TokenMark>> {
-    Ok(last(client).await?.filter(|mark| mark.token >= TokenMark::BEYOND_COUNTED))
+    Ok(Some(last(client).await?).filter(|mark| mark.token >= TokenMark::BEYOND_COUNTED))
 }
 
-/// Lets the cluster continue above all tokens of the cluster of a backup. Returns `false` if a node
-/// of an earlier release prevents that.
+/// Lets the cluster continue above all tokens of the cluster of a backup.
 ///
 /// `single` is the restored database, if the caller has named just one.
 pub(super) async fn continue_above(
     client: &Client,
     backup: &SavedBackup,
     single: Option<&str>,
-) -> Result<bool> {
+) -> Result<()> {
     let router = &client.router;
     let key = router.page_key(router.deadline(client.timeout)).await?;
     let present = last(client).await?;
-    let has_gone_back = backup.tokens.zip(present).is_some_and(|(old, new)| new.token < old.token);
+    let has_gone_back = backup.tokens.is_some_and(|old| present.token < old.token);
     if cluster_number(&key) == backup.manifest.cluster && !has_gone_back {
-        return Ok(true);
+        return Ok(());
     }
-    let Some(present) = present else { return Ok(false) };
 
     let counted = TokenMark { token: TokenMark::BEYOND_COUNTED, time: backup.manifest.began_at };
     let floor = backup.tokens.unwrap_or(counted).floor(present.time);
     if floor <= present.token {
-        return Ok(true);
+        return Ok(());
     }
 
     let is_ahead = floor > clock_floor(present.time);
     let database = single.filter(|_| !is_ahead).map(str::to_owned);
     match client.ask(&MasterRequest::SkipTokens { floor, database }).await {
-        Ok(_) => Ok(true),
-        Err(Error::NotReady { reason, .. }) if reason == Feature::HELD => {
-            let what = "a restore that must continue the fencing tokens of another cluster".into();
-            Err(Error::NotReady { what, reason })
-        }
-        Err(Error::NotReady { .. }) => Ok(false),
+        Ok(_) => Ok(()),
         Err(error) if is_ahead => {
             let action = "restore a backup whose fencing tokens are ahead of the masters' clock: \
                           that needs the right 'admin' for all databases";
@@ -60,12 +53,10 @@ pub(super) async fn continue_above(
     }
 }
 
-/// The last token of the cluster; `None` if the leading master is of an earlier release.
-async fn last(client: &Client) -> Result<Option<TokenMark>> {
-    match client.ask(&MasterRequest::GetTokenMark).await {
-        Ok(MasterResponse::TokenMark(mark)) => Ok(Some(mark)),
-        Ok(_) => Err(Error::unexpected_response("the masters")),
-        Err(Error::InvalidRequest { .. }) => Ok(None),
-        Err(error) => Err(error),
+/// The last token of the cluster.
+async fn last(client: &Client) -> Result<TokenMark> {
+    match client.ask(&MasterRequest::GetTokenMark).await? {
+        MasterResponse::TokenMark(mark) => Ok(mark),
+        _ => Err(Error::unexpected_response("the masters")),
     }
 }

@@ -8,7 +8,6 @@
 use std::fmt;
 
 use crate::client::Client;
-use crate::client::legacy::{CHECK_INTERVAL, UPGRADE_TIMEOUT};
 use crate::protocol::{
     AccessChange, AccessRequest, AccessResponse, AccessRules, SavedUser, SavedUsers,
 };
@@ -39,8 +38,6 @@ pub(crate) async fn read(client: &Client) -> Result<Option<SavedUsers>> {
         Ok(AccessResponse::Saved(users)) => Ok(Some(users)),
         Ok(_) => Err(Error::unexpected_response("the masters")),
         Err(error) if error.code() == Code::PermissionDenied => Ok(None),
-        // Masters of an earlier release cannot read the request, and have no users.
-        Err(Error::InvalidRequest { .. }) => Ok(Some(SavedUsers::default())),
         Err(error) => Err(error),
     }
 }
@@ -70,25 +67,9 @@ pub(crate) async fn add(
     let is_missing = |user: &&SavedUser| !rules.users.contains_key(&user.name);
     let missing = saved.users.iter().filter(is_missing).count() as u64;
     if missing > 0 {
-        add_missing(client, saved).await?;
+        client.change_access(AccessChange::Restore(saved.clone())).await?;
     }
     Ok((missing, None))
-}
-
-async fn add_missing(client: &Client, saved: &SavedUsers) -> Result<()> {
-    let env = client.router.env();
-    let started = env.instant();
-    loop {
-        match client.change_access(AccessChange::Restore(saved.clone())).await {
-            // A new cluster can have users soon after its masters have heard all workers.
-            Err(Error::NotReady { .. })
-                if env.instant().elapsed_since(started) < UPGRADE_TIMEOUT =>
-            {
-                env.sleep(CHECK_INTERVAL).await;
-            }
-            changed => return changed,
-        }
-    }
 }
 
 /// Refuses requests without a user from now on.

@@ -8,7 +8,6 @@ use std::time::Duration;
 use crate::client::moment::Moment;
 use crate::client::route::query_handle::{QueryHandle, Responder};
 use crate::client::route::router::Router;
-use crate::env::Instant;
 use crate::protocol::{DatabaseTotals, DocumentBlock, ShardRequest, ShardResponse};
 use crate::types::{Address, DatabaseId, Error, Result, ShardId};
 
@@ -24,8 +23,6 @@ pub(crate) struct ShardSnapshot {
     cursor: Option<u64>,
     /// What it has of each database.
     pub(crate) totals: Vec<DatabaseTotals>,
-    /// The moment that it shows is between these two.
-    pub(crate) taken: (Instant, Instant),
 }
 
 impl ShardSnapshot {
@@ -34,8 +31,7 @@ impl ShardSnapshot {
     ///
     /// # Errors
     ///
-    /// [`Error::DatabaseGone`], [`Error::NotReady`] when the leader is of an earlier release,
-    /// [`Error::Unavailable`].
+    /// [`Error::DatabaseGone`], [`Error::Unavailable`].
     pub(crate) async fn take(
         router: &Arc<Router>,
         timeout: Duration,
@@ -47,27 +43,17 @@ impl ShardSnapshot {
         handle.begun(shard, Responder::Leader);
         let request = ShardRequest::Snapshot { handle: handle.number(), databases, saved };
 
-        let asked_at = router.env().instant();
         let deadline = router.deadline(timeout);
-        let answer = match moment {
+        let (at, response) = match moment {
             Some(moment) => {
-                let answer = moment.ask(shard, request, Some(&handle), deadline).await;
-                answer.map(|answer| (answer.at, answer.response))
+                let answer = moment.ask(shard, request, Some(&handle), deadline).await?;
+                (answer.at, answer.response)
             }
             None => {
-                router.ask_leader(shard, &request, deadline).await.map(|it| (it.at, it.response))
+                let answer = router.ask_leader(shard, &request, deadline).await?;
+                (answer.at, answer.response)
             }
         };
-        let (at, response) = answer.map_err(|error| match error {
-            // A node of an earlier release does not know the request.
-            Error::InvalidRequest { .. } => Error::NotReady {
-                what: "a backup".into(),
-                reason: format!(
-                    "a worker of shard {shard} is of an older release; upgrade all workers first"
-                ),
-            },
-            error => error,
-        })?;
         let ShardResponse::Snapshot { totals, cursor } = response else {
             return Err(Error::unexpected_response(&format!("shard {shard}")));
         };
@@ -81,7 +67,6 @@ impl ShardSnapshot {
             handle,
             cursor: Some(cursor),
             totals,
-            taken: (asked_at, router.env().instant()),
         })
     }
 

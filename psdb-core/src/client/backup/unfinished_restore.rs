@@ -2,7 +2,6 @@
 //!
 //! The note is one document in a database of PSDB's own. Release 0.1.1 has no such databases, and
 //! keeps the note in an ordinary database `psdb-restore`. Such a note is recognized by its content.
-//! A restore also writes one there while nodes of that release are in the cluster.
 //!
 //! The administrator of a single database may not write there. Its note is in a database of PSDB's
 //! own that belongs to that one name.
@@ -150,37 +149,13 @@ impl Place {
     }
 
     /// Creates the database for a note. `single` is the database, if the caller has named just one.
-    async fn create(client: &Client, note: &Note, single: Option<&str>) -> Result<Place> {
+    async fn create(client: &Client, single: Option<&str>) -> Result<Place> {
         match (client.create_own_database(OwnDatabase::Restore, 1).await, single) {
-            (Ok(()), _) => return Ok(Place::Own),
             (Err(error), Some(name)) if is_denied(&error) => {
-                return match client.create_own_database(OwnDatabase::RestoreOf(name), 1).await {
-                    Err(Error::NotReady { reason, .. }) => {
-                        let what = format!("a restore with only the right 'admin:{name}'");
-                        Err(Error::NotReady { what, reason })
-                    }
-                    created => created.map(|()| Place::Of(name.to_owned())),
-                };
+                client.create_own_database(OwnDatabase::RestoreOf(name), 1).await?;
+                Ok(Place::Of(name.to_owned()))
             }
-            (Err(Error::NotReady { .. } | Error::InvalidName { .. }), _) => {}
-            (Err(error), _) => return Err(error),
-        }
-
-        // Some nodes are of release 0.1.1.
-        let taken = || Error::NotReady {
-            what: "a restore".into(),
-            reason: format!(
-                "nodes of an older release need the name '{ORDINARY_NAME}' for it, and a database \
-                 of the cluster or the backup has this name; upgrade all nodes first"
-            ),
-        };
-        if note.databases.iter().any(|name| name == ORDINARY_NAME) {
-            return Err(taken());
-        }
-        match client.create_database(ORDINARY_NAME).shards(1).await {
-            Ok(_) => Ok(Place::Ordinary),
-            Err(Error::DatabaseExists { .. }) => Err(taken()),
-            Err(error) => Err(error),
+            (created, _) => created.map(|()| Place::Own),
         }
     }
 }
@@ -216,7 +191,7 @@ impl UnfinishedRestore {
         single: Option<&str>,
     ) -> Result<UnfinishedRestore> {
         let write = async {
-            let place = Place::create(client, &note, single).await?;
+            let place = Place::create(client, single).await?;
             let version = place.database(client).insert_one(&note).await?.version;
             Ok::<_, Error>((place, version))
         };

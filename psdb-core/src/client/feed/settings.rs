@@ -148,7 +148,7 @@ impl Database {
     #[inline(never)]
     fn define_feed(&self, asked: Option<Adjustment>) -> BoxFuture<'_, Result<Option<Retention>>> {
         Box::pin(async move {
-            self.check_feeds().await?;
+            self.check_feeds()?;
             let shards = self.client().get_database(self.name()).await?.shards.len() as u64;
             let new_id = self.router().env().random_u64();
             let edit = |all: &mut Vec<IndexDefinition>| {

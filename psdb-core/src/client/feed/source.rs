@@ -16,7 +16,7 @@ use crate::protocol::{
 };
 use crate::query::{BoundPrograms, Meter, Purpose, Skipped};
 use crate::sorted::SortedMap;
-use crate::types::{DatabaseId, DocumentId, Error, Feature, Outcome, Result, ShardId, Timestamp};
+use crate::types::{DatabaseId, DocumentId, Error, Outcome, Result, ShardId, Timestamp};
 
 /// The pause before another moment, while only some shards have done a clearing.
 const CLEARING_PAUSE: Duration = Duration::from_millis(50);
@@ -40,10 +40,9 @@ pub(super) struct Source {
 
 impl Database {
     /// Refuses a request about the feed that cannot work here.
-    pub(super) async fn check_feeds(&self) -> Result<()> {
+    pub(super) fn check_feeds(&self) -> Result<()> {
         self.check_name()?;
-        self.check_alone("using the change feed")?;
-        self.require_of_all_nodes(Feature::Feed).await
+        self.check_alone("using the change feed")
     }
 }
 
@@ -55,7 +54,7 @@ impl Source {
         only: Option<&'a DocumentId>,
     ) -> BoxFuture<'a, Result<(Source, States)>> {
         Box::pin(async move {
-            database.check_feeds().await?;
+            database.check_feeds()?;
             let router = database.router();
             let deadline = router.deadline(database.timeout());
             let opened = router.with_route(database.name(), deadline, |route| async move {
@@ -77,7 +76,7 @@ impl Source {
 
     /// Asks all shards at one moment, which is inside no transaction and no clearing.
     pub(super) async fn at_moment(database: &Database) -> Result<(Source, States, Snapshot)> {
-        database.check_feeds().await?;
+        database.check_feeds()?;
         let (router, name) = (database.router(), database.name());
         let deadline = router.deadline(database.timeout());
         loop {

@@ -207,7 +207,7 @@ impl Watch {
 
     async fn resume(&self, token: Token, wanted: &Wanted) -> Result<Reader> {
         let (database, token) = (&self.database, &token);
-        database.check_feeds().await?;
+        database.check_feeds()?;
         token.check_name(database.name())?;
         let deadline = database.router().deadline(database.timeout());
         let merge = database.router().with_route(database.name(), deadline, |route| async move {

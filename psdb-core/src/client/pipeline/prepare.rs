@@ -26,7 +26,7 @@ use crate::query::pipeline::{
 };
 use crate::query::{Lambda, PlanTree};
 use crate::transport::BoxFuture;
-use crate::types::{Error, Feature, FieldPath, Result, Value, read_field_path};
+use crate::types::{Error, FieldPath, Result, Value, read_field_path};
 
 /// The most bytes of documents that one pipeline sends to the shards for its joins.
 const SENT_BYTES: u64 = 4 << 20;
@@ -73,9 +73,6 @@ impl Request {
         let router = database.router();
         let mut plan = Plan::new(spec, router.programs(), router.env())?;
         database.check_name()?;
-        if max_age.is_none() {
-            database.require_of_all_nodes(Feature::Pipelines).await?;
-        }
 
         let mut source = Reader { database: database.clone(), max_age: *max_age };
         if loads && matches!(database.scope(), Scope::OneMoment) && spec.joined().next().is_some() {

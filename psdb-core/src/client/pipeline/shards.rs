@@ -12,7 +12,6 @@ use std::time::Duration;
 use super::prepare::Reader;
 use super::stages::{Cancel, Deadline, Stage, compute};
 use crate::client::read::scatter::ShardAnswer;
-use crate::client::route::features::not_ready;
 use crate::client::route::query_handle::QueryHandle;
 use crate::client::route::router::Router;
 use crate::env::Task;
@@ -21,8 +20,7 @@ use crate::query::PendingDocuments;
 use crate::query::pipeline::{End, PartRun, Report, Segment, ShardPart, check_rows};
 use crate::query::spill::{Merger, PAGE_BYTES, Records};
 use crate::transport::BoxFuture;
-use crate::transport::leader_caller::means_older;
-use crate::types::{Address, Error, Feature, Outcome, Result, ShardId};
+use crate::types::{Address, Error, Outcome, Result, ShardId};
 
 /// The shards that work for a pipeline.
 pub(super) struct Shards {
@@ -75,13 +73,7 @@ impl Shards {
                 explain: false,
             }
         });
-        // Only a leader tells the level, and a stale read has to work without one. So it just asks.
-        let may_be_new = max_age.is_some() && database.scope().stands_alone();
-        let answers = asked.await.map_err(|error| {
-            let is_new =
-                may_be_new && means_older(&error) && !router.any_group_has(Feature::Pipelines);
-            if is_new { not_ready(Feature::Pipelines) } else { error }
-        })?;
+        let answers = asked.await?;
 
         let has_rows = !matches!(segment.end.1, End::Group(_));
         let (parts, merger, empty) = Default::default();

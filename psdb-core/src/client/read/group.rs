@@ -1,7 +1,6 @@
 //! Groups of documents, and the distinct values of a lambda.
 //!
-//! Such a request is a pipeline with one group step. While a node of 0.1.1 is in the cluster, it
-//! takes the path of that release (`legacy_groups`).
+//! Such a request is a pipeline with one group step.
 
 use std::future::{Future, IntoFuture};
 use std::pin::Pin;
@@ -9,7 +8,6 @@ use std::time::Duration;
 
 use serde::Serialize;
 
-use super::legacy_groups::LegacyGroups;
 use crate::client::database::Database;
 use crate::client::pipeline::{Request, Results};
 use crate::protocol::SkippedDocuments;
@@ -22,14 +20,14 @@ use crate::types::{Error, Result, Value};
 /// [`GroupCursor`].
 #[must_use = "groups are made when this is awaited"]
 pub struct GroupBy {
-    pub(super) database: Database,
-    pub(super) filter: Option<Lambda>,
-    pub(super) key: Lambda,
-    pub(super) aggregate: Aggregate,
-    pub(super) strict: bool,
-    pub(super) parameters: Parameters,
+    database: Database,
+    filter: Option<Lambda>,
+    key: Lambda,
+    aggregate: Aggregate,
+    strict: bool,
+    parameters: Parameters,
     /// How old the groups may be; `None` for a read from the leaders.
-    pub(super) max_age: Option<Duration>,
+    max_age: Option<Duration>,
 }
 
 /// One group.
@@ -44,12 +42,7 @@ pub struct Group {
 
 /// Groups sorted by their keys: null, numbers, strings, arrays, objects. Dropping the cursor stops
 /// the query.
-pub struct GroupCursor(Source);
-
-enum Source {
-    Pipeline(Results),
-    Legacy(LegacyGroups),
-}
+pub struct GroupCursor(Results);
 
 impl GroupBy {
     pub(crate) fn new(database: Database, key: Lambda, aggregate: Aggregate) -> GroupBy {
@@ -84,12 +77,7 @@ impl GroupBy {
 
     #[inline(never)]
     fn run(self) -> BoxFuture<'static, Result<GroupCursor>> {
-        Box::pin(async move {
-            Ok(GroupCursor(match self.as_pipeline().run().await {
-                Err(Error::NotReady { .. }) => Source::Legacy(LegacyGroups::ask(&self).await?),
-                results => Source::Pipeline(results?),
-            }))
-        })
+        Box::pin(async move { self.as_pipeline().run().await.map(GroupCursor) })
     }
 
     fn as_pipeline(&self) -> Request {
@@ -121,10 +109,7 @@ impl GroupCursor {
     /// further groups was restarted, [`crate::Error::Unavailable`] with the shard that did not
     /// answer.
     pub async fn next(&mut self) -> Option<Result<Group>> {
-        let group = match &mut self.0 {
-            Source::Legacy(groups) => return groups.next().await.transpose(),
-            Source::Pipeline(results) => results.next().await.transpose()?,
-        };
+        let group = self.0.next().await.transpose()?;
         Some(group.and_then(|group| {
             let fields = if let Value::Object(fields) = group { fields } else { Vec::new() };
             let [(_, key), (_, value)] =
@@ -149,17 +134,11 @@ impl GroupCursor {
     /// How old the groups may have been when the query began. Zero, except with
     /// [`Database::stale_ok`].
     pub fn age(&self) -> Duration {
-        match &self.0 {
-            Source::Pipeline(results) => results.age,
-            Source::Legacy(groups) => groups.age,
-        }
+        self.0.age
     }
 
     /// Documents on which a lambda raised an error; they are in no group.
     pub fn skipped(&self) -> SkippedDocuments {
-        match &self.0 {
-            Source::Pipeline(results) => results.skipped(),
-            Source::Legacy(groups) => groups.skipped(),
-        }
+        self.0.skipped()
     }
 }

@@ -5,7 +5,6 @@ pub(super) mod cursor;
 pub(super) mod explain;
 pub(super) mod find;
 pub(super) mod group;
-mod legacy_groups;
 pub(super) mod page_token;
 pub(super) mod paging;
 pub(super) mod returned;

@@ -102,10 +102,8 @@ impl Database {
 
                     let finishes = || is_spread.then(|| router.finishes());
                     let before = finishes();
-                    let request =
-                        router.understood(request, shards, max_age.is_some(), deadline).await?;
                     let replies = match max_age {
-                        None => router.ask_leaders(shards, &request, handle, deadline).await?,
+                        None => router.ask_leaders(shards, &request, handle, deadline).await,
                         Some(_) => {
                             let ask = |shard: &ShardId| {
                                 router.ask_for(handle, *shard, &request, max_age, deadline)
@@ -119,8 +117,7 @@ impl Database {
                         if reply.is_err() && is_planted(PlantedBug::QueryIncomplete) {
                             continue;
                         }
-                        let ReplicaAnswer { response, age, at } =
-                            reply.map_err(|error| router.refusal_of(&request, error))?;
+                        let ReplicaAnswer { response, age, at } = reply?;
                         answers.push(ShardAnswer { shard, response, age, at });
                     }
 

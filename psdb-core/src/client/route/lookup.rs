@@ -27,7 +27,7 @@ use crate::codec::frame;
 use crate::env::{Env, Instant};
 use crate::protocol::ShardRequest;
 use crate::transport::BoxFuture;
-use crate::types::{DatabaseId, Feature, GroupId, Result, ShardId};
+use crate::types::{DatabaseId, Result, ShardId};
 
 /// A client is busy if at least this many other reads are under way. The number is low, because a
 /// read that is sent alone also costs a round of its leader.
@@ -58,17 +58,17 @@ impl Router {
         request: &ShardRequest,
         handle: Option<&QueryHandle>,
         deadline: Instant,
-    ) -> Result<Vec<Result<ReplicaAnswer>>> {
+    ) -> Vec<Result<ReplicaAnswer>> {
         let under_way = self.combiners.lookups.begin();
         let mut answers = match request.lookup_database() {
             Some(database) if shards.len() > 1 || under_way.is_busy => {
-                self.look_up(&under_way, (database, shards), request, deadline).await?
+                self.look_up(&under_way, (database, shards), request, deadline).await
             }
             _ => Answers::new(),
         };
         answers.resize_with(shards.len(), || None);
         if answers.iter().all(Option::is_some) {
-            return Ok(answers.into_iter().flatten().map(Ok).collect());
+            return answers.into_iter().flatten().map(Ok).collect();
         }
 
         let complete = |(shard, answer): (&ShardId, Option<ReplicaAnswer>)| {
@@ -80,14 +80,10 @@ impl Router {
                 }
             }
         };
-        Ok(join_all(shards.iter().zip(answers).map(complete)).await)
+        join_all(shards.iter().zip(answers).map(complete)).await
     }
 
     /// Tries a read as a lookup. Answers may be missing, also all of them.
-    ///
-    /// # Errors
-    ///
-    /// Those of the first shard, if it has to be asked for its level and does not answer.
     #[inline(never)]
     pub(super) fn look_up<'a>(
         &'a self,
@@ -95,19 +91,15 @@ impl Router {
         (database, shards): (DatabaseId, &'a [ShardId]),
         request: &'a ShardRequest,
         deadline: Instant,
-    ) -> BoxFuture<'a, Result<Answers>> {
+    ) -> BoxFuture<'a, Answers> {
         Box::pin(async move {
             // A new client finds the leaders with its first requests.
-            let first = shards.first().filter(|shard| self.known_leader(**shard).is_some());
-            let Some(group) = first.copied().map(GroupId::of_shard) else {
-                return Ok(Answers::new());
-            };
-            if !self.known_to_all_nodes(group, Feature::Lookups, deadline).await? {
-                return Ok(Answers::new());
+            if shards.first().is_none_or(|shard| self.known_leader(*shard).is_none()) {
+                return Answers::new();
             }
             let request = frame::encode(request);
             if request.len() > MAX_REQUEST_BYTES {
-                return Ok(Answers::new());
+                return Answers::new();
             }
 
             let bytes = request.len() + shards.len() * PART_BYTES;
@@ -129,7 +121,7 @@ impl Router {
                 answers = &mut answers => answers.ok(),
                 _ended = round => answers.try_recv().ok(),
             };
-            Ok(answers.unwrap_or_default())
+            answers.unwrap_or_default()
         })
     }
 }

@@ -45,8 +45,7 @@ pub(super) const MAX_ROUTE_AGE: Duration = Duration::from_secs(5);
 /// How long a request waits for a newer copy before it goes on with the old one.
 const REFRESH_TIMEOUT: Duration = Duration::from_millis(250);
 /// How long one attempt to get a page of results may take. Workers keep an answer that no client
-/// has fetched for at most half of this time. Workers of the first release may need a third of it
-/// to answer.
+/// has fetched for at most half of this time.
 const PAGE_ATTEMPT_TIMEOUT: Duration = Duration::from_secs(30);
 /// The pause before the router looks again at a database that is still being created.
 const CREATING_CHECK_INTERVAL: Duration = Duration::from_millis(10);
@@ -344,6 +343,7 @@ impl RouterCore {
                 let request = MasterRequest::GetDatabase { name: name.to_owned() };
                 match self.ask_masters(&request, deadline).await? {
                     MasterResponse::Database(info) if info.state != DatabaseState::Creating => {
+                        self.require_base(deadline).await?;
                         return Ok(self.cache.put_route(info, self.env.instant()));
                     }
                     MasterResponse::Database(_)
@@ -659,8 +659,7 @@ pub(crate) fn attempts_before(named: Option<NamedRequest>) -> Attempts {
     Attempts::after(named.is_some_and(NamedRequest::is_retry))
 }
 
-/// Returns the error if no answer came. A refusal is an answer: nodes of the first release do not
-/// understand some requests.
+/// Returns the error if no answer came. A refusal is an answer.
 pub(super) fn require_answer<T>(answer: Result<T>, attempts: &Attempts) -> Result<Result<T>> {
     match answer {
         Err(error) if error.is_retryable() => Err(attempts.conclude(error)),

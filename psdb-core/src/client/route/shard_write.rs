@@ -15,10 +15,12 @@ use super::router::{RouterCore, attempts_before, require_answer};
 use super::write_id::WriteId;
 use crate::codec::digest::Hasher;
 use crate::env::Instant;
-use crate::protocol::{CommitRequest, Committed, Note, ShardRequest, ShardResponse, Work};
+use crate::protocol::{
+    CommitRequest, Committed, Note, ShardRequest, ShardResponse, Work, WriteReceipt,
+};
 use crate::transport::BoxFuture;
 use crate::transport::leader_caller::Attempts;
-use crate::types::{Error, Feature, GroupId, LogIndex, RequestId, Result, ShardId};
+use crate::types::{Error, GroupId, LogIndex, RequestId, Result};
 
 /// What all writes of one call share.
 #[derive(Clone, Copy)]
@@ -68,8 +70,32 @@ pub(crate) enum KeyUse {
     Own,
     /// A write with other content.
     Other,
-    /// A write of an earlier release, whose content is not known.
+    /// A write of a client before release 0.1.2, whose content is not known.
     Old,
+}
+
+/// The answer of a shard to a write.
+pub(crate) enum WriteAnswer {
+    Own(Committed),
+    /// The results of the write of a client before release 0.1.2, which has this idempotency key.
+    Old(WriteReceipt),
+}
+
+impl WriteAnswer {
+    /// The answer, for a call that cannot continue what an old client has begun.
+    pub(crate) fn own(self) -> Result<Committed> {
+        match self {
+            WriteAnswer::Own(committed) => Ok(committed),
+            WriteAnswer::Old(_) => Err(begun_by_old_client()),
+        }
+    }
+}
+
+/// The end of a retry whose first attempt has numbered its writes in another way.
+pub(crate) fn begun_by_old_client() -> Error {
+    let what = "repeating this request".into();
+    let reason = "a client before release 0.1.2 has begun it; repeat it with that client".into();
+    Error::NotReady { what, reason }.unsettled()
 }
 
 /// One write to one shard, with all its attempts.
@@ -88,18 +114,6 @@ pub(crate) struct ShardWrite<'a> {
 }
 
 impl RouterCore {
-    /// Whether a shard has commits. If not, a call has to use `legacy`.
-    pub(crate) async fn has_commits(&self, shard: ShardId, call: WriteCall) -> Result<bool> {
-        let group = GroupId::of_shard(shard);
-        // Another client may know the new level, and may have sent this key as a commit.
-        let supports = if call.named.is_some() {
-            self.supports(group, Feature::Commits, call.deadline).await
-        } else {
-            self.supported_recently(group, Feature::Commits, call.deadline).await
-        };
-        supports.map_err(|error| call.unsent(error))
-    }
-
     /// Begins a write. `number` counts the writes of an idempotency key to this shard, from 1.
     pub(crate) fn begin_write(&self, place: Place, call: WriteCall, number: u64) -> ShardWrite<'_> {
         let name = call.named.map(|named| (named, number));
@@ -128,23 +142,23 @@ impl ShardWrite<'_> {
         self
     }
 
-    /// Sends commits, or asks the leader to plan them. Returns `None` if the write of an earlier
-    /// release has this idempotency key: the call has to go on in `legacy`.
+    /// Sends commits, or asks the leader to plan them.
     ///
     /// # Errors
     ///
     /// [`Error::InvalidRequest`] if another write has this idempotency key.
-    pub(crate) async fn commit(&mut self, work: Work) -> Result<Option<Committed>> {
+    pub(crate) async fn commit(&mut self, work: Work) -> Result<WriteAnswer> {
         let (database, content) = (self.place.1, self.call.content);
         let request = CommitRequest { request: self.id(), database, content, work };
         match self.send(ShardRequest::Commit(request)).await? {
-            ShardResponse::Committed(answer) if answer.memo.content == content => Ok(Some(*answer)),
+            ShardResponse::Committed(answer) if answer.memo.content == content => {
+                Ok(WriteAnswer::Own(*answer))
+            }
             ShardResponse::Committed(answer) if answer.memo.content.is_some() => {
                 Err(Error::key_of_another_write())
             }
-            ShardResponse::Committed(_) | ShardResponse::Written(_) if content.is_some() => {
-                Ok(None)
-            }
+            ShardResponse::Committed(answer) => Ok(WriteAnswer::Old(answer.into_receipt())),
+            ShardResponse::Written(receipt) if content.is_some() => Ok(WriteAnswer::Old(receipt)),
             _ => Err(self.unexpected()),
         }
     }

@@ -51,7 +51,7 @@ impl Router {
         if under_way.is_busy {
             let request = ShardRequest::Get { database, ids: vec![id.clone()] };
             let mut answers =
-                self.look_up(&under_way, (database, &[shard]), &request, deadline).await?;
+                self.look_up(&under_way, (database, &[shard]), &request, deadline).await;
             if let Some(Some(answer)) = answers.pop() {
                 let ShardResponse::Documents(mut found) = answer.response else {
                     return Err(unexpected(place));
@@ -89,7 +89,7 @@ pub(crate) async fn read(
     let documents = match answer.map(|answer| answer.response) {
         Ok(ShardResponse::Documents(documents)) if documents.len() <= count => documents,
         Ok(_) => return Err(unexpected(place)),
-        // The leader may be of an earlier release, or one of the documents may be damaged.
+        // One of the documents may be damaged.
         Err(error) if count > 1 && !error.is_retryable() => Vec::new(),
         Err(error) => return Err(error),
     };

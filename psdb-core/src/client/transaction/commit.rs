@@ -24,7 +24,7 @@ use crate::protocol::{
 };
 use crate::sorted::SortedMap;
 use crate::transport::BoxFuture;
-use crate::types::{DatabaseId, Error, Feature, Outcome, PlantedBug, Result, ShardId, is_planted};
+use crate::types::{DatabaseId, Error, Outcome, PlantedBug, Result, ShardId, is_planted};
 
 /// How long leaders wait for the client before they decide a small transaction themselves.
 const PATIENCE: Duration = Duration::from_secs(1);
@@ -125,9 +125,6 @@ impl Transaction {
         };
 
         let mut parts = parts_of(&self.0.state.lock(), id, receipt);
-        for shard in parts.keys() {
-            router.require(*shard, Feature::Transactions, deadline).await?;
-        }
         if parts.len() > 1 {
             // A shard that has given up waiting for an earlier transaction refuses older positions.
             let unread = parts.iter().filter(|(_, part)| part.seen.reads.is_empty());

@@ -59,7 +59,6 @@ impl Name {
     ) -> BoxFuture<'_, Result<Option<Bytes>>> {
         Box::pin(async move {
             let home = self.home(router, deadline).await?;
-            router.require(home, Feature::Transactions, deadline).await?;
             let request = TransactionRequest::Outcome { name: self.key.hash(), settles };
             let request = ShardRequest::from(request).with_owner(self.key.owner());
             let what = format!("shard {home}");

@@ -22,9 +22,7 @@ use crate::protocol::{DatabaseInfo, Reads, Seen, ShardRequest, ShardResponse, Tr
 use crate::query::{Bindings, PendingDocuments};
 use crate::sorted::SortedMap;
 use crate::transport::BoxFuture;
-use crate::types::{
-    DatabaseId, DocumentId, Error, Feature, PlantedBug, Result, ShardId, is_planted,
-};
+use crate::types::{DatabaseId, DocumentId, Error, PlantedBug, Result, ShardId, is_planted};
 
 /// The documents of one database that a transaction has written.
 pub(crate) struct OwnWrites {
@@ -194,7 +192,6 @@ impl Transaction {
         handle: Option<&QueryHandle>,
     ) -> Result<Option<ShardAnswer>> {
         let (router, deadline) = (self.router(), self.next_deadline());
-        router.require(shard, Feature::Transactions, deadline).await?;
         let reads = request.as_ref().and_then(|it| Reads::of_request(it, &Bindings::default()));
         let seen = self.0.state.lock().seen.get(&shard).cloned().unwrap_or_default();
         let (checked, request) = (seen.since, request.map(Box::new));

@@ -124,9 +124,9 @@ impl Transaction {
         Ok(present)
     }
 
-    /// Returns an editor with the rules that every shard with transactions has, also in an upgrade.
+    /// Returns an editor with the rules that every shard has, also in an upgrade.
     fn editor(&self, edit: &Edit, programs: &BoundPrograms) -> Result<Editor> {
-        Editor::new(edit, programs, Feature::Transactions.level(), self.router().env().now())
+        Editor::new(edit, programs, Feature::Base.level(), self.router().env().now())
     }
 
     /// The stored form of a new document.

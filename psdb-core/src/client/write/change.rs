@@ -13,12 +13,14 @@ use serde::{Deserialize, Serialize};
 
 use crate::client::database::{Database, shard_of};
 use crate::client::document::FromDocument;
-use crate::client::legacy;
 use crate::client::route::receipt::Updated;
-use crate::client::route::shard_write::WriteCall;
+use crate::client::route::shard_write::{WriteAnswer, WriteCall, begun_by_old_client};
 use crate::client::transaction::{Editing, Transaction};
 use crate::codec::frame;
-use crate::protocol::{CommitResult, Committed, DocumentChange, Expected, Kept, Note, Work};
+use crate::protocol::{
+    CommitResult, Committed, DocumentChange, Expected, Kept, Note, Returned, Work, WriteReceipt,
+    Written,
+};
 use crate::query::Bindings;
 use crate::transport::BoxFuture;
 use crate::types::{DocumentId, Error, Result, ShardId, validate_document_id};
@@ -50,16 +52,31 @@ impl Changed {
         };
         Ok(Some(Changed { updated: Updated { version, shard, term, index }, document }))
     }
+
+    /// Reads the answer that a client before release 0.1.2 got for this change. After a refusal
+    /// that client may have tried again, under another request id.
+    fn of_old(
+        shard: ShardId,
+        &WriteReceipt { term, index, ref results }: &WriteReceipt,
+        (id, returned): (&DocumentId, Returned),
+    ) -> Result<Changed> {
+        let Some(&Ok(Written { version })) = results.first() else {
+            return Err(begun_by_old_client());
+        };
+        if returned != Returned::Nothing {
+            return Err(Error::ContentLost { id: id.clone(), version });
+        }
+        Ok(Changed { updated: Updated { version, shard, term, index }, document: None })
+    }
 }
 
 impl Database {
-    /// Changes a document by its id. With `needs_commits`, a shard that cannot check the
-    /// `conditions` refuses the change.
+    /// Changes a document by its id.
     pub(crate) async fn change_by_id(
         &self,
         id: &DocumentId,
         (change, bindings): (&DocumentChange, &Bindings),
-        (conditions, needs_commits): (&[Expected], bool),
+        conditions: &[Expected],
     ) -> Result<Changed> {
         validate_document_id(id.as_str())?;
         let router = self.router();
@@ -68,23 +85,17 @@ impl Database {
         });
         let changed = self.write_routed(call, |route| async move {
             let place @ (shard, _) = (shard_of(&route, id)?, route.info.id);
-            if needs_commits {
-                Box::pin(self.require_commits(shard, call)).await?;
-            }
-            if router.has_commits(shard, call).await? {
-                let (change, conditions) = (change.clone(), conditions.to_vec());
-                let work =
-                    Work::Change { change, conditions, bindings: Box::new(bindings.clone()) };
-                if let Some(committed) = router.begin_write(place, call, 1).commit(work).await? {
-                    return Changed::of(shard, committed);
+            let work = Work::Change {
+                change: change.clone(),
+                conditions: conditions.to_vec(),
+                bindings: Box::new(bindings.clone()),
+            };
+            match router.begin_write(place, call, 1).commit(work).await? {
+                WriteAnswer::Own(committed) => Changed::of(shard, committed),
+                WriteAnswer::Old(receipt) => {
+                    Changed::of_old(shard, &receipt, (id, change.returned)).map(Some)
                 }
             }
-            let is_new = || bindings.has_new_lambda(change.lambdas());
-            let required =
-                Box::pin(router.require_functions(is_new, &[shard], call.deadline)).await;
-            required.map_err(|error| call.unsent(error))?;
-            let change = change.with_constants(bindings).map_err(|error| call.unsent(error))?;
-            legacy::change(router, place, &change, call, 0).await
         });
         let editing = || Editing::of_change(change, bindings, conditions);
         let changed = self.plain_or_claiming(call, pin!(changed), &editing, Ok).await?;

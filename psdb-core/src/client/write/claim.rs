@@ -23,9 +23,8 @@ use super::change::Changed;
 use super::patch::Patch;
 use crate::client::database::{Database, shard_of};
 use crate::client::document::{Document, FromDocument};
-use crate::client::legacy;
 use crate::client::route::map_cache::Route;
-use crate::client::route::shard_write::WriteCall;
+use crate::client::route::shard_write::{WriteCall, begun_by_old_client};
 use crate::client::transaction::Editing;
 use crate::codec::frame;
 use crate::protocol::{DocumentChange, Edit, Note, Order, Returned, Target, Work};
@@ -34,22 +33,22 @@ use crate::transport::BoxFuture;
 use crate::types::{Error, PlantedBug, Result, ShardId, is_planted};
 
 /// One call of a claim.
-pub(crate) struct Claim<'a> {
-    pub(crate) database: &'a Database,
-    pub(crate) route: &'a Route,
-    pub(crate) call: WriteCall,
+struct Claim<'a> {
+    database: &'a Database,
+    route: &'a Route,
+    call: WriteCall,
     filter: &'a str,
     order: Option<&'a Order>,
-    pub(crate) change: DocumentChange,
-    pub(crate) bindings: &'a Bindings,
+    change: DocumentChange,
+    bindings: &'a Bindings,
 }
 
 impl Claim<'_> {
     /// Returns the requested document; `None` if none matches.
     async fn run(&self) -> Result<Option<Bytes>> {
         let Claim { database, route, call, .. } = *self;
-        if legacy::has_claim(self).await? || database.router().check_key(route, call).await? {
-            return legacy::claim(self).await;
+        if database.router().check_key(route, call).await? {
+            return Err(begun_by_old_client());
         }
         let named = call.named.filter(|_| !is_planted(PlantedBug::ClaimWithoutChoice));
         let home = named.map(|named| shard_of(route, &named.stand_in(0))).transpose()?;
@@ -67,9 +66,7 @@ impl Claim<'_> {
             let mut work = if found == Some(shard) { change() } else { Work::Choose(found) };
             let committed = loop {
                 let mut write = database.router().begin_write((shard, route.info.id), call, round);
-                let Some(committed) = write.commit(work).await? else {
-                    return legacy::claim(self).await;
-                };
+                let committed = write.commit(work).await?.own()?;
                 match committed.memo.note {
                     Note::Chosen(None) => return Ok(None),
                     Note::Chosen(Some(chosen)) if Some(shard) == home && chosen != shard => {
@@ -88,7 +85,7 @@ impl Claim<'_> {
     }
 
     /// The shard that has the first match.
-    pub(crate) async fn first_shard(&self) -> Result<Option<ShardId>> {
+    async fn first_shard(&self) -> Result<Option<ShardId>> {
         let database = self.database.until(self.call.deadline);
         let first = database.first_match(self.filter, self.order, self.bindings).await;
         let first = first.map_err(|error| self.call.unsent(error))?;

@@ -5,11 +5,10 @@
 
 use std::sync::Arc;
 
-use crate::client::legacy;
 use crate::client::route::combiner::{Call, Place};
 use crate::client::route::receipt::Updated;
 use crate::client::route::router::{Router, RouterCore};
-use crate::client::route::shard_write::WriteCall;
+use crate::client::route::shard_write::{WriteAnswer, WriteCall};
 use crate::codec::EncodedDocument;
 use crate::protocol::{Commit, Note, Work, WriteOp, WriteReceipt, Written};
 use crate::transport::BoxFuture;
@@ -48,24 +47,19 @@ impl RouterCore {
         call: WriteCall,
     ) -> BoxFuture<'_, Result<BatchResults>> {
         Box::pin(async move {
-            let has_commits = self.has_commits(place.0, call).await?;
-            // Only a call with an idempotency key can meet an earlier attempt.
-            let copy = if call.named.is_some() { commits.clone() } else { Vec::new() };
             let mut write = self.begin_write(place, call, number);
             write.may_repeat = call.named.is_some_and(|named| named.makes_ids_of(&commits));
+            let copy = if write.may_repeat { commits.clone() } else { Vec::new() };
 
             let mut ids = Vec::new();
-            let mut receipt = if !has_commits {
-                legacy::write(self, &mut write, place, commits, call).await?
-            } else if let Some(mut done) =
-                write.commit(Work::Commits { commits, keeps_ids }).await?
-            {
-                if let Note::Ids(kept) = std::mem::take(&mut done.memo.note) {
-                    ids = kept;
+            let mut receipt = match write.commit(Work::Commits { commits, keeps_ids }).await? {
+                WriteAnswer::Own(mut done) => {
+                    if let Note::Ids(kept) = std::mem::take(&mut done.memo.note) {
+                        ids = kept;
+                    }
+                    done.into_receipt()
                 }
-                done.into_receipt()
-            } else {
-                legacy::write(self, &mut write, place, copy.clone(), call).await?
+                WriteAnswer::Old(receipt) => receipt,
             };
 
             if write.is_repeated {

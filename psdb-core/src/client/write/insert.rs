@@ -109,7 +109,7 @@ impl Database {
             if !self.router().has_unique_index(self.name()) {
                 let id = id.clone().unwrap_or_else(|| self.router().env().document_id());
                 let insert = WriteOp::Insert { id: id.clone(), body: body.bytes().clone() };
-                match self.write_one(&id, Commit::of(insert), false).await {
+                match self.write_one(&id, Commit::of(insert)).await {
                     Ok(Updated { version, shard, term, index }) => {
                         return Ok(Inserted { id, version, shard, term, index });
                     }

@@ -14,8 +14,8 @@ use crate::transport::BoxFuture;
 use crate::types::{Error, Result, ShardId};
 
 impl RouterCore {
-    /// Asks all shards about the key of a call. Returns whether a write of an earlier release has
-    /// it.
+    /// Asks all shards about the key of a call. Returns whether the write of a client before
+    /// release 0.1.2 has it.
     ///
     /// # Errors
     ///
@@ -31,9 +31,6 @@ impl RouterCore {
                 return Ok(false);
             }
             let ask = |shard: ShardId| async move {
-                if !self.has_commits(shard, call).await? {
-                    return Ok(KeyUse::Unused);
-                }
                 self.begin_write((shard, route.info.id), call, 1).recall().await
             };
             let uses = try_join_all(route.info.shards.iter().copied().map(ask)).await?;

@@ -25,11 +25,10 @@ use serde::Serialize;
 use super::patch::Patch;
 use crate::client::database::Database;
 use crate::client::document::FromDocument;
-use crate::client::legacy;
 use crate::client::route::combiner::Place;
 use crate::client::route::map_cache::Route;
 use crate::client::route::query_handle::{QueryHandle, Responder};
-use crate::client::route::shard_write::WriteCall;
+use crate::client::route::shard_write::{WriteCall, begun_by_old_client};
 use crate::client::transaction::{Editing, Transaction};
 use crate::codec::{EncodedDocument, frame};
 use crate::protocol::{
@@ -209,12 +208,9 @@ fn change_many(
         let handle = Arc::new(QueryHandle::new(router.clone(), database.timeout()));
         let (filter, edit, handle) = (&filter, &edit, &handle);
         let change = |route: Arc<Route>| async move {
-            router.check_key(&route, call).await?;
-            let texts = [Some(filter.as_str()), None, edit.lambda().map(String::as_str)];
-            let is_new = || bindings.has_new_lambda(texts);
-            let required =
-                router.require_functions(is_new, &route.info.shards, call.deadline).await;
-            required.map_err(|error| call.unsent(error))?;
+            if router.check_key(&route, call).await? {
+                return Err(begun_by_old_client());
+            }
             let step = ManyStep {
                 handle: handle.number(),
                 filter: filter.clone(),
@@ -282,21 +278,17 @@ async fn on_every_shard(
 }
 
 /// The change of one shard's documents.
-pub(crate) struct ShardJob {
-    pub(crate) database: Database,
-    pub(crate) place: Place,
-    pub(crate) call: WriteCall,
+struct ShardJob {
+    database: Database,
+    place: Place,
+    call: WriteCall,
     /// The next step.
-    pub(crate) step: ManyStep,
+    step: ManyStep,
 }
 
 impl ShardJob {
     async fn run(&mut self) -> Result<()> {
         let router = self.database.router().clone();
-        if !router.has_commits(self.place.0, self.call).await? {
-            return legacy::change_many(self).await;
-        }
-
         let mut last_entry = LogIndex(0);
         loop {
             let before = &self.step.progress;
@@ -304,9 +296,7 @@ impl ShardJob {
             let answer =
                 write.following(last_entry).commit(Work::Many(Box::new(self.step.clone()))).await;
             let committed = match (answer, before.again.first()) {
-                (Ok(Some(committed)), _) => committed,
-                (Ok(None), _) if before.steps == 0 => return legacy::change_many(self).await,
-                (Ok(None), _) => return Err(Error::unexpected_response("a shard")),
+                (Ok(answer), _) => answer.own()?,
                 (Err(error), Some(busy)) => return Err(while_busy(error, busy)),
                 (Err(error), None) => return Err(error),
             };
@@ -351,7 +341,7 @@ impl ShardJob {
     }
 
     /// Gives the call its whole time limit again, because it has made progress.
-    pub(crate) fn renew_deadline(&mut self) {
+    fn renew_deadline(&mut self) {
         self.call = self.call.until(self.database.router().deadline(self.database.timeout()));
     }
 }
@@ -381,7 +371,7 @@ fn progress_after(
 }
 
 /// The same error, which names a document that is left because other writes kept changing it.
-pub(crate) fn while_busy(error: Error, busy: &DocumentId) -> Error {
+fn while_busy(error: Error, busy: &DocumentId) -> Error {
     match error {
         Error::Unavailable { what, reason, outcome } => {
             let reason = format!("{reason}; document '{busy}' is left, which others keep changing");

@@ -11,8 +11,7 @@
 //! Invariant: an error says whether the call may have been applied, by any attempt that the client
 //! knows of.
 //!
-//! **See also:** `route::shard_write` has the retry loop; `legacy` writes to shards that have no
-//! commits yet.
+//! **See also:** `route::shard_write` has the retry loop.
 
 mod atomic;
 pub(super) mod change;

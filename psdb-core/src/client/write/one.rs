@@ -42,9 +42,6 @@ pub(crate) enum Change {
 struct Required {
     version: Option<u64>,
     created_at: Option<Timestamp>,
-    /// Whether the caller has set `created_at` itself. One that comes with a document that was read
-    /// is left out while a shard cannot check it, because such calls have always worked.
-    needs_commits: bool,
 }
 
 impl Required {
@@ -137,7 +134,6 @@ impl<T> WriteOne<T> {
     /// ```
     pub fn if_created_at(mut self, time: Timestamp) -> Self {
         self.required.created_at = Some(time);
-        self.required.needs_commits = true;
         self
     }
 
@@ -217,7 +213,7 @@ impl WriteOne {
             };
             let commit =
                 Commit { conditions: required.conditions(&self.id), mutations: vec![operation] };
-            self.database.write_one(&self.id, commit, required.needs_commits).await
+            self.database.write_one(&self.id, commit).await
         })
     }
 
@@ -248,7 +244,7 @@ impl WriteOne {
             let router = database.router();
             let bindings =
                 arguments.check(router.programs(), change.lambdas(), router.env().now())?;
-            let conditions = (&required.conditions(&id)[..], required.needs_commits);
+            let conditions = &required.conditions(&id);
             let changed = database.change_by_id(&id, (&change, &bindings), conditions).await?;
             Ok((database, changed))
         })
@@ -256,14 +252,12 @@ impl WriteOne {
 }
 
 impl Database {
-    /// Applies a commit of one document. With `needs_commits`, a shard that cannot check its
-    /// conditions refuses it.
+    /// Applies a commit of one document.
     #[inline(never)]
     pub(crate) fn write_one<'a>(
         &'a self,
         id: &'a DocumentId,
         commit: Commit,
-        needs_commits: bool,
     ) -> BoxFuture<'a, Result<Updated>> {
         Box::pin(async move {
             validate_document_id(id.as_str())?;
@@ -271,9 +265,6 @@ impl Database {
             let commit = &commit;
             let written = self.write_routed(call, |route| async move {
                 let place = (shard_of(&route, id)?, route.info.id);
-                if needs_commits {
-                    Box::pin(self.require_commits(place.0, call)).await?;
-                }
                 self.router().write_single(place, commit.clone(), call).await
             });
             let written = pin!(written);

@@ -152,7 +152,7 @@ impl Core {
         timeout: Duration,
     ) -> Answer<()> {
         check_floor(floor, is_for_one.then(|| self.env.now()))?;
-        self.require(Feature::TokenFloors, timeout).await?;
+        self.require(Feature::Base, timeout).await?;
         self.propose(&Command::SkipTokens { floor }, timeout).await?;
         Ok(())
     }
@@ -165,7 +165,6 @@ impl Core {
         timeout: Duration,
     ) -> Answer<()> {
         validate_lock_name(&name)?;
-        self.require(Feature::Withdrawals, timeout).await?;
         let claim = self.claim_of(&self.group.state(), &name, &request);
         let time = self.measured_lease_time();
         self.propose(&Command::WithdrawClaim { time, name, claim }, timeout).await?;
@@ -176,7 +175,7 @@ impl Core {
     /// it was made before request ids had scopes.
     fn claim_of(&self, metadata: &Metadata, name: &str, request: &ScopedId) -> LockClaim {
         let earlier = LockClaim::from(&request.id);
-        if !self.group.supports(Feature::Scopes) || metadata.lock_claim(name, earlier).is_some() {
+        if metadata.lock_claim(name, earlier).is_some() {
             return earlier;
         }
         LockClaim::from(&request.in_scope())

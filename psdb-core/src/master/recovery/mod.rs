@@ -35,7 +35,7 @@ use crate::metadata::{Command, Metadata, Resumption};
 use crate::protocol::{
     DatabaseState, HeartbeatReply, MasterRequest, MasterResponse, Recovery, WorkerSurvey,
 };
-use crate::sorted::{SortedMap, SortedSet};
+use crate::sorted::SortedMap;
 use crate::types::{Address, Error, Generation, NodeId, Outcome};
 
 /// The pause before a leader asks silent workers again.
@@ -48,8 +48,6 @@ const RESUME_TIMEOUT: Duration = Duration::from_secs(5);
 pub(super) struct News {
     /// The workers that have sent a heartbeat. The metadata may not know them.
     workers: SortedMap<NodeId, Address>,
-    /// The workers that have not understood the last question.
-    older: SortedSet<Address>,
     waits_for: String,
 }
 
@@ -108,14 +106,7 @@ impl Core {
 
     /// Does one round of a recovery.
     pub(super) async fn recover(&self, surveys: &mut Surveys) {
-        let Err(mut waits_for) = self.try_recovery(surveys).await else { return };
-        // A worker of an older release cannot report the shards that it leads.
-        let older = std::mem::take(&mut self.recovery.lock().older);
-        if let Some(at) = older.iter().next() {
-            waits_for = format!(
-                "{waits_for}; the worker at {at} is of an older release: upgrade it, or stop it"
-            );
-        }
+        let Err(waits_for) = self.try_recovery(surveys).await else { return };
         let before = std::mem::replace(&mut self.recovery.lock().waits_for, waits_for.clone());
         if before != waits_for {
             tracing::warn!(master = %self.options.name, "the recovery waits: {waits_for}");
@@ -257,9 +248,6 @@ impl Core {
         adopt: Option<Recovery>,
     ) -> Option<(NodeId, WorkerSurvey)> {
         let answer = self.ask_node(at, &MasterRequest::Survey { adopt }).await;
-        if self.is_recovering() && matches!(answer, Some(Err(Error::Internal { .. }))) {
-            self.recovery.lock().older.insert(at.clone());
-        }
         let Some(Ok(MasterResponse::Survey(answer))) = answer else { return None };
         Some((NodeId::from_name(&answer.heartbeat.name), *answer))
     }

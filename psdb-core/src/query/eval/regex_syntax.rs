@@ -107,21 +107,6 @@ fn part_length(rest: &str) -> usize {
     }
 }
 
-/// Whether release 0.1.1 refuses a pattern that begins with this text, or reads it differently.
-pub(in crate::query) fn is_new(mut rest: &str) -> bool {
-    if Pattern::new(rest, 0).is_ok_and(|pattern| !pattern.flags.is_empty()) {
-        return true;
-    }
-    while !rest.is_empty() {
-        let part;
-        (part, rest) = rest.split_at(part_length(rest));
-        if [r"\<", r"\>", r"\B"].contains(&part) {
-            return true;
-        }
-    }
-    false
-}
-
 /// Whether a pattern repeats a group that can be empty. Python then matches the group once more
 /// than the regex crate does. Refuses the repetitions that only the regex crate has.
 pub(super) fn repeats_nothing(pattern: &str) -> Eval<bool> {

@@ -17,8 +17,6 @@
 //! elections fail.
 //!
 //! A replica without a vote waits as long as one that abstains, and then continues in `outsider`.
-//!
-//! **Not supported:** a pre-vote by release 0.1.1. Such a voter counts as agreeing.
 
 use std::convert::Infallible;
 use std::sync::Arc;
@@ -28,7 +26,7 @@ use futures_util::StreamExt as _;
 use futures_util::stream::FuturesUnordered;
 use tokio::sync::Notify;
 
-use super::{Consent, ElectionRequest, Elections, Heard, ask};
+use super::{Consent, ElectionRequest, Elections, ask};
 use crate::raft::membership::is_majority;
 use crate::raft::role_watch::{RoleStatus, RoleWatch};
 use crate::types::NodeId;
@@ -197,11 +195,9 @@ impl Elections {
             };
             let has_veto = with_veto.take_if(|leader| *leader == voter).is_some();
             match heard {
-                Heard::Answer(Consent::Leads) | Heard::OldRelease if has_veto => return false,
-                Heard::Answer(Consent::Yes) | Heard::OldRelease => agreeing.push(voter),
-                Heard::Answer(Consent::No | Consent::Leads) | Heard::Nothing => {
-                    refusing.push(voter);
-                }
+                Some(Consent::Leads) if has_veto => return false,
+                Some(Consent::Yes) => agreeing.push(voter),
+                Some(Consent::No | Consent::Leads) | None => refusing.push(voter),
             }
         }
     }

@@ -12,15 +12,13 @@ use std::future::Future;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use super::{Abstention, Consent, ElectionRequest, Elections, Heard, ask};
-use crate::codec::frame;
-use crate::protocol::ShardRequest;
+use super::{Abstention, Consent, ElectionRequest, Elections, ask};
 use crate::raft::group::Group;
 use crate::raft::membership::CATCH_UP_ENTRIES;
 use crate::raft::proposer::{ProposeError, group_name, known_leader, leads};
 use crate::raft::state::state_machine::StateMachine;
 use crate::raft::status::{GroupStatus, Role, StatusWatch};
-use crate::transport::{BoxFuture, Message, Service};
+use crate::transport::BoxFuture;
 use crate::types::{Address, Error, NodeId};
 
 impl<S: StateMachine> Group<S> {
@@ -47,14 +45,6 @@ impl<S: StateMachine> Group<S> {
             return Err(self.0.elections.not_ready("the disk of that node is nearly full".into()));
         }
         self.0.elections.pass_lead(to).await
-    }
-
-    /// Starts an election for a leader of release 0.1.1, which makes no offer first.
-    pub(crate) async fn take_over(&self) -> Result<(), ProposeError> {
-        if self.0.elections.abstains() {
-            return Err(self.0.elections.not_ready("this replica stops, or has a problem".into()));
-        }
-        Ok(self.elect().await?)
     }
 
     /// Returns the address of the leader. If that is silent or unknown, first waits for a new one,
@@ -152,21 +142,15 @@ impl Elections {
                 reason = format!("{address} was not elected");
                 let link = self.links.link(successor, address.clone());
                 match ask(&link, ElectionRequest::Offer, timeout).await {
-                    Heard::Answer(Consent::Yes) => {
+                    Some(Consent::Yes) => {
                         let take_over = async {
                             let heard = ask(&link, ElectionRequest::TakeOver { term }, timeout);
-                            heard.await != Heard::Answer(Consent::No)
+                            heard.await != Some(Consent::No)
                         };
                         self.hand_over(successor, take_over).await?;
                     }
-                    Heard::OldRelease if self.group.shard().is_some() => {
-                        self.hand_over(successor, self.wake_old_worker(&address)).await?;
-                    }
-                    Heard::OldRelease => reason = format!("{address} has an older release"),
-                    Heard::Nothing => reason = format!("{address} does not answer"),
-                    Heard::Answer(_) => {
-                        reason = format!("{address} starts, stops, or has a problem");
-                    }
+                    Some(_) => reason = format!("{address} starts, stops, or has a problem"),
+                    None => reason = format!("{address} does not answer"),
                 }
 
                 if !leads(&self.raft) {
@@ -197,17 +181,6 @@ impl Elections {
         let best = (0..successors.len()).min_by_key(|at| successors[*at].2);
         successors.rotate_left(best.unwrap_or(0));
         successors
-    }
-
-    /// Asks a worker of release 0.1.1 to start an election.
-    async fn wake_old_worker(&self, address: &Address) -> bool {
-        let message = Message {
-            service: Service::Shard,
-            group: self.group,
-            timeout: self.config.election_min,
-            body: frame::encode(&ShardRequest::TakeOver),
-        };
-        self.links.transport.call(address, message).await.is_ok()
     }
 
     /// Holds requests back until `to` has the whole log and has been elected. `take_over` returns

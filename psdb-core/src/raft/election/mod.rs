@@ -32,7 +32,7 @@ use serde::{Deserialize, Serialize};
 use tokio::sync::Notify;
 
 use super::config::RaftConfig;
-use super::engine::message::{RaftReply, RaftRequest, UNREADABLE};
+use super::engine::message::{RaftReply, RaftRequest};
 use super::engine::network::{Link, Links};
 use super::engine::{LogId, Membership, Raft};
 use super::group::{GroupOptions, internal};
@@ -66,15 +66,6 @@ pub(crate) enum Consent {
     No,
     /// No, because the receiver leads.
     Leads,
-}
-
-/// The result of sending an [`ElectionRequest`].
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Heard {
-    Answer(Consent),
-    /// The replica runs, but its release does not know the request.
-    OldRelease,
-    Nothing,
 }
 
 /// The part that one replica takes in the elections of its group.
@@ -243,11 +234,10 @@ pub(super) async fn until_elected(raft: &Raft) {
     let _ended = metrics.wait_for(|metrics| metrics.state == ServerState::Leader).await;
 }
 
-/// Sends a request to the replica at the other end of `link`.
-async fn ask(link: &Link, request: ElectionRequest, timeout: Duration) -> Heard {
+/// Sends a request to the replica at the other end of `link`; `None` if it does not answer.
+async fn ask(link: &Link, request: ElectionRequest, timeout: Duration) -> Option<Consent> {
     match link.request(RaftRequest::Election(request), timeout).await {
-        Ok(RaftReply::Election(consent)) => Heard::Answer(consent),
-        Ok(RaftReply::Refused(reason)) if reason.starts_with(UNREADABLE) => Heard::OldRelease,
-        _ => Heard::Nothing,
+        Ok(RaftReply::Election(consent)) => Some(consent),
+        _ => None,
     }
 }

@@ -29,7 +29,7 @@ use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse, VoteRequest};
 use openraft::{RaftLogReader as _, RaftNetwork as _, RaftNetworkFactory as _};
 
 use super::Elections;
-use crate::raft::account::{self, Inquiry, InquiryResult};
+use crate::raft::account::{self, Inquiry};
 use crate::raft::engine::message::{RaftReply, RaftRequest};
 use crate::raft::engine::{LogId, Member, Membership, Vote};
 use crate::raft::membership::{is_majority, other_voters};
@@ -65,7 +65,7 @@ impl Elections {
         let mut term = self.probation.known_term()?.max(self.log.summary().term);
         let mut behind = Vec::new();
         while let Some((voter, answer)) = answers.next().await {
-            let InquiryResult::Account(account) = answer else { continue };
+            let Some(account) = answer else { continue };
             if account.last >= Some(last) {
                 return None;
             }

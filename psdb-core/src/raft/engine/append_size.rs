@@ -28,7 +28,7 @@ use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse};
 use serde::{Deserialize, Serialize};
 use tokio::sync::Mutex;
 
-use super::message::{RaftReply, RaftRequest, UNREADABLE};
+use super::message::{RaftReply, RaftRequest};
 use super::network::Link;
 use super::{Engine, EntrySize, LogId, Vote};
 use crate::codec::frame;
@@ -70,8 +70,6 @@ pub(crate) struct Sender {
     /// Whether a message has no answer yet. If this is set when the next one begins, the engine
     /// gave up waiting: the message was too large.
     has_unanswered_message: bool,
-    /// Whether the follower has a release that does not know pieces.
-    follower_lacks_pieces: bool,
     outgoing: Option<Outgoing>,
 }
 
@@ -88,12 +86,7 @@ struct Outgoing {
 
 impl Default for Sender {
     fn default() -> Self {
-        Sender {
-            piece_bytes: FIRST_PIECE_BYTES,
-            has_unanswered_message: false,
-            follower_lacks_pieces: false,
-            outgoing: None,
-        }
+        Sender { piece_bytes: FIRST_PIECE_BYTES, has_unanswered_message: false, outgoing: None }
     }
 }
 
@@ -105,7 +98,7 @@ impl Sender {
         mut request: Request,
         limit: Duration,
     ) -> io::Result<Response> {
-        if request.entries.is_empty() || self.follower_lacks_pieces {
+        if request.entries.is_empty() {
             return append_whole(link, request, limit).await;
         }
         if std::mem::replace(&mut self.has_unanswered_message, false) {
@@ -192,11 +185,6 @@ impl Sender {
                 RaftReply::Append(response) => {
                     self.outgoing = None;
                     return Ok(response);
-                }
-                RaftReply::Refused(reason) if reason.starts_with(UNREADABLE) => {
-                    self.follower_lacks_pieces = true;
-                    self.outgoing = None;
-                    return append_whole(link, request, limit).await;
                 }
                 RaftReply::Refused(reason) => return Err(io::Error::other(reason)),
                 RaftReply::NoRoom => {

@@ -15,10 +15,6 @@ use crate::raft::repair::fetch::{Fetch, Fetched};
 use crate::raft::repair::health::Health;
 use crate::types::NodeId;
 
-/// The beginning of the refusal when the receiver cannot read a message. This text must not change:
-/// nodes of later releases recognize by it that the receiver does not know the message yet.
-pub(crate) const UNREADABLE: &str = "the message does not decode";
-
 /// A request to one particular replica. A node that now has another replica of the group must not
 /// answer it.
 #[derive(Serialize, Deserialize)]

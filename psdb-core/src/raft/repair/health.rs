@@ -9,7 +9,7 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use serde::{Deserialize, Serialize};
 
-use crate::raft::engine::message::{RaftReply, RaftRequest, UNREADABLE};
+use crate::raft::engine::message::{RaftReply, RaftRequest};
 use crate::raft::engine::network::Links;
 use crate::raft::state::integrity::Grade;
 use crate::raft::state::replica::Digests;
@@ -33,18 +33,12 @@ pub(crate) struct Health {
 pub(super) struct Peer {
     pub(super) node: NodeId,
     pub(super) address: Address,
-    /// `None` if its release cannot tell.
-    pub(super) health: Option<Health>,
+    pub(super) health: Health,
 }
 
 impl Peer {
-    pub(super) fn grade(&self) -> Grade {
-        self.health.as_ref().map_or(Grade::Whole, |health| health.grade)
-    }
-
     fn digest_at(&self, index: u64) -> Option<u64> {
-        let digests = &self.health.as_ref()?.digests;
-        digests.iter().find(|(at, _)| *at == index).map(|(_, digest)| *digest)
+        self.health.digests.iter().find(|(at, _)| *at == index).map(|(_, digest)| *digest)
     }
 }
 
@@ -68,10 +62,7 @@ pub(super) async fn examine(
     let ask = |node: NodeId, address: Address| async move {
         let link = links.link(node, address.clone());
         match link.request(RaftRequest::Examine { with_digests }, EXAMINE_TIMEOUT).await.ok()? {
-            RaftReply::Health(health) => Some(Peer { node, address, health: Some(health) }),
-            RaftReply::Refused(reason) if reason.starts_with(UNREADABLE) => {
-                Some(Peer { node, address, health: None })
-            }
+            RaftReply::Health(health) => Some(Peer { node, address, health }),
             _ => None,
         }
     };
@@ -102,17 +93,15 @@ pub(super) fn judge(own: &[(u64, u64)], others: &[&Peer], voters: usize) -> Verd
 /// digests of the replica that needs them.
 pub(super) fn sources(peers: &[Peer], own: Digests, voters: usize) -> Vec<&Peer> {
     let own = Health { grade: Grade::Damaged, finding: None, applied: LogIndex(0), digests: own };
-    let own = Peer { node: NodeId(0), address: Address::from(""), health: Some(own) };
+    let own = Peer { node: NodeId(0), address: Address::from(""), health: own };
     let is_source = |peer: &&Peer| {
         let others = peers.iter().filter(|other| other.node != peer.node);
         let others: Vec<&Peer> = others.chain([&own]).collect();
-        peer.health.as_ref().is_some_and(|health| {
-            health.grade == Grade::Whole
-                && !matches!(judge(&health.digests, &others, voters), Verdict::Outvoted(_))
-        })
+        peer.health.grade == Grade::Whole
+            && !matches!(judge(&peer.health.digests, &others, voters), Verdict::Outvoted(_))
     };
     let mut sources: Vec<&Peer> = peers.iter().filter(is_source).collect();
-    sources.sort_by_key(|peer| std::cmp::Reverse(peer.health.as_ref().map(|it| it.applied)));
+    sources.sort_by_key(|peer| std::cmp::Reverse(peer.health.applied));
     sources
 }
 
@@ -125,7 +114,7 @@ mod tests {
     fn peer(node: u64, digests: &[(u64, u64)]) -> Peer {
         let (applied, digests) = (LogIndex(node), digests.to_vec());
         let health = Health { grade: Grade::Whole, finding: None, applied, digests };
-        Peer { node: NodeId(node), address: Address::from("peer"), health: Some(health) }
+        Peer { node: NodeId(node), address: Address::from("peer"), health }
     }
 
     #[test]

@@ -165,7 +165,7 @@ impl<S: StateMachine> Group<S> {
     /// Asks the other voters for the problems of their page files.
     pub(crate) async fn findings_of_peers(&self) -> Vec<(NodeId, String)> {
         let peers = self.0.repair.doctor.examine(false).await;
-        peers.into_iter().filter_map(|peer| Some((peer.node, peer.health?.finding?))).collect()
+        peers.into_iter().filter_map(|peer| Some((peer.node, peer.health.finding?))).collect()
     }
 }
 
@@ -322,7 +322,7 @@ impl Doctor {
             if !leads(&self.raft) {
                 leads_since = now;
             }
-            let has_better = peers.iter().any(|peer| peer.grade() < integrity.grade());
+            let has_better = peers.iter().any(|peer| peer.health.grade < integrity.grade());
             abstention =
                 has_better.then(|| abstention.take().unwrap_or_else(|| self.elections.abstain()));
             integrity.set_last_resort(!has_better || now.elapsed_since(leads_since) > patience);

@@ -15,6 +15,10 @@
 //! ([`frame::GROUP_VERSION`]). A worker that returns to it between steps 2 and 3 keeps its shards
 //! at their level. A master that *holds* the upgrade does not agree to step 2.
 //!
+//! A group takes no writes below the *base* level, which is that of the oldest release that may
+//! run beside this one. New groups and old directories begin below it. So neither a hold nor a node
+//! that is down keeps a group from the base; only a node that reports a lower level does.
+//!
 //! | level | rules |
 //! |---|---|
 //! | 0 | those of the first release |
@@ -39,9 +43,12 @@ use super::scope::Scope;
 use super::state_machine::StateError;
 use crate::codec::frame::{self, FrameError};
 use crate::raft::engine::Batch;
+use crate::types::Feature;
 
 /// The newest level that this build understands.
 pub(crate) const NEWEST: u32 = 5;
+/// The lowest level at which a group takes writes.
+pub(crate) const BASE: u32 = Feature::Base.level();
 
 /// The highest level to which the groups of one node may be raised. Without masters this is the
 /// newest level.
@@ -69,7 +76,7 @@ impl Permitted {
         self.level.store(level, Ordering::Relaxed);
     }
 
-    /// Begins or ends a hold, in which this node neither raises a group nor agrees to that.
+    /// Begins or ends a hold, in which this node keeps its groups from levels above the base.
     pub(crate) fn hold(&self, is_held: bool) {
         self.is_held.store(is_held, Ordering::Relaxed);
     }
@@ -81,12 +88,12 @@ impl Permitted {
 
     /// Returns the highest level that is permitted and that this build understands.
     pub(crate) fn get(&self) -> u32 {
-        if self.is_held() { 0 } else { self.level.load(Ordering::Relaxed).min(NEWEST) }
+        self.level.load(Ordering::Relaxed).min(self.accepted(0))
     }
 
     /// Returns the highest level to which this node agrees for a group that has `present`.
     pub(crate) fn accepted(&self, present: u32) -> u32 {
-        if self.is_held() { present } else { NEWEST }
+        if self.is_held() { present.max(BASE) } else { NEWEST }
     }
 }
 

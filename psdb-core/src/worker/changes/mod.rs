@@ -38,7 +38,6 @@ use tokio::sync::oneshot;
 use super::Core;
 use super::commits::Received;
 use super::holds::{Hold, drain};
-use super::legacy::check_size;
 use super::service::Answer;
 use crate::codec::frame;
 use crate::env::lock::{Mutex, rank};
@@ -46,7 +45,7 @@ use crate::env::{Instant, lending};
 use crate::protocol::{DocumentChange, Edit, Expected, Fields, Reads, ShardResponse, Target};
 use crate::query::BoundPrograms;
 use crate::raft::{Commands, Group, ProposeError};
-use crate::shard::Shard;
+use crate::shard::{Shard, check_sent};
 use crate::types::{DocumentId, Error, Outcome, ShardId, validate_document_id};
 use plan::Pace;
 use round::Round;
@@ -64,7 +63,7 @@ pub(super) struct ChangeRequest {
     pub(super) programs: BoundPrograms,
     /// Further conditions of the caller.
     pub(super) conditions: Vec<Expected>,
-    /// Whether it came as `ShardRequest::Change` (`legacy`).
+    /// Whether it came as `ShardRequest::Change` (`old_clients`).
     pub(super) is_old: bool,
 }
 
@@ -170,7 +169,7 @@ impl Core {
         request: ChangeRequest,
         timeout: Duration,
     ) -> Answer<ShardResponse> {
-        check(replica, &request)?;
+        check(&request)?;
         let Received { shard, database, .. } = request.write;
         let id = if let Target::Id(id) = &request.change.target { Some(id) } else { None };
         let timeout =
@@ -340,7 +339,7 @@ fn stopped(shard: ShardId) -> Error {
 }
 
 /// Checks a change as far as this is possible without the documents.
-fn check(replica: &Group<Shard>, request: &ChangeRequest) -> Result<(), ProposeError> {
+fn check(request: &ChangeRequest) -> Result<(), ProposeError> {
     let ChangeRequest { change, conditions, .. } = request;
     let is_of_target = |condition: &Expected| matches!((condition, &change.target), (Expected::CreatedAt { id, .. }, Target::Id(target)) if id == target);
     if !conditions.iter().all(is_of_target) {
@@ -356,7 +355,7 @@ fn check(replica: &Group<Shard>, request: &ChangeRequest) -> Result<(), ProposeE
     if let Edit::Update { fields: Fields::Given(given), .. } | Edit::Replace(Fields::Given(given)) =
         &change.edit
     {
-        check_size(replica, given)?;
+        check_sent(given)?;
     }
     Ok(())
 }

@@ -11,11 +11,9 @@ use crate::codec::{EncodedDocument, digest};
 use crate::protocol::{ChangeOutcome, Commit, Committed, Kept, Note, Returned, ShardResponse};
 use crate::raft::{Applied, AppliedTogether, Group, ProposeError, ScopedId};
 use crate::shard::{Command, Planned, Response, Shard, ShardView, with_times};
-use crate::types::{
-    Code, DatabaseId, DocumentId, Error, Feature, PlantedBug, Timestamp, is_planted,
-};
+use crate::types::{Code, DatabaseId, DocumentId, Error, PlantedBug, Timestamp, is_planted};
 use crate::worker::commits::answered;
-use crate::worker::legacy;
+use crate::worker::old_clients;
 use crate::worker::service::Answer;
 
 /// The most bytes of documents that a round writes, unless a single one is larger.
@@ -58,7 +56,6 @@ impl Round {
             let planner = Planner::new(state.database(database)?, (level, now), changes);
             Ok(planner.refusing_growth(full.clone()))
         };
-        let has_commits = Feature::Commits.exists_at(level);
         let mut planners: Vec<(DatabaseId, Planner)> = Vec::new();
         let mut bytes = 0;
 
@@ -86,25 +83,12 @@ impl Round {
                     step
                 }),
             };
-            bytes += self.note(waiting, step, pace, has_commits);
-        }
-
-        if !has_commits {
-            let proposed = self.proposed.iter();
-            let planned =
-                proposed.filter_map(|(w, planned)| Some((&w.request, planned.as_deref()?)));
-            self.commands = legacy::commands(planned);
+            bytes += self.note(waiting, step, pace);
         }
     }
 
     /// Sorts a change by what planning it has led to. Returns how many bytes it writes.
-    fn note(
-        &mut self,
-        waiting: Waiting,
-        step: Result<Step, Error>,
-        pace: &Pace,
-        has_commits: bool,
-    ) -> usize {
+    fn note(&mut self, waiting: Waiting, step: Result<Step, Error>, pace: &Pace) -> usize {
         let ChangeRequest { change, is_old, .. } = &waiting.request;
         match step {
             Ok(Step::Write(planned, seen)) => {
@@ -131,7 +115,7 @@ impl Round {
             {
                 waiting.answer(Err(error.into()));
             }
-            Ok(Step::Refused(error, seen)) if has_commits => {
+            Ok(Step::Refused(error, seen)) => {
                 let check = Commit { conditions: vec![seen], mutations: Vec::new() };
                 self.propose(waiting, vec![check], Note::Refused(error), None);
             }
@@ -140,13 +124,12 @@ impl Round {
             // that is not older than the request.
             Ok(Step::Later) => self.later.push(waiting),
             _ if !waiting.is_confirmed => self.later.push(waiting),
-            Ok(Step::Refused(..)) if !self.proposed.is_empty() => self.later.push(waiting),
             Ok(Step::NoMatch) if *is_old => {
                 waiting.answer(Ok(ShardResponse::Changed(ChangeOutcome::NoMatch)));
             }
             // Logged, so that a late attempt of this request cannot change a document any more.
             Ok(Step::NoMatch) => self.propose(waiting, Vec::new(), Note::NoMatch, None),
-            Ok(Step::Refused(error, _)) | Err(error) => waiting.answer(Err(error.into())),
+            Err(error) => waiting.answer(Err(error.into())),
         }
         0
     }
@@ -196,7 +179,7 @@ impl Round {
         applied: Result<AppliedTogether<Response>, ProposeError>,
     ) -> Vec<(Waiting, DocumentId)> {
         let mut outdated = Vec::new();
-        let AppliedTogether { time, answers } = match applied {
+        let answers = match applied {
             Ok(applied) => applied,
             Err(error) => {
                 self.fail(&error);
@@ -204,9 +187,6 @@ impl Round {
             }
         };
 
-        // The guards of an old group come first, and have no caller.
-        let guards = answers.len().saturating_sub(self.proposed.len());
-        let answers = answers.into_iter().skip(guards);
         for ((waiting, planned), applied) in self.proposed.into_iter().zip(answers) {
             if let Ok(Applied { response: Response::Committed(committed), .. }) = &applied
                 && let Some(id) = committed.outdated()
@@ -214,7 +194,7 @@ impl Round {
                 outdated.push((waiting, id.clone()));
                 continue;
             }
-            let planned = planned.as_deref().map(|planned| (planned, time));
+            let planned = planned.as_deref();
             let applied = applied.map_err(ProposeError::from);
             let answer = applied.and_then(|it| respond(replica, &waiting.request, it, planned));
             waiting.answer(answer);
@@ -223,25 +203,20 @@ impl Round {
     }
 }
 
-/// The answer to a change. `planned` has the plan and the time of its entry, if this attempt was
-/// proposed.
+/// The answer to a change. `planned` has the plan, if this attempt was proposed.
 fn respond(
     replica: &Group<Shard>,
     request: &ChangeRequest,
     applied: Applied<Response>,
-    planned: Option<(&Planned, Timestamp)>,
+    planned: Option<&Planned>,
 ) -> Answer<ShardResponse> {
     let mut answer = answered(applied)?;
     if let ShardResponse::Committed(committed) = &mut answer
-        && let Some(large) = large_document(replica, request, committed, planned.map(|(it, _)| it))
+        && let Some(large) = large_document(replica, request, committed, planned)
     {
         committed.document = Kept::Document(large.bytes().clone());
     }
-    if request.is_old {
-        Ok(legacy::changed(replica, request, answer, planned)?)
-    } else {
-        Ok(answer)
-    }
+    if request.is_old { Ok(old_clients::changed(replica, request, answer)?) } else { Ok(answer) }
 }
 
 /// The returned document, if it was too large for the answer in the log, and the plan or the shard

@@ -1,5 +1,4 @@
-//! Proves what a planned change writes, and that a write in between makes it fail as a whole: with
-//! commits, and with the writes of a group that has none yet.
+//! Proves what a planned change writes, and that a write in between makes it fail as a whole.
 
 use crate::codec::EncodedDocument;
 use crate::protocol::{
@@ -7,17 +6,12 @@ use crate::protocol::{
     WriteOp,
 };
 use crate::query::BoundPrograms;
-use crate::raft::{NEWEST_LEVEL, Position, ScopedId};
+use crate::raft::{NEWEST_LEVEL, Position};
 use crate::shard::Planned;
 use crate::shard::testing::TestShard;
 use crate::shard::{Command, Response};
-use crate::types::{
-    ClientId, DatabaseId, DocumentId, Error, Limits, LogIndex, RequestId, ShardId, Term, Timestamp,
-};
-use crate::worker::commits::Received;
-use crate::worker::legacy;
+use crate::types::{DatabaseId, DocumentId, Error, Limits, LogIndex, Term, Timestamp};
 
-use super::ChangeRequest;
 use super::plan::{Pace, Planner, Step};
 
 const DATABASE: DatabaseId = DatabaseId(1);
@@ -91,25 +85,6 @@ impl Entries {
         self.planned(changes).into_iter().map(|(_, commit)| commit).collect()
     }
 
-    /// The commands of some changes for a group without commits.
-    fn plan_old(&self, changes: &[DocumentChange]) -> Vec<Command> {
-        let id =
-            RequestId { client: ClientId(1), sequence: 1, settled_below: 1, observed: LogIndex(0) };
-        let request = ScopedId::unowned(id);
-        let write = Received { shard: ShardId(0), database: DATABASE, request, content: None };
-        let request = |change: &DocumentChange| ChangeRequest {
-            write,
-            change: change.clone(),
-            programs: BoundPrograms::default(),
-            conditions: Vec::new(),
-            is_old: true,
-        };
-        let (requests, planned) =
-            (changes.iter().map(request).collect::<Vec<_>>(), self.planned(changes));
-        let commands = legacy::commands(requests.iter().zip(planned.iter().map(|(it, _)| &**it)));
-        commands.into_iter().map(|(_, command)| command).collect()
-    }
-
     fn refusal(&self, change: &DocumentChange) -> String {
         match self.steps(std::slice::from_ref(change), None).remove(0) {
             Ok(Step::Refused(error, _)) => error.to_string(),
@@ -147,13 +122,13 @@ fn changes_of_one_entry_build_on_each_other() {
 /// Each number of writes in between gives the document a version that one of the changes expects.
 #[test]
 fn a_write_in_between_refuses_all_that_follow() {
-    for (exists, has_commits) in [(true, true), (false, true), (true, false), (false, false)] {
+    for exists in [true, false] {
         for between in 1..6 {
             let documents: &[_] = if exists { &[("a", r#"{"n": 3}"#)] } else { &[] };
             let mut entries = Entries::with(documents);
             let count = DocumentChange { upsert: true, ..by_id(COUNT, &[]) };
             let changes = [count.clone(), count.clone(), count];
-            let (commits, commands) = (entries.plan(&changes), entries.plan_old(&changes));
+            let commits = entries.plan(&changes);
 
             let patch = body(r#"{"n": 30}"#);
             let other = Commit::of(WriteOp::Update { id: "a".into(), patch, if_version: None });
@@ -161,25 +136,10 @@ fn a_write_in_between_refuses_all_that_follow() {
                 entries.write(vec![insert("a", r#"{"n": 3}"#)]);
             }
             entries.write(vec![other; between]);
-            if has_commits {
-                assert_eq!(entries.write(commits), [false; 3], "{exists} {between}");
-            } else {
-                for command in commands {
-                    entries.apply(command);
-                }
-            }
+            assert_eq!(entries.write(commits), [false; 3], "{exists} {between}");
             assert_eq!(entries.read("a").as_deref(), Some(r#"{"n": 30}"#), "{exists} {between}");
         }
     }
-}
-
-#[test]
-fn old_commands_build_on_each_other() {
-    let mut entries = Entries::with(&[("a", r#"{"n": 3}"#)]);
-    for command in entries.plan_old(&[by_id(COUNT, &[]), by_id(COUNT, &[]), by_id(COUNT, &[])]) {
-        entries.apply(command);
-    }
-    assert_eq!(entries.read("a").as_deref(), Some(r#"{"n": 6}"#));
 }
 
 /// The new document has the id, the version and the fields of the old one, and its entry has the

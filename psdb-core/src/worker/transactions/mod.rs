@@ -25,9 +25,7 @@ use crate::protocol::{
 };
 use crate::raft::{Group, ProposeError, ScopedId};
 use crate::shard::{Known, ReadSet, Response, Shard, ShardView, TransactionStep};
-use crate::types::{
-    ClientId, DatabaseId, Error, Feature, Limits, LogIndex, RequestId, Result, ShardId,
-};
+use crate::types::{ClientId, DatabaseId, Error, Limits, LogIndex, RequestId, Result, ShardId};
 use pinned::PinnedStates;
 use vote::step;
 
@@ -101,7 +99,6 @@ impl Core {
         request: TransactionRequest,
         timeout: Duration,
     ) -> Answer<TransactionResponse> {
-        replica.require(Feature::Transactions, timeout).await?;
         let done = |()| TransactionResponse::Done;
         match request {
             TransactionRequest::Read { seen, request } => {

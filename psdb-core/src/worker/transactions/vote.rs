@@ -71,7 +71,7 @@ impl Core {
                 Commands::Late { bytes, make: Box::new(make) }
             }
         };
-        let applied = replica.propose_together(commands, timeout).await?.answers.pop();
+        let applied = replica.propose_together(commands, timeout).await?.pop();
         let Applied { index, response, .. } =
             applied.ok_or_else(|| Error::unexpected_response("a shard"))??;
         let (refusal, order) = vote_in(response)?;

@@ -2,15 +2,15 @@
 //! and that it never harms a database of a user.
 
 use std::sync::Arc;
+use std::time::Duration;
 
-use bytes::Bytes;
 use psdb_core::client::Problem;
-use psdb_core::codec::frame;
 use psdb_core::env::{Disk as _, SimDisk};
-use psdb_core::protocol::{MasterRequest, MasterResponse, Reply};
-use psdb_core::transport::{BoxFuture, Message, Service, Transport, TransportError};
-use psdb_core::{Address, Client, ClientOptions, Cluster, Error, validate_database_name};
-use serde_json::{Value, json};
+use psdb_core::protocol::{MasterRequest, MasterResponse};
+use psdb_core::transport::leader_caller::LeaderCaller;
+use psdb_core::transport::{Service, Transport};
+use psdb_core::{Address, Client, ClientId, Cluster, Error, GroupId, LogIndex, RequestId};
+use serde_json::json;
 
 use super::{DIRECTORY, backup, content, files, restore, small};
 use crate::three_and_three;
@@ -19,29 +19,6 @@ use crate::three_and_three;
 const OLD_NAME: &str = "psdb-restore";
 /// The name that PSDB uses for it.
 const OWN_NAME: &str = "$restore";
-
-/// A transport to masters that check names as release 0.1.1 does.
-#[derive(Debug)]
-struct OlderMasters(Arc<dyn Transport>);
-
-impl Transport for OlderMasters {
-    fn call(&self, to: &Address, message: Message) -> BoxFuture<'_, Result<Bytes, TransportError>> {
-        if message.service == Service::Master
-            && let Ok(MasterRequest::CreateDatabase { name, .. }) = frame::decode(&message.body)
-            && let Err(error) = validate_database_name(&name)
-        {
-            let reply = frame::encode(&Reply::<MasterResponse>::Failed(error));
-            return Box::pin(std::future::ready(Ok(reply)));
-        }
-        self.0.call(to, message)
-    }
-}
-
-fn client_of_older_masters(cluster: &Cluster) -> Client {
-    let transport = Arc::new(OlderMasters(cluster.transport("older")));
-    let masters = vec![Address::from("master-1")];
-    Client::new(cluster.env().clone(), transport, masters, ClientOptions::default())
-}
 
 /// A small database, and a disk with its backup.
 async fn saved() -> (Cluster, SimDisk) {
@@ -193,17 +170,9 @@ async fn an_unfinished_restore_of_release_0_1_1_is_recognized() {
     for (is_shared, is_abandoned) in [(false, false), (false, true), (true, false), (true, true)] {
         let cluster = three_and_three(960).start().await.expect("starts");
         let client = cluster.client();
-        interrupt_restore(&client_of_older_masters(&cluster), &disk).await;
-
-        // The note has exactly the fields of that release.
-        let old = client.database(OLD_NAME).typed::<Value>();
-        let note = old.get(&"restore".into()).await.expect("reads").expect("there is a note");
-        let note = json!({
-            "backup": note["backup"], "databases": ["notes"], "requires_users": false, "blocks": 0
-        });
-        old.replace_one(&"restore".into(), &note).await.expect("replaces");
+        interrupt_old_restore(&cluster, &disk).await;
         if is_shared {
-            old.insert_one(&json!({"_id": "mine"})).await.expect("inserts");
+            client.database(OLD_NAME).insert_one(&json!({"_id": "mine"})).await.expect("inserts");
         }
 
         assert!(problems(&cluster).await.contains(&of_notes()));
@@ -223,19 +192,27 @@ async fn an_unfinished_restore_of_release_0_1_1_is_recognized() {
     }
 }
 
-/// A cluster of release 0.1.1 can be restored into, but not at the cost of a user's database.
-#[tokio::test(start_paused = true)]
-async fn a_restore_works_with_older_masters() {
-    let (source, disk) = saved().await;
-    let cluster = three_and_three(970).start().await.expect("starts");
-    let client = client_of_older_masters(&cluster);
-    let restore = || client.restore_from(DIRECTORY).on_disk(Arc::new(disk.clone()));
+/// Interrupts a restore, and moves its note to where release 0.1.1 has it, with the fields of that
+/// release.
+async fn interrupt_old_restore(cluster: &Cluster, disk: &SimDisk) {
+    let client = cluster.client();
+    let old = client.create_database(OLD_NAME).shards(1).await.expect("creates");
+    interrupt_restore(&client, disk).await;
+    let refusal = backup(cluster, &SimDisk::new()).await.expect_err("it is unfinished").to_string();
+    let (_, rest) = refusal.split_once("the restore of backup ").expect("it names the backup");
+    let (name, _) = rest.split_once(" is not complete").expect("it names the backup");
+    let note = json!({
+        "_id": "restore", "backup": name, "databases": ["notes"], "requires_users": false,
+        "blocks": 0
+    });
+    old.insert_one(&note).await.expect("inserts");
 
-    client.create_database(OLD_NAME).await.expect("creates");
-    let refused = restore().await.expect_err("there is no place for the note");
-    assert!(refused.to_string().contains("upgrade all nodes"), "{refused}");
-    client.delete_database(OLD_NAME).await.expect("it is still there");
-
-    restore().await.expect("restores");
-    assert_eq!(content(&cluster).await, content(&source).await);
+    let request =
+        RequestId { client: ClientId(1), sequence: 1, settled_below: 1, observed: LogIndex(0) };
+    let request = MasterRequest::DeleteDatabase { request, name: OWN_NAME.into() };
+    let caller = LeaderCaller::new(cluster.env().clone(), cluster.transport("older"));
+    let (masters, timeout) = ([Address::from("master-1")], Duration::from_secs(10));
+    let deleted =
+        caller.call("the masters", Service::Master, GroupId::METADATA, &masters, &request, timeout);
+    assert_eq!(deleted.await, Ok(MasterResponse::Deleted));
 }

@@ -269,6 +269,14 @@ impl Processes {
         }
     }
 
+    /// Stops all nodes, and gives them another program for their next start.
+    pub(crate) async fn stop_for(&mut self, program: &str) {
+        for (name, node) in &mut self.nodes {
+            assert_eq!(node.stop("-TERM").await.code(), Some(0), "{name}: {}", node.errors());
+            node.replace_program(program);
+        }
+    }
+
     /// The directory that contains the directories of all nodes.
     pub(crate) fn directory(&self) -> &Path {
         self.directory.path()

@@ -64,18 +64,6 @@ pub enum Aggregate {
 }
 
 impl Aggregate {
-    /// The lambda of the aggregate, if it has one.
-    pub(crate) fn lambda_mut(&mut self) -> Option<&mut String> {
-        match self {
-            Aggregate::Count => None,
-            Aggregate::Sum(lambda)
-            | Aggregate::Average(lambda)
-            | Aggregate::Min(lambda)
-            | Aggregate::Max(lambda)
-            | Aggregate::Collect(lambda) => Some(lambda),
-        }
-    }
-
     /// The sum of the values that a lambda returns.
     pub fn sum(lambda: impl Into<String>) -> Aggregate {
         Aggregate::Sum(lambda.into())
