@@ -74,8 +74,7 @@ impl DialFailure {
     pub(super) fn of(status: &Status) -> DialFailure {
         let reason = status.message().to_owned();
         let is_refused = matches!(status.code(), Code::Unauthenticated | Code::PermissionDenied);
-        let said = reason.strip_prefix("access refused: ").unwrap_or(&reason).to_owned();
-        let refusal = is_refused.then_some(Error::Unauthenticated { reason: said });
+        let refusal = is_refused.then(|| Error::refused_handshake(&reason));
         DialFailure { reason: reason.into(), is_final: is_refused, refusal }
     }
 

@@ -67,12 +67,9 @@ pub enum FrameError {
     #[error("frame version {0} is not understood; this PSDB reads version {VERSION}")]
     Version(u8),
     /// The payload is not what was expected.
-    #[error("{UNKNOWN_PAYLOAD}: {0}")]
+    #[error("the payload does not decode: {0}")]
     Payload(String),
 }
-
-/// The first words of the refusal of a request that a node does not know, in every release.
-pub(crate) const UNKNOWN_PAYLOAD: &str = "the payload does not decode";
 
 fn configuration() -> Configuration {
     config::standard()

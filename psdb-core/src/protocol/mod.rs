@@ -21,6 +21,7 @@ mod lookup;
 mod master;
 mod operation;
 mod owner;
+pub(crate) mod previous;
 mod problem;
 mod release;
 mod saved_users;

@@ -53,12 +53,8 @@ macro_rules! kinds {
                 }
             }
 
-            /// Returns the kind of a sentence that a node has reported.
-            pub(crate) fn of_sentence(sentence: &str) -> ProblemKind {
-                let openings = [$(($opening, Self::$symptom),)*];
-                let known = openings.into_iter().find(|(words, _)| sentence.starts_with(words));
-                known.map_or(Self::Unknown, |(_, kind)| kind)
-            }
+            /// The first words of each kind that a node reports.
+            pub(super) const OPENINGS: &[(&str, ProblemKind)] = &[$(($opening, Self::$symptom),)*];
         }
 
         impl Symptom {
@@ -127,11 +123,11 @@ kinds! {
             "start workers until every shard has a leader; each transaction is then completed or \
              undone",
         Damaged "damaged_replica", "a replica is damaged":
-            "it is rebuilt by itself as soon as a whole replica of this release answers and its \
-             disk has room for twice its size; otherwise see docs/repair.md; check that disk",
+            "it is rebuilt by itself as soon as a healthy replica answers and its \
+             disk has room for twice its size; otherwise see docs/recovery.md; check that disk",
         Disputed "replicas_differ", "its replica differs":
             "start all replicas of that group, so that a majority decides; if all of them run, \
-             make a backup and see docs/repair.md",
+             make a backup and see docs/recovery.md",
         UpgradeHeld "upgrade_held", "it holds the upgrade":
             "when all nodes run well with the new release, close the way back with 'upgrade \
              finish'",
@@ -169,7 +165,7 @@ impl From<Finding> for String {
 
 #[cfg(test)]
 mod tests {
-    //! Proves that no two kinds share a name or an advice, and that released sentences are known.
+    //! Proves that no two kinds share a name or an advice.
 
     use super::ProblemKind;
 
@@ -181,20 +177,6 @@ mod tests {
                 assert_ne!(kind.as_str(), other.as_str());
                 assert_ne!(kind.advice(), other.advice());
             }
-        }
-    }
-
-    #[test]
-    fn the_sentences_of_the_last_release_have_their_kinds() {
-        for (sentence, kind) in [
-            ("its disk is nearly full and takes nothing but deletions", "disk_full"),
-            ("the replicas at w1:7 are far behind (shards 1)", "replicas_behind"),
-            ("its clock is 7 s behind the others: set it right", "wrong_clock"),
-            ("others can use port 0.0.0.0:7 without TLS", "open_port"),
-            ("a certificate in w1.pem has expired", "certificate"),
-            ("its fan is loud", "unknown"),
-        ] {
-            assert_eq!(ProblemKind::of_sentence(sentence).as_str(), kind);
         }
     }
 }

@@ -31,7 +31,7 @@ use crate::env::lock::{Mutex, rank};
 use crate::env::{Env, Instant};
 use crate::protocol::Reply;
 use crate::sorted::SortedMap;
-use crate::types::{Address, Error, GroupId, Outcome, PlantedBug, Result, is_planted};
+use crate::types::{Address, Case, Error, GroupId, Outcome, PlantedBug, Result, is_planted};
 
 /// The first pause after no candidate has answered.
 const FIRST_PAUSE: Duration = Duration::from_millis(5);
@@ -337,9 +337,7 @@ impl LeaderCaller {
                     Some(error).filter(|error| matches!(error, Error::Overloaded { .. }));
                 if attempts.overload.is_some() { Step::Busy } else { Step::Next }
             }
-            Ok(Reply::Failed(Error::InvalidRequest { reason }))
-                if reason.starts_with(frame::UNKNOWN_PAYLOAD) =>
-            {
+            Ok(Reply::Failed(error)) if error.case() == Some(Case::Unreadable) => {
                 Step::Failed(Error::too_old("this request", &format!("the node at {to}")))
             }
             Ok(Reply::Failed(error)) => Step::Failed(error),
@@ -402,7 +400,7 @@ fn is_from_state_machine(error: &Error) -> bool {
             | Error::LockHeld { .. }
             | Error::LockNotHeld { .. }
             | Error::LockLimit { .. }
-    ) || *error == Error::key_of_another_write()
+    ) || error.case() == Some(Case::KeyOfAnotherWrite)
 }
 
 impl Attempts {

@@ -27,7 +27,7 @@ mod timestamp;
 mod value;
 mod value_serde;
 
-pub(crate) use error::{CANCELLED, NO_ROOM, TOO_LONG};
+pub(crate) use error::{CANCELLED, Case};
 pub use error::{Code, Error, Outcome, Result};
 pub(crate) use feature::Feature;
 pub use field_path::FieldPath;

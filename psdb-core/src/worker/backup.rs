@@ -23,7 +23,7 @@ use crate::codec::digest;
 use crate::protocol::{DatabaseTotals, DocumentBlock, ShardResponse};
 use crate::query::id_of;
 use crate::shard::{DatabaseView, DocumentsOf, ShardView};
-use crate::types::{CANCELLED, DatabaseId, Error, Result};
+use crate::types::{DatabaseId, Error, Result};
 
 /// The average size of a block.
 const AVERAGE_BLOCK_BYTES: u64 = 256 << 10;
@@ -95,7 +95,7 @@ impl SnapshotScan {
             && blocks.len() < BLOCKS_PER_ANSWER
         {
             if stop.load(Ordering::Relaxed) {
-                return Err(Error::QueryLimit { limit: CANCELLED.into() });
+                return Err(Error::cancelled());
             }
             let Some(mut block) = self.next_block()? else { return Ok((blocks, true)) };
 

@@ -38,7 +38,7 @@ use crate::env::{Env, Instant};
 use crate::query::pipeline::PartRun;
 use crate::query::{Execution, Groups, GroupsInOrder, Skipped};
 use crate::shard::DatabaseView;
-use crate::types::{Address, Error, NO_ROOM, Result, ShardId};
+use crate::types::{Address, Error, Result, ShardId};
 
 /// How long an unused cursor is kept.
 const CURSOR_TIMEOUT: Duration = Duration::from_mins(1);
@@ -266,14 +266,7 @@ impl Cursors {
         if bytes <= limit || work.bytes() == 0 {
             return Ok(());
         }
-
-        // Not `Overloaded`, which clients retry: each retry would compute all results again.
-        let limit = format!(
-            "{NO_ROOM}{} would keep {bytes} bytes of results, the limit is {limit}; narrow the \
-             query or limit it, or try again when others have been read",
-            self.node
-        );
-        Err(Error::QueryLimit { limit })
+        Err(Error::no_room_for_results(&self.node, bytes, limit))
     }
 
     fn overloaded(&self, what: &str, waiting: usize, limit: usize) -> Error {

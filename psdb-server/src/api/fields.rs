@@ -151,7 +151,7 @@ impl Fields {
 
     /// Turns an error of the request into a status.
     pub(super) fn status(&self, error: &Error) -> Status {
-        let step = steps::position_in(error).filter(|_| self.has_steps);
+        let step = error.invalid_step().filter(|_| self.has_steps);
         let step = step.map(|position| format!("steps[{position}]"));
         let field = step.as_deref().or_else(|| self.wrong(error));
         let field = field.map(|field| format!("{}{field}", self.prefix));

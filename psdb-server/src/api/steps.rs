@@ -14,17 +14,6 @@ pub(super) fn read(steps: Vec<v1::PipelineStep>) -> Result<Vec<Step>> {
     numbered.collect()
 }
 
-/// The position of the step that an error names, from 0.
-pub(super) fn position_in(error: &Error) -> Option<usize> {
-    let (Error::InvalidRequest { reason: text } | Error::InvalidQuery { message: text, .. }) =
-        error
-    else {
-        return None;
-    };
-    let number = text.strip_prefix("step ")?.split([' ', ':']).next()?;
-    number.parse::<usize>().ok()?.checked_sub(1)
-}
-
 /// Decodes one step. An error is the text after its number.
 fn step(requested: v1::PipelineStep) -> Result<Step, String> {
     use v1::pipeline_step::Step as Kind;

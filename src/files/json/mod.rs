@@ -262,7 +262,7 @@ impl JsonDocuments {
             return Ok(Record::new(line, Err(invalid(reason))));
         }
         let document = self.converter.json(&self.window.bytes()[..end]);
-        Ok(self.record(end, document.map_err(|error| with_line_of_file(error, line))))
+        Ok(self.record(end, document.map_err(|error| error.below_lines(line - 1))))
     }
 
     /// The next byte that is not a space on the line that has the byte at `at`.
@@ -314,7 +314,7 @@ impl JsonDocuments {
         let document = if is_too_large {
             Err(too_large())
         } else {
-            self.converter.json(text).map_err(|error| with_line_of_file(error, line))
+            self.converter.json(text).map_err(|error| error.below_lines(line - 1))
         };
         let has_comma = self.window.bytes()[end] == b',';
         let record = self.record(end, document);
@@ -361,17 +361,6 @@ impl JsonDocuments {
         self.state = State::End;
         Record::new(line, Err(invalid(reason)))
     }
-}
-
-/// Changes the line in an error of a document that begins on `line` to that of the file.
-fn with_line_of_file(error: Error, line: u64) -> Error {
-    let Error::InvalidDocument { reason } = error else { return error };
-    let changed = reason.rsplit_once("(line ").and_then(|(text, place)| {
-        let (number, column) = place.split_once(',')?;
-        let number: u64 = number.parse().ok()?;
-        Some(format!("{text}(line {},{column}", number + line - 1))
-    });
-    invalid(changed.unwrap_or(reason))
 }
 
 /// Follows the brackets and strings of a text.

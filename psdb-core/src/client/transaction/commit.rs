@@ -19,7 +19,7 @@ use crate::client::route::router::Router;
 use crate::client::route::shard_write::WriteCall;
 use crate::env::Instant;
 use crate::protocol::{
-    FeedOrder, Ownable as _, Receipt, RequestOwner, Role, Seen, ShardRequest, ShardResponse,
+    FeedOrder, Ownable as _, Receipt, RequestOwner, Seen, ShardRequest, ShardResponse,
     TransactionId, TransactionPart, TransactionRequest, TransactionResponse, Writes,
 };
 use crate::sorted::SortedMap;
@@ -98,18 +98,16 @@ impl Transaction {
 
     /// The same error, with the names of the databases if it is about one of them.
     fn naming(&self, error: Error) -> Error {
-        let Error::PermissionDenied { user, action } = error else { return error };
-        let state = self.0.state.lock();
-        let is_meant = |name: &&String| {
-            action.starts_with(Role::Read.as_str()) || state.writes_to(name).next().is_some()
-        };
-        let names = state.routes.keys().filter(is_meant);
-        let names: Vec<String> = names.map(|name| format!("'{name}'")).collect();
-        let named = match &names[..] {
-            [only] => format!("database {only}"),
-            names => format!("one of the databases {}", names.join(", ")),
-        };
-        Error::PermissionDenied { user, action: action.replace("this database", &named) }
+        error.naming_database(&|is_read| {
+            let state = self.0.state.lock();
+            let is_meant = |name: &&String| is_read || state.writes_to(name).next().is_some();
+            let names = state.routes.keys().filter(is_meant);
+            let names: Vec<String> = names.map(|name| format!("'{name}'")).collect();
+            match &names[..] {
+                [only] => format!("database {only}"),
+                names => format!("one of the databases {}", names.join(", ")),
+            }
+        })
     }
 
     /// Makes the parts. There are none if the transaction has only read.

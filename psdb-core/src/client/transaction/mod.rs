@@ -34,7 +34,7 @@ use super::{Client, Database};
 use crate::env::lock::{Mutex, rank};
 use crate::env::{Instant, Wait as _};
 use crate::protocol::{Reads, TransactionRequest};
-use crate::types::{Error, Limits, Result, ShardId, TOO_LONG};
+use crate::types::{Error, Limits, Result, ShardId};
 use state::{End, State};
 
 pub use attempt::Attempt;
@@ -312,14 +312,14 @@ impl Transaction {
     }
 
     fn too_long(&self) -> Error {
-        let limit = format!("{TOO_LONG} {} seconds", self.0.limit.0.as_secs_f64());
+        let limit = format!("{} seconds", self.0.limit.0.as_secs_f64());
         let limit = match self.0.attempt {
             0 => limit,
             conflicts => {
                 format!("{limit}, after {}", crate::types::counted(conflicts.into(), "conflicts"))
             }
         };
-        Error::TransactionLimit { limit }
+        Error::transaction_timeout(&limit)
     }
 
     /// Waits until no other call of the transaction is under way. The first takes the holds.

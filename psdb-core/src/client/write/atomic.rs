@@ -26,9 +26,7 @@ use crate::client::{Client, scope::Scope};
 use crate::codec::{digest, frame};
 use crate::protocol::{DatabaseNote, ShardRequest};
 use crate::transport::BoxFuture;
-use crate::types::{
-    DatabaseId, Error, Feature, GroupId, Limits, Outcome, Result, ShardId, TOO_LONG,
-};
+use crate::types::{Case, DatabaseId, Error, Feature, GroupId, Limits, Outcome, Result, ShardId};
 
 /// The name of a transaction, and what makes its note from its result.
 type Naming<'a, T> = (NamedRequest, &'a (dyn Fn(&T) -> Bytes + Sync));
@@ -69,7 +67,7 @@ impl Database {
     /// The error of a transaction, for a caller that has begun none. Its time limit is the call's.
     fn without_transaction(&self, error: Error) -> Error {
         match error {
-            Error::TransactionLimit { limit } if limit.starts_with(TOO_LONG) => {
+            error if error.case() == Some(Case::TransactionTimeout) => {
                 let what = format!("database '{}'", self.name());
                 let after = self.timeout().min(Limits::TRANSACTION_TIME);
                 Error::DeadlineExceeded { what, after, outcome: Outcome::NotApplied }

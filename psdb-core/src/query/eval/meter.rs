@@ -223,6 +223,11 @@ impl Meter {
         }
     }
 
+    /// Whether the present document has used up its steps.
+    pub(super) fn is_document_spent(&self) -> bool {
+        self.document_steps.get() == 0
+    }
+
     /// Charges `steps` steps that the present slice does not cover, and begins a new slice.
     #[cold]
     fn refill(&self, steps: u64) -> Eval<()> {
@@ -233,6 +238,7 @@ impl Meter {
         // The missing steps and a full new slice.
         let needed = steps.saturating_add(CANCEL_EVERY) - self.slice.get();
         let Some(document) = self.document_steps.get().checked_sub(needed) else {
+            self.document_steps.set(0);
             let message = format!("one document took more than {} steps", self.document_fuel);
             return Err(EvalError::Limit(message));
         };

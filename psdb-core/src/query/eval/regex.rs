@@ -95,7 +95,7 @@ impl<'a> Context<'a> {
         let meter = self.meter;
         let all = |most| {
             search_all((&pattern, &compiled), &text, most, meter)
-                .map_err(|it| with_advice(it, name))
+                .map_err(|it| with_advice(it, name, meter))
         };
         if let Some(with) = with {
             let count = count.as_ref().map_or(Ok(0), index_of)?;
@@ -269,16 +269,12 @@ fn uncertain() -> EvalError {
 }
 
 /// Says what to do if `function` has used up the steps of a document.
-fn with_advice(error: EvalError, function: &str) -> EvalError {
+fn with_advice(error: EvalError, function: &str, meter: &Meter) -> EvalError {
     match error {
-        EvalError::Limit(limit)
-            if limit.starts_with("one document") && limit.ends_with("steps") =>
-        {
-            EvalError::Limit(format!(
-                "{limit}: re.{function}() searches the rest of the text for each match; use \
+        EvalError::Limit(limit) if meter.is_document_spent() => EvalError::Limit(format!(
+            "{limit}: re.{function}() searches the rest of the text for each match; use \
                  replace(), split() or count() of strings, or cut the text"
-            ))
-        }
+        )),
         other => other,
     }
 }

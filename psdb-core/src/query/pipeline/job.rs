@@ -496,12 +496,9 @@ impl From<Error> for Stop {
 /// The value of a lambda; `None` if it is null or a field is missing.
 #[inline]
 pub(super) fn present(value: Result<Computed<'_>, EvalError>) -> Flow<Option<Computed<'_>>> {
-    let is_missing = |raised: &PyError| {
-        raised.kind == "KeyError" || raised.message.starts_with("'dict' object has no attribute")
-    };
     match value {
         Ok(value) => Ok(Some(value).filter(|value| !value.is_null())),
-        Err(EvalError::Raised(raised)) if is_missing(&raised) => Ok(None),
+        Err(EvalError::Raised(raised)) if raised.is_missing_field() => Ok(None),
         Err(error) => Err(error.into()),
     }
 }

@@ -20,7 +20,7 @@ use crate::query::plan::field::Missing;
 use crate::query::program::Computed;
 use crate::query::spill::key;
 use crate::query::{EvalError, Meter, Program, Programs};
-use crate::types::{CANCELLED, Error, Result};
+use crate::types::{Error, Result};
 
 /// Steps that run together.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -264,17 +264,8 @@ impl Label {
     }
 
     /// Puts the name of the step in front of the text of an error that has no step yet.
-    pub(crate) fn name(&self, mut error: Error) -> Error {
-        if let Error::QueryLimit { limit: text }
-        | Error::InvalidRequest { reason: text }
-        | Error::InvalidDocument { reason: text }
-        | Error::InvalidQuery { message: text, .. } = &mut error
-            && text != CANCELLED
-            && !text.starts_with("step ")
-        {
-            text.insert_str(0, &self.prefix);
-        }
-        error
+    pub(crate) fn name(&self, error: Error) -> Error {
+        error.in_step(&self.prefix)
     }
 }
 

@@ -12,9 +12,14 @@
 //!
 //! A reply that names another leader is not an error: the client follows it by itself.
 
+mod released_texts;
+
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
+
+pub(crate) use released_texts::{CANCELLED, Case};
+use released_texts::{is_or_are, load, no_answer_from};
 
 use super::{Address, DatabaseId, DocumentId, LogIndex, Timestamp};
 
@@ -588,60 +593,12 @@ fn other_version(expected: u64, actual: u64) -> String {
     }
 }
 
-/// The beginning of an error's text when `what` did not answer.
-fn no_answer_from(what: &str) -> String {
-    if is_plural(what) {
-        format!("no answer from {what}")
-    } else {
-        format!("{what} is unavailable")
-    }
-}
-
-/// The verb that follows `what`.
-fn is_or_are(what: &str) -> &'static str {
-    if is_plural(what) { "are" } else { "is" }
-}
-
-/// What the counted things of an overloaded `what` do.
-fn load(what: &str) -> &'static str {
-    let is_kept = what.ends_with("(open transactions)") || what.ends_with("(snapshots)");
-    if is_kept { "are open" } else { "requests wait" }
-}
-
-/// The masters are the only group with a name in the plural.
-fn is_plural(what: &str) -> bool {
-    what.starts_with("the masters")
-}
-
 /// The part of an error's text that says how much room is on the disk; empty if that is unknown.
 fn left_on_disk(free_bytes: u64, reserve_bytes: u64) -> String {
     if reserve_bytes == 0 {
         return String::new();
     }
     format!(": {free_bytes} bytes are free, {reserve_bytes} are kept back for deleting")
-}
-
-/// How the `limit` of a transaction begins that has run out of time.
-pub(crate) const TOO_LONG: &str = "it took more than";
-/// What is not ready for a plain write that needs a claim.
-const UNCLAIMED: &str = "writing a new value of a unique index";
-/// The `limit` of a query that ended because its node stops, or because its client is gone.
-pub(crate) const CANCELLED: &str = "the query was cancelled";
-/// How `limit` begins when a node has no room for more results. All its queries share that room.
-pub(crate) const NO_ROOM: &str = "the cursors on ";
-
-/// The code of a stopped query. It is [`Code::InvalidArgument`] for a limit that each query has
-/// alone: such a query fails even on an idle node, so the query is at fault.
-///
-/// The code is found from the text, because nodes of all releases exchange this variant as it is.
-fn code_of_limit(limit: &str) -> Code {
-    if limit == CANCELLED {
-        Code::Unavailable
-    } else if limit.starts_with(NO_ROOM) {
-        Code::ResourceExhausted
-    } else {
-        Code::InvalidArgument
-    }
 }
 
 /// How an error names a lease, or a place in a queue, that is lost.
@@ -681,29 +638,17 @@ impl Error {
         Error::conflict("another write may have changed what it has read")
     }
 
-    /// The refusal of a write that gains a value of a unique index without its claim. A client of
-    /// this release then repeats it as a transaction, so only older ones show this error.
-    pub(crate) fn unclaimed() -> Error {
-        let reason = "it needs a client of release 0.1.2 or later".into();
-        Error::NotReady { what: UNCLAIMED.into(), reason }
-    }
-
     /// The end of a call that creates a unique index, when the index is gone.
     pub(crate) fn dropped_meanwhile() -> Error {
         let reason = "another client has dropped it meanwhile".into();
         Error::NotReady { what: "creating the unique index".into(), reason }
     }
 
-    /// Whether this is [`Error::unclaimed`].
-    pub(crate) fn is_unclaimed(&self) -> bool {
-        matches!(self, Error::NotReady { what, .. } if what == UNCLAIMED)
-    }
-
     /// The canonical class of this error.
     pub fn code(&self) -> Code {
         match self {
             // The cause is often a shard that does not answer.
-            Error::TransactionLimit { limit } if limit.starts_with(TOO_LONG) => {
+            Error::TransactionLimit { .. } if self.case() == Some(Case::TransactionTimeout) => {
                 Code::DeadlineExceeded
             }
             Error::InvalidDocument { .. }
@@ -715,7 +660,12 @@ impl Error {
             | Error::TransactionLimit { .. }
             | Error::InvalidQuery { .. } => Code::InvalidArgument,
             Error::TransactionConflict { .. } => Code::Aborted,
-            Error::QueryLimit { limit } => code_of_limit(limit),
+            // A query that exceeds a limit of its own would fail on an idle node too.
+            Error::QueryLimit { .. } => match self.case() {
+                Some(Case::Cancelled) => Code::Unavailable,
+                Some(Case::NoRoomForResults) => Code::ResourceExhausted,
+                _ => Code::InvalidArgument,
+            },
             Error::Overloaded { .. } | Error::DiskFull { .. } | Error::LockLimit { .. } => {
                 Code::ResourceExhausted
             }
@@ -837,12 +787,6 @@ impl Error {
         }
     }
 
-    /// The refusal of a write whose idempotency key another write has.
-    pub(crate) fn key_of_another_write() -> Error {
-        let reason = "this request id was used for another write; give each write an id of its own";
-        Error::InvalidRequest { reason: reason.into() }
-    }
-
     /// The refusal of a write whose idempotency key was used for an earlier database called `name`.
     pub(crate) fn key_of_deleted_database(name: &str) -> Error {
         let reason = format!(
@@ -951,46 +895,5 @@ impl Error {
     /// Whether no node that could answer was reached in time.
     pub fn is_unavailable(&self) -> bool {
         matches!(self.code(), Code::Unavailable | Code::DeadlineExceeded)
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    //! Proves which stopped queries are mistakes, and which are not, and that texts of the masters
-    //! are in the plural.
-
-    use super::{CANCELLED, Code, Error, NO_ROOM, Outcome};
-
-    #[test]
-    fn only_what_others_cause_is_no_mistake_of_a_query() {
-        for (limit, code) in [
-            (
-                "a result of type set is not JSON; put list() or sorted() around it",
-                Code::InvalidArgument,
-            ),
-            ("the query took more than 5000000000 steps", Code::InvalidArgument),
-            (&format!("{NO_ROOM}w1 would keep 9 bytes of results"), Code::ResourceExhausted),
-            (CANCELLED, Code::Unavailable),
-        ] {
-            assert_eq!(Error::QueryLimit { limit: limit.into() }.code(), code, "{limit}");
-        }
-    }
-
-    #[test]
-    fn the_masters_are_several_and_all_others_are_one() {
-        let unavailable = |what: &str| {
-            let reason = "r".into();
-            let outcome = Outcome::Unknown;
-            Error::Unavailable { what: what.into(), reason, outcome }.to_string()
-        };
-        assert_eq!(unavailable("the masters"), "no answer from the masters: r");
-        assert_eq!(unavailable("shard 3"), "shard 3 is unavailable: r");
-
-        let overloaded =
-            |what: &str| Error::Overloaded { what: what.into(), waiting: 2, limit: 2 }.to_string();
-        let rest = "overloaded: 2 requests wait, the limit is 2";
-        assert_eq!(overloaded("the masters"), format!("the masters are {rest}"));
-        assert_eq!(overloaded("shard 3"), format!("shard 3 is {rest}"));
-        assert!(overloaded("shard 3 (snapshots)").ends_with("2 are open, the limit is 2"));
     }
 }

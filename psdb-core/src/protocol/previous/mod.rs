@@ -1,0 +1,6 @@
+//! The edge to release 0.1.2, whose messages have facts in places where they do not belong. No
+//! other code knows these forms.
+//!
+//! **See also:** `types::error::released_texts` for the same in errors.
+
+mod problems;
