@@ -9,28 +9,36 @@ use bytes::Bytes;
 use libfuzzer_sys::fuzz_target;
 use psdb_core::codec::frame;
 use psdb_core::protocol::{
-    MasterRequest, MasterResponse, Need, Reply, ShardNeed, ShardRequest, ShardResponse,
+    Envelope, Framed as _, MasterRequest, MasterResponse, Need, Reply, RequestOwner, ShardEnvelope,
+    ShardNeed, ShardRequest, ShardResponse,
 };
 use psdb_core::transport::{Message, Service};
 use psdb_core::{Cluster, GroupId, ShardId};
 use psdb_fuzz::{DOCUMENT, run};
 
-fn framed(payload: &[u8]) -> Bytes {
-    let mut bytes = [&frame::encode(&())[..], payload].concat();
+/// The frame of a request by itself, and that of an envelope.
+fn frames(payload: &[u8]) -> [Bytes; 2] {
+    let owned = ShardEnvelope::from(ShardRequest::Level).owned_by(Some(RequestOwner::default()));
+    [framed(&frame::encode(&()), payload), framed(&owned.to_frame(), payload)]
+}
+
+/// A frame with the version of `like`.
+fn framed(like: &[u8], payload: &[u8]) -> Bytes {
+    let mut bytes = [&like[..frame::encode(&()).len()], payload].concat();
     bytes[..4].copy_from_slice(&(payload.len() as u32 + 1).to_le_bytes());
     bytes.into()
 }
 
-async fn send(service: Service, group: GroupId, payload: &[u8]) {
+async fn send(service: Service, group: GroupId, body: Bytes, payload: &[u8]) {
     let cluster = Cluster::memory().await.expect("a database");
     let notes = cluster.client().create_database("n").await.expect("creates");
     notes.insert_json(DOCUMENT).await.expect("inserts");
 
     // The same bytes are also a message of Raft, for a replica 0 that is not there.
-    let for_raft = [&[0], payload].concat();
-    for (service, payload) in [(service, payload), (Service::Raft, &for_raft)] {
+    let for_raft = framed(&frame::encode(&()), &[&[0], payload].concat());
+    for (service, body) in [(service, body), (Service::Raft, for_raft)] {
         let timeout = Duration::from_secs(1);
-        let message = Message { service, group, timeout, body: framed(payload) };
+        let message = Message { service, group, timeout, body };
         drop(cluster.transport("client").call(&"node-1".into(), message).await);
     }
     cluster.client().list_databases().await.expect("it still serves");
@@ -38,14 +46,16 @@ async fn send(service: Service, group: GroupId, payload: &[u8]) {
 }
 
 fuzz_target!(|input: &[u8]| {
-    let body = framed(input);
-    drop(frame::decode::<Reply<MasterResponse>>(&body));
-    drop(frame::decode::<Reply<ShardResponse>>(&body));
+    for body in frames(input) {
+        drop(frame::decode::<Reply<MasterResponse>>(&body));
+        drop(frame::decode::<Reply<ShardResponse>>(&body));
 
-    if frame::decode(&body).is_ok_and(|request: MasterRequest| request.need() != Need::Node) {
-        run(send(Service::Master, GroupId::METADATA, input));
-    }
-    if frame::decode(&body).is_ok_and(|r: ShardRequest| !matches!(r.need(), ShardNeed::Node)) {
-        run(send(Service::Shard, GroupId::of_shard(ShardId(0)), input));
+        let to_masters = Envelope::<MasterRequest>::from_frame(&body);
+        if to_masters.is_ok_and(|it| it.request.need() != Need::Node) {
+            run(send(Service::Master, GroupId::METADATA, body.clone(), input));
+        }
+        if ShardEnvelope::from_frame(&body).is_ok_and(|it| it.request.need() != ShardNeed::Node) {
+            run(send(Service::Shard, GroupId::of_shard(ShardId(0)), body, input));
+        }
     }
 });

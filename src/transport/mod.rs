@@ -25,7 +25,6 @@ mod address_book;
 mod connection;
 mod dialer;
 mod exchange;
-mod feed_polls;
 mod handshake;
 mod link;
 mod protection;
@@ -33,10 +32,17 @@ mod protection;
 pub use address_book::{AddressBook, NodeEntry};
 pub use dialer::{Dialer, Lanes};
 pub use exchange::{LARGE_BYTES, MESSAGE_LIMIT_BYTES, QUEUE, in_batches, wanted_in_batches};
-pub use feed_polls::is_feed_poll;
 pub use handshake::{Acquaintance, Hello, PROTOCOL, VERSION, check_protocol};
 pub use psdb_core::transport::*;
 
 pub(crate) use connection::{Connection, call_in_batch};
 pub(crate) use exchange::{Outgoing, Pending};
 pub(crate) use protection::DialFailure;
+
+/// Whether a message asks for records of a feed. Such long polls have limits of their own: each
+/// reader with a filter has one at each shard, and thousands would leave no room for writes.
+#[cfg_attr(not(psdb_internals), doc(hidden))]
+pub fn is_feed_poll(message: &crate::proto::internal::Message) -> bool {
+    message.service() == crate::proto::internal::Service::Shard
+        && psdb_core::protocol::is_feed_poll(&message.body)
+}

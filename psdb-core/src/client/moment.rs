@@ -19,7 +19,7 @@ use super::route::query_handle::QueryHandle;
 use super::route::router::Router;
 use super::transaction::hold_time;
 use crate::env::Instant;
-use crate::protocol::{DatabaseInfo, Reads, Seen, ShardRequest, TransactionRequest};
+use crate::protocol::{DatabaseInfo, ReadFrom, Reads, Seen, ShardEnvelope, TransactionRequest};
 use crate::sorted::{Sort as _, SortedMap};
 use crate::transport::BoxFuture;
 use crate::types::{Address, DatabaseId, Error, Outcome, PlantedBug, Result, ShardId, is_planted};
@@ -99,7 +99,7 @@ impl Moment {
 
         let pin = |(shard, databases): (&ShardId, &Vec<DatabaseId>)| {
             let request = TransactionRequest::Pin { handle, databases: databases.clone() };
-            router.read_state((*shard, None), request, None, deadline)
+            router.read_state((*shard, None), request.into(), None, deadline)
         };
         let pinned = join_all(databases.iter().map(pin)).await;
         let (mut checks, mut failure) = (Vec::new(), None);
@@ -108,7 +108,7 @@ impl Moment {
                 Ok((since, at, _)) => {
                     self.kept_at.insert(*shard, at);
                     let seen = Seen { since, reads: whole(databases) };
-                    let check = TransactionRequest::Read { seen, request: None };
+                    let check = ReadFrom::Unchanged(seen).alone();
                     checks.push(router.read_state((*shard, None), check, None, deadline));
                 }
                 Err(error) => failure = failure.or(Some(error)),
@@ -125,13 +125,13 @@ impl Moment {
     pub(crate) async fn ask(
         &self,
         shard: ShardId,
-        request: ShardRequest,
+        request: ShardEnvelope,
         handle: Option<&QueryHandle>,
         deadline: Instant,
     ) -> Result<ShardAnswer> {
         let unexpected = || Error::unexpected_response(&format!("shard {shard}"));
         let at = self.kept_at.get(&shard).ok_or_else(unexpected)?;
-        let request = TransactionRequest::At { handle: self.handle, request: Some(request.into()) };
+        let request = request.reading(ReadFrom::Pinned(self.handle));
         let read = self.router.read_state((shard, Some(at)), request, handle, deadline).await;
         read.map_err(Error::not_applied)?.2.ok_or_else(unexpected)
     }
@@ -140,7 +140,7 @@ impl Moment {
     pub(crate) async fn ask_all(
         &self,
         shards: &[ShardId],
-        request: &ShardRequest,
+        request: &ShardEnvelope,
         handle: Option<&QueryHandle>,
         deadline: Instant,
     ) -> Result<Vec<ShardAnswer>> {

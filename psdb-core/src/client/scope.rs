@@ -12,7 +12,7 @@ use super::route::router::RouterCore;
 use super::snapshot::Snapshot;
 use super::transaction::{OwnWrites, Transaction};
 use crate::env::Instant;
-use crate::protocol::{ShardRequest, ShardResponse, TransactionRequest, TransactionResponse};
+use crate::protocol::{ShardEnvelope, ShardResponse, TransactionResponse};
 use crate::types::{Address, Error, LogIndex, Result, ShardId};
 
 /// Where the requests of a database belong.
@@ -96,11 +96,10 @@ impl RouterCore {
     pub(crate) async fn read_state(
         &self,
         (shard, at): (ShardId, Option<&Address>),
-        request: TransactionRequest,
+        request: ShardEnvelope,
         handle: Option<&QueryHandle>,
         deadline: Instant,
     ) -> Result<(LogIndex, Address, Option<ShardAnswer>)> {
-        let request = ShardRequest::from(request);
         if let Some(handle) = handle {
             handle.begun(shard, at.map_or(Responder::Leader, |at| Responder::Replica(at.clone())));
         }

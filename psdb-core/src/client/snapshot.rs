@@ -149,7 +149,12 @@ impl Snapshot {
     ) -> Result<Option<Bytes>> {
         let route = self.route(name)?;
         let request = ShardRequest::Get { database: route.info.id, ids: vec![id.clone()] };
-        match self.moment().ask(shard_of(route, id)?, request, None, deadline).await?.response {
+        match self
+            .moment()
+            .ask(shard_of(route, id)?, request.into(), None, deadline)
+            .await?
+            .response
+        {
             ShardResponse::Documents(mut found) if found.len() == 1 => Ok(found.pop().flatten()),
             _ => Err(Error::unexpected_response("a shard")),
         }

@@ -27,7 +27,9 @@ pub(crate) const VERSION: u8 = 2;
 /// The version of frames that a group writes only when all its members can read them
 /// (`raft::level`). Older releases refuse such a frame with a clear error.
 pub(crate) const GROUP_VERSION: u8 = 3;
-/// The highest version that this build reads.
+/// The version of a request with options (`protocol::envelope`). It is never stored.
+pub(crate) const ENVELOPE_VERSION: u8 = 4;
+/// The highest version of stored frames that this build reads.
 pub(crate) const NEWEST: u8 = GROUP_VERSION;
 
 /// The most bytes of a decoded payload. bincode reserves the memory for a text before it looks
@@ -150,7 +152,24 @@ pub(crate) fn version_of(bytes: &[u8]) -> Option<u8> {
 
 /// Decodes `bytes`, which must be exactly one frame of `version`.
 pub(crate) fn decode_as<T: DeserializeOwned>(version: u8, bytes: &[u8]) -> Result<T, FrameError> {
-    // Check the header.
+    let payload = payload_of(version, bytes)?;
+    let limited = configuration().with_limit::<DECODED_BYTES>();
+    let (value, read) = bincode::serde::decode_from_slice(payload, limited)
+        .map_err(|error| FrameError::Payload(error.to_string()))?;
+    if read != payload.len() {
+        let rest = payload.len() - read;
+        return Err(FrameError::Payload(format!("{rest} bytes are left over")));
+    }
+    Ok(value)
+}
+
+/// The bytes after the header of a frame, which is not checked.
+pub(crate) fn unchecked_payload(bytes: &[u8]) -> &[u8] {
+    bytes.get(HEADER_BYTES..).unwrap_or_default()
+}
+
+/// The payload of `bytes`, which must be exactly one frame of `version`.
+pub(crate) fn payload_of(version: u8, bytes: &[u8]) -> Result<&[u8], FrameError> {
     let actual = bytes.len() as u64;
     if bytes.len() < HEADER_BYTES {
         return Err(FrameError::Length { expected: HEADER_BYTES as u64, actual });
@@ -168,16 +187,7 @@ pub(crate) fn decode_as<T: DeserializeOwned>(version: u8, bytes: &[u8]) -> Resul
     if bytes[8] != version {
         return Err(FrameError::Version(bytes[8]));
     }
-
-    let payload = &bytes[HEADER_BYTES..];
-    let limited = configuration().with_limit::<DECODED_BYTES>();
-    let (value, read) = bincode::serde::decode_from_slice(payload, limited)
-        .map_err(|error| FrameError::Payload(error.to_string()))?;
-    if read != payload.len() {
-        let rest = payload.len() - read;
-        return Err(FrameError::Payload(format!("{rest} bytes are left over")));
-    }
-    Ok(value)
+    Ok(&bytes[HEADER_BYTES..])
 }
 
 /// Returns an error if this version of PSDB cannot read the frame. Looks only at the frame's

@@ -51,7 +51,9 @@ use crate::codec::frame;
 use crate::env::lock::{Mutex, rank};
 use crate::env::{Env, Stop, Task};
 use crate::metadata::Metadata;
-use crate::protocol::{MasterRequest, MasterResponse, NodeRelease, Reply, ShardResponse};
+use crate::protocol::{
+    Envelope, Framed as _, MasterRequest, MasterResponse, NodeRelease, Reply, ShardResponse,
+};
 use crate::raft::{
     Group, GroupOptions, LogHome, Permitted, ProposeError, RaftConfig, Repairs, Replacement,
 };
@@ -350,19 +352,19 @@ impl Shared {
     /// Answers a request to the masters. Introductions and the question for its release are
     /// answered before this master is admitted, too.
     async fn master_message(&self, message: &Message) -> Bytes {
-        let request = frame::decode::<MasterRequest>(&message.body);
-        match (request, self.core.get()) {
+        let decoded = Envelope::<MasterRequest>::from_frame(&message.body);
+        match (decoded.as_ref().map(|envelope| &envelope.request), self.core.get()) {
             // A refusal would end masters that may still be the majority.
             (Ok(MasterRequest::Introduce(_)), Some(core)) if core.is_recovering() => {
                 frame::encode(&Reply::<MasterResponse>::NotLeader(None))
             }
             (Ok(MasterRequest::EndHold { is_trial }), _) => {
-                if !is_trial {
+                if !*is_trial {
                     self.home.permitted().hold(false);
                 }
                 frame::encode(&Reply::Done(MasterResponse::Level(crate::raft::NEWEST_LEVEL)))
             }
-            (Ok(MasterRequest::Introduce(who)), _) => self.admission.answer(&who).await,
+            (Ok(MasterRequest::Introduce(who)), _) => self.admission.answer(who).await,
             (Ok(MasterRequest::GetSession), _) => {
                 frame::encode(&Reply::Done(MasterResponse::Session(None)))
             }
@@ -370,7 +372,7 @@ impl Shared {
                 let release = NodeRelease::own(&self.options.name);
                 frame::encode(&Reply::Done(MasterResponse::Release(release)))
             }
-            (request, Some(core)) => core.master_message(request, message.timeout).await,
+            (_, Some(core)) => core.master_message(decoded, message.timeout).await,
             (_, None) => frame::encode(&Reply::<MasterResponse>::NotLeader(None)),
         }
     }

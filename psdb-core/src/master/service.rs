@@ -19,8 +19,8 @@ use super::retries::{ClientWrite, Sender};
 use crate::codec::{PageKey, frame};
 use crate::metadata::{Command, Metadata, Registration, Response, moving_of};
 use crate::protocol::{
-    DatabaseInfo, DatabaseState, Heartbeat, HeartbeatReply, MasterInfo, MasterRequest,
-    MasterResponse, Ownable as _, Reply, ShardInfo, ShardLoad, WorkerInfo, WorkerStatus,
+    DatabaseInfo, DatabaseState, Envelope, Heartbeat, HeartbeatReply, MasterInfo, MasterRequest,
+    MasterResponse, Reply, ShardInfo, ShardLoad, WorkerInfo, WorkerStatus,
 };
 use crate::raft::ProposeError;
 use crate::sharding::Placement;
@@ -33,10 +33,11 @@ impl Core {
     /// Answers one request to the masters.
     pub(super) async fn master_message(
         &self,
-        request: std::result::Result<MasterRequest, frame::FrameError>,
+        request: std::result::Result<Envelope<MasterRequest>, frame::FrameError>,
         timeout: Duration,
     ) -> Bytes {
-        let is_heartbeat = matches!(request, Ok(MasterRequest::Heartbeat(_)));
+        let is_heartbeat =
+            matches!(request, Ok(Envelope { request: MasterRequest::Heartbeat(_), .. }));
         let answer = match request {
             Ok(request) => self.answer(request, timeout).await,
             Err(error) => Err(Error::InvalidRequest { reason: error.to_string() }.into()),
@@ -58,7 +59,11 @@ impl Core {
         })
     }
 
-    async fn answer(&self, request: MasterRequest, timeout: Duration) -> Answer<MasterResponse> {
+    async fn answer(
+        &self,
+        Envelope { request, options }: Envelope<MasterRequest>,
+        timeout: Duration,
+    ) -> Answer<MasterResponse> {
         if matches!(request, MasterRequest::WhoLeads) {
             return Ok(MasterResponse::Leader(self.group.who_leads(timeout).await));
         }
@@ -66,12 +71,11 @@ impl Core {
         // The barrier comes first: every decision below uses the state that it confirms.
         self.group.read_barrier(timeout).await?;
         let mut metadata = self.group.state();
-        let (owner, request) = request.split_owner();
-        let sender = Sender::new(owner.unwrap_or_default(), &request);
+        let sender = Sender::new(options.owner.unwrap_or_default(), &request);
         if let Some(answer) = self.answer_for_recovery(&metadata, &request) {
             return answer;
         }
-        if request.has_request_id() && !self.group.supports(Feature::Base) {
+        if request.can_have_owner() && !self.group.supports(Feature::Base) {
             Box::pin(self.require(Feature::Base, timeout)).await?;
             metadata = self.group.state();
         }
@@ -194,7 +198,7 @@ impl Core {
                 Ok(MasterResponse::Problems(Box::pin(self.problems()).await))
             }
             // Every master answers the first five itself (`Shared::master_message`), and workers
-            // the next two. The owner was taken off above.
+            // the next two. No envelope has the last one.
             MasterRequest::Introduce(_)
             | MasterRequest::GetRelease
             | MasterRequest::GetSession

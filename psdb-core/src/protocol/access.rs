@@ -21,8 +21,8 @@ use serde::{Deserialize, Serialize};
 
 use super::lock::LockRequest;
 use super::{
-    Commit, CommitRequest, ConstraintRequest, MasterRequest, NodeProblem, Operation, Reads,
-    SavedUsers, ShardRequest, TransactionRequest, Work, WriteOp, Writes,
+    Commit, CommitRequest, ConstraintRequest, MasterRequest, NodeProblem, Operation, ReadFrom,
+    Reads, SavedUsers, ShardEnvelope, ShardRequest, TransactionRequest, Work, WriteOp, Writes,
 };
 use crate::types::{
     DatabaseId, Error, OwnDatabase, RequestId, Result, Timestamp, validate_database_name,
@@ -489,6 +489,17 @@ enum Subject {
     Query(u64),
     AllDatabases,
     Nothing,
+}
+
+impl ShardEnvelope {
+    /// As [`ShardRequest::further_needs`], with the earlier reads that the options name.
+    pub fn further_needs(&self) -> Vec<(Role, DatabaseId)> {
+        let mut needs = self.request.further_needs();
+        if let Some(ReadFrom::Unchanged(seen)) = &self.options.read_from {
+            needs.extend(seen.reads.iter().map(|it| (role_for(Operation::Get), it.database)));
+        }
+        needs
+    }
 }
 
 impl ShardRequest {

@@ -1,7 +1,7 @@
 //! The requests and replies that masters and shards understand.
 //!
 //! Both sides encode them with `codec::frame`. So a damaged message, or one of another version, is
-//! an error and never a wrong answer.
+//! an error and never a wrong answer. The options of a request are in its `envelope`.
 //!
 //! **See also:** `raft::engine::message` for the messages between the replicas of a group.
 
@@ -11,6 +11,7 @@ mod backup;
 mod change;
 mod commit;
 mod constraint;
+mod envelope;
 mod feed;
 mod feed_record;
 mod framed;
@@ -46,6 +47,8 @@ pub use commit::{
 #[cfg_attr(not(psdb_internals), doc(hidden))]
 pub use constraint::{ConstraintRequest, ConstraintResponse};
 pub(crate) use constraint::{VIOLATOR_EXAMPLES, without_marks};
+pub(crate) use envelope::ReadFrom;
+pub use envelope::{Envelope, RequestOptions, ShardEnvelope, is_feed_poll};
 pub use feed::{
     Clearing, FeedOrder, FeedPage, FeedRequest, FeedSettings, FeedState, Stamp, Wanted,
 };
@@ -61,7 +64,8 @@ pub use master::{
     MasterResponse, NodeProblem, ShardInfo, ShardLoad, WorkerInfo, WorkerStatus, WorkerTraits,
 };
 pub use operation::{Effect, LimitClass, Operation};
-pub use owner::{Ownable, RequestOwner, UserKey};
+pub use owner::{RequestOwner, UserKey};
+pub use previous::requests::Ownable;
 pub use problem::ProblemKind;
 #[cfg_attr(not(psdb_internals), doc(hidden))]
 pub use problem::{Finding, Symptom};

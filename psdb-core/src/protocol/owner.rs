@@ -34,33 +34,10 @@ pub struct RequestOwner {
     pub is_first: bool,
 }
 
-/// A request that can be sent with its owner.
-pub trait Ownable: Serialize + Sized {
-    /// Returns the request together with its owner.
-    fn with_owner(self, owner: RequestOwner) -> Self;
-
-    /// Returns the owner, if the request has one, and the request itself.
-    fn split_owner(self) -> (Option<RequestOwner>, Self);
-
-    /// Whether the request has a request id. The owner of other requests has no meaning.
-    fn has_request_id(&self) -> bool;
-}
-
-impl Ownable for ShardRequest {
-    fn with_owner(self, owner: RequestOwner) -> Self {
-        ShardRequest::Owned { owner, request: Box::new(self) }
-    }
-
-    fn split_owner(self) -> (Option<RequestOwner>, Self) {
+impl ShardRequest {
+    /// Whether it has a request id. The owner of other requests has no meaning.
+    pub(crate) fn can_have_owner(&self) -> bool {
         match self {
-            ShardRequest::Owned { owner, request } => (Some(owner), request.split_owner().1),
-            request => (None, request),
-        }
-    }
-
-    fn has_request_id(&self) -> bool {
-        match self {
-            ShardRequest::Owned { request, .. } => request.has_request_id(),
             ShardRequest::Transaction(request) => matches!(
                 **request,
                 TransactionRequest::Prepare { .. } | TransactionRequest::Outcome { .. }
@@ -70,21 +47,10 @@ impl Ownable for ShardRequest {
     }
 }
 
-impl Ownable for MasterRequest {
-    fn with_owner(self, owner: RequestOwner) -> Self {
-        MasterRequest::Owned { owner, request: Box::new(self) }
-    }
-
-    fn split_owner(self) -> (Option<RequestOwner>, Self) {
+impl MasterRequest {
+    /// Whether it has a request id. The owner of other requests has no meaning.
+    pub(crate) fn can_have_owner(&self) -> bool {
         match self {
-            MasterRequest::Owned { owner, request } => (Some(owner), request.split_owner().1),
-            request => (None, request),
-        }
-    }
-
-    fn has_request_id(&self) -> bool {
-        match self {
-            MasterRequest::Owned { request, .. } => request.has_request_id(),
             MasterRequest::Lock(request) => !matches!(request, LockRequest::List),
             request => matches!(
                 request,

@@ -1,7 +1,7 @@
 //! The requests that clients and masters send to a shard, and the answers.
 //!
 //! Documents are sent in binary form ([`crate::codec::EncodedDocument`]), and queries as the text
-//! of Python lambdas, with the values of their parameters ([`ShardRequest::Bound`]).
+//! of Python lambdas, with the values of their parameters in the [`super::Envelope`].
 //!
 //! The results of a query come in pages. The answer to [`ShardRequest::Query`] has the first page.
 //! [`ShardRequest::NextPage`] returns the others. Meanwhile the worker keeps a cursor with a
@@ -165,14 +165,11 @@ pub enum ShardRequest {
     },
     /// Returns the last applied index of the group. The leader answers it after its read barrier.
     ReadIndex,
-    /// A stale read. Any replica may answer it whose state is at most `max_age` old.
+    /// The option `max_age` of an envelope, as release 0.1.2 sends it.
     Stale {
         /// How old the answer may be.
         max_age: Duration,
-        /// The read: [`ShardRequest::Get`], [`ShardRequest::Count`], [`ShardRequest::Stats`],
-        /// [`ShardRequest::Query`], [`ShardRequest::Pipeline`] or [`ShardRequest::Group`].
-        /// [`ShardRequest::ReadIndex`] is answered only when no member of the group can have the
-        /// first release, which would refuse it here.
+        /// The read.
         #[serde(deserialize_with = "crate::types::nested")]
         request: Box<ShardRequest>,
     },
@@ -190,8 +187,7 @@ pub enum ShardRequest {
         /// Its number in Raft.
         to: NodeId,
     },
-    /// Starts an election at once. The leader sends this to the member that should lead next, if
-    /// one of the two has release 0.1.1.
+    /// Only leaders before release 0.1.2 send this. It is refused.
     TakeOver,
     /// Returns an index up to which everything had been applied `age` ago. The leader answers it.
     IndexBefore {
@@ -218,8 +214,7 @@ pub enum ShardRequest {
         /// The digests of blocks that the client has. They are answered without their documents.
         known: Vec<u64>,
     },
-    /// Changes one document. The leader computes the change. Leaders of earlier releases do not
-    /// know this request, and refuse it.
+    /// Changes one document. The leader computes the change.
     Change {
         /// Makes a repeated request apply once.
         request: RequestId,
@@ -229,15 +224,14 @@ pub enum ShardRequest {
         change: DocumentChange,
     },
     /// As [`ShardRequest::Get`], but the answer ends after the document with which it reaches
-    /// 1 MiB. Leaders of earlier releases do not know this request, and refuse it.
+    /// 1 MiB.
     GetFirst {
         /// The database.
         database: DatabaseId,
         /// The ids. The documents are returned in this order.
         ids: Vec<DocumentId>,
     },
-    /// A write, with the owner of its request id. Workers of earlier releases do not know this
-    /// request, and refuse it.
+    /// The option `owner` of an envelope, as release 0.1.2 sends it.
     Owned {
         /// Who sends the write.
         owner: RequestOwner,
@@ -245,12 +239,12 @@ pub enum ShardRequest {
         #[serde(deserialize_with = "crate::types::nested")]
         request: Box<ShardRequest>,
     },
-    /// Returns the level of the group. Workers before release 0.1.2 refuse this request.
+    /// Returns the level of the group.
     Level,
     /// Writes documents. From level 4 on it takes the place of [`ShardRequest::Write`],
     /// [`ShardRequest::Select`] and [`ShardRequest::Change`].
     Commit(CommitRequest),
-    /// A query whose lambdas have parameters. Workers before release 0.1.2 refuse this request.
+    /// The option `bindings` of an envelope, as release 0.1.2 sends it.
     Bound {
         /// The values of the parameters.
         bindings: Box<Bindings>,
@@ -286,8 +280,7 @@ pub enum ShardRequest {
     /// Returns the leader. Any replica answers. If its leader is silent, it first waits for a new
     /// one.
     WhoLeads,
-    /// Fails with `DiskFull` if an index of the database waits for space. Workers before release
-    /// 0.1.2 cannot read it.
+    /// Fails with `DiskFull` if an index of the database waits for space.
     IndexRoom {
         /// The database.
         database: DatabaseId,
@@ -324,29 +317,12 @@ impl ShardRequest {
         }
     }
 
-    /// The same query with values for its parameters.
-    pub(crate) fn bound(self, bindings: &Bindings) -> ShardRequest {
-        if bindings.is_empty() {
-            return self;
-        }
-        ShardRequest::Bound { bindings: Box::new(bindings.clone()), request: Box::new(self) }
-    }
-
-    /// The values of the parameters, and the request without them.
-    pub(crate) fn split_bindings(self) -> (Bindings, ShardRequest) {
-        match self {
-            ShardRequest::Bound { bindings, request } => (*bindings, *request),
-            request => (Bindings::default(), request),
-        }
-    }
-
     /// Returns the database, if this is a query that may be short enough for a lookup.
     pub(crate) fn lookup_database(&self) -> Option<DatabaseId> {
         match self {
             ShardRequest::Group { .. }
             | ShardRequest::Pipeline { .. }
             | ShardRequest::Explain { .. } => None,
-            ShardRequest::Bound { request, .. } => request.lookup_database(),
             request => request.query().map(|(database, _)| database),
         }
     }
@@ -360,8 +336,6 @@ impl ShardRequest {
             ShardRequest::Commit(CommitRequest { work: Work::Commits { commits, .. }, .. }) => {
                 commits.iter().map(Commit::size_bytes).sum()
             }
-            ShardRequest::Owned { request, .. } => request.size_bytes(),
-            ShardRequest::Bound { bindings, .. } => bindings.size_bytes(),
             ShardRequest::Pipeline { part, .. } => part.size_bytes(),
             ShardRequest::Transaction(request) => match &**request {
                 TransactionRequest::Prepare { part, .. } => part.size_bytes(),
@@ -377,7 +351,6 @@ impl ShardRequest {
             ShardRequest::Write { request, .. }
             | ShardRequest::Change { request, .. }
             | ShardRequest::Commit(CommitRequest { request, .. }) => *request = id,
-            ShardRequest::Owned { request, .. } => request.set_request_id(id),
             ShardRequest::Transaction(request) => {
                 if let TransactionRequest::Prepare { request, .. } = &mut **request {
                     *request = id;
@@ -393,7 +366,6 @@ impl ShardRequest {
             ShardRequest::Write { database, .. }
             | ShardRequest::Change { database, .. }
             | ShardRequest::Commit(CommitRequest { database, .. }) => Some(*database),
-            ShardRequest::Owned { request, .. } => request.written_database(),
             _ => None,
         }
     }
@@ -757,7 +729,7 @@ pub enum ShardResponse {
     Indexes(Vec<IndexStatus>),
     /// An index in the group's log.
     ReadIndex(LogIndex),
-    /// The answer to a [`ShardRequest::Stale`].
+    /// The answer to a stale read.
     Stale {
         /// How old the answer may be: it was correct at some moment since then.
         age: Duration,

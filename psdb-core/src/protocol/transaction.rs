@@ -3,9 +3,8 @@
 //! ```text
 //! Read ... Read ─► Prepare on each shard, all at once ─► the last yes commits ─► Finish
 //!                  └─ one shard: applied at once         leaders decide the rest with Inquire
-//! Pin on each shard ─► Read without a request, on each ─► At ... At ─► Unpin
+//! Pin on each shard ─► Read on each ─► reads from the pinned states ─► Unpin
 //! ```
-//! All of them need level 4.
 //!
 //! **See also:** `docs/decisions/0036-votes-are-the-decision.md`.
 
@@ -14,7 +13,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
-use super::{Commit, FeedOrder, ShardRequest, ShardResponse};
+use super::{Commit, Envelope, FeedOrder, ShardEnvelope, ShardRequest, ShardResponse};
 use crate::codec::{digest, frame};
 use crate::query::{Bindings, Purpose};
 use crate::types::{DatabaseId, DocumentId, Error, LogIndex, RequestId, ShardId};
@@ -88,11 +87,8 @@ impl Reads {
     }
 
     /// The documents that the answer to a request depends on; `None` if it is no read of documents.
-    pub(crate) fn of_request(request: &ShardRequest, bindings: &Bindings) -> Option<Reads> {
+    pub(crate) fn of_request(Envelope { request, options }: &ShardEnvelope) -> Option<Reads> {
         let (database, filter, strict) = match request {
-            ShardRequest::Bound { bindings, request } => {
-                return Reads::of_request(request, bindings);
-            }
             ShardRequest::Get { database, ids } | ShardRequest::GetFirst { database, ids } => {
                 return Some(Reads::of_keys(*database, ids.iter().map(key_of).collect()));
             }
@@ -113,7 +109,7 @@ impl Reads {
             }
             _ => return None,
         };
-        Some(Reads::of_filter(*database, filter.map(String::as_str), bindings, strict))
+        Some(Reads::of_filter(*database, filter.map(String::as_str), &options.bindings, strict))
     }
 
     /// Adds documents of the same database. Too many count as all, so the size is bounded.
@@ -271,11 +267,11 @@ pub struct TransactionLock {
 /// A request of a transaction or a snapshot to one shard.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub enum TransactionRequest {
-    /// Checks that earlier reads are unchanged, and reads more in the same state.
+    /// Checks that earlier reads are unchanged.
     Read {
         /// The earlier reads.
         seen: Seen,
-        /// A read by ids or a query; `None` only checks.
+        /// A read in the same state, as release 0.1.2 sends the option `read_from`.
         #[serde(deserialize_with = "crate::types::nested")]
         request: Option<Box<ShardRequest>>,
     },
@@ -341,11 +337,11 @@ pub enum TransactionRequest {
         /// The number of the snapshot.
         handle: u64,
     },
-    /// Reads from a state that this replica keeps.
+    /// Keeps a pinned state for longer.
     At {
         /// The number of the snapshot.
         handle: u64,
-        /// A read, or [`ShardRequest::Snapshot`]; `None` only keeps the state for longer.
+        /// A read from that state, as release 0.1.2 sends the option `read_from`.
         #[serde(deserialize_with = "crate::types::nested")]
         request: Option<Box<ShardRequest>>,
     },

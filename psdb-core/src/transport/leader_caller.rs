@@ -30,6 +30,7 @@ use crate::codec::frame;
 use crate::env::lock::{Mutex, rank};
 use crate::env::{Env, Instant};
 use crate::protocol::Reply;
+use crate::protocol::previous::requests::to_nested;
 use crate::sorted::SortedMap;
 use crate::types::{Address, Case, Error, GroupId, Outcome, PlantedBug, Result, is_planted};
 
@@ -142,27 +143,26 @@ impl LeaderCaller {
     ) -> Result<A> {
         let target = Target { what, service, group };
         let deadline = self.env.instant() + timeout;
-        self.call_knowing(target, candidates, request, deadline, &mut Attempts::default()).await
+        let body = frame::encode(request);
+        self.call_knowing(target, candidates, &body, deadline, &mut Attempts::default()).await
     }
 
-    /// As [`LeaderCaller::call`], and notes the result of each attempt in `attempts`.
+    /// As [`LeaderCaller::call`] for an encoded request. Notes each attempt in `attempts`.
     ///
     /// # Errors
     ///
     /// As for [`LeaderCaller::call`]. The outcome in the error is that of the last attempt;
     /// [`Attempts::conclude`] makes it cover all attempts.
-    pub(crate) async fn call_knowing<Q: Serialize, A: DeserializeOwned>(
+    pub(crate) async fn call_knowing<A: DeserializeOwned>(
         &self,
         target: Target<'_>,
         candidates: &[Address],
-        request: &Q,
+        body: &Bytes,
         deadline: Instant,
         attempts: &mut Attempts,
     ) -> Result<A> {
-        let body = frame::encode(request);
         loop {
-            let called =
-                self.try_call(target, candidates, &body, deadline, ATTEMPT, attempts).await;
+            let called = self.try_call(target, candidates, body, deadline, ATTEMPT, attempts).await;
             match called {
                 Ok((_, answer)) => return Ok(answer),
                 Err(CallError::Failed(error)) => return Err(error),
@@ -285,7 +285,8 @@ impl LeaderCaller {
         others.cloned().chain(known.clone()).collect()
     }
 
-    /// Sends one message, and notes the result.
+    /// Sends the request to one node, and notes the result. A worker may have gone back to release
+    /// 0.1.2 in the last moment of an upgrade, so one that cannot read an envelope gets that form.
     async fn attempt<A: DeserializeOwned>(
         &self,
         target: Target<'_>,
@@ -295,9 +296,29 @@ impl LeaderCaller {
         attempt: Duration,
         attempts: &mut Attempts,
     ) -> Step<A> {
+        let mut body = Some(body.clone());
+        while let Some(sent) = body {
+            if let Some(step) = self.send(target, to, &sent, deadline, attempt, attempts).await {
+                return step;
+            }
+            body = to_nested(&sent, target.service == Service::Master);
+        }
+        Step::Failed(Error::too_old("this request", &format!("the node at {to}")))
+    }
+
+    /// Sends one message, and notes the result; `None` if the node cannot read it.
+    async fn send<A: DeserializeOwned>(
+        &self,
+        target: Target<'_>,
+        to: &Address,
+        body: &Bytes,
+        deadline: Instant,
+        attempt: Duration,
+        attempts: &mut Attempts,
+    ) -> Option<Step<A>> {
         let left = deadline.elapsed_since(self.env.instant());
         if left.is_zero() {
-            return Step::Next;
+            return Some(Step::Next);
         }
 
         let timeout = left.min(attempt);
@@ -314,12 +335,12 @@ impl LeaderCaller {
                     attempts.note_failure(error.to_string(), timeout, waited());
                 }
                 attempts.overload = None;
-                return Step::Next;
+                return Some(Step::Next);
             }
         };
 
         attempts.refused_by = None;
-        match frame::decode::<Reply<A>>(&reply) {
+        Some(match frame::decode::<Reply<A>>(&reply) {
             Ok(Reply::Done(answer)) => Step::Done(answer),
             Ok(Reply::NotLeader(leader)) => {
                 attempts.reason = Some(format!("{to} is not the leader"));
@@ -338,7 +359,7 @@ impl LeaderCaller {
                 if attempts.overload.is_some() { Step::Busy } else { Step::Next }
             }
             Ok(Reply::Failed(error)) if error.case() == Some(Case::Unreadable) => {
-                Step::Failed(Error::too_old("this request", &format!("the node at {to}")))
+                return None;
             }
             Ok(Reply::Failed(error)) => Step::Failed(error),
             Err(error) => {
@@ -346,7 +367,7 @@ impl LeaderCaller {
                 attempts.reason = Some(format!("the reply of {to} does not decode: {error}"));
                 Step::Next
             }
-        }
+        })
     }
 
     /// Waits a short time before the next round. If the leader has too many requests, the pause is

@@ -35,6 +35,8 @@ pub(crate) enum Feature {
     DatabaseReceipts,
     /// The log has the jumps of the clock, which then make no session or receipt older.
     ClockJumps,
+    /// The options of a request are in its envelope.
+    Envelopes,
 }
 
 impl Feature {
@@ -51,7 +53,8 @@ impl Feature {
             | Feature::KeyContents
             | Feature::DeletionById
             | Feature::DatabaseReceipts
-            | Feature::ClockJumps => 5,
+            | Feature::ClockJumps
+            | Feature::Envelopes => 5,
         }
     }
 

@@ -37,7 +37,7 @@ impl Core {
             replica.whole_state()?
         } else {
             let all = ShardRequest::Stats { database };
-            self.state_to_read(place, &all, Caller::Plain, timeout).await?.1
+            self.state_to_read(place, &all.into(), Caller::Plain, timeout).await?.1
         };
         let view = state.database(database)?;
         drop(state);

@@ -26,7 +26,8 @@ use crate::codec::EncodedDocument;
 use crate::env::Task;
 use crate::env::lock::{Mutex, rank};
 use crate::protocol::{
-    Commit, CommitRequest, Finding, Reads, ShardRequest, Symptom, Target, Work, WriteOp,
+    Commit, CommitRequest, Finding, Reads, ShardEnvelope, ShardRequest, Symptom, Target, Work,
+    WriteOp,
 };
 use crate::raft::{Group, ProposeError};
 use crate::shard::{Command, DatabaseView, Expiring, Response, Shard};
@@ -143,7 +144,7 @@ impl Core {
         &self,
         (shard, replica): (ShardId, &Group<Shard>),
         reads: &[Reads],
-        request: &ShardRequest,
+        request: &ShardEnvelope,
     ) -> Caller {
         let read = replica.has_deadlines().then(|| read_by(request)).flatten();
         let keeps_time = read.is_some_and(|(database, _)| {
@@ -158,7 +159,7 @@ impl Core {
     pub(super) async fn state_to_read(
         &self,
         (shard, replica): (ShardId, &Group<Shard>),
-        request: &ShardRequest,
+        request: &ShardEnvelope,
         caller: Caller,
         timeout: Duration,
     ) -> Answer<State> {
@@ -405,12 +406,12 @@ pub(super) fn get_unless_due(
 /// A database, and the ids of some of its documents unless all are meant.
 type Documents = (DatabaseId, Option<Vec<DocumentId>>);
 
-fn read_by(request: &ShardRequest) -> Option<Documents> {
-    match request {
+fn read_by(envelope: &ShardEnvelope) -> Option<Documents> {
+    match &envelope.request {
         ShardRequest::Get { database, ids } | ShardRequest::GetFirst { database, ids } => {
             Some((*database, Some(ids.clone())))
         }
-        request => Some((reads_of(request).first()?.database, None)),
+        _ => Some((reads_of(envelope).first()?.database, None)),
     }
 }
 

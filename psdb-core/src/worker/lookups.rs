@@ -24,8 +24,10 @@ use super::expiry::get_unless_due;
 use super::fast_path::answer_fast;
 use super::service::Answer;
 use super::settle::{reads_of, writer_of};
-use crate::codec::frame;
-use crate::protocol::{LookedUp, Lookup, Lookups, Row, ShardRequest, ShardResponse, TermReport};
+use crate::protocol::{
+    Framed as _, LookedUp, Lookup, Lookups, Row, ShardEnvelope, ShardRequest, ShardResponse,
+    TermReport,
+};
 use crate::query::{BoundPrograms, value_size};
 use crate::shard::{ReadSet, ShardView};
 use crate::sorted::{SortedMap, SortedSet};
@@ -114,7 +116,7 @@ impl Core {
 
     fn answer_all(&self, snapshots: &Snapshots, lookups: &[Lookup]) -> Vec<Option<ShardResponse>> {
         let are_held_up = self.cursors.are_held_up();
-        let is_wanted = |request: &ShardRequest| match request {
+        let is_wanted = |envelope: &ShardEnvelope| match &envelope.request {
             ShardRequest::Get { database, .. } => *database == snapshots.database,
             request => {
                 !are_held_up && request.query().is_some_and(|(id, _)| id == snapshots.database)
@@ -127,10 +129,11 @@ impl Core {
         let mut answers = Vec::new();
         let mut bytes = 0;
         for lookup in lookups {
-            let request = frame::decode(&lookup.request).ok().filter(is_wanted).map(|request| {
-                let reads = has_records.then(|| ReadSet::new(reads_of(&request)));
-                let (bindings, request) = request.split_bindings();
-                (request, BoundPrograms::new(&self.programs, bindings), reads)
+            let envelope = ShardEnvelope::from_frame(&lookup.request).ok().filter(is_wanted);
+            let request = envelope.map(|envelope| {
+                let reads = has_records.then(|| ReadSet::new(reads_of(&envelope)));
+                let programs = BoundPrograms::new(&self.programs, envelope.options.bindings);
+                (envelope.request, programs, reads)
             });
             for shard in &lookup.shards {
                 if bytes >= MAX_BYTES || answers.len() >= MAX_PARTS {

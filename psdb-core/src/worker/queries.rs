@@ -21,8 +21,8 @@ use super::service::Answer;
 use super::settle::reads_of;
 use super::slow_queries::Described;
 use crate::protocol::{
-    Among, GroupPage, GroupQuery, Page, Query, RecordPage, Row, Selection, ShardRequest,
-    ShardResponse, SkippedDocuments,
+    Among, Envelope, GroupPage, GroupQuery, Page, Query, RecordPage, Row, Selection, ShardEnvelope,
+    ShardRequest, ShardResponse, SkippedDocuments,
 };
 use crate::query::pipeline::PartRun;
 use crate::query::{
@@ -47,15 +47,15 @@ impl Core {
         self: &Arc<Self>,
         shard: ShardId,
         replica: &Group<Shard>,
-        request: ShardRequest,
+        envelope: ShardEnvelope,
         max_age: Duration,
         timeout: Duration,
     ) -> Answer<(ShardResponse, Duration)> {
         // Before the wait, so that the client can close the query meanwhile.
-        let running = self.running(shard, &request)?;
+        let running = self.running(shard, &envelope.request)?;
         let age = self.fresh_within(shard, replica, max_age, timeout).await?;
-        let (_, state) = self.settled(shard, replica, &|| reads_of(&request), timeout).await?;
-        Ok((self.begin(running, replica, state, request, timeout).await?, age))
+        let (_, state) = self.settled(shard, replica, &|| reads_of(&envelope), timeout).await?;
+        Ok((self.begin(running, replica, state, envelope, timeout).await?, age))
     }
 
     /// Answers the first request of a query.
@@ -63,14 +63,14 @@ impl Core {
         self: &Arc<Self>,
         shard: ShardId,
         replica: &Group<Shard>,
-        request: ShardRequest,
+        envelope: ShardEnvelope,
         timeout: Duration,
     ) -> Answer<ShardResponse> {
-        let running = self.running(shard, &request)?;
+        let running = self.running(shard, &envelope.request)?;
         replica.read_barrier(timeout).await?;
         let (_, state) =
-            self.state_to_read((shard, replica), &request, Caller::Plain, timeout).await?;
-        self.begin(running, replica, state, request, timeout).await
+            self.state_to_read((shard, replica), &envelope, Caller::Plain, timeout).await?;
+        self.begin(running, replica, state, envelope, timeout).await
     }
 
     /// Returns the next page of a query or of a backup, or the pending answer of an earlier
@@ -116,15 +116,14 @@ impl Core {
         running: Running,
         replica: &Group<Shard>,
         state: ShardView,
-        request: ShardRequest,
+        Envelope { request, options }: ShardEnvelope,
         timeout: Duration,
     ) -> Answer<ShardResponse> {
         let (database, _) = request.query().ok_or_else(|| Error::unexpected_response("a shard"))?;
         let view = state.database(database)?;
         drop(state);
 
-        let (bindings, request) = request.split_bindings();
-        let programs = BoundPrograms::new(&self.programs, bindings);
+        let programs = BoundPrograms::new(&self.programs, options.bindings);
 
         let run = |query: &Brief<'_>| self.run_brief(replica, view.clone(), query);
         if let Some(answer) = answer_fast(&request, &programs, &run) {

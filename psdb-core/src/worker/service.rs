@@ -20,8 +20,8 @@ use super::settle::still_locked;
 use crate::codec::frame;
 use crate::env::Instant;
 use crate::protocol::{
-    IndexDefinition, MasterResponse, Ownable as _, Reads, Reply, ShardRequest, ShardResponse,
-    TransactionLock, TransactionRequest,
+    Envelope, Framed as _, IndexDefinition, MasterResponse, ReadFrom, Reads, Reply, ShardEnvelope,
+    ShardRequest, ShardResponse, TransactionLock,
 };
 use crate::query::{Bindings, BoundPrograms};
 use crate::raft::{Group, NEWEST_LEVEL, ProposeError, Reconfigured, ScopedId};
@@ -35,7 +35,7 @@ const FIRST_BYTES: usize = 1 << 20;
 /// message between processes is longer.
 const GET_BYTES: usize = 64 << 20;
 
-pub(super) type Answer<T> = std::result::Result<T, ProposeError>;
+pub(super) type Answer<T> = Result<T, ProposeError>;
 
 impl Core {
     /// The answer to a message for a master: the address of one of the masters.
@@ -68,10 +68,10 @@ impl Core {
         let mut timeout = message.timeout;
         let mut waiting: Option<(Instant, Vec<Hold>)> = None;
         let reply = loop {
-            let answer = match frame::decode(&message.body) {
-                Ok(request) => {
-                    histogram = self.activity.of(&request);
-                    self.answer(shard, &replica, request, timeout).await
+            let answer = match ShardEnvelope::from_frame(&message.body) {
+                Ok(envelope) => {
+                    histogram = self.activity.of(&envelope.request);
+                    self.answer(shard, &replica, envelope, timeout).await
                 }
                 Err(error) => Err(Error::InvalidRequest { reason: error.to_string() }.into()),
             };
@@ -106,16 +106,30 @@ impl Core {
         self: &Arc<Self>,
         shard: ShardId,
         replica: &Group<Shard>,
-        request: ShardRequest,
+        mut envelope: ShardEnvelope,
         mut timeout: Duration,
     ) -> Answer<ShardResponse> {
-        let (owner, request) = request.split_owner();
-        let owner = owner.unwrap_or_default();
+        match (envelope.options.max_age, envelope.options.read_from.take()) {
+            (None, None) => {}
+            (Some(max_age), None) => {
+                return Box::pin(self.stale(shard, replica, max_age, envelope, timeout)).await;
+            }
+            (None, Some(from)) => {
+                let read = self.read_from((shard, replica), from, Some(envelope), timeout);
+                return Box::pin(read).await.map(ShardResponse::Transaction);
+            }
+            (Some(_), Some(_)) => {
+                let reason = "a read of a transaction or a snapshot cannot be stale".into();
+                return Err(Error::InvalidRequest { reason }.into());
+            }
+        }
+
+        let (request, owner) = (&envelope.request, envelope.options.owner.unwrap_or_default());
         let received = |id, database| {
             let request = ScopedId::new(id, owner, Some(database));
             Received { shard, database, request, content: None }
         };
-        if !replica.supports(Feature::Base) && needs_base(&request) {
+        if !replica.supports(Feature::Base) && needs_base(request) {
             Box::pin(replica.require(Feature::Base, timeout)).await?;
         }
         // The client has the id of a deleted database, and the key may have an answer from there.
@@ -128,10 +142,10 @@ impl Core {
         }
         if replica.has_deadlines() && request.written_database().is_some() {
             timeout =
-                Box::pin(self.expire_before_write((shard, replica), &request, timeout)).await?;
+                Box::pin(self.expire_before_write((shard, replica), request, timeout)).await?;
         }
 
-        match request {
+        match envelope.request {
             ShardRequest::OpenDatabase { database, indexes } => {
                 let command = Command::Open { database, indexes };
                 database_changed(replica, &command, timeout).await
@@ -172,14 +186,14 @@ impl Core {
                 }
                 Ok(ShardResponse::Level(replica.level()))
             }
-            request @ (ShardRequest::Get { .. }
+            ShardRequest::Get { .. }
             | ShardRequest::GetFirst { .. }
             | ShardRequest::Indexes { .. }
             | ShardRequest::FeedState { .. }
-            | ShardRequest::Stats { .. }) => {
+            | ShardRequest::Stats { .. } => {
                 replica.read_barrier(timeout).await?;
                 let (request, state) =
-                    self.state_for((shard, replica), request, Caller::Plain, timeout).await?;
+                    self.state_for((shard, replica), envelope, Caller::Plain, timeout).await?;
                 self.read(replica, state, request).await
             }
             ShardRequest::IndexRoom { database } => {
@@ -191,17 +205,13 @@ impl Core {
                 replica.read_barrier(timeout).await?;
                 Ok(ShardResponse::ReadIndex(replica.applied()))
             }
-            ShardRequest::Stale { max_age, request } => {
-                Box::pin(self.stale(shard, replica, max_age, *request, timeout)).await
-            }
             ShardRequest::Query { .. }
             | ShardRequest::Group { .. }
             | ShardRequest::Pipeline { .. }
             | ShardRequest::Select { .. }
             | ShardRequest::Explain { .. }
-            | ShardRequest::Count { .. }
-            | ShardRequest::Bound { .. } => {
-                Box::pin(self.query(shard, replica, request, timeout)).await
+            | ShardRequest::Count { .. } => {
+                Box::pin(self.query(shard, replica, envelope, timeout)).await
             }
             ShardRequest::Lookups(lookups) => Box::pin(self.look_up(shard, lookups, timeout)).await,
             ShardRequest::NextPage { handle, cursor } => {
@@ -250,8 +260,10 @@ impl Core {
             ShardRequest::NextBlocks { handle, cursor, known } => {
                 Box::pin(self.next_page(shard, (handle, cursor), known, timeout)).await
             }
-            // The owner was taken off above.
-            ShardRequest::Owned { .. } => Err(Error::unexpected_response("a client").into()),
+            // No envelope has these.
+            ShardRequest::Owned { .. }
+            | ShardRequest::Bound { .. }
+            | ShardRequest::Stale { .. } => Err(Error::unexpected_response("a client").into()),
         }
     }
 
@@ -261,21 +273,20 @@ impl Core {
         shard: ShardId,
         replica: &Group<Shard>,
         max_age: Duration,
-        request: ShardRequest,
+        envelope: ShardEnvelope,
         timeout: Duration,
     ) -> Answer<ShardResponse> {
-        let (response, age) = match request {
-            request @ (ShardRequest::Query { .. }
+        let (response, age) = match envelope.request {
+            ShardRequest::Query { .. }
             | ShardRequest::Group { .. }
             | ShardRequest::Pipeline { .. }
-            | ShardRequest::Count { .. }
-            | ShardRequest::Bound { .. }) => {
-                self.stale_query(shard, replica, request, max_age, timeout).await?
+            | ShardRequest::Count { .. } => {
+                self.stale_query(shard, replica, envelope, max_age, timeout).await?
             }
-            request => {
+            _ => {
                 let age = self.fresh_within(shard, replica, max_age, timeout).await?;
                 let (request, state) =
-                    self.state_for((shard, replica), request, Caller::Earlier, timeout).await?;
+                    self.state_for((shard, replica), envelope, Caller::Earlier, timeout).await?;
                 (self.read(replica, state, request).await?, age)
             }
         };
@@ -287,18 +298,18 @@ impl Core {
     async fn state_for(
         &self,
         place @ (_, replica): (ShardId, &Group<Shard>),
-        mut request: ShardRequest,
+        mut envelope: ShardEnvelope,
         caller: Caller,
         timeout: Duration,
     ) -> Answer<(ShardRequest, ShardView)> {
-        if let ShardRequest::GetFirst { database, ids } = &mut request {
+        if let ShardRequest::GetFirst { database, ids } = &mut envelope.request {
             let state = replica.whole_state()?;
             ids.truncate(
                 ids.iter().take_while(|id| state.is_settled(*database, Some(id))).count().max(1),
             );
         }
-        let (_, state) = self.state_to_read(place, &request, caller, timeout).await?;
-        Ok((request, state))
+        let (_, state) = self.state_to_read(place, &envelope, caller, timeout).await?;
+        Ok((envelope.request, state))
     }
 
     /// Reads from a state of this replica.
@@ -372,11 +383,13 @@ impl Core {
 /// The error that makes a client get around a damaged page, which its request has met.
 fn ask_again(shard: ShardId, request: &[u8], damage: Error) -> Error {
     let what = format!("shard {shard}");
-    let Ok(request) = frame::decode::<ShardRequest>(request) else { return damage };
-    let outcome = match request.split_owner().1 {
+    let Ok(Envelope { request, options }) = ShardEnvelope::from_frame(request) else {
+        return damage;
+    };
+    let outcome = match request {
         // Only this replica has the state that these read, so the client has to begin again.
         ShardRequest::NextPage { .. } | ShardRequest::NextBlocks { .. } => return damage,
-        ShardRequest::Transaction(request) if matches!(*request, TransactionRequest::At { .. }) => {
+        _ if matches!(options.read_from, Some(ReadFrom::Pinned(_))) => {
             return Error::CursorExpired { what };
         }
         ShardRequest::Transaction(_) => Outcome::Unknown,

@@ -13,8 +13,7 @@ use super::Core;
 use super::holds::{Hold, Holder};
 use super::service::Answer;
 use crate::env::Instant;
-use crate::protocol::{Reads, ShardRequest, TransactionLock};
-use crate::query::Bindings;
+use crate::protocol::{Reads, ShardEnvelope, TransactionLock};
 use crate::raft::Group;
 use crate::shard::{ReadSet, Shard, ShardView};
 use crate::types::{Error, LogIndex, Outcome, PlantedBug, ShardId, is_planted};
@@ -28,8 +27,8 @@ const WAITS_WITHOUT_HOLD: u32 = 2;
 pub(super) type State = (LogIndex, ShardView);
 
 /// The documents that the answer to a request depends on.
-pub(super) fn reads_of(request: &ShardRequest) -> Vec<Reads> {
-    Reads::of_request(request, &Bindings::default()).into_iter().collect()
+pub(super) fn reads_of(request: &ShardEnvelope) -> Vec<Reads> {
+    Reads::of_request(request).into_iter().collect()
 }
 
 /// The entry of a prepared transaction that writes what is read.

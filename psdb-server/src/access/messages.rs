@@ -16,9 +16,10 @@ use std::time::Duration;
 use bytes::Bytes;
 use psdb::env::lock::{Mutex, rank};
 use psdb::protocol::{
-    AccessRequest, AccessRules, ConstraintRequest, FeedPage, Framed, LockRequest, LockResponse,
-    MasterRequest, MasterResponse, Need, Operation, Ownable, Reply, RequestOwner, Role, ShardNeed,
-    ShardRequest, ShardResponse, TransactionId, TransactionRequest, TransactionResponse,
+    AccessRequest, AccessRules, ConstraintRequest, Envelope, FeedPage, Framed, LockRequest,
+    LockResponse, MasterRequest, MasterResponse, Need, Operation, Ownable, Reply, RequestOwner,
+    Role, ShardEnvelope, ShardNeed, ShardRequest, ShardResponse, TransactionId, TransactionRequest,
+    TransactionResponse,
 };
 use psdb::transport::{Message, Service};
 use psdb::{DatabaseId, Error};
@@ -114,12 +115,12 @@ pub(crate) struct WaitingClaim {
 impl WaitingClaim {
     /// The claim of a message that has its owner, if it may wait.
     fn of(message: &Message) -> Option<WaitingClaim> {
-        let (owner, request) = MasterRequest::from_frame(&message.body).ok()?.split_owner();
+        let Envelope { request, options } = Envelope::from_frame(&message.body).ok()?;
         let MasterRequest::Lock(LockRequest::Acquire { request, name, wait, .. }) = request else {
             return None;
         };
         let withdraw = MasterRequest::WithdrawClaim { request, name: name.clone() };
-        let body = withdraw.with_owner(owner.unwrap_or_default()).to_frame();
+        let body = Envelope::from(withdraw).owned_by(options.owner).to_frame();
         let withdrawal = Message { body, timeout: WITHDRAWAL_TIMEOUT, ..message.clone() };
         (!wait.is_zero()).then_some(WaitingClaim { lock: name, withdrawal })
     }
@@ -191,22 +192,21 @@ fn note_transaction(request: &TransactionRequest, record: &mut Record) {
     }
 }
 
-/// Makes `user` the owner of a write, and returns the request without its owner. `body` is the
-/// encoded request.
-fn set_owner<R: Ownable + Framed>(
-    request: R,
+/// Makes `user` the owner of a write. `body` is the encoded envelope.
+fn set_owner<R: Ownable>(
+    envelope: &mut Envelope<R>,
     body: &mut Bytes,
     rules: &AccessRules,
     user: Option<&str>,
-) -> R {
-    let (claimed, request) = request.split_owner();
-    if !request.has_request_id() || (claimed.is_none() && user.is_none()) {
-        return request;
+) where
+    Envelope<R>: Framed,
+{
+    let claimed = envelope.options.owner;
+    if envelope.request.has_request_id() && (claimed.is_some() || user.is_some()) {
+        let user = user.map(|user| key_of_user(rules, user));
+        envelope.options.owner = Some(RequestOwner { user, ..claimed.unwrap_or_default() });
+        *body = envelope.to_frame();
     }
-    let user = user.map(|user| key_of_user(rules, user));
-    let request = request.with_owner(RequestOwner { user, ..claimed.unwrap_or_default() });
-    *body = request.to_frame();
-    request.split_owner().1
 }
 
 impl Access {
@@ -234,10 +234,11 @@ impl Access {
             Service::Raft => return Ok(Checked::default()),
             Service::Master => {
                 // The core says what is wrong with a request that cannot be decoded.
-                let Ok(request) = MasterRequest::from_frame(&message.body) else {
+                let Ok(mut envelope) = Envelope::<MasterRequest>::from_frame(&message.body) else {
                     return Ok(Checked::default());
                 };
-                let request = set_owner(request, &mut message.body, &rules, user);
+                set_owner(&mut envelope, &mut message.body, &rules, user);
+                let request = envelope.request;
                 record.action = describe_message(&request);
                 if matches!(request, MasterRequest::Lock(LockRequest::Acquire { .. })) {
                     claim = WaitingClaim::of(message);
@@ -278,13 +279,14 @@ impl Access {
                 if rules.version == 0 && self.audit == AuditMode::Admin {
                     return Ok(Checked { is_unread: true, ..Checked::default() });
                 }
-                let Ok(request) = ShardRequest::from_frame(&message.body) else {
+                let Ok(mut envelope) = ShardEnvelope::from_frame(&message.body) else {
                     return Ok(Checked::default());
                 };
-                let request = set_owner(request, &mut message.body, &rules, user);
-                let database = describe(&request, &mut record);
+                set_owner(&mut envelope, &mut message.body, &rules, user);
+                let request = &envelope.request;
+                let database = describe(request, &mut record);
                 feed = database.filter(|_| request.operation() == Some(Operation::Watch));
-                let allowed = self.check_shard_request(&rules, user, &request).await;
+                let allowed = self.check_shard_request(&rules, user, &envelope).await;
                 let has_line = record.mode <= self.audit || allowed.is_err();
                 if let Some(database) = database.filter(|_| has_line)
                     && let Ok(Ok(Some(name))) = timeout(NAME_TIMEOUT, self.name_of(database)).await
@@ -354,10 +356,11 @@ impl Access {
         &self,
         rules: &AccessRules,
         user: Option<&str>,
-        request: &ShardRequest,
+        envelope: &ShardEnvelope,
     ) -> Result<(), Error> {
+        let request = &envelope.request;
         let expired = || Error::CursorExpired { what: "a query that did not begin here".into() };
-        for (role, database) in request.further_needs() {
+        for (role, database) in envelope.further_needs() {
             self.check_database(rules, user, role, database).await?;
         }
         match request.need() {
@@ -367,11 +370,7 @@ impl Access {
             ShardNeed::ReadAll => check_with(rules, user, Need::Database(Role::Read, "")),
             ShardNeed::Database(role, database) => {
                 self.check_database(rules, user, role, database).await?;
-                let query = match request {
-                    ShardRequest::Stale { request, .. } => request.query(),
-                    request => request.query(),
-                };
-                match query {
+                match request.query() {
                     Some((database, handle)) if !self.queries.begin(handle, database) => {
                         Err(expired())
                     }

@@ -17,7 +17,7 @@ use std::time::Duration;
 use psdb::Client;
 use psdb::cluster::NodeHandler;
 use psdb::env::lock::Mutex;
-use psdb::env::{Disk, Instant, OpenMode};
+use psdb::env::{Disk, OpenMode};
 use psdb::master::Master;
 use psdb::protocol::{AccessRules, Symptom};
 use psdb::storage::Directory;

@@ -17,7 +17,7 @@ use psdb::{Code, Error, FieldPath, Limits};
 use tonic::{Response, Status};
 
 use super::parameters::{self, Texts};
-use super::{reads, steps};
+use super::reads;
 
 /// The fields that may be wrong in a request for documents.
 #[derive(Default)]

@@ -17,7 +17,7 @@ use psdb::env::task::caught;
 use psdb::proto::internal as proto;
 use psdb::proto::internal::reply::Result as Answer;
 use psdb::protocol::{
-    Framed as _, LockRequest, MasterRequest, Ownable as _, Reply, ShardRequest, ShardResponse,
+    Envelope, Framed as _, LockRequest, MasterRequest, Reply, ShardRequest, ShardResponse,
 };
 use psdb::transport::BoxFuture;
 use psdb::{Address, Error};
@@ -70,8 +70,8 @@ impl WaitingMessage {
     fn is_claim(&self) -> bool {
         self.service == proto::Service::Master
             && matches!(
-                MasterRequest::from_frame(&self.request).map(MasterRequest::split_owner),
-                Ok((_, MasterRequest::Lock(LockRequest::Acquire { wait, .. }))) if !wait.is_zero()
+                Envelope::from_frame(&self.request).map(|envelope| envelope.request),
+                Ok(MasterRequest::Lock(LockRequest::Acquire { wait, .. })) if !wait.is_zero()
             )
     }
 

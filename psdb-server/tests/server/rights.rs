@@ -20,9 +20,9 @@ use psdb::proto::internal::{self, CallRequest};
 use psdb::proto::v1;
 use psdb::protocol::{
     AccessChange, AccessRequest, Among, Condition, ConstraintRequest, DocumentChange, Edit,
-    FeedRequest, GroupQuery, Heartbeat, IndexDefinition, Introduction, LockRequest, Lookups,
-    MasterRequest, Ownable as _, Query, Reply, RequestOwner, Returned, Right, ShardRequest, Stage,
-    Stamp, Target, Wanted, WorkerTraits,
+    Envelope, FeedRequest, Framed as _, GroupQuery, Heartbeat, IndexDefinition, Introduction,
+    LockRequest, Lookups, MasterRequest, Ownable as _, Query, Reply, RequestOwner, Returned, Right,
+    ShardRequest, Stage, Stamp, Target, Wanted, WorkerTraits,
 };
 use psdb::query::Aggregate;
 use psdb::{
@@ -620,17 +620,22 @@ async fn messages_are_answered_by_the_rights_of_their_user() {
     let group = GroupId::of_shard(ShardId(0));
     for (request, expected) in shard_messages(database) {
         let service = internal::Service::Shard;
-        let message = message(service, group, node("worker"), frame::encode(&request));
-        let allowed = senders(&channel, &served, &message).await;
-        assert_eq!(allowed.trim(), expected, "{request:?}");
+        let envelope = Envelope::from(request.clone()).owned_by(Some(RequestOwner::default()));
+        for body in [frame::encode(&request), envelope.to_frame()] {
+            let message = message(service, group, node("worker"), body);
+            let allowed = senders(&channel, &served, &message).await;
+            assert_eq!(allowed.trim(), expected, "{request:?}");
+        }
     }
     // The last of these delete the database.
     for (request, expected) in master_messages() {
-        let body = frame::encode(&request);
         let service = internal::Service::Master;
-        let message = message(service, GroupId::METADATA, node("master"), body);
-        let allowed = senders(&channel, &served, &message).await;
-        assert_eq!(allowed.trim(), expected, "{request:?}");
+        let envelope = Envelope::from(request.clone()).owned_by(Some(RequestOwner::default()));
+        for body in [frame::encode(&request), envelope.to_frame()] {
+            let message = message(service, GroupId::METADATA, node("master"), body);
+            let allowed = senders(&channel, &served, &message).await;
+            assert_eq!(allowed.trim(), expected, "{request:?}");
+        }
     }
 }
 

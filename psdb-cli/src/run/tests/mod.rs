@@ -334,8 +334,8 @@ async fn groups_have_the_names_of_their_aggregates() {
 async fn a_stale_read_asks_any_replica_and_tells_its_age() {
     let stage = Stage::films().await;
     // The cluster answers only stale reads.
-    stage.on_shard(|request| match request {
-        psdb::protocol::ShardRequest::Stale { max_age, .. } if max_age.as_secs() == 60 => None,
+    stage.on_envelope(|envelope| match envelope.options.max_age {
+        Some(max_age) if max_age.as_secs() == 60 => None,
         _ => Some(Err(psdb::Error::InvalidRequest { reason: "not stale".into() })),
     });
     for command in [

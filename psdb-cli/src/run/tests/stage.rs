@@ -13,7 +13,10 @@ use bytes::Bytes;
 use clap::Parser;
 use psdb::client::ClientOptions;
 use psdb::codec::frame;
-use psdb::protocol::{MasterRequest, MasterResponse, Reply, ShardRequest, ShardResponse};
+use psdb::protocol::{
+    Envelope, Framed as _, MasterRequest, MasterResponse, Reply, ShardEnvelope, ShardRequest,
+    ShardResponse,
+};
 use psdb::transport::{BoxFuture, Message, Service, Transport, TransportError};
 use psdb::{Address, Client, Cluster, Error, Outcome};
 
@@ -91,7 +94,7 @@ impl Stage {
         mut rule: impl FnMut(MasterRequest) -> Option<psdb::Result<MasterResponse>> + Send + 'static,
     ) {
         self.add_rule(Service::Master, move |body| {
-            Some(encode(rule(frame::decode(body).expect("a request"))?))
+            Some(encode(rule(Envelope::from_frame(body).expect("a request").request)?))
         });
     }
 
@@ -100,8 +103,16 @@ impl Stage {
         &self,
         mut rule: impl FnMut(ShardRequest) -> Option<psdb::Result<ShardResponse>> + Send + 'static,
     ) {
+        self.on_envelope(move |envelope| rule(envelope.request));
+    }
+
+    /// As [`Stage::on_shard`], with the options of the request.
+    pub(super) fn on_envelope(
+        &self,
+        mut rule: impl FnMut(ShardEnvelope) -> Option<psdb::Result<ShardResponse>> + Send + 'static,
+    ) {
         self.add_rule(Service::Shard, move |body| {
-            Some(encode(rule(frame::decode(body).expect("a request"))?))
+            Some(encode(rule(Envelope::from_frame(body).expect("a request"))?))
         });
     }
 

@@ -364,7 +364,7 @@ impl Database {
             let request = ConstraintRequest::Violators { lambda: lambda.into(), after };
             let request = ShardRequest::Constraint { database, request };
             let deadline = self.router().deadline(self.timeout());
-            let answer = self.router().ask_leader(shard, &request, deadline).await?.response;
+            let answer = self.router().ask_leader(shard, &request.into(), deadline).await?.response;
             let ShardResponse::Constraint(ConstraintResponse::Violators { count, examples, next }) =
                 answer
             else {

@@ -445,7 +445,7 @@ impl Client {
         self.scope.check_alone("changing the cluster")?;
         let deadline = self.router.deadline(self.timeout);
         let mut attempts = Attempts::default();
-        match self.router.command_masters(&request, deadline, &mut attempts).await? {
+        match self.router.command_masters(&request.into(), deadline, &mut attempts).await? {
             MasterResponse::Done => Ok(()),
             _ => Err(Error::unexpected_response("the masters")),
         }

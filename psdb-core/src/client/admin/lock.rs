@@ -183,7 +183,10 @@ impl Lock {
 
         let withdraw =
             MasterRequest::WithdrawClaim { request: id.request, name: self.name.clone() };
-        if let Err(error) = self.client.ask(&id.owned(withdraw)).await {
+        let (router, withdraw) = (&self.client.router, id.owned(withdraw));
+        let (deadline, mut attempts) =
+            (router.deadline(self.client.timeout), attempts_before(None));
+        if let Err(error) = router.command_masters(&withdraw, deadline, &mut attempts).await {
             tracing::warn!(lock = self.name, %error, "a claim was not withdrawn");
         }
         Err(refusal)

@@ -46,11 +46,11 @@ impl ShardSnapshot {
         let deadline = router.deadline(timeout);
         let (at, response) = match moment {
             Some(moment) => {
-                let answer = moment.ask(shard, request, Some(&handle), deadline).await?;
+                let answer = moment.ask(shard, request.into(), Some(&handle), deadline).await?;
                 (answer.at, answer.response)
             }
             None => {
-                let answer = router.ask_leader(shard, &request, deadline).await?;
+                let answer = router.ask_leader(shard, &request.into(), deadline).await?;
                 (answer.at, answer.response)
             }
         };
@@ -87,7 +87,7 @@ impl ShardSnapshot {
         let deadline = self.router.deadline(self.timeout);
         let request = ShardRequest::NextBlocks { handle, cursor, known };
         let mut response =
-            self.router.ask_replica(self.shard, &self.at, &request, deadline).await?;
+            self.router.ask_replica(self.shard, &self.at, &request.into(), deadline).await?;
         if let ShardResponse::Working { cursor } = response {
             let place = (handle, cursor);
             response = self.router.ask_next_page(self.shard, &self.at, place, deadline).await?;

@@ -62,7 +62,7 @@ impl Source {
                     Some(id) => vec![shard_of(&route, id)?],
                     None => route.info.shards.clone(),
                 };
-                let request = ShardRequest::FeedState { database: route.info.id };
+                let request = ShardRequest::FeedState { database: route.info.id }.into();
                 let ask = |shard: &ShardId| router.ask_leader(*shard, &request, deadline);
                 let answers = try_join_all(shards.iter().map(ask)).await?;
                 let responses = answers.into_iter().map(|answer| answer.response);
@@ -82,7 +82,7 @@ impl Source {
         loop {
             let snapshot = database.client().snapshot_of(vec![name.to_owned()]).await?;
             let info = &snapshot.route(name)?.info;
-            let request = ShardRequest::FeedState { database: info.id };
+            let request = ShardRequest::FeedState { database: info.id }.into();
             let answers = snapshot.moment().ask_all(&info.shards, &request, None, deadline).await;
             let answers = answers.map_err(moment_lost)?;
             let mut responses = answers.into_iter().map(|answer| (answer.shard, answer.response));

@@ -21,8 +21,7 @@ use crate::client::route::long_poll::ReplicaAnswer;
 use crate::client::route::query_handle::QueryHandle;
 use crate::client::scope::Scope;
 use crate::env::Instant;
-use crate::protocol::{DatabaseInfo, Reads, ShardRequest, ShardResponse};
-use crate::query::Bindings;
+use crate::protocol::{DatabaseInfo, Reads, ShardEnvelope, ShardResponse};
 use crate::transport::BoxFuture;
 use crate::types::{Address, Error, PlantedBug, Result, ShardId, is_planted};
 
@@ -41,13 +40,13 @@ impl Database {
     /// state is at most that old. The failure of one shard fails the whole request.
     ///
     /// For a query, `handle` keeps track of the shards that work for it.
-    pub(crate) async fn ask_all(
+    pub(crate) async fn ask_all<R: Into<ShardEnvelope>>(
         &self,
         max_age: Option<Duration>,
         handle: Option<&QueryHandle>,
-        request: impl Fn(&DatabaseInfo) -> ShardRequest + Sync,
+        request: impl Fn(&DatabaseInfo) -> R + Sync,
     ) -> Result<Vec<ShardAnswer>> {
-        self.ask_shards(max_age, handle, &request).await
+        self.ask_shards(max_age, handle, &|info| request(info).into()).await
     }
 
     #[inline(never)]
@@ -55,7 +54,7 @@ impl Database {
         &'a self,
         max_age: Option<Duration>,
         handle: Option<&'a QueryHandle>,
-        request: &'a (dyn Fn(&DatabaseInfo) -> ShardRequest + Sync),
+        request: &'a (dyn Fn(&DatabaseInfo) -> ShardEnvelope + Sync),
     ) -> BoxFuture<'a, Result<Vec<ShardAnswer>>> {
         Box::pin(async move {
             self.check_name()?;
@@ -86,7 +85,8 @@ impl Database {
             route.await?;
 
             let asked = self.router().with_route(self.name(), deadline, |route| {
-                let request = request(&route.info);
+                let mut request = request(&route.info);
+                request.options.max_age = max_age;
                 async move {
                     let shards = &route.info.shards;
                     let router = self.router();
@@ -106,7 +106,7 @@ impl Database {
                         None => router.ask_leaders(shards, &request, handle, deadline).await,
                         Some(_) => {
                             let ask = |shard: &ShardId| {
-                                router.ask_for(handle, *shard, &request, max_age, deadline)
+                                router.ask_for(handle, *shard, &request, deadline)
                             };
                             join_all(shards.iter().map(ask)).await
                         }
@@ -138,7 +138,7 @@ impl Database {
     fn ask_at_one_moment<'a>(
         &'a self,
         info: &'a DatabaseInfo,
-        request: &'a ShardRequest,
+        request: &'a ShardEnvelope,
         handle: Option<&'a QueryHandle>,
         deadline: Instant,
     ) -> BoxFuture<'a, Result<Vec<ShardAnswer>>> {
@@ -157,6 +157,6 @@ impl Database {
     }
 }
 
-fn reads_documents(request: &ShardRequest) -> bool {
-    Reads::of_request(request, &Bindings::default()).is_some()
+fn reads_documents(request: &ShardEnvelope) -> bool {
+    Reads::of_request(request).is_some()
 }

@@ -13,7 +13,7 @@ use super::group::GroupBy;
 use crate::client::Pipeline;
 use crate::client::database::{Database, shard_of};
 use crate::client::document::{Document, FromDocument};
-use crate::protocol::{ShardRequest, ShardResponse};
+use crate::protocol::{ShardEnvelope, ShardRequest, ShardResponse};
 use crate::query::{Aggregate, Lambda};
 use crate::transport::BoxFuture;
 use crate::types::{DocumentId, Error, Result, validate_document_id};
@@ -132,7 +132,9 @@ fn get_from_replica<'a>(
             let shard = shard_of(&route, id)?;
             let request = ShardRequest::Get { database: route.info.id, ids: vec![id.clone()] };
             let router = database.router();
-            let answer = router.ask_any_replica(shard, &request, max_age, deadline).await?;
+            let mut request = ShardEnvelope::from(request);
+            request.options.max_age = Some(max_age);
+            let answer = router.ask_any_replica(shard, &request, deadline).await?;
             match answer.response {
                 ShardResponse::Documents(mut documents) if documents.len() == 1 => {
                     Ok((documents.pop().flatten(), answer.age))

@@ -10,9 +10,10 @@ use std::time::Duration;
 use super::router::RouterCore;
 use crate::env::Instant;
 use crate::env::lock::{Mutex, rank};
-use crate::protocol::{MasterRequest, MasterResponse, ShardRequest, ShardResponse};
+use crate::protocol::{Framed as _, MasterRequest, MasterResponse, ShardRequest, ShardResponse};
 use crate::sorted::SortedMap;
 use crate::transport::BoxFuture;
+use crate::transport::leader_caller::Attempts;
 use crate::types::{Error, Feature, GroupId, Outcome, Result, ShardId};
 
 /// The pause between two questions to a group whose level is about to rise.
@@ -82,13 +83,16 @@ impl RouterCore {
     ) -> BoxFuture<'_, Result<u32>> {
         Box::pin(async move {
             let answer = if let Some(shard) = group.shard() {
-                let answer = self.ask_leader(shard, &ShardRequest::Level, deadline).await;
+                let answer = self.ask_leader(shard, &ShardRequest::Level.into(), deadline).await;
                 answer.map(|answer| match answer.response {
                     ShardResponse::Level(level) => Some(level),
                     _ => None,
                 })
             } else {
-                let answer = self.ask_masters(&MasterRequest::GetLevel, deadline).await;
+                let mut attempts = Attempts::default();
+                let answer = self
+                    .call_masters(MasterRequest::GetLevel.to_frame(), deadline, &mut attempts)
+                    .await;
                 answer.map(|answer| match answer {
                     MasterResponse::Level(level) => Some(level),
                     _ => None,

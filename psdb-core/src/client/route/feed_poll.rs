@@ -101,7 +101,7 @@ impl RouterCore {
         }
 
         let request = ShardRequest::Feed(Box::new(FeedRequest { wait: Duration::ZERO, ..request }));
-        let answer = self.ask_leader(shard, &request, self.deadline(timeout)).await;
+        let answer = self.ask_leader(shard, &request.into(), self.deadline(timeout)).await;
         match answer.map_err(Error::not_applied)?.response {
             ShardResponse::Feed(page) => Ok(*page),
             _ => Err(Error::unexpected_response(&format!("shard {shard}"))),

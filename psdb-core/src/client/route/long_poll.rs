@@ -18,7 +18,7 @@ use std::time::Duration;
 
 use super::router::RouterCore;
 use crate::env::Instant;
-use crate::protocol::{ShardRequest, ShardResponse};
+use crate::protocol::{ShardEnvelope, ShardRequest, ShardResponse};
 use crate::transport::BoxFuture;
 use crate::transport::leader_caller::ATTEMPT;
 use crate::types::{Address, Error, Outcome, Result, ShardId};
@@ -44,34 +44,31 @@ impl RouterCore {
     pub(crate) async fn ask_shard(
         &self,
         shard: ShardId,
-        request: &ShardRequest,
+        request: &ShardEnvelope,
         deadline: Instant,
     ) -> Result<ShardResponse> {
-        Ok(self.ask(shard, request, None, deadline).await?.response)
+        Ok(self.ask(shard, request, deadline).await?.response)
     }
 
-    /// Asks the leader of a shard, or, with `max_age`, any replica whose state is at most that old,
-    /// and waits for the answer.
+    /// Asks the leader of a shard, or any replica for a stale read, and waits for the answer.
     #[inline(never)]
     pub(crate) fn ask<'a>(
         &'a self,
         shard: ShardId,
-        request: &'a ShardRequest,
-        max_age: Option<Duration>,
+        request: &'a ShardEnvelope,
         deadline: Instant,
     ) -> BoxFuture<'a, Result<ReplicaAnswer>> {
         Box::pin(async move {
+            let max_age = request.options.max_age;
             let mut damages = 0;
             loop {
                 let begun = self.env().instant();
                 let answer = match max_age {
-                    Some(max_age) => {
-                        self.ask_any_replica(shard, request, max_age, deadline).await?
-                    }
+                    Some(_) => self.ask_any_replica(shard, request, deadline).await?,
                     None => self.ask_leader(shard, request, deadline).await?,
                 };
                 let (ShardResponse::Working { cursor }, Some((_, handle))) =
-                    (&answer.response, request.query())
+                    (&answer.response, request.request.query())
                 else {
                     return Ok(answer);
                 };
@@ -107,7 +104,7 @@ impl RouterCore {
             let time_limit = self.time_left(deadline);
             let mut last_answer_at = self.env().instant();
             loop {
-                let request = ShardRequest::NextPage { handle, cursor };
+                let request = ShardRequest::NextPage { handle, cursor }.into();
                 match self.ask_replica(shard, at, &request, deadline).await {
                     Ok(ShardResponse::Working { cursor: next }) if !self.has_passed(deadline) => {
                         cursor = next;

@@ -23,9 +23,8 @@ use super::lookup_round::{self, Answers, WaitingLookup};
 use super::options::ClientOptions;
 use super::query_handle::QueryHandle;
 use super::router::Router;
-use crate::codec::frame;
 use crate::env::{Env, Instant};
-use crate::protocol::ShardRequest;
+use crate::protocol::ShardEnvelope;
 use crate::transport::BoxFuture;
 use crate::types::{DatabaseId, Result, ShardId};
 
@@ -55,12 +54,12 @@ impl Router {
     pub(crate) async fn ask_leaders(
         &self,
         shards: &[ShardId],
-        request: &ShardRequest,
+        request: &ShardEnvelope,
         handle: Option<&QueryHandle>,
         deadline: Instant,
     ) -> Vec<Result<ReplicaAnswer>> {
         let under_way = self.combiners.lookups.begin();
-        let mut answers = match request.lookup_database() {
+        let mut answers = match request.request.lookup_database() {
             Some(database) if shards.len() > 1 || under_way.is_busy => {
                 self.look_up(&under_way, (database, shards), request, deadline).await
             }
@@ -76,7 +75,7 @@ impl Router {
             async move {
                 match answer {
                     Some(answer) => Ok(answer),
-                    None => self.ask_for(handle, shard, request, None, deadline).await,
+                    None => self.ask_for(handle, shard, request, deadline).await,
                 }
             }
         };
@@ -89,7 +88,7 @@ impl Router {
         &'a self,
         under_way: &'a UnderWay<'a>,
         (database, shards): (DatabaseId, &'a [ShardId]),
-        request: &'a ShardRequest,
+        request: &'a ShardEnvelope,
         deadline: Instant,
     ) -> BoxFuture<'a, Answers> {
         Box::pin(async move {
@@ -97,7 +96,7 @@ impl Router {
             if shards.first().is_none_or(|shard| self.known_leader(*shard).is_none()) {
                 return Answers::new();
             }
-            let request = frame::encode(request);
+            let request = self.encode(request);
             if request.len() > MAX_REQUEST_BYTES {
                 return Answers::new();
             }

@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use super::router::Router;
-use crate::protocol::{ShardRequest, TransactionRequest};
+use crate::protocol::{ShardEnvelope, TransactionRequest};
 use crate::types::{Address, ShardId};
 
 /// For how long a notice is repeated.
@@ -13,7 +13,7 @@ const TIMEOUT: Duration = Duration::from_secs(3);
 impl Router {
     /// Sends a notice to the replica `at`, or else to the leader.
     pub(crate) fn notify(&self, shard: ShardId, at: Option<Address>, request: TransactionRequest) {
-        let (core, request) = (self.core(), ShardRequest::from(request));
+        let (core, request) = (self.core(), ShardEnvelope::from(request));
         let send = async move {
             let deadline = core.deadline(TIMEOUT);
             let _unheard = match at {

@@ -14,7 +14,7 @@ use super::router::Router;
 use crate::env::Instant;
 use crate::env::lock::{Mutex, rank};
 use crate::env::request::query_handle;
-use crate::protocol::ShardRequest;
+use crate::protocol::{ShardEnvelope, ShardRequest};
 use crate::sorted::SortedMap;
 use crate::types::{Address, Result, ShardId};
 
@@ -67,14 +67,14 @@ impl Router {
         &self,
         handle: Option<&QueryHandle>,
         shard: ShardId,
-        request: &ShardRequest,
-        max_age: Option<Duration>,
+        request: &ShardEnvelope,
         deadline: Instant,
     ) -> Result<ReplicaAnswer> {
         if let Some(handle) = handle {
+            let max_age = request.options.max_age;
             handle.begun(shard, max_age.map_or(Responder::Leader, |_| Responder::AnyReplica));
         }
-        let answer = self.ask(shard, request, max_age, deadline).await?;
+        let answer = self.ask(shard, request, deadline).await?;
         if let Some(handle) = handle {
             handle.begun(shard, Responder::Replica(answer.at.clone()));
         }
@@ -91,7 +91,7 @@ impl Drop for QueryHandle {
             let under_way = router.stopping.subscribe();
             let stopping = async move {
                 let _under_way = under_way;
-                let request = ShardRequest::CloseCursor { handle };
+                let request = ShardRequest::CloseCursor { handle }.into();
                 let replicas = match answerer {
                     Responder::Leader => {
                         let deadline = router.deadline(timeout);

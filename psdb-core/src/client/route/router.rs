@@ -32,13 +32,15 @@ use super::write_id::WriteId;
 use crate::codec::{EncodedDocument, PageKey, frame};
 use crate::env::lock::{Mutex, rank};
 use crate::env::{Env, Instant};
+use crate::protocol::previous::requests::Nested;
 use crate::protocol::{
-    DatabaseInfo, DatabaseState, MasterRequest, MasterResponse, Reply, ShardRequest, ShardResponse,
+    DatabaseInfo, DatabaseState, Envelope, Framed, MasterRequest, MasterResponse, Reply,
+    ShardEnvelope, ShardRequest, ShardResponse,
 };
 use crate::query::{Meter, Programs};
 use crate::transport::leader_caller::{ATTEMPT, Attempts, CallError, LeaderCaller, Target};
 use crate::transport::{BoxFuture, Message, Service, Transport};
-use crate::types::{Address, Error, GroupId, Outcome, RequestId, Result, ShardId};
+use crate::types::{Address, Error, Feature, GroupId, Outcome, RequestId, Result, ShardId};
 
 /// How old a copy of a database's settings may be when a query uses it.
 pub(super) const MAX_ROUTE_AGE: Duration = Duration::from_secs(5);
@@ -77,14 +79,13 @@ pub(crate) struct RouterCore {
 
 /// How long one attempt may take. A large document needs time on a slow link, so only the caller's
 /// deadline limits it; the transport notices a silent node.
-fn attempt_timeout(request: &ShardRequest) -> Duration {
+fn attempt_timeout(Envelope { request, options }: &ShardEnvelope) -> Duration {
     match request {
-        ShardRequest::Write { .. }
-        | ShardRequest::Commit(_)
-        | ShardRequest::Change { .. }
-        | ShardRequest::Owned { .. }
-        | ShardRequest::Get { .. }
-        | ShardRequest::GetFirst { .. } => Duration::MAX,
+        _ if options.read_from.is_some() => PAGE_ATTEMPT_TIMEOUT,
+        _ if options.owner.is_some() => Duration::MAX,
+        ShardRequest::Commit(_) | ShardRequest::Get { .. } | ShardRequest::GetFirst { .. } => {
+            Duration::MAX
+        }
         ShardRequest::Level => ATTEMPT,
         _ => PAGE_ATTEMPT_TIMEOUT,
     }
@@ -196,13 +197,25 @@ impl RouterCore {
         deadline.elapsed_since(self.env.instant())
     }
 
+    /// Encodes a request in a form that all nodes read, as far as this client knows.
+    pub(super) fn encode<R: Nested>(&self, envelope: &Envelope<R>) -> Bytes
+    where
+        Envelope<R>: Framed,
+    {
+        if self.is_known_to_have(GroupId::METADATA, Feature::Envelopes) {
+            envelope.to_frame()
+        } else {
+            envelope.to_nested_frame()
+        }
+    }
+
     /// Sends the masters a request that changes nothing.
     pub(crate) async fn ask_masters(
         &self,
         request: &MasterRequest,
         deadline: Instant,
     ) -> Result<MasterResponse> {
-        self.ask_masters_with(request, deadline, &mut Attempts::default()).await
+        self.ask_masters_with(request.to_frame(), deadline, &mut Attempts::default()).await
     }
 
     /// Sends the masters a request that changes something.
@@ -212,11 +225,11 @@ impl RouterCore {
     /// The outcome of an error covers all `attempts`, also earlier ones.
     pub(crate) async fn command_masters(
         &self,
-        request: &MasterRequest,
+        request: &Envelope<MasterRequest>,
         deadline: Instant,
         attempts: &mut Attempts,
     ) -> Result<MasterResponse> {
-        let answer = self.ask_masters_with(request, deadline, attempts).await;
+        let answer = self.ask_masters_with(self.encode(request), deadline, attempts).await;
         answer.map_err(|error| attempts.conclude(error))
     }
 
@@ -224,12 +237,12 @@ impl RouterCore {
     #[inline(never)]
     fn ask_masters_with<'a>(
         &'a self,
-        request: &'a MasterRequest,
+        body: Bytes,
         deadline: Instant,
         attempts: &'a mut Attempts,
     ) -> BoxFuture<'a, Result<MasterResponse>> {
         Box::pin(async move {
-            let answer = self.call_masters(request, deadline, attempts).await?;
+            let answer = self.call_masters(body, deadline, attempts).await?;
             if self.cache.is_without_map() {
                 // The map also names the workers, and they know masters that joined after this
                 // client was configured. A failure is harmless: a request that needs the map
@@ -243,9 +256,9 @@ impl RouterCore {
     }
 
     #[inline(never)]
-    fn call_masters<'a>(
+    pub(super) fn call_masters<'a>(
         &'a self,
-        request: &'a MasterRequest,
+        body: Bytes,
         deadline: Instant,
         attempts: &'a mut Attempts,
     ) -> BoxFuture<'a, Result<MasterResponse>> {
@@ -257,7 +270,7 @@ impl RouterCore {
             // Workers know the current masters, even when all those that this client knows are
             // gone.
             candidates.extend(self.cache.workers());
-            self.caller.call_knowing(target, &candidates, request, deadline, attempts).await
+            self.caller.call_knowing(target, &candidates, &body, deadline, attempts).await
         })
     }
 
@@ -410,12 +423,19 @@ impl RouterCore {
     fn fetch_map(&self, deadline: Instant) -> BoxFuture<'_, Result<()>> {
         Box::pin(async move {
             let mut attempts = Attempts::default();
-            match self.call_masters(&MasterRequest::GetMap, deadline, &mut attempts).await? {
+            match self
+                .call_masters(MasterRequest::GetMap.to_frame(), deadline, &mut attempts)
+                .await?
+            {
                 MasterResponse::Map(map, masters) => {
                     self.cache.put_map(map);
                     if !masters.is_empty() {
                         *self.masters.lock() = masters;
                     }
+                    // A new map may follow an upgrade. Until the level is known, all nodes can read
+                    // what this client sends.
+                    let _unknown =
+                        self.supports(GroupId::METADATA, Feature::Envelopes, deadline).await;
                     Ok(())
                 }
                 _ => Err(Error::unexpected_response("the masters")),
@@ -485,14 +505,14 @@ impl RouterCore {
         &'a self,
         shard: ShardId,
         at: &'a Address,
-        request: &'a ShardRequest,
+        request: &'a ShardEnvelope,
         deadline: Instant,
     ) -> BoxFuture<'a, Result<ShardResponse>> {
         Box::pin(async move {
             let what = format!("shard {shard}");
             let target =
                 Target { what: &what, service: Service::Shard, group: GroupId::of_shard(shard) };
-            let body = frame::encode(request);
+            let body = self.encode(request);
             let mut attempts = Attempts::default();
             let attempt = attempt_timeout(request);
             let at = std::slice::from_ref(at);
@@ -509,14 +529,13 @@ impl RouterCore {
         })
     }
 
-    /// Asks any replica of a shard whose state is at most `max_age` old; returns the answer, the
-    /// replica's address and the age of its state.
+    /// Sends a stale read to any replica of a shard; returns the answer, the replica's address and
+    /// the age of its state.
     #[inline(never)]
     pub(crate) fn ask_any_replica<'a>(
         &'a self,
         shard: ShardId,
-        request: &'a ShardRequest,
-        max_age: Duration,
+        request: &'a ShardEnvelope,
         deadline: Instant,
     ) -> BoxFuture<'a, Result<ReplicaAnswer>> {
         Box::pin(async move {
@@ -524,8 +543,7 @@ impl RouterCore {
             let target =
                 Target { what: &what, service: Service::Shard, group: GroupId::of_shard(shard) };
             let attempt = attempt_timeout(request);
-            let request = ShardRequest::Stale { max_age, request: Box::new(request.clone()) };
-            let body = frame::encode(&request);
+            let body = self.encode(request);
             let mut attempts = Attempts::default();
 
             loop {
@@ -570,7 +588,7 @@ impl RouterCore {
     pub(crate) async fn ask_leader(
         &self,
         shard: ShardId,
-        request: &ShardRequest,
+        request: &ShardEnvelope,
         deadline: Instant,
     ) -> Result<ReplicaAnswer> {
         let mut attempts = Attempts::default();
@@ -583,7 +601,7 @@ impl RouterCore {
     pub(super) fn ask_leader_with<'a>(
         &'a self,
         shard: ShardId,
-        request: &'a ShardRequest,
+        request: &'a ShardEnvelope,
         deadline: Instant,
         attempts: &'a mut Attempts,
     ) -> BoxFuture<'a, Result<(Address, ShardResponse)>> {
@@ -593,14 +611,14 @@ impl RouterCore {
     async fn call_leader(
         &self,
         shard: ShardId,
-        request: &ShardRequest,
+        request: &ShardEnvelope,
         deadline: Instant,
         attempts: &mut Attempts,
     ) -> Result<(Address, ShardResponse)> {
         let what = format!("shard {shard}");
         let group = GroupId::of_shard(shard);
         let target = Target { what: &what, service: Service::Shard, group };
-        let body = frame::encode_sized(frame::VERSION, request, request.size_bytes());
+        let body = self.encode(request);
         let attempt = attempt_timeout(request);
 
         loop {

@@ -16,7 +16,7 @@ use super::write_id::WriteId;
 use crate::codec::digest::Hasher;
 use crate::env::Instant;
 use crate::protocol::{
-    CommitRequest, Committed, Note, ShardRequest, ShardResponse, Work, WriteReceipt,
+    CommitRequest, Committed, Note, RequestOwner, ShardRequest, ShardResponse, Work, WriteReceipt,
 };
 use crate::transport::BoxFuture;
 use crate::transport::leader_caller::Attempts;
@@ -136,6 +136,12 @@ impl ShardWrite<'_> {
         self.id.request
     }
 
+    /// Makes this a write of the owner of a transaction's idempotency key.
+    pub(crate) fn owned_by(mut self, owner: Option<RequestOwner>) -> Self {
+        self.id.owner = owner;
+        self
+    }
+
     /// Says that this write follows the answer from the entry `index`, and replaces that answer.
     pub(crate) fn following(mut self, index: LogIndex) -> Self {
         self.id.follow(index);
@@ -186,7 +192,7 @@ impl ShardWrite<'_> {
             let (router, (shard, _), deadline) = (self.router, self.place, self.call.deadline);
             let mut message = self.id.owned(request);
             loop {
-                message.set_request_id(self.id.request);
+                message.request.set_request_id(self.id.request);
                 let was_uncertain = std::mem::take(&mut self.attempts.uncertain);
                 let answer = router.ask_leader_with(shard, &message, deadline, &mut self.attempts);
                 let answer = answer.await;
@@ -208,7 +214,7 @@ impl ShardWrite<'_> {
                     // An attempt may have been applied, but it was first sent `age` ago. What the
                     // group had applied before that cannot be this write.
                     Err(Error::SessionEvicted { .. }) if let Some(age) = self.id.take_age() => {
-                        let request = ShardRequest::IndexBefore { age };
+                        let request = ShardRequest::IndexBefore { age }.into();
                         let observed = router.ask_leader(shard, &request, deadline).await;
                         let observed = require_answer(observed, &self.attempts)?;
                         if let Ok(ShardResponse::ReadIndex(index)) = observed.map(|it| it.response)

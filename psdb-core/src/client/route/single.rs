@@ -51,7 +51,7 @@ impl Router {
         if under_way.is_busy {
             let request = ShardRequest::Get { database, ids: vec![id.clone()] };
             let mut answers =
-                self.look_up(&under_way, (database, &[shard]), &request, deadline).await;
+                self.look_up(&under_way, (database, &[shard]), &request.into(), deadline).await;
             if let Some(Some(answer)) = answers.pop() {
                 let ShardResponse::Documents(mut found) = answer.response else {
                     return Err(unexpected(place));
@@ -85,7 +85,7 @@ pub(crate) async fn read(
         _ => ShardRequest::GetFirst { database, ids },
     };
 
-    let answer = router.ask_leader(shard, &request, deadline).await;
+    let answer = router.ask_leader(shard, &request.into(), deadline).await;
     let documents = match answer.map(|answer| answer.response) {
         Ok(ShardResponse::Documents(documents)) if documents.len() <= count => documents,
         Ok(_) => return Err(unexpected(place)),

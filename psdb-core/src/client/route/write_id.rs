@@ -15,7 +15,7 @@ use std::time::Duration;
 use super::idempotency::NamedRequest;
 use super::session::{Session, Ticket};
 use crate::env::{Env, Instant};
-use crate::protocol::{Ownable, RequestOwner};
+use crate::protocol::{Envelope, RequestOwner};
 use crate::types::{GroupId, LogIndex, RequestId};
 
 /// The request id of a write: a number of the client's session, or made from an idempotency key.
@@ -27,7 +27,7 @@ pub(crate) struct WriteId<'a> {
     /// `None` for a write with an idempotency key.
     ticket: Option<Ticket>,
     /// `None` for a write without an idempotency key. Its id is random, so no other write has it.
-    owner: Option<RequestOwner>,
+    pub(super) owner: Option<RequestOwner>,
     begun: Instant,
     /// How long before `begun` the write was first sent; `None` if not known, or after
     /// [`WriteId::take_age`].
@@ -68,11 +68,8 @@ impl<'a> WriteId<'a> {
     }
 
     /// The message for `request`, which has this id.
-    pub(crate) fn owned<R: Ownable>(&self, request: R) -> R {
-        match self.owner {
-            Some(owner) => request.with_owner(owner),
-            None => request,
-        }
+    pub(crate) fn owned<R>(&self, request: R) -> Envelope<R> {
+        Envelope::from(request).owned_by(self.owner)
     }
 
     /// Makes this the id of a write that no caller sends before it has the answer from the entry

@@ -245,6 +245,7 @@ impl Transaction {
     /// any more. So no write is refused because of an index that was dropped.
     async fn check_definitions(&self, route: &Route, id: &DocumentId) -> Result<()> {
         let request = ShardRequest::Indexes { database: route.info.id };
+        let request = request.into();
         let asked = self.router().ask_shard(shard_of(route, id)?, &request, self.next_deadline());
         let Ok(ShardResponse::Indexes(indexes)) = asked.await else { return Ok(()) };
         let has = |known: &IndexDefinition| {

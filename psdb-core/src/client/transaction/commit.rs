@@ -19,8 +19,8 @@ use crate::client::route::router::Router;
 use crate::client::route::shard_write::WriteCall;
 use crate::env::Instant;
 use crate::protocol::{
-    FeedOrder, Ownable as _, Receipt, RequestOwner, Seen, ShardRequest, ShardResponse,
-    TransactionId, TransactionPart, TransactionRequest, TransactionResponse, Writes,
+    FeedOrder, ReadFrom, Receipt, RequestOwner, Seen, ShardResponse, TransactionId,
+    TransactionPart, TransactionRequest, TransactionResponse, Writes,
 };
 use crate::sorted::SortedMap;
 use crate::transport::BoxFuture;
@@ -128,7 +128,7 @@ impl Transaction {
             let unread = parts.iter().filter(|(_, part)| part.seen.reads.is_empty());
             let unread: Vec<ShardId> = unread.map(|(shard, _)| *shard).collect();
             let position = |shard: &ShardId| {
-                let request = TransactionRequest::Read { seen: Seen::default(), request: None };
+                let request = ReadFrom::Unchanged(Seen::default()).alone();
                 router.read_state((*shard, None), request, None, deadline)
             };
             let states =
@@ -237,14 +237,11 @@ impl Ballot {
 
     async fn vote(&self, shard: ShardId, part: TransactionPart) -> Result<FeedOrder> {
         let call = WriteCall::unnamed(self.deadline);
-        let mut write = self.router.begin_write((shard, DatabaseId(0)), call, 1);
+        let mut write =
+            self.router.begin_write((shard, DatabaseId(0)), call, 1).owned_by(self.owner);
         let prepare =
             TransactionRequest::Prepare { request: write.id(), holder: self.holder, part };
-        let request = match self.owner {
-            Some(owner) => ShardRequest::from(prepare).with_owner(owner),
-            None => prepare.into(),
-        };
-        match write.send(request).await? {
+        match write.send(prepare.into()).await? {
             ShardResponse::Transaction(TransactionResponse::Voted { refusal, order, .. }) => {
                 refusal.map_or(Ok(order), Err)
             }

@@ -10,9 +10,7 @@ use crate::client::Client;
 use crate::client::route::idempotency::NamedRequest;
 use crate::client::route::router::RouterCore;
 use crate::env::Instant;
-use crate::protocol::{
-    Ownable as _, ShardRequest, ShardResponse, TransactionRequest, TransactionResponse,
-};
+use crate::protocol::{ShardEnvelope, ShardResponse, TransactionRequest, TransactionResponse};
 use crate::transport::BoxFuture;
 use crate::types::{Error, Feature, GroupId, LogIndex, Result, ShardId};
 
@@ -60,7 +58,7 @@ impl Name {
         Box::pin(async move {
             let home = self.home(router, deadline).await?;
             let request = TransactionRequest::Outcome { name: self.key.hash(), settles };
-            let request = ShardRequest::from(request).with_owner(self.key.owner());
+            let request = ShardEnvelope::from(request).owned_by(Some(self.key.owner()));
             let what = format!("shard {home}");
             match router.ask_shard(home, &request, deadline).await? {
                 ShardResponse::Transaction(TransactionResponse::Outcome(None))

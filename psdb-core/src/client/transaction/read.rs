@@ -18,8 +18,10 @@ use crate::client::read::scatter::ShardAnswer;
 use crate::client::route::map_cache::Route;
 use crate::client::route::query_handle::QueryHandle;
 use crate::codec::EncodedDocument;
-use crate::protocol::{DatabaseInfo, Reads, Seen, ShardRequest, ShardResponse, TransactionRequest};
-use crate::query::{Bindings, PendingDocuments};
+use crate::protocol::{
+    DatabaseInfo, ReadFrom, Reads, Seen, ShardEnvelope, ShardRequest, ShardResponse,
+};
+use crate::query::PendingDocuments;
 use crate::sorted::SortedMap;
 use crate::transport::BoxFuture;
 use crate::types::{DatabaseId, DocumentId, Error, PlantedBug, Result, ShardId, is_planted};
@@ -51,7 +53,7 @@ impl Transaction {
     pub(crate) async fn ask_all(
         &self,
         database: &Database,
-        request: &(dyn Fn(&DatabaseInfo) -> ShardRequest + Sync),
+        request: &(dyn Fn(&DatabaseInfo) -> ShardEnvelope + Sync),
         handle: Option<&QueryHandle>,
     ) -> Result<Vec<ShardAnswer>> {
         let _turn = self.turn().await?;
@@ -139,7 +141,7 @@ impl Transaction {
         while !missing.is_empty() {
             let request = |(shard, places): (&ShardId, &Vec<usize>)| {
                 let ids = places.iter().map(|at| ids[*at].clone()).collect();
-                (*shard, ShardRequest::GetFirst { database, ids })
+                (*shard, ShardRequest::GetFirst { database, ids }.into())
             };
             let answers = self.read(missing.iter().map(request).collect(), None).await?;
             for (places, answer) in missing.values_mut().zip(answers) {
@@ -161,7 +163,7 @@ impl Transaction {
     /// Sends reads to their shards, and then checks that all that was read is of one moment.
     async fn read(
         &self,
-        asked: Vec<(ShardId, ShardRequest)>,
+        asked: Vec<(ShardId, ShardEnvelope)>,
         handle: Option<&QueryHandle>,
     ) -> Result<Vec<ShardAnswer>> {
         let only = if let [(only, _)] = &asked[..] { Some(*only) } else { None };
@@ -188,14 +190,17 @@ impl Transaction {
     async fn check_and_read(
         &self,
         shard: ShardId,
-        request: Option<ShardRequest>,
+        request: Option<ShardEnvelope>,
         handle: Option<&QueryHandle>,
     ) -> Result<Option<ShardAnswer>> {
         let (router, deadline) = (self.router(), self.next_deadline());
-        let reads = request.as_ref().and_then(|it| Reads::of_request(it, &Bindings::default()));
+        let reads = request.as_ref().and_then(Reads::of_request);
         let seen = self.0.state.lock().seen.get(&shard).cloned().unwrap_or_default();
-        let (checked, request) = (seen.since, request.map(Box::new));
-        let request = TransactionRequest::Read { seen, request };
+        let (checked, from) = (seen.since, ReadFrom::Unchanged(seen));
+        let request = match request {
+            Some(request) => request.reading(from),
+            None => from.alone(),
+        };
         let answer = router.read_state((shard, None), request, handle, deadline).await;
 
         let since = match &answer {

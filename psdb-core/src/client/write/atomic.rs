@@ -218,7 +218,8 @@ impl Database {
             let (router, deadline) = (self.router(), self.router().deadline(self.timeout()));
             let note = Name { key: name }.outcome(router, false, deadline).await;
             let Some(note) = note.map_err(Error::unsettled)? else { return Ok(None) };
-            match router.ask_leader(home, &ShardRequest::Stats { database }, deadline).await {
+            match router.ask_leader(home, &ShardRequest::Stats { database }.into(), deadline).await
+            {
                 Ok(_is_open) => Ok(Some(note)),
                 Err(gone @ Error::DatabaseGone { .. }) => Err(gone),
                 Err(error) => Err(error.unsettled()),

@@ -48,7 +48,7 @@ impl RouterCore {
         deadline: Instant,
     ) -> Result<Option<EncodedDocument>> {
         let request = ShardRequest::Get { database, ids: vec![id.clone()] };
-        let answer = self.ask_leader(shard, &request, deadline).await?;
+        let answer = self.ask_leader(shard, &request.into(), deadline).await?;
         let ShardResponse::Documents(mut documents) = answer.response else {
             return Err(Error::unexpected_response(&format!("shard {shard}")));
         };

@@ -4,3 +4,4 @@
 //! **See also:** `types::error::released_texts` for the same in errors.
 
 mod problems;
+pub(crate) mod requests;

@@ -26,7 +26,7 @@
 //! | 2 | the metadata may have users |
 //! | 3 | a new index of more than one batch is built from sorted runs |
 //! | 4 | a request id belongs to its user and database; tokens are limited for each user; PSDB may have databases of its own; writes are commits; the lambdas of indexes compute with times, and indexes whose results may change are built again |
-//! | 5 | the masters keep the content of a write with its idempotency key, and delete a database by its id; a receipt can belong to a database; a lower retention drops single records of a feed; the log has the jumps of the clock |
+//! | 5 | the masters keep the content of a write with its idempotency key, and delete a database by its id; a receipt can belong to a database; a lower retention drops single records of a feed; the log has the jumps of the clock; requests have envelopes |
 //!
 //! Invariant: the level of a group never falls.
 //!

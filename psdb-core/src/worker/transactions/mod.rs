@@ -20,8 +20,8 @@ use super::service::Answer;
 use super::settle::{State, reads_of, writer_of};
 use super::{Core, Worker};
 use crate::protocol::{
-    FeedOrder, Finding, Reads, RequestOwner, Seen, ShardRequest, ShardResponse, Symptom,
-    TransactionId, TransactionRequest, TransactionResponse,
+    Envelope, FeedOrder, Finding, ReadFrom, Reads, RequestOwner, Seen, ShardEnvelope, ShardRequest,
+    ShardResponse, Symptom, TransactionId, TransactionRequest, TransactionResponse,
 };
 use crate::raft::{Group, ProposeError, ScopedId};
 use crate::shard::{Known, ReadSet, Response, Shard, ShardView, TransactionStep};
@@ -101,8 +101,8 @@ impl Core {
     ) -> Answer<TransactionResponse> {
         let done = |()| TransactionResponse::Done;
         match request {
-            TransactionRequest::Read { seen, request } => {
-                Box::pin(self.check_and_read(place, seen, request, timeout)).await
+            TransactionRequest::Read { seen, .. } => {
+                Box::pin(self.read_from(place, ReadFrom::Unchanged(seen), None, timeout)).await
             }
             TransactionRequest::Hold { holder, documents, time, drains } => {
                 Box::pin(self.hold(place, (holder, documents), (time, drains), timeout))
@@ -148,36 +148,56 @@ impl Core {
                 self.transactions.pinned.unpin((handle, shard));
                 Ok(TransactionResponse::Done)
             }
-            TransactionRequest::At { handle, request } => {
-                let databases = match request.as_deref() {
-                    Some(ShardRequest::Snapshot { databases, .. }) => databases.clone(),
-                    Some(request) => reads_of(request).iter().map(|it| it.database).collect(),
-                    None => Vec::new(),
-                };
-                let pinned = &self.transactions.pinned;
-                let state = pinned.get((handle, shard), &databases, self.env.instant())?;
-                Box::pin(self.read_in(place, state, request, timeout)).await
+            TransactionRequest::At { handle, .. } => {
+                Box::pin(self.read_from(place, ReadFrom::Pinned(handle), None, timeout)).await
             }
         }
     }
 
-    async fn check_and_read(
+    /// Finds the state of a transaction or a snapshot, and answers `read` from it.
+    pub(super) async fn read_from(
+        self: &Arc<Self>,
+        place @ (shard, _): (ShardId, &Group<Shard>),
+        from: ReadFrom,
+        read: Option<ShardEnvelope>,
+        timeout: Duration,
+    ) -> Answer<TransactionResponse> {
+        let state = match from {
+            ReadFrom::Unchanged(seen) => {
+                self.if_unchanged(place, seen, read.as_ref(), timeout).await?
+            }
+            ReadFrom::Pinned(handle) => {
+                let databases = match &read {
+                    Some(Envelope {
+                        request: ShardRequest::Snapshot { databases, .. }, ..
+                    }) => databases.clone(),
+                    Some(read) => reads_of(read).iter().map(|it| it.database).collect(),
+                    None => Vec::new(),
+                };
+                self.transactions.pinned.get((handle, shard), &databases, self.env.instant())?
+            }
+        };
+        self.read_in(place, state, read, timeout).await
+    }
+
+    /// The state for `request`, if the earlier reads of its transaction are unchanged in it.
+    async fn if_unchanged(
         self: &Arc<Self>,
         place @ (_, replica): (ShardId, &Group<Shard>),
         Seen { since, reads }: Seen,
-        request: Option<Box<ShardRequest>>,
+        request: Option<&ShardEnvelope>,
         timeout: Duration,
-    ) -> Answer<TransactionResponse> {
+    ) -> Answer<State> {
         check_reads(&reads)?;
         replica.read_barrier(timeout).await?;
-        let (applied, state) = match request.as_deref() {
+        let (applied, state) = match request {
             Some(request) => {
                 let caller = self.caller_of(place, &reads, request);
                 self.state_to_read(place, request, caller, timeout).await?
             }
             None => replica.whole_state_at()?,
         };
-        state.recent().watch(applied, request.as_ref().is_some_and(|it| it.query().is_some()));
+        state.recent().watch(applied, request.is_some_and(|it| it.request.query().is_some()));
 
         let reads = ReadSet::new(reads);
         if writer_of(&state, &reads).is_some()
@@ -186,7 +206,7 @@ impl Core {
             self.transactions.count_conflict();
             return Err(Error::changed_meanwhile().into());
         }
-        self.read_in(place, (applied, state), request, timeout).await
+        Ok((applied, state))
     }
 
     /// Answers a read from one state.
@@ -194,23 +214,23 @@ impl Core {
         self: &Arc<Self>,
         (shard, replica): (ShardId, &Group<Shard>),
         (since, state): State,
-        request: Option<Box<ShardRequest>>,
+        read: Option<ShardEnvelope>,
         timeout: Duration,
     ) -> Answer<TransactionResponse> {
-        let Some(request) = request else {
+        let Some(read) = read else {
             return Ok(TransactionResponse::Read { since, response: None });
         };
-        let response: ShardResponse = match *request {
+        let response: ShardResponse = match read.request {
             ShardRequest::Snapshot { handle, databases, saved } => {
                 self.snapshot(self.cursors.begin(handle, shard)?, &state, &databases, &saved)?
             }
-            request if reads_of(&request).is_empty() => {
+            _ if reads_of(&read).is_empty() => {
                 let reason = "only documents can be read in a transaction or a snapshot".into();
                 return Err(Error::InvalidRequest { reason }.into());
             }
-            request if request.query().is_some() => {
-                let running = self.running(shard, &request)?;
-                Box::pin(self.begin(running, replica, state, request, timeout)).await?
+            _ if read.request.query().is_some() => {
+                let running = self.running(shard, &read.request)?;
+                Box::pin(self.begin(running, replica, state, read, timeout)).await?
             }
             request => self.read(replica, state, request).await?,
         };

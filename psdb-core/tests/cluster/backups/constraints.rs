@@ -8,7 +8,7 @@ use bytes::Bytes;
 use psdb_core::client::Expiry;
 use psdb_core::codec::frame;
 use psdb_core::env::SimDisk;
-use psdb_core::protocol::{MasterRequest, MasterResponse, Ownable as _, Reply};
+use psdb_core::protocol::{Envelope, Framed as _, MasterRequest, MasterResponse, Reply};
 use psdb_core::transport::{BoxFuture, Message, Service, Transport, TransportError};
 use psdb_core::{Address, Client, ClientOptions, Cluster, Error};
 use serde_json::json;
@@ -114,8 +114,8 @@ struct LastStepFails(Arc<dyn Transport>, AtomicBool);
 impl Transport for LastStepFails {
     fn call(&self, to: &Address, message: Message) -> BoxFuture<'_, Result<Bytes, TransportError>> {
         if message.service == Service::Master
-            && let Ok(request) = frame::decode::<MasterRequest>(&message.body)
-            && let MasterRequest::DeleteDatabase { .. } = request.split_owner().1
+            && let Ok(envelope) = Envelope::from_frame(&message.body)
+            && let MasterRequest::DeleteDatabase { .. } = envelope.request
             && !self.1.swap(true, Ordering::Relaxed)
         {
             let error = Error::InvalidDocument { reason: "interrupted".into() };

@@ -5,7 +5,7 @@ use std::sync::{Arc, Mutex};
 
 use bytes::Bytes;
 use psdb_core::codec::frame;
-use psdb_core::protocol::{MasterRequest, Ownable as _, ShardRequest};
+use psdb_core::protocol::{Framed as _, MasterRequest, Ownable as _, ShardEnvelope};
 use psdb_core::transport::{BoxFuture, Message, Service, Transport, TransportError};
 use psdb_core::{Address, Client, ClientOptions, Cluster};
 use tokio::sync::Notify;
@@ -62,11 +62,11 @@ struct LossyTransport {
 
 fn is_change(message: &Message) -> bool {
     match message.service {
-        Service::Shard => frame::decode::<ShardRequest>(&message.body)
-            .is_ok_and(|request| request.has_request_id()),
+        Service::Shard => ShardEnvelope::from_frame(&message.body)
+            .is_ok_and(|envelope| envelope.request.has_request_id()),
         Service::Master => !matches!(
             frame::decode(&message.body),
-            Ok(MasterRequest::GetDatabase { .. } | MasterRequest::GetMap)
+            Ok(MasterRequest::GetDatabase { .. } | MasterRequest::GetMap | MasterRequest::GetLevel)
         ),
         Service::Raft => false,
     }

@@ -1,0 +1,295 @@
+//! The envelope of a request: its options, which a later release can extend.
+//!
+//! bincode cannot add a field to a message. So the frame of an envelope says which options follow,
+//! with one bit for each:
+//!
+//! ```text
+//! | bits u64 | request | the value of each option whose bit is set, lowest bit first |
+//! ```
+//! A node refuses a request with an unknown bit among the lower 32. It ignores an unknown higher
+//! bit and its value, so those are for hints. A new option takes the next free bit of its half. A
+//! request without options is sent by itself, in an ordinary frame.
+//!
+//! Invariant: the request in a decoded envelope has no other request inside, except in
+//! [`ShardRequest::Lookups`].
+//!
+//! **See also:** `previous::requests` for the form of release 0.1.2.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use serde::de::DeserializeOwned;
+use serde::ser::{SerializeTuple as _, Serializer};
+use serde::{Deserialize, Serialize};
+
+use super::previous::requests::{self, Nested};
+use super::{Framed, MasterRequest, RequestOwner, Seen, ShardRequest, TransactionRequest};
+use crate::codec::frame::{self, ENVELOPE_VERSION, FrameError};
+use crate::query::Bindings;
+
+const OWNER: u64 = 1;
+const BINDINGS: u64 = 1 << 1;
+const MAX_AGE: u64 = 1 << 2;
+const READ_FROM: u64 = 1 << 3;
+const FEED_POLL: u64 = 1 << 32;
+/// The bits that a node has to know and this release does not.
+const UNKNOWN: u64 = u32::MAX as u64 & !(OWNER | BINDINGS | MAX_AGE | READ_FROM);
+
+/// A request with its options.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Envelope<R> {
+    /// What to do.
+    pub request: R,
+    /// How to do it.
+    pub options: RequestOptions,
+}
+
+/// A request to a shard with its options.
+pub type ShardEnvelope = Envelope<ShardRequest>;
+
+/// The options of a request.
+#[derive(Clone, Debug, Default, PartialEq)]
+#[non_exhaustive]
+pub struct RequestOptions {
+    /// Who sends a write.
+    pub owner: Option<RequestOwner>,
+    /// The values of the parameters of a query.
+    pub(crate) bindings: Bindings,
+    /// Makes a read stale: any replica may answer whose state is at most this old.
+    pub max_age: Option<Duration>,
+    /// The state that a transaction or a snapshot reads.
+    pub(crate) read_from: Option<ReadFrom>,
+}
+
+/// The state of a shard for a read.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub(crate) enum ReadFrom {
+    /// The present one, if these earlier reads are unchanged in it.
+    Unchanged(Seen),
+    /// The one that [`TransactionRequest::Pin`] has kept under this handle.
+    Pinned(u64),
+}
+
+impl ReadFrom {
+    /// The request that only finds the state: it checks the earlier reads, or renews the pin.
+    pub(crate) fn alone(self) -> ShardEnvelope {
+        match self {
+            ReadFrom::Unchanged(seen) => TransactionRequest::Read { seen, request: None }.into(),
+            ReadFrom::Pinned(handle) => TransactionRequest::At { handle, request: None }.into(),
+        }
+    }
+}
+
+impl<R> From<R> for Envelope<R> {
+    fn from(request: R) -> Envelope<R> {
+        Envelope { request, options: RequestOptions::default() }
+    }
+}
+
+impl From<TransactionRequest> for ShardEnvelope {
+    fn from(request: TransactionRequest) -> ShardEnvelope {
+        ShardRequest::from(request).into()
+    }
+}
+
+impl<R> Envelope<R> {
+    /// The same write with this owner.
+    pub fn owned_by(mut self, owner: Option<RequestOwner>) -> Envelope<R> {
+        self.options.owner = owner;
+        self
+    }
+}
+
+impl ShardRequest {
+    /// This query with values for its parameters.
+    pub(crate) fn bound(self, bindings: &Bindings) -> ShardEnvelope {
+        let options = RequestOptions { bindings: bindings.clone(), ..RequestOptions::default() };
+        Envelope { request: self, options }
+    }
+}
+
+impl ShardEnvelope {
+    /// The same read from this state.
+    pub(crate) fn reading(mut self, from: ReadFrom) -> ShardEnvelope {
+        self.options.read_from = Some(from);
+        self
+    }
+}
+
+/// Whether a message to a shard asks for records of a feed. Only its first bytes are read. Do not
+/// use this for permissions: the sender can encode the same request in other ways.
+pub fn is_feed_poll(body: &[u8]) -> bool {
+    if frame::version_of(body) != Some(ENVELOPE_VERSION) {
+        return requests::is_feed_poll(body);
+    }
+    let bits = frame::read_bare::<u64>(frame::unchecked_payload(body));
+    bits.is_some_and(|(bits, _)| bits & FEED_POLL != 0)
+}
+
+/// The payload of the frame of an envelope: its bits, its request and its options.
+struct Payload<'a, R>(u64, &'a Envelope<R>);
+
+impl<R: Serialize> Serialize for Payload<'_, R> {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        let Payload(bits, Envelope { request, options }) = self;
+        // bincode writes no length for a tuple.
+        let mut values = serializer.serialize_tuple(0)?;
+        values.serialize_element(bits)?;
+        values.serialize_element(request)?;
+        options.owner.iter().try_for_each(|owner| values.serialize_element(owner))?;
+        if bits & BINDINGS != 0 {
+            values.serialize_element(&options.bindings)?;
+        }
+        options.max_age.iter().try_for_each(|age| values.serialize_element(age))?;
+        options.read_from.iter().try_for_each(|from| values.serialize_element(from))?;
+        values.end()
+    }
+}
+
+/// Encodes an envelope whose request takes about `size_bytes`. `hints` are further bits.
+fn encode<R: Serialize>(envelope: &Envelope<R>, hints: u64, size_bytes: usize) -> Bytes {
+    let RequestOptions { owner, bindings, max_age, read_from } = &envelope.options;
+    let present = [
+        (OWNER, owner.is_some()),
+        (BINDINGS, !bindings.is_empty()),
+        (MAX_AGE, max_age.is_some()),
+        (READ_FROM, read_from.is_some()),
+    ];
+    match present.iter().filter(|(_, is_set)| *is_set).fold(hints, |bits, (bit, _)| bits | bit) {
+        0 => frame::encode_sized(frame::VERSION, &envelope.request, size_bytes),
+        bits => {
+            let size_bytes = size_bytes + bindings.size_bytes();
+            frame::encode_sized(ENVELOPE_VERSION, &Payload(bits, envelope), size_bytes)
+        }
+    }
+}
+
+fn decode<R: Nested + DeserializeOwned>(bytes: &[u8]) -> Result<Envelope<R>, FrameError> {
+    if frame::version_of(bytes) != Some(ENVELOPE_VERSION) {
+        return Ok(R::unnest(frame::decode::<R>(bytes)?.into()));
+    }
+
+    let rest = &mut frame::payload_of(ENVELOPE_VERSION, bytes)?;
+    let bits: u64 = take(rest)?;
+    if bits & UNKNOWN != 0 {
+        return Err(FrameError::Payload("it has an option of a later release".into()));
+    }
+    let has = |bit| bits & bit != 0;
+    let request = take(rest)?;
+    let options = RequestOptions {
+        owner: has(OWNER).then(|| take(rest)).transpose()?,
+        bindings: has(BINDINGS).then(|| take(rest)).transpose()?.unwrap_or_default(),
+        max_age: has(MAX_AGE).then(|| take(rest)).transpose()?,
+        read_from: has(READ_FROM).then(|| take(rest)).transpose()?,
+    };
+    Ok(R::unnest(Envelope { request, options }))
+}
+
+/// Reads the next value of a payload.
+fn take<T: DeserializeOwned>(rest: &mut &[u8]) -> Result<T, FrameError> {
+    let unreadable = || FrameError::Payload("its request or an option is not known".into());
+    let (value, after) = frame::read_bare(rest).ok_or_else(unreadable)?;
+    *rest = after;
+    Ok(value)
+}
+
+impl Framed for ShardEnvelope {
+    #[inline(never)]
+    fn to_frame(&self) -> Bytes {
+        let hints = if matches!(self.request, ShardRequest::Feed(_)) { FEED_POLL } else { 0 };
+        encode(self, hints, self.request.size_bytes())
+    }
+
+    #[inline(never)]
+    fn from_frame(bytes: &[u8]) -> Result<Self, FrameError> {
+        decode(bytes)
+    }
+}
+
+impl Framed for Envelope<MasterRequest> {
+    #[inline(never)]
+    fn to_frame(&self) -> Bytes {
+        encode(self, 0, 0)
+    }
+
+    #[inline(never)]
+    fn from_frame(bytes: &[u8]) -> Result<Self, FrameError> {
+        decode(bytes)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    //! Proves that each set of options survives both forms, and what happens to unknown options.
+
+    use super::*;
+    use crate::protocol::{FeedRequest, Stamp, Wanted};
+    use crate::query::{Arguments, Programs, Purpose, lambda};
+    use crate::types::{DatabaseId, LogIndex, Timestamp};
+
+    fn count() -> ShardEnvelope {
+        let mut arguments = Arguments::default();
+        let text = arguments.take(Purpose::Filter, lambda("lambda d: d['n'] == n").bind("n", &7));
+        let texts = [Some(text.as_str()), None, None];
+        let bindings = arguments.check(&Programs::default(), texts, Timestamp(0)).unwrap();
+        let (database, filter) = (DatabaseId(1), Some(text));
+        ShardRequest::Count { database, handle: 2, filter, deny_full_scan: false }.bound(&bindings)
+    }
+
+    #[test]
+    fn all_options_survive_both_forms() {
+        let seen = Seen { since: LogIndex(3), reads: Vec::new() };
+        for read_from in [None, Some(ReadFrom::Pinned(4)), Some(ReadFrom::Unchanged(seen))] {
+            for chosen in 0..8 {
+                let Envelope { request, options: RequestOptions { bindings, .. } } = count();
+                let options = RequestOptions {
+                    owner: (chosen & 1 != 0).then(RequestOwner::default),
+                    bindings: if chosen & 2 == 0 { Bindings::default() } else { bindings },
+                    max_age: (chosen & 4 != 0).then_some(Duration::from_secs(5)),
+                    read_from: read_from.clone(),
+                };
+                let envelope = Envelope { request, options };
+                let nested = envelope.to_nested_frame();
+                assert_eq!(frame::version_of(&nested), Some(frame::VERSION));
+                for frame in [envelope.to_frame(), nested] {
+                    assert_eq!(ShardEnvelope::from_frame(&frame).as_ref(), Ok(&envelope));
+                    assert!(!is_feed_poll(&frame));
+                }
+            }
+        }
+    }
+
+    #[test]
+    fn only_an_unknown_hint_is_ignored() {
+        let (request, age) = (ShardRequest::ReadIndex, Duration::from_secs(5));
+        let with = |bit: u64| {
+            let payload = (MAX_AGE | bit, &request, age, "the value of a later option");
+            ShardEnvelope::from_frame(&frame::encode_as(ENVELOPE_VERSION, &payload))
+        };
+        assert_eq!(with(1 << 33).map(|it| it.options.max_age), Ok(Some(age)));
+        assert!(matches!(with(1 << 4), Err(FrameError::Payload(_))));
+        assert!(matches!(with(1 << 31), Err(FrameError::Payload(_))));
+    }
+
+    /// Permissions are checked on the request in the envelope, so none may hide inside it.
+    #[test]
+    fn no_wrapper_is_left_inside_an_envelope() {
+        let forged = RequestOwner { has_key: true, ..RequestOwner::default() };
+        let inner = ShardRequest::Owned { owner: forged, request: ShardRequest::TakeOver.into() };
+        let stale = ShardRequest::Stale { max_age: Duration::ZERO, request: Box::new(inner) };
+        let sent = ShardEnvelope::from(stale).owned_by(Some(RequestOwner::default()));
+
+        let received = ShardEnvelope::from_frame(&sent.to_frame()).unwrap();
+        assert_eq!(received.request, ShardRequest::TakeOver);
+        assert_eq!(received.options.owner, Some(RequestOwner::default()));
+    }
+
+    #[test]
+    fn a_poll_of_a_feed_is_known_in_both_forms() {
+        let (stamp, wait) = (Stamp::default(), Duration::ZERO);
+        let poll =
+            FeedRequest { database: DatabaseId(1), feed: 0, stamp, wanted: Wanted::All, wait };
+        let poll = ShardEnvelope::from(ShardRequest::Feed(poll.into()));
+        assert!(is_feed_poll(&poll.to_frame()) && is_feed_poll(&poll.to_nested_frame()));
+    }
+}
