@@ -1,8 +1,8 @@
 //! The reasons why a command can fail.
 //!
 //! A [`Failure`] is a mistake of the user (`Usage`), an error of the database, a file that cannot
-//! be read or written, or the user's decision to stop. Each has an exit code and the four fields of
-//! an error in JSON: code, message, retryable, outcome.
+//! be read or written, or the user's decision to stop. Each has an exit code and the five fields of
+//! an error in JSON: code, message, retryable, outcome, reason.
 //!
 //! Invariant: a message has no control characters except line feeds, whatever a user typed or a
 //! file contained. So a printed message cannot control the terminal.
@@ -14,6 +14,7 @@ use std::io;
 use psdb::files::FileError;
 use psdb::query::Parameters;
 use psdb::query::expr::Expr;
+use psdb::wire::status;
 use psdb::{DocumentId, Error, Outcome, Value};
 
 use crate::exit::Exit;
@@ -145,24 +146,25 @@ impl Failure {
         }
     }
 
-    /// The `code` of a JSON answer.
-    pub(crate) fn code(&self) -> &'static str {
+    /// The `code` and the `reason` of a JSON answer. An error of the database has those that gRPC
+    /// and HTTP return.
+    pub(crate) fn code_and_reason(&self) -> (&'static str, &'static str) {
         match self {
-            Failure::Usage { .. } | Failure::UnknownCommand { .. } => "INVALID_ARGUMENT",
-            Failure::Database { error, .. } => error.code().as_str(),
-            Failure::File { error, .. } => match error.kind() {
-                io::ErrorKind::NotFound => "NOT_FOUND",
-                io::ErrorKind::PermissionDenied | io::ErrorKind::ReadOnlyFilesystem => {
-                    "PERMISSION_DENIED"
-                }
-                _ => "INTERNAL",
+            Failure::Usage { .. } => ("INVALID_ARGUMENT", "INVALID_REQUEST"),
+            Failure::UnknownCommand { .. } => ("INVALID_ARGUMENT", "UNKNOWN_COMMAND"),
+            Failure::Database { error, .. } => (error.code().as_str(), status::reason(error)),
+            Failure::File { .. } => match self.exit() {
+                Exit::NOT_FOUND => ("NOT_FOUND", "FILE_NOT_FOUND"),
+                Exit::NOT_ALLOWED => ("PERMISSION_DENIED", "FILE_ACCESS_DENIED"),
+                _ => ("INTERNAL", "FILE_IO"),
             },
-            Failure::CheckFailed(_) | Failure::NotCommitted | Failure::UndoConflicts(_) => {
-                "FAILED_PRECONDITION"
-            }
-            Failure::ValueNotFound { .. } => "NOT_FOUND",
-            Failure::Declined | Failure::Interrupted => "CANCELLED",
-            Failure::Reported(_) | Failure::OutputClosed => "INTERNAL",
+            Failure::CheckFailed(_) => ("FAILED_PRECONDITION", "CHECK_FAILED"),
+            Failure::NotCommitted => ("FAILED_PRECONDITION", "NOT_COMMITTED"),
+            Failure::UndoConflicts(_) => ("FAILED_PRECONDITION", "UNDO_CONFLICT"),
+            Failure::ValueNotFound { .. } => ("NOT_FOUND", "DOCUMENT_NOT_FOUND"),
+            Failure::Declined => ("CANCELLED", "NOT_CONFIRMED"),
+            Failure::Interrupted => ("CANCELLED", "INTERRUPTED"),
+            Failure::Reported(_) | Failure::OutputClosed => ("INTERNAL", "INTERNAL"),
         }
     }
 
@@ -395,9 +397,31 @@ fn caret(lambda: &str, column: u32) -> String {
 
 #[cfg(test)]
 mod tests {
-    //! Proves that messages cannot control a terminal and that the caret is under its column.
+    //! Proves that messages cannot control a terminal, that the caret is under its column, and
+    //! that the shell's own failures keep their reasons.
+
+    use std::io::ErrorKind;
 
     use super::{Failure, caret};
+
+    #[test]
+    fn failures_of_the_shell_have_stable_reasons() {
+        let file = |kind: ErrorKind| Failure::file("read", "f", kind.into());
+        let no_value = Failure::ValueNotFound { index: "i".into(), value: "1".into() };
+        for (failure, code, reason) in [
+            (file(ErrorKind::NotFound), "NOT_FOUND", "FILE_NOT_FOUND"),
+            (file(ErrorKind::PermissionDenied), "PERMISSION_DENIED", "FILE_ACCESS_DENIED"),
+            (file(ErrorKind::ReadOnlyFilesystem), "PERMISSION_DENIED", "FILE_ACCESS_DENIED"),
+            (file(ErrorKind::StorageFull), "INTERNAL", "FILE_IO"),
+            (no_value, "NOT_FOUND", "DOCUMENT_NOT_FOUND"),
+            (Failure::CheckFailed(String::new()), "FAILED_PRECONDITION", "CHECK_FAILED"),
+            (Failure::UndoConflicts(1), "FAILED_PRECONDITION", "UNDO_CONFLICT"),
+            (Failure::Declined, "CANCELLED", "NOT_CONFIRMED"),
+            (Failure::Interrupted, "CANCELLED", "INTERRUPTED"),
+        ] {
+            assert_eq!(failure.code_and_reason(), (code, reason), "{failure:?}");
+        }
+    }
 
     #[test]
     fn control_characters_are_escaped() {

@@ -523,11 +523,13 @@ impl Output {
 
 /// The JSON object for a command that failed.
 fn failure_object(command: &str, failure: &Failure, fields: Vec<(&'static str, Json)>) -> Json {
+    let (code, reason) = failure.code_and_reason();
     let mut error = vec![
-        ("code", Json::text(failure.code())),
+        ("code", Json::text(code)),
         ("message", Json::text(failure.message())),
         ("retryable", Json::Bool(failure.is_retryable())),
         ("outcome", Json::text(failure.outcome().as_str())),
+        ("reason", Json::text(reason)),
     ];
     error.extend(failure.details());
     let command = if command.is_empty() { Json::Null } else { Json::text(command) };

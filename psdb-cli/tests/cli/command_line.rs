@@ -46,7 +46,7 @@ fn with_json_a_mistake_is_one_object_on_stdout() {
     let ran = run(&["-o", "json", "list", "all"], "");
     let expected = "{\"ok\":false,\"command\":\"list\",\"error\":{\"code\":\"INVALID_ARGUMENT\",\
                     \"message\":\"unexpected 'all'\",\"retryable\":false,\
-                    \"outcome\":\"not_applied\"}}\n";
+                    \"outcome\":\"not_applied\",\"reason\":\"INVALID_REQUEST\"}}\n";
     assert_eq!((ran.code, ran.out.as_str(), ran.err.as_str()), (2, expected, ""));
 }
 

@@ -21,6 +21,24 @@ fn done_usage_not_found_and_conflict() {
     }
 }
 
+/// In JSON a failure has its reason, also if the shell and not the database has refused.
+#[test]
+fn a_failure_in_json_has_its_reason() {
+    for (line, reason) in [
+        ("create c", "DATABASE_EXISTS"),
+        ("read a", "DOCUMENT_NOT_FOUND"),
+        ("count lambda d: (", "INVALID_QUERY"),
+        ("read", "INVALID_REQUEST"),
+        ("nonsense", "UNKNOWN_COMMAND"),
+        ("import no-such-file.csv", "FILE_NOT_FOUND"),
+        ("begin\ninsert {}", "NOT_COMMITTED"),
+    ] {
+        let answers = run(&["-o", "json"], format!("create c\nuse c\n{line}\n")).objects();
+        let last = answers.last().expect("an answer");
+        assert_eq!(last["error"]["reason"], reason, "{line}: {last}");
+    }
+}
+
 /// A script ends at its first failure. With `--keep-going` it continues, and the exit code is still
 /// that of the first failure.
 #[test]

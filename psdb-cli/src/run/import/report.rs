@@ -89,10 +89,12 @@ impl<'a> Report<'a> {
             self.output.error_text(Some(&format!("{}{within}:{line}", self.import.file)), &failure);
         }
         if self.listed.len() < MAX_LISTED_FAILURES {
+            let (code, reason) = failure.code_and_reason();
             let mut fields = vec![
                 ("line", line.into()),
-                ("code", Json::text(failure.code())),
+                ("code", Json::text(code)),
                 ("message", Json::text(failure.message())),
+                ("reason", Json::text(reason)),
             ];
             fields.extend(database.map(|name| ("database", Json::text(name))));
             fields.extend(failure.details());

@@ -35,6 +35,8 @@ async fn an_import_reports_the_lines_that_failed_and_goes_on() {
         (&false.into(), &2.into(), &2.into())
     );
     assert_eq!(object["failures"][1]["line"], 4);
+    assert_eq!(object["failures"][0]["reason"], "INVALID_DOCUMENT");
+    assert_eq!(object["failures"][1]["reason"], "DOCUMENT_EXISTS");
     assert_eq!(object["error"]["code"], "INVALID_ARGUMENT");
 }
 
