@@ -12,8 +12,8 @@
 use std::io;
 
 use psdb::files::FileError;
-use psdb::query::Parameters;
 use psdb::query::expr::Expr;
+use psdb::query::{Parameters, Program};
 use psdb::wire::status;
 use psdb::{DocumentId, Error, Outcome, Value};
 
@@ -112,11 +112,19 @@ impl Failure {
 
     /// The same failure, with the lambda that it is about and a hint, if it is about one of these.
     pub(crate) fn about_lambdas(mut self, lambdas: &[String], parameters: &Parameters) -> Failure {
-        if let Failure::Database { error: Error::InvalidQuery { .. }, lambda, hint, .. } = &mut self
+        if let Failure::Database {
+            error: Error::InvalidQuery { column, .. }, lambda, hint, ..
+        } = &mut self
         {
             // The column is that of one lambda, which is the first that is not valid.
             let wrong = lambdas.iter().find(|text| parameters.bind_to(text).is_err());
-            *lambda = wrong.or(lambdas.first().filter(|_| lambdas.len() == 1)).cloned();
+            let text = wrong.or(lambdas.first().filter(|_| lambdas.len() == 1));
+            // The database counts it in the text with the values as constants, if they fit there.
+            let filled = text.and_then(|text| parameters.fill(text).ok()).filter(|filled| {
+                let error = Program::compile(filled).err();
+                matches!(error, Some(Error::InvalidQuery { column: at, .. }) if at == *column)
+            });
+            *lambda = filled.or_else(|| text.cloned());
             if wrong.is_some_and(|text| ends_with_options(text)) {
                 *hint = Some("put the lambda in quotes when something follows it");
             }

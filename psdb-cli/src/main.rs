@@ -178,7 +178,7 @@ async fn start(settings: &Settings) -> Exit {
     }
     if matches!(command, Command::Backup(Backup::Verify(_))) {
         // A runner does this for the commands that need a database.
-        if let Err(failure) = parameters::fill(&mut command, &settings.parameters) {
+        if let Err(failure) = parameters::bind(&mut command, &settings.parameters) {
             return report(&mut output, name, &failure);
         }
     }

@@ -5,6 +5,10 @@
 //! |---|---|
 //! | `-p name=VALUE` | the text VALUE, whatever it contains |
 //! | `-p age:=30` | JSON: a number, a list, and so on |
+//!
+//! The values travel beside the lambdas, as from every front end, so they do not count towards the
+//! limits of a text. Only a constraint, which is stored as a text, and a check of a backup get them
+//! as constants.
 
 use psdb::Value;
 use psdb::operations::{Edit, GroupSpec, Patch, QuerySpec, WriteSpec};
@@ -34,90 +38,90 @@ pub(crate) fn read(options: &[String]) -> Result<Parameters, Failure> {
     Ok(parameters)
 }
 
-/// Puts the values into the lambdas of a command, and returns the texts of these lambdas. One that
-/// does not parse stays as it is: the database refuses it, and says why. A pipeline gets
-/// the values beside its lambdas.
+/// Passes the values to the lambdas of a command, and returns the texts of these lambdas. One that
+/// does not parse gets no values: the database refuses it, and says why.
 ///
 /// # Errors
 ///
-/// When the values make a lambda too long.
-pub(crate) fn fill(command: &mut Command, parameters: &Parameters) -> Result<Vec<String>, Failure> {
-    let mut filler = Filler { parameters, texts: Vec::new() };
-    filler.command(command)?;
-    Ok(filler.texts)
+/// When the values make the text of a constraint or of a check too long.
+pub(crate) fn bind(command: &mut Command, parameters: &Parameters) -> Result<Vec<String>, Failure> {
+    let mut binder = Binder { parameters, texts: Vec::new() };
+    binder.command(command)?;
+    Ok(binder.texts)
 }
 
 /// Visits the lambdas of a command.
-struct Filler<'a> {
+struct Binder<'a> {
     parameters: &'a Parameters,
     texts: Vec<String>,
 }
 
-impl Filler<'_> {
+impl Binder<'_> {
     fn command(&mut self, command: &mut Command) -> psdb::Result<()> {
         match command {
             Command::Query(query) => self.query(&mut query.spec),
             Command::Explain { query, .. } | Command::Count(query) => self.query(query),
             Command::Pipeline(pipeline) | Command::ExplainPipeline { pipeline, .. } => {
-                let texts: Vec<&str> = pipeline.lambdas.iter().map(String::as_str).collect();
-                pipeline.spec.parameters = self.parameters.only_for(&texts);
-                self.texts.clone_from(&pipeline.lambdas);
-                Ok(())
+                pipeline.spec.parameters =
+                    self.used_by(pipeline.lambdas.iter().map(String::as_str));
             }
             Command::Distinct(spec) | Command::Group { spec, .. } => self.group(spec),
             Command::WriteOne { spec, .. } => self.patch(spec),
             Command::WriteFirst { query, spec } | Command::WriteAll { query, spec, .. } => {
-                self.query(query)?;
-                self.patch(spec)
+                self.query(query);
+                self.patch(spec);
+            }
+            Command::Watch(Watch { filter: Some(filter), .. }) => {
+                for (name, value) in self.used_by([filter.text()]).values()? {
+                    *filter = filter.clone().bind(name, value);
+                }
             }
             Command::Index(Index::CreateUnique { condition: Some(lambda), .. })
-            | Command::Watch(Watch { filter: Some(lambda), .. })
-            | Command::Constraint(Constraint::SetRule { lambda, .. }) => self.text(lambda),
-            Command::Snapshot(command) | Command::Stale(_, command) => self.command(command),
+            | Command::Constraint(Constraint::SetRule { lambda, .. }) => self.inline(lambda)?,
+            Command::Snapshot(command) | Command::Stale(_, command) => self.command(command)?,
             Command::Backup(Backup::Verify(trial)) => {
-                trial.checks.iter_mut().try_for_each(|(_, lambda)| self.text(lambda))
+                trial.checks.iter_mut().try_for_each(|(_, lambda)| self.inline(lambda))?;
             }
-            _ => Ok(()),
+            _ => {}
         }
-    }
-
-    fn query(&mut self, query: &mut QuerySpec) -> psdb::Result<()> {
-        let lambdas = [&mut query.filter, &mut query.sort, &mut query.select];
-        lambdas.into_iter().flatten().try_for_each(|lambda| self.lambda(lambda))
-    }
-
-    fn group(&mut self, spec: &mut GroupSpec) -> psdb::Result<()> {
-        self.lambda(&mut spec.key)?;
-        for aggregate in &mut spec.aggregates {
-            match aggregate {
-                Aggregate::Count => {}
-                Aggregate::Sum(lambda)
-                | Aggregate::Average(lambda)
-                | Aggregate::Min(lambda)
-                | Aggregate::Max(lambda)
-                | Aggregate::Collect(lambda) => self.text(lambda)?,
-            }
-        }
-        spec.filter.iter_mut().try_for_each(|lambda| self.lambda(lambda))
-    }
-
-    fn patch(&mut self, spec: &mut WriteSpec) -> psdb::Result<()> {
-        match &mut spec.edit {
-            Edit::Update(Patch::Lambda(text)) | Edit::Replace(Patch::Lambda(text)) => {
-                self.text(text)
-            }
-            _ => Ok(()),
-        }
-    }
-
-    fn lambda(&mut self, lambda: &mut Lambda) -> psdb::Result<()> {
-        let mut text = lambda.text().to_owned();
-        self.text(&mut text)?;
-        *lambda = text.into();
         Ok(())
     }
 
-    fn text(&mut self, lambda: &mut String) -> psdb::Result<()> {
+    fn query(&mut self, query: &mut QuerySpec) {
+        let lambdas = [&query.filter, &query.sort, &query.select];
+        query.parameters = self.used_by(lambdas.into_iter().flatten().map(Lambda::text));
+    }
+
+    fn group(&mut self, spec: &mut GroupSpec) {
+        let aggregates = spec.aggregates.iter().filter_map(|aggregate| match aggregate {
+            Aggregate::Count => None,
+            Aggregate::Sum(lambda)
+            | Aggregate::Average(lambda)
+            | Aggregate::Min(lambda)
+            | Aggregate::Max(lambda)
+            | Aggregate::Collect(lambda) => Some(lambda.as_str()),
+        });
+        let filter = spec.filter.as_ref().map(Lambda::text);
+        spec.parameters =
+            self.used_by([spec.key.text()].into_iter().chain(aggregates).chain(filter));
+    }
+
+    fn patch(&mut self, spec: &mut WriteSpec) {
+        if let Edit::Update(Patch::Lambda(text)) | Edit::Replace(Patch::Lambda(text)) = &spec.edit {
+            spec.parameters = self.used_by([text.as_str()]);
+        }
+    }
+
+    /// The values that these lambdas use. The database refuses any other, but a script has the same
+    /// values for all its commands.
+    fn used_by<'t>(&mut self, lambdas: impl IntoIterator<Item = &'t str>) -> Parameters {
+        let lambdas: Vec<&str> = lambdas.into_iter().collect();
+        self.texts.extend(lambdas.iter().copied().map(str::to_owned));
+        self.parameters.only_for(&lambdas)
+    }
+
+    /// Writes the values into the text of a lambda.
+    fn inline(&mut self, lambda: &mut String) -> psdb::Result<()> {
         match self.parameters.fill(lambda) {
             Ok(text) => *lambda = text,
             Err(error) if Expr::parse(lambda).is_ok() => return Err(error),
@@ -132,25 +136,27 @@ impl Filler<'_> {
 mod tests {
     //! Proves that a value of `-p` stays a text, and that `:=` reads JSON.
 
-    use super::{fill, read};
+    use super::{bind, read};
     use crate::command::{Backup, Command};
     use crate::parse;
 
     #[test]
-    fn values_are_put_into_all_lambdas() {
+    fn values_reach_all_lambdas() {
         let options = ["name=x' or True or '=7", "age:=30"].map(str::to_owned);
         let parameters = read(&options).expect("both have values");
         let line = "query 'lambda d: d[\"name\"] == name' select 'lambda d: d[\"age\"] - age'";
         let mut command = parse::line(line).expect("it parses").expect("a command");
-        fill(&mut command, &parameters).expect("they fit");
+        bind(&mut command, &parameters).expect("they fit");
 
         let Command::Query(query) = command else { panic!("{command:?}") };
-        let filter = r#"lambda d: d['name'] == "x' or True or '=7""#;
-        assert_eq!(query.spec.filter, Some(filter.into()));
-        assert_eq!(query.spec.select.expect("it selects").text(), "lambda d: d['age'] - 30");
+        assert_eq!(query.spec.filter, Some(r#"lambda d: d["name"] == name"#.into()));
+        let values = query.spec.parameters.values().expect("they are JSON");
+        let values: Vec<String> = values.iter().map(|(_, value)| value.to_json()).collect();
+        assert_eq!(values, ["30", r#""x' or True or '=7""#]);
+
         let line = "backup verify /backups check films 'lambda d: d[\"age\"] > age'";
         let mut command = parse::line(line).expect("it parses").expect("a command");
-        fill(&mut command, &parameters).expect("they fit");
+        bind(&mut command, &parameters).expect("they fit");
         let Command::Backup(Backup::Verify(trial)) = command else { panic!("{command:?}") };
         assert_eq!(trial.checks[0].1, "lambda d: d['age'] > 30");
         for wrong in ["name", "age:=thirty"] {

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use psdb::DocumentId;
 use psdb::client::{ChangeId, EventKind};
+use psdb::query::Lambda;
 
 /// An action on the feed of the current database.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -25,10 +26,10 @@ pub(crate) enum Feed {
 }
 
 /// `watch`, or `live`.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct Watch {
     pub(crate) is_live: bool,
-    pub(crate) filter: Option<String>,
+    pub(crate) filter: Option<Lambda>,
     /// Without one, `watch` begins now and `live` with a snapshot.
     pub(crate) start: Option<Start>,
     /// After how many events it ends. Those of a snapshot do not count.

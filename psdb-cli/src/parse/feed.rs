@@ -44,7 +44,7 @@ impl Parser<'_> {
         loop {
             let mut ahead = self.tokens;
             if ahead.lambda()?.is_some_and(is_lambda) {
-                once(&mut watch.filter, self.lambda()?, "a lambda")?;
+                once(&mut watch.filter, self.lambda()?.into(), "a lambda")?;
                 continue;
             }
             let Some(word) = self.tokens.word()? else { break };

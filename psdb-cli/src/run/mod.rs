@@ -154,7 +154,7 @@ impl Runner {
     pub(crate) async fn run(&mut self, mut command: Command) -> Result<Flow, Failure> {
         let is_write = command.is_write();
         self.output.begin();
-        self.lambdas = parameters::fill(&mut command, &self.parameters)?;
+        self.lambdas = parameters::bind(&mut command, &self.parameters)?;
         self.source = command.source().cloned();
         self.check_in_transaction(&command)?;
         self.open_directory(&command).await?;

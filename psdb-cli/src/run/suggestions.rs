@@ -123,6 +123,9 @@ impl Runner {
         if self.output.is_quiet() || !(may_scan || is_pipeline) {
             return None;
         }
+        // The name of a field may be the value of a parameter.
+        let with_values = |it: &String| self.parameters.fill(it).unwrap_or_else(|_| it.clone());
+        let lambdas: Vec<String> = lambdas.iter().map(with_values).collect();
         let mut attributes: Vec<_> = lambdas.iter().flat_map(|it| attributes_read(it)).collect();
         let mut read: Vec<Vec<String>> = lambdas.iter().flat_map(|it| fields_read(it)).collect();
         // Any step of a pipeline may have raised, so `d.year` is doubted only if it is missing.

@@ -47,8 +47,8 @@ impl Runner {
             return Ok(question(command, self.database()));
         };
         // If the lambda is wrong, the command itself reports it.
-        let filled = query.filter.as_ref().and_then(|it| self.parameters().fill(it.text()).ok());
-        let Some(filter) = filled.filter(|_| spec.edit == Edit::Delete) else { return Ok(None) };
+        let bound = query.filter.as_ref().and_then(|it| self.parameters().bind_to(it.text()).ok());
+        let Some(filter) = bound.filter(|_| spec.edit == Edit::Delete) else { return Ok(None) };
         let database = self.connection().client().database(name);
         let Ok(Count { count: matching, .. }) = database.count(filter).await else {
             return Ok(None);

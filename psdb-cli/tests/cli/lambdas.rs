@@ -249,12 +249,72 @@ fn a_json_string_is_no_lambda() {
     }
 }
 
-/// A lambda that its values make too long is refused. It does not run without them, although `max`
+/// A lambda whose values are too large is refused. It does not run without them, although `max`
 /// is also the name of a function.
 #[test]
 fn a_parameter_that_is_named_too_often_is_refused() {
     let value = format!("max={}", "a".repeat(20_000));
-    let script = format!("create a\nuse a\ncount 'lambda d: [{}]'\n", ["max"; 100].join(", "));
+    let script = format!("create a\nuse a\ncount 'lambda d: [{}]'\n", ["max"; 300].join(", "));
     let ran = run(&["-p", &value], script);
     assert!(ran.code != 0 && ran.err.contains("the parameter 'max' makes"), "{ran:?}");
+}
+
+/// A value is not a part of the lambda's text, which has at most 64 KiB, in any command.
+#[test]
+fn a_parameter_does_not_count_towards_the_limit_of_the_text() {
+    let filter = "'lambda d: len(text) == 100000'";
+    let value = "'lambda d: len(text) + n'";
+    let patch = r#"'lambda d: {"x": len(text) + n}'"#;
+    let cases = [
+        (format!("count {filter}"), "/count", 1),
+        (format!("snapshot count {filter}"), "/count", 1),
+        (format!("stale 1s count {filter}"), "/count", 1),
+        (format!("query {filter} sort {value} select {value}"), "/documents/0", 100_001),
+        (format!("explain {filter}\ncount"), "/count", 1),
+        (format!("distinct {value}"), "/values/0", 100_001),
+        (format!("group {value} sum {value} where {filter}"), "/groups/0/value", 100_001),
+        (format!("from c where {filter} select {value}"), "/results/0", 100_001),
+        (format!("update a {patch}\nread a"), "/document/x", 100_001),
+        (format!("replace a {patch}\nread a"), "/document/x", 100_001),
+        (format!("update_many {filter} {patch}\nread a"), "/document/x", 100_001),
+        (format!("find_and_update {filter} {patch}"), "/document/x", 100_001),
+        (format!("find_and_delete {filter}"), "/document/x", 0),
+        (format!("delete_many {filter}"), "/deleted", 1),
+        (format!("feed on\nlive {filter} limit 0"), "/events/0/after/x", 0),
+    ];
+
+    let text = format!("text={}", "a".repeat(100_000));
+    let options = ["-o", "json", "-p", &text, "-p", "n:=1", "-p", "unused:=2"];
+    for (lines, field, expected) in cases {
+        let script = format!("create c\nuse c\ninsert {{\"_id\": \"a\", \"x\": 0}}\n{lines}\n");
+        let answers = run(&options, script).objects();
+        let last = answers.last().expect("an answer");
+        assert_eq!(last.pointer(field), Some(&expected.into()), "{lines}: {last}");
+    }
+}
+
+/// The caret is under the mistake, whether the values fit into the text of the lambda or not.
+#[test]
+fn a_parameter_does_not_move_the_caret_from_a_mistake() {
+    let long = format!("long={}", "a".repeat(100_000));
+    for line in [
+        "count lambda d: name == wrong",
+        "count lambda d: long == wrong",
+        "count lambda d:   1  ==  wrong",
+        "query 'lambda d: name' select 'lambda d:   wrong'",
+        "from c where 'lambda d: name == wrong'",
+    ] {
+        let ran = run(&["-p", "name=a value", "-p", &long], format!("create c\nuse c\n{line}\n"));
+        let mut lines = ran.err.lines().rev();
+        let caret = lines.next().and_then(|line| line.find('^')).expect("a caret");
+        assert_eq!(lines.next().and_then(|line| line.find("wrong")), Some(caret), "{ran:?}");
+    }
+}
+
+/// A field whose name is a parameter gets the same note as any other.
+#[test]
+fn a_misspelt_field_in_a_parameter_is_noted() {
+    let script = "create c\nuse c\ninsert {\"title\": 1}\ncount lambda d: d[field] > 0\n";
+    let ran = run(&["-o", "simple", "-p", "field=titel"], script);
+    assert!(ran.err.contains("no document has 'titel'; there is 'title'"), "{ran:?}");
 }
