@@ -19,6 +19,7 @@ mod indexes;
 mod members;
 pub(super) mod pipelines;
 mod queries;
+pub(super) mod scanner;
 mod spellings;
 pub(super) mod tokens;
 mod transactions;

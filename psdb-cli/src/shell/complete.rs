@@ -28,11 +28,11 @@ use rustyline::completion::{Completer, FilenameCompleter, Pair};
 
 use super::editor::EditorHelper;
 use super::lambda_fields::{parent_of, path_of, without_spaces};
-use super::pieces::{Kind, Piece, inside, is};
 use crate::help;
 use crate::output::Json;
 use crate::output::controls::{is_control, one_line};
 use crate::parse::pipelines;
+use crate::parse::scanner::{Kind, Piece, inside, is};
 use crate::parse::words::Next;
 
 /// What the word before the cursor can become.

@@ -12,9 +12,9 @@ use rustyline::hint::{Hint, Hinter};
 use rustyline::validate::{ValidationContext, ValidationResult, Validator};
 use rustyline::{Context, Helper};
 
-use super::pieces::{Kind, is, pieces};
 use super::statement;
 use crate::output::Colors;
+use crate::parse::scanner::{Kind, is, pieces};
 
 /// How many different values of each field are kept for completion.
 pub(super) const VALUES: usize = 50;

@@ -3,7 +3,7 @@
 //! It reads the text, not the meaning: any chain of names in brackets or in `get` that begins at
 //! the lambda's variable counts. That is enough for completion and for suggestions.
 
-use super::pieces::{Kind, Piece, inside, is, pieces};
+use crate::parse::scanner::{Kind, Piece, inside, is, pieces};
 
 /// The pieces of a text that are not spaces.
 pub(crate) fn without_spaces(text: &str) -> Vec<Piece> {

@@ -13,7 +13,6 @@ mod editor;
 mod history;
 pub(super) mod interrupt;
 pub(super) mod lambda_fields;
-mod pieces;
 pub(super) mod statement;
 
 use std::path::PathBuf;

@@ -9,7 +9,7 @@
 
 use std::borrow::Cow;
 
-use super::pieces::has_open_lambda;
+use crate::parse::scanner::has_open_lambda;
 
 /// The commands with a document, and the number of words before the document.
 const WITH_DOCUMENT: [(&str, usize); 5] =
