@@ -4,7 +4,7 @@ use psdb::DocumentId;
 use psdb::client::EventKind;
 
 use super::constraints::age;
-use super::words::is_lambda;
+use super::scanner::is_lambda;
 use super::{Parsed, Parser, number, once};
 use crate::command::{Changes, Command, Feed, Start, Undo, Watch};
 

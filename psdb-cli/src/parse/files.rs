@@ -10,6 +10,7 @@
 
 use psdb::files::{ExportOptions, Form, ImportOptions};
 
+use super::scanner;
 use super::tokens::Tokens;
 use super::{Parsed, Parser, once};
 use crate::command::{Export, Import};
@@ -68,7 +69,7 @@ impl<'a> Parser<'a> {
         let Tokens::Line(line) = self.tokens else { return self.word("a file") };
         let text = line.trim_ascii_start();
         let end = text.find(" --").unwrap_or(text.len());
-        if text.starts_with(['\'', '"']) && text[end..].contains(['\'', '"']) {
+        if scanner::quoted(text).is_some() && text[end..].contains(['\'', '"']) {
             return self.word("a file");
         }
         self.tokens = Tokens::Line(&text[end..]);

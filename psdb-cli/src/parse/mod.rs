@@ -40,7 +40,7 @@ use tokens::Tokens;
 /// Parses one line; `None` if it is empty or a comment.
 pub(crate) fn line(text: &str) -> Result<Option<Command>, Failure> {
     let text = text.trim_ascii();
-    if text.is_empty() || text.starts_with('#') {
+    if text.is_empty() || scanner::is_comment(text) {
         return Ok(None);
     }
     // A command can hold megabytes of JSON, so only one that may ask for help is split.
@@ -92,7 +92,7 @@ pub(crate) fn command_name<'a>(mut words: impl Iterator<Item = &'a str>) -> &'a 
 
 /// The first word of a line.
 pub(crate) fn first_word(text: &str) -> &str {
-    text.split_ascii_whitespace().next().unwrap_or("")
+    scanner::word(text).0
 }
 
 fn command(mut tokens: Tokens<'_>) -> Result<Command, Failure> {

@@ -19,8 +19,9 @@ use psdb::query::Lambda;
 use psdb::query::pipeline::{Function, Join, PipelineSpec, SortKey, Step, Summary};
 use psdb::{FieldPath, Value};
 
+use super::scanner::is_lambda;
 use super::tokens::Tokens;
-use super::words::{Next, Part, Words, is_lambda};
+use super::words::{Next, Part, Words};
 use super::{Parsed, Parser, check_path, number, once, spellings};
 use crate::command::{Export, Pipeline, Source};
 

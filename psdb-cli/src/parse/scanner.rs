@@ -1,14 +1,16 @@
-//! Cuts a command into pieces while a user types it: words, quotes, and the parts of a lambda.
+//! Finds the words, quotes, brackets and comments of a command, also of an incomplete one.
 //!
-//! The line editor uses the pieces for colours, for completion, and to find out whether a lambda
-//! goes on in the next line. A wrong piece only has the wrong colour. `parse` reads the command
-//! when it is complete.
+//! The parser takes one [`word`] or [`quoted`] part at a time. The line editor cuts the whole text
+//! into [`pieces`], for colours, for completion, and to find the end of a command.
 //!
 //! ```text
 //! query 'lambda d: d["year"] < 1960' limit 3
 //! Word  Quote  Name Symbol Text ...    Word Word
 //! ```
-//! Invariant: the pieces cover the whole text, in its order.
+//!
+//! Invariants:
+//! 1. The quotes around a part have no escapes. The strings in a lambda or a document have.
+//! 2. The pieces cover the whole text, in its order.
 
 use std::ops::Range;
 
@@ -35,59 +37,85 @@ pub(crate) enum Kind {
     Text {
         closed: bool,
     },
+    OpeningBracket,
+    ClosingBracket,
     Symbol,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Syntax {
+    Python,
+    /// It has no single quotes and no round brackets.
+    Json,
 }
 
 const KEYWORDS: [&str; 13] = [
     "lambda", "and", "or", "not", "in", "is", "if", "else", "for", "None", "True", "False", "null",
 ];
 
+/// Whether a line is a comment. A `#` after the start of a command begins none.
+pub(crate) fn is_comment(line: &str) -> bool {
+    line.trim_ascii_start().starts_with('#')
+}
+
+/// Whether a text is meant as a lambda, even if it is not a valid one.
+pub(crate) fn is_lambda(text: &str) -> bool {
+    let rest = text.trim_ascii_start().strip_prefix("lambda");
+    rest.is_some_and(|rest| rest.starts_with(|c: char| c.is_ascii_whitespace() || c == ':'))
+}
+
+/// Returns the first word of `text`, which is empty if there is none, and what follows it.
+pub(crate) fn word(text: &str) -> (&str, &str) {
+    let text = text.trim_ascii_start();
+    text.split_at(length_of(text, |c| !c.is_ascii_whitespace()))
+}
+
+/// If `text` starts with a quote, returns what is inside, and what follows if the quote is closed.
+pub(crate) fn quoted(text: &str) -> Option<(&str, Option<&str>)> {
+    let mut parts = text.strip_prefix(['\'', '"'])?.splitn(2, text.chars().next()?);
+    Some((parts.next()?, parts.next()))
+}
+
 /// Cuts `text` into pieces.
 pub(crate) fn pieces(text: &str) -> Vec<Piece> {
     let mut pieces = Vec::new();
     let mut at = 0;
-    while let Some(first) = text[at..].chars().next() {
+    while at < text.len() {
         let rest = &text[at..];
-        if first.is_whitespace() {
-            let length = rest.find(|c: char| !c.is_whitespace()).unwrap_or(rest.len());
-            at = push(&mut pieces, at, length, Kind::Space);
-        } else if matches!(first, '\'' | '"') {
-            at = quoted(text, at, first, &mut pieces);
-        } else if rest.starts_with("lambda") || first == '{' || first == '[' {
+        let piece = |length: usize, kind| Piece { range: at..at + length, kind };
+        match quoted(rest) {
+            Some((inside, after)) if inside.trim_start().starts_with("lambda") => {
+                let end = at + 1 + inside.len();
+                pieces.push(piece(1, Kind::Quote));
+                pieces.extend(code(&text[..end], at + 1, Syntax::Python));
+                pieces.extend(after.map(|_| Piece { range: end..end + 1, kind: Kind::Quote }));
+            }
+            Some((_, after)) => {
+                let length = rest.len() - after.map_or(0, str::len);
+                pieces.push(piece(length, Kind::Text { closed: after.is_some() }));
+            }
             // A lambda without quotes and a document go to the end of the command.
-            code(text, at..text.len(), &mut pieces);
-            at = text.len();
-        } else {
-            let length = rest.find(char::is_whitespace).unwrap_or(rest.len());
-            at = push(&mut pieces, at, length, Kind::Word);
+            None if rest.starts_with("lambda") || rest.starts_with(['{', '[']) => {
+                pieces.extend(code(text, at, Syntax::Python));
+            }
+            None => pieces.push(match length_of(rest, char::is_whitespace) {
+                0 => piece(length_of(rest, |c| !c.is_whitespace()), Kind::Word),
+                spaces => piece(spaces, Kind::Space),
+            }),
         }
+        at = pieces.last().expect("each case adds a piece").range.end;
     }
     pieces
 }
 
-/// Whether the last lambda of `text` goes on: a bracket or the quote around it is open.
-///
-/// An empty line ends the command all the same, so a wrong bracket does not hold the user. A string
-/// cannot go on in the next line, so an open one is a mistake, which is reported at once.
-pub(crate) fn has_open_lambda(text: &str) -> bool {
-    let is_ended = text.rsplit_once('\n').is_some_and(|(_, last)| last.trim().is_empty());
-    let pieces = pieces(text);
-    let has_lambda = pieces.iter().any(|piece| is(text, piece, "lambda"));
-    let has_open_text = pieces.iter().any(|piece| piece.kind == Kind::Text { closed: false });
-    if is_ended || !has_lambda || has_open_text {
-        return false;
-    }
-
-    let quotes = pieces.iter().filter(|piece| piece.kind == Kind::Quote).count();
-    let mut depth = 0_i64;
-    for piece in pieces.iter().filter(|piece| piece.kind == Kind::Symbol) {
-        match &text[piece.range.clone()] {
-            "(" | "[" | "{" => depth += 1,
-            ")" | "]" | "}" => depth -= 1,
-            _ => {}
-        }
-    }
-    quotes % 2 == 1 || depth > 0
+/// Whether the bracket with which `json` begins is closed.
+pub(crate) fn is_json_closed(json: &str) -> bool {
+    let mut depth = 0;
+    code(json, 0, Syntax::Json).any(|piece| {
+        depth += i64::from(piece.kind == Kind::OpeningBracket);
+        depth -= i64::from(piece.kind == Kind::ClosingBracket);
+        depth <= 0
+    })
 }
 
 /// Whether `piece` has this text, and is not a string.
@@ -104,75 +132,49 @@ pub(crate) fn inside<'a>(text: &'a str, piece: &Piece) -> &'a str {
     &text[piece.range.start + 1..end]
 }
 
-/// Adds a piece, and returns where it ends.
-fn push(pieces: &mut Vec<Piece>, at: usize, length: usize, kind: Kind) -> usize {
-    pieces.push(Piece { range: at..at + length, kind });
-    at + length
-}
-
-/// Cuts a part in quotes, which is a lambda or a name. There are no escapes in it.
-fn quoted(text: &str, at: usize, quote: char, pieces: &mut Vec<Piece>) -> usize {
-    let length = text[at + 1..].find(quote);
-    let end = length.map_or(text.len(), |length| at + 1 + length);
-    if !text[at + 1..end].trim_start().starts_with("lambda") {
-        let closed = length.is_some();
-        return push(pieces, at, end - at + usize::from(closed), Kind::Text { closed });
-    }
-
-    push(pieces, at, 1, Kind::Quote);
-    code(text, at + 1..end, pieces);
-    if length.is_some() { push(pieces, end, 1, Kind::Quote) } else { end }
-}
-
-/// Cuts a lambda or a document.
-fn code(text: &str, range: Range<usize>, pieces: &mut Vec<Piece>) {
-    let mut at = range.start;
-    while let Some(first) = text[at..range.end].chars().next() {
-        let rest = &text[at..range.end];
-        let length_of =
-            |part: fn(char) -> bool| rest.find(|c: char| !part(c)).unwrap_or(rest.len());
-        at = match first {
-            '\'' | '"' => {
-                let (length, closed) = string_length(rest, first);
-                push(pieces, at, length, Kind::Text { closed })
+/// Cuts the lambda or the document that begins at `at`.
+fn code(text: &str, mut at: usize, syntax: Syntax) -> impl Iterator<Item = Piece> {
+    std::iter::from_fn(move || {
+        let rest = &text[at..];
+        let (length, kind) = match rest.chars().next()? {
+            '\'' | '(' | ')' if syntax == Syntax::Json => (1, Kind::Symbol),
+            '\'' | '"' => string(rest.as_bytes()),
+            '(' | '[' | '{' => (1, Kind::OpeningBracket),
+            ')' | ']' | '}' => (1, Kind::ClosingBracket),
+            '0'..='9' => {
+                let is_part = |c: char| c.is_ascii_alphanumeric() || matches!(c, '.' | '_');
+                (length_of(rest, is_part), Kind::Number)
             }
-            _ if first.is_whitespace() => {
-                push(pieces, at, length_of(char::is_whitespace), Kind::Space)
+            first if first.is_whitespace() => (length_of(rest, char::is_whitespace), Kind::Space),
+            first if first.is_alphabetic() || first == '_' => {
+                let name = &rest[..length_of(rest, |c| c.is_alphanumeric() || c == '_')];
+                (name.len(), if KEYWORDS.contains(&name) { Kind::Keyword } else { Kind::Name })
             }
-            _ if first.is_ascii_digit() => {
-                let length = length_of(|c| c.is_ascii_alphanumeric() || matches!(c, '.' | '_'));
-                push(pieces, at, length, Kind::Number)
-            }
-            _ if first.is_alphabetic() || first == '_' => {
-                let length = length_of(|c| c.is_alphanumeric() || c == '_');
-                let kind =
-                    if KEYWORDS.contains(&&rest[..length]) { Kind::Keyword } else { Kind::Name };
-                push(pieces, at, length, kind)
-            }
-            _ => push(pieces, at, first.len_utf8(), Kind::Symbol),
+            first => (first.len_utf8(), Kind::Symbol),
         };
-    }
+        at += length;
+        Some(Piece { range: at - length..at, kind })
+    })
 }
 
-/// The length of the string at the start of `text`, and whether its quote is closed.
-fn string_length(text: &str, quote: char) -> (usize, bool) {
-    let mut escaped = false;
-    for (at, c) in text.char_indices().skip(1) {
-        match c {
-            _ if escaped => escaped = false,
-            '\\' => escaped = true,
-            c if c == quote => return (at + 1, true),
-            _ => {}
-        }
+/// The length and the kind of the string at the start of `text`.
+fn string(text: &[u8]) -> (usize, Kind) {
+    let mut at = 1;
+    while at < text.len() && text[at] != text[0] {
+        at += if text[at] == b'\\' { 2 } else { 1 };
     }
-    (text.len(), false)
+    (text.len().min(at + 1), Kind::Text { closed: at < text.len() })
+}
+
+fn length_of(text: &str, is_part: impl Fn(char) -> bool) -> usize {
+    text.find(|c| !is_part(c)).unwrap_or(text.len())
 }
 
 #[cfg(test)]
 mod tests {
-    //! Proves that the pieces cover the text, what they are, and when a lambda goes on.
+    //! Proves that the pieces cover the text, and what they are.
 
-    use super::{Kind, has_open_lambda, pieces};
+    use super::{Kind, pieces};
 
     fn kinds(text: &str) -> Vec<(&str, Kind)> {
         let pieces = pieces(text);
@@ -198,9 +200,9 @@ mod tests {
                 ("d", Kind::Name),
                 (":", Kind::Symbol),
                 ("d", Kind::Name),
-                ("[", Kind::Symbol),
+                ("[", Kind::OpeningBracket),
                 ("\"é\"", closed),
-                ("]", Kind::Symbol),
+                ("]", Kind::ClosingBracket),
                 ("<", Kind::Symbol),
                 ("1.5", Kind::Number),
                 ("'", Kind::Quote),
@@ -217,28 +219,5 @@ mod tests {
             kinds(text);
         }
         assert_eq!(kinds("read 'a")[1], ("'a", Kind::Text { closed: false }));
-    }
-
-    #[test]
-    fn a_lambda_goes_on_while_a_bracket_or_its_quote_is_open() {
-        for open in [
-            "query lambda d: (d[\"x\"] > 1",
-            "query 'lambda d: d[\"x\"] > 1",
-            "query 'lambda d: True' sort 'lambda d: (",
-            "query lambda d: (\n  d[\"x\"] > 1",
-        ] {
-            assert!(has_open_lambda(open), "{open}");
-        }
-        for closed in [
-            "query lambda d: d[\"x\"] == \"it's (\"",
-            "query 'lambda d: d[\"x\"]' limit 3",
-            "query lambda d: (\n",
-            "query lambda d: d[\"x",
-            "query lambda d: )(",
-            "read 'a",
-            "count",
-        ] {
-            assert!(!has_open_lambda(closed), "{closed}");
-        }
     }
 }

@@ -16,7 +16,7 @@
 //!    followed by a space or by the end of the line. Anything else is an error, except for a
 //!    comma in a list.
 
-use super::words::is_lambda;
+use super::scanner::{self, is_lambda};
 
 /// The parts of a command that are not read yet. To look ahead, read from a copy.
 #[derive(Clone, Copy, Debug)]
@@ -41,36 +41,25 @@ impl<'a> Tokens<'a> {
 
     /// Takes the next word, quoted or not.
     pub(crate) fn word(&mut self) -> Result<Option<&'a str>, Malformed> {
-        match self {
-            Tokens::Arguments(_) => Ok(self.argument()),
-            Tokens::Line(text) => {
-                let start = text.trim_ascii_start();
-                if let Some((inside, rest)) = quoted(start)? {
-                    *text = rest;
-                    return Ok(Some(inside));
-                }
-                if start.is_empty() {
-                    return Ok(None);
-                }
-                let end = start.find(|c: char| c.is_ascii_whitespace()).unwrap_or(start.len());
-                let (word, rest) = start.split_at(end);
-                *text = rest;
-                Ok(Some(word))
-            }
+        let Tokens::Line(text) = self else { return Ok(self.argument()) };
+        if let Some(inside) = take_quoted(text, &[])? {
+            return Ok(Some(inside));
         }
+        let (word, rest) = scanner::word(text);
+        *text = rest;
+        Ok((!word.is_empty()).then_some(word))
     }
 
     /// Takes the next word or lambda of a list, and returns whether it has quotes. In a line, a
     /// comma may touch the quotes from outside.
     pub(crate) fn listed(&mut self) -> Result<Option<(&'a str, bool)>, Malformed> {
         let Tokens::Line(text) = self else { return Ok(self.argument().map(|it| (it, false))) };
-        let start = text.trim_ascii_start();
-        if let Some((inside, rest)) = quoted_before(start, &[','])? {
-            *text = rest;
+        if let Some(inside) = take_quoted(text, &[','])? {
             return Ok(Some((inside, true)));
         }
 
-        let word = start.split_ascii_whitespace().next().unwrap_or("");
+        let start = text.trim_ascii_start();
+        let (word, _) = scanner::word(start);
         let before_quote = [",'", ",\""].iter().filter_map(|it| word.find(it)).min();
         let end = match before_quote {
             _ if is_lambda(start) => start.len(),
@@ -115,9 +104,8 @@ impl<'a> Tokens<'a> {
     /// Takes a lambda. In a line it is in quotes, or it is bare and goes to the end of the line.
     pub(crate) fn lambda(&mut self) -> Result<Option<&'a str>, Malformed> {
         if let Tokens::Line(text) = self
-            && let Some((inside, rest)) = quoted(text.trim_ascii_start())?
+            && let Some(inside) = take_quoted(text, &[])?
         {
-            *text = rest;
             return Ok(Some(inside));
         }
         Ok(self.rest())
@@ -144,7 +132,7 @@ impl<'a> Tokens<'a> {
     ) -> Result<Option<(&'a str, &'a str)>, Malformed> {
         let Tokens::Line(line) = self else { return Ok(None) };
         let text = line.trim_ascii();
-        if quoted(text)?.is_some() {
+        if take_quoted(&mut line.trim_ascii(), &[])?.is_some() {
             return Ok(None);
         }
 
@@ -215,24 +203,13 @@ impl<'a> Tokens<'a> {
     }
 }
 
-/// If `text` starts with a quote, returns what is between the quotes, and what follows them.
-fn quoted(text: &str) -> Result<Option<(&str, &str)>, Malformed> {
-    quoted_before(text, &[])
-}
-
-/// As [`quoted`], but one of `marks` may follow the closing quote instead of a space.
-fn quoted_before<'a>(
-    text: &'a str,
-    marks: &[char],
-) -> Result<Option<(&'a str, &'a str)>, Malformed> {
-    let Some(quote) = text.chars().next().filter(|c| *c == '\'' || *c == '"') else {
-        return Ok(None);
-    };
-    let Some(length) = text[1..].find(quote) else {
-        return Err(format!("the quote {quote} is not closed"));
-    };
-    let inside = &text[1..=length];
-    let rest = &text[length + 2..];
+/// If a quote comes next in `line`, takes the quoted part and returns what is inside. A space, one
+/// of `marks` or the end of the line must follow.
+fn take_quoted<'a>(line: &mut &'a str, marks: &[char]) -> Result<Option<&'a str>, Malformed> {
+    let text = line.trim_ascii_start();
+    let Some((inside, rest)) = scanner::quoted(text) else { return Ok(None) };
+    let quote = &text[..1];
+    let rest = rest.ok_or_else(|| format!("the quote {quote} is not closed"))?;
     if rest.starts_with(|c: char| !c.is_ascii_whitespace() && !marks.contains(&c)) {
         return Err(format!(
             "after the closing {quote} comes '{}' without a space; to use {quote} inside, put the \
@@ -240,7 +217,8 @@ fn quoted_before<'a>(
             rest.chars().take(12).collect::<String>()
         ));
     }
-    Ok(Some((inside, rest)))
+    *line = rest;
+    Ok(Some(inside))
 }
 
 /// If `text` starts with a JSON object, returns it, and what follows it.

@@ -9,6 +9,7 @@
 use psdb::FieldPath;
 
 use super::pipelines::AGGREGATES;
+use super::scanner::is_lambda;
 use super::tokens::Tokens;
 use super::{Parsed, spellings};
 use crate::suggest::closest;
@@ -239,10 +240,4 @@ impl<'a> Words<'a> {
 
 fn is_operator(word: &str) -> bool {
     matches!(word, "and" | "or" | "not" | "is" | "in" | "like" | "between")
-}
-
-/// Whether a text is meant as a lambda, even if it is not a valid one.
-pub(super) fn is_lambda(text: &str) -> bool {
-    let rest = text.trim_ascii_start().strip_prefix("lambda");
-    rest.is_some_and(|rest| rest.starts_with(|c: char| c.is_ascii_whitespace() || c == ':'))
 }

@@ -68,7 +68,7 @@ impl Highlighter for EditorHelper {
                 Kind::Keyword if is(line, &piece, "lambda") => self.colors.dimmed,
                 Kind::Keyword => self.colors.word,
                 Kind::Word if piece.range.start == 0 => self.colors.name,
-                Kind::Word | Kind::Name | Kind::Quote | Kind::Symbol | Kind::Space => {
+                _ => {
                     colored.push_str(text);
                     continue;
                 }

@@ -9,7 +9,7 @@
 
 use std::borrow::Cow;
 
-use crate::parse::scanner::has_open_lambda;
+use crate::parse::scanner::{self, Kind};
 
 /// The commands with a document, and the number of words before the document.
 const WITH_DOCUMENT: [(&str, usize); 5] =
@@ -18,7 +18,7 @@ const WITH_DOCUMENT: [(&str, usize); 5] =
 /// Whether `text` is a command whose document or lambda is not closed yet.
 pub(crate) fn is_open(text: &str) -> bool {
     match document(text) {
-        Some(json) => !is_closed(json),
+        Some(json) => !scanner::is_json_closed(json),
         None => has_open_lambda(text),
     }
 }
@@ -59,36 +59,25 @@ pub(crate) fn split(text: &str) -> Vec<String> {
 
 /// The part of a command from the `{` of its document on; `None` if it has no document.
 fn document(text: &str) -> Option<&str> {
-    let mut rest = text.trim_ascii_start();
-    let name = rest.split_ascii_whitespace().next()?;
+    let (name, _) = scanner::word(text);
     let (_, words) = WITH_DOCUMENT.iter().find(|(command, _)| *command == name)?;
-    for _ in 0..*words {
-        let end = rest.find(|c: char| c.is_ascii_whitespace())?;
-        rest = rest[end..].trim_ascii_start();
-    }
+    let rest = (0..*words).fold(text, |rest, _| scanner::word(rest).1).trim_ascii_start();
     let json = rest.strip_prefix('\'').unwrap_or(rest);
     json.starts_with(if name == "insert_all" { '[' } else { '{' }).then_some(json)
 }
 
-/// Whether all brackets of `json` are closed. Brackets inside strings do not count.
-fn is_closed(json: &str) -> bool {
-    let mut depth = 0_i64;
-    let mut in_string = false;
-    let mut escaped = false;
-    for byte in json.bytes() {
-        match byte {
-            _ if escaped => escaped = false,
-            b'\\' if in_string => escaped = true,
-            b'"' => in_string = !in_string,
-            b'{' | b'[' if !in_string => depth += 1,
-            b'}' | b']' if !in_string => depth -= 1,
-            _ => {}
-        }
-        if depth <= 0 && !in_string {
-            return true;
-        }
-    }
-    false
+/// Whether the last lambda of `text` goes on: a bracket or the quote around it is open.
+///
+/// An empty line ends the command all the same, so a wrong bracket does not hold the user. A string
+/// cannot go on in the next line, so an open one is a mistake, which is reported at once.
+fn has_open_lambda(text: &str) -> bool {
+    let is_ended = text.rsplit_once('\n').is_some_and(|(_, last)| last.trim().is_empty());
+    let pieces = scanner::pieces(text);
+    let count = |kind| pieces.iter().filter(|piece| piece.kind == kind).count();
+    let has_lambda = pieces.iter().any(|piece| scanner::is(text, piece, "lambda"));
+    let is_open =
+        count(Kind::Quote) % 2 == 1 || count(Kind::OpeningBracket) > count(Kind::ClosingBracket);
+    has_lambda && is_open && !is_ended && count(Kind::Text { closed: false }) == 0
 }
 
 #[cfg(test)]
@@ -96,7 +85,7 @@ mod tests {
     //! Proves that a pasted document or lambda stays one command, and that every other line is a
     //! command.
 
-    use super::{is_open, joined, split};
+    use super::{has_open_lambda, is_open, joined, split};
 
     #[test]
     fn a_document_may_span_lines() {
@@ -110,6 +99,12 @@ mod tests {
             assert!(!is_open(closed), "{closed}");
         }
         assert!(!is_open(r#"insert {"a": "\"}"}"#));
+    }
+
+    #[test]
+    fn a_document_has_no_single_quotes_and_no_round_brackets() {
+        assert!(!is_open("insert {it's}") && !is_open("insert {(}"));
+        assert!(is_open("insert {)") && is_open("insert '{\"a\": 1'"));
     }
 
     #[test]
@@ -131,5 +126,28 @@ mod tests {
         );
         assert_eq!(split("insert {\n\"a\""), ["insert {\n\"a\""]);
         assert!(split(" \n").is_empty());
+    }
+
+    #[test]
+    fn a_lambda_goes_on_while_a_bracket_or_its_quote_is_open() {
+        for open in [
+            "query lambda d: (d[\"x\"] > 1",
+            "query 'lambda d: d[\"x\"] > 1",
+            "query 'lambda d: True' sort 'lambda d: (",
+            "query lambda d: (\n  d[\"x\"] > 1",
+        ] {
+            assert!(has_open_lambda(open), "{open}");
+        }
+        for closed in [
+            "query lambda d: d[\"x\"] == \"it's (\"",
+            "query 'lambda d: d[\"x\"]' limit 3",
+            "query lambda d: (\n",
+            "query lambda d: d[\"x",
+            "query lambda d: )(",
+            "read 'a",
+            "count",
+        ] {
+            assert!(!has_open_lambda(closed), "{closed}");
+        }
     }
 }
