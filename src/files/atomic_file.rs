@@ -2,7 +2,8 @@
 //!
 //! The documents go to a new file in the same directory. It is renamed when it is complete and
 //! durable, so a failure does not change an existing file. A device or a named pipe cannot be
-//! replaced, so it is written directly. A name that ends with `.gz` or `.zst` gets a packed file.
+//! replaced, so it is written directly. A name that ends with `.gz` or `.zst` gets a compressed
+//! file.
 //!
 //! A symbolic link stays: the target is the file that it names, which need not exist. The new file
 //! has the permissions of the one that it replaces, before it has any content.
@@ -20,7 +21,7 @@ use crate::env::lock::{Mutex, rank};
 use flate2::Compression;
 use flate2::write::GzEncoder;
 
-use super::form::Packing;
+use super::format::FileCompression;
 
 /// How many symbolic links in a row are followed, as on Linux.
 const MAX_LINKS: usize = 40;
@@ -46,13 +47,13 @@ enum Writer {
 }
 
 impl Writer {
-    fn new(packing: Packing, file: File) -> io::Result<Writer> {
-        Ok(match packing {
-            Packing::None => Writer::Plain(BufWriter::new(file)),
-            Packing::Gzip => {
+    fn new(compression: FileCompression, file: File) -> io::Result<Writer> {
+        Ok(match compression {
+            FileCompression::None => Writer::Plain(BufWriter::new(file)),
+            FileCompression::Gzip => {
                 Writer::Gzip(BufWriter::new(GzEncoder::new(file, Compression::default())))
             }
-            Packing::Zstd => Writer::Zstd(BufWriter::new(zstd::Encoder::new(file, 0)?)),
+            FileCompression::Zstd => Writer::Zstd(BufWriter::new(zstd::Encoder::new(file, 0)?)),
         })
     }
 
@@ -81,11 +82,11 @@ impl Target {
     ///
     /// Errors of the operating system.
     pub(super) fn open(path: &Path) -> io::Result<Target> {
-        let (packing, _) = Packing::of(&path.to_string_lossy());
+        let (compression, _) = FileCompression::of(&path.to_string_lossy());
         let existing = fs::metadata(path).ok();
         if existing.as_ref().is_some_and(|metadata| !metadata.is_file()) {
             let opened = File::options().write(true).open(path)?;
-            return Ok(Target { writer: Some(Writer::new(packing, opened)?), rename: None });
+            return Ok(Target { writer: Some(Writer::new(compression, opened)?), rename: None });
         }
 
         let target = behind_links(path, existing.is_some())?;
@@ -94,7 +95,7 @@ impl Target {
         if let Some(existing) = existing {
             copy_permissions(&existing, &created);
         }
-        begun.writer = Some(Writer::new(packing, created)?);
+        begun.writer = Some(Writer::new(compression, created)?);
         Ok(begun)
     }
 

@@ -33,7 +33,7 @@ use super::bson::folder::{self, DumpFolder};
 use super::csv::{self, CsvDocuments, Surveyed};
 use super::document::{Converter, NewDocument};
 use super::document_reader::{Record, Records};
-use super::form::Form;
+use super::format::FileFormat;
 use super::import::ImportOptions;
 use super::json::JsonDocuments;
 use super::sorted::{PART_BYTES, SortedDocuments};
@@ -278,8 +278,8 @@ fn open(
     remarks: &Remarks,
 ) -> io::Result<(Records, Vec<Collection>)> {
     let encoding = options.known_encoding().map_err(io::Error::other)?;
-    let ImportOptions { format: form, csv, features, path, sheet, keep_metadata, .. } = options;
-    let is_csv = matches!(form, Some(Form::Csv | Form::Tsv));
+    let ImportOptions { format, csv, features, path, sheet, keep_metadata, .. } = options;
+    let is_csv = matches!(format, Some(FileFormat::Csv | FileFormat::Tsv));
     let mut converter = Converter::new(remarks.clone());
     converter.keep_metadata = keep_metadata;
     converter.keep_extended_json = options.keep_extended_json;
@@ -358,20 +358,20 @@ fn open(
         }
         Content::Text => {
             let mut window = Window::new(opened.reader);
-            if form == Some(Form::Xlsx) && !matches!(window.peek()?, Some(b'{' | b'[')) {
+            if format == Some(FileFormat::Xlsx) && !matches!(window.peek()?, Some(b'{' | b'[')) {
                 return Err(io::Error::other(if window.bytes().is_empty() {
                     "it is empty, and not a workbook"
                 } else {
                     "it is text, and not a workbook; if it is CSV, add --format csv"
                 }));
             }
-            if form.is_none() {
+            if format.is_none() {
                 window.peek()?;
                 if looks_like_csv(window.bytes()) {
                     remarks.add("it does not begin like JSON; if it is CSV, add --format csv");
                 }
             }
-            let is_by_line = form == Some(Form::Ndjson);
+            let is_by_line = format == Some(FileFormat::Ndjson);
             let path = path.as_deref().or(features.then_some("features"));
             let json = JsonDocuments::new(window, is_by_line, path, converter, remarks.clone());
             Ok((Records::Json(json), Vec::new()))
@@ -451,7 +451,7 @@ mod tests {
 
     use super::{Batch, Batches, ImportOptions, Input, batches};
     use crate::files::csv::{ColumnType, CsvOptions};
-    use crate::files::form::Form;
+    use crate::files::format::FileFormat;
     use crate::files::source::Remarks;
 
     fn start(source: impl Read + Send + 'static, options: ImportOptions) -> Batches {
@@ -510,7 +510,8 @@ mod tests {
         // The same for CSV, if no type has to be found.
         let types = vec![("*".to_owned(), ColumnType::Text)];
         let csv = CsvOptions { types, ..CsvOptions::default() };
-        let options = ImportOptions { format: Some(Form::Csv), csv, ..ImportOptions::default() };
+        let options =
+            ImportOptions { format: Some(FileFormat::Csv), csv, ..ImportOptions::default() };
         let (pipe, mut batches) = live(options);
         pipe.send("a,b\n1,2\n").expect("the reader waits");
         let batch = batches.next().await.expect("a batch").expect("no I/O error");
@@ -520,7 +521,7 @@ mod tests {
     #[tokio::test]
     async fn a_csv_pipe_has_the_same_types_as_a_file() {
         let text = (0..5_000).map(|n| format!("{n},0{n}")).collect::<Vec<_>>().join("\n");
-        let options = ImportOptions { format: Some(Form::Csv), ..ImportOptions::default() };
+        let options = ImportOptions { format: Some(FileFormat::Csv), ..ImportOptions::default() };
         let batches = all(start(Cursor::new(format!("a,b\n{text}")), options)).await;
         let last = &batches.last().expect("a batch").documents.last().expect("a document").1;
         assert_eq!(last.to_json(), r#"{"a": 4999, "b": "04999"}"#);

@@ -1,6 +1,6 @@
-//! Reads the documents of a file one by one, whatever its form is.
+//! Reads the documents of a file one by one, whatever its format is.
 //!
-//! | form | how it is known | read by |
+//! | format | how it is known | read by |
 //! |---|---|---|
 //! | CSV | `--format csv`, or the name `*.csv` or `*.tsv` | [`csv`](super::csv) |
 //! | BSON, and archives of `mongodump` | the content | [`bson`](super::bson) |

@@ -13,7 +13,7 @@ use serde_json::Value;
 use super::atomic_file::Target;
 use super::columns::{Columns, fields};
 use super::csv::{CsvWriter, Formula, Style, is_json_text};
-use super::{FileError, Form};
+use super::{FileError, FileFormat};
 use crate::protocol::SkippedDocuments;
 
 /// How to write documents. Begin with the default, and set fields.
@@ -21,7 +21,7 @@ use crate::protocol::SkippedDocuments;
 #[non_exhaustive]
 pub struct ExportOptions {
     /// The format. By default the name of the file decides, and otherwise it is NDJSON.
-    pub format: Option<Form>,
+    pub format: Option<FileFormat>,
     /// Write CSV for people, not for an import: with a byte order mark, null as an empty cell, and
     /// an apostrophe before text that would be a formula. It makes CSV the default format.
     pub for_spreadsheets: bool,
@@ -49,21 +49,26 @@ impl ExportOptions {
     /// # Errors
     ///
     /// [`FileError::Options`] for a format that is not written, or a name that promises one.
-    pub fn format_for(&self, path: impl AsRef<Path>) -> Result<Form, FileError> {
-        self.form_and_note(path.as_ref()).map(|(form, _)| form)
+    pub fn format_for(&self, path: impl AsRef<Path>) -> Result<FileFormat, FileError> {
+        self.format_and_note(path.as_ref()).map(|(format, _)| format)
     }
 
     /// The format, and a note if the name does not say it.
-    pub(super) fn form_and_note(&self, path: &Path) -> Result<(Form, Option<String>), FileError> {
+    pub(super) fn format_and_note(
+        &self,
+        path: &Path,
+    ) -> Result<(FileFormat, Option<String>), FileError> {
         let name = path.to_string_lossy();
-        let with_rows = Form::of(&name).filter(|form| *form == Form::Tsv).unwrap_or(Form::Csv);
+        let with_rows = FileFormat::of(&name)
+            .filter(|format| *format == FileFormat::Tsv)
+            .unwrap_or(FileFormat::Csv);
         let given = self.format.or(self.for_spreadsheets.then_some(with_rows));
-        let (form, note) = Form::to_write(&name, given).map_err(FileError::Options)?;
-        if self.for_spreadsheets && form.delimiter().is_none() {
+        let (format, note) = FileFormat::to_write(&name, given).map_err(FileError::Options)?;
+        if self.for_spreadsheets && format.delimiter().is_none() {
             let reason = "'--for-spreadsheets' writes CSV or TSV, and no other form";
             return Err(FileError::Options(reason.to_owned()));
         }
-        Ok((form, note))
+        Ok((format, note))
     }
 }
 
@@ -72,10 +77,10 @@ impl ExportOptions {
 /// it.
 ///
 /// ```
-/// use psdb::files::{DocumentWriter, ExportOptions, Form};
+/// use psdb::files::{DocumentWriter, ExportOptions, FileFormat};
 ///
 /// let mut options = ExportOptions::default();
-/// options.format = Some(Form::Json);
+/// options.format = Some(FileFormat::Json);
 /// let mut json = Vec::new();
 /// let mut writer = DocumentWriter::new(&mut json, &options)?;
 /// writer.put(r#"{"n": 1}"#)?;
@@ -97,14 +102,14 @@ enum Sink<'a> {
 }
 
 impl<'a> DocumentWriter<'a> {
-    /// Begins a file, which is packed if its name ends with `.gz` or `.zst`.
+    /// Begins a file, which is compressed if its name ends with `.gz` or `.zst`.
     ///
     /// The file appears, durable, at [`DocumentWriter::finish`]. Until then, and if the writer is
     /// dropped, an existing file is unchanged. The new one gets its permissions. A symbolic link
     /// stays, and the file that it names is written. A device or a named pipe is written directly.
     pub fn create(path: impl AsRef<Path>, options: &ExportOptions) -> Result<Self, FileError> {
-        let (form, note) = options.form_and_note(path.as_ref())?;
-        DocumentWriter::in_file(path.as_ref(), Shape::without_columns(form)?, note)
+        let (format, note) = options.format_and_note(path.as_ref())?;
+        DocumentWriter::in_file(path.as_ref(), Shape::without_columns(format)?, note)
     }
 
     /// Begins to write to `writer`, which should have a buffer.
@@ -169,7 +174,7 @@ impl Sink<'_> {
     }
 }
 
-/// The form in which documents are written.
+/// The format in which documents are written.
 pub(super) enum Shape {
     /// NDJSON.
     Lines,
@@ -179,11 +184,11 @@ pub(super) enum Shape {
 }
 
 impl Shape {
-    /// The shape of a form for which the documents need not be known.
-    pub(super) fn without_columns(form: Form) -> Result<Shape, FileError> {
-        match form {
-            Form::Ndjson => Ok(Shape::Lines),
-            Form::Json => Ok(Shape::Array),
+    /// The shape of a format for which the documents need not be known.
+    pub(super) fn without_columns(format: FileFormat) -> Result<Shape, FileError> {
+        match format {
+            FileFormat::Ndjson => Ok(Shape::Lines),
+            FileFormat::Json => Ok(Shape::Array),
             _ => Err(FileError::Options(
                 "documents that are read only once cannot be written as CSV or TSV: use a file \
                  name that ends with .ndjson or .json"

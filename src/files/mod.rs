@@ -60,7 +60,7 @@ mod encoding;
 mod error;
 mod export;
 mod extended_json;
-mod form;
+mod format;
 mod import;
 mod json;
 mod non_finite;
@@ -74,7 +74,9 @@ pub use csv::{ColumnType, CsvOptions, Formula, Header, Mark};
 pub use document_writer::{DocumentWriter, ExportOptions, ExportSummary};
 pub use error::FileError;
 pub use export::{Export, ExportProgress};
-pub use form::Form;
+pub use format::FileFormat;
+/// The earlier name of [`FileFormat`].
+pub use format::FileFormat as Form;
 pub use import::{
     FailedDocument, FieldTypes, Import, ImportError, ImportEvent, ImportOptions, ImportSummary,
     OnConflict,

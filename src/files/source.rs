@@ -1,7 +1,7 @@
 //! Opens a file or a pipe of documents, and finds out by its first bytes how to read it.
 //!
 //! ```text
-//! file or pipe ─► gzip or zstd? ─► BSON? ─► a form that is not read? ─► a workbook? ─► text
+//! file or pipe ─► gzip or zstd? ─► BSON? ─► a format that is not read? ─► a workbook? ─► text
 //! ```
 //! BSON has no mark. It begins with a length, whose bytes can be the mark of anything else. Such a
 //! source is BSON if its first document is complete and valid.
@@ -16,12 +16,12 @@ use encoding_rs::Encoding;
 
 use super::bson::{MAX_DOCUMENT_BYTES, is_document};
 use super::encoding::{TextEncoding, Utf8, by_mark_or_zeros};
-use super::form::Packing;
+use super::format::FileCompression;
 use super::workbook;
 use crate::env::lock::{Mutex, rank};
 
-/// How many times a file may be compressed. A file can be made that unpacks to itself.
-const MAX_PACKINGS: usize = 4;
+/// How many times a file may be compressed. A file can be made that decompresses to itself.
+const MAX_COMPRESSIONS: usize = 4;
 
 /// A source after decompression.
 pub(crate) struct Opened {
@@ -73,7 +73,7 @@ impl Remarks {
     }
 }
 
-/// Bytes that end with their import. A few packed bytes can keep a reader busy for hours.
+/// Bytes that end with their import. A few compressed bytes can keep a reader busy for hours.
 struct Wanted<R>(R, Remarks);
 
 impl<R: Read> Read for Wanted<R> {
@@ -112,13 +112,13 @@ const REFUSED: [(&[u8], &str); 16] = [
 ///
 /// # Errors
 ///
-/// An error whose text names the form of the file and a way out, if it is not read.
+/// An error whose text names the format of the file and a way out, if it is not read.
 pub(crate) fn open(
     source: Box<dyn Read + Send>,
     encoding: Option<TextEncoding>,
     remarks: &Remarks,
 ) -> io::Result<Opened> {
-    let Unpacked { start, is_bson, reader } = unpack(source, remarks)?;
+    let Decompressed { start, is_bson, reader } = decompress(source, remarks)?;
     let binary = |content, reader| Ok(Opened { content, has_mark: false, reader });
     if is_bson {
         return binary(Content::Bson, reader);
@@ -126,8 +126,8 @@ pub(crate) fn open(
     if start.starts_with(b"\x6d\xe2\x99\x81") {
         return binary(Content::MongoArchive, reader);
     }
-    if let Some(form) = refused(&start) {
-        return Err(io::Error::new(io::ErrorKind::InvalidData, format!("it is {form}")));
+    if let Some(format) = refused(&start) {
+        return Err(io::Error::new(io::ErrorKind::InvalidData, format!("it is {format}")));
     }
 
     if start.starts_with(workbook::MAGIC) {
@@ -140,7 +140,7 @@ pub(crate) fn open(
 }
 
 /// The bytes of a source after decompression.
-pub(super) struct Unpacked {
+pub(super) struct Decompressed {
     /// The first bytes, which `reader` returns too.
     start: Vec<u8>,
     is_bson: bool,
@@ -148,32 +148,37 @@ pub(super) struct Unpacked {
 }
 
 /// Decompresses a source, if it is compressed.
-pub(super) fn unpack(mut source: Box<dyn Read + Send>, remarks: &Remarks) -> io::Result<Unpacked> {
-    for _ in 0..=MAX_PACKINGS {
+pub(super) fn decompress(
+    mut source: Box<dyn Read + Send>,
+    remarks: &Remarks,
+) -> io::Result<Decompressed> {
+    for _ in 0..=MAX_COMPRESSIONS {
         let mut start = first_bytes(&mut *source)?;
         let is_bson = is_bson(&mut start, &mut *source)?;
         let reader = Box::new(Wanted(Cursor::new(start.clone()).chain(source), remarks.clone()));
-        source = match packing(&start) {
-            Packing::Gzip if !is_bson => Box::new(flate2::read::MultiGzDecoder::new(reader)),
-            Packing::Zstd => Box::new(zstd::stream::read::Decoder::new(reader)?),
-            _ => return Ok(Unpacked { start, is_bson, reader }),
+        source = match compression(&start) {
+            FileCompression::Gzip if !is_bson => {
+                Box::new(flate2::read::MultiGzDecoder::new(reader))
+            }
+            FileCompression::Zstd => Box::new(zstd::stream::read::Decoder::new(reader)?),
+            _ => return Ok(Decompressed { start, is_bson, reader }),
         };
     }
-    let reason = format!("it is compressed more than {MAX_PACKINGS} times; unpack it");
+    let reason = format!("it is compressed more than {MAX_COMPRESSIONS} times; unpack it");
     Err(io::Error::new(io::ErrorKind::InvalidData, reason))
 }
 
 /// How a file that begins like this is compressed.
-fn packing(start: &[u8]) -> Packing {
+fn compression(start: &[u8]) -> FileCompression {
     match start {
-        [0x1f, 0x8b, 8, ..] => Packing::Gzip,
+        [0x1f, 0x8b, 8, ..] => FileCompression::Gzip,
         // pzstd begins with a frame that a reader skips.
-        [0x28, 0xb5, 0x2f, 0xfd, ..] | [0x50..=0x5f, 0x2a, 0x4d, 0x18, ..] => Packing::Zstd,
-        _ => Packing::None,
+        [0x28, 0xb5, 0x2f, 0xfd, ..] | [0x50..=0x5f, 0x2a, 0x4d, 0x18, ..] => FileCompression::Zstd,
+        _ => FileCompression::None,
     }
 }
 
-/// The first bytes of a source: enough to know its form, or a first line.
+/// The first bytes of a source: enough to know its format, or a first line.
 fn first_bytes(source: &mut dyn Read) -> io::Result<Vec<u8>> {
     let mut start = vec![0; 64 << 10];
     let mut length = 0;
@@ -202,7 +207,7 @@ fn refused(start: &[u8]) -> Option<&'static str> {
     // A text may begin with the same letters, such as the names PAR1,PAR2 of a CSV file.
     let is_binary = start.iter().any(|byte| *byte < b'\t');
     let found = REFUSED.iter().find(|(magic, _)| start.starts_with(magic));
-    found.filter(|(magic, _)| is_binary || !magic.is_ascii()).map(|(_, form)| *form)
+    found.filter(|(magic, _)| is_binary || !magic.is_ascii()).map(|(_, format)| *format)
 }
 
 /// Whether a source has BSON documents. Reads more of it into `start`, if that does not show it.
@@ -219,7 +224,7 @@ fn is_bson(start: &mut Vec<u8>, source: &mut dyn Read) -> io::Result<bool> {
         return Ok(false);
     }
 
-    let has_mark = packing(start) != Packing::None
+    let has_mark = compression(start) != FileCompression::None
         || refused(start).is_some()
         || by_mark_or_zeros(start).is_some();
     if !has_mark {
@@ -316,10 +321,10 @@ mod tests {
         let gzip = gzip.finish().expect("memory");
         let zstd = zstd::encode_all(&b"{\"a\": 1}\n"[..], 1).expect("memory");
         let pzstd = [&b"\x50\x2a\x4d\x18\x04\0\0\0\x15\0\0\0"[..], &zstd].concat();
-        for (packed, times) in
+        for (compressed, times) in
             [(gzip.clone(), 1), (gzip.repeat(2), 2), (zstd, 1), (pzstd.repeat(3), 3)]
         {
-            let (_, text, _) = read(&packed, 5).expect("readable");
+            let (_, text, _) = read(&compressed, 5).expect("readable");
             assert_eq!(text, b"{\"a\": 1}\n".repeat(times));
         }
         assert!(read(&gzip[..gzip.len() - 9], 100).is_err(), "a part of the file is missing");

@@ -19,7 +19,7 @@ use std::path::Path;
 
 use psdb::codec::EncodedDocument;
 use psdb::env::Env;
-use psdb::files::{DocumentWriter, ExportOptions, Form};
+use psdb::files::{DocumentWriter, ExportOptions, FileFormat};
 use psdb::metadata::Metadata;
 use psdb::raft::{Offline, Salvaged, StateError};
 use psdb::shard::{PreparedWrites, Shard, documents_tree};
@@ -50,7 +50,7 @@ pub(super) fn export(
     }
     let options = ExportOptions::default();
     let to_failure = |error| Failure::of_file(file, error);
-    if matches!(options.format_for(file).map_err(to_failure)?, Form::Csv | Form::Tsv) {
+    if matches!(options.format_for(file).map_err(to_failure)?, FileFormat::Csv | FileFormat::Tsv) {
         return Err(Failure::usage(
             "export --offline cannot write CSV or TSV: use a file name that ends with .ndjson or \
              .json",

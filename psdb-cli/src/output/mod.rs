@@ -131,7 +131,7 @@ impl Output {
         self.format
     }
 
-    /// Chooses the form of all later answers.
+    /// Chooses the format of all later answers.
     pub(crate) fn set_format(&mut self, format: Format) {
         self.format = format;
     }
@@ -175,8 +175,8 @@ impl Output {
         }
     }
 
-    /// Writes an answer that is a text for people in each form, such as help. Only `json` makes an
-    /// object of it, with `fields`.
+    /// Writes an answer that is a text for people in each format, such as help. Only `json` makes
+    /// an object of it, with `fields`.
     pub(crate) fn text(
         &mut self,
         command: &'static str,

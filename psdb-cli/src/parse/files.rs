@@ -8,7 +8,7 @@
 //! ```
 //! A name with ` --` inside needs quotes.
 
-use psdb::files::{ExportOptions, Form, ImportOptions};
+use psdb::files::{ExportOptions, FileFormat, ImportOptions};
 
 use super::scanner;
 use super::tokens::Tokens;
@@ -38,7 +38,7 @@ impl<'a> Parser<'a> {
             match name {
                 "--format" => once(
                     &mut options.format,
-                    Form::of_option(&self.value(name, value)?)?,
+                    FileFormat::of_option(&self.value(name, value)?)?,
                     "'--format'",
                 )?,
                 "--for-spreadsheets" => options.for_spreadsheets = true,
@@ -99,7 +99,7 @@ fn unknown_option(name: &str) -> String {
 mod tests {
     //! Proves that options may be before and after a file, whose name may have spaces.
 
-    use psdb::files::{ColumnType, Form, ImportOptions, OnConflict};
+    use psdb::files::{ColumnType, FileFormat, ImportOptions, OnConflict};
 
     use crate::command::{Command, Import};
 
@@ -140,7 +140,7 @@ mod tests {
             ("ok", ColumnType::Boolean),
         ];
         let mut options = ImportOptions::default();
-        (options.format, options.encoding) = (Some(Form::Csv), Some("latin1".into()));
+        (options.format, options.encoding) = (Some(FileFormat::Csv), Some("latin1".into()));
         options.csv.types = types.map(|(name, kind)| (name.into(), kind)).into();
         (options.skip, options.on_conflict) = (7, OnConflict::Merge);
         (options.features, options.stop_on_error) = (true, true);
@@ -151,7 +151,7 @@ mod tests {
         let Ok(Command::Export(export)) = crate::parse::arguments(&words) else { panic!("valid") };
         assert_eq!(
             (export.options.format, export.options.for_spreadsheets),
-            (Some(Form::Csv), true)
+            (Some(FileFormat::Csv), true)
         );
     }
 

@@ -14,7 +14,7 @@
 
 use std::collections::HashMap;
 
-use psdb::files::{ExportOptions, Form};
+use psdb::files::{ExportOptions, FileFormat};
 use psdb::query::Lambda;
 use psdb::query::pipeline::{Function, Join, PipelineSpec, SortKey, Step, Summary};
 use psdb::{FieldPath, Value};
@@ -265,11 +265,11 @@ impl<'a> Reader<'a> {
         while let Some(word) = self.words.one_of(&["--format", "--for-spreadsheets", "strict"])? {
             match word {
                 "--format" => {
-                    const FORMS: [&str; 4] = ["ndjson", "json", "csv", "tsv"];
-                    let form = self.words.one_of(&FORMS)?.and_then(Form::named);
-                    let form =
-                        form.ok_or_else(|| self.words.mistake("ndjson, json, csv or tsv"))?;
-                    once(&mut options.format, form, "'--format'")?;
+                    const FORMATS: [&str; 4] = ["ndjson", "json", "csv", "tsv"];
+                    let format = self.words.one_of(&FORMATS)?.and_then(FileFormat::named);
+                    let format =
+                        format.ok_or_else(|| self.words.mistake("ndjson, json, csv or tsv"))?;
+                    once(&mut options.format, format, "'--format'")?;
                 }
                 "strict" => spec.strict = true,
                 _ => options.for_spreadsheets = true,

@@ -7,7 +7,7 @@ use std::io;
 use std::time::Duration;
 
 use psdb::Client;
-use psdb::files::Form;
+use psdb::files::FileFormat;
 
 use super::{Done, Runner};
 use crate::command::{Command, Import, MemberChange};
@@ -68,7 +68,7 @@ impl Runner {
             // A pipe can be read only once. An import into a missing database fails before that.
             Command::Import(_) if self.database.is_some() => true,
             Command::Import(Import { file, options, .. }) if file == "-" => {
-                self.stdin_taken || options.format != Some(Form::Bson)
+                self.stdin_taken || options.format != Some(FileFormat::Bson)
             }
             Command::Import(Import { file, .. }) => {
                 std::fs::metadata(file).map_or(true, |it| it.is_file() || it.is_dir())

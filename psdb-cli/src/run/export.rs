@@ -2,7 +2,7 @@
 //!
 //! **See also:** [`psdb::files::Export`], which does the work.
 
-use psdb::files::{self, ExportProgress, ExportSummary, Form};
+use psdb::files::{self, ExportProgress, ExportSummary, FileFormat};
 use psdb::operations::QuerySpec;
 
 use super::queries::skipped_fields;
@@ -63,13 +63,13 @@ impl Runner {
         Export { file, options }: &Export,
     ) -> Result<ExportSummary, Failure> {
         let mut options = options.clone();
-        // The option before the command does not choose the form.
-        let has_rows = matches!(options.format_for(file), Ok(Form::Csv | Form::Tsv));
+        // The option before the command does not choose the format.
+        let has_rows = matches!(options.format_for(file), Ok(FileFormat::Csv | FileFormat::Tsv));
         options.for_spreadsheets |= self.output.for_spreadsheets && has_rows;
         let terminal = terminal_at(file);
         if terminal.is_some() {
-            let form = options.format_for(file).map_err(|error| Failure::of_file(file, error))?;
-            options.format = Some(form);
+            let format = options.format_for(file).map_err(|error| Failure::of_file(file, error))?;
+            options.format = Some(format);
         }
 
         let export = results.options(options);

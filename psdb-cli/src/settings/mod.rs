@@ -305,7 +305,7 @@ fn input(
     }
 }
 
-/// The form of output with this name.
+/// The format of output with this name.
 pub(crate) fn format(name: &str) -> Result<Format, Failure> {
     match name {
         "simple" => Ok(Format::Simple),

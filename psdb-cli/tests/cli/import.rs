@@ -303,7 +303,7 @@ fn a_dry_run_stores_nothing() {
     assert_eq!(objects[2]["fields"], fields);
 }
 
-/// Exports in every form, packed or not, come back unchanged.
+/// Exports in every form, compressed or not, come back unchanged.
 #[test]
 fn an_export_comes_back_unchanged() {
     let place = Place::new();

@@ -16,7 +16,7 @@ use super::BsonDocuments;
 use super::dump::{Collection, Dumped, collections};
 use crate::files::document::Converter;
 use crate::files::document_reader::Record;
-use crate::files::form::Packing;
+use crate::files::format::FileCompression;
 use crate::files::source::{self, Remarks};
 use crate::files::window::Window;
 
@@ -80,7 +80,7 @@ impl DumpFolder {
                 return Ok(Some(record));
             }
             let Some((collection, path)) = self.files.pop_front() else { return Ok(None) };
-            let reader = unpacked(&path).map_err(|error| {
+            let reader = decompressed(&path).map_err(|error| {
                 io::Error::new(error.kind(), format!("{}: {error}", path.display()))
             })?;
             let converter = std::mem::take(&mut self.current.converter);
@@ -98,15 +98,15 @@ pub(crate) fn beside(file: &Path) -> Collection {
 /// The path without `ending` and the ending of its compression; `None` if it has another.
 fn stem(path: &Path, ending: &str) -> Option<PathBuf> {
     let name = path.file_name()?.to_string_lossy();
-    Some(path.with_file_name(Packing::of(&name).1.strip_suffix(ending)?))
+    Some(path.with_file_name(FileCompression::of(&name).1.strip_suffix(ending)?))
 }
 
 /// The collection whose files begin with `stem`.
 fn dumped(stem: &Path) -> Dumped {
     let name = |path: &Path| unescaped(&path.file_name().unwrap_or_default().to_string_lossy());
-    let mut files = ["", ".gz", ".zst"].into_iter().map(|packing| {
+    let mut files = ["", ".gz", ".zst"].into_iter().map(|compression| {
         let mut path = stem.as_os_str().to_owned();
-        path.push(format!("{METADATA}{packing}"));
+        path.push(format!("{METADATA}{compression}"));
         PathBuf::from(path)
     });
     let file = files.find(|path| path.exists());
@@ -116,7 +116,7 @@ fn dumped(stem: &Path) -> Dumped {
 
     let read = |path: PathBuf| {
         let mut text = String::new();
-        unpacked(&path)?.take(MAX_METADATA_BYTES).read_to_string(&mut text)?;
+        decompressed(&path)?.take(MAX_METADATA_BYTES).read_to_string(&mut text)?;
         io::Result::Ok(text)
     };
     // The text of an error is not JSON, so the user is told that the indexes are missing.
@@ -138,8 +138,8 @@ fn unescaped(name: &str) -> String {
     String::from_utf8(bytes).unwrap_or_else(|_| name.to_owned())
 }
 
-fn unpacked(path: &Path) -> io::Result<Box<dyn Read + Send>> {
-    Ok(source::unpack(Box::new(File::open(path)?), &Remarks::default())?.reader)
+fn decompressed(path: &Path) -> io::Result<Box<dyn Read + Send>> {
+    Ok(source::decompress(Box::new(File::open(path)?), &Remarks::default())?.reader)
 }
 
 fn sorted(folder: &Path) -> io::Result<Vec<PathBuf>> {

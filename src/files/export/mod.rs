@@ -9,7 +9,7 @@ use std::io::{self, BufRead, BufReader, BufWriter, Lines, Seek, Write};
 use std::path::Path;
 
 use super::document_writer::{CsvSurvey, DocumentWriter, ExportOptions, ExportSummary, Shape};
-use super::{FileError, Form};
+use super::{FileError, FileFormat};
 use crate::operations::{Documents, QuerySpec, Rows};
 use crate::query::pipeline::PipelineSpec;
 
@@ -22,7 +22,7 @@ const REPORTED_DOCUMENTS: u64 = 1_000;
 /// future stops it. Writes to the target block the task.
 ///
 /// ```
-/// use psdb::files::{Export, ExportOptions, Form};
+/// use psdb::files::{Export, ExportOptions, FileFormat};
 /// use psdb::operations::{Documents, QuerySpec};
 ///
 /// # tokio::runtime::Runtime::new()?.block_on(async {
@@ -38,7 +38,7 @@ const REPORTED_DOCUMENTS: u64 = 1_000;
 ///     ..QuerySpec::default()
 /// };
 /// let mut options = ExportOptions::default();
-/// options.format = Some(Form::Csv);
+/// options.format = Some(FileFormat::Csv);
 /// let mut csv = Vec::new();
 /// Export::of(&films).query(query).options(options).to_writer(&mut csv).await?;
 /// assert_eq!(csv, b"title,year\nAlien,1979\n");
@@ -118,8 +118,8 @@ impl<'a> Export<'a> {
     /// a document gets a new field while it is exported.
     pub async fn to_path(mut self, path: impl AsRef<Path>) -> Result<ExportSummary, FileError> {
         let path = path.as_ref();
-        let (form, note) = self.options.form_and_note(path)?;
-        let (shape, rows) = self.start(form).await?;
+        let (format, note) = self.options.format_and_note(path)?;
+        let (shape, rows) = self.start(format).await?;
         self.write_all(rows, DocumentWriter::in_file(path, shape, note)?).await
     }
 
@@ -138,9 +138,9 @@ impl<'a> Export<'a> {
     }
 
     /// Finds the shape of the file, and starts the query whose results are written.
-    async fn start(&mut self, form: Form) -> Result<(Shape, Results), FileError> {
-        let Some(delimiter) = form.delimiter() else {
-            let shape = Shape::without_columns(form)?;
+    async fn start(&mut self, format: FileFormat) -> Result<(Shape, Results), FileError> {
+        let Some(delimiter) = format.delimiter() else {
+            let shape = Shape::without_columns(format)?;
             return Ok((shape, Results { rows: self.run().await?, kept: None }));
         };
 

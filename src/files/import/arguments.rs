@@ -1,7 +1,7 @@
 //! Reads the options of an import from text, as the shell and a node get them.
 
 use super::{ImportOptions, OnConflict};
-use crate::files::{ColumnType, Form, Header, Mark};
+use crate::files::{ColumnType, FileFormat, Header, Mark};
 
 /// A value, or a text that says what is wrong with it.
 type Parsed<T> = Result<T, String>;
@@ -13,7 +13,7 @@ impl ImportOptions {
         const HEADER: &str = "--header-line' or '--no-header";
         let csv = &mut self.csv;
         match name {
-            "--format" => once(&mut self.format, Some(Form::of_option(&value()?)?), name)?,
+            "--format" => once(&mut self.format, Some(FileFormat::of_option(&value()?)?), name)?,
             "--encoding" => once(&mut self.encoding, Some(value()?), name)?,
 
             // Columns and their values.
@@ -60,11 +60,11 @@ impl ImportOptions {
     }
 }
 
-impl Form {
+impl FileFormat {
     /// Reads the value of `--format`.
     #[cfg_attr(not(psdb_internals), doc(hidden))]
-    pub fn of_option(value: &str) -> Parsed<Form> {
-        Form::named(value).ok_or_else(|| {
+    pub fn of_option(value: &str) -> Parsed<FileFormat> {
+        FileFormat::named(value).ok_or_else(|| {
             format!("'--format' is ndjson, json, csv, tsv, xlsx or bson, not '{value}'")
         })
     }

@@ -40,7 +40,8 @@ use store::Storing;
 /// How long an import that is stopped waits for the batch that is being stored.
 const LAST_BATCH_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// An import of NDJSON, JSON, CSV, a workbook or a dump of MongoDB, also packed with gzip or zstd.
+/// An import of NDJSON, JSON, CSV, a workbook or a dump of MongoDB, also compressed with gzip or
+/// zstd.
 ///
 /// It is no transaction: documents are stored in batches, and each succeeds or fails by itself.
 /// Documents with the same `_id` are stored in the order of the source. A thread reads ahead, and

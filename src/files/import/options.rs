@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use crate::files::encoding::TextEncoding;
-use crate::files::{ColumnType, CsvOptions, FileError, Form, Header, Mark};
+use crate::files::{ColumnType, CsvOptions, FileError, FileFormat, Header, Mark};
 
 /// How to read and store the documents of an import. Begin with the default, and set fields.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -11,7 +11,7 @@ use crate::files::{ColumnType, CsvOptions, FileError, Form, Header, Mark};
 pub struct ImportOptions {
     /// The format. By default the name of the file decides, and then its content. Only the content
     /// of CSV is not recognized.
-    pub format: Option<Form>,
+    pub format: Option<FileFormat>,
     /// The name of the encoding, such as `windows-1250`. By default it is detected.
     pub encoding: Option<String>,
     /// How to read CSV. The header, the types and the null words also apply to a workbook.
@@ -103,7 +103,7 @@ impl ImportOptions {
         let header_line = if let Header::Line(line) = header { Some(line) } else { None };
         let values = [
             ("--skip", (*skip > 0).then(|| skip.to_string())),
-            ("--format", format.map(|form| form.name().to_owned())),
+            ("--format", format.map(|format| format.name().to_owned())),
             ("--encoding", encoding.clone()),
             ("--path", path.clone()),
             ("--sheet", sheet.clone()),
@@ -135,10 +135,10 @@ impl ImportOptions {
     /// The options for the source at `path`, with the format that its name stands for.
     pub(super) fn checked(&self, path: Option<&Path>) -> Result<ImportOptions, FileError> {
         let refuse = |reason: &str| Err(FileError::Options(reason.to_owned()));
-        let format = self.format.or_else(|| Form::of(&path?.to_string_lossy()));
+        let format = self.format.or_else(|| FileFormat::of(&path?.to_string_lossy()));
 
         // Options that do not fit the format.
-        let is_table = matches!(format, Some(Form::Csv | Form::Tsv | Form::Xlsx));
+        let is_table = matches!(format, Some(FileFormat::Csv | FileFormat::Tsv | FileFormat::Xlsx));
         if !is_table && self.sheet.is_none() && self.csv != CsvOptions::default() {
             let given = ImportOptions { csv: self.csv.clone(), ..ImportOptions::default() };
             let option = given.to_arguments().into_iter().next().unwrap_or_default();
@@ -146,11 +146,11 @@ impl ImportOptions {
                 "'{option}' is for CSV and workbooks; add --format csv or --format xlsx"
             ));
         }
-        let is_workbook = format == Some(Form::Xlsx) || self.sheet.is_some();
+        let is_workbook = format == Some(FileFormat::Xlsx) || self.sheet.is_some();
         if is_workbook && (self.csv.delimiter.is_some() || self.csv.quote != Mark::Detected) {
             return refuse("'--delimiter' and '--quote' are for CSV, not for workbooks");
         }
-        if self.format == Some(Form::Tsv) && self.csv.delimiter.is_some_and(|c| c != '\t') {
+        if self.format == Some(FileFormat::Tsv) && self.csv.delimiter.is_some_and(|c| c != '\t') {
             return refuse(
                 "'--format tsv' means tabs; use --format csv with another '--delimiter'",
             );
@@ -169,7 +169,7 @@ impl ImportOptions {
         self.csv.check().map_err(FileError::Options)?;
         self.known_encoding().map_err(FileError::Options)?;
 
-        let csv = CsvOptions { has_tabs: format == Some(Form::Tsv), ..self.csv.clone() };
+        let csv = CsvOptions { has_tabs: format == Some(FileFormat::Tsv), ..self.csv.clone() };
         Ok(ImportOptions { format, csv, ..self.clone() })
     }
 

@@ -11,7 +11,7 @@ use psdb_core::protocol::Reply;
 use psdb_core::transport::{BoxFuture, Message, Transport, TransportError};
 
 use super::{Import, ImportEvent, ImportOptions, ImportSummary, OnConflict};
-use crate::files::{ColumnType, FileError, Form};
+use crate::files::{ColumnType, FileError, FileFormat};
 use crate::{Address, Client, Cluster, Error, Outcome};
 
 async fn cluster() -> (Cluster, Client) {
@@ -166,7 +166,8 @@ async fn the_next_import_begins_behind_the_last_stored_document() {
 
 #[tokio::test]
 async fn the_refusal_of_a_whole_file_is_not_skipped() {
-    let options = ImportOptions { skip: 1, format: Some(Form::Csv), ..ImportOptions::default() };
+    let options =
+        ImportOptions { skip: 1, format: Some(FileFormat::Csv), ..ImportOptions::default() };
     let summary = of("a,a\n1,2\n3,4\n").options(options).dry_run().await.expect("it ends");
     assert_eq!(summary.failed, 1);
 }
@@ -398,7 +399,7 @@ async fn a_failure_among_overlapping_batches_counts_all_that_is_stored() {
 #[tokio::test]
 async fn a_row_has_at_most_a_million_values() {
     for (commas, is_read) in [(999_999, true), (1_000_000, false), (30 << 20, false)] {
-        let options = ImportOptions { format: Some(Form::Csv), ..ImportOptions::default() };
+        let options = ImportOptions { format: Some(FileFormat::Csv), ..ImportOptions::default() };
         let text = format!("a,b\n{}{}\n", "1,2\n".repeat(20_000), ",".repeat(commas));
         let refusal = of(&text).options(options).dry_run().await.err();
         let names_limit = refusal.map(|error| error.to_string().contains("1000000 values"));

@@ -1,7 +1,7 @@
 //! Checks the zip archive of a workbook before calamine reads it.
 //!
 //! calamine keeps all shared strings and styles in memory, has no limits, and stops before the
-//! checksum of a part. So each part is unpacked once, and what calamine would keep is added up.
+//! checksum of a part. So each part is decompressed once, and what calamine would keep is added up.
 //!
 //! Invariant: a workbook that passes is undamaged, and can be read in about [`MAX_HELD_BYTES`].
 
@@ -21,7 +21,7 @@ const MAX_ITEM_BYTES: u64 = 16 << 20;
 const MAX_LIST_BYTES: u64 = 8 << 20;
 /// The most memory for the names of tags that are open.
 const MAX_OPEN_BYTES: usize = 1 << 20;
-/// A workbook may unpack to this many times its size, or to [`SMALL_BYTES`].
+/// A workbook may decompress to this many times its size, or to [`SMALL_BYTES`].
 const MAX_RATIO: u64 = 200;
 const SMALL_BYTES: u64 = 256 << 20;
 
@@ -36,15 +36,17 @@ pub(super) fn check(mut file: impl Read + Seek, max_held: u64) -> io::Result<()>
 
     let has = |name| zip.index_for_name(name).is_some();
     if has("xl/workbook.bin") {
-        return Err(other_form("it is a binary workbook (xlsb); save it as .xlsx and import that"));
+        return Err(unsupported_format(
+            "it is a binary workbook (xlsb); save it as .xlsx and import that",
+        ));
     }
     if has("word/document.xml") || has("ppt/presentation.xml") {
-        return Err(other_form(
+        return Err(unsupported_format(
             "it is a file of Word or PowerPoint; copy its table into a workbook",
         ));
     }
     if !has("[Content_Types].xml") && !has("xl/workbook.xml") {
-        return Err(other_form("it is a zip archive; unpack it and import the files"));
+        return Err(unsupported_format("it is a zip archive; unpack it and import the files"));
     }
 
     let mut room = SMALL_BYTES.max(size.saturating_mul(MAX_RATIO));
@@ -182,7 +184,7 @@ impl<F: Seek> Seek for Limited<'_, F> {
     }
 }
 
-/// The error of a zip archive that is no such workbook, as for all forms that are not read.
-fn other_form(reason: &str) -> io::Error {
+/// The error of a zip archive that is no such workbook, as for all formats that are not read.
+fn unsupported_format(reason: &str) -> io::Error {
     io::Error::new(io::ErrorKind::InvalidData, reason)
 }

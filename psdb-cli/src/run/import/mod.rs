@@ -10,7 +10,7 @@ mod advice;
 mod fields;
 mod report;
 
-use psdb::files::{self, FileError, Form};
+use psdb::files::{self, FileError, FileFormat};
 
 use super::{Done, Runner};
 use crate::command::Import;
@@ -23,7 +23,7 @@ impl Runner {
     pub(super) async fn import(&mut self, import: &Import) -> Done {
         let Import { file, options, dry_run } = import;
         // Only a dump names its own databases. A pipe would have to be read to find that out.
-        if file == "-" && !dry_run && options.format != Some(Form::Bson) {
+        if file == "-" && !dry_run && options.format != Some(FileFormat::Bson) {
             self.current()?;
         }
         let source = self.source(file)?.options(options.clone());
