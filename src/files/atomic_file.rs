@@ -9,8 +9,8 @@
 //! has the permissions of the one that it replaces, before it has any content.
 //!
 //! Invariants:
-//! 1. Only [`Target::finish`] changes the target, unless that is a device or a pipe.
-//! 2. An unfinished file is removed when its [`Target`] is dropped, and by
+//! 1. Only [`AtomicFile::finish`] changes the target, unless that is a device or a pipe.
+//! 2. An unfinished file is removed when its [`AtomicFile`] is dropped, and by
 //!    [`remove_unfinished_and`].
 
 use std::fs::{self, File};
@@ -29,9 +29,9 @@ const MAX_LINKS: usize = 40;
 /// The new files of all targets that are not finished.
 static PARTIAL: Mutex<Vec<PathBuf>, rank::PartialFiles> = Mutex::new(Vec::new());
 
-/// A file that is being written. If it is dropped before [`Target::finish`], the new file is
+/// A file that is being written. If it is dropped before [`AtomicFile::finish`], the new file is
 /// removed.
-pub(super) struct Target {
+pub(super) struct AtomicFile {
     /// `None` after the end.
     writer: Option<Writer>,
     /// The path of the new file, and the name that it gets. `None` if the target is written
@@ -75,23 +75,26 @@ impl Writer {
     }
 }
 
-impl Target {
+impl AtomicFile {
     /// Begins to write `file`.
     ///
     /// # Errors
     ///
     /// Errors of the operating system.
-    pub(super) fn open(path: &Path) -> io::Result<Target> {
+    pub(super) fn open(path: &Path) -> io::Result<AtomicFile> {
         let (compression, _) = FileCompression::of(&path.to_string_lossy());
         let existing = fs::metadata(path).ok();
         if existing.as_ref().is_some_and(|metadata| !metadata.is_file()) {
             let opened = File::options().write(true).open(path)?;
-            return Ok(Target { writer: Some(Writer::new(compression, opened)?), rename: None });
+            return Ok(AtomicFile {
+                writer: Some(Writer::new(compression, opened)?),
+                rename: None,
+            });
         }
 
         let target = behind_links(path, existing.is_some())?;
         let (new_file, created) = create_partial(&target, existing.is_some())?;
-        let mut begun = Target { writer: None, rename: Some((new_file, target)) };
+        let mut begun = AtomicFile { writer: None, rename: Some((new_file, target)) };
         if let Some(existing) = existing {
             copy_permissions(&existing, &created);
         }
@@ -116,7 +119,7 @@ impl Target {
     }
 }
 
-impl Write for Target {
+impl Write for AtomicFile {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         self.writer.as_mut().map_or(Ok(0), |writer| writer.inner().write(bytes))
     }
@@ -126,7 +129,7 @@ impl Write for Target {
     }
 }
 
-impl Drop for Target {
+impl Drop for AtomicFile {
     fn drop(&mut self) {
         if let Some((new_file, _)) = &self.rename {
             // The export has failed already, so an error here is not reported.
@@ -229,21 +232,21 @@ mod tests {
         let file = path.as_path();
         let files = || fs::read_dir(directory.path()).expect("a directory").count();
 
-        let mut unfinished = Target::open(file).expect("opens");
+        let mut unfinished = AtomicFile::open(file).expect("opens");
         unfinished.write_all(b"half").expect("writes");
         unfinished.flush().expect("flushes");
         assert_eq!((fs::read(&path).expect("readable"), files()), (b"old".to_vec(), 2));
         drop(unfinished);
         assert_eq!((fs::read(&path).expect("readable"), files()), (b"old".to_vec(), 1));
 
-        let mut target = Target::open(file).expect("opens");
+        let mut target = AtomicFile::open(file).expect("opens");
         target.write_all(b"new").expect("writes");
         target.finish().expect("is renamed");
         assert_eq!((fs::read(&path).expect("readable"), files()), (b"new".to_vec(), 1));
     }
 
     fn write(path: &Path, text: &str) -> io::Result<()> {
-        let mut target = Target::open(path)?;
+        let mut target = AtomicFile::open(path)?;
         target.write_all(text.as_bytes())?;
         target.finish()
     }
@@ -252,7 +255,7 @@ mod tests {
     fn two_exports_to_one_name_do_not_mix() {
         let directory = tempfile::tempdir().expect("a temporary directory");
         let path = directory.path().join("out");
-        let mut slow = Target::open(&path).expect("opens");
+        let mut slow = AtomicFile::open(&path).expect("opens");
         slow.write_all(b"slow").and_then(|()| slow.flush()).expect("writes");
         write(&path, "the fast one").expect("writes");
         slow.finish().expect("is renamed");

@@ -31,14 +31,14 @@ use super::bson::archive::Archive;
 use super::bson::dump::Collection;
 use super::bson::folder::{self, DumpFolder};
 use super::csv::{self, CsvDocuments, Surveyed};
-use super::document::{Converter, NewDocument};
-use super::document_reader::{Record, Records};
+use super::document::{Converter, ImportedDocument};
+use super::document_reader::{DocumentReader, FileRecord};
 use super::format::FileFormat;
 use super::import::ImportOptions;
 use super::json::JsonDocuments;
 use super::sorted::{PART_BYTES, SortedDocuments};
-use super::source::{self, Content, Remarks};
-use super::window::Window;
+use super::source::{self, Remarks, SourceContent};
+use super::window::ReadWindow;
 use super::workbook::SheetReader;
 
 /// The largest number of documents in one of the first batches.
@@ -55,7 +55,7 @@ const PATIENCE: Duration = Duration::from_secs(1);
 const COPY_BYTES: usize = 64 << 20;
 
 /// Where documents come from.
-pub(crate) enum Input {
+pub(crate) enum ImportInput {
     /// A file, and its name.
     File(File, PathBuf),
     /// A pipe or a device.
@@ -64,21 +64,25 @@ pub(crate) enum Input {
     Folder(PathBuf),
 }
 
-impl Input {
+impl ImportInput {
     /// Opens a file, a folder or a pipe.
-    pub(crate) fn open(path: PathBuf) -> io::Result<Input> {
+    pub(crate) fn open(path: PathBuf) -> io::Result<ImportInput> {
         let metadata = std::fs::metadata(&path)?;
         if metadata.is_dir() {
-            return Ok(Input::Folder(path));
+            return Ok(ImportInput::Folder(path));
         }
         let file = File::open(&path)?;
-        Ok(if metadata.is_file() { Input::File(file, path) } else { Input::Pipe(Box::new(file)) })
+        Ok(if metadata.is_file() {
+            ImportInput::File(file, path)
+        } else {
+            ImportInput::Pipe(Box::new(file))
+        })
     }
 }
 
 /// Some documents of an import. They belong to the same collection.
 #[derive(Debug, Default)]
-pub(crate) struct Batch {
+pub(crate) struct DocumentBatch {
     /// All collections of the source, in its first batch. A source with documents only has none.
     pub(crate) collections: Vec<Collection>,
     /// The position of the collection of these documents.
@@ -86,22 +90,22 @@ pub(crate) struct Batch {
     /// The numbers of the lines where the documents begin.
     pub(crate) numbers: Vec<u64>,
     /// The documents, in the same order.
-    pub(crate) documents: Vec<NewDocument>,
+    pub(crate) documents: Vec<ImportedDocument>,
     /// What cannot be sent to the database.
-    pub(crate) refused: Vec<Refused>,
+    pub(crate) refused: Vec<UnreadableDocument>,
     bytes: usize,
 }
 
 /// A document that cannot be read.
 #[derive(Debug)]
-pub(crate) struct Refused {
+pub(crate) struct UnreadableDocument {
     /// How many documents of the batch come before it.
     pub(crate) position: usize,
     pub(crate) line: u64,
     pub(crate) error: Error,
 }
 
-impl Batch {
+impl DocumentBatch {
     /// The number of documents, refused ones included.
     pub(crate) fn len(&self) -> usize {
         self.documents.len() + self.refused.len()
@@ -125,7 +129,7 @@ impl Batch {
         self.len() >= max_documents || self.bytes >= BATCH_BYTES
     }
 
-    fn push(&mut self, record: Record) {
+    fn push(&mut self, record: FileRecord) {
         self.collection = record.collection;
         match record.document {
             Ok(document) => {
@@ -135,23 +139,23 @@ impl Batch {
             }
             Err(error) => {
                 let position = self.documents.len();
-                self.refused.push(Refused { position, line: record.line, error });
+                self.refused.push(UnreadableDocument { position, line: record.line, error });
             }
         }
     }
 }
 
-type SharedBatch = Arc<Mutex<Batch, rank::ImportBatch>>;
+type SharedBatch = Arc<Mutex<DocumentBatch, rank::ImportBatch>>;
 
 /// The batch that is being filled.
 enum Filling {
-    Own(Batch),
+    Own(DocumentBatch),
     /// The batch of a live pipe, which the import takes when it has waited long enough.
     Shared(SharedBatch),
 }
 
 impl Filling {
-    fn with<T>(&mut self, action: impl FnOnce(&mut Batch) -> T) -> T {
+    fn with<T>(&mut self, action: impl FnOnce(&mut DocumentBatch) -> T) -> T {
         match self {
             Filling::Own(batch) => action(batch),
             Filling::Shared(batch) => action(&mut batch.lock()),
@@ -160,19 +164,24 @@ impl Filling {
 }
 
 /// The batches of an import that runs.
-pub(crate) struct Batches {
-    receiver: mpsc::Receiver<io::Result<Batch>>,
+pub(crate) struct DocumentBatches {
+    receiver: mpsc::Receiver<io::Result<DocumentBatch>>,
     /// What comes next, if it was looked at already.
-    received: Option<io::Result<Batch>>,
+    received: Option<io::Result<DocumentBatch>>,
     /// The batch that is being filled, if the input is a live pipe.
     live: Option<SharedBatch>,
 }
 
 /// Starts to read `input` in the background.
-pub(crate) fn batches(input: Input, options: ImportOptions, remarks: Remarks) -> Batches {
+pub(crate) fn batches(
+    input: ImportInput,
+    options: ImportOptions,
+    remarks: Remarks,
+) -> DocumentBatches {
     let (sender, receiver) = mpsc::channel(1);
-    let live = matches!(input, Input::Pipe(_)).then(SharedBatch::default);
-    let mut filling = live.clone().map_or_else(|| Filling::Own(Batch::default()), Filling::Shared);
+    let live = matches!(input, ImportInput::Pipe(_)).then(SharedBatch::default);
+    let mut filling =
+        live.clone().map_or_else(|| Filling::Own(DocumentBatch::default()), Filling::Shared);
     std::thread::spawn(move || {
         // Without an error, the end of this thread would look like the end of the input.
         let read = || read_all(input, options, &remarks, &mut filling, &sender);
@@ -188,12 +197,15 @@ pub(crate) fn batches(input: Input, options: ImportOptions, remarks: Remarks) ->
             let _ = sender.blocking_send(Err(error));
         }
     });
-    Batches { receiver, live, received: None }
+    DocumentBatches { receiver, live, received: None }
 }
 
-impl Batches {
+impl DocumentBatches {
     /// The next batch, if it is complete and `is_wanted`.
-    pub(crate) fn next_if_ready(&mut self, is_wanted: impl Fn(&Batch) -> bool) -> Option<Batch> {
+    pub(crate) fn next_if_ready(
+        &mut self,
+        is_wanted: impl Fn(&DocumentBatch) -> bool,
+    ) -> Option<DocumentBatch> {
         if self.received.is_none() {
             self.received = self.receiver.try_recv().ok();
         }
@@ -201,7 +213,7 @@ impl Batches {
     }
 
     /// The next batch; `None` at the end.
-    pub(crate) async fn next(&mut self) -> Option<io::Result<Batch>> {
+    pub(crate) async fn next(&mut self) -> Option<io::Result<DocumentBatch>> {
         if self.received.is_some() {
             return self.received.take();
         }
@@ -224,28 +236,29 @@ impl Batches {
 
 /// Reads all documents and sends the full batches. The last one stays in `filling`.
 fn read_all(
-    input: Input,
+    input: ImportInput,
     options: ImportOptions,
     remarks: &Remarks,
     filling: &mut Filling,
-    sender: &mpsc::Sender<io::Result<Batch>>,
+    sender: &mpsc::Sender<io::Result<DocumentBatch>>,
 ) -> io::Result<()> {
     let ImportOptions { skip: mut left_to_skip, sort, .. } = options;
     let (mut records, collections) = open(input, options, remarks)?;
-    if matches!(records, Records::Refused(_)) {
+    if matches!(records, DocumentReader::Refused(_)) {
         // The reason is no document that could be skipped.
         left_to_skip = 0;
     }
     if sort {
         let sender = sender.clone();
         let sorted = SortedDocuments::new(records, PART_BYTES, move || sender.is_closed());
-        records = Records::Sorted(Box::new(sorted));
+        records = DocumentReader::Sorted(Box::new(sorted));
     }
     filling.with(|batch| batch.collections = collections);
 
     // A shared batch is not locked while one is sent, because the import may wait for the lock.
-    let has_ended =
-        |batch: Option<Batch>| batch.is_some_and(|it| sender.blocking_send(Ok(it)).is_err());
+    let has_ended = |batch: Option<DocumentBatch>| {
+        batch.is_some_and(|it| sender.blocking_send(Ok(it)).is_err())
+    };
     let (mut sent, mut collection) = (0, 0);
     while let Some(record) = records.next_record()? {
         if left_to_skip > 0 {
@@ -273,10 +286,10 @@ fn read_all(
 
 /// Finds out what the input is, and begins to read its documents.
 fn open(
-    input: Input,
+    input: ImportInput,
     options: ImportOptions,
     remarks: &Remarks,
-) -> io::Result<(Records, Vec<Collection>)> {
+) -> io::Result<(DocumentReader, Vec<Collection>)> {
     let encoding = options.known_encoding().map_err(io::Error::other)?;
     let ImportOptions { format, csv, features, path, sheet, keep_metadata, .. } = options;
     let is_csv = matches!(format, Some(FileFormat::Csv | FileFormat::Tsv));
@@ -299,65 +312,70 @@ fn open(
     let mut again = Again::None;
     let mut beside = Collection::default();
     let reader: Box<dyn Read + Send> = match input {
-        Input::Folder(_) if keep_metadata => return Err(without_metadata()),
-        Input::Folder(path) => {
+        ImportInput::Folder(_) if keep_metadata => return Err(without_metadata()),
+        ImportInput::Folder(path) => {
             check(false, false)?;
             let (folder, collections) = DumpFolder::open(&path, converter, remarks)?;
-            return Ok((Records::Folder(folder), collections));
+            return Ok((DocumentReader::Folder(folder), collections));
         }
-        Input::File(file, path) => {
+        ImportInput::File(file, path) => {
             again = Again::File(file.try_clone()?);
             beside = folder::beside(&path);
             Box::new(file)
         }
-        Input::Pipe(pipe) if is_csv => {
+        ImportInput::Pipe(pipe) if is_csv => {
             let copy = PipeCopy::default();
             *copy.lock() = Some(SpooledTempFile::new(COPY_BYTES));
             again = Again::Copy(copy.clone());
             Box::new(Copied { source: pipe, copy })
         }
-        Input::Pipe(pipe) => pipe,
+        ImportInput::Pipe(pipe) => pipe,
     };
 
     let opened = source::open(reader, encoding, remarks)?;
-    check(opened.content == Content::Workbook, opened.content == Content::Text && !is_csv)?;
+    check(
+        opened.content == SourceContent::Workbook,
+        opened.content == SourceContent::Text && !is_csv,
+    )?;
     match opened.content {
-        Content::Workbook => {
+        SourceContent::Workbook => {
             again.stop();
             let file = if let Again::File(file) = again { Some(file) } else { None };
             let reader = SheetReader { sheet, options: csv, converter, remarks: remarks.clone() };
-            Ok((Records::Sheet(reader.start(opened.reader, file)), Vec::new()))
+            Ok((DocumentReader::Sheet(reader.start(opened.reader, file)), Vec::new()))
         }
-        Content::Bson | Content::MongoArchive if keep_metadata => Err(without_metadata()),
-        Content::Bson => Ok((
-            Records::Bson(BsonDocuments::new(Window::new(opened.reader), converter)),
+        SourceContent::Bson | SourceContent::MongoArchive if keep_metadata => {
+            Err(without_metadata())
+        }
+        SourceContent::Bson => Ok((
+            DocumentReader::Bson(BsonDocuments::new(ReadWindow::new(opened.reader), converter)),
             vec![beside],
         )),
-        Content::MongoArchive => {
+        SourceContent::MongoArchive => {
             let (documents, collections) =
-                Archive::open(Window::new(opened.reader), converter, remarks)?;
-            Ok((Records::Archive(documents), collections))
+                Archive::open(ReadWindow::new(opened.reader), converter, remarks)?;
+            Ok((DocumentReader::Archive(documents), collections))
         }
-        Content::Text if is_csv => {
-            let window = Window::new(opened.reader);
+        SourceContent::Text if is_csv => {
+            let window = ReadWindow::new(opened.reader);
             let mut documents = match csv::survey(window, &csv, opened.has_mark, remarks)? {
                 Surveyed::Ready(documents) => {
                     again.stop();
                     documents
                 }
                 Surveyed::Refused(record) => {
-                    return Ok((Records::Refused(Some(record)), Vec::new()));
+                    return Ok((DocumentReader::Refused(Some(record)), Vec::new()));
                 }
                 Surveyed::ReadAgain(table) => {
                     let opened = source::open(again.start()?, encoding, &remarks.unseen())?;
-                    CsvDocuments::new(Window::new(opened.reader), table)?
+                    CsvDocuments::new(ReadWindow::new(opened.reader), table)?
                 }
             };
             documents.converter = converter;
-            Ok((Records::Csv(documents), Vec::new()))
+            Ok((DocumentReader::Csv(documents), Vec::new()))
         }
-        Content::Text => {
-            let mut window = Window::new(opened.reader);
+        SourceContent::Text => {
+            let mut window = ReadWindow::new(opened.reader);
             if format == Some(FileFormat::Xlsx) && !matches!(window.peek()?, Some(b'{' | b'[')) {
                 return Err(io::Error::other(if window.bytes().is_empty() {
                     "it is empty, and not a workbook"
@@ -374,7 +392,7 @@ fn open(
             let is_by_line = format == Some(FileFormat::Ndjson);
             let path = path.as_deref().or(features.then_some("features"));
             let json = JsonDocuments::new(window, is_by_line, path, converter, remarks.clone());
-            Ok((Records::Json(json), Vec::new()))
+            Ok((DocumentReader::Json(json), Vec::new()))
         }
     }
 }
@@ -449,16 +467,16 @@ mod tests {
     use std::io::{self, Cursor, Read};
     use std::sync::mpsc::{Receiver, Sender, channel};
 
-    use super::{Batch, Batches, ImportOptions, Input, batches};
+    use super::{DocumentBatch, DocumentBatches, ImportInput, ImportOptions, batches};
     use crate::files::csv::{ColumnType, CsvOptions};
     use crate::files::format::FileFormat;
     use crate::files::source::Remarks;
 
-    fn start(source: impl Read + Send + 'static, options: ImportOptions) -> Batches {
-        batches(Input::Pipe(Box::new(source)), options, Remarks::default())
+    fn start(source: impl Read + Send + 'static, options: ImportOptions) -> DocumentBatches {
+        batches(ImportInput::Pipe(Box::new(source)), options, Remarks::default())
     }
 
-    async fn all(mut batches: Batches) -> Vec<Batch> {
+    async fn all(mut batches: DocumentBatches) -> Vec<DocumentBatch> {
         let mut all = Vec::new();
         while let Some(batch) = batches.next().await {
             all.push(batch.expect("no I/O error"));
@@ -476,7 +494,7 @@ mod tests {
         for (number, (_, body)) in numbers.iter().zip(batches.iter().flat_map(|b| &b.documents)) {
             assert_eq!(body.to_json(), lines[*number as usize - 1]);
         }
-        let sizes: Vec<usize> = batches.iter().map(Batch::len).collect();
+        let sizes: Vec<usize> = batches.iter().map(DocumentBatch::len).collect();
         assert!(sizes[..10].iter().all(|size| *size == 1_000) && sizes[10] == 8_000, "{sizes:?}");
     }
 
@@ -491,7 +509,7 @@ mod tests {
         }
     }
 
-    fn live(options: ImportOptions) -> (Sender<&'static str>, Batches) {
+    fn live(options: ImportOptions) -> (Sender<&'static str>, DocumentBatches) {
         let (sender, receiver) = channel();
         (sender, start(Live(receiver), options))
     }

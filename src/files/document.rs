@@ -19,7 +19,7 @@ use crate::{DocumentId, Error, Limits, Timestamp, Value};
 
 /// A document that is ready to be stored: its id, if it has one, and its other fields. A document
 /// that keeps its metadata has all of its fields, in the form in which they are stored.
-pub(crate) type NewDocument = (Option<DocumentId>, EncodedDocument);
+pub(crate) type ImportedDocument = (Option<DocumentId>, EncodedDocument);
 
 /// Makes the documents of one import.
 #[derive(Debug, Default)]
@@ -45,7 +45,7 @@ impl Converter {
     /// # Errors
     ///
     /// Errors of a document that the database refuses.
-    pub(crate) fn json(&mut self, text: &[u8]) -> Result<NewDocument, Error> {
+    pub(crate) fn json(&mut self, text: &[u8]) -> Result<ImportedDocument, Error> {
         let document = EncodedDocument::from_json(text, &Limits::DEFAULT)
             .or_else(|error| self.with_finite_numbers(text, error))?;
         let has_text_id = matches!(document.get("_id"), None | Some(ValueRef::Str(_)));
@@ -81,7 +81,7 @@ impl Converter {
     /// # Errors
     ///
     /// As for [`Converter::json`].
-    pub(crate) fn dumped(&mut self, mut value: Value) -> Result<NewDocument, Error> {
+    pub(crate) fn dumped(&mut self, mut value: Value) -> Result<ImportedDocument, Error> {
         // In MongoDB these are ids like any other.
         if let Some(id @ (Value::Null | Value::Bool(_))) = id_of(&mut value) {
             *id = Value::String(id.to_json());
@@ -96,7 +96,7 @@ impl Converter {
     /// # Errors
     ///
     /// As for [`Converter::json`].
-    pub(crate) fn ready(&mut self, document: &EncodedDocument) -> Result<NewDocument, Error> {
+    pub(crate) fn ready(&mut self, document: &EncodedDocument) -> Result<ImportedDocument, Error> {
         if self.keep_metadata
             && let Some((id, stored)) = document.to_stored()?
         {

@@ -7,8 +7,8 @@
 //! | an Excel workbook | the content | [`workbook`](super::workbook) |
 //! | JSON in any arrangement | everything else | [`json`](super::json) |
 //!
-//! A [`Record`] has a document that is ready for the database, and the line where it begins. Text
-//! that is not a document is an error of its line.
+//! A [`FileRecord`] has a document that is ready for the database, and the line where it begins.
+//! Text that is not a document is an error of its line.
 
 use std::io;
 
@@ -18,7 +18,7 @@ use super::bson::BsonDocuments;
 use super::bson::archive::Archive;
 use super::bson::folder::DumpFolder;
 use super::csv::CsvDocuments;
-use super::document::NewDocument;
+use super::document::ImportedDocument;
 use super::json::JsonDocuments;
 use super::sorted::SortedDocuments;
 use super::workbook::SheetDocuments;
@@ -28,24 +28,24 @@ pub(crate) const MAX_LINE_BYTES: usize = Limits::TEXT_BYTES + (64 << 10);
 
 /// One document of a file.
 #[derive(Debug)]
-pub(crate) struct Record {
+pub(crate) struct FileRecord {
     /// The number of the line where it begins, from 1. In BSON, the number of the document.
     pub(crate) line: u64,
     /// The document, or the reason why it cannot be read.
-    pub(crate) document: Result<NewDocument, Error>,
+    pub(crate) document: Result<ImportedDocument, Error>,
     /// The collection that it belongs to, as a position in the list of collections.
     pub(crate) collection: usize,
 }
 
-impl Record {
+impl FileRecord {
     /// A record of a file with one collection.
-    pub(crate) fn new(line: u64, document: Result<NewDocument, Error>) -> Record {
-        Record { line, document, collection: 0 }
+    pub(crate) fn new(line: u64, document: Result<ImportedDocument, Error>) -> FileRecord {
+        FileRecord { line, document, collection: 0 }
     }
 }
 
 /// The documents of one source.
-pub(crate) enum Records {
+pub(crate) enum DocumentReader {
     Json(JsonDocuments),
     Csv(CsvDocuments),
     Bson(BsonDocuments),
@@ -54,21 +54,21 @@ pub(crate) enum Records {
     Folder(DumpFolder),
     Sorted(Box<SortedDocuments>),
     /// A file that is refused as a whole, for this reason.
-    Refused(Option<Record>),
+    Refused(Option<FileRecord>),
 }
 
-impl Records {
+impl DocumentReader {
     /// The next document; `None` at the end.
-    pub(crate) fn next_record(&mut self) -> io::Result<Option<Record>> {
+    pub(crate) fn next_record(&mut self) -> io::Result<Option<FileRecord>> {
         match self {
-            Records::Json(json) => json.next_record(),
-            Records::Csv(csv) => csv.next_record(),
-            Records::Bson(bson) => Ok(bson.next_record()),
-            Records::Sheet(sheet) => sheet.next_record(),
-            Records::Archive(archive) => archive.next_record(),
-            Records::Folder(folder) => folder.next_record(),
-            Records::Sorted(sorted) => sorted.next_record(),
-            Records::Refused(record) => Ok(record.take()),
+            DocumentReader::Json(json) => json.next_record(),
+            DocumentReader::Csv(csv) => csv.next_record(),
+            DocumentReader::Bson(bson) => Ok(bson.next_record()),
+            DocumentReader::Sheet(sheet) => sheet.next_record(),
+            DocumentReader::Archive(archive) => archive.next_record(),
+            DocumentReader::Folder(folder) => folder.next_record(),
+            DocumentReader::Sorted(sorted) => sorted.next_record(),
+            DocumentReader::Refused(record) => Ok(record.take()),
         }
     }
 }

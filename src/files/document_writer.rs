@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use serde_json::Value;
 
-use super::atomic_file::Target;
+use super::atomic_file::AtomicFile;
 use super::columns::{Columns, fields};
 use super::csv::{CsvWriter, Formula, Style, is_json_text};
 use super::{FileError, FileFormat};
@@ -91,13 +91,13 @@ impl ExportOptions {
 /// ```
 pub struct DocumentWriter<'a> {
     sink: Sink<'a>,
-    shape: Shape,
+    shape: FileLayout,
     written: u64,
     note: Option<String>,
 }
 
 enum Sink<'a> {
-    File(Box<Target>),
+    File(Box<AtomicFile>),
     Writer(Box<dyn Write + Send + 'a>),
 }
 
@@ -109,27 +109,27 @@ impl<'a> DocumentWriter<'a> {
     /// stays, and the file that it names is written. A device or a named pipe is written directly.
     pub fn create(path: impl AsRef<Path>, options: &ExportOptions) -> Result<Self, FileError> {
         let (format, note) = options.format_and_note(path.as_ref())?;
-        DocumentWriter::in_file(path.as_ref(), Shape::without_columns(format)?, note)
+        DocumentWriter::in_file(path.as_ref(), FileLayout::without_columns(format)?, note)
     }
 
     /// Begins to write to `writer`, which should have a buffer.
     pub fn new(writer: impl Write + Send + 'a, options: &ExportOptions) -> Result<Self, FileError> {
-        let shape = Shape::without_columns(options.format_for("-")?)?;
+        let shape = FileLayout::without_columns(options.format_for("-")?)?;
         DocumentWriter::in_writer(Box::new(writer), shape)
     }
 
     pub(super) fn in_file(
         path: &Path,
-        shape: Shape,
+        shape: FileLayout,
         note: Option<String>,
     ) -> Result<Self, FileError> {
-        let target = Target::open(path).map_err(FileError::Write)?;
+        let target = AtomicFile::open(path).map_err(FileError::Write)?;
         DocumentWriter { sink: Sink::File(Box::new(target)), shape, written: 0, note }.begin()
     }
 
     pub(super) fn in_writer(
         writer: Box<dyn Write + Send + 'a>,
-        shape: Shape,
+        shape: FileLayout,
     ) -> Result<Self, FileError> {
         DocumentWriter { sink: Sink::Writer(writer), shape, written: 0, note: None }.begin()
     }
@@ -175,7 +175,7 @@ impl Sink<'_> {
 }
 
 /// The format in which documents are written.
-pub(super) enum Shape {
+pub(super) enum FileLayout {
     /// NDJSON.
     Lines,
     /// A JSON array.
@@ -183,12 +183,12 @@ pub(super) enum Shape {
     Csv(CsvWriter),
 }
 
-impl Shape {
+impl FileLayout {
     /// The shape of a format for which the documents need not be known.
-    pub(super) fn without_columns(format: FileFormat) -> Result<Shape, FileError> {
+    pub(super) fn without_columns(format: FileFormat) -> Result<FileLayout, FileError> {
         match format {
-            FileFormat::Ndjson => Ok(Shape::Lines),
-            FileFormat::Json => Ok(Shape::Array),
+            FileFormat::Ndjson => Ok(FileLayout::Lines),
+            FileFormat::Json => Ok(FileLayout::Array),
             _ => Err(FileError::Options(
                 "documents that are read only once cannot be written as CSV or TSV: use a file \
                  name that ends with .ndjson or .json"
@@ -200,9 +200,9 @@ impl Shape {
     /// Writes what comes before the first document.
     fn begin(&mut self, target: &mut (dyn Write + Send)) -> io::Result<()> {
         match self {
-            Shape::Lines => Ok(()),
-            Shape::Array => target.write_all(b"["),
-            Shape::Csv(csv) => csv.write_names(target),
+            FileLayout::Lines => Ok(()),
+            FileLayout::Array => target.write_all(b"["),
+            FileLayout::Csv(csv) => csv.write_names(target),
         }
     }
 
@@ -214,11 +214,11 @@ impl Shape {
         document: &str,
     ) -> io::Result<()> {
         match self {
-            Shape::Lines => writeln!(target, "{document}"),
-            Shape::Array => {
+            FileLayout::Lines => writeln!(target, "{document}"),
+            FileLayout::Array => {
                 write!(target, "{}{document}", if written > 0 { ",\n" } else { "\n" })
             }
-            Shape::Csv(csv) => {
+            FileLayout::Csv(csv) => {
                 let fields = fields(document);
                 if let Some(new) = csv.field_without_column(&fields) {
                     return Err(io::Error::other(format!(
@@ -237,9 +237,9 @@ impl Shape {
     /// Writes what comes after the last document. Returns the first cell that is a formula.
     fn end(self, target: &mut (dyn Write + Send)) -> io::Result<Option<Formula>> {
         match self {
-            Shape::Lines => Ok(None),
-            Shape::Array => target.write_all(b"\n]\n").map(|()| None),
-            Shape::Csv(csv) => Ok(csv.formula),
+            FileLayout::Lines => Ok(None),
+            FileLayout::Array => target.write_all(b"\n]\n").map(|()| None),
+            FileLayout::Csv(csv) => Ok(csv.formula),
         }
     }
 }
@@ -260,13 +260,13 @@ impl CsvSurvey {
     }
 
     /// The shape in which all documents can be written.
-    pub(super) fn shape(self, delimiter: char, for_spreadsheets: bool) -> Shape {
+    pub(super) fn shape(self, delimiter: char, for_spreadsheets: bool) -> FileLayout {
         let style = match (for_spreadsheets, self.has_json_text) {
             (true, _) => Style::Spreadsheet,
             (false, true) => Style::JsonStrings,
             (false, false) => Style::Plain,
         };
-        Shape::Csv(CsvWriter::new(self.columns.in_order(), delimiter, style))
+        FileLayout::Csv(CsvWriter::new(self.columns.in_order(), delimiter, style))
     }
 }
 

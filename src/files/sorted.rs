@@ -13,7 +13,7 @@ use crate::DocumentId;
 use crate::codec::{EncodedDocument, frames};
 use serde::{Deserialize, Serialize};
 
-use super::document_reader::{Record, Records};
+use super::document_reader::{DocumentReader, FileRecord};
 
 /// How many bytes of documents are sorted in memory.
 pub(super) const PART_BYTES: usize = 64 << 20;
@@ -70,7 +70,7 @@ impl Part {
 /// The documents of a source, in the order of their collections and ids.
 pub(crate) struct SortedDocuments {
     /// `None` when all of it is read.
-    source: Option<Records>,
+    source: Option<DocumentReader>,
     /// Whether the command has ended, so that the rest need not be read.
     is_cancelled: Box<dyn Fn() -> bool>,
     read: u64,
@@ -84,7 +84,7 @@ pub(crate) struct SortedDocuments {
 
 impl SortedDocuments {
     pub(super) fn new(
-        source: Records,
+        source: DocumentReader,
         part_bytes: usize,
         is_cancelled: impl Fn() -> bool + 'static,
     ) -> SortedDocuments {
@@ -101,13 +101,13 @@ impl SortedDocuments {
     }
 
     /// The next document; `None` at the end.
-    pub(super) fn next_record(&mut self) -> io::Result<Option<Record>> {
+    pub(super) fn next_record(&mut self) -> io::Result<Option<FileRecord>> {
         while let Some(source) = &mut self.source {
             if (self.is_cancelled)() {
                 return Ok(None);
             }
             match source.next_record()? {
-                Some(Record { line, collection, document: Ok((id, body)) }) => {
+                Some(FileRecord { line, collection, document: Ok((id, body)) }) => {
                     // A copy has no spare room, so its length is the memory that it takes.
                     let body = bytes::Bytes::copy_from_slice(body.bytes());
                     self.read += 1;
@@ -128,7 +128,7 @@ impl SortedDocuments {
         self.advance(part)?;
         let Item { collection, id, line, body, .. } = item;
         let body = EncodedDocument::from_bytes(body).map_err(io::Error::other)?;
-        Ok(Some(Record { line, collection, document: Ok((id, body)) }))
+        Ok(Some(FileRecord { line, collection, document: Ok((id, body)) }))
     }
 
     /// Sorts the documents that are in memory. Only the last part stays there.
@@ -159,7 +159,7 @@ mod tests {
     use crate::files::document::Converter;
     use crate::files::json::JsonDocuments;
     use crate::files::source::Remarks;
-    use crate::files::window::Window;
+    use crate::files::window::ReadWindow;
 
     #[test]
     fn errors_come_first_and_equal_ids_keep_their_order() {
@@ -170,10 +170,10 @@ mod tests {
         let expected = expected.map(|(line, n)| (line, n.map(|n| format!("{{\"n\": {n}}}"))));
 
         for part_bytes in [1, 2 * size_of::<Item>(), PART_BYTES] {
-            let window = Window::new(Box::new(text.as_bytes()));
+            let window = ReadWindow::new(Box::new(text.as_bytes()));
             let json =
                 JsonDocuments::new(window, false, None, Converter::default(), Remarks::default());
-            let mut sorted = SortedDocuments::new(Records::Json(json), part_bytes, || false);
+            let mut sorted = SortedDocuments::new(DocumentReader::Json(json), part_bytes, || false);
             let found: Vec<_> = std::iter::from_fn(|| sorted.next_record().expect("no I/O error"))
                 .map(|record| (record.line, record.document.ok().map(|(_, body)| body.to_json())))
                 .collect();

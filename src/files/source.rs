@@ -24,8 +24,8 @@ use crate::env::lock::{Mutex, rank};
 const MAX_COMPRESSIONS: usize = 4;
 
 /// A source after decompression.
-pub(crate) struct Opened {
-    pub(crate) content: Content,
+pub(crate) struct OpenedSource {
+    pub(crate) content: SourceContent,
     /// Whether the text begins with a byte order mark, which `reader` does not return.
     pub(crate) has_mark: bool,
     pub(crate) reader: Box<dyn Read + Send>,
@@ -33,7 +33,7 @@ pub(crate) struct Opened {
 
 /// What the bytes of a source are.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Content {
+pub(crate) enum SourceContent {
     /// UTF-8 text, unless it is damaged.
     Text,
     /// The documents of a MongoDB collection, one after the other.
@@ -117,26 +117,26 @@ pub(crate) fn open(
     source: Box<dyn Read + Send>,
     encoding: Option<TextEncoding>,
     remarks: &Remarks,
-) -> io::Result<Opened> {
+) -> io::Result<OpenedSource> {
     let Decompressed { start, is_bson, reader } = decompress(source, remarks)?;
-    let binary = |content, reader| Ok(Opened { content, has_mark: false, reader });
+    let binary = |content, reader| Ok(OpenedSource { content, has_mark: false, reader });
     if is_bson {
-        return binary(Content::Bson, reader);
+        return binary(SourceContent::Bson, reader);
     }
     if start.starts_with(b"\x6d\xe2\x99\x81") {
-        return binary(Content::MongoArchive, reader);
+        return binary(SourceContent::MongoArchive, reader);
     }
     if let Some(format) = refused(&start) {
         return Err(io::Error::new(io::ErrorKind::InvalidData, format!("it is {format}")));
     }
 
     if start.starts_with(workbook::MAGIC) {
-        return binary(Content::Workbook, reader);
+        return binary(SourceContent::Workbook, reader);
     }
 
     let has_mark = Encoding::for_bom(&start).is_some();
     let reader = Box::new(Utf8::new(reader, &start, encoding, remarks));
-    Ok(Opened { content: Content::Text, has_mark, reader })
+    Ok(OpenedSource { content: SourceContent::Text, has_mark, reader })
 }
 
 /// The bytes of a source after decompression.
@@ -248,10 +248,10 @@ mod tests {
 
     use encoding_rs::WINDOWS_1252;
 
-    use super::{Content, Remarks, open};
+    use super::{Remarks, SourceContent, open};
 
     /// The text of a source that returns `step` bytes at a time.
-    fn read(bytes: &[u8], step: usize) -> Result<(Content, Vec<u8>, Vec<String>), String> {
+    fn read(bytes: &[u8], step: usize) -> Result<(SourceContent, Vec<u8>, Vec<String>), String> {
         struct Steps(Cursor<Vec<u8>>, usize);
         impl Read for Steps {
             fn read(&mut self, buffer: &mut [u8]) -> std::io::Result<usize> {
@@ -286,7 +286,7 @@ mod tests {
             ] {
                 let (content, read, remarks) = read(&bytes, step).expect("readable");
                 assert_eq!(String::from_utf8(read).expect("UTF-8"), text, "step {step}");
-                assert_eq!((content, remarks.len()), (Content::Text, usize::from(is_latin)));
+                assert_eq!((content, remarks.len()), (SourceContent::Text, usize::from(is_latin)));
             }
         }
         // Without a mark the zeros show UTF-16.
@@ -337,7 +337,7 @@ mod tests {
             let document = bson::rawdoc! { "s": "x".repeat(length - 13) };
             assert_eq!(document.as_bytes().len(), length);
             let (content, bytes, _) = read(document.as_bytes(), 100_000).expect("readable");
-            assert!(content == Content::Bson && bytes == document.as_bytes(), "{length:x}");
+            assert!(content == SourceContent::Bson && bytes == document.as_bytes(), "{length:x}");
         }
 
         // The time in this header of gzip looks like a type and a name.
@@ -358,8 +358,8 @@ mod tests {
             let error = read(bytes, 100).expect_err(name);
             assert!(error.contains(name), "{error}");
         }
-        assert_eq!(read(b"PAR1,ORC\n1,2\n", 100).expect("text").0, Content::Text);
+        assert_eq!(read(b"PAR1,ORC\n1,2\n", 100).expect("text").0, SourceContent::Text);
         let bson = b"\x0c\0\0\0\x10a\0\x07\0\0\0\0";
-        assert_eq!(read(bson, 100).expect("readable").0, Content::Bson);
+        assert_eq!(read(bson, 100).expect("readable").0, SourceContent::Bson);
     }
 }

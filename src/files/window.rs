@@ -13,7 +13,7 @@ use std::io::{self, Read};
 const READ_BYTES: usize = 128 << 10;
 
 /// The bytes of a source that are read and not consumed yet.
-pub(crate) struct Window {
+pub(crate) struct ReadWindow {
     source: Box<dyn Read + Send>,
     buffer: Vec<u8>,
     /// Where the bytes begin that are not consumed.
@@ -23,9 +23,9 @@ pub(crate) struct Window {
     is_at_end: bool,
 }
 
-impl Window {
-    pub(crate) fn new(source: Box<dyn Read + Send>) -> Window {
-        Window { source, buffer: Vec::new(), start: 0, end: 0, is_at_end: false }
+impl ReadWindow {
+    pub(crate) fn new(source: Box<dyn Read + Send>) -> ReadWindow {
+        ReadWindow { source, buffer: Vec::new(), start: 0, end: 0, is_at_end: false }
     }
 
     /// The bytes that are read and not consumed.
@@ -33,7 +33,7 @@ impl Window {
         &self.buffer[self.start..self.end]
     }
 
-    /// Whether the source has no bytes after [`Window::bytes`].
+    /// Whether the source has no bytes after [`ReadWindow::bytes`].
     pub(crate) fn is_at_end(&self) -> bool {
         self.is_at_end
     }
@@ -55,7 +55,7 @@ impl Window {
         Ok(read > 0)
     }
 
-    /// Drops the first `count` of [`Window::bytes`].
+    /// Drops the first `count` of [`ReadWindow::bytes`].
     pub(crate) fn consume(&mut self, count: usize) {
         self.start += count;
         debug_assert!(self.start <= self.end, "only bytes that are there are consumed");
@@ -91,7 +91,7 @@ mod tests {
 
     use std::io::Read;
 
-    use super::Window;
+    use super::ReadWindow;
 
     /// Returns at most three bytes at a time.
     struct Slow(std::io::Cursor<Vec<u8>>);
@@ -106,7 +106,7 @@ mod tests {
     #[test]
     fn bytes_stay_until_they_are_consumed() {
         let text: Vec<u8> = (0..=255).cycle().take(400_000).collect();
-        let mut window = Window::new(Box::new(Slow(std::io::Cursor::new(text.clone()))));
+        let mut window = ReadWindow::new(Box::new(Slow(std::io::Cursor::new(text.clone()))));
         let mut seen = Vec::new();
         while window.peek().expect("no I/O error").is_some() {
             while window.bytes().len() < 1_000 && window.read_more().expect("no I/O error") {}

@@ -17,9 +17,9 @@ use super::dump::{BUCKETS, Collection, Dumped, collections};
 use super::{Next, field, next, text, value_of};
 use crate::Value;
 use crate::files::document::Converter;
-use crate::files::document_reader::{Record, invalid};
+use crate::files::document_reader::{FileRecord, invalid};
 use crate::files::source::Remarks;
-use crate::files::window::Window;
+use crate::files::window::ReadWindow;
 
 /// The largest list of collections, with their indexes.
 const MAX_LIST_BYTES: usize = 64 << 20;
@@ -38,7 +38,7 @@ const CRC_TABLE: [u64; 256] = {
 
 /// Reads the documents of an archive.
 pub(crate) struct Archive {
-    window: Window,
+    window: ReadWindow,
     converter: Converter,
     collections: Vec<Progress>,
     /// The position of each collection, by its database and its name.
@@ -60,7 +60,7 @@ struct Progress {
 impl Archive {
     /// Reads the beginning of an archive, which names its collections.
     pub(crate) fn open(
-        mut window: Window,
+        mut window: ReadWindow,
         converter: Converter,
         remarks: &Remarks,
     ) -> io::Result<(Archive, Vec<Collection>)> {
@@ -90,7 +90,7 @@ impl Archive {
     }
 
     /// The next document; `None` at the end.
-    pub(crate) fn next_record(&mut self) -> io::Result<Option<Record>> {
+    pub(crate) fn next_record(&mut self) -> io::Result<Option<FileRecord>> {
         while !self.is_at_end {
             let length = match next(&mut self.window) {
                 Ok(Next::Document(length)) => length,
@@ -122,14 +122,14 @@ impl Archive {
             if let Some(value) = value {
                 let document =
                     value.map_err(invalid).and_then(|value| self.converter.dumped(value));
-                return Ok(Some(Record { line, document, collection }));
+                return Ok(Some(FileRecord { line, document, collection }));
             }
         }
         Ok(None)
     }
 
     /// Begins the part with this header. Returns an error if the archive is damaged.
-    fn begin_part(&mut self, header: &Value) -> io::Result<Option<Record>> {
+    fn begin_part(&mut self, header: &Value) -> io::Result<Option<FileRecord>> {
         let (database, name) = (text(header, "db"), text(header, "collection"));
         // A time series is listed under its name, and its parts have the name of its buckets.
         let position = |name: &str| self.positions.get(&(database.clone(), name.to_owned()));
@@ -158,7 +158,7 @@ impl Archive {
     }
 
     /// Ends the reading at the end of the file, with an error if something is missing.
-    fn end(&mut self) -> io::Result<Option<Record>> {
+    fn end(&mut self) -> io::Result<Option<FileRecord>> {
         self.is_at_end = true;
         let mut open = self.collections.iter().enumerate().filter(|(_, one)| !one.is_complete);
         let Some((collection, first)) = open.next() else {
@@ -177,24 +177,24 @@ impl Archive {
     }
 
     /// Ends the reading with an error, since the next document cannot be found.
-    fn stop(&mut self, reason: &str) -> io::Result<Option<Record>> {
+    fn stop(&mut self, reason: &str) -> io::Result<Option<FileRecord>> {
         self.is_at_end = true;
         self.error(format!("{reason}; nothing after it was read"))
     }
 
     /// An error after the last document of the current collection, or of one that is imported.
-    fn error(&self, reason: String) -> io::Result<Option<Record>> {
+    fn error(&self, reason: String) -> io::Result<Option<FileRecord>> {
         let mut candidates = self.current.into_iter().chain(0..self.collections.len());
         let Some(collection) = candidates.find(|at| !self.collections[*at].is_left_out) else {
             return Err(damaged(reason));
         };
         let line = self.collections[collection].documents + 1;
-        Ok(Some(Record { line, document: Err(invalid(reason)), collection }))
+        Ok(Some(FileRecord { line, document: Err(invalid(reason)), collection }))
     }
 }
 
 /// Reads the magic number, the header and the list of collections.
-fn list(window: &mut Window) -> Result<Vec<Dumped>, String> {
+fn list(window: &mut ReadWindow) -> Result<Vec<Dumped>, String> {
     super::fill(window, 4)?;
     window.consume(window.bytes().len().min(4));
 

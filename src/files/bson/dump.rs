@@ -39,7 +39,7 @@ const OPTIONS: [(&str, &str); 3] = [
 pub(crate) struct Collection {
     /// The database for its documents; `None` is the current one.
     pub(crate) database: Option<String>,
-    pub(crate) indexes: Vec<Index>,
+    pub(crate) indexes: Vec<DumpIndex>,
     /// What is not the same here, for the user.
     pub(crate) remarks: Vec<String>,
     /// Whether its documents are not imported.
@@ -48,7 +48,7 @@ pub(crate) struct Collection {
 
 /// An index to create.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Index {
+pub(crate) struct DumpIndex {
     pub(crate) name: String,
     pub(crate) fields: Vec<String>,
     pub(crate) is_unique: bool,
@@ -230,10 +230,10 @@ fn indexes(metadata: &Value) -> Collection {
 /// An index on fields, and what is different about it here.
 ///
 /// A unique index here refuses no more than in MongoDB. It is always sparse.
-fn ordered_index(options: &Value, name: &str, fields: Vec<String>) -> (Index, Vec<String>) {
+fn ordered_index(options: &Value, name: &str, fields: Vec<String>) -> (DumpIndex, Vec<String>) {
     let option = |name| field(options, name).filter(|value| is_set(value));
     let filter = option("partialFilterExpression");
-    let mut index = Index { name: name.to_owned(), fields, ..Index::default() };
+    let mut index = DumpIndex { name: name.to_owned(), fields, ..DumpIndex::default() };
     let mut differences = Vec::new();
 
     match (option("unique"), filter) {

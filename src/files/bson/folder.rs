@@ -15,10 +15,10 @@ use std::path::{Path, PathBuf};
 use super::BsonDocuments;
 use super::dump::{Collection, Dumped, collections};
 use crate::files::document::Converter;
-use crate::files::document_reader::Record;
+use crate::files::document_reader::FileRecord;
 use crate::files::format::FileCompression;
 use crate::files::source::{self, Remarks};
-use crate::files::window::Window;
+use crate::files::window::ReadWindow;
 
 const DOCUMENTS: &str = ".bson";
 const METADATA: &str = ".metadata.json";
@@ -69,12 +69,12 @@ impl DumpFolder {
         let collections = collections(&listed, remarks);
         let files = paths.into_iter().enumerate();
         let files = files.filter(|(at, _)| !collections[*at].is_left_out).collect();
-        let current = BsonDocuments::new(Window::new(Box::new(io::empty())), converter);
+        let current = BsonDocuments::new(ReadWindow::new(Box::new(io::empty())), converter);
         Ok((DumpFolder { files, current }, collections))
     }
 
     /// The next document of any collection; `None` at the end.
-    pub(crate) fn next_record(&mut self) -> io::Result<Option<Record>> {
+    pub(crate) fn next_record(&mut self) -> io::Result<Option<FileRecord>> {
         loop {
             if let Some(record) = self.current.next_record() {
                 return Ok(Some(record));
@@ -84,8 +84,10 @@ impl DumpFolder {
                 io::Error::new(error.kind(), format!("{}: {error}", path.display()))
             })?;
             let converter = std::mem::take(&mut self.current.converter);
-            self.current =
-                BsonDocuments { collection, ..BsonDocuments::new(Window::new(reader), converter) };
+            self.current = BsonDocuments {
+                collection,
+                ..BsonDocuments::new(ReadWindow::new(reader), converter)
+            };
         }
     }
 }

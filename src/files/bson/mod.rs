@@ -16,9 +16,9 @@ use base64::engine::general_purpose::STANDARD;
 use bson::{RawBsonRef, RawDocument};
 
 use super::document::Converter;
-use super::document_reader::{Record, invalid};
+use super::document_reader::{FileRecord, invalid};
 use super::extended_json::{binary_text, time};
-use super::window::Window;
+use super::window::ReadWindow;
 use crate::{Limits, Value};
 
 /// The length that stands for the end of a part of an archive.
@@ -28,7 +28,7 @@ pub(super) const MAX_DOCUMENT_BYTES: usize = 48 << 20;
 
 /// Reads the documents of one collection.
 pub(crate) struct BsonDocuments {
-    window: Window,
+    window: ReadWindow,
     converter: Converter,
     /// The number of documents so far.
     number: u64,
@@ -46,12 +46,12 @@ enum Next {
 }
 
 impl BsonDocuments {
-    pub(crate) fn new(window: Window, converter: Converter) -> BsonDocuments {
+    pub(crate) fn new(window: ReadWindow, converter: Converter) -> BsonDocuments {
         BsonDocuments { window, converter, number: 0, collection: 0, is_at_end: false }
     }
 
     /// The next document; `None` at the end.
-    pub(crate) fn next_record(&mut self) -> Option<Record> {
+    pub(crate) fn next_record(&mut self) -> Option<FileRecord> {
         if self.is_at_end {
             return None;
         }
@@ -75,7 +75,7 @@ impl BsonDocuments {
 
         self.number += 1;
         let document = value.map_err(invalid).and_then(|value| self.converter.dumped(value));
-        Some(Record { line: self.number, document, collection: self.collection })
+        Some(FileRecord { line: self.number, document, collection: self.collection })
     }
 }
 
@@ -85,7 +85,7 @@ pub(super) fn is_document(bytes: &[u8]) -> bool {
 }
 
 /// Finds out what comes next, and reads it into the window.
-fn next(window: &mut Window) -> Result<Next, String> {
+fn next(window: &mut ReadWindow) -> Result<Next, String> {
     fill(window, 4)?;
     let Some(length) = window.bytes().first_chunk::<4>() else {
         let is_end = window.bytes().is_empty();
@@ -109,7 +109,7 @@ fn next(window: &mut Window) -> Result<Next, String> {
 }
 
 /// Reads until there are `count` bytes, or all that the file has.
-fn fill(window: &mut Window, count: usize) -> Result<(), String> {
+fn fill(window: &mut ReadWindow, count: usize) -> Result<(), String> {
     while window.bytes().len() < count && window.read_more().map_err(|error| error.to_string())? {}
     Ok(())
 }

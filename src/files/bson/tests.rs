@@ -7,18 +7,18 @@ use bson::{DateTime, doc, oid::ObjectId};
 
 use super::BsonDocuments;
 use super::archive::{Archive, crc64};
-use super::dump::{Collection, Dumped, Index, collections};
+use super::dump::{Collection, DumpIndex, Dumped, collections};
 use super::folder::DumpFolder;
 use crate::files::document::Converter;
-use crate::files::document_reader::Record;
+use crate::files::document_reader::FileRecord;
 use crate::files::source::Remarks;
-use crate::files::window::Window;
+use crate::files::window::ReadWindow;
 
 /// The documents, each with its collection, and the errors.
 type Found = (Vec<(usize, String)>, Vec<String>);
 
-fn window(bytes: &[u8]) -> Window {
-    Window::new(Box::new(Cursor::new(bytes.to_vec())))
+fn window(bytes: &[u8]) -> ReadWindow {
+    ReadWindow::new(Box::new(Cursor::new(bytes.to_vec())))
 }
 
 fn read_file(bytes: &[u8]) -> Found {
@@ -36,7 +36,7 @@ fn databases(collections: &[Collection]) -> Vec<&str> {
     collections.iter().map(|found| found.database.as_deref().unwrap_or("-")).collect()
 }
 
-fn read(mut next: impl FnMut() -> Option<Record>) -> Found {
+fn read(mut next: impl FnMut() -> Option<FileRecord>) -> Found {
     let (mut stored, mut errors) = (Vec::new(), Vec::new());
     while let Some(record) = next() {
         match record.document {
@@ -110,7 +110,7 @@ fn an_archive_is_read_whole_or_with_an_error() {
     assert_eq!(databases(&collections), ["-", "users", "fs_files", "-"]);
     assert_eq!(
         collections[1].indexes,
-        [Index { name: "a_1".into(), fields: vec!["a".into()], ..Index::default() }]
+        [DumpIndex { name: "a_1".into(), fields: vec!["a".into()], ..DumpIndex::default() }]
     );
     let expected = [(1, "1 {}"), (1, "2 {}"), (2, "3 {}"), (1, "4 {}")];
     assert_eq!(whole, (expected.map(|(at, text)| (at, text.to_owned())).into(), vec![]));
@@ -221,11 +221,11 @@ fn indexes_come_from_the_metadata() {
         {"v": 2, "key": {"text": "text"}, "name": "words"}], "uuid": "1"}"#;
     let collection = |text| Dumped::new("shop".into(), "users".into(), text).collection;
     let found = collection(metadata);
-    let index = |name: &str, fields: &[&str]| Index {
+    let index = |name: &str, fields: &[&str]| DumpIndex {
         name: name.into(),
         fields: fields.iter().map(ToString::to_string).collect(),
         is_unique: name == "email_1",
-        ..Index::default()
+        ..DumpIndex::default()
     };
     assert_eq!(
         found.indexes,

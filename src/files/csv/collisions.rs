@@ -10,7 +10,7 @@
 
 use std::collections::HashMap;
 
-use super::values::Number;
+use super::values::NumberParts;
 
 /// How many decimal numbers of a file are remembered. Each takes up to 60 bytes.
 pub(super) const REMEMBERED_NUMBERS: usize = 1_000_000;
@@ -34,7 +34,7 @@ pub(super) struct Decimals {
 impl Decimals {
     /// Adds a number, and returns whether an earlier one with other digits is equal to it. `budget`
     /// is how many more numbers the file may remember.
-    pub(super) fn collides(&mut self, number: &Number<'_>, budget: &mut usize) -> bool {
+    pub(super) fn collides(&mut self, number: &NumberParts<'_>, budget: &mut usize) -> bool {
         // An integer is stored as one, and the digits before an exponent are no name or version.
         let fraction = number.fraction;
         if fraction.is_empty() || !number.exponent.is_empty() {
@@ -83,7 +83,7 @@ impl Decimals {
 }
 
 /// The bits of the value of a number, and a hash of its digits.
-fn identity(number: &Number<'_>) -> (u64, u64) {
+fn identity(number: &NumberParts<'_>) -> (u64, u64) {
     let append =
         |digits: u64, digit: u8| digits.wrapping_mul(10).wrapping_add((digit - b'0').into());
     let digits = number.digits().fold(0, append);

@@ -16,10 +16,10 @@ use memchr::{memchr2, memrchr2};
 use super::header::{SAMPLE_ROWS, SampleRow, TableStart, find_start};
 use super::notes::shown;
 use super::options::{CsvOptions, Header, Mark};
-use super::rows::{Row, Rows, Syntax};
+use super::rows::{CsvRow, CsvRowReader, Syntax};
 use super::values::{Marks, NullWords};
 use crate::codec::RESERVED_FIELDS;
-use crate::files::window::Window;
+use crate::files::window::ReadWindow;
 
 /// The delimiters that are detected. Of two equally good ones the first is taken.
 const DELIMITERS: [u8; 4] = [b',', b';', b'\t', b'|'];
@@ -66,7 +66,7 @@ impl Dialect {
     /// Looks at the beginning of a file, and leaves `rows` at the start of its table. With
     /// `is_live` it waits for one line only.
     pub(super) fn detect(
-        rows: &mut Rows,
+        rows: &mut CsvRowReader,
         options: &CsvOptions,
         is_live: bool,
     ) -> io::Result<Dialect> {
@@ -95,7 +95,7 @@ impl Dialect {
 }
 
 impl Sample {
-    fn read(rows: &mut Rows, is_live: bool) -> io::Result<Sample> {
+    fn read(rows: &mut CsvRowReader, is_live: bool) -> io::Result<Sample> {
         let line = rows.line();
         let window = rows.window();
         let is_enough = |bytes: &[u8]| match bytes.len() {
@@ -179,7 +179,8 @@ impl Sample {
             Mark::Char(quote) => u8::try_from(quote).ok(),
         };
         let syntax = Syntax { delimiter, quote, is_strict: options.quote != Mark::Detected };
-        let mut rows = Rows::new(Window::new(Box::new(Cursor::new(self.text.clone()))), syntax);
+        let mut rows =
+            CsvRowReader::new(ReadWindow::new(Box::new(Cursor::new(self.text.clone()))), syntax);
 
         let mut sample = Vec::new();
         // The last line with a value without quotes, and the last with an empty cell without them.
@@ -275,7 +276,7 @@ fn has_delimiter(cell: &str, marks: Marks) -> bool {
 }
 
 /// Whether this is the header of a file that PSDB exported.
-pub(super) fn is_exported(header: &Row, delimiter: u8) -> bool {
+pub(super) fn is_exported(header: &CsvRow, delimiter: u8) -> bool {
     let names: Vec<&[u8]> = header.cells().map(|cell| cell.text).collect();
     let ends = RESERVED_FIELDS.map(str::as_bytes);
     matches!(delimiter, b',' | b'\t')

@@ -39,12 +39,12 @@ mod writer;
 use std::io;
 
 use super::document::Converter;
-use super::document_reader::{Record, invalid};
+use super::document_reader::{FileRecord, invalid};
 use super::source::Remarks;
-use super::window::Window;
+use super::window::ReadWindow;
 use dialect::Dialect;
 use notes::{Notes, shown};
-use rows::{Cell, Mistake, Row, Rows, Syntax};
+use rows::{CsvCell, CsvRow, CsvRowError, CsvRowReader, Syntax};
 use types::Survey;
 use values::{Marks, NullWords};
 
@@ -60,7 +60,7 @@ const TOTALS: [&str; 7] = ["total", "totals", "grand total", "sum", "summe", "ge
 
 /// The columns of a file, and how to read them.
 #[derive(Debug)]
-pub(crate) struct Table {
+pub(crate) struct CsvTable {
     syntax: Syntax,
     /// The line of the first row below the header.
     first_line: u64,
@@ -107,28 +107,29 @@ pub(crate) enum Surveyed {
     /// The documents can be read now.
     Ready(CsvDocuments),
     /// All rows were read to find the types. The documents are in the same text, read again.
-    ReadAgain(Table),
+    ReadAgain(CsvTable),
     /// The names of the columns cannot be used.
-    Refused(Record),
+    Refused(FileRecord),
 }
 
 /// Reads the header, and then all rows if that is necessary for the types of the columns.
 /// `has_mark` is whether the file begins with a byte order mark.
 pub(crate) fn survey(
-    window: Window,
+    window: ReadWindow,
     options: &CsvOptions,
     has_mark: bool,
     remarks: &Remarks,
 ) -> io::Result<Surveyed> {
     options.check().map_err(|reason| io::Error::new(io::ErrorKind::InvalidInput, reason))?;
     let refused =
-        |line, reason: String| Ok(Surveyed::Refused(Record::new(line, Err(invalid(reason)))));
+        |line, reason: String| Ok(Surveyed::Refused(FileRecord::new(line, Err(invalid(reason)))));
 
     // With all types given the text may be a live pipe, which has only some lines yet.
     let is_streamed = options.types.iter().any(|(name, _)| name == "*");
-    let mut rows = Rows::new(window, Syntax { delimiter: b',', quote: None, is_strict: true });
+    let mut rows =
+        CsvRowReader::new(window, Syntax { delimiter: b',', quote: None, is_strict: true });
     let dialect = Dialect::detect(&mut rows, options, is_streamed)?;
-    let mut table = Table::new(&dialect, options, remarks);
+    let mut table = CsvTable::new(&dialect, options, remarks);
     let Some(start) = dialect.start else {
         if let Header::Line(line) = options.header {
             return refused(line, format!("--header-line names line {line}, which has no text"));
@@ -142,7 +143,7 @@ pub(crate) fn survey(
     let names = if start.has_header {
         match rows.next_row()? {
             None => Ok(Vec::new()),
-            Some(Err(Mistake { line, reason })) => return refused(line, reason),
+            Some(Err(CsvRowError { line, reason })) => return refused(line, reason),
             Some(Ok(row)) => table.read_header(row, options, has_mark, remarks),
         }
     } else {
@@ -164,9 +165,9 @@ pub(crate) fn survey(
     Ok(Surveyed::ReadAgain(table))
 }
 
-impl Table {
+impl CsvTable {
     /// A table without columns.
-    fn new(dialect: &Dialect, options: &CsvOptions, remarks: &Remarks) -> Table {
+    fn new(dialect: &Dialect, options: &CsvOptions, remarks: &Remarks) -> CsvTable {
         let rules = Rules {
             delimiter: dialect.syntax.delimiter,
             marks: Marks::of(options),
@@ -175,7 +176,7 @@ impl Table {
             quotes_empty_cells: dialect.quotes_empty_cells,
             has_row_names: dialect.lacks_first_name,
         };
-        Table {
+        CsvTable {
             syntax: dialect.syntax,
             first_line: 1,
             columns: Vec::new(),
@@ -189,7 +190,7 @@ impl Table {
     /// Returns the names of the columns, and finds out whether PSDB wrote the file.
     fn read_header(
         &mut self,
-        row: &Row,
+        row: &CsvRow,
         options: &CsvOptions,
         has_mark: bool,
         remarks: &Remarks,
@@ -207,7 +208,7 @@ impl Table {
             }
         }
 
-        let has_apostrophes = |cell: Cell<'_>| matches!(cell.trimmed(), [b'\'', .., b'\'']);
+        let has_apostrophes = |cell: CsvCell<'_>| matches!(cell.trimmed(), [b'\'', .., b'\'']);
         if options.quote == Mark::Detected && row.cells().all(has_apostrophes) {
             remarks.add("the names keep their apostrophes; --quote \"'\" reads them as quotes");
         }
@@ -223,13 +224,13 @@ impl Table {
     }
 
     /// Whether a row has no value.
-    fn is_blank(&self, row: &Row) -> bool {
+    fn is_blank(&self, row: &CsvRow) -> bool {
         let is_quoted_blank = || row.cells().all(|cell| cell.trimmed().is_empty());
         row.is_empty() || (self.rules.quotes_empty_cells && is_quoted_blank())
     }
 
     /// Reads all rows for the types of the columns. Mistakes are reported with the documents.
-    fn detect_types(&mut self, rows: &mut Rows, remarks: &Remarks) -> io::Result<()> {
+    fn detect_types(&mut self, rows: &mut CsvRowReader, remarks: &Remarks) -> io::Result<()> {
         let mut survey = Survey::new(&self.columns);
         let mut total = None;
         while let Some(row) = rows.next_row()? {
@@ -295,8 +296,8 @@ fn columns(names: Vec<String>, options: &CsvOptions) -> Result<Vec<Column>, Stri
 
 /// Reads the documents of a CSV file.
 pub(crate) struct CsvDocuments {
-    rows: Rows,
-    table: Table,
+    rows: CsvRowReader,
+    table: CsvTable,
     pub(crate) converter: Converter,
     /// The JSON text of the current document.
     json: Vec<u8>,
@@ -304,31 +305,31 @@ pub(crate) struct CsvDocuments {
 
 impl CsvDocuments {
     /// Reads the documents of a text whose columns are known.
-    pub(crate) fn new(window: Window, table: Table) -> io::Result<CsvDocuments> {
-        let mut rows = Rows::new(window, table.syntax);
+    pub(crate) fn new(window: ReadWindow, table: CsvTable) -> io::Result<CsvDocuments> {
+        let mut rows = CsvRowReader::new(window, table.syntax);
         rows.skip_to(table.first_line)?;
         rows.width = table.columns.len();
         Ok(CsvDocuments::of(rows, table))
     }
 
-    fn of(rows: Rows, table: Table) -> CsvDocuments {
+    fn of(rows: CsvRowReader, table: CsvTable) -> CsvDocuments {
         CsvDocuments { rows, table, converter: Converter::default(), json: Vec::new() }
     }
 
     /// The next document; `None` at the end.
-    pub(crate) fn next_record(&mut self) -> io::Result<Option<Record>> {
+    pub(crate) fn next_record(&mut self) -> io::Result<Option<FileRecord>> {
         loop {
             let row = match self.rows.next_row()? {
                 None => return Ok(None),
-                Some(Err(Mistake { line, reason })) => {
-                    return Ok(Some(Record::new(line, Err(invalid(reason)))));
+                Some(Err(CsvRowError { line, reason })) => {
+                    return Ok(Some(FileRecord::new(line, Err(invalid(reason)))));
                 }
                 Some(Ok(row)) if self.table.is_blank(row) => continue,
                 Some(Ok(row)) => row,
             };
             let document = record::document(&mut self.table, row, &mut self.json)
                 .and_then(|document| self.converter.ready(&document));
-            return Ok(Some(Record::new(row.line, document)));
+            return Ok(Some(FileRecord::new(row.line, document)));
         }
     }
 }

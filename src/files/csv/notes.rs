@@ -9,7 +9,7 @@ const NOTED_COLUMNS: usize = 5;
 
 /// What a note is about.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Topic {
+pub(crate) enum NoteTopic {
     StaysText,
     Ambiguous,
     Marks,
@@ -29,7 +29,7 @@ pub(crate) enum Topic {
 pub(crate) struct Notes {
     remarks: Remarks,
     /// How often each topic has come up.
-    counts: [usize; Topic::JoinedLines as usize + 1],
+    counts: [usize; NoteTopic::JoinedLines as usize + 1],
 }
 
 impl Notes {
@@ -38,16 +38,16 @@ impl Notes {
     }
 
     /// Adds a note, unless the topic has had its share.
-    pub(crate) fn add(&mut self, topic: Topic, note: impl FnOnce() -> String) {
+    pub(crate) fn add(&mut self, topic: NoteTopic, note: impl FnOnce() -> String) {
         let earlier = self.counts[topic as usize];
         self.counts[topic as usize] = earlier.saturating_add(1);
         let more = match topic {
-            Topic::StaysText => {
+            NoteTopic::StaysText => {
                 Some("more columns with numbers stay text; --dry-run shows all types")
             }
-            Topic::Ambiguous => Some("more columns have such ambiguous numbers"),
-            Topic::Marks => Some("more columns with such marks are read as numbers"),
-            Topic::MixedCells => Some("more columns have mixed types; --dry-run shows them"),
+            NoteTopic::Ambiguous => Some("more columns have such ambiguous numbers"),
+            NoteTopic::Marks => Some("more columns with such marks are read as numbers"),
+            NoteTopic::MixedCells => Some("more columns have mixed types; --dry-run shows them"),
             _ => None,
         };
         match more {

@@ -3,23 +3,23 @@
 //! The guesses that concern single values and rows are noted here, so that a pipe that is read only
 //! once gets these notes too.
 
-use super::notes::{Notes, Topic, escaped, shown};
-use super::rows::{Cell, Row};
+use super::notes::{NoteTopic, Notes, escaped, shown};
+use super::rows::{CsvCell, CsvRow};
 use super::values::{NullWords, asked_boolean};
-use super::{Column, ColumnType, Rules, Table, writer};
+use super::{Column, ColumnType, CsvTable, Rules, writer};
 use crate::codec::EncodedDocument;
 use crate::files::document_reader::invalid;
 use crate::{Error, Limits};
 
 /// Makes a document from a row. `json` is room for its text.
 pub(super) fn document(
-    table: &mut Table,
-    row: &Row,
+    table: &mut CsvTable,
+    row: &CsvRow,
     json: &mut Vec<u8>,
 ) -> Result<EncodedDocument, Error> {
     check_row(table, row)?;
 
-    let Table { columns, rules, notes, is_exported, has_json_strings, .. } = table;
+    let CsvTable { columns, rules, notes, is_exported, has_json_strings, .. } = table;
     json.clear();
     json.push(b'{');
     for (column, cell) in columns.iter_mut().zip(row.cells()) {
@@ -43,7 +43,7 @@ pub(super) fn document(
 }
 
 /// Refuses a row that does not fit the columns, and notes one that fits by a guess.
-fn check_row(table: &mut Table, row: &Row) -> Result<(), Error> {
+fn check_row(table: &mut CsvTable, row: &CsvRow) -> Result<(), Error> {
     let (line, values, expected) = (row.line, row.len(), table.columns.len());
     if row.has_more_than(expected) || (values < expected && table.is_exported) {
         let advice = if table.is_exported { "" } else { "; see --delimiter and --header-line" };
@@ -53,7 +53,7 @@ fn check_row(table: &mut Table, row: &Row) -> Result<(), Error> {
     }
 
     if let Some(column) = table.columns.get(values) {
-        table.notes.add(Topic::ShortRow, || {
+        table.notes.add(NoteTopic::ShortRow, || {
             format!(
                 "line {line} has values for {values} of {expected} columns, and ends before {}; \
                  such rows are stored without their last fields; see --delimiter if that is wrong",
@@ -64,7 +64,7 @@ fn check_row(table: &mut Table, row: &Row) -> Result<(), Error> {
     if let Some(at) = row.stray_quote
         && let Some((column, cell)) = table.columns.iter().zip(row.cells()).nth(at)
     {
-        table.notes.add(Topic::StrayQuote, || {
+        table.notes.add(NoteTopic::StrayQuote, || {
             format!(
                 "column {}: the quote in {} in line {line} is read as text; --quote none reads all \
                  quotes as text, and --quote '\"' allows no stray quotes",
@@ -74,7 +74,7 @@ fn check_row(table: &mut Table, row: &Row) -> Result<(), Error> {
         });
     }
     if row.joins_rows {
-        table.notes.add(Topic::JoinedLines, || {
+        table.notes.add(NoteTopic::JoinedLines, || {
             format!(
                 "quotes in line {line} make one value of text that looks like several values or \
                  rows; --quote none reads quotes as text"
@@ -85,7 +85,7 @@ fn check_row(table: &mut Table, row: &Row) -> Result<(), Error> {
 }
 
 /// Writes the value of a file that PSDB exported. Returns `false` if the document lacks the field.
-fn write_exported(cell: Cell<'_>, has_json_strings: bool, json: &mut Vec<u8>) -> bool {
+fn write_exported(cell: CsvCell<'_>, has_json_strings: bool, json: &mut Vec<u8>) -> bool {
     let text = cell.text;
     if text.is_empty() && !cell.is_quoted {
         return false;
@@ -105,7 +105,7 @@ fn write_exported(cell: Cell<'_>, has_json_strings: bool, json: &mut Vec<u8>) ->
 }
 
 /// Writes the `_id` of a file that PSDB exported, which is a string whatever it looks like.
-fn write_exported_id(cell: Cell<'_>, has_json_strings: bool, json: &mut Vec<u8>) -> bool {
+fn write_exported_id(cell: CsvCell<'_>, has_json_strings: bool, json: &mut Vec<u8>) -> bool {
     if cell.text.starts_with(b"\"") {
         return write_exported(cell, has_json_strings, json);
     }
@@ -123,7 +123,7 @@ struct Field<'a> {
 
 impl Field<'_> {
     /// Writes the value. Returns `false` if the document lacks the field.
-    fn write(mut self, cell: Cell<'_>, json: &mut Vec<u8>) -> Result<bool, Error> {
+    fn write(mut self, cell: CsvCell<'_>, json: &mut Vec<u8>) -> Result<bool, Error> {
         let kind = self.column.kind.unwrap_or(ColumnType::Text);
         let is_id = self.column.name == "_id";
         let is_text = kind == ColumnType::Text;
@@ -171,7 +171,7 @@ impl Field<'_> {
         // In a column of text, `NA` can be Namibia.
         let is_null = !is_text && words.has(text);
         if is_null {
-            self.notes.add(Topic::NullWord, || {
+            self.notes.add(NoteTopic::NullWord, || {
                 format!(
                     "column {}: {} in line {} is read as null, as are such words in all columns of \
                      numbers; --null WORDS names other words, --null '' none",
@@ -204,7 +204,7 @@ impl Field<'_> {
                 } else {
                     ("--thousands", "a whole number")
                 };
-                self.notes.add(Topic::Ambiguous, || {
+                self.notes.add(NoteTopic::Ambiguous, || {
                     format!(
                         "column {0}: {1} in line {line} is ambiguous, and is read as {2}; {option} \
                          {3} reads it as {other}, and --text {0} keeps it as text",
@@ -221,7 +221,7 @@ impl Field<'_> {
             && let Some(advice) = marks.guess(&number, self.rules.delimiter)
         {
             column.tells_marks = false;
-            self.notes.add(Topic::Marks, || {
+            self.notes.add(NoteTopic::Marks, || {
                 format!(
                     "column {0}: {1} in line {line} is read as the number {2}; --text {0} keeps it \
                      as text, and {advice}",
@@ -233,7 +233,7 @@ impl Field<'_> {
         }
 
         if number.is_rounded() {
-            self.notes.add(Topic::Rounded, || {
+            self.notes.add(NoteTopic::Rounded, || {
                 format!(
                     "column '{0}': {1} in line {line} is rounded to about 16 digits, as are all \
                      such numbers; --text '{0}' keeps the digits",

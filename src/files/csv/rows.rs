@@ -21,7 +21,7 @@ use std::io;
 use memchr::{memchr, memchr_iter, memchr2, memmem};
 
 use crate::files::document_reader::MAX_LINE_BYTES;
-use crate::files::window::Window;
+use crate::files::window::ReadWindow;
 
 /// A quoted cell with this many lines that all look like rows is two quotes that do not belong
 /// together.
@@ -44,12 +44,12 @@ pub(super) struct Syntax {
 
 /// One value of a row.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Cell<'a> {
+pub(super) struct CsvCell<'a> {
     pub(super) text: &'a [u8],
     pub(super) is_quoted: bool,
 }
 
-impl<'a> Cell<'a> {
+impl<'a> CsvCell<'a> {
     /// The text without the spaces around it. Spaces inside quotes belong to the text.
     pub(super) fn trimmed(self) -> &'a [u8] {
         if self.is_quoted { self.text } else { self.text.trim_ascii() }
@@ -63,7 +63,7 @@ impl<'a> Cell<'a> {
 
 /// The cells of one row.
 #[derive(Debug, Default)]
-pub(super) struct Row {
+pub(super) struct CsvRow {
     /// The number of the line where it begins.
     pub(super) line: u64,
     /// The texts of all cells.
@@ -76,22 +76,22 @@ pub(super) struct Row {
     pub(super) joins_rows: bool,
 }
 
-impl Row {
+impl CsvRow {
     pub(super) fn len(&self) -> usize {
         self.ends.len()
     }
 
-    pub(super) fn cells(&self) -> impl Iterator<Item = Cell<'_>> {
+    pub(super) fn cells(&self) -> impl Iterator<Item = CsvCell<'_>> {
         let mut start = 0;
         self.ends.iter().map(move |(end, is_quoted)| {
             let text = &self.text[start..*end];
             start = *end;
-            Cell { text, is_quoted: *is_quoted }
+            CsvCell { text, is_quoted: *is_quoted }
         })
     }
 
     pub(super) fn is_empty(&self) -> bool {
-        self.cells().all(Cell::is_missing)
+        self.cells().all(CsvCell::is_missing)
     }
 
     /// Whether it has a value beyond this number of columns.
@@ -106,21 +106,21 @@ impl Row {
 
 /// Why a row cannot be read.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) struct Mistake {
+pub(super) struct CsvRowError {
     /// The line where the quote opens.
     pub(super) line: u64,
     pub(super) reason: String,
 }
 
 /// Reads rows one by one.
-pub(super) struct Rows {
-    window: Window,
+pub(super) struct CsvRowReader {
+    window: ReadWindow,
     pub(super) syntax: Syntax,
     /// The number of the next line, from 1.
     line: u64,
     /// The number of columns; 0 while it is not known.
     pub(super) width: usize,
-    row: Row,
+    row: CsvRow,
 }
 
 /// What the next bytes are.
@@ -134,13 +134,13 @@ enum Parsed {
     Wrong { quote: usize, lines: u64, reason: &'static str },
 }
 
-impl Rows {
-    pub(super) fn new(window: Window, syntax: Syntax) -> Rows {
-        Rows { window, syntax, line: 1, width: 0, row: Row::default() }
+impl CsvRowReader {
+    pub(super) fn new(window: ReadWindow, syntax: Syntax) -> CsvRowReader {
+        CsvRowReader { window, syntax, line: 1, width: 0, row: CsvRow::default() }
     }
 
     /// The bytes that are not cut into rows yet.
-    pub(super) fn window(&mut self) -> &mut Window {
+    pub(super) fn window(&mut self) -> &mut ReadWindow {
         &mut self.window
     }
 
@@ -180,7 +180,7 @@ impl Rows {
     }
 
     /// The next row, also an empty one; `None` at the end.
-    pub(super) fn next_row(&mut self) -> io::Result<Option<Result<&Row, Mistake>>> {
+    pub(super) fn next_row(&mut self) -> io::Result<Option<Result<&CsvRow, CsvRowError>>> {
         loop {
             // A Ctrl-Z counts as soon as a byte follows it.
             let bytes = self.window.bytes();
@@ -224,7 +224,7 @@ impl Rows {
                     };
                     self.window.consume(quote + length);
                     let reason = format!("the quote that opens value {column} {reason}; {advice}");
-                    return Ok(Some(Err(Mistake { line, reason })));
+                    return Ok(Some(Err(CsvRowError { line, reason })));
                 }
             }
         }
@@ -232,7 +232,7 @@ impl Rows {
 }
 
 /// Reads one row into `row`. With `is_all` nothing follows `bytes`.
-fn parse(bytes: &[u8], is_all: bool, syntax: Syntax, width: usize, row: &mut Row) -> Parsed {
+fn parse(bytes: &[u8], is_all: bool, syntax: Syntax, width: usize, row: &mut CsvRow) -> Parsed {
     let parsed = parse_cells(bytes, is_all, syntax, width, row);
     let Parsed::Row { bytes: length, lines } = parsed else { return parsed };
     let is_unusual = lines > 1 || row.len() < width || length == bytes.len();
@@ -255,7 +255,13 @@ fn parse(bytes: &[u8], is_all: bool, syntax: Syntax, width: usize, row: &mut Row
     parsed
 }
 
-fn parse_cells(bytes: &[u8], is_all: bool, syntax: Syntax, width: usize, row: &mut Row) -> Parsed {
+fn parse_cells(
+    bytes: &[u8],
+    is_all: bool,
+    syntax: Syntax,
+    width: usize,
+    row: &mut CsvRow,
+) -> Parsed {
     row.text.clear();
     row.ends.clear();
     (row.stray_quote, row.joins_rows) = (None, false);
@@ -348,7 +354,7 @@ fn quoted(
     quote: usize,
     is_all: bool,
     delimiter: u8,
-    row: &mut Row,
+    row: &mut CsvRow,
 ) -> Result<Option<usize>, &'static str> {
     let mark = bytes[quote];
     let mut at = quote + 1;
@@ -419,8 +425,8 @@ mod tests {
 
     use std::io::{Cursor, Read};
 
-    use super::{Rows, Syntax};
-    use crate::files::window::Window;
+    use super::{CsvRowReader, Syntax};
+    use crate::files::window::ReadWindow;
 
     struct Steps(Cursor<Vec<u8>>, usize);
 
@@ -436,7 +442,7 @@ mod tests {
         let read = |step| {
             let source = Steps(Cursor::new(text.as_bytes().to_vec()), step);
             let syntax = Syntax { delimiter, quote: Some(b'"'), is_strict: false };
-            let mut rows = Rows::new(Window::new(Box::new(source)), syntax);
+            let mut rows = CsvRowReader::new(ReadWindow::new(Box::new(source)), syntax);
             rows.width = 2;
             let mut all = Vec::new();
             while let Some(row) = rows.next_row().expect("no I/O error") {

@@ -17,8 +17,8 @@
 //! column. Between commas, a column with decimal commas stays text, and `1,234` stays text with it.
 
 use super::collisions::{Decimals, REMEMBERED_NUMBERS};
-use super::notes::{Notes, Topic, escaped, shown};
-use super::rows::{Cell, Row};
+use super::notes::{NoteTopic, Notes, escaped, shown};
+use super::rows::{CsvCell, CsvRow};
 use super::values::{NullWords, Spelling, boolean, is_infinity, looks_missing, other_mark};
 use super::{Column, Rules};
 
@@ -117,7 +117,7 @@ impl Survey {
         Survey { columns, budget: REMEMBERED_NUMBERS }
     }
 
-    pub(super) fn add(&mut self, row: &Row, rules: &Rules) {
+    pub(super) fn add(&mut self, row: &CsvRow, rules: &Rules) {
         for (evidence, cell) in self.columns.iter_mut().zip(row.cells()) {
             if !evidence.is_settled {
                 evidence.add(cell, row.line, rules, &mut self.budget);
@@ -167,10 +167,10 @@ impl Survey {
                 let is_row_name = at == 0 && rules.has_row_names && odd == Odd::Quoted;
                 if evidence.is_mostly_numbers() && !is_row_name {
                     let note = || evidence.stays_text(&column.name, example, odd, rules);
-                    notes.add(Topic::StaysText, note);
+                    notes.add(NoteTopic::StaysText, note);
                 }
             } else if evidence.decimals.is_unsure() {
-                notes.add(Topic::Ambiguous, || {
+                notes.add(NoteTopic::Ambiguous, || {
                     format!(
                         "column {0} is read as numbers, but has too many to compare them all, so \
                          values such as 1.1 and 1.10 may become equal; --text {0} keeps them",
@@ -183,7 +183,7 @@ impl Survey {
 }
 
 impl Evidence {
-    fn add(&mut self, cell: Cell<'_>, line: u64, rules: &Rules, budget: &mut usize) {
+    fn add(&mut self, cell: CsvCell<'_>, line: u64, rules: &Rules, budget: &mut usize) {
         let text = cell.text.trim_ascii();
         let example = || Example { line, text: escaped(text) };
         if text.is_empty() {

@@ -105,7 +105,7 @@ impl Marks {
     }
 
     /// Reads a number. `preferred` is the decimal mark if both are possible.
-    pub(crate) fn read(self, text: &[u8], preferred: u8) -> Option<Number<'_>> {
+    pub(crate) fn read(self, text: &[u8], preferred: u8) -> Option<NumberParts<'_>> {
         if let Some(decimal) = self.decimal {
             return parse(text, decimal, self.thousands);
         }
@@ -114,7 +114,7 @@ impl Marks {
     }
 
     /// The mark of a number such as `12.345`, if it can be a decimal or a thousands mark.
-    pub(crate) fn ambiguous(self, number: &Number<'_>) -> Option<u8> {
+    pub(crate) fn ambiguous(self, number: &NumberParts<'_>) -> Option<u8> {
         if self.decimal.is_some() || self.thousands != Mark::Detected {
             return None;
         }
@@ -128,7 +128,7 @@ impl Marks {
     }
 
     /// If a guess about its marks made this a number and not a list: what an option does about it.
-    pub(super) fn guess(self, number: &Number<'_>, delimiter: u8) -> Option<&'static str> {
+    pub(super) fn guess(self, number: &NumberParts<'_>, delimiter: u8) -> Option<&'static str> {
         let has_decimal_comma = number.has_decimal_mark && number.decimal == Some(b',');
         if number.groups > 0 && self.thousands == Mark::Detected {
             Some("--thousands none removes no thousands marks in any column")
@@ -170,7 +170,7 @@ pub(crate) enum Spelling {
 
 /// The parts of a number.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Number<'a> {
+pub(crate) struct NumberParts<'a> {
     pub(super) is_negative: bool,
     /// The digits before the decimal mark, with the thousands marks.
     whole: &'a [u8],
@@ -185,7 +185,7 @@ pub(crate) struct Number<'a> {
     pub(crate) spelling: Spelling,
 }
 
-impl Number<'_> {
+impl NumberParts<'_> {
     /// Appends the number as JSON.
     pub(super) fn write(&self, json: &mut Vec<u8>) {
         let zeros = self.whole.iter().take_while(|byte| **byte == b'0').count();
@@ -256,7 +256,7 @@ pub(super) fn other_mark(mark: u8) -> u8 {
     if mark == b'.' { b',' } else { b'.' }
 }
 
-fn parse(text: &[u8], decimal: u8, thousands: Mark) -> Option<Number<'_>> {
+fn parse(text: &[u8], decimal: u8, thousands: Mark) -> Option<NumberParts<'_>> {
     let (sign, unsigned) = match text {
         [sign @ (b'-' | b'+'), rest @ ..] => (*sign, rest),
         [0xe2, 0x88, 0x92, rest @ ..] => (b'-', rest), // U+2212, the minus of typesetters
@@ -264,7 +264,7 @@ fn parse(text: &[u8], decimal: u8, thousands: Mark) -> Option<Number<'_>> {
     };
 
     let (first, mut rest) = split_digits(unsigned);
-    let mut number = Number {
+    let mut number = NumberParts {
         is_negative: sign == b'-',
         whole: first,
         groups: 0,
@@ -279,7 +279,7 @@ fn parse(text: &[u8], decimal: u8, thousands: Mark) -> Option<Number<'_>> {
         match rest {
             [] => return Some(number),
             [mark, fraction @ ..] if *mark == decimal && is_digits(fraction) => {
-                return Some(Number {
+                return Some(NumberParts {
                     has_decimal_mark: true,
                     fraction,
                     decimal: Some(decimal),
@@ -323,7 +323,7 @@ fn parse(text: &[u8], decimal: u8, thousands: Mark) -> Option<Number<'_>> {
     }
 
     let decimal_shown = has_decimal_mark || matches!(mark, Some(b"." | b","));
-    number = Number { whole, groups, has_decimal_mark, fraction, exponent, ..number };
+    number = NumberParts { whole, groups, has_decimal_mark, fraction, exponent, ..number };
     number.decimal = decimal_shown.then_some(decimal);
 
     let is_phone = sign == b'+' && !has_decimal_mark;

@@ -8,7 +8,7 @@ use std::fs::File;
 use std::io::{self, BufRead, BufReader, BufWriter, Lines, Seek, Write};
 use std::path::Path;
 
-use super::document_writer::{CsvSurvey, DocumentWriter, ExportOptions, ExportSummary, Shape};
+use super::document_writer::{CsvSurvey, DocumentWriter, ExportOptions, ExportSummary, FileLayout};
 use super::{FileError, FileFormat};
 use crate::operations::{Documents, QuerySpec, Rows};
 use crate::query::pipeline::PipelineSpec;
@@ -138,9 +138,9 @@ impl<'a> Export<'a> {
     }
 
     /// Finds the shape of the file, and starts the query whose results are written.
-    async fn start(&mut self, format: FileFormat) -> Result<(Shape, Results), FileError> {
+    async fn start(&mut self, format: FileFormat) -> Result<(FileLayout, Results), FileError> {
         let Some(delimiter) = format.delimiter() else {
-            let shape = Shape::without_columns(format)?;
+            let shape = FileLayout::without_columns(format)?;
             return Ok((shape, Results { rows: self.run().await?, kept: None }));
         };
 

@@ -6,14 +6,14 @@
 //! Only what is missing is created, because creating needs more rights than writing.
 
 use super::ImportEvent;
-use super::report::Report;
+use super::report::ImportTally;
 use crate::files::FileError;
-use crate::files::batches::Batch;
-use crate::files::bson::dump::{Collection, Index};
+use crate::files::batches::DocumentBatch;
+use crate::files::bson::dump::{Collection, DumpIndex};
 use crate::{Client, Code, Database, Error};
 
 /// The databases that an import writes.
-pub(super) struct Databases<'a> {
+pub(super) struct ImportDatabases<'a> {
     client: &'a Client,
     /// The database for documents that name none.
     given: Option<&'a str>,
@@ -22,18 +22,18 @@ pub(super) struct Databases<'a> {
     /// The database of each collection, from the first batch on. One that is left out has none.
     of_collections: Vec<Option<Database>>,
     /// The indexes that become unique after the documents.
-    later: Vec<(Database, Index)>,
-    /// The last answer of [`Databases::may_overlap`], with its database.
+    later: Vec<(Database, DumpIndex)>,
+    /// The last answer of [`ImportDatabases::may_overlap`], with its database.
     overlaps: Option<(String, bool)>,
 }
 
-impl<'a> Databases<'a> {
+impl<'a> ImportDatabases<'a> {
     pub(super) fn new(
         client: &'a Client,
         given: Option<&'a str>,
         only_documents: bool,
-    ) -> Databases<'a> {
-        Databases {
+    ) -> ImportDatabases<'a> {
+        ImportDatabases {
             client,
             given,
             only_documents,
@@ -46,8 +46,8 @@ impl<'a> Databases<'a> {
     /// The database for the documents of `batch`. The first batch describes all collections.
     pub(super) async fn of(
         &mut self,
-        batch: &mut Batch,
-        report: &mut Report<'_>,
+        batch: &mut DocumentBatch,
+        report: &mut ImportTally<'_>,
     ) -> Result<Database, FileError> {
         if self.of_collections.is_empty() {
             let mut collections = std::mem::take(&mut batch.collections);
@@ -82,7 +82,7 @@ impl<'a> Databases<'a> {
     }
 
     /// Makes the indexes unique that had to wait for the documents.
-    pub(super) async fn finish(&self, report: &mut Report<'_>) -> Result<(), Error> {
+    pub(super) async fn finish(&self, report: &mut ImportTally<'_>) -> Result<(), Error> {
         for (database, index) in &self.later {
             make_unique(database, index, report).await?;
         }
@@ -90,7 +90,7 @@ impl<'a> Databases<'a> {
     }
 
     /// Says which indexes are not unique yet, after an early end.
-    pub(super) fn note_unfinished(&self, report: &mut Report<'_>) {
+    pub(super) fn note_unfinished(&self, report: &mut ImportTally<'_>) {
         for (database, index) in &self.later {
             let remark = "does not refuse equal values until the import is complete";
             report.send(note(database, index, remark));
@@ -100,7 +100,7 @@ impl<'a> Databases<'a> {
     async fn prepare(
         &mut self,
         collection: Collection,
-        report: &mut Report<'_>,
+        report: &mut ImportTally<'_>,
     ) -> Result<Option<Database>, FileError> {
         if self.only_documents && (collection.database.is_some() || !collection.indexes.is_empty())
         {
@@ -145,7 +145,7 @@ impl<'a> Databases<'a> {
     }
 }
 
-async fn is_unique_already(database: &Database, index: &Index) -> Result<bool, Error> {
+async fn is_unique_already(database: &Database, index: &DumpIndex) -> Result<bool, Error> {
     let unique = database.constraints().await?.unique;
     Ok(unique
         .iter()
@@ -155,8 +155,8 @@ async fn is_unique_already(database: &Database, index: &Index) -> Result<bool, E
 /// Creates an index of a dump as an ordinary one, unless its fields have an index.
 async fn create_index(
     database: &Database,
-    index: &Index,
-    report: &mut Report<'_>,
+    index: &DumpIndex,
+    report: &mut ImportTally<'_>,
 ) -> Result<(), Error> {
     if let Some(command) = index.expiry.clone() {
         let (database, index) = (database.name().to_owned(), index.name.clone());
@@ -180,8 +180,8 @@ async fn create_index(
 /// Creates a unique index of a dump, or says why that is not possible.
 async fn make_unique(
     database: &Database,
-    index: &Index,
-    report: &mut Report<'_>,
+    index: &DumpIndex,
+    report: &mut ImportTally<'_>,
 ) -> Result<(), Error> {
     let mut request = database.create_index_on(&index.fields).exported().unique().name(&index.name);
     if let Some(condition) = &index.condition {
@@ -206,7 +206,7 @@ fn is_refusal_of_index(error: &Error) -> bool {
         || error.code() == Code::InvalidArgument
 }
 
-fn note(database: &Database, index: &Index, remark: &str) -> ImportEvent {
+fn note(database: &Database, index: &DumpIndex, remark: &str) -> ImportEvent {
     let text = format!("the index '{}' {remark}", index.name);
     ImportEvent::Note { database: Some(database.name().to_owned()), text }
 }

@@ -3,7 +3,7 @@
 use std::collections::HashMap;
 
 use crate::codec::{EncodedDocument, ValueRef};
-use crate::files::document::NewDocument;
+use crate::files::document::ImportedDocument;
 
 /// The names of the types, in the order in which they are listed.
 const TYPES: [&str; 7] = ["text", "integer", "number", "boolean", "null", "array", "object"];
@@ -40,7 +40,7 @@ pub(super) struct FieldSurvey {
 }
 
 impl FieldSurvey {
-    pub(super) fn add(&mut self, (id, body): &NewDocument) {
+    pub(super) fn add(&mut self, (id, body): &ImportedDocument) {
         debug_assert!(EncodedDocument::from_bytes(body.bytes().clone()).is_ok());
         // A document that keeps its metadata has its `_id` among the fields, too.
         if id.is_some() && body.get("_id").is_none() {

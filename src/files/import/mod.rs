@@ -28,13 +28,13 @@ pub use options::{ImportOptions, OnConflict};
 pub use report::{FailedDocument, ImportError, ImportEvent, ImportSummary};
 
 use super::FileError;
-use super::batches::{Batch, Batches, Input, batches};
+use super::batches::{DocumentBatch, DocumentBatches, ImportInput, batches};
 use super::source::Remarks;
 use crate::Client;
-use databases::Databases;
+use databases::ImportDatabases;
 use fields::FieldSurvey;
-use report::{OnEvent, Report};
-use stop::Stop;
+use report::{ImportTally, OnEvent};
+use stop::StopSignal;
 use store::Storing;
 
 /// How long an import that is stopped waits for the batch that is being stored.
@@ -79,7 +79,7 @@ pub struct Import<'a> {
     source: Source,
     options: ImportOptions,
     on_event: OnEvent<'a>,
-    stop: Stop<'a>,
+    stop: StopSignal<'a>,
     only_documents: bool,
 }
 
@@ -102,7 +102,7 @@ impl<'a> Import<'a> {
     }
 
     fn new(source: Source) -> Import<'a> {
-        let stop = Stop::when(std::future::pending());
+        let stop = StopSignal::when(std::future::pending());
         Import {
             source,
             options: ImportOptions::default(),
@@ -128,7 +128,7 @@ impl<'a> Import<'a> {
     ///
     /// Dropping the future of an import stops it too, but does not say what is stored.
     pub fn stop_when(self, signal: impl Future<Output = ()> + Send + 'a) -> Import<'a> {
-        Import { stop: Stop::when(signal), ..self }
+        Import { stop: StopSignal::when(signal), ..self }
     }
 
     /// Refuses a source that names databases or has indexes. A node needs this, because it imports
@@ -152,15 +152,15 @@ impl<'a> Import<'a> {
         database: Option<&str>,
     ) -> Result<ImportSummary, ImportError> {
         let Import { source, options, on_event, mut stop, only_documents } = self;
-        let mut report = Report::new(on_event);
+        let mut report = ImportTally::new(on_event);
         let work = async {
             let (input, options) = stop.or(source.open(&options)).await?;
-            if let Some(database) = database.filter(|_| !matches!(input, Input::Folder(_))) {
+            if let Some(database) = database.filter(|_| !matches!(input, ImportInput::Folder(_))) {
                 // With an empty file nothing else would report a missing database.
                 stop.or(client.get_database(database)).await?;
             }
 
-            let mut databases = Databases::new(client, database, only_documents);
+            let mut databases = ImportDatabases::new(client, database, only_documents);
             let reader = Reader::start(input, options.clone(), &mut report);
             let stored = store_all(reader, &options, &mut databases, &mut stop, &mut report).await;
             if stored.is_err() {
@@ -190,7 +190,7 @@ impl<'a> Import<'a> {
     /// ```
     pub async fn dry_run(self) -> Result<ImportSummary, ImportError> {
         let Import { source, options, on_event, mut stop, .. } = self;
-        let mut report = Report::new(on_event);
+        let mut report = ImportTally::new(on_event);
         let mut survey = FieldSurvey::default();
         let work = async {
             let (input, options) = stop.or(source.open(&options)).await?;
@@ -211,9 +211,9 @@ impl<'a> Import<'a> {
 async fn store_all(
     mut reader: Reader,
     options: &ImportOptions,
-    databases: &mut Databases<'_>,
-    stop: &mut Stop<'_>,
-    report: &mut Report<'_>,
+    databases: &mut ImportDatabases<'_>,
+    stop: &mut StopSignal<'_>,
+    report: &mut ImportTally<'_>,
 ) -> Result<(), FileError> {
     let mut ahead: Option<Storing> = None;
     let mut ended = Ok(());
@@ -249,14 +249,19 @@ async fn store_all(
 
 impl Source {
     /// Checks the options, and opens the source.
-    async fn open(self, options: &ImportOptions) -> Result<(Input, ImportOptions), FileError> {
+    async fn open(
+        self,
+        options: &ImportOptions,
+    ) -> Result<(ImportInput, ImportOptions), FileError> {
         let path = match self {
-            Source::Reader(reader) => return Ok((Input::Pipe(reader), options.checked(None)?)),
+            Source::Reader(reader) => {
+                return Ok((ImportInput::Pipe(reader), options.checked(None)?));
+            }
             Source::Path(path) => path,
         };
         let options = options.checked(Some(&path))?;
         // Opening a named pipe waits for its writer.
-        let opened = tokio::task::spawn_blocking(move || Input::open(path)).await;
+        let opened = tokio::task::spawn_blocking(move || ImportInput::open(path)).await;
         let input = opened.map_err(io::Error::other).flatten().map_err(FileError::Open)?;
         Ok((input, options))
     }
@@ -264,7 +269,7 @@ impl Source {
 
 /// The batches of a source, and what its thread has noticed.
 struct Reader {
-    batches: Batches,
+    batches: DocumentBatches,
     remarks: Remarks,
 }
 
@@ -275,7 +280,7 @@ impl Drop for Reader {
 }
 
 impl Reader {
-    fn start(input: Input, options: ImportOptions, report: &mut Report<'_>) -> Reader {
+    fn start(input: ImportInput, options: ImportOptions, report: &mut ImportTally<'_>) -> Reader {
         if options.sort {
             report.send(ImportEvent::Sorting);
         }
@@ -283,7 +288,10 @@ impl Reader {
         Reader { batches: batches(input, options, remarks.clone()), remarks }
     }
 
-    async fn next(&mut self, report: &mut Report<'_>) -> Result<Option<Batch>, FileError> {
+    async fn next(
+        &mut self,
+        report: &mut ImportTally<'_>,
+    ) -> Result<Option<DocumentBatch>, FileError> {
         let batch = self.batches.next().await;
         for text in self.remarks.take() {
             report.send(ImportEvent::Note { database: None, text });

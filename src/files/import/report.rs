@@ -1,9 +1,9 @@
 //! Counts the stored and the failed documents of an import, and tells the caller about them.
 
-use super::store::Stored;
+use super::store::StoreOutcome;
 use super::{FieldTypes, ImportOptions, OnConflict};
 use crate::files::FileError;
-use crate::files::batches::{Batch, Refused};
+use crate::files::batches::{DocumentBatch, UnreadableDocument};
 use crate::{Code, Error, Outcome};
 
 /// Within a batch, progress is reported after this many documents.
@@ -150,7 +150,7 @@ impl ImportError {
 pub(super) type OnEvent<'a> = Box<dyn FnMut(ImportEvent) + Send + 'a>;
 
 /// The results of an import so far.
-pub(super) struct Report<'a> {
+pub(super) struct ImportTally<'a> {
     on_event: OnEvent<'a>,
     pub(super) summary: ImportSummary,
     /// The documents at the beginning that another run has to skip.
@@ -165,10 +165,10 @@ pub(super) struct Report<'a> {
     has_ended: bool,
 }
 
-impl<'a> Report<'a> {
-    pub(super) fn new(on_event: OnEvent<'a>) -> Report<'a> {
+impl<'a> ImportTally<'a> {
+    pub(super) fn new(on_event: OnEvent<'a>) -> ImportTally<'a> {
         let summary = ImportSummary::default();
-        Report {
+        ImportTally {
             on_event,
             summary,
             done: 0,
@@ -184,9 +184,9 @@ impl<'a> Report<'a> {
     }
 
     /// Counts a batch of a dry run.
-    pub(super) fn count_read(&mut self, batch: Batch) {
+    pub(super) fn count_read(&mut self, batch: DocumentBatch) {
         self.summary.read += batch.documents.len() as u64;
-        for Refused { line, error, .. } in batch.refused {
+        for UnreadableDocument { line, error, .. } in batch.refused {
             self.fail(FailedDocument { line, database: None, error, is_fatal: false });
         }
         self.send(ImportEvent::Read(self.summary.read));
@@ -206,8 +206,8 @@ impl<'a> Report<'a> {
     pub(super) fn count_stored(
         &mut self,
         database: &str,
-        batch: Batch,
-        results: Vec<Result<Stored, Error>>,
+        batch: DocumentBatch,
+        results: Vec<Result<StoreOutcome, Error>>,
         stop_on_error: bool,
     ) -> Result<(), FileError> {
         let database = (self.summary.collections > 1).then_some(database);
@@ -227,9 +227,9 @@ impl<'a> Report<'a> {
                 Ok(stored) => {
                     self.uncertain += u64::from(has_ended);
                     match stored {
-                        Stored::Inserted => self.summary.inserted += 1,
-                        Stored::Changed => self.summary.changed += 1,
-                        Stored::Kept => self.summary.kept += 1,
+                        StoreOutcome::Inserted => self.summary.inserted += 1,
+                        StoreOutcome::Changed => self.summary.changed += 1,
+                        StoreOutcome::Kept => self.summary.kept += 1,
                     }
                 }
                 Err(error) => {
@@ -274,7 +274,7 @@ impl<'a> Report<'a> {
         ended: Result<(), FileError>,
         options: ImportOptions,
     ) -> Result<ImportSummary, ImportError> {
-        let Report { summary, done, uncertain, under_way, passed, .. } = self;
+        let ImportTally { summary, done, uncertain, under_way, passed, .. } = self;
         let uncertain = uncertain + under_way;
         let Err(cause) = ended else { return Ok(summary) };
 
@@ -290,14 +290,16 @@ impl<'a> Report<'a> {
 /// The line and the result of each document of a batch in the order of the source, and whether it
 /// was sent to the database.
 fn in_order(
-    batch: Batch,
-    results: Vec<Result<Stored, Error>>,
-) -> impl Iterator<Item = (u64, Result<Stored, Error>, bool)> {
+    batch: DocumentBatch,
+    results: Vec<Result<StoreOutcome, Error>>,
+) -> impl Iterator<Item = (u64, Result<StoreOutcome, Error>, bool)> {
     let mut refused = batch.refused.into_iter().peekable();
     let mut sent = batch.numbers.into_iter().zip(results);
     let mut position = 0;
     std::iter::from_fn(move || {
-        if let Some(Refused { line, error, .. }) = refused.next_if(|it| it.position <= position) {
+        if let Some(UnreadableDocument { line, error, .. }) =
+            refused.next_if(|it| it.position <= position)
+        {
             return Some((line, Err(error), false));
         }
         position += 1;

@@ -6,11 +6,11 @@ use std::time::Duration;
 use crate::files::FileError;
 
 /// The signal to stop. `None` after it has come.
-pub(super) struct Stop<'a>(Option<Pin<Box<dyn Future<Output = ()> + Send + 'a>>>);
+pub(super) struct StopSignal<'a>(Option<Pin<Box<dyn Future<Output = ()> + Send + 'a>>>);
 
-impl<'a> Stop<'a> {
-    pub(super) fn when(signal: impl Future<Output = ()> + Send + 'a) -> Stop<'a> {
-        Stop(Some(Box::pin(signal)))
+impl<'a> StopSignal<'a> {
+    pub(super) fn when(signal: impl Future<Output = ()> + Send + 'a) -> StopSignal<'a> {
+        StopSignal(Some(Box::pin(signal)))
     }
 
     /// Waits for `work`, or drops it at the signal. After the signal it does not begin.

@@ -7,11 +7,11 @@ use std::pin::Pin;
 
 use futures_util::future::{BoxFuture, MaybeDone, join_all, maybe_done};
 
-use super::report::{Report, concerns_one_document};
+use super::report::{ImportTally, concerns_one_document};
 use super::{ImportOptions, OnConflict};
 use crate::client::WriteOne;
-use crate::files::batches::{BATCH_DOCUMENTS, Batch};
-use crate::files::document::NewDocument;
+use crate::files::batches::{BATCH_DOCUMENTS, DocumentBatch};
+use crate::files::document::ImportedDocument;
 use crate::{Database, DocumentId, Error, Result};
 
 /// How many existing documents are changed at the same time.
@@ -19,7 +19,7 @@ const CHANGES_AT_ONCE: usize = 64;
 
 /// What became of a document.
 #[derive(Clone, Copy, Debug)]
-pub(super) enum Stored {
+pub(super) enum StoreOutcome {
     Inserted,
     /// It has replaced a stored document, or was merged into it.
     Changed,
@@ -28,25 +28,25 @@ pub(super) enum Stored {
 }
 
 /// The change of a stored document, with its id and the place for its result.
-type Change<'a> = (&'a DocumentId, WriteOne, &'a mut Result<Stored>);
+type Change<'a> = (&'a DocumentId, WriteOne, &'a mut Result<StoreOutcome>);
 
 /// A batch that is being stored.
 pub(super) struct Storing {
     pub(super) database: Database,
     /// The batch without its documents.
-    pub(super) batch: Batch,
+    pub(super) batch: DocumentBatch,
     /// The hashes of the ids that the source has given.
     ids: HashSet<u64>,
     hasher: RandomState,
-    results: MaybeDone<BoxFuture<'static, Vec<Result<Stored>>>>,
+    results: MaybeDone<BoxFuture<'static, Vec<Result<StoreOutcome>>>>,
 }
 
 impl Storing {
     pub(super) fn begin(
         database: Database,
-        mut batch: Batch,
+        mut batch: DocumentBatch,
         options: &ImportOptions,
-        report: &mut Report<'_>,
+        report: &mut ImportTally<'_>,
     ) -> Storing {
         if options.stop_on_error {
             batch.end_at_first_refused();
@@ -74,14 +74,17 @@ impl Storing {
     }
 
     /// Whether `next` is for the same database, and has none of the same ids.
-    pub(super) fn is_apart_from(&self, next: &Batch) -> bool {
+    pub(super) fn is_apart_from(&self, next: &DocumentBatch) -> bool {
         let mut ids = next.documents.iter().filter_map(|(id, _)| id.as_ref());
         next.collection == self.batch.collection
             && !ids.any(|id| self.ids.contains(&self.hasher.hash_one(id.as_str())))
     }
 
     /// Waits for the result of each document. The batch `ahead` goes on meanwhile.
-    pub(super) async fn results(&mut self, ahead: &mut Option<Storing>) -> Vec<Result<Stored>> {
+    pub(super) async fn results(
+        &mut self,
+        ahead: &mut Option<Storing>,
+    ) -> Vec<Result<StoreOutcome>> {
         poll_fn(|context| {
             let own = Pin::new(&mut self.results).poll(context);
             if let Some(ahead) = ahead {
@@ -97,9 +100,9 @@ impl Storing {
 /// Stores documents, and returns a result for each. Those that have their metadata keep it.
 async fn store(
     database: &Database,
-    documents: Vec<NewDocument>,
+    documents: Vec<ImportedDocument>,
     on_conflict: OnConflict,
-) -> Vec<Result<Stored>> {
+) -> Vec<Result<StoreOutcome>> {
     let count = documents.len();
     if count == 0 {
         return Vec::new();
@@ -136,9 +139,9 @@ fn changes_existing(on_conflict: OnConflict) -> bool {
 /// Inserts documents, and then resolves the conflicts of those that exist.
 async fn store_run(
     database: &Database,
-    documents: Vec<NewDocument>,
+    documents: Vec<ImportedDocument>,
     on_conflict: OnConflict,
-) -> Vec<Result<Stored>> {
+) -> Vec<Result<StoreOutcome>> {
     let count = documents.len();
     // The copies share their bytes with the documents.
     let copies = changes_existing(on_conflict).then(|| documents.clone());
@@ -148,8 +151,10 @@ async fn store_run(
         Err(error) => return vec![Err(error); count],
     };
     let stored = |result| match result {
-        Ok(_) => Ok(Stored::Inserted),
-        Err(Error::DocumentExists { .. }) if on_conflict == OnConflict::Skip => Ok(Stored::Kept),
+        Ok(_) => Ok(StoreOutcome::Inserted),
+        Err(Error::DocumentExists { .. }) if on_conflict == OnConflict::Skip => {
+            Ok(StoreOutcome::Kept)
+        }
         Err(error) => Err(error),
     };
     let mut results: Vec<_> = inserted.into_iter().map(stored).collect();
@@ -164,9 +169,9 @@ async fn store_run(
 /// time, but never two with the same id, so the last one wins.
 async fn change_existing(
     database: &Database,
-    documents: &[NewDocument],
+    documents: &[ImportedDocument],
     on_conflict: OnConflict,
-    results: &mut [Result<Stored>],
+    results: &mut [Result<StoreOutcome>],
 ) {
     let mut round: Vec<Change<'_>> = Vec::new();
     for ((id, body), result) in documents.iter().zip(results) {
@@ -186,7 +191,7 @@ async fn change_existing(
 async fn change_all(round: &mut Vec<Change<'_>>) {
     let mut changes = Vec::with_capacity(round.len());
     for (_, change, result) in round.drain(..) {
-        changes.push(async move { *result = change.await.map(|_| Stored::Changed) });
+        changes.push(async move { *result = change.await.map(|_| StoreOutcome::Changed) });
     }
     join_all(changes).await;
 }

@@ -20,20 +20,20 @@ use std::io;
 
 use memchr::{memchr, memchr_iter, memchr3};
 
-use super::document::{Converter, NewDocument};
-use super::document_reader::{MAX_LINE_BYTES, Record, invalid, too_large};
+use super::document::{Converter, ImportedDocument};
+use super::document_reader::{FileRecord, MAX_LINE_BYTES, invalid, too_large};
 use super::source::Remarks;
-use super::window::Window;
+use super::window::ReadWindow;
 use crate::Error;
 use crate::codec::ValueRef;
-use path::Search;
+use path::ArraySearch;
 
 /// How far to look for the end of a line that seems to be cut off.
 const CUT_OFF_BYTES: usize = 1 << 20;
 
 /// Reads the documents of a JSON text.
 pub(crate) struct JsonDocuments {
-    window: Window,
+    window: ReadWindow,
     /// The number of the current line, from 1.
     line: u64,
     state: State,
@@ -44,7 +44,7 @@ pub(crate) struct JsonDocuments {
     is_first: bool,
     /// The path of the array that the first document wraps, until a second document follows.
     wrapped: Option<String>,
-    search: Search,
+    search: ArraySearch,
     converter: Converter,
     remarks: Remarks,
 }
@@ -65,7 +65,7 @@ impl JsonDocuments {
     /// Begins to read. With `is_by_line` every document is expected on a line of its own, and with
     /// a `path` only the elements of the array there are documents.
     pub(crate) fn new(
-        window: Window,
+        window: ReadWindow,
         is_by_line: bool,
         path: Option<&str>,
         converter: Converter,
@@ -79,14 +79,14 @@ impl JsonDocuments {
             is_packed: false,
             is_first: true,
             wrapped: None,
-            search: path.map(Search::new).unwrap_or_default(),
+            search: path.map(ArraySearch::new).unwrap_or_default(),
             converter,
             remarks,
         }
     }
 
     /// The next document; `None` at the end.
-    pub(crate) fn next_record(&mut self) -> io::Result<Option<Record>> {
+    pub(crate) fn next_record(&mut self) -> io::Result<Option<FileRecord>> {
         let wrapped = self.wrapped.take();
         let record = self.read_record()?;
         self.is_first = false;
@@ -98,7 +98,7 @@ impl JsonDocuments {
         Ok(record)
     }
 
-    fn read_record(&mut self) -> io::Result<Option<Record>> {
+    fn read_record(&mut self) -> io::Result<Option<FileRecord>> {
         loop {
             let next = if self.state == State::End { None } else { self.skip_spaces()? };
             match (self.state, next) {
@@ -143,7 +143,7 @@ impl JsonDocuments {
     }
 
     /// Reads the document that begins here.
-    fn value(&mut self) -> io::Result<Record> {
+    fn value(&mut self) -> io::Result<FileRecord> {
         let length = if self.is_packed { None } else { self.line_length()? };
         let Some(length) = length else { return self.long_value(0, Brackets::default()) };
         match self.converter.json(&self.window.bytes()[..length]) {
@@ -174,7 +174,7 @@ impl JsonDocuments {
     }
 
     /// Reads a line that is not one document, for the reason `error`.
-    fn unusual_line(&mut self, length: usize, error: Error) -> io::Result<Record> {
+    fn unusual_line(&mut self, length: usize, error: Error) -> io::Result<FileRecord> {
         let text = &self.window.bytes()[..length];
         let is_object = text.starts_with(b"{");
         let error = match text {
@@ -219,7 +219,7 @@ impl JsonDocuments {
 
     /// Reads a document of any length to its closing bracket. The first `scanned` bytes are in
     /// `brackets` already.
-    fn long_value(&mut self, mut scanned: usize, mut brackets: Brackets) -> io::Result<Record> {
+    fn long_value(&mut self, mut scanned: usize, mut brackets: Brackets) -> io::Result<FileRecord> {
         let line = self.line;
         let mut is_too_large = false;
         let end = loop {
@@ -239,7 +239,7 @@ impl JsonDocuments {
                 self.consume(self.window.bytes().len());
                 let reason = "it is not closed, so nothing after this line was read";
                 return Ok(if is_too_large && brackets.depth == 0 {
-                    Record::new(line, Err(too_large()))
+                    FileRecord::new(line, Err(too_large()))
                 } else {
                     self.stop(line, reason)
                 });
@@ -247,7 +247,7 @@ impl JsonDocuments {
         };
         if is_too_large {
             self.consume(end);
-            return Ok(Record::new(line, Err(too_large())));
+            return Ok(FileRecord::new(line, Err(too_large())));
         }
 
         // Only another document may follow on the same line.
@@ -259,7 +259,7 @@ impl JsonDocuments {
             let next = char::from(next);
             let reason =
                 format!("'{next}' follows it; a list of documents needs [ and ] around it");
-            return Ok(Record::new(line, Err(invalid(reason))));
+            return Ok(FileRecord::new(line, Err(invalid(reason))));
         }
         let document = self.converter.json(&self.window.bytes()[..end]);
         Ok(self.record(end, document.map_err(|error| error.below_lines(line - 1))))
@@ -278,7 +278,7 @@ impl JsonDocuments {
     }
 
     /// Reads the next element of an array.
-    fn element(&mut self) -> io::Result<Record> {
+    fn element(&mut self) -> io::Result<FileRecord> {
         let line = self.line;
         let mut brackets = Brackets::default();
         let mut scanned = 0;
@@ -319,11 +319,11 @@ impl JsonDocuments {
         let has_comma = self.window.bytes()[end] == b',';
         let record = self.record(end, document);
         self.window.consume(usize::from(has_comma));
-        Ok(Record { line, ..record })
+        Ok(FileRecord { line, ..record })
     }
 
     /// Consumes the `length` bytes of a document and returns it.
-    fn record(&mut self, length: usize, document: Result<NewDocument, Error>) -> Record {
+    fn record(&mut self, length: usize, document: Result<ImportedDocument, Error>) -> FileRecord {
         if self.is_first {
             let kind = document.as_ref().ok().and_then(|(_, body)| body.get("type"));
             if matches!(kind, Some(ValueRef::Str("FeatureCollection"))) {
@@ -335,7 +335,7 @@ impl JsonDocuments {
         }
         let line = self.line;
         self.consume(length);
-        Record::new(line, document)
+        FileRecord::new(line, document)
     }
 
     /// Prepares the hint at `--path`, if the first document only wraps an array.
@@ -357,9 +357,9 @@ impl JsonDocuments {
     }
 
     /// Ends the reading with an error.
-    fn stop(&mut self, line: u64, reason: &str) -> Record {
+    fn stop(&mut self, line: u64, reason: &str) -> FileRecord {
         self.state = State::End;
-        Record::new(line, Err(invalid(reason)))
+        FileRecord::new(line, Err(invalid(reason)))
     }
 }
 

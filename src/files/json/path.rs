@@ -11,7 +11,7 @@ use std::io;
 use super::{Brackets, JsonDocuments, State};
 use crate::Limits;
 use crate::files::csv::notes::escaped;
-use crate::files::document_reader::{MAX_LINE_BYTES, Record, invalid};
+use crate::files::document_reader::{FileRecord, MAX_LINE_BYTES, invalid};
 
 /// The names that services use for the array of their results.
 const USUAL_NAMES: [&str; 12] = [
@@ -50,7 +50,7 @@ const LISTED_ARRAYS: usize = 5;
 
 /// The search for the arrays at a path.
 #[derive(Default)]
-pub(super) struct Search {
+pub(super) struct ArraySearch {
     path: String,
     /// The objects and arrays that are entered: the closing bracket of each, and the number of
     /// bytes of the path that lead to it.
@@ -63,11 +63,11 @@ pub(super) struct Search {
     others: Vec<String>,
 }
 
-impl Search {
+impl ArraySearch {
     /// Also accepts a path as `jq` and JSONPath write it: `.items[]`, `$.items[*]`.
-    pub(super) fn new(path: &str) -> Search {
+    pub(super) fn new(path: &str) -> ArraySearch {
         let path = path.strip_prefix("$.").or_else(|| path.strip_prefix('.')).unwrap_or(path);
-        Search { path: path.replace("[]", "").replace("[*]", ""), ..Search::default() }
+        ArraySearch { path: path.replace("[]", "").replace("[*]", ""), ..ArraySearch::default() }
     }
 
     fn begin_answer(&mut self, line: u64) {
@@ -76,12 +76,12 @@ impl Search {
     }
 
     /// Goes on after a value. Returns an error if it was an answer without the array.
-    fn end_value(&mut self) -> Option<Record> {
+    fn end_value(&mut self) -> Option<FileRecord> {
         let is_answer = !matches!(self.levels.last(), Some((b'}', _)));
         if !is_answer || std::mem::replace(&mut self.is_found, true) {
             return None;
         }
-        Some(Record::new(self.line?, Err(invalid(self.not_found()))))
+        Some(FileRecord::new(self.line?, Err(invalid(self.not_found()))))
     }
 
     fn not_found(&self) -> String {
@@ -96,7 +96,7 @@ impl Search {
 
 impl JsonDocuments {
     /// Goes into the next array at the path, or to the end. Returns an error on the way.
-    pub(super) fn find_array(&mut self) -> io::Result<Option<Record>> {
+    pub(super) fn find_array(&mut self) -> io::Result<Option<FileRecord>> {
         while self.state == State::Search {
             match (self.search.levels.last().copied(), self.skip_spaces()?) {
                 (None, None) if self.search.line.is_some() => self.state = State::End,
@@ -152,7 +152,7 @@ impl JsonDocuments {
     /// Enters the value of the field `name` if it is on the path, and skips it if not.
     fn follow(&mut self, matched: usize, name: &str) -> io::Result<()> {
         let is_array = self.skip_spaces()? == Some(b'[');
-        let Search { path, others, is_found, .. } = &mut self.search;
+        let ArraySearch { path, others, is_found, .. } = &mut self.search;
         match path[matched..].strip_prefix(name) {
             Some("") if is_array => {
                 *is_found = true;
@@ -197,7 +197,7 @@ impl JsonDocuments {
         }
     }
 
-    fn not_json(&mut self) -> Record {
+    fn not_json(&mut self) -> FileRecord {
         self.stop(self.line, "it is not JSON here, so nothing after it was read")
     }
 }

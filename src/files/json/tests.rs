@@ -7,7 +7,7 @@ use super::JsonDocuments;
 use crate::files::document::Converter;
 use crate::files::document_reader::MAX_LINE_BYTES;
 use crate::files::source::Remarks;
-use crate::files::window::Window;
+use crate::files::window::ReadWindow;
 
 /// Returns at most `1` bytes at a time.
 struct Steps(Cursor<Vec<u8>>, usize);
@@ -22,7 +22,7 @@ impl Read for Steps {
 type Read1 = (u64, Result<String, String>);
 
 fn open(text: &str, step: usize, path: Option<&str>, remarks: &Remarks) -> JsonDocuments {
-    let window = Window::new(Box::new(Steps(Cursor::new(text.as_bytes().to_vec()), step)));
+    let window = ReadWindow::new(Box::new(Steps(Cursor::new(text.as_bytes().to_vec()), step)));
     JsonDocuments::new(window, false, path, Converter::default(), remarks.clone())
 }
 

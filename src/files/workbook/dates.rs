@@ -9,7 +9,7 @@ const DAY_MILLIS: i64 = 86_400_000;
 
 /// The text for a number of days: `2024-02-29T12:30:00`, or `12:30:00` for less than a day. `None`
 /// if the calendar does not have it.
-pub(super) fn moment(days: f64, is_1904: bool) -> Option<String> {
+pub(super) fn date_time(days: f64, is_1904: bool) -> Option<String> {
     let millis = millis(days).filter(|millis| *millis > 0)?;
     // Excel counts 29 February 1900, which did not exist.
     let days_to_1970 = match millis / DAY_MILLIS {
@@ -69,7 +69,7 @@ fn millis(days: f64) -> Option<i64> {
 mod tests {
     //! Proves both systems of dates at their ends. The values are those of ECMA-376, 18.17.4.
 
-    use super::{clock, duration, moment};
+    use super::{clock, date_time, duration};
 
     #[test]
     fn days_become_text() {
@@ -88,7 +88,7 @@ mod tests {
             (60.5, false, None),
             (f64::NAN, false, None),
         ] {
-            assert_eq!(moment(days, is_1904).as_deref(), text, "{days}");
+            assert_eq!(date_time(days, is_1904).as_deref(), text, "{days}");
         }
         assert_eq!(duration(1.5 + 90.25 / 86_400.0).as_deref(), Some("PT36H1M30.25S"));
         assert_eq!(duration(-0.25).as_deref(), Some("-PT6H0M0S"));

@@ -5,7 +5,7 @@
 
 /// What a format shows.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Shown {
+pub(super) enum CellFormatKind {
     /// A number with a unit whose letters could be taken for those of a date.
     Amount,
     /// A time and no date, as in `h:mm` and `mm:ss.0`.
@@ -14,18 +14,22 @@ pub(super) enum Shown {
     Other,
 }
 
-impl Shown {
-    pub(super) fn by(format: &str) -> Shown {
+impl CellFormatKind {
+    pub(super) fn by(format: &str) -> CellFormatKind {
         let codes = codes(format);
         if has_digits(&codes) && !has_date_pattern(&codes) {
             let unit = codes.replace("general", "").replace("e+", "").replace("e-", "");
             let has_unit = unit.contains(['a', 'b', 'd', 'e', 'g', 'h', 'm', 's', 'y']);
-            return if has_unit { Shown::Amount } else { Shown::Other };
+            return if has_unit { CellFormatKind::Amount } else { CellFormatKind::Other };
         }
 
         let codes = codes.replace("am/pm", "").replace("a/p", "");
         let has_date = codes.contains(['a', 'b', 'd', 'e', 'g', 'y']) || codes.contains("mmm");
-        if codes.contains(['h', 's']) && !has_date { Shown::Clock } else { Shown::Other }
+        if codes.contains(['h', 's']) && !has_date {
+            CellFormatKind::Clock
+        } else {
+            CellFormatKind::Other
+        }
     }
 }
 
@@ -94,7 +98,7 @@ fn ends_with_seconds(codes: &str) -> bool {
 mod tests {
     //! Proves what formats show. The codes are those of ECMA-376, 18.8.31.
 
-    use super::Shown;
+    use super::CellFormatKind;
 
     #[test]
     fn digits_make_a_number_unless_they_are_fractions_of_seconds() {
@@ -155,11 +159,13 @@ mod tests {
             r#"0 "h""#,
             "",
         ];
-        for (formats, shown) in
-            [(&amounts[..], Shown::Amount), (&clocks, Shown::Clock), (&others, Shown::Other)]
-        {
+        for (formats, shown) in [
+            (&amounts[..], CellFormatKind::Amount),
+            (&clocks, CellFormatKind::Clock),
+            (&others, CellFormatKind::Other),
+        ] {
             for format in formats {
-                assert_eq!(Shown::by(format), shown, "{format}");
+                assert_eq!(CellFormatKind::by(format), shown, "{format}");
             }
         }
     }

@@ -26,10 +26,10 @@ use tempfile::SpooledTempFile;
 use super::FileError;
 use super::csv::CsvOptions;
 use super::document::Converter;
-use super::document_reader::Record;
+use super::document_reader::FileRecord;
 use super::source::Remarks;
 use sheet::Sheet;
-use table::Table;
+use table::SheetTable;
 
 /// How a zip archive begins.
 pub(super) const MAGIC: &[u8; 4] = b"PK\x03\x04";
@@ -40,7 +40,7 @@ const COPY_MEMORY_BYTES: usize = 16 << 20;
 const GROUP_BYTES: usize = 256 << 10;
 
 /// Some documents. An empty group is the last.
-type Group = io::Result<Vec<Record>>;
+type Group = io::Result<Vec<FileRecord>>;
 
 /// What to read of a workbook, and how.
 pub(crate) struct SheetReader {
@@ -55,7 +55,7 @@ pub(crate) struct SheetReader {
 pub(crate) struct SheetDocuments {
     /// `None` after the last group.
     groups: Option<Receiver<Group>>,
-    current: std::vec::IntoIter<Record>,
+    current: std::vec::IntoIter<FileRecord>,
 }
 
 impl SheetReader {
@@ -94,7 +94,7 @@ impl SheetReader {
         check::check(&mut file, check::MAX_HELD_BYTES)?;
         file.rewind()?;
         let mut sheet = Sheet::open(file, self.sheet.as_deref(), &self.remarks)?;
-        let Some(mut table) = Table::survey(&mut sheet, &self.options, &self.remarks)? else {
+        let Some(mut table) = SheetTable::survey(&mut sheet, &self.options, &self.remarks)? else {
             return Ok(());
         };
 
@@ -103,7 +103,7 @@ impl SheetReader {
             let Some(document) = table.document(&row) else { return ControlFlow::Continue(()) };
             let document = document.and_then(|document| self.converter.ready(&document));
             bytes += 256 + document.as_ref().map_or(0, |(_, body)| body.bytes().len());
-            group.push(Record::new(row.line, document));
+            group.push(FileRecord::new(row.line, document));
             if bytes >= GROUP_BYTES {
                 bytes = 0;
                 if sender.send(Ok(std::mem::take(&mut group))).is_err() {
@@ -121,7 +121,7 @@ impl SheetReader {
 
 impl SheetDocuments {
     /// The next document; `None` at the end.
-    pub(crate) fn next_record(&mut self) -> io::Result<Option<Record>> {
+    pub(crate) fn next_record(&mut self) -> io::Result<Option<FileRecord>> {
         if self.current.as_slice().is_empty()
             && let Some(groups) = self.groups.take()
         {

@@ -10,7 +10,7 @@ use std::ops::ControlFlow;
 use calamine::{DataRef, Reader as _, SheetType, SheetVisible, Xlsx};
 
 use super::check::too_much;
-use super::formats::Shown;
+use super::formats::CellFormatKind;
 use super::{damaged, dates, refusal};
 use crate::files::csv::notes::escaped;
 use crate::files::document_reader::MAX_LINE_BYTES;
@@ -25,7 +25,7 @@ const MAX_CELLS: usize = 1 << 30;
 
 /// The value of a cell.
 #[derive(Clone, Debug)]
-pub(super) enum Cell {
+pub(super) enum SheetCell {
     Text(String),
     Number(f64),
     Boolean(bool),
@@ -39,19 +39,19 @@ pub(super) enum Cell {
 
 /// A row that is not empty.
 #[derive(Debug, Default)]
-pub(super) struct Row {
+pub(super) struct SheetRow {
     /// From 1.
     pub(super) line: u64,
     /// The cells by their columns, from 0. There are none if the row is too large.
-    pub(super) cells: BTreeMap<usize, Cell>,
+    pub(super) cells: BTreeMap<usize, SheetCell>,
     /// The first column whose value comes from a merged cell above.
     pub(super) merged: Option<usize>,
     bytes: usize,
 }
 
-impl Row {
-    fn add(&mut self, column: usize, cell: Cell) {
-        if let Cell::Text(text) | Cell::Time(text) | Cell::Error(text) = &cell {
+impl SheetRow {
+    fn add(&mut self, column: usize, cell: SheetCell) {
+        if let SheetCell::Text(text) | SheetCell::Time(text) | SheetCell::Error(text) = &cell {
             self.bytes += text.len();
         }
         self.cells.insert(column, cell);
@@ -96,7 +96,7 @@ pub(super) struct Sheet<F> {
     merged: HashMap<(u64, usize), u64>,
     /// For a column with dates or times, whether all of them are shown without a date.
     clocks: HashMap<u32, bool>,
-    /// The cells whose format is [`Shown::Amount`].
+    /// The cells whose format is [`CellFormatKind::Amount`].
     amounts: CellSet,
 }
 
@@ -126,21 +126,23 @@ impl<F: Read + Seek> Sheet<F> {
     fn read_formats(&mut self) -> io::Result<()> {
         let mut cells = self.workbook.worksheet_cells_reader(&self.name).map_err(damaged)?;
         let formats = cells.styles().iter().map(|style| style.number_format.as_ref());
-        let styles: Vec<Shown> = formats
-            .map(|format| format.map_or(Shown::Other, |it| Shown::by(&it.format_code)))
+        let styles: Vec<CellFormatKind> = formats
+            .map(|format| {
+                format.map_or(CellFormatKind::Other, |it| CellFormatKind::by(&it.format_code))
+            })
             .collect();
-        if styles.iter().all(|shown| *shown == Shown::Other) {
+        if styles.iter().all(|shown| *shown == CellFormatKind::Other) {
             return Ok(());
         }
 
         let mut position = 0;
         while let Some((cell, style)) = cells.next_cell_with_style_id().map_err(damaged)? {
-            let shown = styles.get(style).copied().unwrap_or(Shown::Other);
+            let shown = styles.get(style).copied().unwrap_or(CellFormatKind::Other);
             let column = cell.get_position().1.min(COLUMNS);
-            if shown == Shown::Amount {
+            if shown == CellFormatKind::Amount {
                 self.amounts.insert(position)?;
             } else if matches!(cell.get_value(), DataRef::DateTime(time) if time.is_datetime()) {
-                *self.clocks.entry(column).or_insert(true) &= shown == Shown::Clock;
+                *self.clocks.entry(column).or_insert(true) &= shown == CellFormatKind::Clock;
             }
             position += 1;
         }
@@ -167,13 +169,13 @@ impl<F: Read + Seek> Sheet<F> {
     /// Calls `each` with the rows that are not empty, until it breaks.
     pub(super) fn rows(
         &mut self,
-        mut each: impl FnMut(Row) -> ControlFlow<()>,
+        mut each: impl FnMut(SheetRow) -> ControlFlow<()>,
     ) -> io::Result<ControlFlow<()>> {
         let is_1904 = self.workbook.has_1904_epoch();
         let mut cells = self.workbook.worksheet_cells_reader(&self.name).map_err(damaged)?;
         // The merged cells of the last row, each with its last line.
-        let mut above: Vec<(usize, Cell, u64)> = Vec::new();
-        let mut finish = |mut row: Row| {
+        let mut above: Vec<(usize, SheetCell, u64)> = Vec::new();
+        let mut finish = |mut row: SheetRow| {
             if row.line == 0 {
                 return ControlFlow::Continue(());
             }
@@ -192,7 +194,7 @@ impl<F: Read + Seek> Sheet<F> {
             each(row)
         };
 
-        let mut row = Row::default();
+        let mut row = SheetRow::default();
         for position in 0.. {
             let Some(read) = cells.next_cell_with_formula_metadata().map_err(damaged)? else {
                 break;
@@ -212,7 +214,8 @@ impl<F: Read + Seek> Sheet<F> {
             }
             let line = u64::from(read.pos.0) + 1;
             if line != row.line
-                && finish(std::mem::replace(&mut row, Row { line, ..Row::default() })).is_break()
+                && finish(std::mem::replace(&mut row, SheetRow { line, ..SheetRow::default() }))
+                    .is_break()
             {
                 return Ok(ControlFlow::Break(()));
             }
@@ -223,15 +226,16 @@ impl<F: Read + Seek> Sheet<F> {
 }
 
 /// The value of a cell; `None` if it is empty.
-fn cell(value: DataRef<'_>, has_formula: bool, is_1904: bool, is_clock: bool) -> Option<Cell> {
-    let text = |text: &str| (!text.trim().is_empty()).then(|| Cell::Text(text.trim().to_owned()));
+fn cell(value: DataRef<'_>, has_formula: bool, is_1904: bool, is_clock: bool) -> Option<SheetCell> {
+    let text =
+        |text: &str| (!text.trim().is_empty()).then(|| SheetCell::Text(text.trim().to_owned()));
     match value {
-        DataRef::Empty => has_formula.then_some(Cell::NoValue),
+        DataRef::Empty => has_formula.then_some(SheetCell::NoValue),
         DataRef::String(string) => text(&string),
         DataRef::SharedString(string) => text(string),
-        DataRef::Int(number) => Some(Cell::Number(number as f64)),
+        DataRef::Int(number) => Some(SheetCell::Number(number as f64)),
         DataRef::Float(number) => Some(number_cell(number)),
-        DataRef::Bool(value) => Some(Cell::Boolean(value)),
+        DataRef::Bool(value) => Some(SheetCell::Boolean(value)),
         DataRef::DateTime(time) => {
             let days = time.as_f64();
             let text = if time.is_duration() {
@@ -239,17 +243,17 @@ fn cell(value: DataRef<'_>, has_formula: bool, is_1904: bool, is_clock: bool) ->
             } else if is_clock {
                 dates::clock(days)
             } else {
-                dates::moment(days, is_1904)
+                dates::date_time(days, is_1904)
             };
-            Some(text.map_or_else(|| number_cell(days), Cell::Time))
+            Some(text.map_or_else(|| number_cell(days), SheetCell::Time))
         }
-        DataRef::DateTimeIso(text) | DataRef::DurationIso(text) => Some(Cell::Time(text)),
-        DataRef::Error(error) => Some(Cell::Error(error.to_string())),
+        DataRef::DateTimeIso(text) | DataRef::DurationIso(text) => Some(SheetCell::Time(text)),
+        DataRef::Error(error) => Some(SheetCell::Error(error.to_string())),
     }
 }
 
-fn number_cell(number: f64) -> Cell {
-    if number.is_finite() { Cell::Number(number) } else { Cell::Error("#NUM!".into()) }
+fn number_cell(number: f64) -> SheetCell {
+    if number.is_finite() { SheetCell::Number(number) } else { SheetCell::Error("#NUM!".into()) }
 }
 
 /// The name of the sheet that the user means. As in Excel, capital letters do not matter.

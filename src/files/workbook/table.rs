@@ -7,11 +7,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, Read, Seek};
 use std::ops::ControlFlow;
 
-use super::sheet::{Cell, Row, Sheet};
+use super::sheet::{Sheet, SheetCell, SheetRow};
 use super::{dates, refusal};
 use crate::codec::EncodedDocument;
 use crate::files::csv::header::{SAMPLE_ROWS, SampleRow, column_names, find_start};
-use crate::files::csv::notes::{Notes, Topic, escaped, shown};
+use crate::files::csv::notes::{NoteTopic, Notes, escaped, shown};
 use crate::files::csv::values::{Marks, NullWords, Spelling, asked_boolean};
 use crate::files::csv::{ColumnType, CsvOptions, Header, given_types, total_note};
 use crate::files::document_reader::{invalid, too_large};
@@ -28,7 +28,7 @@ const MIDNIGHT: &str = "T00:00:00";
 const SORTS: [&str; 4] = ["numbers", "times", "durations", "dates"];
 
 /// The columns of a sheet, and how to read them.
-pub(super) struct Table {
+pub(super) struct SheetTable {
     /// The line of the first row below the header.
     first_line: u64,
     columns: Vec<Column>,
@@ -64,13 +64,13 @@ struct Tally {
     place: String,
 }
 
-impl Table {
+impl SheetTable {
     /// Finds the header, and looks at all rows. `None` if the sheet is empty.
     pub(super) fn survey(
         sheet: &mut Sheet<impl Read + Seek>,
         options: &CsvOptions,
         remarks: &Remarks,
-    ) -> io::Result<Option<Table>> {
+    ) -> io::Result<Option<SheetTable>> {
         let Some(start) = find_start(&sample(sheet, options.header)?, options.header) else {
             let Header::Line(line) = options.header else { return Ok(None) };
             return Err(refusal(format!("--header-line names row {line}, which is empty")));
@@ -79,7 +79,7 @@ impl Table {
             remarks.add(note);
         }
 
-        let mut table = Table {
+        let mut table = SheetTable {
             first_line: start.line + u64::from(start.has_header),
             columns: Vec::new(),
             null_words: NullWords::of(options),
@@ -109,7 +109,7 @@ impl Table {
             if let (None, Some(note)) =
                 (kind, column.note(table.marks).or_else(|| column.note_on_sorts()))
             {
-                table.notes.add(Topic::MixedCells, || note);
+                table.notes.add(NoteTopic::MixedCells, || note);
             }
         }
         if let Some(note) = total {
@@ -119,16 +119,16 @@ impl Table {
     }
 
     /// Counts the cells of a row.
-    fn add(&mut self, row: &Row) {
+    fn add(&mut self, row: &SheetRow) {
         for (&at, cell) in &row.cells {
             if at >= self.columns.len() {
                 self.columns.resize_with(at + 1, Column::default);
             }
             let column = &mut self.columns[at];
             match cell {
-                Cell::Error(_) | Cell::NoValue => {}
+                SheetCell::Error(_) | SheetCell::NoValue => {}
                 _ if is_null_word(&self.null_words, cell) => {}
-                Cell::Text(text) => {
+                SheetCell::Text(text) => {
                     column.texts.add(row, at);
                     let read = self.marks.read(text.as_bytes(), b'.');
                     column.has_codes |= read.is_some_and(|read| read.spelling == Spelling::Code);
@@ -139,14 +139,14 @@ impl Table {
                         column.dates.add(row, at);
                     }
                 }
-                Cell::Number(_) | Cell::Boolean(_) | Cell::Time(_) => {
+                SheetCell::Number(_) | SheetCell::Boolean(_) | SheetCell::Time(_) => {
                     column.others.add(row, at);
                     column.sorts[sort(cell)].add(row, at);
                 }
             }
 
             // One date with a time of day gives all dates of the column a time.
-            if let Cell::Time(time) = cell {
+            if let SheetCell::Time(time) = cell {
                 column.has_times |= time.as_bytes().get(10) == Some(&b'T')
                     && !time.starts_with(['P', '-'])
                     && !time.ends_with(MIDNIGHT);
@@ -155,7 +155,7 @@ impl Table {
     }
 
     /// The document of a row; `None` if it is above the first row of values, or has none.
-    pub(super) fn document(&mut self, row: &Row) -> Option<Result<EncodedDocument, Error>> {
+    pub(super) fn document(&mut self, row: &SheetRow) -> Option<Result<EncodedDocument, Error>> {
         if row.line < self.first_line {
             return None;
         }
@@ -163,7 +163,7 @@ impl Table {
             return Some(Err(too_large()));
         }
         if let Some(at) = row.merged {
-            self.notes.add(Topic::MergedCells, || {
+            self.notes.add(NoteTopic::MergedCells, || {
                 format!("merged cells have their value in each row, first in {}", row.place(at))
             });
         }
@@ -183,7 +183,12 @@ impl Table {
     }
 
     /// The value of the cell in column `at`; `None` if the document lacks the field.
-    fn value(&mut self, row: &Row, at: usize, cell: &Cell) -> Result<Option<Value>, Error> {
+    fn value(
+        &mut self,
+        row: &SheetRow,
+        at: usize,
+        cell: &SheetCell,
+    ) -> Result<Option<Value>, Error> {
         let Some(column) = self.columns.get(at) else { return Ok(None) };
         let text = || text(cell, column.has_times);
         let about =
@@ -201,14 +206,14 @@ impl Table {
             if !is_text {
                 let advice = "--null WORDS names other words, --null '' none";
                 self.notes
-                    .add(Topic::NullWord, || format!("{} is read as null; {advice}", about()));
+                    .add(NoteTopic::NullWord, || format!("{} is read as null; {advice}", about()));
                 return Ok(Some(Value::Null));
             }
         }
 
         let (value, expected) = match (cell, column.kind) {
-            (Cell::NoValue, _) => {
-                self.notes.add(Topic::NoValue, || {
+            (SheetCell::NoValue, _) => {
+                self.notes.add(NoteTopic::NoValue, || {
                     format!(
                         "column {}: the formula in {} has no stored value, so such cells are left \
                          out; open the workbook in a spreadsheet program, and save it",
@@ -218,10 +223,10 @@ impl Table {
                 });
                 return Ok(None);
             }
-            (Cell::Error(_), _)
+            (SheetCell::Error(_), _)
                 if column.kind != Some(ColumnType::Text) || column.name == "_id" =>
             {
-                self.notes.add(Topic::ErrorCell, || {
+                self.notes.add(NoteTopic::ErrorCell, || {
                     let name = shown(&column.name);
                     format!(
                         "{} is read as null, as are all errors; --text {name} keeps it",
@@ -230,10 +235,10 @@ impl Table {
                 });
                 return Ok(Some(Value::Null));
             }
-            (Cell::Number(value), None | Some(ColumnType::Number)) => {
+            (SheetCell::Number(value), None | Some(ColumnType::Number)) => {
                 return Ok(Some(number(*value)));
             }
-            (Cell::Boolean(value), None) => return Ok(Some(Value::Bool(*value))),
+            (SheetCell::Boolean(value), None) => return Ok(Some(Value::Bool(*value))),
             (_, None | Some(ColumnType::Text)) => return Ok(Some(Value::String(text()))),
             (_, Some(ColumnType::Number)) => {
                 let text = text();
@@ -256,7 +261,7 @@ impl Table {
 }
 
 impl Tally {
-    fn add(&mut self, row: &Row, at: usize) {
+    fn add(&mut self, row: &SheetRow, at: usize) {
         if self.count == 0 {
             (self.text, self.place) = (escaped(text(&row.cells[&at], false)), row.place(at));
         }
@@ -332,20 +337,20 @@ fn sample(sheet: &mut Sheet<impl Read + Seek>, header: Header) -> io::Result<Vec
     Ok(rows.into_iter().map(dense).collect())
 }
 
-fn is_null_word(words: &NullWords, cell: &Cell) -> bool {
+fn is_null_word(words: &NullWords, cell: &SheetCell) -> bool {
     match (cell, words) {
-        (Cell::Text(text), _) => words.has(text.as_bytes()),
+        (SheetCell::Text(text), _) => words.has(text.as_bytes()),
         (_, NullWords::Given(_)) => words.has(text(cell, false).as_bytes()),
         (_, NullWords::Usual) => false,
     }
 }
 
 /// The position in [`SORTS`] of a cell that is not text.
-fn sort(cell: &Cell) -> usize {
+fn sort(cell: &SheetCell) -> usize {
     match cell {
-        Cell::Time(text) if text.contains('P') => 2,
-        Cell::Time(text) if text.as_bytes().get(4) == Some(&b'-') => 3,
-        Cell::Time(_) => 1,
+        SheetCell::Time(text) if text.contains('P') => 2,
+        SheetCell::Time(text) if text.as_bytes().get(4) == Some(&b'-') => 3,
+        SheetCell::Time(_) => 1,
         _ => 0,
     }
 }
@@ -356,12 +361,12 @@ fn number(value: f64) -> Value {
 }
 
 /// A cell as text. Unless its column `has_times`, a date at midnight is only a date.
-fn text(cell: &Cell, has_times: bool) -> String {
+fn text(cell: &SheetCell, has_times: bool) -> String {
     match cell {
-        Cell::Time(time) if !has_times => time.trim_end_matches(MIDNIGHT).to_owned(),
-        Cell::Text(text) | Cell::Time(text) | Cell::Error(text) => text.clone(),
-        Cell::Number(number) => number.to_string(),
-        Cell::Boolean(value) => value.to_string(),
-        Cell::NoValue => String::new(),
+        SheetCell::Time(time) if !has_times => time.trim_end_matches(MIDNIGHT).to_owned(),
+        SheetCell::Text(text) | SheetCell::Time(text) | SheetCell::Error(text) => text.clone(),
+        SheetCell::Number(number) => number.to_string(),
+        SheetCell::Boolean(value) => value.to_string(),
+        SheetCell::NoValue => String::new(),
     }
 }

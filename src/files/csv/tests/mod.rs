@@ -9,14 +9,14 @@ use super::{
     ColumnType, CsvDocuments, CsvOptions, CsvWriter, Style, Surveyed, is_json_text, survey,
 };
 use crate::files::source::Remarks;
-use crate::files::window::Window;
+use crate::files::window::ReadWindow;
 
 mod guesses;
 
 type Read = Vec<(u64, Result<Value, String>)>;
 
-fn window(text: &str) -> Window {
-    Window::new(Box::new(Cursor::new(text.to_owned())))
+fn window(text: &str) -> ReadWindow {
+    ReadWindow::new(Box::new(Cursor::new(text.to_owned())))
 }
 
 fn read_with(text: &str, options: &CsvOptions) -> Read {
