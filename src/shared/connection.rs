@@ -11,13 +11,13 @@ use psdb_core::env::Env;
 use psdb_core::transport::{Message, TransportError};
 use tokio::sync::mpsc;
 
-use super::frame::{self, Answer, Reader, Writer};
+use super::frame::{self, FrameReader, FrameWriter, ReplyFrame};
 use crate::transport::{Outgoing, Pending, call_in_batch};
 
 /// How many messages wait for the socket. Other callers wait for a place, and keep their messages.
 const QUEUE: usize = 16;
 
-pub(super) struct Connection {
+pub(super) struct OwnerConnection {
     env: Env,
     pending: Pending,
     queue: mpsc::Sender<Outgoing>,
@@ -27,11 +27,11 @@ pub(super) struct Connection {
 /// Fails the calls of a connection when it is dropped.
 struct Ending<'a>(&'a Pending);
 
-impl Connection {
-    /// Returns a connection, and the queue for [`Connection::run`].
-    pub(super) fn new(env: Env) -> (Connection, mpsc::Receiver<Outgoing>) {
+impl OwnerConnection {
+    /// Returns a connection, and the queue for [`OwnerConnection::run`].
+    pub(super) fn new(env: Env) -> (OwnerConnection, mpsc::Receiver<Outgoing>) {
         let (queue, queued) = mpsc::channel(QUEUE);
-        (Connection { env, pending: Pending::default(), queue, finishes: 0.into() }, queued)
+        (OwnerConnection { env, pending: Pending::default(), queue, finishes: 0.into() }, queued)
     }
 
     pub(super) async fn call(
@@ -45,7 +45,7 @@ impl Connection {
         call_in_batch(&self.env, &self.pending, &self.queue, to, message).await
     }
 
-    /// The highest [`Answer::finishes`] so far.
+    /// The highest [`ReplyFrame::finishes`] so far.
     pub(super) fn finishes(&self) -> u64 {
         self.finishes.load(Ordering::SeqCst)
     }
@@ -54,8 +54,8 @@ impl Connection {
     pub(super) async fn run(
         &self,
         queued: mpsc::Receiver<Outgoing>,
-        reader: Reader,
-        writer: Writer,
+        reader: FrameReader,
+        writer: FrameWriter,
     ) -> io::Result<()> {
         let _ending = Ending(&self.pending);
         tokio::select! {
@@ -67,7 +67,7 @@ impl Connection {
     async fn send(
         &self,
         mut queued: mpsc::Receiver<Outgoing>,
-        mut writer: Writer,
+        mut writer: FrameWriter,
     ) -> io::Result<()> {
         while let Some(outgoing) = queued.recv().await {
             if let Some(message) = outgoing.into_message(&self.pending) {
@@ -80,9 +80,9 @@ impl Connection {
         Ok(())
     }
 
-    async fn receive(&self, mut reader: Reader) -> io::Result<()> {
+    async fn receive(&self, mut reader: FrameReader) -> io::Result<()> {
         loop {
-            let Answer { reply, finishes } = reader.read().await?;
+            let ReplyFrame { reply, finishes } = reader.read().await?;
             self.finishes.fetch_max(finishes, Ordering::SeqCst);
             self.pending.resolve(reply);
         }

@@ -3,7 +3,7 @@
 //! ```text
 //! owner ─► Greeting ... Greeting (ready)    repeated while the database is being opened
 //!       ◄─ Message                          any number under way
-//!       ─► Answer                           in any order
+//!       ─► ReplyFrame                       in any order
 //! ```
 //! Invariant: the fields of a [`Greeting`] keep their numbers, so all releases can read it.
 
@@ -34,7 +34,7 @@ pub(super) struct Greeting {
 
 /// The reply to a message.
 #[derive(Clone, prost::Message)]
-pub(super) struct Answer {
+pub(super) struct ReplyFrame {
     #[prost(message, required, tag = "1")]
     pub(super) reply: proto::Reply,
     /// `Transport::finishes` of the owner, after it has handled the message.
@@ -42,17 +42,17 @@ pub(super) struct Answer {
     pub(super) finishes: u64,
 }
 
-pub(super) struct Reader(BufReader<OwnedReadHalf>);
+pub(super) struct FrameReader(BufReader<OwnedReadHalf>);
 
 /// Dropping it ends the stream for the other side, even if a forked child has a copy of the socket.
-pub(super) struct Writer(BufWriter<OwnedWriteHalf>);
+pub(super) struct FrameWriter(BufWriter<OwnedWriteHalf>);
 
-pub(super) fn split(stream: UnixStream) -> (Reader, Writer) {
+pub(super) fn split(stream: UnixStream) -> (FrameReader, FrameWriter) {
     let (reader, writer) = stream.into_split();
-    (Reader(BufReader::new(reader)), Writer(BufWriter::new(writer)))
+    (FrameReader(BufReader::new(reader)), FrameWriter(BufWriter::new(writer)))
 }
 
-impl Reader {
+impl FrameReader {
     /// Reads a frame. If this is cancelled, the stream cannot be read any more.
     pub(super) async fn read<T: prost::Message + Default>(&mut self) -> io::Result<T> {
         let length = self.0.read_u32_le().await? as usize;
@@ -65,7 +65,7 @@ impl Reader {
     }
 }
 
-impl Writer {
+impl FrameWriter {
     /// Writes a frame into the buffer, so that several can share a system call.
     pub(super) async fn write(&mut self, frame: &impl prost::Message) -> io::Result<()> {
         let bytes = frame.encode_to_vec();

@@ -1,7 +1,7 @@
 //! The task behind an open database: it owns the directory, or follows the owner.
 //!
 //! ```text
-//! claim ─┬─ won ───────► listen, open the cluster, serve ─► close
+//! lock ──┬─ won ───────► listen, open the cluster, serve ─► close
 //!   ▲    ├─ shared ────► connect, until the owner is gone ─┐
 //!   │    └─ exclusive ─────────────────────────────────────┤
 //!   └──────────────────────── pause ◄──────────────────────┘
@@ -25,14 +25,16 @@ use psdb_core::{Cluster, Error, Outcome, Result};
 use tokio::net::{UnixListener, UnixStream};
 use tokio::sync::watch;
 
-use super::connection::Connection;
+use super::connection::OwnerConnection;
+use super::directory::{
+    LockAttempt, ROOT, SharedDirectory, SocketFile, may_join, own_user, refusal,
+};
 use super::frame::{self, Greeting};
-use super::place::{Claim, Place, ROOT, SocketFile, may_join, own_user, refusal};
-use super::route::{Publisher, State};
+use super::route::{Publisher, RouteState};
 use super::{OpenOptions, server};
 use crate::transport::check_protocol;
 
-/// The first pause between two claims. Each further one is twice as long.
+/// The first pause between two attempts. Each further one is twice as long.
 const FIRST_PAUSE: Duration = Duration::from_millis(1);
 const LONGEST_PAUSE: Duration = Duration::from_millis(50);
 /// The pause after a takeover has failed.
@@ -44,9 +46,9 @@ const MIN_SILENCE: Duration = Duration::from_secs(2);
 /// How often a member checks that its owner lives.
 const CHECK_INTERVAL: Duration = Duration::from_millis(250);
 
-pub(super) struct Member {
+pub(super) struct DirectoryMember {
     env: Env,
-    place: Place,
+    directory: SharedDirectory,
     options: OpenOptions,
     publisher: Publisher,
     stopped: watch::Receiver<bool>,
@@ -66,16 +68,26 @@ enum Round {
     Closed(Result<()>),
 }
 
-impl Member {
+impl DirectoryMember {
     pub(super) fn new(
-        place: Place,
+        directory: SharedDirectory,
         options: OpenOptions,
         publisher: Publisher,
         stopped: watch::Receiver<bool>,
-    ) -> Member {
-        let env = place.env().clone();
+    ) -> DirectoryMember {
+        let env = directory.env().clone();
         let (number, is_guest, heard_at, pause) = (None, false, Instant::now(), FIRST_PAUSE);
-        Member { env, place, options, publisher, stopped, number, is_guest, heard_at, pause }
+        DirectoryMember {
+            env,
+            directory,
+            options,
+            publisher,
+            stopped,
+            number,
+            is_guest,
+            heard_at,
+            pause,
+        }
     }
 
     /// Runs until the database is closed, or cannot be opened.
@@ -86,14 +98,14 @@ impl Member {
                 let pause = match self.round(&mut exclusive_since).await {
                     Ok(Round::Closed(closed)) => break closed,
                     Ok(Round::Again(reason)) => {
-                        self.publisher.publish(State::Searching(reason));
+                        self.publisher.publish(RouteState::Searching(reason));
                         let longer = LONGEST_PAUSE.min(self.pause * 2);
                         std::mem::replace(&mut self.pause, longer)
                     }
                     Err(error) if self.number.is_none() => break Err(error),
                     Err(error) => {
                         tracing::warn!(%error, "the shared database has no owner");
-                        self.publisher.publish(State::Failed(error));
+                        self.publisher.publish(RouteState::Failed(error));
                         FAILURE_PAUSE
                     }
                 };
@@ -101,16 +113,17 @@ impl Member {
                     break Ok(());
                 }
             };
-            self.publisher.publish(State::Closed(closed));
+            self.publisher.publish(RouteState::Closed(closed));
         })
     }
 
     async fn round(&mut self, exclusive_since: &mut Option<Instant>) -> Result<Round> {
         self.check_number().await?;
-        let claim = if self.is_guest { Claim::Shared } else { self.place.claim().await };
-        let socket = match claim {
-            Claim::Shared => return self.follow().await,
-            Claim::Exclusive(error) => {
+        let attempt =
+            if self.is_guest { LockAttempt::Shared } else { self.directory.try_lock().await };
+        let socket = match attempt {
+            LockAttempt::Shared => return self.follow().await,
+            LockAttempt::Exclusive(error) => {
                 let since = *exclusive_since.get_or_insert_with(Instant::now);
                 let waited = Instant::now().elapsed_since(since.max(self.heard_at));
                 if self.number.is_none() && waited >= EXCLUSIVE_TIMEOUT {
@@ -118,14 +131,16 @@ impl Member {
                 }
                 return Ok(Round::Again(error.to_string()));
             }
-            Claim::Won(lock) => self.place.listen(lock),
-            Claim::Unusable(_) if self.place.is_of_another_user() => return Err(self.refusal()),
-            Claim::Unusable(error) => Err(error),
+            LockAttempt::Won(lock) => self.directory.listen(lock),
+            LockAttempt::Unusable(_) if self.directory.is_of_another_user() => {
+                return Err(self.refusal());
+            }
+            LockAttempt::Unusable(error) => Err(error),
         };
 
         // Some file systems have no sockets. One process can still use the database there.
         let socket = socket.inspect_err(|error| {
-            let path = self.place.path().display();
+            let path = self.directory.path().display();
             tracing::warn!(%path, %error, "other processes cannot use this directory");
         });
         self.own(socket.ok()).await
@@ -136,18 +151,18 @@ impl Member {
         // The file is dropped last: its lock tells others to wait until the cluster has closed.
         let (listener, _file) = socket.unzip();
         let (opened, target) = watch::channel(None);
-        let user = self.place.served_user();
+        let user = self.directory.served_user();
         let server = listener.map(|listener| self.env.spawn(server::serve(listener, user, target)));
 
         // This is not interrupted, since its work on the disk would go on without the lock.
-        let (env, path) = (self.env.clone(), self.place.path());
+        let (env, path) = (self.env.clone(), self.directory.path());
         let cluster = match self.options.cache_bytes {
             Some(bytes) => Cluster::open_with_cache(env, path, bytes).await?,
             None => Cluster::open_in(env, path).await?,
         };
         let transport = cluster.transport("client");
         opened.send_replace(Some(transport.clone()));
-        self.publisher.publish(State::Owner(transport));
+        self.publisher.publish(RouteState::Owner(transport));
 
         // After a failure the requests of this process get its error, and another one takes over.
         tokio::select! {
@@ -160,12 +175,13 @@ impl Member {
 
     /// Uses the owner, until it is gone.
     async fn follow(&mut self) -> Result<Round> {
-        let (place, stopped) = (self.place.clone(), self.stopped.clone());
-        let connected = async { io::Result::Ok((place.socket_number()?, place.connect().await?)) };
+        let (directory, stopped) = (self.directory.clone(), self.stopped.clone());
+        let connected =
+            async { io::Result::Ok((directory.socket_number()?, directory.connect().await?)) };
         let reason = match connected.await {
             Ok((socket, stream)) => tokio::select! {
                 ended = self.converse(stream) => ended?.to_string(),
-                () = until_replaced(&place, socket) => "it has ended".into(),
+                () = until_replaced(&directory, socket) => "it has ended".into(),
                 () = until_stopped(stopped) => return Ok(Round::Closed(Ok(()))),
             },
             Err(error) if error.kind() == io::ErrorKind::PermissionDenied => {
@@ -177,7 +193,7 @@ impl Member {
         if self.silence_left().is_zero() {
             return Err(self.unavailable(reason));
         }
-        let path = place.path().display();
+        let path = directory.path().display();
         let remark = if self.is_guest { "; root does not take over from another user" } else { "" };
         Ok(Round::Again(format!("the owner of {path} cannot be reached: {reason}{remark}")))
     }
@@ -209,12 +225,12 @@ impl Member {
             }
         }
         self.check_number().await?;
-        self.number = self.place.number().await?;
+        self.number = self.directory.number().await?;
         self.pause = FIRST_PAUSE;
 
-        let (connection, queued) = Connection::new(self.env.clone());
+        let (connection, queued) = OwnerConnection::new(self.env.clone());
         let connection = Arc::new(connection);
-        self.publisher.publish(State::Joined(connection.clone()));
+        self.publisher.publish(RouteState::Joined(connection.clone()));
         let ended = connection.run(queued, reader, writer).await;
         Ok(ended.err().unwrap_or_else(|| io::ErrorKind::UnexpectedEof.into()))
     }
@@ -228,24 +244,24 @@ impl Member {
 
     async fn check_number(&self) -> Result<()> {
         if self.number.is_none()
-            || (self.place.is_at_its_path() && self.place.number().await? == self.number)
+            || (self.directory.is_at_its_path() && self.directory.number().await? == self.number)
         {
             return Ok(());
         }
         Err(Error::WrongIdentity {
-            path: self.place.path().display().to_string(),
+            path: self.directory.path().display().to_string(),
             reason: "it was removed or replaced while it was open; open it again".into(),
             stale: false,
         })
     }
 
     fn unavailable(&self, reason: String) -> Error {
-        let what = format!("the owner of {}", self.place.path().display());
+        let what = format!("the owner of {}", self.directory.path().display());
         Error::Unavailable { what, reason, outcome: Outcome::NotApplied }
     }
 
     fn refusal(&self) -> Error {
-        refusal(self.place.path())
+        refusal(self.directory.path())
     }
 }
 
@@ -255,15 +271,15 @@ async fn until_stopped(mut stopped: watch::Receiver<bool>) {
 
 /// Waits until the owner with this socket is gone. Its connections do not end with it if it has
 /// forked, since the child has copies of them.
-async fn until_replaced(place: &Place, socket: u64) {
+async fn until_replaced(directory: &SharedDirectory, socket: u64) {
     loop {
         sleep(CHECK_INTERVAL).await;
-        let is_replaced = match place.socket_number() {
+        let is_replaced = match directory.socket_number() {
             Ok(now) => now != socket,
-            // A claim would create files in a directory that was emptied.
-            Err(_) => matches!(place.number().await, Ok(None)),
+            // An attempt to lock would create files in a directory that was emptied.
+            Err(_) => matches!(directory.number().await, Ok(None)),
         };
-        if is_replaced || matches!(place.claim().await, Claim::Won(_)) {
+        if is_replaced || matches!(directory.try_lock().await, LockAttempt::Won(_)) {
             return;
         }
     }

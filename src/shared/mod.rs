@@ -1,17 +1,17 @@
 //! An embedded database that several processes have open at the same time.
 //!
 //! ```text
-//! the owner    Client ─► Route ─► Cluster ◄─ server ◄─┐
-//! the others   Client ─► Route ─► connection ─► DIR/socket
+//! the owner    Client ─► route ─► Cluster ◄─ server ◄─┐
+//! the others   Client ─► route ─► connection ─► DIR/socket
 //! ```
 //! Each [`open`] starts a *member*: a task that owns the directory, or else connects to the owner.
 //! When the owner is gone, the members compete for the directory again. The client only sees that
-//! its messages got no reply, and repeats them under the same request ids.
+//! its messages got no reply, and repeats them under the same idempotency keys.
 //!
 //! | module | job |
 //! |---|---|
 //! | `member` | owns or joins, again and again |
-//! | `place` | the locks and the socket in the directory |
+//! | `directory` | the locks and the socket in the directory |
 //! | `route` | the transport of the client |
 //! | `server`, `connection` | the two ends of the socket |
 //! | `frame` | what they send |
@@ -20,9 +20,9 @@
 //! that lock from another, so there are never two owners.
 
 mod connection;
+mod directory;
 mod frame;
 mod member;
-mod place;
 mod route;
 mod server;
 
@@ -35,9 +35,9 @@ use psdb_core::env::{DiskStats, Env, fork};
 use psdb_core::{Client, ClientOptions, Cluster, Error, Outcome, Result};
 use tokio::sync::watch;
 
-use member::Member;
-use place::Place;
-use route::{Route, State};
+use directory::SharedDirectory;
+use member::DirectoryMember;
+use route::{OwnerRoute, RouteState};
 
 /// How long closing waits for the owner to hear that the queries of this process have stopped.
 const STOP_TIMEOUT: Duration = Duration::from_millis(500);
@@ -48,7 +48,7 @@ pub struct OpenOptions {
     /// How many bytes of pages this process keeps in memory while it is the owner. The default is
     /// a quarter of the machine's memory.
     pub cache_bytes: Option<u64>,
-    /// How requests behave. Their time limit is also how long opening waits for a silent owner.
+    /// How requests behave. Their timeout is also how long opening waits for a silent owner.
     pub client: ClientOptions,
 }
 
@@ -60,7 +60,7 @@ pub struct OpenOptions {
 pub struct Shared {
     client: Client,
     env: Env,
-    route: Arc<Route>,
+    route: Arc<OwnerRoute>,
     /// The member ends when this is true or dropped.
     stop: Arc<watch::Sender<bool>>,
 }
@@ -118,22 +118,22 @@ pub async fn open_with(path: impl AsRef<Path>, options: OpenOptions) -> Result<S
 
 impl Shared {
     async fn open(path: &Path, options: OpenOptions) -> Result<Shared> {
-        let place = Place::create(path).await?;
-        let env = place.env().clone();
-        let (route, publisher) = Route::new();
+        let directory = SharedDirectory::create(path).await?;
+        let env = directory.env().clone();
+        let (route, publisher) = OwnerRoute::new();
         let (stop, stopped) = watch::channel(false);
         let stop = Arc::new(stop);
         let client = Cluster::embedded_client(
             env.clone(),
-            place.path(),
+            directory.path(),
             route.clone(),
             options.client,
             stop.clone(),
         );
 
-        env.spawn(Member::new(place, options, publisher, stopped).run()).detach();
-        match route.until(|state| !matches!(state, State::Searching(_))).await {
-            Some(State::Failed(error) | State::Closed(Err(error))) => Err(error),
+        env.spawn(DirectoryMember::new(directory, options, publisher, stopped).run()).detach();
+        match route.until(|state| !matches!(state, RouteState::Searching(_))).await {
+            Some(RouteState::Failed(error) | RouteState::Closed(Err(error))) => Err(error),
             Some(_) => Ok(Shared { client, env, route, stop }),
             None => Err(Error::Internal {
                 reason: "opening was interrupted; the runtime needs its I/O driver".into(),
@@ -163,8 +163,8 @@ impl Shared {
             let _expire = self.env.timeout(STOP_TIMEOUT, self.client.queries_stopped()).await;
         }
         self.stop.send_replace(true);
-        match self.route.until(|state| matches!(state, State::Closed(_))).await {
-            Some(State::Closed(closed)) => closed,
+        match self.route.until(|state| matches!(state, RouteState::Closed(_))).await {
+            Some(RouteState::Closed(closed)) => closed,
             // Its runtime has ended, and has dropped the database.
             _ => Ok(()),
         }

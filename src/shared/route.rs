@@ -19,7 +19,7 @@ use psdb_core::transport::{BoxFuture, Found, Message, Transport, TransportError}
 use psdb_core::{Address, DatabaseId, DocumentId, Error, Result, ShardId};
 use tokio::sync::watch;
 
-use super::connection::Connection;
+use super::connection::OwnerConnection;
 
 const CLOSED: &str = "the database was closed; open it again";
 const FORKED: &str = "the database was opened before this process was forked; open it again";
@@ -28,10 +28,10 @@ const FINISHES_BITS: u32 = 40;
 
 /// Where the database is.
 #[derive(Clone)]
-pub(super) enum State {
+pub(super) enum RouteState {
     /// No owner can be reached, for this reason.
     Searching(String),
-    Joined(Arc<Connection>),
+    Joined(Arc<OwnerConnection>),
     Owner(Arc<dyn Transport>),
     /// Requests fail at once. The member may try again later.
     Failed(Error),
@@ -39,34 +39,35 @@ pub(super) enum State {
     Closed(Result<()>),
 }
 
-pub(super) struct Route {
+pub(super) struct OwnerRoute {
     /// The state, and how many there were before it.
-    state: watch::Receiver<(u64, State)>,
-    /// The same for [`State::Owner`], once it was reached.
+    state: watch::Receiver<(u64, RouteState)>,
+    /// The same for [`RouteState::Owner`], once it was reached.
     own: OnceLock<(u64, Arc<dyn Transport>)>,
     generation: usize,
 }
 
 /// Sets the state of a route.
 pub(super) struct Publisher {
-    state: watch::Sender<(u64, State)>,
-    route: Arc<Route>,
+    state: watch::Sender<(u64, RouteState)>,
+    route: Arc<OwnerRoute>,
 }
 
 impl Publisher {
-    pub(super) fn publish(&self, state: State) {
+    pub(super) fn publish(&self, state: RouteState) {
         let number = self.state.borrow().0 + 1;
-        if let State::Owner(transport) = &state {
+        if let RouteState::Owner(transport) = &state {
             self.route.own.get_or_init(|| (number, transport.clone()));
         }
         self.state.send_replace((number, state));
     }
 }
 
-impl Route {
-    pub(super) fn new() -> (Arc<Route>, Publisher) {
-        let (sender, state) = watch::channel((0, State::Searching(String::new())));
-        let route = Arc::new(Route { state, own: OnceLock::new(), generation: fork::generation() });
+impl OwnerRoute {
+    pub(super) fn new() -> (Arc<OwnerRoute>, Publisher) {
+        let (sender, state) = watch::channel((0, RouteState::Searching(String::new())));
+        let route =
+            Arc::new(OwnerRoute { state, own: OnceLock::new(), generation: fork::generation() });
         (route.clone(), Publisher { state: sender, route })
     }
 
@@ -75,7 +76,7 @@ impl Route {
     }
 
     /// Waits for a state; `None` if the member is gone without it.
-    pub(super) async fn until(&self, is_wanted: fn(&State) -> bool) -> Option<State> {
+    pub(super) async fn until(&self, is_wanted: fn(&RouteState) -> bool) -> Option<RouteState> {
         let mut state = self.state.clone();
         let reached = state.wait_for(|(_, state)| is_wanted(state)).await;
         reached.ok().map(|reached| reached.1.clone())
@@ -97,23 +98,23 @@ impl Route {
         }
 
         let begun = Instant::now();
-        let found = self.until(|state| !matches!(state, State::Searching(_)));
+        let found = self.until(|state| !matches!(state, RouteState::Searching(_)));
         let _still_searching = timeout(message.timeout, found).await;
         let left = message.timeout.saturating_sub(Instant::now().elapsed_since(begun));
         let message = Message { timeout: left, ..message };
 
         let state = self.state.borrow().1.clone();
         match state {
-            State::Joined(connection) => connection.call(&to, message).await,
-            State::Owner(own) => own.call(&to, message).await,
-            State::Searching(reason) => not_sent(reason),
-            State::Failed(error) => not_sent(error.to_string()),
-            State::Closed(_) => not_sent(CLOSED.into()),
+            RouteState::Joined(connection) => connection.call(&to, message).await,
+            RouteState::Owner(own) => own.call(&to, message).await,
+            RouteState::Searching(reason) => not_sent(reason),
+            RouteState::Failed(error) => not_sent(error.to_string()),
+            RouteState::Closed(_) => not_sent(CLOSED.into()),
         }
     }
 }
 
-impl Transport for Route {
+impl Transport for OwnerRoute {
     fn call(&self, to: &Address, message: Message) -> BoxFuture<'_, Result<Bytes, TransportError>> {
         match self.own() {
             Some(own) => own.call(to, message),
@@ -142,8 +143,8 @@ impl Transport for Route {
         let (number, finishes) = match self.own.get() {
             Some((number, own)) => (*number, own.finishes().unwrap_or(0)),
             None => match &*self.state.borrow() {
-                (number, State::Joined(connection)) => (*number, connection.finishes()),
-                (number, State::Owner(own)) => (*number, own.finishes().unwrap_or(0)),
+                (number, RouteState::Joined(connection)) => (*number, connection.finishes()),
+                (number, RouteState::Owner(own)) => (*number, own.finishes().unwrap_or(0)),
                 (number, _) => (*number, 0),
             },
         };
@@ -162,14 +163,14 @@ impl Transport for Route {
             return Some(CLOSED.into());
         }
         match &self.state.borrow().1 {
-            State::Failed(error) => Some(error.to_string()),
+            RouteState::Failed(error) => Some(error.to_string()),
             _ => None,
         }
     }
 }
 
-impl fmt::Debug for Route {
+impl fmt::Debug for OwnerRoute {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Route").field("is_owner", &self.is_owner()).finish_non_exhaustive()
+        f.debug_struct("OwnerRoute").field("is_owner", &self.is_owner()).finish_non_exhaustive()
     }
 }

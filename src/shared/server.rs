@@ -17,8 +17,8 @@ use tokio::net::{UnixListener, UnixStream};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, watch};
 use tokio::task::JoinSet;
 
-use super::frame::{self, Answer, Greeting, Reader, Writer};
-use super::place::may_join;
+use super::directory::may_join;
+use super::frame::{self, FrameReader, FrameWriter, Greeting, ReplyFrame};
 use crate::proto::internal::{self as proto, reply};
 use crate::transport::{PROTOCOL, VERSION, is_feed_poll};
 
@@ -32,16 +32,16 @@ const BUDGET_BYTES: usize = 128 << 20;
 const MIN_REQUEST_BYTES: usize = 8 << 10;
 
 /// The way to the cluster, once that is open.
-pub(super) type Target = watch::Receiver<Option<Arc<dyn Transport>>>;
+pub(super) type ServedCluster = watch::Receiver<Option<Arc<dyn Transport>>>;
 
 /// An answer that waits for the socket, with its share of both budgets.
 struct Unsent {
-    answer: Answer,
+    answer: ReplyFrame,
     _shares: (OwnedSemaphorePermit, Option<OwnedSemaphorePermit>),
 }
 
 /// Serves the processes of `user` and of root that connect.
-pub(super) async fn serve(listener: UnixListener, user: u32, target: Target) -> Infallible {
+pub(super) async fn serve(listener: UnixListener, user: u32, target: ServedCluster) -> Infallible {
     let mut connections = JoinSet::new();
     loop {
         match listener.accept().await {
@@ -55,7 +55,7 @@ pub(super) async fn serve(listener: UnixListener, user: u32, target: Target) -> 
     }
 }
 
-async fn serve_one(stream: UnixStream, user: u32, mut target: Target) -> io::Result<()> {
+async fn serve_one(stream: UnixStream, user: u32, mut target: ServedCluster) -> io::Result<()> {
     let is_refused = !may_join(stream.peer_cred()?.uid(), user);
     let (reader, mut writer) = frame::split(stream);
 
@@ -85,7 +85,7 @@ async fn serve_one(stream: UnixStream, user: u32, mut target: Target) -> io::Res
 }
 
 async fn receive(
-    mut reader: Reader,
+    mut reader: FrameReader,
     cluster: Arc<dyn Transport>,
     answers: mpsc::UnboundedSender<Unsent>,
 ) -> io::Result<()> {
@@ -116,7 +116,7 @@ async fn receive(
                 within_budget(handle(&*cluster, message).await, replies)
             };
             let reply = proto::Reply { id, result: Some(result) };
-            let answer = Answer { reply, finishes: cluster.finishes().unwrap_or(0) };
+            let answer = ReplyFrame { reply, finishes: cluster.finishes().unwrap_or(0) };
             let _disconnected = answers.send(Unsent { answer, _shares: (share, reply_share) });
         });
         while under_way.try_join_next().is_some() {}
@@ -156,7 +156,10 @@ fn within_budget(
     }
 }
 
-async fn send(mut unsent: mpsc::UnboundedReceiver<Unsent>, mut writer: Writer) -> io::Result<()> {
+async fn send(
+    mut unsent: mpsc::UnboundedReceiver<Unsent>,
+    mut writer: FrameWriter,
+) -> io::Result<()> {
     while let Some(next) = unsent.recv().await {
         writer.write(&next.answer).await?;
         if unsent.is_empty() {

@@ -41,17 +41,17 @@ type Lock = Box<dyn Send + Sync>;
 
 /// A data directory.
 #[derive(Clone)]
-pub(super) struct Place {
+pub(super) struct SharedDirectory {
     /// Its disk holds the directory.
     env: Env,
     path: PathBuf,
-    directory: Arc<File>,
+    handle: Arc<File>,
     /// The user that owns the directory.
     user: u32,
 }
 
 /// The result of an attempt to become the owner.
-pub(super) enum Claim {
+pub(super) enum LockAttempt {
     /// This process may open the directory, and has `socket.lock`.
     Won(Lock),
     /// Another process has `socket.lock`.
@@ -64,7 +64,7 @@ pub(super) enum Claim {
 
 /// The socket's file, and the lock for it. Dropping this removes the file, and then unlocks.
 pub(super) struct SocketFile {
-    place: Place,
+    directory: SharedDirectory,
     /// It shows whether the file is still this one.
     number: u64,
     _lock: Lock,
@@ -77,12 +77,12 @@ struct Address {
     link: Option<PathBuf>,
 }
 
-impl Place {
+impl SharedDirectory {
     /// Opens the directory, and creates it if necessary. From now on, the current directory and
     /// symbolic links may change.
-    pub(super) async fn create(path: &Path) -> Result<Place> {
+    pub(super) async fn create(path: &Path) -> Result<SharedDirectory> {
         let named = path.to_owned();
-        let created = Env::real().blocking(move || Place::create_now(&named)).await;
+        let created = Env::real().blocking(move || SharedDirectory::create_now(&named)).await;
         created.map_err(|error| {
             let is_foreign = fs::metadata(path).is_ok_and(|it| !may_join(own_user(), it.uid()));
             if is_foreign && error.kind() == io::ErrorKind::PermissionDenied {
@@ -92,7 +92,7 @@ impl Place {
         })
     }
 
-    fn create_now(path: &Path) -> io::Result<Place> {
+    fn create_now(path: &Path) -> io::Result<SharedDirectory> {
         let disk = RealDisk::new();
         disk.create_dir_all(path)?;
         let path = Path::new(".").join(path).canonicalize()?;
@@ -101,7 +101,7 @@ impl Place {
         let disk = disk.hold_open_dir(&path, directory.try_clone()?)?;
         let env = Env::real().with_disk(Arc::new(disk));
         let user = directory.metadata()?.uid();
-        Ok(Place { env, path, directory: Arc::new(directory), user })
+        Ok(SharedDirectory { env, path, handle: Arc::new(directory), user })
     }
 
     pub(super) fn env(&self) -> &Env {
@@ -123,7 +123,7 @@ impl Place {
     }
 
     fn is_at(&self, path: &Path) -> bool {
-        match (fs::metadata(path), self.directory.metadata()) {
+        match (fs::metadata(path), self.handle.metadata()) {
             (Ok(named), Ok(own)) => (named.dev(), named.ino()) == (own.dev(), own.ino()),
             _ => false,
         }
@@ -131,35 +131,35 @@ impl Place {
 
     /// Whether the directory or its lock belongs to a user whose files this one may not use.
     pub(super) fn is_of_another_user(&self) -> bool {
-        let lock = statat(&self.directory, LOCK, AtFlags::empty());
+        let lock = statat(&self.handle, LOCK, AtFlags::empty());
         !may_join(own_user(), lock.map_or(self.user, |lock| lock.st_uid))
     }
 
     /// The random number of the database that is in the directory now.
     pub(super) async fn number(&self) -> Result<Option<u64>> {
-        let Place { env, path, .. } = self.clone();
+        let SharedDirectory { env, path, .. } = self.clone();
         let identity = self.env.blocking(move || Identity::read(&env, &path)).await?;
         Ok(identity.map(|identity| identity.directory))
     }
 
     /// Tries to become the owner. It does not wait.
-    pub(super) async fn claim(&self) -> Claim {
-        let place = self.clone();
-        self.env.blocking(move || place.claim_now()).await
+    pub(super) async fn try_lock(&self) -> LockAttempt {
+        let directory = self.clone();
+        self.env.blocking(move || directory.try_lock_now()).await
     }
 
-    fn claim_now(&self) -> Claim {
+    fn try_lock_now(&self) -> LockAttempt {
         let (disk, path) = (self.env.disk(), self.path.join(SOCKET_LOCK));
         // The directory of a running server gets no file.
         if !disk.exists(&path)
             && let Some(error) = self.holder()
         {
-            return Claim::Exclusive(error);
+            return LockAttempt::Exclusive(error);
         }
         match disk.lock(&path) {
-            Ok(lock) => self.holder().map_or(Claim::Won(lock), Claim::Exclusive),
-            Err(error) if error.kind() == io::ErrorKind::WouldBlock => Claim::Shared,
-            Err(error) => Claim::Unusable(error),
+            Ok(lock) => self.holder().map_or(LockAttempt::Won(lock), LockAttempt::Exclusive),
+            Err(error) if error.kind() == io::ErrorKind::WouldBlock => LockAttempt::Shared,
+            Err(error) => LockAttempt::Unusable(error),
         }
     }
 
@@ -187,7 +187,7 @@ impl Place {
         let finished = if self.acts_for_user() {
             self.give_socket()
         } else {
-            chmodat(&self.directory, UNFINISHED_SOCKET, SOCKET_MODE, AtFlags::empty())
+            chmodat(&self.handle, UNFINISHED_SOCKET, SOCKET_MODE, AtFlags::empty())
                 .map_err(io::Error::from)
         };
         if let Err(error) =
@@ -197,7 +197,8 @@ impl Place {
             return Err(error);
         }
 
-        let file = SocketFile { place: self.clone(), number: self.socket_number()?, _lock: lock };
+        let file =
+            SocketFile { directory: self.clone(), number: self.socket_number()?, _lock: lock };
         Ok((listener, file))
     }
 
@@ -214,7 +215,7 @@ impl Place {
 
     /// A number that differs for the socket of the next owner, while the old socket is open.
     pub(super) fn socket_number(&self) -> io::Result<u64> {
-        let found = statat(&self.directory, SOCKET, AtFlags::SYMLINK_NOFOLLOW)?;
+        let found = statat(&self.handle, SOCKET, AtFlags::SYMLINK_NOFOLLOW)?;
         if FileType::from_raw_mode(found.st_mode) != FileType::Socket {
             return Err(no_socket(SOCKET));
         }
@@ -231,8 +232,8 @@ impl Place {
     fn give_socket(&self) -> io::Result<()> {
         let socket = self.open_socket(UNFINISHED_SOCKET)?;
         rustix::fs::chmod(path_of(&socket), SOCKET_MODE)?;
-        let group = self.directory.metadata()?.gid();
-        // Root in a container may lack the right. Its own processes can still join.
+        let group = self.handle.metadata()?.gid();
+        // Root in a container may lack the permission. Its own processes can still join.
         let _stays = std::os::unix::fs::chown(path_of(&socket), Some(self.user), Some(group));
         Ok(())
     }
@@ -250,17 +251,17 @@ impl Place {
         use rustix::fs::{OFlags, openat};
 
         let flags = OFlags::PATH | OFlags::NOFOLLOW | OFlags::CLOEXEC;
-        let socket = File::from(openat(&self.directory, name, flags, Mode::empty())?);
+        let socket = File::from(openat(&self.handle, name, flags, Mode::empty())?);
         let opened = rustix::fs::fstat(&socket)?;
         // The count of the open file would miss a link that was removed after the opening.
-        let named = statat(&self.directory, name, AtFlags::SYMLINK_NOFOLLOW)?;
+        let named = statat(&self.handle, name, AtFlags::SYMLINK_NOFOLLOW)?;
         let is_only_name = named.st_ino == opened.st_ino && named.st_nlink == 1;
         let is_socket = FileType::from_raw_mode(opened.st_mode) == FileType::Socket;
         if is_only_name && is_socket { Ok(socket) } else { Err(no_socket(name)) }
     }
 
     fn address(&self, name: &str) -> io::Result<Address> {
-        let held = path_of(&self.directory);
+        let held = path_of(&self.handle);
         let direct = self.path.join(name);
         if self.is_at(&held) {
             Ok(Address { path: held.join(name), link: None })
@@ -283,8 +284,9 @@ impl Place {
 
 impl Drop for SocketFile {
     fn drop(&mut self) {
-        if self.place.socket_number().is_ok_and(|number| number == self.number) {
-            let _next_owner_does_it = self.place.env.disk().remove(&self.place.path.join(SOCKET));
+        if self.directory.socket_number().is_ok_and(|number| number == self.number) {
+            let _next_owner_does_it =
+                self.directory.env.disk().remove(&self.directory.path.join(SOCKET));
         }
     }
 }
@@ -332,13 +334,13 @@ mod tests {
 
     #[tokio::test]
     async fn a_link_reaches_a_long_path_and_is_removed() {
-        let directory = tempfile::tempdir().unwrap();
-        let path = directory.path().join("long".repeat(50));
-        let place = Place::create(&path).await.unwrap();
-        let link = place.link(SOCKET).unwrap().path.clone();
+        let parent = tempfile::tempdir().unwrap();
+        let path = parent.path().join("long".repeat(50));
+        let directory = SharedDirectory::create(&path).await.unwrap();
+        let link = directory.link(SOCKET).unwrap().path.clone();
         assert!(fs::symlink_metadata(link.parent().unwrap()).is_err());
 
-        let _listener = UnixListener::bind(&place.link(SOCKET).unwrap().path).unwrap();
-        place.connect().await.unwrap();
+        let _listener = UnixListener::bind(&directory.link(SOCKET).unwrap().path).unwrap();
+        directory.connect().await.unwrap();
     }
 }
