@@ -10,13 +10,13 @@ use psdb::env::DiskStats;
 use psdb::{Client, Cluster, ConnectOptions, OpenOptions, Shared};
 
 use crate::failure::Failure;
-use crate::settings::{DevCluster, Location, Settings};
+use crate::settings::{DataLocation, DevCluster, Settings};
 
 /// How long the end waits for workers to hear that its queries have stopped.
 const STOP_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// A client, and where its database is.
-pub(crate) struct Connection {
+pub(crate) struct ShellConnection {
     client: Client,
     host: Host,
     /// The settings, while their data directory does not exist.
@@ -36,31 +36,31 @@ enum Host {
     },
 }
 
-impl Connection {
+impl ShellConnection {
     /// Opens the database, and creates no directory.
     ///
     /// # Errors
     ///
     /// Errors of the database, such as a data directory that a server uses.
-    pub(crate) async fn open(settings: &Settings) -> Result<Connection, Failure> {
+    pub(crate) async fn open(settings: &Settings) -> Result<ShellConnection, Failure> {
         let directory = settings.location.directory();
         // A seed is refused together with a directory, and that must not wait for a write.
-        let has_seed = matches!(&settings.location, Location::Dev(dev) if dev.seed.is_some());
+        let has_seed = matches!(&settings.location, DataLocation::Dev(dev) if dev.seed.is_some());
         if has_seed || !directory.is_some_and(is_missing) {
-            return Connection::open_in(settings, directory).await;
+            return ShellConnection::open_in(settings, directory).await;
         }
-        let empty = Connection::in_memory(settings).await?;
-        Ok(Connection { postponed: Some(Box::new(settings.clone())), ..empty })
+        let empty = ShellConnection::in_memory(settings).await?;
+        Ok(ShellConnection { postponed: Some(Box::new(settings.clone())), ..empty })
     }
 
     /// An empty cluster in memory, with the nodes that the data directory would have.
-    pub(crate) async fn in_memory(settings: &Settings) -> Result<Connection, Failure> {
-        Connection::open_in(settings, None).await
+    pub(crate) async fn in_memory(settings: &Settings) -> Result<ShellConnection, Failure> {
+        ShellConnection::open_in(settings, None).await
     }
 
     /// A connection that has only a client.
-    pub(crate) fn of_client(client: Client) -> Connection {
-        Connection { client, host: Host::Servers, postponed: None }
+    pub(crate) fn of_client(client: Client) -> ShellConnection {
+        ShellConnection { client, host: Host::Servers, postponed: None }
     }
 
     pub(crate) fn client(&self) -> &Client {
@@ -92,7 +92,7 @@ impl Connection {
         let Some(settings) = &self.postponed else { return Ok(()) };
         let directory = settings.location.directory();
         if creates || !directory.is_some_and(is_missing) {
-            let opened = Box::pin(Connection::open_in(settings, directory)).await?;
+            let opened = Box::pin(ShellConnection::open_in(settings, directory)).await?;
             std::mem::replace(self, opened).close().await?;
         }
         Ok(())
@@ -122,16 +122,19 @@ impl Connection {
     }
 
     /// Without a `directory`, a cluster in this process is in memory.
-    async fn open_in(settings: &Settings, directory: Option<&Path>) -> Result<Connection, Failure> {
-        let is_dev = matches!(settings.location, Location::Dev(_));
+    async fn open_in(
+        settings: &Settings,
+        directory: Option<&Path>,
+    ) -> Result<ShellConnection, Failure> {
+        let is_dev = matches!(settings.location, DataLocation::Dev(_));
         if is_dev || directory.is_some() {
             // A database with many shards opens many files. If the limit cannot be raised, a
             // database with few shards still works.
             let _unraised = psdb::env::descriptors::raise_limit();
         }
         let (client, host) = match (&settings.location, directory) {
-            (Location::Remote(addresses), _) => return connect(settings, addresses).await,
-            (Location::Dev(dev), _) => {
+            (DataLocation::Remote(addresses), _) => return connect(settings, addresses).await,
+            (DataLocation::Dev(dev), _) => {
                 let cluster = start_cluster(dev, directory, settings.cache_bytes).await?;
                 (cluster.client(), Host::Dev { cluster, is_on_disk: directory.is_some() })
             }
@@ -152,7 +155,7 @@ impl Connection {
             Some(timeout) => client.with_timeout(timeout),
             None => client,
         };
-        Ok(Connection { client, host, postponed: None })
+        Ok(ShellConnection { client, host, postponed: None })
     }
 }
 
@@ -161,14 +164,14 @@ fn is_missing(directory: &Path) -> bool {
     matches!(directory.try_exists(), Ok(false))
 }
 
-async fn connect(settings: &Settings, addresses: &str) -> Result<Connection, Failure> {
+async fn connect(settings: &Settings, addresses: &str) -> Result<ShellConnection, Failure> {
     let mut options = ConnectOptions::default();
     if let Some(timeout) = settings.timeout {
         options.connect_timeout = timeout;
         options.client.timeout = timeout;
     }
     let connector = settings.security.connector(addresses).await?;
-    Ok(Connection::of_client(connector.options(options).connect().await?))
+    Ok(ShellConnection::of_client(connector.options(options).connect().await?))
 }
 
 async fn start_cluster(

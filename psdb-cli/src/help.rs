@@ -11,7 +11,7 @@ use crate::output::simple::wrapped;
 
 /// One command's help.
 #[derive(Debug)]
-pub(crate) struct Topic {
+pub(crate) struct HelpTopic {
     pub(crate) name: &'static str,
     /// The syntax.
     pub(crate) usage: &'static str,
@@ -20,10 +20,10 @@ pub(crate) struct Topic {
     /// Details and examples; may be empty.
     pub(crate) detail: &'static str,
     /// Where the command exists.
-    pub(crate) place: Place,
+    pub(crate) place: Availability,
 }
 
-impl Topic {
+impl HelpTopic {
     /// The options that its syntax and its details name, such as `--dry-run`.
     pub(crate) fn options(&self) -> Vec<&'static str> {
         let listed = self.detail.lines().filter(|line| line.starts_with("  --"));
@@ -37,7 +37,7 @@ impl Topic {
 
 /// Where a command exists.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Place {
+pub(crate) enum Availability {
     Everywhere,
     /// Only in `psdb dev`.
     Dev,
@@ -90,8 +90,8 @@ const fn topic(
     usage: &'static str,
     summary: &'static str,
     detail: &'static str,
-) -> Topic {
-    Topic { name, usage, summary, detail, place: Place::Everywhere }
+) -> HelpTopic {
+    HelpTopic { name, usage, summary, detail, place: Availability::Everywhere }
 }
 
 const fn dev(
@@ -99,8 +99,8 @@ const fn dev(
     usage: &'static str,
     summary: &'static str,
     detail: &'static str,
-) -> Topic {
-    Topic { name, usage, summary, detail, place: Place::Dev }
+) -> HelpTopic {
+    HelpTopic { name, usage, summary, detail, place: Availability::Dev }
 }
 
 const fn offline(
@@ -108,8 +108,8 @@ const fn offline(
     usage: &'static str,
     summary: &'static str,
     detail: &'static str,
-) -> Topic {
-    Topic { name, usage, summary, detail, place: Place::Offline }
+) -> HelpTopic {
+    HelpTopic { name, usage, summary, detail, place: Availability::Offline }
 }
 
 /// What a lambda is. `$examples` are those of the command.
@@ -219,7 +219,7 @@ A result on which a lambda raises an exception is skipped; with 'strict' that is
   from films where 'lambda d: d[\"year\"] < 1960' sort year desc, title";
 
 /// Every command.
-pub(crate) const TOPICS: &[Topic] = &[
+pub(crate) const TOPICS: &[HelpTopic] = &[
     topic(
         "create",
         "create NAME [[\"FIELD\", ...]] [shards=N] [deny_full_scan=true]",
@@ -734,23 +734,23 @@ pub(crate) const TOPICS: &[Topic] = &[
 ];
 
 /// The entry of the command called `name`.
-pub(crate) fn topic_of(name: &str) -> Option<&'static Topic> {
+pub(crate) fn topic_of(name: &str) -> Option<&'static HelpTopic> {
     TOPICS.iter().find(|topic| topic.name == name)
 }
 
 /// The commands of the shell. Those that only `psdb dev` has are included if `dev`.
-pub(crate) fn commands(dev: bool) -> impl Iterator<Item = &'static Topic> {
+pub(crate) fn commands(dev: bool) -> impl Iterator<Item = &'static HelpTopic> {
     TOPICS.iter().filter(move |topic| match topic.place {
-        Place::Everywhere => true,
-        Place::Dev => dev,
-        Place::Offline => false,
+        Availability::Everywhere => true,
+        Availability::Dev => dev,
+        Availability::Offline => false,
     })
 }
 
 /// All commands with their summaries, in groups. Those that only `psdb dev` has are included if
 /// `dev`.
 pub(crate) fn overview(dev: bool) -> String {
-    let is_shown = |topic: &&Topic| dev || topic.place != Place::Dev;
+    let is_shown = |topic: &&HelpTopic| dev || topic.place != Availability::Dev;
     let shown = || TOPICS.iter().filter(is_shown);
     let width = shown().map(|topic| topic.usage.len()).filter(|w| *w <= 30).max().unwrap_or(0);
 
@@ -776,7 +776,7 @@ pub(crate) fn overview(dev: bool) -> String {
 
 /// The names of all commands with their summaries, for a terminal of this width.
 pub(crate) fn names(dev: bool, width: usize) -> String {
-    let is_shown = |topic: &&Topic| dev || topic.place != Place::Dev;
+    let is_shown = |topic: &&HelpTopic| dev || topic.place != Availability::Dev;
     let column = TOPICS.iter().map(|topic| topic.name.len()).max().unwrap_or(0) + 4;
 
     let mut text = String::new();
@@ -798,12 +798,12 @@ pub(crate) fn names(dev: bool, width: usize) -> String {
 }
 
 /// The full help of one command.
-pub(crate) fn page(topic: &Topic) -> String {
+pub(crate) fn page(topic: &HelpTopic) -> String {
     let mut text = format!("{}\n  {}", topic.usage, topic.summary);
     text.push_str(match topic.place {
-        Place::Everywhere => "",
-        Place::Dev => " (only in 'psdb dev')",
-        Place::Offline => " (only as one command: psdb COMMAND)",
+        Availability::Everywhere => "",
+        Availability::Dev => " (only in 'psdb dev')",
+        Availability::Offline => " (only as one command: psdb COMMAND)",
     });
     if !topic.detail.is_empty() {
         text.push_str("\n\n");
@@ -816,7 +816,7 @@ pub(crate) fn page(topic: &Topic) -> String {
 mod tests {
     //! Proves that every entry of the table is a command that the parser knows, and is listed once.
 
-    use super::{GROUPS, Place, TOPICS, names, overview, page, topic_of};
+    use super::{Availability, GROUPS, TOPICS, names, overview, page, topic_of};
 
     #[test]
     fn every_topic_is_a_command_that_parses() {
@@ -851,7 +851,7 @@ mod tests {
     /// The examples of a command are examples of that command.
     #[test]
     fn examples_belong_to_their_command() {
-        for topic in TOPICS.iter().filter(|topic| topic.place == Place::Everywhere) {
+        for topic in TOPICS.iter().filter(|topic| topic.place == Availability::Everywhere) {
             let indented = topic.detail.split("\n  ").skip(1);
             // Options, and their explanations, are indented too.
             let is_option = |line: &&str| line.starts_with("--") || line.starts_with(' ');

@@ -13,7 +13,7 @@ pub(crate) const MAX_LINE_BYTES: usize = Limits::TEXT_BYTES + (64 << 10);
 
 /// One line without the characters that end it.
 #[derive(Debug, PartialEq, Eq)]
-pub(crate) struct Line {
+pub(crate) struct ScriptLine {
     /// The number of the line, from 1.
     pub(crate) number: u64,
     /// Its bytes; `None` if the line is too long.
@@ -21,19 +21,19 @@ pub(crate) struct Line {
 }
 
 /// Reads lines one by one.
-pub(crate) struct Lines<R> {
+pub(crate) struct ScriptLines<R> {
     reader: R,
     number: u64,
     max_bytes: usize,
 }
 
-impl<R: BufRead> Lines<R> {
-    pub(crate) fn new(reader: R) -> Lines<R> {
-        Lines { reader, number: 0, max_bytes: MAX_LINE_BYTES }
+impl<R: BufRead> ScriptLines<R> {
+    pub(crate) fn new(reader: R) -> ScriptLines<R> {
+        ScriptLines { reader, number: 0, max_bytes: MAX_LINE_BYTES }
     }
 
     /// Reads the next line; `None` at the end of the input.
-    pub(crate) fn next_line(&mut self) -> io::Result<Option<Line>> {
+    pub(crate) fn next_line(&mut self) -> io::Result<Option<ScriptLine>> {
         let mut bytes = Vec::new();
         let mut has_bytes = false;
         let mut too_long = false;
@@ -75,7 +75,7 @@ impl<R: BufRead> Lines<R> {
         if self.number == 1 && bytes.starts_with(b"\xef\xbb\xbf") {
             bytes.drain(..3);
         }
-        Ok(Some(Line { number: self.number, bytes: (!too_long).then_some(bytes) }))
+        Ok(Some(ScriptLine { number: self.number, bytes: (!too_long).then_some(bytes) }))
     }
 }
 
@@ -86,11 +86,11 @@ mod tests {
 
     use std::io::{BufReader, Cursor};
 
-    use super::Lines;
+    use super::ScriptLines;
 
     fn read(text: &[u8], buffer: usize, max_bytes: usize) -> Vec<(u64, Option<String>)> {
         let reader = BufReader::with_capacity(buffer, Cursor::new(text.to_vec()));
-        let mut lines = Lines { reader, number: 0, max_bytes };
+        let mut lines = ScriptLines { reader, number: 0, max_bytes };
         let mut all = Vec::new();
         while let Some(line) = lines.next_line().expect("no I/O error") {
             let text = line.bytes.map(|b| String::from_utf8(b).expect("text"));

@@ -51,16 +51,16 @@ use clap::Parser;
 use psdb::env::DiskStats;
 
 use crate::command::{Backup, Command};
-use crate::connection::Connection;
+use crate::connection::ShellConnection;
 use crate::exit::Exit;
 use crate::failure::Failure;
 use crate::output::Output;
-use crate::run::{Flow, Runner};
-use crate::settings::args::Arguments;
+use crate::run::{AfterCommand, Runner};
+use crate::settings::args::CliArguments;
 use crate::settings::config::Config;
-use crate::settings::{Input, Location, Settings, Terminal};
+use crate::settings::{CommandInput, DataLocation, Settings, Terminal};
 use crate::shell::Shell;
-use crate::shell::confirm::Consent;
+use crate::shell::confirm::PlanConsent;
 use crate::shell::interrupt::or_interrupted;
 
 /// How long to wait until the database is closed. Acknowledged writes are durable before that.
@@ -70,7 +70,7 @@ const CLOSE_TIMEOUT: Duration = Duration::from_secs(5);
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 fn main() -> ExitCode {
-    let arguments = Arguments::parse();
+    let arguments = CliArguments::parse();
     let terminal = Terminal {
         stdin: std::io::stdin().is_terminal(),
         stdout: std::io::stdout().is_terminal(),
@@ -131,27 +131,29 @@ impl Work<'_> {
 async fn start(settings: &Settings) -> Exit {
     let mut output = Output::standard(settings);
     let words = match &settings.input {
-        Input::Command(words) => words,
-        Input::File(path) => return script_file(settings, output, path).await,
-        Input::Lines(lines) => return with_database(settings, output, Work::Lines(lines)).await,
-        Input::Pipe => return with_database(settings, output, Work::Pipe).await,
-        Input::Terminal => return with_database(settings, output, Work::Terminal).await,
+        CommandInput::Command(words) => words,
+        CommandInput::File(path) => return script_file(settings, output, path).await,
+        CommandInput::Lines(lines) => {
+            return with_database(settings, output, Work::Lines(lines)).await;
+        }
+        CommandInput::Pipe => return with_database(settings, output, Work::Pipe).await,
+        CommandInput::Terminal => return with_database(settings, output, Work::Terminal).await,
     };
 
     let name = parse::command_name(words.iter().map(String::as_str));
-    let dev = matches!(settings.location, Location::Dev(_));
+    let dev = matches!(settings.location, DataLocation::Dev(_));
     if let Some(help) = parse::help_request(&words.iter().map(String::as_str).collect::<Vec<_>>())
         && let Some(done) = run::without_database(&mut output, &help, dev)
     {
         return done.map_or_else(|failure| report(&mut output, name, &failure), |()| Exit::DONE);
     }
 
-    if let Some(task) = offline::Task::of(words) {
+    if let Some(task) = offline::OfflineTask::of(words) {
         let done = task.and_then(|task| task.run(&mut output, settings.database.as_deref()));
         return done.map_or_else(|failure| report(&mut output, name, &failure), |()| Exit::DONE);
     }
 
-    if let Some(verify) = verify::Verify::of(words) {
+    if let Some(verify) = verify::VerifyOptions::of(words) {
         let done = match verify {
             Ok(verify) => or_interrupted(verify.run(settings, &mut output)).await,
             Err(failure) => Err(failure),
@@ -213,7 +215,7 @@ async fn with_database(settings: &Settings, mut output: Output, work: Work<'_>) 
         if let Some(database) = &settings.database {
             psdb::validate_database_name(database)?;
         }
-        Connection::open(settings).await
+        ShellConnection::open(settings).await
     });
     let connection = match opened.await {
         Ok(connection) => connection,
@@ -235,7 +237,7 @@ async fn with_database(settings: &Settings, mut output: Output, work: Work<'_>) 
     let stdin_taken = matches!(work, Work::Pipe | Work::Terminal);
     let mut runner = Runner::new(connection, output, settings.database.clone(), stdin_taken)
         .with_parameters(settings.parameters.clone())
-        .with_consent(Consent::of(settings))
+        .with_consent(PlanConsent::of(settings))
         .with_location(&settings.location);
     let is_shell = matches!(work, Work::Terminal);
     let exit = run_all(settings, &mut runner, work).await;
@@ -291,7 +293,8 @@ async fn one_command(
     if may_ask && let Some(question) = or_interrupted(runner.question(&command)).await? {
         shell::confirm::ask(question).await?;
     }
-    if let Flow::Confirm { question, command } = or_interrupted(runner.run(command)).await? {
+    if let AfterCommand::Confirm { question, command } = or_interrupted(runner.run(command)).await?
+    {
         shell::confirm::ask(question).await?;
         or_interrupted(runner.run(*command)).await?;
     }
@@ -310,15 +313,15 @@ async fn script_file(settings: &Settings, mut output: Output, path: &Path) -> Ex
 /// A warning if the data is only in memory.
 fn memory_notice(settings: &Settings) -> Option<&'static str> {
     match &settings.location {
-        Location::Memory => Some(
+        DataLocation::Memory => Some(
             "note: this database is in memory and is lost when psdb exits; to keep it, use \
              --data-dir DIR",
         ),
-        Location::Dev(cluster) if cluster.data_dir.is_none() => Some(
+        DataLocation::Dev(cluster) if cluster.data_dir.is_none() => Some(
             "note: this cluster is in memory and is lost when psdb exits; to keep it, use \
              'psdb dev --data-dir DIR'",
         ),
-        Location::Directory(_) | Location::Dev(_) | Location::Remote(_) => None,
+        DataLocation::Directory(_) | DataLocation::Dev(_) | DataLocation::Remote(_) => None,
     }
 }
 

@@ -10,9 +10,9 @@ use clap_mangen::roff::{Roff, bold, roman};
 
 use crate::command::SystemShell;
 use crate::failure::Failure;
-use crate::help::{self, Place, Topic};
+use crate::help::{self, Availability, HelpTopic};
 use crate::output::{Json, Output};
-use crate::settings::args::Arguments;
+use crate::settings::args::CliArguments;
 
 /// The commit that this program was built from; empty if that is not known.
 const COMMIT: &str = env!("PSDB_COMMIT");
@@ -42,7 +42,7 @@ pub(crate) fn completion(shell: SystemShell) -> String {
 /// The program with all its commands. Options stand before the command, so only `dev`, which has
 /// options of its own, has them too.
 fn program() -> clap::Command {
-    let program = Arguments::command();
+    let program = CliArguments::command();
     let common: Vec<clap::Arg> = program
         .get_arguments()
         .filter(|option| option.is_global_set())
@@ -53,7 +53,7 @@ fn program() -> clap::Command {
 
     let topics = help::TOPICS.iter().filter(|topic| {
         // `export --offline` is an option of `export` here.
-        topic.place != Place::Dev && !topic.name.contains(' ')
+        topic.place != Availability::Dev && !topic.name.contains(' ')
     });
     program.subcommands(topics.map(|topic| {
         let command = clap::Command::new(topic.name).about(topic.summary).disable_help_flag(true);
@@ -72,7 +72,7 @@ fn program() -> clap::Command {
 
 /// The manual page, for `man`.
 pub(crate) fn page() -> String {
-    let command = Arguments::command().after_help("");
+    let command = CliArguments::command().after_help("");
     let man = Man::new(command);
     let mut page = Vec::new();
     let written = man
@@ -102,7 +102,7 @@ fn commands_section() -> Roff {
 }
 
 /// The summary and the details. Examples keep their lines.
-fn describe(section: &mut Roff, topic: &Topic) {
+fn describe(section: &mut Roff, topic: &HelpTopic) {
     section.text([roman(topic.summary)]);
     section.control("RS", []);
     for paragraph in topic.detail.split("\n\n").filter(|paragraph| !paragraph.is_empty()) {
@@ -122,14 +122,14 @@ mod tests {
 
     use super::{completion, page, program};
     use crate::command::SystemShell;
-    use crate::help::{Place, TOPICS};
+    use crate::help::{Availability, TOPICS};
 
     #[test]
     fn scripts_and_the_page_have_all_commands() {
         program().debug_assert();
         let page = page();
         let scripts = [SystemShell::Bash, SystemShell::Zsh, SystemShell::Fish].map(completion);
-        for topic in TOPICS.iter().filter(|topic| topic.place == Place::Everywhere) {
+        for topic in TOPICS.iter().filter(|topic| topic.place == Availability::Everywhere) {
             // The page has another form of quotes and hyphens.
             let summary = topic.summary.split('\'').next().expect("a part").replace('-', "\\-");
             assert!(page.contains(&summary), "{}", topic.name);

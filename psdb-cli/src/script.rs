@@ -16,9 +16,9 @@ use tokio::sync::mpsc;
 
 use crate::exit::Exit;
 use crate::failure::Failure;
-use crate::lines::{Line, Lines, MAX_LINE_BYTES};
+use crate::lines::{MAX_LINE_BYTES, ScriptLine, ScriptLines};
 use crate::parse;
-use crate::run::{Flow, Runner};
+use crate::run::{AfterCommand, Runner};
 use crate::shell::interrupt::or_interrupted;
 
 /// Runs all commands of `source`. Messages use `name`, the name of the file.
@@ -53,8 +53,8 @@ pub(crate) async fn run(
         };
 
         match result {
-            Ok(Flow::Continue | Flow::Confirm { .. }) => {}
-            Ok(Flow::Leave) => break,
+            Ok(AfterCommand::Continue | AfterCommand::Confirm { .. }) => {}
+            Ok(AfterCommand::Leave) => break,
             Err(
                 failure @ (Failure::Interrupted
                 | Failure::Reported(Exit::INTERRUPTED)
@@ -86,7 +86,10 @@ pub(crate) async fn run(
 }
 
 /// Runs one line. Returns the name of the command and its result.
-async fn run_line(runner: &mut Runner, line: Line) -> (String, Result<Flow, Failure>) {
+async fn run_line(
+    runner: &mut Runner,
+    line: ScriptLine,
+) -> (String, Result<AfterCommand, Failure>) {
     let Some(bytes) = line.bytes else {
         let message = format!("the line is longer than {MAX_LINE_BYTES} bytes");
         return (String::new(), Err(Failure::usage(message)));
@@ -105,7 +108,7 @@ async fn run_line(runner: &mut Runner, line: Line) -> (String, Result<Flow, Fail
 
     let name = parse::command_name(text.split_ascii_whitespace()).to_string();
     let result = match parse::line(&text) {
-        Ok(None) => Ok(Flow::Continue),
+        Ok(None) => Ok(AfterCommand::Continue),
         Ok(Some(command)) => or_interrupted(runner.run(command)).await,
         Err(failure) => Err(failure),
     };
@@ -113,10 +116,10 @@ async fn run_line(runner: &mut Runner, line: Line) -> (String, Result<Flow, Fail
 }
 
 /// Starts to read `source` in the background. The channel closes when everything is read.
-fn lines(source: Box<dyn BufRead + Send>) -> mpsc::Receiver<io::Result<Line>> {
+fn lines(source: Box<dyn BufRead + Send>) -> mpsc::Receiver<io::Result<ScriptLine>> {
     let (sender, receiver) = mpsc::channel(1);
     std::thread::spawn(move || {
-        let mut lines = Lines::new(source);
+        let mut lines = ScriptLines::new(source);
         loop {
             let line = lines.next_line();
             let is_last = line.is_err();

@@ -15,7 +15,7 @@ use tokio::sync::Notify;
 
 use crate::shell::interrupt::OwnEnd;
 
-/// The longest [`Delay`]. An import waits five seconds for its last batch.
+/// The longest [`TerminationDelay`]. An import waits five seconds for its last batch.
 const MAX_DELAY: Duration = Duration::from_secs(8);
 
 /// The signal that has come, or 0.
@@ -24,13 +24,13 @@ static IS_DELAYED: AtomicBool = AtomicBool::new(false);
 static ASKED: Notify = Notify::const_new();
 
 /// While it exists, a signal only asks the command to end. The process ends when it is dropped.
-pub(crate) struct Delay(());
+pub(crate) struct TerminationDelay(());
 
-impl Delay {
-    pub(crate) fn begin() -> Delay {
+impl TerminationDelay {
+    pub(crate) fn begin() -> TerminationDelay {
         IS_DELAYED.store(true, Ordering::SeqCst);
         watch_signals();
-        Delay(())
+        TerminationDelay(())
     }
 
     /// Returns after SIGTERM or SIGHUP.
@@ -39,7 +39,7 @@ impl Delay {
     }
 }
 
-impl Drop for Delay {
+impl Drop for TerminationDelay {
     fn drop(&mut self) {
         IS_DELAYED.store(false, Ordering::SeqCst);
         match RECEIVED.load(Ordering::SeqCst) {
@@ -50,21 +50,21 @@ impl Drop for Delay {
 }
 
 /// While it exists, Ctrl-C, SIGTERM and SIGHUP only ask the command to end.
-pub(crate) struct Stop {
+pub(crate) struct GracefulStop {
     end: OwnEnd,
-    _delay: Delay,
+    _delay: TerminationDelay,
 }
 
-impl Stop {
-    pub(crate) fn begin() -> Stop {
-        Stop { end: OwnEnd::begin(), _delay: Delay::begin() }
+impl GracefulStop {
+    pub(crate) fn begin() -> GracefulStop {
+        GracefulStop { end: OwnEnd::begin(), _delay: TerminationDelay::begin() }
     }
 
     /// Returns after one of the signals.
     pub(crate) async fn asked(&self) {
         tokio::select! {
             () = self.end.asked() => {}
-            () = Delay::asked() => {}
+            () = TerminationDelay::asked() => {}
         }
     }
 }

@@ -24,7 +24,7 @@ use crate::exit::Exit;
 use crate::failure::Failure;
 use crate::output::simple::counted;
 use crate::output::{Json, Output};
-use crate::settings::{Location, Settings, duration};
+use crate::settings::{DataLocation, Settings, duration};
 
 const USAGE: &str = "verify [--masters HOST:PORT,...] [--for DURATION]";
 const DEFAULT_TIME: Duration = Duration::from_secs(30);
@@ -38,7 +38,7 @@ const FEWEST_ANSWERS: usize = 100;
 
 /// The command and its options.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Verify {
+pub(crate) struct VerifyOptions {
     masters: Option<String>,
     time: Duration,
 }
@@ -78,15 +78,15 @@ impl Findings {
     }
 }
 
-impl Verify {
+impl VerifyOptions {
     /// Parses the words of a command; `None` if it is another one.
-    pub(crate) fn of(words: &[String]) -> Option<Result<Verify, Failure>> {
+    pub(crate) fn of(words: &[String]) -> Option<Result<VerifyOptions, Failure>> {
         let (first, mut rest) = words.split_first()?;
         if first != "verify" {
             return None;
         }
 
-        let mut verify = Verify { masters: None, time: DEFAULT_TIME };
+        let mut verify = VerifyOptions { masters: None, time: DEFAULT_TIME };
         while let Some((option, others)) = rest.split_first() {
             let Some((value, others)) = others.split_first() else {
                 return Some(Err(wrong(format!("'{option}' needs a value"))));
@@ -110,7 +110,7 @@ impl Verify {
     ///
     /// [`Failure::Reported`] unless the verdict is `correct`, and errors of connecting.
     pub(crate) async fn run(self, settings: &Settings, output: &mut Output) -> Result<(), Failure> {
-        let ((Some(masters), _) | (None, Location::Remote(masters))) =
+        let ((Some(masters), _) | (None, DataLocation::Remote(masters))) =
             (&self.masters, &settings.location)
         else {
             return Err(wrong("name some nodes of your cluster with --masters".to_owned()));
@@ -261,18 +261,18 @@ mod tests {
 
     use std::time::Duration;
 
-    use super::Verify;
+    use super::VerifyOptions;
 
-    fn parse(words: &[&str]) -> Option<Result<Verify, String>> {
+    fn parse(words: &[&str]) -> Option<Result<VerifyOptions, String>> {
         let words: Vec<String> = words.iter().map(|word| (*word).to_owned()).collect();
-        Verify::of(&words).map(|parsed| parsed.map_err(|failure| failure.message()))
+        VerifyOptions::of(&words).map(|parsed| parsed.map_err(|failure| failure.message()))
     }
 
     #[test]
     fn options_follow_the_command() {
-        let long = Verify { masters: Some("a:1,b:2".into()), time: Duration::from_mins(2) };
+        let long = VerifyOptions { masters: Some("a:1,b:2".into()), time: Duration::from_mins(2) };
         assert_eq!(parse(&["verify", "--masters", "a:1,b:2", "--for", "2m"]), Some(Ok(long)));
-        let short = Verify { masters: None, time: Duration::from_secs(30) };
+        let short = VerifyOptions { masters: None, time: Duration::from_secs(30) };
         assert_eq!(parse(&["verify"]), Some(Ok(short)));
         assert_eq!(parse(&["status"]), None);
         for (words, message) in [

@@ -20,7 +20,7 @@ const FIELD_CHARACTERS: usize = 40;
 
 /// The databases of the shards that were read.
 #[derive(Default)]
-pub(super) struct Contents(BTreeMap<DatabaseId, Content>);
+pub(super) struct DirectoryContents(BTreeMap<DatabaseId, Content>);
 
 #[derive(Default)]
 struct Content {
@@ -31,7 +31,7 @@ struct Content {
     fields: Vec<String>,
 }
 
-impl Contents {
+impl DirectoryContents {
     /// Adds the databases of a complete shard.
     pub(super) fn add_shard(&mut self, shard: &ShardView) {
         let visible = shard.databases().filter(|id| !id.is_hidden());

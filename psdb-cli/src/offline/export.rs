@@ -26,7 +26,7 @@ use psdb::shard::{PreparedWrites, Shard, documents_tree};
 use psdb::storage::RecoveredStream;
 use psdb::{DatabaseId, Error, GroupId, Timestamp};
 
-use super::contents::Contents;
+use super::contents::DirectoryContents;
 use super::prepared::{Outcomes, Votes, trees_of};
 use super::{Damage, answer, collect_damage, is_only_worker, missing, open, read_log};
 use crate::failure::Failure;
@@ -105,7 +105,7 @@ struct Source {
     /// The databases that have a name in this directory.
     names: BTreeMap<String, DatabaseId>,
     /// The databases of the shards, as far as they have been read.
-    contents: Contents,
+    contents: DirectoryContents,
     /// The log of each group.
     log: BTreeMap<GroupId, RecoveredStream>,
     /// Whether the log could be read.
@@ -168,7 +168,7 @@ impl Source {
         Ok(Source {
             offline,
             names,
-            contents: Contents::default(),
+            contents: DirectoryContents::default(),
             log,
             has_log,
             shards,

@@ -32,7 +32,7 @@ use crate::settings::Format;
 
 /// A command for a data directory.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Task {
+pub(crate) enum OfflineTask {
     /// Finds damage, and repairs it with `repair`.
     Check { directory: String, repair: bool },
     /// Writes the documents of a database to a file, or to standard output if `file` is `-`.
@@ -42,9 +42,9 @@ pub(crate) enum Task {
 const CHECK_USAGE: &str = "check [--repair] DIR";
 const EXPORT_USAGE: &str = "export --offline DIR [FILE]";
 
-impl Task {
+impl OfflineTask {
     /// Parses the words of a command; `None` if it is not one for a data directory.
-    pub(crate) fn of(words: &[String]) -> Option<Result<Task, Failure>> {
+    pub(crate) fn of(words: &[String]) -> Option<Result<OfflineTask, Failure>> {
         let words: Vec<&str> = words.iter().map(String::as_str).collect();
         match &words[..] {
             ["check", rest @ ..] => {
@@ -52,7 +52,7 @@ impl Task {
                     rest.iter().copied().filter(|word| *word != "--repair").collect();
                 let repair = names.len() < rest.len();
                 let checked = match names[..] {
-                    [directory] => Ok(Task::Check { directory: directory.into(), repair }),
+                    [directory] => Ok(OfflineTask::Check { directory: directory.into(), repair }),
                     _ => Err(wrong_number_of_names(&names, 1, CHECK_USAGE)),
                 };
                 Some(check_paths(&names, CHECK_USAGE).and(checked))
@@ -64,7 +64,7 @@ impl Task {
                     _ => Err(wrong_number_of_names(names, 2, EXPORT_USAGE)),
                 };
                 Some(check_paths(names, EXPORT_USAGE).and(exported).map(|(directory, file)| {
-                    Task::Export { directory: directory.into(), file: file.into() }
+                    OfflineTask::Export { directory: directory.into(), file: file.into() }
                 }))
             }
             _ => None,
@@ -78,10 +78,10 @@ impl Task {
     /// The first damage that is left, and errors of the operating system.
     pub(crate) fn run(&self, output: &mut Output, database: Option<&str>) -> Result<(), Failure> {
         match self {
-            Task::Check { directory, repair } => {
+            OfflineTask::Check { directory, repair } => {
                 check::check(output, Path::new(directory), *repair)
             }
-            Task::Export { directory, file } => {
+            OfflineTask::Export { directory, file } => {
                 export::export(output, Path::new(directory), file, database)
             }
         }

@@ -36,7 +36,7 @@ use std::time::Instant;
 
 pub(crate) use json::Json;
 pub(crate) use layout::Colors;
-pub(crate) use screen::{DEFAULT_PAGER, Screen, Size};
+pub(crate) use screen::{DEFAULT_PAGER, Screen, ScreenSize};
 pub(crate) use stdout::{pipe_closed, terminal_at};
 
 use crate::failure::Failure;
@@ -78,7 +78,7 @@ pub(crate) struct Output {
 
 /// Documents of one answer that are not written yet.
 #[derive(Debug, Default)]
-pub(crate) struct Documents {
+pub(crate) struct UnwrittenDocuments {
     waiting: Vec<String>,
     /// The number of all documents of this answer.
     count: u64,
@@ -88,7 +88,7 @@ pub(crate) struct Documents {
     is_long: bool,
 }
 
-impl Documents {
+impl UnwrittenDocuments {
     /// The number of all documents of this answer so far.
     pub(crate) fn count(&self) -> u64 {
         self.count
@@ -216,7 +216,8 @@ impl Output {
             (Format::Csv, Some(rows)) => self.csv(&rows)?,
             (Format::Table, Some(rows)) if self.screen.is_some() => {
                 let count = rows.len() as u64;
-                let documents = Documents { waiting: rows, count, ..Documents::default() };
+                let documents =
+                    UnwrittenDocuments { waiting: rows, count, ..UnwrittenDocuments::default() };
                 return self.finish_on_screen("rows", documents);
             }
             (Format::Table, Some(rows)) => rows::write_table(&mut *self.out, &rows)?,
@@ -244,7 +245,11 @@ impl Output {
         }
         let Some(document) = document else { return Ok(()) };
         if self.formatted_screen().is_some() {
-            let documents = Documents { waiting: vec![document], count: 1, ..Documents::default() };
+            let documents = UnwrittenDocuments {
+                waiting: vec![document],
+                count: 1,
+                ..UnwrittenDocuments::default()
+            };
             return self.finish_on_screen("documents", documents);
         }
         match self.format {
@@ -256,7 +261,7 @@ impl Output {
     }
 
     /// Writes the next document of an answer, or keeps it until the end of the answer.
-    pub(crate) fn push(&mut self, documents: &mut Documents, document: String) -> Done {
+    pub(crate) fn push(&mut self, documents: &mut UnwrittenDocuments, document: String) -> Done {
         documents.count += 1;
         if self.formatted_screen().is_some() {
             return self.push_on_screen(documents, document);
@@ -276,7 +281,7 @@ impl Output {
     }
 
     /// Keeps a document until it is known whether there are many, or writes a line.
-    fn push_on_screen(&mut self, documents: &mut Documents, document: String) -> Done {
+    fn push_on_screen(&mut self, documents: &mut UnwrittenDocuments, document: String) -> Done {
         let (is_table, rows) = (self.format == Format::Table, self.screen_rows);
         let Some((screen, out)) = self.formatted_screen() else { return Ok(()) };
         if is_table {
@@ -298,8 +303,8 @@ impl Output {
     }
 
     /// Writes the documents that wait, and how many there are.
-    fn finish_on_screen(&mut self, list: &str, documents: Documents) -> Done {
-        let Documents { waiting, count, .. } = documents;
+    fn finish_on_screen(&mut self, list: &str, documents: UnwrittenDocuments) -> Done {
+        let UnwrittenDocuments { waiting, count, .. } = documents;
         let mut summary = plural(count, list);
         let (is_table, quiet, time) = (self.format == Format::Table, self.quiet, self.started);
         let Some((screen, out)) = self.formatted_screen() else { return Ok(()) };
@@ -343,7 +348,7 @@ impl Output {
     /// Like [`Output::push`], but with another text for people.
     pub(crate) fn push_row(
         &mut self,
-        documents: &mut Documents,
+        documents: &mut UnwrittenDocuments,
         row: String,
         simple: impl FnOnce() -> String,
     ) -> Done {
@@ -374,7 +379,7 @@ impl Output {
         &mut self,
         command: &'static str,
         list: &'static str,
-        mut documents: Documents,
+        mut documents: UnwrittenDocuments,
         fields: Vec<(&'static str, Json)>,
     ) -> Done {
         if self.formatted_screen().is_some() {
@@ -406,7 +411,7 @@ impl Output {
     }
 
     /// Writes the waiting documents as a table. An empty line separates it from an earlier table.
-    fn table(&mut self, documents: &mut Documents) -> Done {
+    fn table(&mut self, documents: &mut UnwrittenDocuments) -> Done {
         if std::mem::replace(&mut documents.has_table, true) {
             writeln!(self.out)?;
         }

@@ -29,7 +29,7 @@ const LESS: &str = "FRSXK";
 
 /// The columns and lines of a terminal.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Size {
+pub(crate) struct ScreenSize {
     pub(crate) columns: usize,
     pub(crate) lines: usize,
 }
@@ -43,7 +43,7 @@ pub(crate) struct Screen {
     /// Whether the pager is used. The user can change it in the shell.
     pub(crate) uses_pager: bool,
     /// Measures the terminal. It can change between two answers.
-    measure: fn() -> Size,
+    measure: fn() -> ScreenSize,
     /// What is held until the screen is full, and how many lines it takes.
     held: Vec<u8>,
     held_lines: usize,
@@ -55,7 +55,11 @@ pub(crate) struct Screen {
 }
 
 impl Screen {
-    pub(crate) fn new(color: bool, pager_command: Option<String>, measure: fn() -> Size) -> Screen {
+    pub(crate) fn new(
+        color: bool,
+        pager_command: Option<String>,
+        measure: fn() -> ScreenSize,
+    ) -> Screen {
         let pager_command =
             pager_command.filter(|command| command != DEFAULT_PAGER || is_installed(command));
         Screen {
@@ -72,7 +76,7 @@ impl Screen {
         }
     }
 
-    pub(crate) fn size(&self) -> Size {
+    pub(crate) fn size(&self) -> ScreenSize {
         (self.measure)()
     }
 
@@ -195,10 +199,10 @@ fn visible_width(line: &str) -> usize {
 mod tests {
     //! Proves when the pager is used, and that an answer is printed as a whole.
 
-    use super::{Screen, Size, visible_width};
+    use super::{Screen, ScreenSize, visible_width};
 
     fn screen(pager: Option<&str>) -> Screen {
-        Screen::new(true, pager.map(str::to_owned), || Size { columns: 10, lines: 4 })
+        Screen::new(true, pager.map(str::to_owned), || ScreenSize { columns: 10, lines: 4 })
     }
 
     #[test]

@@ -33,7 +33,7 @@ use psdb::operations::{Edit, QuerySpec};
 
 use crate::command::{Command, Constraint, Fault, Lock, Setting, SystemShell};
 use crate::failure::Failure;
-use crate::help::Place;
+use crate::help::Availability;
 use crate::{help, settings};
 use tokens::Tokens;
 
@@ -210,7 +210,7 @@ impl Parser<'_> {
     /// A mistake in this command, with its usage.
     fn mistake(&self, message: String) -> Failure {
         match help::topic_of(self.name) {
-            Some(topic) if topic.place != Place::Offline => {
+            Some(topic) if topic.place != Availability::Offline => {
                 Failure::Usage { message, usage: Some(topic.usage) }
             }
             Some(topic) => Failure::usage(format!(

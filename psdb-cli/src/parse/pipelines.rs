@@ -21,7 +21,7 @@ use psdb::{FieldPath, Value};
 
 use super::scanner::is_lambda;
 use super::tokens::Tokens;
-use super::words::{Next, Part, Words};
+use super::words::{ExpectedToken, PipelineToken, Words};
 use super::{Parsed, Parser, check_path, number, once, spellings};
 use crate::command::{Export, Pipeline, Source};
 
@@ -55,7 +55,7 @@ impl Parser<'_> {
 }
 
 /// What can follow `text`, which is the beginning of what follows `from`.
-pub(crate) fn after(text: &str) -> Vec<Next> {
+pub(crate) fn after(text: &str) -> Vec<ExpectedToken> {
     let mut reader = Reader::new(Tokens::Line(text));
     // Most beginnings are not complete.
     let _ = reader.pipeline();
@@ -280,12 +280,12 @@ impl<'a> Reader<'a> {
 
     /// A lambda, or a field, which becomes one.
     fn operand(&mut self) -> Parsed<Operand> {
-        if let Some(Part::Bare(word)) = self.words.peek()?
+        if let Some(PipelineToken::Bare(word)) = self.words.peek()?
             && let Some(hint) = spellings::of_field(word)
         {
             return Err(format!("'{word}' is not a field; {hint}; {ODD_NAME}"));
         }
-        let text = self.words.text("a field or a lambda", &[Next::Field])?;
+        let text = self.words.text("a field or a lambda", &[ExpectedToken::Field])?;
         let (text, field) = if is_lambda(text) {
             (text.to_owned(), None)
         } else {
@@ -311,7 +311,9 @@ impl<'a> Reader<'a> {
 
     /// The name of a new field.
     fn name(&mut self) -> Parsed<String> {
-        if matches!(self.words.peek()?, Some(Part::Bare(it) | Part::Quoted(it)) if is_lambda(it)) {
+        if let Some(PipelineToken::Bare(it) | PipelineToken::Quoted(it)) = self.words.peek()?
+            && is_lambda(it)
+        {
             return Err(self.words.mistake("a name"));
         }
         let text = self.words.text("a name", &[])?;
@@ -324,7 +326,7 @@ impl<'a> Reader<'a> {
     }
 
     fn database(&mut self) -> Parsed<String> {
-        self.words.text("a database's name", &[Next::Database]).map(str::to_owned)
+        self.words.text("a database's name", &[ExpectedToken::Database]).map(str::to_owned)
     }
 
     fn number(&mut self, keyword: &str) -> Parsed<u64> {

@@ -1,7 +1,7 @@
 //! Finds the words, quotes, brackets and comments of a command, also of an incomplete one.
 //!
 //! The parser takes one [`word`] or [`quoted`] part at a time. The line editor cuts the whole text
-//! into [`pieces`], for colours, for completion, and to find the end of a command.
+//! into [`lexemes`], for colours, for completion, and to find the end of a command.
 //!
 //! ```text
 //! query 'lambda d: d["year"] < 1960' limit 3
@@ -10,20 +10,20 @@
 //!
 //! Invariants:
 //! 1. The quotes around a part have no escapes. The strings in a lambda or a document have.
-//! 2. The pieces cover the whole text, in its order.
+//! 2. The lexemes cover the whole text, in its order.
 
 use std::ops::Range;
 
 /// A part of a command.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Piece {
+pub(crate) struct Lexeme {
     pub(crate) range: Range<usize>,
-    pub(crate) kind: Kind,
+    pub(crate) kind: LexemeKind,
 }
 
-/// What a piece is.
+/// What a lexeme is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Kind {
+pub(crate) enum LexemeKind {
     Space,
     /// The name of the command, an option, a number or a name outside of lambdas and documents.
     Word,
@@ -76,94 +76,100 @@ pub(crate) fn quoted(text: &str) -> Option<(&str, Option<&str>)> {
     Some((parts.next()?, parts.next()))
 }
 
-/// Cuts `text` into pieces.
-pub(crate) fn pieces(text: &str) -> Vec<Piece> {
-    let mut pieces = Vec::new();
+/// Cuts `text` into lexemes.
+pub(crate) fn lexemes(text: &str) -> Vec<Lexeme> {
+    let mut lexemes = Vec::new();
     let mut at = 0;
     while at < text.len() {
         let rest = &text[at..];
-        let piece = |length: usize, kind| Piece { range: at..at + length, kind };
+        let lexeme = |length: usize, kind| Lexeme { range: at..at + length, kind };
         match quoted(rest) {
             Some((inside, after)) if inside.trim_start().starts_with("lambda") => {
                 let end = at + 1 + inside.len();
-                pieces.push(piece(1, Kind::Quote));
-                pieces.extend(code(&text[..end], at + 1, Syntax::Python));
-                pieces.extend(after.map(|_| Piece { range: end..end + 1, kind: Kind::Quote }));
+                lexemes.push(lexeme(1, LexemeKind::Quote));
+                lexemes.extend(code(&text[..end], at + 1, Syntax::Python));
+                lexemes
+                    .extend(after.map(|_| Lexeme { range: end..end + 1, kind: LexemeKind::Quote }));
             }
             Some((_, after)) => {
                 let length = rest.len() - after.map_or(0, str::len);
-                pieces.push(piece(length, Kind::Text { closed: after.is_some() }));
+                lexemes.push(lexeme(length, LexemeKind::Text { closed: after.is_some() }));
             }
             // A lambda without quotes and a document go to the end of the command.
             None if rest.starts_with("lambda") || rest.starts_with(['{', '[']) => {
-                pieces.extend(code(text, at, Syntax::Python));
+                lexemes.extend(code(text, at, Syntax::Python));
             }
-            None => pieces.push(match length_of(rest, char::is_whitespace) {
-                0 => piece(length_of(rest, |c| !c.is_whitespace()), Kind::Word),
-                spaces => piece(spaces, Kind::Space),
+            None => lexemes.push(match length_of(rest, char::is_whitespace) {
+                0 => lexeme(length_of(rest, |c| !c.is_whitespace()), LexemeKind::Word),
+                spaces => lexeme(spaces, LexemeKind::Space),
             }),
         }
-        at = pieces.last().expect("each case adds a piece").range.end;
+        at = lexemes.last().expect("each case adds a piece").range.end;
     }
-    pieces
+    lexemes
 }
 
 /// Whether the bracket with which `json` begins is closed.
 pub(crate) fn is_json_closed(json: &str) -> bool {
     let mut depth = 0;
-    code(json, 0, Syntax::Json).any(|piece| {
-        depth += i64::from(piece.kind == Kind::OpeningBracket);
-        depth -= i64::from(piece.kind == Kind::ClosingBracket);
+    code(json, 0, Syntax::Json).any(|lexeme| {
+        depth += i64::from(lexeme.kind == LexemeKind::OpeningBracket);
+        depth -= i64::from(lexeme.kind == LexemeKind::ClosingBracket);
         depth <= 0
     })
 }
 
-/// Whether `piece` has this text, and is not a string.
-pub(crate) fn is(text: &str, piece: &Piece, expected: &str) -> bool {
-    !matches!(piece.kind, Kind::Text { .. }) && &text[piece.range.clone()] == expected
+/// Whether `lexeme` has this text, and is not a string.
+pub(crate) fn is(text: &str, lexeme: &Lexeme, expected: &str) -> bool {
+    !matches!(lexeme.kind, LexemeKind::Text { .. }) && &text[lexeme.range.clone()] == expected
 }
 
 /// The characters between the quotes of a string.
-pub(crate) fn inside<'a>(text: &'a str, piece: &Piece) -> &'a str {
-    let end = match piece.kind {
-        Kind::Text { closed: true } => piece.range.end - 1,
-        _ => piece.range.end,
+pub(crate) fn inside<'a>(text: &'a str, lexeme: &Lexeme) -> &'a str {
+    let end = match lexeme.kind {
+        LexemeKind::Text { closed: true } => lexeme.range.end - 1,
+        _ => lexeme.range.end,
     };
-    &text[piece.range.start + 1..end]
+    &text[lexeme.range.start + 1..end]
 }
 
 /// Cuts the lambda or the document that begins at `at`.
-fn code(text: &str, mut at: usize, syntax: Syntax) -> impl Iterator<Item = Piece> {
+fn code(text: &str, mut at: usize, syntax: Syntax) -> impl Iterator<Item = Lexeme> {
     std::iter::from_fn(move || {
         let rest = &text[at..];
         let (length, kind) = match rest.chars().next()? {
-            '\'' | '(' | ')' if syntax == Syntax::Json => (1, Kind::Symbol),
+            '\'' | '(' | ')' if syntax == Syntax::Json => (1, LexemeKind::Symbol),
             '\'' | '"' => string(rest.as_bytes()),
-            '(' | '[' | '{' => (1, Kind::OpeningBracket),
-            ')' | ']' | '}' => (1, Kind::ClosingBracket),
+            '(' | '[' | '{' => (1, LexemeKind::OpeningBracket),
+            ')' | ']' | '}' => (1, LexemeKind::ClosingBracket),
             '0'..='9' => {
                 let is_part = |c: char| c.is_ascii_alphanumeric() || matches!(c, '.' | '_');
-                (length_of(rest, is_part), Kind::Number)
+                (length_of(rest, is_part), LexemeKind::Number)
             }
-            first if first.is_whitespace() => (length_of(rest, char::is_whitespace), Kind::Space),
+            first if first.is_whitespace() => {
+                (length_of(rest, char::is_whitespace), LexemeKind::Space)
+            }
             first if first.is_alphabetic() || first == '_' => {
                 let name = &rest[..length_of(rest, |c| c.is_alphanumeric() || c == '_')];
-                (name.len(), if KEYWORDS.contains(&name) { Kind::Keyword } else { Kind::Name })
+                (
+                    name.len(),
+                    if KEYWORDS.contains(&name) { LexemeKind::Keyword } else { LexemeKind::Name },
+                )
             }
-            first => (first.len_utf8(), Kind::Symbol),
+            first => (first.len_utf8(), LexemeKind::Symbol),
         };
         at += length;
-        Some(Piece { range: at - length..at, kind })
+        Some(Lexeme { range: at - length..at, kind })
     })
 }
 
 /// The length and the kind of the string at the start of `text`.
-fn string(text: &[u8]) -> (usize, Kind) {
+fn string(text: &[u8]) -> (usize, LexemeKind) {
     let mut at = 1;
     while at < text.len() && text[at] != text[0] {
         at += if text[at] == b'\\' { 2 } else { 1 };
     }
-    (text.len().min(at + 1), Kind::Text { closed: at < text.len() })
+    (text.len().min(at + 1), LexemeKind::Text { closed: at < text.len() })
 }
 
 fn length_of(text: &str, is_part: impl Fn(char) -> bool) -> usize {
@@ -172,42 +178,42 @@ fn length_of(text: &str, is_part: impl Fn(char) -> bool) -> usize {
 
 #[cfg(test)]
 mod tests {
-    //! Proves that the pieces cover the text, and what they are.
+    //! Proves that the lexemes cover the text, and what they are.
 
-    use super::{Kind, pieces};
+    use super::{LexemeKind, lexemes};
 
-    fn kinds(text: &str) -> Vec<(&str, Kind)> {
-        let pieces = pieces(text);
+    fn kinds(text: &str) -> Vec<(&str, LexemeKind)> {
+        let lexemes = lexemes(text);
         let mut end = 0;
-        for piece in &pieces {
-            assert_eq!(piece.range.start, end, "{text}: {pieces:?}");
-            end = piece.range.end;
+        for lexeme in &lexemes {
+            assert_eq!(lexeme.range.start, end, "{text}: {lexemes:?}");
+            end = lexeme.range.end;
         }
-        assert_eq!(end, text.len(), "{text}: {pieces:?}");
-        let shown = pieces.iter().filter(|piece| piece.kind != Kind::Space);
-        shown.map(|piece| (&text[piece.range.clone()], piece.kind)).collect()
+        assert_eq!(end, text.len(), "{text}: {lexemes:?}");
+        let shown = lexemes.iter().filter(|lexeme| lexeme.kind != LexemeKind::Space);
+        shown.map(|lexeme| (&text[lexeme.range.clone()], lexeme.kind)).collect()
     }
 
     #[test]
     fn a_lambda_in_quotes_ends_at_its_quote() {
-        let closed = Kind::Text { closed: true };
+        let closed = LexemeKind::Text { closed: true };
         assert_eq!(
             kinds(r#"query 'lambda d: d["é"] < 1.5' limit 3"#),
             [
-                ("query", Kind::Word),
-                ("'", Kind::Quote),
-                ("lambda", Kind::Keyword),
-                ("d", Kind::Name),
-                (":", Kind::Symbol),
-                ("d", Kind::Name),
-                ("[", Kind::OpeningBracket),
+                ("query", LexemeKind::Word),
+                ("'", LexemeKind::Quote),
+                ("lambda", LexemeKind::Keyword),
+                ("d", LexemeKind::Name),
+                (":", LexemeKind::Symbol),
+                ("d", LexemeKind::Name),
+                ("[", LexemeKind::OpeningBracket),
                 ("\"é\"", closed),
-                ("]", Kind::ClosingBracket),
-                ("<", Kind::Symbol),
-                ("1.5", Kind::Number),
-                ("'", Kind::Quote),
-                ("limit", Kind::Word),
-                ("3", Kind::Word),
+                ("]", LexemeKind::ClosingBracket),
+                ("<", LexemeKind::Symbol),
+                ("1.5", LexemeKind::Number),
+                ("'", LexemeKind::Quote),
+                ("limit", LexemeKind::Word),
+                ("3", LexemeKind::Word),
             ]
         );
     }
@@ -218,6 +224,6 @@ mod tests {
         {
             kinds(text);
         }
-        assert_eq!(kinds("read 'a")[1], ("'a", Kind::Text { closed: false }));
+        assert_eq!(kinds("read 'a")[1], ("'a", LexemeKind::Text { closed: false }));
     }
 }

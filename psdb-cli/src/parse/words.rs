@@ -16,7 +16,7 @@ use crate::suggest::closest;
 
 /// A part of a pipeline.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Part<'a> {
+pub(super) enum PipelineToken<'a> {
     Comma,
     /// A word that can be a keyword.
     Bare(&'a str),
@@ -26,7 +26,7 @@ pub(super) enum Part<'a> {
 
 /// What can come next.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Next {
+pub(crate) enum ExpectedToken {
     Keyword(&'static str),
     Comma,
     Database,
@@ -45,7 +45,7 @@ pub(super) struct Words<'a> {
     previous: &'a str,
     /// Whether `previous` was read as a field, and has no quotes.
     follows_field: bool,
-    expected: Vec<Next>,
+    expected: Vec<ExpectedToken>,
 }
 
 impl<'a> Words<'a> {
@@ -61,17 +61,17 @@ impl<'a> Words<'a> {
         }
     }
 
-    pub(super) fn peek(&self) -> Parsed<Option<Part<'a>>> {
+    pub(super) fn peek(&self) -> Parsed<Option<PipelineToken<'a>>> {
         Words { expected: Vec::new(), ..*self }.next()
     }
 
     /// Takes one of `keywords`, if it comes next.
     pub(super) fn one_of(&mut self, keywords: &[&'static str]) -> Parsed<Option<&'static str>> {
         let next = self.peek()?;
-        let found = keywords.iter().copied().find(|word| next == Some(Part::Bare(word)));
+        let found = keywords.iter().copied().find(|word| next == Some(PipelineToken::Bare(word)));
         match found {
             Some(_) => drop(self.next()?),
-            None => self.expected.extend(keywords.iter().copied().map(Next::Keyword)),
+            None => self.expected.extend(keywords.iter().copied().map(ExpectedToken::Keyword)),
         }
         Ok(found)
     }
@@ -88,20 +88,21 @@ impl<'a> Words<'a> {
 
     /// Takes a comma, if one comes next.
     pub(super) fn comma(&mut self) -> Parsed<bool> {
-        if self.peek()? == Some(Part::Comma) {
+        if self.peek()? == Some(PipelineToken::Comma) {
             return self.next().map(|_| true);
         }
-        if !self.expected.contains(&Next::Comma) {
-            self.expected.push(Next::Comma);
+        if !self.expected.contains(&ExpectedToken::Comma) {
+            self.expected.push(ExpectedToken::Comma);
         }
         Ok(false)
     }
 
     /// Takes any word. `what` describes it for a mistake, and `kinds` for completion.
-    pub(super) fn text(&mut self, what: &str, kinds: &[Next]) -> Parsed<&'a str> {
-        if let Some(Part::Bare(text) | Part::Quoted(text)) = self.peek()? {
+    pub(super) fn text(&mut self, what: &str, kinds: &[ExpectedToken]) -> Parsed<&'a str> {
+        if let Some(PipelineToken::Bare(text) | PipelineToken::Quoted(text)) = self.peek()? {
             self.next()?;
-            self.follows_field = kinds == [Next::Field] && !self.is_quoted && !is_lambda(text);
+            self.follows_field =
+                kinds == [ExpectedToken::Field] && !self.is_quoted && !is_lambda(text);
             return Ok(text);
         }
         self.expected.extend(kinds);
@@ -112,7 +113,7 @@ impl<'a> Words<'a> {
     pub(super) fn file(&mut self) -> Parsed<&'a str> {
         let file = if self.rest.is_empty() { self.tokens.word()? } else { None };
         let Some(file) = file.filter(|file| !file.is_empty()) else {
-            self.expected.push(Next::File);
+            self.expected.push(ExpectedToken::File);
             return Err(self.mistake("a file"));
         };
         self.previous = file;
@@ -127,25 +128,31 @@ impl<'a> Words<'a> {
             return Err(mistake);
         }
         let keywords = self.keywords();
-        let comma = if self.expected.contains(&Next::Comma) { "a comma, or " } else { "" };
+        let comma = if self.expected.contains(&ExpectedToken::Comma) { "a comma, or " } else { "" };
         let mistake = self.mistake(&format!("{comma}one of {}", keywords.join(", ")));
 
         let hint = match next {
-            Part::Comma if comma.is_empty() => "only 'group' and 'sort' have commas; a lambda can \
+            PipelineToken::Comma if comma.is_empty() => {
+                "only 'group' and 'sort' have commas; a lambda can \
                                                 return several fields"
-                .to_owned(),
-            Part::Bare(word) if word.starts_with(['<', '>', '=', '!']) || is_operator(word) => {
+                    .to_owned()
+            }
+            PipelineToken::Bare(word)
+                if word.starts_with(['<', '>', '=', '!']) || is_operator(word) =>
+            {
                 "a condition is a lambda, such as 'lambda d: d[\"year\"] > 1990'".to_owned()
             }
-            Part::Bare(word) if word.starts_with('-') => "options stand before the command".into(),
-            Part::Bare(word) => match closest(word, keywords) {
+            PipelineToken::Bare(word) if word.starts_with('-') => {
+                "options stand before the command".into()
+            }
+            PipelineToken::Bare(word) => match closest(word, keywords) {
                 Some(meant) => format!("did you mean '{meant}'?"),
                 None if self.follows_field && !is_lambda(word) => {
                     format!("a name with a space needs quotes: '{} {word}'", self.previous)
                 }
                 None => return Err(mistake),
             },
-            Part::Comma | Part::Quoted(_) => return Err(mistake),
+            PipelineToken::Comma | PipelineToken::Quoted(_) => return Err(mistake),
         };
         Err(format!("{mistake}; {hint}"))
     }
@@ -159,15 +166,15 @@ impl<'a> Words<'a> {
     fn other_spelling(&self) -> Option<String> {
         let previous = self.previous;
         let next = self.peek().ok()??;
-        let (Part::Bare(word) | Part::Quoted(word)) = next else { return None };
+        let (PipelineToken::Bare(word) | PipelineToken::Quoted(word)) = next else { return None };
         if self.follows_field
             && let Some(hint) = spellings::of_keyword(previous)
         {
             return Some(format!("unexpected '{previous}' before '{word}'; {hint}"));
         }
 
-        let is_in_group = self.expected.contains(&Next::Keyword("count"));
-        let is_bare = next == Part::Bare(word);
+        let is_in_group = self.expected.contains(&ExpectedToken::Keyword("count"));
+        let is_bare = next == PipelineToken::Bare(word);
         let known = spellings::of_keyword(word).or_else(|| spellings::of_call(word));
         let hint = match known {
             Some(hint) if is_bare => hint,
@@ -191,7 +198,7 @@ impl<'a> Words<'a> {
     /// The keywords that can come next.
     fn keywords(&self) -> Vec<&'static str> {
         let keywords = self.expected.iter().filter_map(|next| match next {
-            Next::Keyword(word) => Some(*word),
+            ExpectedToken::Keyword(word) => Some(*word),
             _ => None,
         });
         keywords.collect()
@@ -203,18 +210,18 @@ impl<'a> Words<'a> {
         let found = match self.peek() {
             Err(malformed) => return malformed,
             Ok(None) => return format!("the command ends after '{previous}'; expected {what}"),
-            Ok(Some(Part::Comma)) => ",",
-            Ok(Some(Part::Bare(text) | Part::Quoted(text))) => text,
+            Ok(Some(PipelineToken::Comma)) => ",",
+            Ok(Some(PipelineToken::Bare(text) | PipelineToken::Quoted(text))) => text,
         };
         format!("unexpected '{found}' after '{previous}'; expected {what}")
     }
 
     /// What the parser has looked for, if it has read all words.
-    pub(super) fn expected_at_end(self) -> Vec<Next> {
+    pub(super) fn expected_at_end(self) -> Vec<ExpectedToken> {
         if self.peek() == Ok(None) { self.expected } else { Vec::new() }
     }
 
-    fn next(&mut self) -> Parsed<Option<Part<'a>>> {
+    fn next(&mut self) -> Parsed<Option<PipelineToken<'a>>> {
         if self.rest.is_empty() {
             let Some(token) = self.tokens.listed()? else { return Ok(None) };
             (self.rest, self.is_quoted) = token;
@@ -223,7 +230,7 @@ impl<'a> Words<'a> {
         self.follows_field = false;
         if let Some(rest) = self.rest.strip_prefix(',') {
             (self.previous, self.rest) = (",", rest.trim_ascii_start());
-            return Ok(Some(Part::Comma));
+            return Ok(Some(PipelineToken::Comma));
         }
 
         let text = if is_lambda(self.rest) {
@@ -234,7 +241,11 @@ impl<'a> Words<'a> {
             commas.find(|path| FieldPath::parse(path).is_ok()).unwrap_or(self.rest)
         };
         (self.previous, self.rest) = (text, &self.rest[text.len()..]);
-        Ok(Some(if self.is_quoted { Part::Quoted(text) } else { Part::Bare(text) }))
+        Ok(Some(if self.is_quoted {
+            PipelineToken::Quoted(text)
+        } else {
+            PipelineToken::Bare(text)
+        }))
     }
 }
 

@@ -11,7 +11,7 @@ use psdb::files::FileFormat;
 
 use super::{Done, Runner};
 use crate::command::{Command, Import, MemberChange};
-use crate::connection::Connection;
+use crate::connection::ShellConnection;
 use crate::failure::Failure;
 use crate::output::Output;
 use crate::settings::{Format, Settings};
@@ -88,7 +88,7 @@ impl Runner {
         let mut output = Output::new(settings, Box::new(io::sink()), Box::new(io::sink()));
         // This format never writes to the screen.
         output.set_format(Format::Json);
-        let connection = Connection::in_memory(settings).await?;
+        let connection = ShellConnection::in_memory(settings).await?;
         let client = connection.client().clone();
         let mut runner = Runner::new(connection, output, self.database.clone(), self.stdin_taken);
 

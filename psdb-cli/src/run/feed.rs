@@ -11,8 +11,8 @@ use super::{Done, Runner};
 use crate::command::Feed;
 use crate::failure::Failure;
 use crate::output::simple::{age, bytes, plural};
-use crate::output::{Documents, Json, events};
-use crate::termination::Stop;
+use crate::output::{Json, UnwrittenDocuments, events};
+use crate::termination::GracefulStop;
 
 /// How long an interrupted copy may take to delete its database.
 const CLEANUP_TIMEOUT: Duration = Duration::from_secs(5);
@@ -68,7 +68,7 @@ impl Runner {
     pub(super) async fn history(&mut self, id: &str) -> Done {
         let database = self.client().database(&self.current()?);
         let mut history = database.history(&DocumentId::new(id)).await?;
-        let mut list = Documents::default();
+        let mut list = UnwrittenDocuments::default();
         while !self.output.is_closed()
             && let Some(event) = history.next().await.transpose()?
         {
@@ -86,7 +86,7 @@ impl Runner {
         let place = self.place(time).await?;
         let time = place.millisecond().map(|time| time.to_string());
         let database = self.client().database(&source);
-        let stop = Stop::begin();
+        let stop = GracefulStop::begin();
         let count = tokio::select! {
             count = database.copy_as_of(place, name) => count?,
             () = stop.asked() => {

@@ -43,20 +43,20 @@ use psdb::operations::{Documents, Reading};
 use psdb::query::Parameters;
 
 use crate::command::{Command, Source};
-use crate::connection::Connection;
+use crate::connection::ShellConnection;
 use crate::failure::Failure;
 use crate::output::simple::paragraphs;
 use crate::output::{Json, Output};
-use crate::settings::Location;
-use crate::shell::confirm::Consent;
+use crate::settings::DataLocation;
+use crate::shell::confirm::PlanConsent;
 use crate::{help, manual, parameters};
-use transactions::Transactions;
+use transactions::ShellTransactions;
 
 type Done = Result<(), Failure>;
 
 /// Runs commands one after the other.
 pub(crate) struct Runner {
-    connection: Connection,
+    connection: ShellConnection,
     pub(crate) output: Output,
     /// The current database, which `use` or `-d` chose.
     database: Option<String>,
@@ -64,8 +64,8 @@ pub(crate) struct Runner {
     stdin_taken: bool,
     /// The values for names in lambdas.
     parameters: Parameters,
-    consent: Consent,
-    transactions: Transactions,
+    consent: PlanConsent,
+    transactions: ShellTransactions,
     /// The option with which another `psdb` opens the same databases, if one can.
     location: Option<String>,
     /// The lambdas of the command that runs, for its errors and notes.
@@ -81,10 +81,10 @@ pub(crate) struct Runner {
 
 /// What the caller does after a command.
 #[derive(Clone, Debug, PartialEq)]
-pub(crate) enum Flow {
+pub(crate) enum AfterCommand {
     Continue,
     Leave,
-    /// Asks the user, and runs the command after a yes. Only with [`Consent::Asked`].
+    /// Asks the user, and runs the command after a yes. Only with [`PlanConsent::Asked`].
     Confirm {
         question: String,
         command: Box<Command>,
@@ -95,7 +95,7 @@ impl Runner {
     /// Makes a runner that begins with `database` as the current one. The database need not exist
     /// yet: a script may create it.
     pub(crate) fn new(
-        connection: Connection,
+        connection: ShellConnection,
         output: Output,
         database: Option<String>,
         stdin_taken: bool,
@@ -106,8 +106,8 @@ impl Runner {
             database,
             stdin_taken,
             parameters: Parameters::default(),
-            consent: Consent::Missing,
-            transactions: Transactions::default(),
+            consent: PlanConsent::Missing,
+            transactions: ShellTransactions::default(),
             location: None,
             lambdas: Vec::new(),
             source: None,
@@ -123,12 +123,12 @@ impl Runner {
     }
 
     /// The same runner, with the location for the commands that it suggests.
-    pub(crate) fn with_location(self, location: &Location) -> Runner {
+    pub(crate) fn with_location(self, location: &DataLocation) -> Runner {
         Runner { location: location.option(), ..self }
     }
 
     /// The same runner, with the way in which the user confirms a plan.
-    pub(crate) fn with_consent(self, consent: Consent) -> Runner {
+    pub(crate) fn with_consent(self, consent: PlanConsent) -> Runner {
         Runner { consent, ..self }
     }
 
@@ -137,11 +137,11 @@ impl Runner {
         self.database.as_deref()
     }
 
-    pub(crate) fn connection(&self) -> &Connection {
+    pub(crate) fn connection(&self) -> &ShellConnection {
         &self.connection
     }
 
-    pub(crate) fn into_connection(self) -> Connection {
+    pub(crate) fn into_connection(self) -> ShellConnection {
         self.connection
     }
 
@@ -151,7 +151,7 @@ impl Runner {
     }
 
     /// Runs one command.
-    pub(crate) async fn run(&mut self, mut command: Command) -> Result<Flow, Failure> {
+    pub(crate) async fn run(&mut self, mut command: Command) -> Result<AfterCommand, Failure> {
         let is_write = command.is_write();
         self.output.begin();
         self.lambdas = parameters::bind(&mut command, &self.parameters)?;
@@ -176,7 +176,7 @@ impl Runner {
         }
     }
 
-    async fn dispatch(&mut self, command: Command) -> Result<Flow, Failure> {
+    async fn dispatch(&mut self, command: Command) -> Result<AfterCommand, Failure> {
         match command {
             Command::Create { name, indexes, shards, deny_full_scan } => {
                 self.create(&name, &indexes, shards, deny_full_scan).await
@@ -240,10 +240,10 @@ impl Runner {
                 let leaves = command == Command::Exit;
                 let dev = self.connection.dev_cluster().is_some();
                 without_database(&mut self.output, &command, dev).unwrap_or(Ok(()))?;
-                return Ok(if leaves { Flow::Leave } else { Flow::Continue });
+                return Ok(if leaves { AfterCommand::Leave } else { AfterCommand::Continue });
             }
         }?;
-        Ok(Flow::Continue)
+        Ok(AfterCommand::Continue)
     }
 
     /// The current database, or a failure that says how to choose one.

@@ -63,7 +63,7 @@ impl Runner {
 
     pub(super) async fn distinct(&mut self, spec: GroupSpec) -> Done {
         let mut groups = self.documents()?.group(spec).await?;
-        let mut list = output::Documents::default();
+        let mut list = output::UnwrittenDocuments::default();
         while !self.output.is_closed()
             && let Some(group) = groups.next().await?
         {
@@ -75,7 +75,7 @@ impl Runner {
 
     pub(super) async fn group(&mut self, spec: GroupSpec, names: &[String]) -> Done {
         let mut groups = self.documents()?.group(spec).await?;
-        let mut list = output::Documents::default();
+        let mut list = output::UnwrittenDocuments::default();
         while !self.output.is_closed()
             && let Some(group) = groups.next().await?
         {
@@ -130,7 +130,7 @@ impl Runner {
         name: &'static str,
         mut rows: Rows,
     ) -> Done {
-        let mut list = output::Documents::default();
+        let mut list = output::UnwrittenDocuments::default();
         while !self.output.is_closed()
             && let Some(row) = rows.next().await?
         {
@@ -144,7 +144,7 @@ impl Runner {
     async fn page(&mut self, command: &'static str, spec: QuerySpec, page: Page) -> Done {
         let Stale { value: page, age } =
             self.documents()?.page(spec, page.size, page.token).await?;
-        let mut list = output::Documents::default();
+        let mut list = output::UnwrittenDocuments::default();
         for row in &page.results {
             self.output.push(&mut list, row.to_json())?;
         }
@@ -164,7 +164,7 @@ impl Runner {
         &mut self,
         command: &'static str,
         name: &'static str,
-        list: output::Documents,
+        list: output::UnwrittenDocuments,
         found: Found,
     ) -> Done {
         let fields = self.fields_of(&found);

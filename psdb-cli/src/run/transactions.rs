@@ -19,7 +19,7 @@ use crate::shell::interrupt::OwnEnd;
 
 /// The transaction of a runner, and the one before it.
 #[derive(Default)]
-pub(super) struct Transactions {
+pub(super) struct ShellTransactions {
     open: Option<Open>,
     /// The last one, if it has met another write. The next one queues for what it touched.
     pub(super) conflicted: Option<Transaction>,
@@ -45,7 +45,7 @@ enum Kind {
     OneCommand,
 }
 
-impl Transactions {
+impl ShellTransactions {
     /// The client of the open one.
     pub(super) fn client(&self) -> Option<&Client> {
         self.open.as_ref().map(|open| &open.client)
@@ -184,7 +184,7 @@ impl Runner {
             self.open_transaction(self.client().begin());
         }
 
-        let Transactions { open, conflicted, .. } = &mut self.transactions;
+        let ShellTransactions { open, conflicted, .. } = &mut self.transactions;
         let Some(Kind::Writing { transaction, has_failed }) = open.as_mut().map(|it| &mut it.kind)
         else {
             return;

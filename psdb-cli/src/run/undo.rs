@@ -8,23 +8,23 @@
 use psdb::client::{FeedPlace, UndoAction, UndoReport};
 use psdb::{DocumentId, Error};
 
-use super::{Done, Flow, Runner};
+use super::{AfterCommand, Done, Runner};
 use crate::command::{Changes, Command, Undo};
 use crate::failure::Failure;
 use crate::output::Json;
 use crate::output::controls::one_line;
 use crate::output::simple::{grouped, plural};
 use crate::settings::Format;
-use crate::shell::confirm::Consent;
-use crate::termination::Stop;
+use crate::shell::confirm::PlanConsent;
+use crate::termination::GracefulStop;
 
 /// How many documents and how many conflicts a text for people names.
 const LISTED: usize = 10;
 
 impl Runner {
-    pub(super) async fn undo(&mut self, undo: Undo) -> Result<Flow, Failure> {
+    pub(super) async fn undo(&mut self, undo: Undo) -> Result<AfterCommand, Failure> {
         let name = self.current()?;
-        let consent = if undo.yes { Consent::Given } else { self.consent };
+        let consent = if undo.yes { PlanConsent::Given } else { self.consent };
         let report = self.plan_undo(&name, &undo, consent).await?;
         let plan = plan_text(&report);
         let how = format!("To apply this plan: {}", self.apply_command(&name, &report.plan));
@@ -38,31 +38,31 @@ impl Runner {
             _ if count == 0 => {
                 self.answer_undo(&plan, fields(&report, false), conflict(&report))?;
             }
-            Consent::Missing => {
+            PlanConsent::Missing => {
                 self.output.suggest(how);
                 self.answer_undo(&plan, fields(&report, false), Some(Failure::Declined))?;
             }
-            Consent::Asked => {
+            PlanConsent::Asked => {
                 self.output.before_question(&plan);
                 self.output.suggest(how);
                 let documents = plural(count, "documents");
-                return Ok(Flow::Confirm {
+                return Ok(AfterCommand::Confirm {
                     question: format!("Change {documents} of database '{name}'? [y/N] "),
                     command: Box::new(Command::ApplyUndo { plan: report.plan }),
                 });
             }
-            Consent::Given => {
+            PlanConsent::Given => {
                 self.note_beside_json(&plan);
                 self.apply_undo(&report.plan).await?;
             }
         }
-        Ok(Flow::Continue)
+        Ok(AfterCommand::Continue)
     }
 
     pub(super) async fn apply_undo(&mut self, plan: &str) -> Done {
         let name = self.current()?;
         let database = self.client().database(&name);
-        let stop = Stop::begin();
+        let stop = GracefulStop::begin();
         let applied = tokio::select! {
             biased;
             () = stop.asked() => Err(Failure::Interrupted),
@@ -86,7 +86,7 @@ impl Runner {
         &mut self,
         name: &str,
         undo: &Undo,
-        consent: Consent,
+        consent: PlanConsent,
     ) -> Result<UndoReport, Failure> {
         let database = self.client().database(name);
         let mut request = match &undo.changes {
@@ -107,9 +107,9 @@ impl Runner {
 
     /// Reads the time after `since`. If the feed begins later, a person who is asked gets a warning
     /// and a shorter plan. A script would not notice that, so its plan fails.
-    async fn undo_start(&mut self, text: &str, consent: Consent) -> Result<FeedPlace, Failure> {
+    async fn undo_start(&mut self, text: &str, consent: PlanConsent) -> Result<FeedPlace, Failure> {
         let place = self.place(text).await?;
-        let Some(time) = place.millisecond().filter(|_| consent == Consent::Asked) else {
+        let Some(time) = place.millisecond().filter(|_| consent == PlanConsent::Asked) else {
             return Ok(place);
         };
         let start = self.feed_start().await?;

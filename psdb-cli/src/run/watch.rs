@@ -17,9 +17,9 @@ use super::{Done, Runner};
 use crate::command::{Start, Watch};
 use crate::exit::Exit;
 use crate::failure::Failure;
-use crate::output::{self, Documents, Json, events};
+use crate::output::{self, Json, UnwrittenDocuments, events};
 use crate::settings::Format;
-use crate::termination::Stop;
+use crate::termination::GracefulStop;
 
 /// The pause after a retryable error, which may have come at once.
 const RETRY_PAUSE: Duration = Duration::from_millis(200);
@@ -48,7 +48,7 @@ impl Runner {
 
         let feed = self.open_feed(watch).await?;
         let mut reader = Reader { feed, held: Vec::new(), noted_skipped: 0 };
-        let stop = Stop::begin();
+        let stop = GracefulStop::begin();
         if self.output.is_read_by_a_person() {
             self.output.note(&format!("Watching '{}'. Ctrl-C stops.", self.current()?));
         }
@@ -159,7 +159,7 @@ impl Runner {
         }
 
         if self.output.format() == Format::Csv {
-            let mut list = Documents::default();
+            let mut list = UnwrittenDocuments::default();
             held.into_iter().try_for_each(|event| self.output.push(&mut list, event))?;
             self.output.finish(command, "events", list, Vec::new())?;
         }

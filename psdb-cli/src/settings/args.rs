@@ -20,7 +20,7 @@ use crate::help;
     override_usage = "psdb [OPTIONS] [COMMAND ...]\n       psdb dev [OPTIONS]",
     after_help = after_help(),
 )]
-pub(crate) struct Arguments {
+pub(crate) struct CliArguments {
     #[command(flatten)]
     pub(crate) common: Common,
     /// Connect to a running cluster through one or more of its nodes [env: PSDB_MASTERS]
@@ -29,12 +29,12 @@ pub(crate) struct Arguments {
     #[command(flatten)]
     pub(crate) security: SecurityArguments,
     #[command(subcommand)]
-    pub(crate) action: Option<Action>,
+    pub(crate) action: Option<CliAction>,
 }
 
 /// The part after the options.
 #[derive(Debug, Subcommand)]
-pub(crate) enum Action {
+pub(crate) enum CliAction {
     /// The same shell on a whole cluster in this process, with commands that cause faults
     Dev(Dev),
     /// One command of the shell.
@@ -164,22 +164,22 @@ mod tests {
 
     use clap::{CommandFactory, Parser};
 
-    use super::{Action, Arguments, DevAction};
+    use super::{CliAction, CliArguments, DevAction};
 
-    fn parse(words: &[&str]) -> Arguments {
-        Arguments::try_parse_from(words).unwrap_or_else(|error| panic!("{words:?}: {error}"))
+    fn parse(words: &[&str]) -> CliArguments {
+        CliArguments::try_parse_from(words).unwrap_or_else(|error| panic!("{words:?}: {error}"))
     }
 
     #[test]
     fn the_definition_is_consistent() {
-        Arguments::command().debug_assert();
+        CliArguments::command().debug_assert();
     }
 
     #[test]
     fn a_command_keeps_its_words() {
         let arguments = parse(&["psdb", "-d", "films", "read", "-x", "--yes", "  a "]);
         assert_eq!(arguments.common.database.as_deref(), Some("films"));
-        let Some(Action::Command(words)) = arguments.action else { panic!("a command") };
+        let Some(CliAction::Command(words)) = arguments.action else { panic!("a command") };
         assert_eq!(words, ["read", "-x", "--yes", "  a "]);
     }
 
@@ -190,7 +190,7 @@ mod tests {
 
     #[test]
     fn help_is_a_command_of_the_shell() {
-        let Some(Action::Command(words)) = parse(&["psdb", "help", "query"]).action else {
+        let Some(CliAction::Command(words)) = parse(&["psdb", "help", "query"]).action else {
             panic!("a command")
         };
         assert_eq!(words, ["help", "query"]);
@@ -202,10 +202,10 @@ mod tests {
             parse(&["psdb", "-o", "json", "dev", "--workers", "4", "-d", "x", "--seed", "7"]);
         assert_eq!(arguments.common.output.as_deref(), Some("json"));
         assert_eq!(arguments.common.database.as_deref(), Some("x"));
-        let Some(Action::Dev(dev)) = arguments.action else { panic!("dev") };
+        let Some(CliAction::Dev(dev)) = arguments.action else { panic!("dev") };
         assert_eq!((dev.masters, dev.workers, dev.replicas, dev.shards), (3, 4, None, 16));
         assert_eq!(dev.seed, Some(7));
-        let Some(Action::Dev(dev)) = parse(&["psdb", "dev", "status"]).action else {
+        let Some(CliAction::Dev(dev)) = parse(&["psdb", "dev", "status"]).action else {
             panic!("dev")
         };
         let Some(DevAction::Command(words)) = dev.action else { panic!("a command") };
@@ -221,7 +221,7 @@ mod tests {
             &["psdb", "dev", "--masters", "0"],
             &["psdb", "--color", "sometimes"],
         ] {
-            assert!(Arguments::try_parse_from(words).is_err(), "{words:?}");
+            assert!(CliArguments::try_parse_from(words).is_err(), "{words:?}");
         }
     }
 }

@@ -15,8 +15,8 @@ use psdb::duration;
 use psdb::query::Parameters;
 
 use crate::failure::Failure;
-use crate::output::{DEFAULT_PAGER, Size};
-use args::{Action, Arguments, Dev, DevAction, When};
+use crate::output::{DEFAULT_PAGER, ScreenSize};
+use args::{CliAction, CliArguments, Dev, DevAction, When};
 use config::Config;
 use security::Security;
 
@@ -50,7 +50,7 @@ impl Format {
 
 /// The location of the database.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Location {
+pub(crate) enum DataLocation {
     /// Embedded and in memory: it is lost when `psdb` exits.
     Memory,
     /// Embedded, with its data in a directory.
@@ -61,22 +61,22 @@ pub(crate) enum Location {
     Remote(String),
 }
 
-impl Location {
+impl DataLocation {
     /// The directory that has the data, if this process keeps them in files.
     pub(crate) fn directory(&self) -> Option<&std::path::Path> {
         match self {
-            Location::Directory(path) => Some(path),
-            Location::Dev(dev) => dev.data_dir.as_deref(),
-            Location::Memory | Location::Remote(_) => None,
+            DataLocation::Directory(path) => Some(path),
+            DataLocation::Dev(dev) => dev.data_dir.as_deref(),
+            DataLocation::Memory | DataLocation::Remote(_) => None,
         }
     }
 
     /// The option that names it, for a system shell; `None` if it is only of this process.
     pub(crate) fn option(&self) -> Option<String> {
         let (option, value) = match self {
-            Location::Directory(path) => ("--data-dir", path.display().to_string()),
-            Location::Remote(addresses) => ("--masters", addresses.clone()),
-            Location::Memory | Location::Dev(_) => return None,
+            DataLocation::Directory(path) => ("--data-dir", path.display().to_string()),
+            DataLocation::Remote(addresses) => ("--masters", addresses.clone()),
+            DataLocation::Memory | DataLocation::Dev(_) => return None,
         };
         Some(if value.chars().all(|c| c.is_alphanumeric() || "._-/:,".contains(c)) {
             format!("{option} {value}")
@@ -100,7 +100,7 @@ pub(crate) struct DevCluster {
 
 /// Where commands come from.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Input {
+pub(crate) enum CommandInput {
     /// One command, given as arguments.
     Command(Vec<String>),
     /// The lines of a script, given as options.
@@ -128,17 +128,17 @@ pub(crate) struct ScreenSettings {
     /// The command of the pager; `None` for no pager.
     pub(crate) pager: Option<String>,
     /// Measures the terminal.
-    pub(crate) measure: fn() -> Size,
+    pub(crate) measure: fn() -> ScreenSize,
 }
 
 /// The settings of one run.
 #[derive(Clone, Debug)]
 pub(crate) struct Settings {
-    pub(crate) location: Location,
+    pub(crate) location: DataLocation,
     /// The size of the page cache of a database in this process; `None` for the default.
     pub(crate) cache_bytes: Option<u64>,
     pub(crate) security: Security,
-    pub(crate) input: Input,
+    pub(crate) input: CommandInput,
     pub(crate) database: Option<String>,
     pub(crate) format: Format,
     pub(crate) keep_going: bool,
@@ -167,17 +167,17 @@ impl Settings {
     ///
     /// [`Failure::Usage`] for a value that is not valid.
     pub(crate) fn resolve(
-        arguments: Arguments,
+        arguments: CliArguments,
         environment: impl Fn(&str) -> Option<String>,
         config: Config,
         terminal: Terminal,
     ) -> Result<Settings, Failure> {
         let environment = |name: &str| environment(name).filter(|value| !value.is_empty());
-        let Arguments { common, masters, security, action } = arguments;
+        let CliArguments { common, masters, security, action } = arguments;
         let security = Security::resolve(security, &environment, &config);
         let (dev, command) = match action {
-            Some(Action::Command(words)) => (None, Some(words)),
-            Some(Action::Dev(mut dev)) => {
+            Some(CliAction::Command(words)) => (None, Some(words)),
+            Some(CliAction::Dev(mut dev)) => {
                 let command = dev.action.take().map(|DevAction::Command(words)| words);
                 (Some(dev), command)
             }
@@ -200,7 +200,7 @@ impl Settings {
         };
         let timeout = common.timeout.or(config.timeout);
         let database = common.database.or_else(|| environment("PSDB_DATABASE"));
-        let interactive = matches!(input, Input::Terminal | Input::Command(_));
+        let interactive = matches!(input, CommandInput::Terminal | CommandInput::Command(_));
 
         let uses_color = |is_terminal: bool| match common.color {
             When::Always => true,
@@ -244,12 +244,12 @@ fn pager(environment: &impl Fn(&str) -> Option<String>) -> Option<String> {
 }
 
 /// Measures the terminal. A terminal that does not know its size counts as an old one.
-fn terminal_size() -> Size {
+fn terminal_size() -> ScreenSize {
     match rustix::termios::tcgetwinsize(std::io::stdout()) {
         Ok(size) if size.ws_col > 0 && size.ws_row > 0 => {
-            Size { columns: size.ws_col.into(), lines: size.ws_row.into() }
+            ScreenSize { columns: size.ws_col.into(), lines: size.ws_row.into() }
         }
-        _ => Size { columns: 80, lines: 24 },
+        _ => ScreenSize { columns: 80, lines: 24 },
     }
 }
 
@@ -260,30 +260,30 @@ fn location(
     data_dir: Option<PathBuf>,
     environment: &impl Fn(&str) -> Option<String>,
     in_config: (Option<Vec<String>>, Option<PathBuf>),
-) -> Result<Location, Failure> {
+) -> Result<DataLocation, Failure> {
     if let Some(dev) = dev {
         if masters.is_some() {
             return Err(Failure::usage("put --masters after 'dev': psdb dev --masters 3"));
         }
         let Dev { masters, workers, replicas, shards, seed, action: _ } = dev;
         let cluster = DevCluster { masters, workers, replicas, shards, seed, data_dir };
-        return Ok(Location::Dev(cluster));
+        return Ok(DataLocation::Dev(cluster));
     }
 
     // `--data-dir` wins over PSDB_MASTERS too, not only over PSDB_DATA_DIR.
     let masters = match data_dir {
-        Some(directory) => return Ok(Location::Directory(directory)),
+        Some(directory) => return Ok(DataLocation::Directory(directory)),
         None => masters.or_else(|| environment("PSDB_MASTERS")),
     };
     if let Some(addresses) = masters {
-        return Ok(Location::Remote(addresses));
+        return Ok(DataLocation::Remote(addresses));
     }
 
     Ok(match (environment("PSDB_DATA_DIR"), in_config) {
-        (Some(directory), _) => Location::Directory(directory.into()),
-        (None, (Some(masters), _)) => Location::Remote(masters.join(",")),
-        (None, (None, Some(directory))) => Location::Directory(directory),
-        (None, (None, None)) => Location::Memory,
+        (Some(directory), _) => DataLocation::Directory(directory.into()),
+        (None, (Some(masters), _)) => DataLocation::Remote(masters.join(",")),
+        (None, (None, Some(directory))) => DataLocation::Directory(directory),
+        (None, (None, None)) => DataLocation::Memory,
     })
 }
 
@@ -292,16 +292,16 @@ fn input(
     lines: Vec<String>,
     file: Option<PathBuf>,
     terminal: Terminal,
-) -> Result<Input, Failure> {
+) -> Result<CommandInput, Failure> {
     match (command, file) {
-        (None, None) if !lines.is_empty() => Ok(Input::Lines(lines)),
+        (None, None) if !lines.is_empty() => Ok(CommandInput::Lines(lines)),
         _ if !lines.is_empty() => Err(Failure::usage("with -c, give every command with -c")),
         (Some(_), Some(_)) => Err(Failure::usage("use either a command or --file, not both")),
-        (Some(words), None) => Ok(Input::Command(words)),
-        (None, Some(file)) if file.as_os_str() == "-" => Ok(Input::Pipe),
-        (None, Some(file)) => Ok(Input::File(file)),
-        (None, None) if terminal.stdin => Ok(Input::Terminal),
-        (None, None) => Ok(Input::Pipe),
+        (Some(words), None) => Ok(CommandInput::Command(words)),
+        (None, Some(file)) if file.as_os_str() == "-" => Ok(CommandInput::Pipe),
+        (None, Some(file)) => Ok(CommandInput::File(file)),
+        (None, None) if terminal.stdin => Ok(CommandInput::Terminal),
+        (None, None) => Ok(CommandInput::Pipe),
     }
 }
 
@@ -337,9 +337,9 @@ mod tests {
 
     use clap::Parser;
 
-    use super::{Format, Input, Location, Settings, Terminal, duration};
+    use super::{CommandInput, DataLocation, Format, Settings, Terminal, duration};
     use crate::failure::Failure;
-    use crate::settings::args::Arguments;
+    use crate::settings::args::CliArguments;
     use crate::settings::config::Config;
 
     const PIPED: Terminal = Terminal { stdin: false, stdout: false, stderr: false };
@@ -360,7 +360,7 @@ mod tests {
         terminal: Terminal,
     ) -> Result<Settings, Failure> {
         let words = std::iter::once("psdb").chain(words.iter().copied());
-        let arguments = Arguments::try_parse_from(words).expect("well-formed arguments");
+        let arguments = CliArguments::try_parse_from(words).expect("well-formed arguments");
         let get = |name: &str| {
             environment.iter().find(|(key, _)| *key == name).map(|(_, value)| (*value).to_string())
         };
@@ -376,15 +376,15 @@ mod tests {
         let environment =
             [("PSDB_DATA_DIR", "env"), ("PSDB_DATABASE", "env"), ("PSDB_OUTPUT", "json")];
         let by_environment = settings(&[], &environment);
-        assert_eq!(by_environment.location, Location::Directory("env".into()));
+        assert_eq!(by_environment.location, DataLocation::Directory("env".into()));
         assert_eq!(by_environment.database.as_deref(), Some("env"));
         assert_eq!(by_environment.format, Format::Json);
         let by_flag = settings(&["--data-dir", "f", "-d", "f", "-o", "simple"], &environment);
-        assert_eq!(by_flag.location, Location::Directory("f".into()));
+        assert_eq!(by_flag.location, DataLocation::Directory("f".into()));
         assert_eq!(by_flag.database.as_deref(), Some("f"));
         assert_eq!(by_flag.format, Format::Simple);
         let empty = settings(&[], &[("PSDB_DATA_DIR", ""), ("PSDB_OUTPUT", "")]);
-        assert_eq!((empty.location, empty.format), (Location::Memory, Format::Ndjson));
+        assert_eq!((empty.location, empty.format), (DataLocation::Memory, Format::Ndjson));
     }
 
     #[test]
@@ -402,23 +402,23 @@ mod tests {
             resolve_with(config.clone(), words, environment, PIPED).expect("valid settings")
         };
         let by_file = resolve(&[], &[]);
-        assert_eq!(by_file.location, Location::Remote("a:1,b:2".into()));
+        assert_eq!(by_file.location, DataLocation::Remote("a:1,b:2".into()));
         assert_eq!((by_file.database.as_deref(), by_file.format), (Some("file"), Format::Table));
         assert_eq!(by_file.timeout, Some(Duration::from_secs(5)));
         let by_environment = resolve(
             &[],
             &[("PSDB_DATA_DIR", "env"), ("PSDB_DATABASE", "env"), ("PSDB_OUTPUT", "json")],
         );
-        assert_eq!(by_environment.location, Location::Directory("env".into()));
+        assert_eq!(by_environment.location, DataLocation::Directory("env".into()));
         assert_eq!(by_environment.database.as_deref(), Some("env"));
         assert_eq!(by_environment.format, Format::Json);
         let by_flag = resolve(&["--timeout", "1s", "--data-dir", "f", "-o", "csv"], &[]);
         assert_eq!(
             (by_flag.location, by_flag.format),
-            (Location::Directory("f".into()), Format::Csv)
+            (DataLocation::Directory("f".into()), Format::Csv)
         );
         assert_eq!(by_flag.timeout, Some(Duration::from_secs(1)));
-        assert!(matches!(resolve(&["dev"], &[]).location, Location::Dev(_)));
+        assert!(matches!(resolve(&["dev"], &[]).location, DataLocation::Dev(_)));
     }
 
     #[test]
@@ -441,31 +441,31 @@ mod tests {
         for (words, environment) in
             [(&["--masters", "a:1"][..], &[][..]), (&[][..], &[("PSDB_MASTERS", "a:1")][..])]
         {
-            assert_eq!(settings(words, environment).location, Location::Remote("a:1".into()));
+            assert_eq!(settings(words, environment).location, DataLocation::Remote("a:1".into()));
         }
         let flag = settings(&["--data-dir", "d"], &[("PSDB_MASTERS", "a:1")]);
-        assert_eq!(flag.location, Location::Directory("d".into()));
+        assert_eq!(flag.location, DataLocation::Directory("d".into()));
         assert!(resolve(&["--masters", "a:1", "dev"], &[], PIPED).is_err());
     }
 
     #[test]
     fn the_terminal_decides_form_and_input() {
         let person = resolve(&[], &[], PERSON).expect("valid");
-        assert_eq!((person.format, &person.input), (Format::Simple, &Input::Terminal));
+        assert_eq!((person.format, &person.input), (Format::Simple, &CommandInput::Terminal));
         assert!(person.ask && person.color && person.progress);
         assert!(person.screen.is_some_and(|screen| screen.color));
         let pipe = settings(&[], &[]);
-        assert_eq!((pipe.format, pipe.input), (Format::Ndjson, Input::Pipe));
+        assert_eq!((pipe.format, pipe.input), (Format::Ndjson, CommandInput::Pipe));
         assert!(!pipe.ask && !pipe.color && pipe.screen.is_none());
         let colored = settings(&["--color", "always", "list"], &[]);
         assert!(colored.color && colored.screen.is_none(), "results in a pipe have no colours");
         let plain = resolve(&[], &[("NO_COLOR", "1")], PERSON).expect("valid");
         assert!(!plain.color && plain.screen.is_some_and(|screen| !screen.color));
         let script = resolve(&["-f", "x"], &[], PERSON).expect("valid");
-        assert_eq!(script.input, Input::File(PathBuf::from("x")));
+        assert_eq!(script.input, CommandInput::File(PathBuf::from("x")));
         assert!(!script.ask, "a script is not asked");
         assert!(script.screen.is_none(), "a script prints the same on a terminal and in a pipe");
-        assert_eq!(resolve(&["-f", "-"], &[], PERSON).expect("valid").input, Input::Pipe);
+        assert_eq!(resolve(&["-f", "-"], &[], PERSON).expect("valid").input, CommandInput::Pipe);
         assert!(resolve(&["-f", "x", "list"], &[], PERSON).is_err());
     }
 
@@ -494,10 +494,11 @@ mod tests {
     fn dev_describes_a_cluster() {
         let dev =
             settings(&["dev", "--workers", "4", "--data-dir", "d"], &[("PSDB_DATA_DIR", "e")]);
-        let Location::Dev(cluster) = dev.location else { panic!("a dev cluster") };
+        let DataLocation::Dev(cluster) = dev.location else { panic!("a dev cluster") };
         assert_eq!((cluster.masters, cluster.workers), (3, 4));
         assert_eq!(cluster.data_dir, Some(PathBuf::from("d")));
-        let Location::Dev(cluster) = settings(&["dev"], &[("PSDB_DATA_DIR", "e")]).location else {
+        let DataLocation::Dev(cluster) = settings(&["dev"], &[("PSDB_DATA_DIR", "e")]).location
+        else {
             panic!("a dev cluster")
         };
         assert_eq!(cluster.data_dir, None, "the variable means the embedded database");

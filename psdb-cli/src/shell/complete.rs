@@ -32,8 +32,8 @@ use crate::help;
 use crate::output::Json;
 use crate::output::controls::{is_control, one_line};
 use crate::parse::pipelines;
-use crate::parse::scanner::{Kind, Piece, inside, is};
-use crate::parse::words::Next;
+use crate::parse::scanner::{Lexeme, LexemeKind, inside, is};
+use crate::parse::words::ExpectedToken;
 
 /// What the word before the cursor can become.
 #[derive(Debug, Default, PartialEq, Eq)]
@@ -70,10 +70,11 @@ impl Completer for EditorHelper {
 
 /// What can follow `before`, the text before the cursor. `None` if it is the name of a file.
 fn completions(helper: &EditorHelper, before: &str) -> Option<Completions> {
-    let pieces = without_spaces(before);
-    let in_lambda = pieces.iter().rposition(|piece| is(before, piece, "lambda"));
+    let lexemes = without_spaces(before);
+    let in_lambda = lexemes.iter().rposition(|lexeme| is(before, lexeme, "lambda"));
     let is_open = |start: usize| {
-        let quotes = pieces[start..].iter().filter(|piece| piece.kind == Kind::Quote).count();
+        let quotes =
+            lexemes[start..].iter().filter(|lexeme| lexeme.kind == LexemeKind::Quote).count();
         // The quote before the lambda is not counted, so one after it closes the lambda.
         quotes == 0
     };
@@ -85,7 +86,7 @@ fn completions(helper: &EditorHelper, before: &str) -> Option<Completions> {
     let unknown = Description::new(0);
     let fields = known.map_or(&unknown, |(_, fields)| fields);
     match (in_lambda, steps) {
-        (Some(start), _) if is_open(start) => Some(in_a_lambda(fields, before, &pieces[start..])),
+        (Some(start), _) if is_open(start) => Some(in_a_lambda(fields, before, &lexemes[start..])),
         (_, Some(steps)) => in_a_pipeline(helper, fields, before, steps),
         (_, None) => outside_of_lambdas(helper, fields, before),
     }
@@ -125,15 +126,17 @@ fn in_a_pipeline(
     let spaced = |word: &str| (word.to_owned(), " ".to_owned());
     for next in pipelines::after(earlier) {
         match next {
-            Next::Keyword(keyword) => words.push(spaced(keyword)),
-            Next::Comma => {}
-            Next::Database => words.extend(helper.databases.iter().map(|name| spaced(name))),
-            Next::Field => {
+            ExpectedToken::Keyword(keyword) => words.push(spaced(keyword)),
+            ExpectedToken::Comma => {}
+            ExpectedToken::Database => {
+                words.extend(helper.databases.iter().map(|name| spaced(name)));
+            }
+            ExpectedToken::Field => {
                 // A dot or a comma may follow a field.
                 words.extend(paths(fields, word).into_iter().map(|path| (path, String::new())));
                 words.push(("'lambda d: ".to_owned(), String::new()));
             }
-            Next::File => return None,
+            ExpectedToken::File => return None,
         }
     }
 
@@ -160,17 +163,17 @@ fn paths(fields: &Description, typed: &str) -> Vec<String> {
 }
 
 /// Completes a field, a value, a method or a function.
-fn in_a_lambda(fields: &Description, text: &str, pieces: &[Piece]) -> Completions {
-    let Some((last, before)) = pieces.split_last() else { return Completions::default() };
+fn in_a_lambda(fields: &Description, text: &str, lexemes: &[Lexeme]) -> Completions {
+    let Some((last, before)) = lexemes.split_last() else { return Completions::default() };
     let ends_here = last.range.end == text.len();
 
     // An open string is the name of a field, or a value that is compared with one.
-    if last.kind == (Kind::Text { closed: false }) && ends_here {
+    if last.kind == (LexemeKind::Text { closed: false }) && ends_here {
         let quote = &text[last.range.start..=last.range.start];
         let typed = inside(text, last);
         let start = last.range.start + 1;
         if let Some(parent) = parent_of(text, before) {
-            let is_index = before.last().is_some_and(|piece| is(text, piece, "["));
+            let is_index = before.last().is_some_and(|lexeme| is(text, lexeme, "["));
             let end = format!("{quote}{}", if is_index { "]" } else { ")" });
             let names = fields.names_in(&parent).map(|name| escaped(name, quote));
             let fitting = names.filter(|name| name.starts_with(typed));
@@ -186,11 +189,11 @@ fn in_a_lambda(fields: &Description, text: &str, pieces: &[Piece]) -> Completion
 
     // A name after a dot is a method. Any other name is a function.
     let (typed, earlier) = match last.kind {
-        Kind::Name | Kind::Keyword if ends_here => (&text[last.range.clone()], before),
-        _ => ("", pieces),
+        LexemeKind::Name | LexemeKind::Keyword if ends_here => (&text[last.range.clone()], before),
+        _ => ("", lexemes),
     };
     let start = text.len() - typed.len();
-    let after_dot = earlier.last().is_some_and(|piece| is(text, piece, "."));
+    let after_dot = earlier.last().is_some_and(|lexeme| is(text, lexeme, "."));
     let candidates: Vec<(String, String)> = if after_dot {
         words::methods().map(|name| (name.to_owned(), "(".to_owned())).collect()
     } else if typed.is_empty() {
@@ -209,16 +212,21 @@ fn escaped(text: &str, quote: &str) -> String {
     one_line(&text.replace('\\', "\\\\").replace(quote, &format!("\\{quote}"))).into_owned()
 }
 
-/// The values of the field before a comparison, which the last pieces are. A field with an array
+/// The values of the field before a comparison, which the last lexemes are. A field with an array
 /// has its elements as values.
-fn values_compared_with<'a>(fields: &'a Description, text: &str, pieces: &[Piece]) -> &'a [String] {
-    let is_operator =
-        |piece: &&Piece| matches!(&text[piece.range.clone()], "=" | "!" | "<" | ">" | "in" | "not");
-    let operators = pieces.iter().rev().take_while(is_operator).count();
+fn values_compared_with<'a>(
+    fields: &'a Description,
+    text: &str,
+    lexemes: &[Lexeme],
+) -> &'a [String] {
+    let is_operator = |lexeme: &&Lexeme| {
+        matches!(&text[lexeme.range.clone()], "=" | "!" | "<" | ">" | "in" | "not")
+    };
+    let operators = lexemes.iter().rev().take_while(is_operator).count();
     if operators == 0 {
         return &[];
     }
-    let Some(path) = path_of(text, &pieces[..pieces.len() - operators]) else { return &[] };
+    let Some(path) = path_of(text, &lexemes[..lexemes.len() - operators]) else { return &[] };
     match fields.get(&path) {
         Some(field) => &field.examples,
         None => &[],
@@ -335,8 +343,8 @@ fn takes_lambda(command: &str) -> bool {
 
 /// Whether the text has a document, and all its braces are closed.
 fn follows_document(before: &str) -> bool {
-    let pieces = without_spaces(before);
-    let count = |brace: &str| pieces.iter().filter(|piece| is(before, piece, brace)).count();
+    let lexemes = without_spaces(before);
+    let count = |brace: &str| lexemes.iter().filter(|lexeme| is(before, lexeme, brace)).count();
     count("{") > 0 && count("{") == count("}")
 }
 
@@ -354,7 +362,7 @@ fn after_lambda(command: &str, before: &str) -> Vec<String> {
         "find_and_delete" => &["desc", "sort"],
         _ => &[],
     };
-    let has_lambda = without_spaces(before).iter().any(|piece| piece.kind == Kind::Quote);
+    let has_lambda = without_spaces(before).iter().any(|lexeme| lexeme.kind == LexemeKind::Quote);
     if has_lambda { words.iter().map(ToString::to_string).collect() } else { Vec::new() }
 }
 

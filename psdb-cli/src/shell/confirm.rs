@@ -18,7 +18,7 @@ use crate::settings::Settings;
 
 /// How the user confirms the plan of an `undo`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Consent {
+pub(crate) enum PlanConsent {
     /// The option `--yes` confirms every plan.
     Given,
     Asked,
@@ -26,12 +26,12 @@ pub(crate) enum Consent {
     Missing,
 }
 
-impl Consent {
-    pub(crate) fn of(settings: &Settings) -> Consent {
+impl PlanConsent {
+    pub(crate) fn of(settings: &Settings) -> PlanConsent {
         match (settings.yes, settings.ask) {
-            (true, _) => Consent::Given,
-            (false, true) => Consent::Asked,
-            (false, false) => Consent::Missing,
+            (true, _) => PlanConsent::Given,
+            (false, true) => PlanConsent::Asked,
+            (false, false) => PlanConsent::Missing,
         }
     }
 }

@@ -14,7 +14,7 @@ use rustyline::{Context, Helper};
 
 use super::statement;
 use crate::output::Colors;
-use crate::parse::scanner::{Kind, is, pieces};
+use crate::parse::scanner::{LexemeKind, is, lexemes};
 
 /// How many different values of each field are kept for completion.
 pub(super) const VALUES: usize = 50;
@@ -60,14 +60,14 @@ impl Validator for EditorHelper {
 impl Highlighter for EditorHelper {
     fn highlight<'l>(&self, line: &'l str, _pos: usize) -> Cow<'l, str> {
         let mut colored = String::with_capacity(line.len() * 2);
-        for piece in pieces(line) {
-            let text = &line[piece.range.clone()];
-            let style = match piece.kind {
-                Kind::Text { .. } => self.colors.text,
-                Kind::Number => self.colors.number,
-                Kind::Keyword if is(line, &piece, "lambda") => self.colors.dimmed,
-                Kind::Keyword => self.colors.word,
-                Kind::Word if piece.range.start == 0 => self.colors.name,
+        for lexeme in lexemes(line) {
+            let text = &line[lexeme.range.clone()];
+            let style = match lexeme.kind {
+                LexemeKind::Text { .. } => self.colors.text,
+                LexemeKind::Number => self.colors.number,
+                LexemeKind::Keyword if is(line, &lexeme, "lambda") => self.colors.dimmed,
+                LexemeKind::Keyword => self.colors.word,
+                LexemeKind::Word if lexeme.range.start == 0 => self.colors.name,
                 _ => {
                     colored.push_str(text);
                     continue;
@@ -100,9 +100,9 @@ impl Highlighter for EditorHelper {
 }
 
 /// A note behind the cursor. It is never inserted.
-pub(crate) struct Note(&'static str);
+pub(crate) struct EditorHint(&'static str);
 
-impl Hint for Note {
+impl Hint for EditorHint {
     fn display(&self) -> &str {
         self.0
     }
@@ -113,10 +113,10 @@ impl Hint for Note {
 }
 
 impl Hinter for EditorHelper {
-    type Hint = Note;
+    type Hint = EditorHint;
 
     /// In a new line of an open command, says how it ends.
-    fn hint(&self, line: &str, pos: usize, _: &Context<'_>) -> Option<Note> {
+    fn hint(&self, line: &str, pos: usize, _: &Context<'_>) -> Option<EditorHint> {
         // The line editor asks for a hint after each change of the line.
         self.has_text.set(!line.is_empty());
         let earlier = line.strip_suffix('\n').filter(|_| pos == line.len())?;
@@ -126,7 +126,7 @@ impl Hinter for EditorHelper {
         } else {
             "a bracket or a quote is open; Enter runs the command as it is"
         };
-        is_open.then_some(Note(text))
+        is_open.then_some(EditorHint(text))
     }
 }
 

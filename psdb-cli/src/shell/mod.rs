@@ -27,7 +27,7 @@ use crate::exit::Exit;
 use crate::failure::Failure;
 use crate::output::controls::printable;
 use crate::parse;
-use crate::run::{Flow, Runner};
+use crate::run::{AfterCommand, Runner};
 use editor::{EditorHelper, VALUES};
 use interrupt::or_interrupted;
 
@@ -113,7 +113,7 @@ impl<'a> Shell<'a> {
             match tokio::task::block_in_place(|| self.editor.readline(&prompt)) {
                 Ok(text) => {
                     interrupted = false;
-                    if self.run_text(&text).await == Flow::Leave {
+                    if self.run_text(&text).await == AfterCommand::Leave {
                         break Exit::DONE;
                     }
                 }
@@ -139,32 +139,32 @@ impl<'a> Shell<'a> {
     }
 
     /// Runs all commands of one input. A pasted text may have several.
-    async fn run_text(&mut self, text: &str) -> Flow {
+    async fn run_text(&mut self, text: &str) -> AfterCommand {
         for command in statement::split(text) {
             self.add_to_history(&command);
             match self.run_command(&command).await {
-                Ok(Flow::Continue | Flow::Confirm { .. }) => {}
-                Ok(Flow::Leave) => return Flow::Leave,
+                Ok(AfterCommand::Continue | AfterCommand::Confirm { .. }) => {}
+                Ok(AfterCommand::Leave) => return AfterCommand::Leave,
                 Err(failure) => {
                     let name = parse::command_name(command.split_ascii_whitespace());
                     self.runner.output.failure(name, None, &failure);
                     self.runner.after_failure(&failure, false);
                     if matches!(failure, Failure::OutputClosed) {
-                        return Flow::Leave;
+                        return AfterCommand::Leave;
                     }
                     // The other pasted commands may need the result of the one that failed.
                     break;
                 }
             }
         }
-        Flow::Continue
+        AfterCommand::Continue
     }
 
-    async fn run_command(&mut self, text: &str) -> Result<Flow, Failure> {
+    async fn run_command(&mut self, text: &str) -> Result<AfterCommand, Failure> {
         interrupt::forget().await;
         let command = match parse::line(&statement::joined(text)) {
             Ok(Some(command)) => command,
-            Ok(None) => return Ok(Flow::Continue),
+            Ok(None) => return Ok(AfterCommand::Continue),
             Err(failure) => {
                 self.runner.suggest_names(&failure).await;
                 return Err(failure);
@@ -183,7 +183,7 @@ impl<'a> Shell<'a> {
             self.fields_are_old |= self.source.replace(database.clone()).as_ref() != Some(database);
         }
         let flow = or_interrupted(self.runner.run(command)).await?;
-        if let Flow::Confirm { question, command } = flow {
+        if let AfterCommand::Confirm { question, command } = flow {
             self.ask(&question)?;
             return or_interrupted(self.runner.run(*command)).await;
         }

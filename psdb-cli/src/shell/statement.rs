@@ -9,7 +9,7 @@
 
 use std::borrow::Cow;
 
-use crate::parse::scanner::{self, Kind};
+use crate::parse::scanner::{self, LexemeKind};
 
 /// The commands with a document, and the number of words before the document.
 const WITH_DOCUMENT: [(&str, usize); 5] =
@@ -72,12 +72,12 @@ fn document(text: &str) -> Option<&str> {
 /// cannot go on in the next line, so an open one is a mistake, which is reported at once.
 fn has_open_lambda(text: &str) -> bool {
     let is_ended = text.rsplit_once('\n').is_some_and(|(_, last)| last.trim().is_empty());
-    let pieces = scanner::pieces(text);
-    let count = |kind| pieces.iter().filter(|piece| piece.kind == kind).count();
-    let has_lambda = pieces.iter().any(|piece| scanner::is(text, piece, "lambda"));
-    let is_open =
-        count(Kind::Quote) % 2 == 1 || count(Kind::OpeningBracket) > count(Kind::ClosingBracket);
-    has_lambda && is_open && !is_ended && count(Kind::Text { closed: false }) == 0
+    let lexemes = scanner::lexemes(text);
+    let count = |kind| lexemes.iter().filter(|lexeme| lexeme.kind == kind).count();
+    let has_lambda = lexemes.iter().any(|lexeme| scanner::is(text, lexeme, "lambda"));
+    let is_open = count(LexemeKind::Quote) % 2 == 1
+        || count(LexemeKind::OpeningBracket) > count(LexemeKind::ClosingBracket);
+    has_lambda && is_open && !is_ended && count(LexemeKind::Text { closed: false }) == 0
 }
 
 #[cfg(test)]

@@ -16,8 +16,8 @@ use super::{Done, Runner};
 use crate::command::Import;
 use crate::failure::Failure;
 use crate::shell::interrupt::OwnEnd;
-use crate::termination::Delay;
-use report::Report;
+use crate::termination::TerminationDelay;
+use report::ImportFailures;
 
 impl Runner {
     pub(super) async fn import(&mut self, import: &Import) -> Done {
@@ -29,9 +29,9 @@ impl Runner {
         let source = self.source(file)?.options(options.clone());
         let client = self.client();
 
-        let mut report = Report::new(import, &mut self.output, self.location.as_deref());
+        let mut report = ImportFailures::new(import, &mut self.output, self.location.as_deref());
         let source = source.on_event(|event| report.show(event));
-        let _until_answered = (!dry_run).then(Delay::begin);
+        let _until_answered = (!dry_run).then(TerminationDelay::begin);
         let ended = if *dry_run {
             source.dry_run().await
         } else {
@@ -39,7 +39,7 @@ impl Runner {
             let source = source.stop_when(async move {
                 tokio::select! {
                     () = end.asked() => {}
-                    () = Delay::asked() => {}
+                    () = TerminationDelay::asked() => {}
                 }
             });
             source.run(&client, self.database.as_deref()).await

@@ -20,7 +20,7 @@ const MAX_LISTED_FAILURES: usize = 100;
 const MAX_SHOWN_FAILURES: u64 = 10;
 
 /// The failures of an import so far.
-pub(super) struct Report<'a> {
+pub(super) struct ImportFailures<'a> {
     import: &'a Import,
     output: &'a mut Output,
     /// The option with which another `psdb` opens the same databases, if one can.
@@ -34,14 +34,22 @@ pub(super) struct Report<'a> {
     is_stopped: bool,
 }
 
-impl<'a> Report<'a> {
+impl<'a> ImportFailures<'a> {
     pub(super) fn new(
         import: &'a Import,
         output: &'a mut Output,
         location: Option<&'a str>,
-    ) -> Report<'a> {
+    ) -> ImportFailures<'a> {
         let (kinds, listed) = (HashMap::new(), Vec::new());
-        Report { import, output, location, kinds, listed, decisive: None, is_stopped: false }
+        ImportFailures {
+            import,
+            output,
+            location,
+            kinds,
+            listed,
+            decisive: None,
+            is_stopped: false,
+        }
     }
 
     pub(super) fn show(&mut self, event: ImportEvent) {

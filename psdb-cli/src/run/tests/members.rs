@@ -9,7 +9,7 @@ use psdb::protocol::{
 use psdb::{Address, Error, LogIndex, NodeId, Outcome, ShardId, Term};
 
 use super::stage::{Stage, in_turn, run_on, settings, unavailable};
-use crate::connection::Connection;
+use crate::connection::ShellConnection;
 
 /// `status` checks for half of this time whether problems pass.
 const STATUS_TIME: std::time::Duration = std::time::Duration::from_secs(1);
@@ -392,7 +392,7 @@ problem    node 'worker-2': its clock is off
 async fn a_dev_cluster_lists_its_nodes_when_no_master_answers() {
     let nodes = ["dev", "--masters", "1", "--workers", "1", "--shards", "1"];
     let settings = settings(&[&nodes[..], &["--timeout", "200ms", "-o", "simple"]].concat());
-    let dev = Connection::open(&settings).await.expect("it starts");
+    let dev = ShellConnection::open(&settings).await.expect("it starts");
     let ran = run_on(dev, &settings, "kill master-1\nstatus\nstatus --check").await;
     let out = ran.out;
     assert_eq!((ran.exit, out.matches("until a majority runs").count()), (5, 2), "{out}");

@@ -15,7 +15,7 @@ use psdb::Outcome;
 use psdb::protocol::MasterRequest;
 
 use super::Runner;
-use crate::connection::Connection;
+use crate::connection::ShellConnection;
 use crate::output::Output;
 use stage::{Stage, run_on, settings, unavailable};
 
@@ -52,7 +52,7 @@ async fn a_question_counts_with_the_values_of_the_lambda() {
     for (value, is_asked) in [("x:=1", true), ("x:=0", false)] {
         let settings = settings(&["-d", "films", "-p", value]);
         let output = Output::new(&settings, Box::new(std::io::sink()), Box::new(std::io::sink()));
-        let connection = Connection::of_client(stage.client.clone());
+        let connection = ShellConnection::of_client(stage.client.clone());
         let runner = Runner::new(connection, output, settings.database.clone(), true)
             .with_parameters(settings.parameters.clone());
 
@@ -370,7 +370,7 @@ async fn a_missing_directory_is_created_only_by_a_command_that_stores_something(
     let path = parent.path().join("new/data");
     let settings =
         settings(&["--data-dir", path.to_str().expect("UTF-8"), "-o", "simple", "--keep-going"]);
-    let open = async || Connection::open(&settings).await.expect("it opens");
+    let open = async || ShellConnection::open(&settings).await.expect("it opens");
 
     let reads =
         run_on(open().await, &settings, "list\nbegin\ncommit\nuse films\ndelete films").await;
@@ -399,6 +399,6 @@ async fn help_shows_the_commands() {
     assert!(!plain.out.contains("partition"));
 
     let settings = settings(&["dev", "--masters", "1", "--workers", "1", "--shards", "1"]);
-    let dev = Connection::open(&settings).await.expect("it starts");
+    let dev = ShellConnection::open(&settings).await.expect("it starts");
     assert!(run_on(dev, &settings, "help").await.out.contains("partition"));
 }

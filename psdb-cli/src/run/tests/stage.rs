@@ -20,11 +20,11 @@ use psdb::protocol::{
 use psdb::transport::{BoxFuture, Message, Service, Transport, TransportError};
 use psdb::{Address, Client, Cluster, Error, Outcome};
 
-use crate::connection::Connection;
+use crate::connection::ShellConnection;
 use crate::output::Output;
 use crate::run::Runner;
 use crate::script;
-use crate::settings::args::Arguments;
+use crate::settings::args::CliArguments;
 use crate::settings::config::Config;
 use crate::settings::{Settings, Terminal};
 
@@ -80,7 +80,7 @@ impl Stage {
 
     /// Runs a script with these options.
     pub(super) async fn run(&self, options: &[&str], script: impl AsRef<[u8]>) -> Ran {
-        run_on(Connection::of_client(self.client.clone()), &settings(options), script).await
+        run_on(ShellConnection::of_client(self.client.clone()), &settings(options), script).await
     }
 
     /// Runs a script on `films`.
@@ -174,14 +174,14 @@ impl Captured {
 
 pub(super) fn settings(options: &[&str]) -> Settings {
     let words = std::iter::once("psdb").chain(options.iter().copied());
-    let arguments = Arguments::try_parse_from(words).expect("valid options");
+    let arguments = CliArguments::try_parse_from(words).expect("valid options");
     let pipe = Terminal { stdin: false, stdout: false, stderr: false };
     Settings::resolve(arguments, |_| None, Config::default(), pipe).expect("valid settings")
 }
 
 /// Runs a script. The times in its answers become `TIME`.
 pub(super) async fn run_on(
-    connection: Connection,
+    connection: ShellConnection,
     settings: &Settings,
     script: impl AsRef<[u8]>,
 ) -> Ran {

@@ -4,7 +4,7 @@ use psdb::{Client, Cluster};
 use serde_json::{Value, json};
 
 use super::stage::{Captured, settings};
-use crate::connection::Connection;
+use crate::connection::ShellConnection;
 use crate::failure::Failure;
 use crate::output::Output;
 use crate::parse;
@@ -17,7 +17,10 @@ impl Session {
     pub(super) fn new(client: Client) -> Session {
         let out = Captured::default();
         let output = Output::new(&settings(&[]), Box::new(out.clone()), Box::new(std::io::sink()));
-        Session(Runner::new(Connection::of_client(client), output, Some("bank".into()), true), out)
+        Session(
+            Runner::new(ShellConnection::of_client(client), output, Some("bank".into()), true),
+            out,
+        )
     }
 
     /// Runs commands, and returns the last line of their answers, or the first exit code.
