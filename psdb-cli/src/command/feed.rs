@@ -12,7 +12,7 @@ use psdb::query::Lambda;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Feed {
     Show,
-    /// Shows the token of this moment.
+    /// Shows the token of the current position.
     Token,
     /// A limit that is `None` stays as it is, or has its default if the feed is off.
     On {

@@ -125,7 +125,7 @@ pub(crate) enum Command {
     },
     Commit,
     Abort,
-    /// Runs a command that reads, and shows it one moment over all shards.
+    /// Runs a command that reads, on one snapshot of all shards.
     Snapshot(Box<Command>),
     /// Runs a command that reads, on any replica that is at most this old.
     Stale(Duration, Box<Command>),
@@ -358,7 +358,7 @@ pub(crate) enum MemberChange {
     AddMaster { master: String, address: String },
     /// Removes a master permanently.
     RemoveMaster { master: String, yes: bool },
-    /// Closes the way back from an upgrade that is held.
+    /// Finishes an upgrade that is held. No rollback is possible after that.
     FinishUpgrade { yes: bool },
     /// Moves one replica of a shard from one worker to another.
     MoveShard { shard: u32, from: String, to: String, wait: bool },

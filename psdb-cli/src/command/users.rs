@@ -1,4 +1,4 @@
-//! `user`: the command for users, their rights and their tokens.
+//! `user`: the command for users, their permissions and their tokens.
 
 use std::path::PathBuf;
 use std::time::Duration;

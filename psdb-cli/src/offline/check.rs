@@ -222,7 +222,7 @@ fn decide_prepared(
 
     let mut votes = Votes::default();
     for (group, stream) in log {
-        // Without space or the right for a copy, only the checkpoint is known.
+        // Without space or the permission for a copy, only the checkpoint is known.
         let shard = offline.salvage::<Shard>(group, &stream).ok();
         let trees = shard.as_ref().map(trees_of).cloned().or_else(|| checkpoint(group).ok());
         let is_read = trees.is_some_and(|trees| votes.add(group, &trees).is_ok());

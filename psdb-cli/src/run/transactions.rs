@@ -153,11 +153,11 @@ impl Runner {
         self.output.answer("abort", text, Vec::new())
     }
 
-    /// Takes a moment for the command after `snapshot`, and returns that command. It returns any
+    /// Takes a snapshot for the command after `snapshot`, and returns that command. It returns any
     /// other command as it is.
     pub(super) async fn begin_snapshot(&mut self, command: Command) -> Result<Command, Failure> {
         let Command::Snapshot(command) = command else { return Ok(command) };
-        // A transaction shows one moment already.
+        // A transaction reads one snapshot already.
         if self.transactions.open.is_some() {
             return Ok(*command);
         }

@@ -65,7 +65,7 @@ impl Runner {
             return self.output.document(command, Some(document.to_json()), Vec::new());
         }
 
-        let skipped = self.skipped_by_claim(query).await;
+        let skipped = self.skipped_by_find(query).await;
         self.output.document(command, None, skipped.iter().flat_map(skipped_fields).collect())?;
         self.note_beside_json("note: no document matches");
         let skipped = skipped.unwrap_or_default();
@@ -74,9 +74,9 @@ impl Runner {
         Ok(())
     }
 
-    /// Asks on which documents the lambdas of a claim raise, since its own answer does not say it.
+    /// Asks on which documents the lambdas of `find_and_update` raise, since its answer omits it.
     /// Returns `None` if that read fails, or if its answer would not be shown.
-    async fn skipped_by_claim(&self, query: QuerySpec) -> Option<SkippedDocuments> {
+    async fn skipped_by_find(&self, query: QuerySpec) -> Option<SkippedDocuments> {
         if self.output.is_quiet() && self.output.format() != Format::Json {
             return None;
         }

@@ -66,9 +66,9 @@ fn a_directory_that_cannot_be_used_has_failed() {
     assert!(ran.err.contains(file.to_str().expect("UTF-8")), "{}", ran.err);
 }
 
-/// A write without a quorum fails within the time limit, with exit code 5.
+/// A write without a quorum fails within the timeout, with exit code 5.
 #[test]
-fn without_a_quorum_it_is_unavailable_within_the_time_limit() {
+fn without_a_quorum_it_is_unavailable_within_the_timeout() {
     let mut shell = Conversation::start(&["-o", "json", "--timeout", "3s", "dev", "--shards", "1"]);
     shell.done("create c");
     shell.done("use c");

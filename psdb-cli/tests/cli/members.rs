@@ -128,7 +128,7 @@ fn impossible_changes_are_refused() {
     }
 }
 
-/// A master that does not run is not added: the command fails at its time limit.
+/// A master that does not run is not added: the command fails at its timeout.
 #[test]
 fn a_master_that_does_not_run_is_not_added() {
     let place = ["-o", "json", "--timeout", "3s", "dev", "--masters", "1", "--shards", "1"];

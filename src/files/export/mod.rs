@@ -18,7 +18,7 @@ const REPORTED_DOCUMENTS: u64 = 1_000;
 
 /// An export as NDJSON, JSON, CSV or TSV.
 ///
-/// It has each shard at a moment of its own, unless its [`Documents`] see one moment. Dropping its
+/// Each shard has its own snapshot, unless the [`Documents`] read one of all shards. Dropping its
 /// future stops it. Writes to the target block the task.
 ///
 /// ```

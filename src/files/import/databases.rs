@@ -3,7 +3,7 @@
 //! A dump of MongoDB can have several collections. Each becomes a database. An index on a path with
 //! dots becomes unique only at the end, because it would refuse documents that have an array there.
 //!
-//! Only what is missing is created, because creating needs more rights than writing.
+//! Only what is missing is created, because creating needs more permissions than writing.
 
 use super::ImportEvent;
 use super::report::ImportTally;

@@ -132,7 +132,7 @@ impl<'a> Import<'a> {
     }
 
     /// Refuses a source that names databases or has indexes. A node needs this, because it imports
-    /// with its own rights.
+    /// with its own permissions.
     #[cfg_attr(not(psdb_internals), doc(hidden))]
     pub fn only_documents(self) -> Import<'a> {
         Import { only_documents: true, ..self }

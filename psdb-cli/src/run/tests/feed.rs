@@ -22,7 +22,7 @@ async fn answer(stage: &Stage, script: &str, exit: u8) -> Value {
 }
 
 /// A time that is after all writes so far, and before all later ones.
-async fn moment(stage: &Stage) -> Timestamp {
+async fn current_time(stage: &Stage) -> Timestamp {
     let time = Timestamp(stage.client.now().0 + 1);
     while stage.client.now() <= time {
         tokio::task::yield_now().await;
@@ -83,7 +83,7 @@ async fn mistakes_say_what_is_wrong() {
 #[tokio::test]
 async fn a_limit_cuts_no_transaction_and_its_token_continues() {
     let (stage, token) = recorded().await;
-    let time = moment(&stage).await;
+    let time = current_time(&stage).await;
     answer(&stage, "insert_all [{\"_id\": \"c\"}, {\"_id\": \"d\"}]\ndelete_doc a", 0).await;
 
     for start in [format!("after {token}"), format!("since {time}")] {
@@ -157,7 +157,7 @@ async fn watch_goes_on_after_a_retryable_error() {
 #[tokio::test]
 async fn undo_needs_a_yes_and_overwrites_no_later_write() {
     let (stage, _) = recorded().await;
-    let undo = format!("undo deletes since {}", moment(&stage).await);
+    let undo = format!("undo deletes since {}", current_time(&stage).await);
     answer(&stage, "delete_many lambda d: True\ninsert {\"_id\": \"b\", \"x\": 7}", 0).await;
 
     for (options, exit) in [("", 1), ("--dry-run --yes", 0)] {
@@ -180,7 +180,7 @@ async fn undo_needs_a_yes_and_overwrites_no_later_write() {
 #[tokio::test]
 async fn an_undo_that_fails_prints_the_command_that_continues_it() {
     let (stage, _) = recorded().await;
-    let script = format!("delete_doc a\nundo since {} --dry-run", moment(&stage).await);
+    let script = format!("delete_doc a\nundo since {} --dry-run", current_time(&stage).await);
     let plan = answer(&stage, &script, 0).await;
 
     stage.on_shard(|_| Some(Err(unavailable(Outcome::NotApplied))));
@@ -218,9 +218,9 @@ async fn a_token_is_exact_where_a_finer_time_is_not() {
 #[tokio::test]
 async fn undo_and_copy_choose_by_change_document_and_time() {
     let (stage, _) = recorded().await;
-    let start = moment(&stage).await;
+    let start = current_time(&stage).await;
     answer(&stage, "update a {\"x\": 2}", 0).await;
-    let middle = moment(&stage).await;
+    let middle = current_time(&stage).await;
     answer(&stage, "insert {\"_id\": \"c\"}", 0).await;
 
     let change = text(&answer(&stage, "history a", 0).await["events"][0]["change"]);

@@ -66,7 +66,7 @@ async fn a_conflict_has_exit_code_7_and_the_next_attempt_loses_no_update() {
 }
 
 #[tokio::test]
-async fn a_read_only_transaction_keeps_its_moment() {
+async fn a_read_only_transaction_keeps_its_snapshot() {
     let (_cluster, mut one, mut other) = two_sessions().await;
     one.run(&["begin read only"]).await.expect("it begins");
     other.run(&[ADD]).await.expect("writers do not wait");
