@@ -45,7 +45,7 @@ pub(crate) enum LexemeKind {
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Syntax {
     Python,
-    /// It has no single quotes and no round brackets.
+    /// Only its strings and brackets are told apart, so that a long paste is scanned quickly.
     Json,
 }
 
@@ -135,10 +135,13 @@ pub(crate) fn inside<'a>(text: &'a str, lexeme: &Lexeme) -> &'a str {
 
 /// Cuts the lambda or the document that begins at `at`.
 fn code(text: &str, mut at: usize, syntax: Syntax) -> impl Iterator<Item = Lexeme> {
+    let is_plain = |c| !matches!(c, '"' | '[' | ']' | '{' | '}');
     std::iter::from_fn(move || {
         let rest = &text[at..];
         let (length, kind) = match rest.chars().next()? {
-            '\'' | '(' | ')' if syntax == Syntax::Json => (1, LexemeKind::Symbol),
+            first if syntax == Syntax::Json && is_plain(first) => {
+                (length_of(rest, is_plain), LexemeKind::Symbol)
+            }
             '\'' | '"' => string(rest.as_bytes()),
             '(' | '[' | '{' => (1, LexemeKind::OpeningBracket),
             ')' | ']' | '}' => (1, LexemeKind::ClosingBracket),

@@ -46,7 +46,9 @@ pub(crate) fn split(text: &str) -> Vec<String> {
             current.push('\n');
         }
         current.push_str(line);
-        if !is_open(&current) {
+        // Only a closing bracket can end a document, so its other lines need no scan.
+        let may_end = line.contains(['}', ']']) || !has_document(&current);
+        if may_end && !is_open(&current) {
             commands.push(std::mem::take(&mut current));
         }
     }
