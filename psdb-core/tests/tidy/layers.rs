@@ -3,8 +3,8 @@
 //! They hold for `psdb-core/src`, and the one about locks for all packages. Layers hold for tests
 //! too; what comes through `env` does not, since a test may well read a file.
 
-use crate::paths::{NamedPath, named_paths};
 use crate::source::{Breach, Source};
+use crate::tokens::NamedPath;
 
 /// Every module with its layer. A module names only layers below its own, and itself.
 const LAYERS: &[(&str, u8)] = &[
@@ -93,55 +93,51 @@ pub(crate) fn imports(source: &Source) -> Vec<Breach> {
         let message = format!("module {module} has no layer; give it one in tests/tidy/layers.rs");
         return vec![Breach { rule: "layers", offset: 0, message }];
     };
-    let breach = |path: &NamedPath<'_>| {
+    let breach = |path: &NamedPath| {
         let message = import_breach(source, module, layer, path)?;
         Some(Breach { rule: "layers", offset: path.offset, message })
     };
-    named_paths(&source.code).iter().filter_map(breach).collect()
+    source.tokens.paths.iter().filter_map(breach).collect()
 }
 
-fn import_breach(source: &Source, module: &str, layer: u8, path: &NamedPath<'_>) -> Option<String> {
-    let supers = path.parts.iter().take_while(|part| **part == "super").count();
+fn import_breach(source: &Source, module: &str, layer: u8, path: &NamedPath) -> Option<String> {
+    let names: Vec<_> = path.text.split("::").collect();
+    let supers = names.iter().take_while(|part| **part == "super").count();
     if supers >= source.depth() && supers > 0 && !source.in_test(path.offset) {
-        return Some(format!("{} leaves the module; begin with crate::", path.text()));
+        return Some(format!("{} leaves the module; begin with crate::", path.text));
     }
     if let Some(message) = bottom_breach(source, module, path, supers) {
         return Some(message);
     }
-    let ["crate", other, ..] = path.parts[..] else { return None };
+    let ["crate", other, ..] = names[..] else { return None };
     if other == module || (TEST_MODULES.contains(&other) && source.in_test(path.offset)) {
         return None;
     }
     let Some(other_layer) = layer_of(other) else {
-        return Some(format!("{} is not a module; import it from where it is", path.text()));
+        return Some(format!("{} is not a module; import it from where it is", path.text));
     };
     if other_layer >= layer && !SIDEWAYS.contains(&(module, other)) {
         return Some(format!(
             "{module} (layer {layer}) must not name {} (layer {other_layer})",
-            path.text()
+            path.text
         ));
     }
     let parts = PARTS.iter().find(|(who, whom, _)| (*who, *whom) == (module, other))?.2;
-    let allowed = path.parts.get(2).is_some_and(|part| parts.contains(part));
+    let allowed = names.get(2).is_some_and(|part| parts.contains(part));
     (!allowed).then(|| format!("{module} may use only {} of {other}", parts.join(" and ")))
 }
 
-fn bottom_breach(
-    source: &Source,
-    module: &str,
-    path: &NamedPath<'_>,
-    supers: usize,
-) -> Option<String> {
+fn bottom_breach(source: &Source, module: &str, path: &NamedPath, supers: usize) -> Option<String> {
     let is_in = |(of, folder): &&(&str, &str)| {
         *of == module && source.path.contains(&format!("/src/{module}/{folder}/"))
     };
     let (_, folder) = BOTTOMS.iter().find(is_in)?;
-    let leaves = match path.parts[..] {
+    let leaves = match path.text.split("::").collect::<Vec<_>>()[..] {
         ["crate", of, inside, ..] => of == module && inside != *folder,
         [_] => false,
         _ => supers > 0 && supers + 1 >= source.depth() && !source.in_test(path.offset),
     };
-    leaves.then(|| format!("{module}::{folder} must not name {}", path.text()))
+    leaves.then(|| format!("{module}::{folder} must not name {}", path.text))
 }
 
 fn layer_of(module: &str) -> Option<u8> {
@@ -204,14 +200,19 @@ fn named(
     names: &[&str],
     message: impl Fn(&str) -> String,
 ) -> Vec<Breach> {
-    let breach = |path: &NamedPath<'_>| {
+    let breach = |path: &NamedPath| {
         // A lone word is a variable or a type of that name, unless the name is a type's itself.
         let named = |name: &&&str| {
-            path.starts_with(name) && (path.parts.len() > 1 || name.starts_with("Hash"))
+            path.starts_with(name) && (path.text.contains(':') || name.starts_with("Hash"))
         };
         let name = names.iter().find(named)?;
         Some(Breach { rule, offset: path.offset, message: message(name) })
     };
-    let paths = named_paths(&source.code);
-    paths.iter().filter(|path| !source.in_test(path.offset)).filter_map(breach).collect()
+    source
+        .tokens
+        .paths
+        .iter()
+        .filter(|path| !source.in_test(path.offset))
+        .filter_map(breach)
+        .collect()
 }

@@ -1,8 +1,7 @@
 //! Proves that the sources keep the rules of the architecture and of the style that a program can
 //! check. A breach is reported as `file:line: rule: what is wrong`.
 //!
-//! - `mask` tells code from comments and literals; `source` knows which code is for tests only.
-//! - `paths` finds what code names, imports expanded.
+//! - `tokens` finds paths, macro calls and comments; `source` knows which code is for tests only.
 //! - `layers`, `words` are the rules; `snippets` proves that each of them can fail.
 //!
 //! A rule broken on purpose is excused by a comment on the line or right above it, in the form
@@ -11,10 +10,9 @@
 //! **Not supported:** rules that need the types of expressions. Clippy has such rules.
 
 mod layers;
-mod mask;
-mod paths;
 mod snippets;
 mod source;
+mod tokens;
 mod words;
 
 use std::path::Path;

@@ -1,8 +1,7 @@
 //! Proves that every rule finds its breaches, at the right line, and nothing else.
 
-use crate::mask::mask;
-use crate::paths::named_paths;
 use crate::source::{Breach, Source, mark_test_files};
+use crate::tokens::Tokens;
 use crate::{layers, words};
 
 /// What `rule` finds in `text`: lines and rules, excused ones left out.
@@ -17,39 +16,45 @@ fn found(rule: impl Fn(&Source) -> Vec<Breach>, path: &str, text: &str) -> Vec<S
 
 const NOTHING: [&str; 0] = [];
 
+fn paths(text: &str) -> Vec<String> {
+    Source::new("src/a.rs", text).tokens.paths.into_iter().map(|path| path.text).collect()
+}
+
 #[test]
-fn comments_and_literals_are_masked() {
-    for (text, code) in [
-        ("a // b\nc", "a     \nc"),
-        ("a /* b /* c */ d */ e", "a                   e"),
-        (r#"f("a\"b // c")"#, r#"f("~~~~~~~~~")"#),
-        (r##"f(r#"a"b\"#)"##, r##"f(r#"~~~~"#)"##),
-        (r#"f(br"a\")"#, r#"f(br"~~")"#),
-        (r"f('\'', '{', 'é')", r"f('~~', '~', '~~')"),
-        ("fn f<'a>(x: &'a str)", "fn f<'a>(x: &'a str)"),
-        ("for r in 'a'..='z'", "for r in '~'..='~'"),
-        ("\"a\nb\"", "\"~\n~\""),
-        ("/// it's\nfn f() {}", "        \nfn f() {}"),
-        ("let \u{3b1} = 1;", "let ~~ = 1;"),
+fn comments_and_literals_are_not_code() {
+    for (text, names, comments) in [
+        ("a // b\nc", "a c", "// b"),
+        ("a /* b /* c */ d */ e", "a e", "/* b /* c */ d */"),
+        (r#"f("a\"b // c")"#, "f", ""),
+        (r##"f(r#"a"b\"#)"##, "f", ""),
+        (r#"f(br"a\")"#, "f", ""),
+        (r"f('\'', '{', 'é')", "f", ""),
+        ("fn f<'a>(x: &'a str)", "fn f x str", ""),
+        ("for r in 'a'..='z'", "for r in", ""),
+        ("\"a\nb\"", "", ""),
+        ("/// it's\nfn f() {}", "fn f", "/// it's"),
+        ("let \u{3b1} = 1;", "let \u{3b1}", ""),
+        ("a // b\n// c", "a", "// b\n// c"),
+        ("use a::{\n// b\nc};", "a::c", "// b"),
     ] {
-        assert_eq!(mask(text).code, code, "{text}");
+        assert_eq!(paths(text).join(" "), names, "{text}");
+        let found = Tokens::read(text).unwrap().comments;
+        assert_eq!(str::from_utf8(&found).unwrap().trim(), comments, "{text}");
     }
-    assert_eq!(mask("a // b\n// c").comments, [(2, "// b".into()), (7, "// c".into())]);
 }
 
 #[test]
 fn paths_are_found_and_imports_expanded() {
-    let paths = |code: &str| -> Vec<String> {
-        named_paths(code).iter().map(crate::paths::NamedPath::text).collect()
-    };
     assert_eq!(
         paths("use a::{b::{self, c}, d as e, f::*}; g::h(i)"),
         ["a::b::self", "a::b::c", "a::d", "a::f::*", "g::h", "i"]
     );
     assert_eq!(paths("use ::a::b; use c;"), ["a::b", "c"]);
     assert_eq!(paths("x.y::<z>(1_u8, &'a w) + use<'b, c>"), ["x", "y", "z", "w", "use", "c"]);
-    // What cannot be read does not stop the reader.
-    assert_eq!(paths("use {; } fn a::b; use ( {").last().map(String::as_str), Some("a::b"));
+    assert_eq!(paths("m!(a::b => { use c::{d}; $crate::e })"), ["m", "a::b", "c::d", "crate::e"]);
+    // What cannot be parsed does not stop the reader. Only brackets must match.
+    assert_eq!(paths("use {; } fn a::b;").last().map(String::as_str), Some("a::b"));
+    assert!(Tokens::read("use {; } fn a::b; use ( {").is_err());
 }
 
 #[test]

@@ -2,28 +2,21 @@
 //!
 //! Code is for tests when it stands in an item under `#[cfg(test)]`, in a file of a module that
 //! was declared so, or in a folder `tests` beside `src`.
-//!
-//! **See also:** `paths`, which finds the paths that the code names.
 
 use std::fs;
-use std::ops::Range;
 use std::path::{Component, Path, PathBuf};
 
-use crate::mask::{is_word, mask};
+use crate::tokens::Tokens;
 
 /// One source file.
 pub(crate) struct Source {
     /// Its path below the workspace, with `/` between the parts.
     pub(crate) path: String,
-    /// The text without comments and without the contents of literals.
-    pub(crate) code: String,
-    pub(crate) comments: Vec<(usize, String)>,
+    pub(crate) tokens: Tokens,
     /// The whole text.
     pub(crate) text: String,
     /// Whether all of it is for tests.
     pub(crate) is_test: bool,
-    /// Which parts are for tests.
-    tests: Vec<Range<usize>>,
     line_starts: Vec<usize>,
 }
 
@@ -43,18 +36,15 @@ impl Breach {
 
 impl Source {
     pub(crate) fn new(path: &str, text: &str) -> Self {
-        let masked = mask(text);
-        let tests = test_items(&masked.code);
+        let tokens = Tokens::read(text).unwrap_or_else(|error| panic!("{path}: {error}"));
         let newlines = text.match_indices('\n').map(|(at, _)| at + 1);
         Self {
             path: path.to_owned(),
             is_test: path.split('/').any(|part| part == "tests" || part == "examples")
                 && !path.split('/').any(|part| part == "src"),
             line_starts: std::iter::once(0).chain(newlines).collect(),
-            code: masked.code,
-            comments: masked.comments,
             text: text.to_owned(),
-            tests,
+            tokens,
         }
     }
 
@@ -64,7 +54,13 @@ impl Source {
     }
 
     pub(crate) fn in_test(&self, offset: usize) -> bool {
-        self.is_test || self.tests.iter().any(|range| range.contains(&offset))
+        self.is_test || self.tokens.tests.iter().any(|range| range.contains(&offset))
+    }
+
+    /// Every line with its offset, and with spaces in place of all code.
+    pub(crate) fn comments(&self) -> impl Iterator<Item = (usize, &str)> {
+        let comments = str::from_utf8(&self.tokens.comments).expect("tokens are whole characters");
+        self.line_starts.iter().copied().zip(comments.lines())
     }
 
     /// The module of `psdb-core` this file belongs to: `storage` for all below `storage/`.
@@ -86,8 +82,8 @@ impl Source {
     pub(crate) fn excuses(&self, breach: &Breach) -> bool {
         let line = self.line(breach.offset);
         let marker = format!("tidy-allow({}): ", breach.rule);
-        self.comments.iter().any(|(offset, comment)| {
-            let near = [line - 1, line].contains(&self.line(*offset));
+        self.comments().any(|(offset, comment)| {
+            let near = [line - 1, line].contains(&self.line(offset));
             near && comment.split_once(&marker).is_some_and(|(_, reason)| !reason.trim().is_empty())
         })
     }
@@ -101,17 +97,14 @@ impl Source {
             "mod" | "lib" | "main" => folder.to_owned(),
             stem => folder.join(stem),
         };
-        let declared = self.tests.iter().filter_map(|range| {
-            let name = declared_module(&self.code[range.clone()])?;
+        let declared = self.tokens.test_modules.iter().flat_map(|(name, range)| {
             let path = self.text[range.clone()].split_once("#[path = \"").map(|(_, rest)| rest);
             match path.and_then(|rest| rest.split('"').next()) {
-                Some(path) => Some(vec![folder.join(path)]),
-                None => {
-                    Some(vec![inner.join(format!("{name}.rs")), inner.join(name).join("mod.rs")])
-                }
+                Some(path) => vec![folder.join(path)],
+                None => vec![inner.join(format!("{name}.rs")), inner.join(name).join("mod.rs")],
             }
         });
-        declared.flatten().map(|path| normalized(&path)).collect()
+        declared.map(|path| normalized(&path)).collect()
     }
 }
 
@@ -169,89 +162,4 @@ fn normalized(path: &Path) -> PathBuf {
         }
     }
     result
-}
-
-/// `name`, if the item is `mod name;`.
-fn declared_module(item: &str) -> Option<&str> {
-    let declaration = item.strip_suffix(';')?;
-    let mut words = declaration.rsplit(|c: char| !c.is_ascii() || !is_word(c as u8));
-    let name = words.next()?;
-    (words.next()? == "mod").then_some(name)
-}
-
-/// The items under `#[cfg(test)]`, attributes included.
-fn test_items(code: &str) -> Vec<Range<usize>> {
-    let mut items: Vec<Range<usize>> = Vec::new();
-    for (begin, opening) in code.match_indices("#[cfg(").chain(code.match_indices("#![cfg(")) {
-        let end = closing(code, begin + opening.find('[').unwrap_or(0));
-        let condition = &code[begin + opening.len()..end];
-        let words: Vec<_> = condition.split(|c: char| !is_word(c as u8)).collect();
-        if !words.contains(&"test") || words.contains(&"not") {
-            continue;
-        }
-        // An inner attribute covers everything that follows.
-        let until = if opening.starts_with("#!") { code.len() } else { item_end(code, end + 1) };
-        items.push(begin..until);
-    }
-    items
-}
-
-/// Where the item that begins at `from` ends, further attributes skipped.
-fn item_end(code: &str, mut from: usize) -> usize {
-    while let Some(attribute) = code[from..].trim_start().strip_prefix("#[") {
-        from = closing(code, code.len() - attribute.len() - 1) + 1;
-    }
-    let item = code[from..].trim_start();
-    let word = item.split(|c: char| !is_word(c as u8)).next().unwrap_or("");
-    // A field, a variant or an argument ends at a comma; an item may hold commas.
-    let is_item = matches!(
-        word,
-        "pub"
-            | "fn"
-            | "mod"
-            | "use"
-            | "struct"
-            | "enum"
-            | "impl"
-            | "const"
-            | "static"
-            | "type"
-            | "trait"
-            | "async"
-            | "unsafe"
-            | "extern"
-            | "macro_rules"
-            | "let"
-    );
-    let mut at = code.len() - item.len();
-    while at < code.len() {
-        match code.as_bytes()[at] {
-            b'(' | b'[' => at = closing(code, at),
-            b'{' => return closing(code, at) + 1,
-            b';' => return at + 1,
-            b',' if !is_item => return at + 1,
-            b'}' => return at,
-            _ => {}
-        }
-        at += 1;
-    }
-    code.len()
-}
-
-/// Where the bracket that opens at `open` closes; the end of the code, if it does not.
-pub(crate) fn closing(code: &str, open: usize) -> usize {
-    let mut depth = 0_usize;
-    for (at, byte) in code.bytes().enumerate().skip(open) {
-        match byte {
-            b'(' | b'[' | b'{' => depth += 1,
-            b')' | b']' | b'}' => {
-                depth = depth.saturating_sub(1);
-                if depth == 0 {
-                    return at;
-                }
-            }
-            _ => {}
-        }
-    }
-    code.len()
 }

@@ -2,8 +2,7 @@
 
 use std::path::Path;
 
-use crate::paths::named_paths;
-use crate::source::{Breach, Source, closing};
+use crate::source::{Breach, Source};
 
 pub(crate) fn headers(source: &Source) -> Vec<Breach> {
     if source.text.starts_with("//! ") {
@@ -27,28 +26,23 @@ pub(crate) fn file_names(source: &Source) -> Vec<Breach> {
 }
 
 pub(crate) fn unwraps(source: &Source) -> Vec<Breach> {
-    let found = source.code.match_indices(".unwrap()").filter(|(at, _)| !source.in_test(*at));
+    let found = source.tokens.unwraps.iter().filter(|at| !source.in_test(**at));
     let message = "return an error, or expect(\"why it cannot fail\")";
-    found
-        .map(|(offset, _)| Breach { rule: "unwrap", offset, message: message.to_owned() })
-        .collect()
+    found.map(|&offset| Breach { rule: "unwrap", offset, message: message.to_owned() }).collect()
 }
 
 /// Printing belongs to the programs; a library answers its caller.
 pub(crate) fn prints(source: &Source) -> Vec<Breach> {
     let library = source.path.starts_with("psdb-core/src/") || source.path.starts_with("src/");
     let macros = ["println", "print", "eprintln", "eprint", "dbg"];
-    let breach = |offset: usize, name: &str| {
-        let is_macro = source.code[offset..].starts_with(&format!("{name}!"));
-        let message = format!("{name}! in a library; use tracing, or return it");
-        is_macro.then_some(Breach { rule: "print", offset, message })
-    };
-    let paths = named_paths(&source.code);
-    paths
-        .iter()
+    let calls = source.tokens.macros.iter().map(|(path, _)| path);
+    calls
         .filter(|path| library && !source.in_test(path.offset))
-        .filter(|path| path.parts.len() == 1 && macros.contains(&path.parts[0]))
-        .filter_map(|path| breach(path.offset, path.parts[0]))
+        .filter(|path| macros.contains(&path.text.trim_start_matches("std::")))
+        .map(|path| {
+            let message = format!("{}! in a library; use tracing, or return it", path.text);
+            Breach { rule: "print", offset: path.offset, message }
+        })
         .collect()
 }
 
@@ -57,49 +51,37 @@ pub(crate) fn selects(source: &Source) -> Vec<Breach> {
     if !source.path.starts_with("psdb-core/src/") {
         return Vec::new();
     }
-    let breach = |(offset, found): (usize, &str)| {
-        let open = offset + found.len() + source.code[offset + found.len()..].find(['{', '('])?;
-        let body = &source.code[open + 1..closing(&source.code, open)];
-        let message = "select! without `biased;` is not deterministic".to_owned();
-        let biased = body.trim_start().starts_with("biased;");
-        (!biased).then_some(Breach { rule: "select", offset, message })
-    };
-    source.code.match_indices("select!").filter_map(breach).collect()
+    let message = "select! without `biased;` is not deterministic";
+    let calls = source.tokens.macros.iter();
+    calls
+        .filter(|(path, opening)| path.text.ends_with("select") && opening != "biased;")
+        .map(|(path, _)| Breach { rule: "select", offset: path.offset, message: message.into() })
+        .collect()
 }
 
 pub(crate) fn open_tasks(source: &Source) -> Vec<Breach> {
     let words = ["TODO", "FIXME", "XXX"];
-    let mut breaches = Vec::new();
-    for (offset, comment) in &source.comments {
-        for (at, line) in comment.lines().scan(0, |at, line| {
-            let begin = *at;
-            *at += line.len() + 1;
-            Some((begin, line))
-        }) {
-            let Some(word) = words.into_iter().find(|word| line.contains(word)) else { continue };
-            let numbered = line
-                .split_once(word)
-                .and_then(|(_, rest)| rest.trim_start_matches(['(', ' ']).strip_prefix('#'))
-                .is_some_and(|rest| rest.starts_with(|c: char| c.is_ascii_digit()));
-            if !numbered {
-                let message = format!("{word} without an issue: write {word}(#123)");
-                breaches.push(Breach { rule: "open-task", offset: offset + at, message });
-            }
-        }
-    }
-    breaches
+    let breach = |(offset, line): (usize, &str)| {
+        let word = words.into_iter().find(|word| line.contains(word))?;
+        let numbered = line
+            .split_once(word)
+            .and_then(|(_, rest)| rest.trim_start_matches(['(', ' ']).strip_prefix('#'))
+            .is_some_and(|rest| rest.starts_with(|c: char| c.is_ascii_digit()));
+        let message = format!("{word} without an issue: write {word}(#123)");
+        (!numbered).then_some(Breach { rule: "open-task", offset, message })
+    };
+    source.comments().filter_map(breach).collect()
 }
 
 /// A test waits for a condition with a deadline; how long to sleep is a guess.
 pub(crate) fn sleeps(source: &Source) -> Vec<Breach> {
     let names = ["std::thread::sleep", "thread::sleep", "tokio::time::sleep", "time::sleep"];
-    let paths = named_paths(&source.code);
+    let paths = source.tokens.paths.iter();
     paths
-        .iter()
         .filter(|path| source.in_test(path.offset))
         .filter(|path| names.iter().any(|name| path.starts_with(name)))
         .map(|path| {
-            let message = format!("{} in a test; wait for a condition", path.text());
+            let message = format!("{} in a test; wait for a condition", path.text);
             Breach { rule: "sleep", offset: path.offset, message }
         })
         .collect()
