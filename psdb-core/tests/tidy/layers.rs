@@ -1,7 +1,8 @@
 //! The rules of the architecture: who may name whom.
 //!
 //! They hold for `psdb-core/src`, and the one about locks for all packages. Layers hold for tests
-//! too; what comes through `env` does not, since a test may well read a file.
+//! too, except those inside a module; what comes through `env` does not, since a test may well
+//! read a file.
 
 use crate::source::{Breach, Source};
 use crate::tokens::NamedPath;
@@ -38,8 +39,14 @@ const PARTS: &[(&str, &str, &[&str])] = &[
     ("storage", "codec", &["frame", "key"]),
 ];
 
-/// Folders that import nothing else of their module.
-const BOTTOMS: &[(&str, &str)] = &[("client", "route")];
+/// A folder below `psdb-core/src`, and the layer of each of its parts: of the files and folders
+/// directly in it. A part names only layers below its own, and itself.
+///
+/// `mod.rs` is above all parts, so a part imports from another part and not through a re-export.
+/// The part `*`, if there is one, stands for `mod.rs` and all unlisted parts together.
+pub(crate) type InnerLayers<'a> = (&'a str, &'a [(&'a str, u8)]);
+
+const INNER_LAYERS: &[InnerLayers<'_>] = &[("client", &[("route", 0), ("*", 1)])];
 
 /// Modules for tests only, which every test may use.
 const TEST_MODULES: &[&str] = &["golden"];
@@ -106,9 +113,6 @@ fn import_breach(source: &Source, module: &str, layer: u8, path: &NamedPath) -> 
     if supers >= source.depth() && supers > 0 && !source.in_test(path.offset) {
         return Some(format!("{} leaves the module; begin with crate::", path.text));
     }
-    if let Some(message) = bottom_breach(source, module, path, supers) {
-        return Some(message);
-    }
     let ["crate", other, ..] = names[..] else { return None };
     if other == module || (TEST_MODULES.contains(&other) && source.in_test(path.offset)) {
         return None;
@@ -127,17 +131,52 @@ fn import_breach(source: &Source, module: &str, layer: u8, path: &NamedPath) -> 
     (!allowed).then(|| format!("{module} may use only {} of {other}", parts.join(" and ")))
 }
 
-fn bottom_breach(source: &Source, module: &str, path: &NamedPath, supers: usize) -> Option<String> {
-    let is_in = |(of, folder): &&(&str, &str)| {
-        *of == module && source.path.contains(&format!("/src/{module}/{folder}/"))
+pub(crate) fn inner_imports(source: &Source) -> Vec<Breach> {
+    INNER_LAYERS.iter().flat_map(|table| imports_inside(source, table)).collect()
+}
+
+pub(crate) fn imports_inside(source: &Source, (folder, parts): &InnerLayers<'_>) -> Vec<Breach> {
+    let Some(file) = source.path.strip_prefix("psdb-core/src/") else { return Vec::new() };
+    let module: Vec<_> = file.trim_end_matches(".rs").trim_end_matches("/mod").split('/').collect();
+    let prefix: Vec<_> = folder.split('/').collect();
+    let Some([name, ..]) = module.strip_prefix(&*prefix).filter(|_| !source.is_test) else {
+        return Vec::new();
     };
-    let (_, folder) = BOTTOMS.iter().find(is_in)?;
-    let leaves = match path.text.split("::").collect::<Vec<_>>()[..] {
-        ["crate", of, inside, ..] => of == module && inside != *folder,
-        [_] => false,
-        _ => supers > 0 && supers + 1 >= source.depth() && !source.in_test(path.offset),
+
+    let listed = |name: &str| parts.iter().find(|(part, _)| *part == name);
+    let part_of = |name: &str| listed(name).or_else(|| listed("*"));
+    let Some((part, layer)) = part_of(name) else {
+        let message = format!("{folder}/{name} has no layer; give it one in tests/tidy/layers.rs");
+        return vec![Breach { rule: "layers", offset: 0, message }];
     };
-    leaves.then(|| format!("{module}::{folder} must not name {}", path.text))
+
+    let breach = |path: &NamedPath| {
+        let target = resolved(path, &module)?;
+        let text = &path.text;
+        let message = match part_of(target.strip_prefix(&*prefix)?.first()?) {
+            Some((other, below)) if other == part || below < layer => return None,
+            Some((_, other_layer)) => format!(
+                "{folder}/{name} (layer {layer}) must not name {text} (layer {other_layer})"
+            ),
+            None => format!("{text} is not a part of {folder}; import it from where it is"),
+        };
+        Some(Breach { rule: "layers", offset: path.offset, message })
+    };
+    let paths = source.tokens.paths.iter();
+    paths.filter(|path| !source.in_test(path.offset)).filter_map(breach).collect()
+}
+
+/// What a path in the file of `module` names, seen from the root of the crate, if the path begins
+/// with `crate` or `super`.
+fn resolved<'a>(path: &'a NamedPath, module: &[&'a str]) -> Option<Vec<&'a str>> {
+    let names: Vec<_> = path.text.split("::").collect();
+    match names.iter().take_while(|name| **name == "super").count() {
+        0 => names.strip_prefix(&["crate"]).map(<[_]>::to_vec),
+        supers => {
+            let kept = module.len().checked_sub(supers.checked_sub(path.inline_modules)?)?;
+            Some([&module[..kept], &names[supers..]].concat())
+        }
+    }
 }
 
 fn layer_of(module: &str) -> Option<u8> {

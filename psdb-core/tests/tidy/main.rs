@@ -51,6 +51,11 @@ fn modules_import_only_lower_layers() {
 }
 
 #[test]
+fn parts_of_a_module_import_only_lower_layers() {
+    enforce(layers::inner_imports);
+}
+
+#[test]
 fn the_raft_library_stays_inside_raft() {
     enforce(layers::raft_library);
 }

@@ -126,8 +126,40 @@ fn layers_are_kept() {
         ("lib.rs", "pub use crate::cluster::Cluster;", 0),
     ] {
         let path = format!("psdb-core/src/{path}");
-        assert_eq!(found(layers::imports, &path, text).len(), breaches, "{path}: {text}");
+        let all = [layers::imports, layers::inner_imports].map(|rule| found(rule, &path, text));
+        assert_eq!(all.concat().len(), breaches, "{path}: {text}");
     }
+}
+
+#[test]
+fn layers_inside_a_module_are_kept() {
+    let parts = [("config", 0), ("log", 1), ("peers", 1), ("group", 2)];
+    let rule = |source: &Source| layers::imports_inside(source, &("raft", &parts));
+    for (path, text, breaches) in [
+        ("raft/group.rs", "use super::{config::Config, log::Log};", 0),
+        ("raft/config.rs", "use super::{group::Group, log::Log};", 2),
+        ("raft/config.rs", "fn f() { m!(crate::raft::group::start()) }", 1),
+        ("raft/config.rs", "use crate::{raft::config::Config, storage::log::Log};", 0),
+        ("raft/config.rs", "pub(super) struct A; pub(in crate::raft) struct B;", 0),
+        ("raft/config.rs", "mod a { use super::Config; }", 0),
+        ("raft/config.rs", "mod a { use super::super::log::Log; } use super::log::Log;", 2),
+        ("raft/peers.rs", "use super::log::Log;", 1),
+        ("raft/log/mod.rs", "use super::{config::Config, group::Group};", 1),
+        ("raft/log/a.rs", "use super::group::Group; use crate::raft::log::Log;", 0),
+        ("raft/log/a.rs", "use super::super::group::Group;", 1),
+        ("raft/group.rs", "use super::Config; use crate::raft::*;", 2),
+        ("raft/mod.rs", "pub use crate::raft::group::Group;", 0),
+        ("raft/novelty.rs", "", 1),
+        ("raft/config.rs", "#[cfg(test)]\nmod tests { use crate::raft::group::Group; }", 0),
+        ("worker/config.rs", "use crate::raft::group::Group;", 0),
+    ] {
+        let path = format!("psdb-core/src/{path}");
+        assert_eq!(found(rule, &path, text).len(), breaches, "{path}: {text}");
+    }
+
+    let mut test = Source::new("psdb-core/src/raft/tests/a.rs", "use crate::raft::Group;");
+    test.is_test = true;
+    assert!(rule(&test).is_empty());
 }
 
 #[test]

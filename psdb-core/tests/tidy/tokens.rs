@@ -27,6 +27,8 @@ pub(crate) struct Tokens {
     pub(crate) test_modules: Vec<(String, Range<usize>)>,
     /// The text with spaces in place of all code.
     pub(crate) comments: Vec<u8>,
+    /// How many `mod name { .. }` are around the token that is being read.
+    inline_modules: usize,
 }
 
 /// A path, such as `std::fs::File`, and where it begins.
@@ -34,6 +36,8 @@ pub(crate) struct Tokens {
 pub(crate) struct NamedPath {
     pub(crate) offset: usize,
     pub(crate) text: String,
+    /// How many `mod name { .. }` are around it.
+    pub(crate) inline_modules: usize,
 }
 
 impl NamedPath {
@@ -65,7 +69,10 @@ impl Tokens {
                 next = at + self.record(&tokens[at..], start);
             }
             if let Group(group) = token {
+                let is_module = matches!(&tokens[..at], [.., Ident(word), _] if word == "mod");
+                self.inline_modules += usize::from(is_module);
                 self.scan(group.stream(), known);
+                self.inline_modules -= usize::from(is_module);
                 (self.comments[start], self.comments[end - 1]) = (b' ', b' ');
             } else {
                 let code = self.comments[start..end].iter_mut();
@@ -111,7 +118,7 @@ impl Tokens {
             rest = after;
         }
 
-        let path = NamedPath { offset, text };
+        let path = NamedPath { offset, text, inline_modules: self.inline_modules };
         if let [bang, Group(body), ..] = rest
             && is(bang, '!')
         {
@@ -138,7 +145,8 @@ impl Tokens {
             UseTree::Glob(glob) => (glob.star_token.span, "*".to_owned()),
         };
         let offset = start.unwrap_or(span).byte_range().start;
-        self.paths.push(NamedPath { offset, text: format!("{prefix}{name}") });
+        let text = format!("{prefix}{name}");
+        self.paths.push(NamedPath { offset, text, inline_modules: self.inline_modules });
     }
 
     fn test_item(&mut self, tokens: &[TokenTree], offset: usize) {
