@@ -2,13 +2,14 @@
 //! check. A breach is reported as `file:line: rule: what is wrong`.
 //!
 //! - `tokens` finds paths, macro calls and comments; `source` knows which code is for tests only.
-//! - `layers`, `words` are the rules; `snippets` proves that each of them can fail.
+//! - `layers`, `words`, `error_text` are the rules; `snippets` proves that each of them can fail.
 //!
 //! A rule broken on purpose is excused by a comment on the line or right above it, in the form
 //! `tidy-allow(RULE): reason`.
 //!
 //! **Not supported:** rules that need the types of expressions. Clippy has such rules.
 
+mod error_text;
 mod layers;
 mod snippets;
 mod source;

@@ -2,7 +2,7 @@
 
 use crate::source::{Breach, Source, mark_test_files};
 use crate::tokens::Tokens;
-use crate::{layers, words};
+use crate::{error_text, layers, words};
 
 /// What `rule` finds in `text`: lines and rules, excused ones left out.
 fn found(rule: impl Fn(&Source) -> Vec<Breach>, path: &str, text: &str) -> Vec<String> {
@@ -248,6 +248,93 @@ fn prints_are_for_programs() {
     assert_eq!(found(words::prints, "psdb-core/src/a.rs", text), ["2 print", "4 print"]);
     assert_eq!(found(words::prints, "psdb-cli/src/a.rs", text), NOTHING);
     assert_eq!(found(words::prints, "psdb-core/tests/a.rs", text), NOTHING);
+}
+
+/// What the rule `error-text` finds in the body of a function.
+fn decisions(body: &str) -> Vec<String> {
+    found(error_text::decisions, "src/a.rs", &format!("fn f() {{ {body} }}"))
+}
+
+#[test]
+fn each_use_of_each_text_of_an_error_is_found() {
+    let fields = ["reason", "limit", "what", "message", "action", "path"];
+    let mut texts = vec![
+        ("match e { Err(Error::X { path: name, .. }) => USE }".to_owned(), "name"),
+        ("if let EvalError::Limit(name) = e && USE {}".to_owned(), "name"),
+        ("let psdb::Error::X { what } = e else { return }; USE".to_owned(), "what"),
+        ("matches!(e, Error::X { what } | Error::Y { what } if USE)".to_owned(), "what"),
+        ("select! { biased; Err(Error::X { what }) = g() => USE, }".to_owned(), "what"),
+        ("impl Error { fn g() { let Self::X { what } = e; USE } }".to_owned(), "what"),
+        ("let text = error.to_string(); USE".to_owned(), "text"),
+        ("format!(\"{}\", USE)".to_owned(), "e.message"),
+        ("warn!(%a, b = ?USE, \"c\")".to_owned(), "e.message()"),
+    ];
+    texts.extend(fields.map(|name| (format!("let Error::X {{ {name}, .. }} = e; USE"), name)));
+    let printed = [
+        "error.to_string()",
+        "self.last_refusal.to_string()",
+        "failure.to_string().to_lowercase()",
+        "e.cause().to_string()",
+        "raised.to_string()",
+    ];
+    texts.extend(printed.map(|text| ("USE".to_owned(), text)));
+
+    for (code, text) in texts {
+        for decision in [
+            "TEXT == A",
+            "\"a\" != *TEXT",
+            "match TEXT.as_str() { \"a\" | \"b\" => 1, _ => 2 }",
+            "matches!(&*TEXT, texts::A)",
+            "KNOWN.contains(&TEXT)",
+            "TEXT.starts_with(a)",
+            "TEXT.ends_with(a)",
+            "TEXT.contains(a)",
+            "TEXT.strip_prefix(a)",
+            "TEXT.strip_suffix(a)",
+            "TEXT.split_once(a)",
+            "TEXT.rsplit_once(a)",
+            "TEXT.find(a)",
+        ] {
+            let body = code.replace("USE", &decision.replace("TEXT", text));
+            assert_eq!(decisions(&body), ["1 error-text"], "{body}");
+        }
+        let body = code.replace("USE", &format!("show({text}.len(), {text})"));
+        assert_eq!(decisions(&body), NOTHING, "{body}");
+    }
+}
+
+#[test]
+fn whole_errors_are_not_compared_and_ordinary_code_is_free() {
+    for (body, breaches) in [
+        ("*e == Error::key_of_another_write()", 1),
+        ("e != &Error::X { reason }", 1),
+        ("Err(Error::X) == result", 1),
+        ("matches!(e, Error::X { .. }) || error.code() == Code::Internal", 0),
+        ("error.kind() == ErrorKind::NotFound", 0),
+        ("reason == A || path.starts_with(a) || name.to_string() == b", 0),
+        ("message.to == node || e.message.len() == 1", 0),
+        ("match a.message { Some(Message::Ping) => 1, None => 2 }", 0),
+        ("matches!(e, Error::X { name, .. } if name == a)", 0),
+        ("matches!(e, Error::Overloaded { limit, .. } if limit == a)", 0),
+        ("matches!(e, Reply::X { reason } if reason == a)", 0),
+        ("match e { Error::X { path } => show(path), _ => path == a }", 0),
+        ("if let Error::X { path } = e {} path == a", 0),
+        ("let Error::X { path } = e; let path = g(path); path == a", 0),
+        ("let Error::X { path } = e; all.any(|path| path == a)", 0),
+        ("// tidy-allow(error-text): the library has no type for it\ne.message == a", 0),
+    ] {
+        assert_eq!(decisions(body).len(), breaches, "{body}");
+    }
+}
+
+#[test]
+fn tests_and_readers_of_earlier_releases_may_use_texts() {
+    let text = "fn a() { e.message == b }\n#[cfg(test)]\nfn c() { e.message == b }";
+    let rule = error_text::decisions;
+    assert_eq!(found(rule, "psdb-core/src/types/error/mod.rs", text), ["1 error-text"]);
+    for free in ["src/types/error/released_texts.rs", "src/protocol/previous/a.rs", "tests/a.rs"] {
+        assert_eq!(found(rule, &format!("psdb-core/{free}"), text), NOTHING, "{free}");
+    }
 }
 
 #[test]
