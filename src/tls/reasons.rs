@@ -99,6 +99,7 @@ pub(crate) fn with_sources(error: &dyn std::error::Error) -> String {
     let mut source = error.source();
     while let Some(cause) = source {
         let cause_text = cause.to_string();
+        // tidy-allow(error-text): this only avoids showing a cause twice
         if !text.ends_with(&cause_text) {
             text = format!("{text}: {cause_text}");
         }

@@ -89,6 +89,11 @@ fn library_code_neither_unwraps_nor_prints() {
 }
 
 #[test]
+fn no_code_decides_by_the_text_of_an_error() {
+    enforce(error_text::decisions);
+}
+
+#[test]
 fn selects_are_biased() {
     enforce(words::selects);
 }

@@ -243,6 +243,7 @@ impl LogHome {
         let own = self.place(group).path().display().to_string();
         let replicas = self.replicas.lock();
         let log = replicas.get(&group)?.log.as_ref()?;
+        // tidy-allow(error-text): the path of a file is no wording
         matches!(error, Error::Corrupt { path, .. } if *path == own).then(|| begins_after(log))
     }
 
