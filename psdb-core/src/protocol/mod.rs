@@ -3,7 +3,7 @@
 //! Both sides encode them with `codec::frame`. So a damaged message, or one of another version, is
 //! an error and never a wrong answer. The options of a request are in its `envelope`.
 //!
-//! **See also:** `raft::engine::message` for the messages between the replicas of a group.
+//! **See also:** `raft::network::message` for the messages between the replicas of a group.
 
 mod access;
 mod activity;

@@ -6,6 +6,9 @@
 //! **See also:** [`WalOptions`](crate::storage::WalOptions) for the write-ahead log, which all
 //! groups of a process share.
 
+use crate::env::Env;
+use crate::types::GroupId;
+use crate::types::NodeId;
 use std::time::Duration;
 
 use crate::types::{Error, Result};
@@ -108,4 +111,17 @@ impl RaftConfig {
             None => Ok(()),
         }
     }
+}
+
+/// The settings of one replica.
+#[derive(Clone, Debug)]
+pub struct GroupOptions {
+    /// Clock, randomness and disk.
+    pub env: Env,
+    /// The group of this replica.
+    pub group: GroupId,
+    /// This replica's number in its group.
+    pub node: NodeId,
+    /// Timers and limits.
+    pub config: RaftConfig,
 }

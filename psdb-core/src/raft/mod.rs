@@ -5,16 +5,31 @@
 //! committed entry returns through the second line:
 //!
 //! ```text
-//!   propose ─► proposer ─► engine ─► log::store ─► the process's WAL (one for all groups)
+//!   propose ─► proposer ─► engine ─► log ─► the process's WAL (one for all groups)
 //!                            │  ▲
-//!        engine::network ◄───┘  └──► applier ─► replica ─► StateMachine::apply
-//!                 │                     │          │
-//!                 │                checkpoints   trees of a page file
-//!              Transport                │
-//!                 └─ snapshot::transfer ◄── snapshot::tree_stream
+//!                network ◄───┘  └──► state::applier ─► state::replica ─► StateMachine::apply
+//!                   │                      │                  │
+//!               Transport             checkpoints      trees of a page file
 //! ```
 //!
-//! Reads wait for the `read_barrier`. Then they use a view of the state, which costs O(1).
+//! Each part names only those above it in this table. The tidy test checks that.
+//!
+//! | part | job |
+//! |---|---|
+//! | `config`, `news` | settings; waking readers |
+//! | `engine` | the Raft library with PSDB's types, and the status of a replica |
+//! | `log` | the entries of a group in the WAL |
+//! | `state` | applies entries, takes checkpoints, keeps sessions and the level |
+//! | `network` | the messages between replicas, and how they are sent |
+//! | `proposer` | batches proposals into entries |
+//! | `home` | the log and the page files of a process |
+//! | `peers` | what replicas ask each other: after a restart, and as a leader |
+//! | `election` | pre-votes, elections and hand-overs |
+//! | `repair` | finds damage, and rebuilds a replica |
+//! | `offline` | checks and recovers a directory that no node runs |
+//! | `group` | a running replica: its start, members, disk space and reads |
+//!
+//! Reads wait for the read barrier. Then they use a view of the state, which costs O(1).
 //!
 //! Invariants, besides those of each part:
 //! 1. A write is acknowledged only when it is durable on a quorum and applied here.
@@ -22,59 +37,45 @@
 //!
 //! **Not supported:** leader leases.
 
-mod account;
-mod addresses;
-mod clocks;
 mod config;
 mod election;
 mod engine;
 mod group;
-mod heartbeats;
-mod intake;
-mod large_write;
+mod home;
 mod log;
-mod membership;
+mod network;
 mod news;
 mod offline;
-mod pacing;
 mod peers;
-mod probation;
 mod proposer;
-mod raising;
-mod read_barrier;
 mod repair;
-mod role_watch;
-mod room;
-pub(crate) mod snapshot;
-mod start;
 mod state;
-mod status;
-mod survivor;
 #[cfg(test)]
 mod tests;
-mod witness;
 
-pub use config::RaftConfig;
+pub use config::{GroupOptions, RaftConfig};
 #[allow(unused_imports)]
 pub(crate) use election::Abstention;
-pub use engine::message::refuse;
-pub(crate) use engine::message::voters_named_in;
-pub use group::{Applied, Group, GroupOptions};
+pub use engine::status::{GroupStatus, Role, StatusWatch};
+pub use group::membership::Reconfigured;
+pub(crate) use group::membership::no_majority;
+pub(crate) use group::space::pacing::Rewrites;
+pub use group::{Applied, Group};
 pub(crate) use group::{AppliedTogether, Commands};
-pub use log::home::LogHome;
-pub use membership::Reconfigured;
-pub(crate) use membership::no_majority;
+pub use home::LogHome;
+pub(crate) use home::repairs::SCRUB_PAUSE;
+pub use home::repairs::{RepairFigures, Repairs};
+pub use network::message::refuse;
+pub(crate) use network::message::voters_named_in;
 pub(crate) use news::News;
+pub(crate) use offline::survivor::LogEnd;
 pub use offline::{Findings, Mended, Offline, Salvaged};
-pub(crate) use pacing::Rewrites;
+pub(crate) use peers::raising::Obstacle;
 pub use proposer::ProposeError;
-pub(crate) use raising::Obstacle;
 pub(crate) use repair::at_start::Replacement;
-pub(crate) use repair::register::SCRUB_PAUSE;
-pub use repair::register::{RepairFigures, Repairs};
 pub(crate) use state::level::{BASE as BASE_LEVEL, NEWEST as NEWEST_LEVEL, Permitted};
 pub(crate) use state::scope::ScopedId;
 pub(crate) use state::sessions::Recall;
 pub use state::state_machine::{Inspector, Position, RESERVED_TREES, StateError, StateMachine};
-pub use status::{GroupStatus, Role, StatusWatch};
-pub(crate) use survivor::LogEnd;
+#[cfg(test)]
+pub(crate) use state::tree_stream;

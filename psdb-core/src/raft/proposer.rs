@@ -23,15 +23,15 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use openraft::ServerState;
 use tokio::sync::{RwLock, mpsc, oneshot};
 
-use super::config::RaftConfig;
-use super::engine::{Answer, Batch, LogId, Raft, Request};
-use super::state::applier::Applier;
-use super::state::level::GroupCommand;
 use crate::env::{Env, Instant, Task, lending, task};
 use crate::protocol::TransactionLock;
+use crate::raft::config::RaftConfig;
+use crate::raft::engine::members::{group_name, leads};
+use crate::raft::engine::{Answer, Batch, LogId, Raft, Request};
+use crate::raft::state::applier::Applier;
+use crate::raft::state::level::GroupCommand;
 use crate::transport::BoxFuture;
 use crate::types::{Address, Error, GroupId, Outcome, Timestamp};
 
@@ -108,24 +108,6 @@ pub(crate) struct Proposer {
 /// Makes proposals and reads wait while the lead is handed over. Each batch and each round of reads
 /// locks the gate for reading, and a hand-over locks it for writing.
 pub(crate) type Gate = Arc<RwLock<()>>;
-
-/// Returns the name of a group for errors.
-pub(crate) fn group_name(group: GroupId) -> String {
-    group.shard().map_or_else(|| "the masters".to_owned(), |shard| format!("shard {shard}"))
-}
-
-/// Returns the address of the group's leader, if this replica knows it.
-pub(crate) fn known_leader(raft: &Raft) -> Option<Address> {
-    let metrics = raft.metrics();
-    let metrics = metrics.borrow();
-    let leader = metrics.current_leader?;
-    let member = metrics.membership_config.membership().get_node(&leader)?;
-    Some(member.address())
-}
-
-pub(crate) fn leads(raft: &Raft) -> bool {
-    raft.metrics().borrow().state == ServerState::Leader
-}
 
 /// Waits for work that needs a majority.
 #[derive(Clone)]

@@ -21,7 +21,7 @@
 //! **Not supported:** reserving space for one file only. Everything that fills the disk counts.
 //! What other processes claim is not known here.
 //!
-//! **See also:** `raft::pacing`, which keeps deletions within the reserve.
+//! **See also:** `raft::group::space::pacing`, which keeps deletions within the reserve.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;

@@ -46,7 +46,27 @@ const PARTS: &[(&str, &str, &[&str])] = &[
 /// The part `*`, if there is one, stands for `mod.rs` and all unlisted parts together.
 pub(crate) type InnerLayers<'a> = (&'a str, &'a [(&'a str, u8)]);
 
-const INNER_LAYERS: &[InnerLayers<'_>] = &[("client", &[("route", 0), ("*", 1)])];
+const INNER_LAYERS: &[InnerLayers<'_>] = &[
+    (
+        "raft",
+        &[
+            ("config", 0),
+            ("news", 0),
+            ("engine", 1),
+            ("log", 2),
+            ("state", 3),
+            ("network", 4),
+            ("proposer", 4),
+            ("home", 5),
+            ("peers", 6),
+            ("election", 7),
+            ("repair", 8),
+            ("offline", 8),
+            ("group", 9),
+        ],
+    ),
+    ("client", &[("route", 0), ("*", 1)]),
+];
 
 /// Modules for tests only, which every test may use.
 const TEST_MODULES: &[&str] = &["golden"];

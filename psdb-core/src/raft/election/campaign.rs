@@ -26,9 +26,10 @@ use futures_util::StreamExt as _;
 use futures_util::stream::FuturesUnordered;
 use tokio::sync::Notify;
 
-use super::{Consent, ElectionRequest, Elections, ask};
-use crate::raft::membership::is_majority;
-use crate::raft::role_watch::{RoleStatus, RoleWatch};
+use super::{Elections, ask};
+use crate::raft::engine::members::is_majority;
+use crate::raft::engine::role_watch::{RoleStatus, RoleWatch};
+use crate::raft::network::message::{Consent, ElectionRequest};
 use crate::types::NodeId;
 
 /// How often a pause doubles at most.

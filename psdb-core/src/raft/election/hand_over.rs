@@ -10,80 +10,14 @@
 use std::convert::Infallible;
 use std::future::Future;
 use std::sync::atomic::Ordering;
-use std::time::Duration;
 
-use super::{Abstention, Consent, ElectionRequest, Elections, ask};
-use crate::raft::group::Group;
-use crate::raft::membership::CATCH_UP_ENTRIES;
-use crate::raft::proposer::{ProposeError, group_name, known_leader, leads};
-use crate::raft::state::state_machine::StateMachine;
-use crate::raft::status::{GroupStatus, Role, StatusWatch};
+use super::{Abstention, Elections, ask};
+use crate::raft::engine::members::{CATCH_UP_ENTRIES, group_name, known_leader, leads};
+use crate::raft::engine::status::{GroupStatus, Role, StatusWatch};
+use crate::raft::network::message::{Consent, ElectionRequest};
+use crate::raft::proposer::ProposeError;
 use crate::transport::BoxFuture;
 use crate::types::{Address, Error, NodeId};
-
-impl<S: StateMachine> Group<S> {
-    /// Keeps this replica from leading until the result is dropped. It refuses to take over, and
-    /// starts no election. If it leads, it hands the lead over as soon as another voter takes it.
-    /// It still votes and receives the log.
-    ///
-    /// A bad leader is better than none: if the group has no leader for some election timeouts,
-    /// this replica stands all the same.
-    pub(crate) fn abstain(&self) -> Abstention {
-        self.0.elections.abstain()
-    }
-
-    /// Hands the lead over to the voter `to`, or to any voter. When this returns, another replica
-    /// leads or is being elected, unless `to` is this replica.
-    ///
-    /// # Errors
-    ///
-    /// [`ProposeError::NotLeader`] on any replica but the leader. [`Error::NotReady`] when no
-    /// successor takes over; then this replica still leads.
-    pub(crate) async fn pass_lead(&self, to: Option<NodeId>) -> Result<(), ProposeError> {
-        // A successor without room would hand the lead back at once.
-        if to.is_some_and(|to| self.lacks_room(to)) && self.leads() && self.check_room().is_ok() {
-            return Err(self.0.elections.not_ready("the disk of that node is nearly full".into()));
-        }
-        self.0.elections.pass_lead(to).await
-    }
-
-    /// Returns the address of the leader. If that is silent or unknown, first waits for a new one,
-    /// for most of `timeout`.
-    pub(crate) fn who_leads(&self, timeout: Duration) -> BoxFuture<'_, Option<Address>> {
-        self.0.elections.who_leads(timeout)
-    }
-
-    /// Prepares the end of this replica: it abstains from now on, and tries once to hand its lead
-    /// over.
-    pub(crate) async fn retire(&self) {
-        self.abstain().keep();
-        if let Err(ProposeError::Failed(error)) = self.pass_lead(None).await {
-            tracing::debug!(%error, "a leader stops without a successor");
-        }
-    }
-
-    /// Hands the lead over to the member `to`. Calls `take_over` when that member can be elected;
-    /// this must make it call [`Group::elect`].
-    ///
-    /// New proposals and reads wait meanwhile. If no other member leads after the longest election
-    /// timeout, this one continues to lead.
-    ///
-    /// # Errors
-    ///
-    /// [`ProposeError::NotLeader`] on any replica but the leader. [`ProposeError::Failed`] when
-    /// `to` lacks entries, or when a write that has begun takes too long.
-    pub async fn hand_over<F: Future<Output = ()>>(
-        &self,
-        to: NodeId,
-        take_over: impl FnOnce() -> F,
-    ) -> Result<(), ProposeError> {
-        let take_over = async {
-            take_over().await;
-            true
-        };
-        self.0.elections.hand_over(to, take_over).await
-    }
-}
 
 impl Elections {
     /// See [`Group::abstain`].
@@ -185,7 +119,7 @@ impl Elections {
 
     /// Holds requests back until `to` has the whole log and has been elected. `take_over` returns
     /// whether it may have started an election.
-    async fn hand_over(
+    pub(in crate::raft) async fn hand_over(
         &self,
         to: NodeId,
         take_over: impl Future<Output = bool>,
@@ -225,7 +159,7 @@ impl Elections {
         }
     }
 
-    fn not_ready(&self, reason: String) -> ProposeError {
+    pub(in crate::raft) fn not_ready(&self, reason: String) -> ProposeError {
         let what = format!("handing over the lead of {}", group_name(self.group));
         ProposeError::Failed(Error::NotReady { what, reason })
     }

@@ -28,45 +28,24 @@ use std::time::Duration;
 use openraft::ServerState;
 use openraft::error::RaftError;
 use openraft::raft::{VoteRequest, VoteResponse};
-use serde::{Deserialize, Serialize};
 use tokio::sync::Notify;
 
-use super::config::RaftConfig;
-use super::engine::message::{RaftReply, RaftRequest};
-use super::engine::network::{Link, Links};
-use super::engine::{LogId, Membership, Raft};
-use super::group::{GroupOptions, internal};
-use super::log::store::LogStore;
-use super::probation::Probation;
-use super::proposer::{Gate, group_name, leads};
-use super::role_watch::RoleWatch;
 use crate::env::{Env, Task};
+use crate::raft::config::{GroupOptions, RaftConfig};
+use crate::raft::engine::members::{group_name, internal, leads};
+use crate::raft::engine::role_watch::RoleWatch;
+use crate::raft::engine::{LogId, Raft};
+use crate::raft::log::store::LogStore;
+use crate::raft::network::message::{Consent, ElectionRequest, RaftReply, RaftRequest};
+use crate::raft::network::{Link, Links};
+use crate::raft::peers::probation::Probation;
+use crate::raft::proposer::Gate;
 use crate::transport::BoxFuture;
 use crate::types::{Address, Error, GroupId, NodeId, Result};
 use contact::Contact;
 
 /// The engine's leader lease, during which it refuses votes. It cannot be shorter.
 pub(super) const ENGINE_LEASE: Duration = Duration::from_millis(1);
-
-/// A message about who should lead.
-#[derive(Serialize, Deserialize)]
-pub(crate) enum ElectionRequest {
-    /// Would the receiver vote for a log that ends at `last`? The answer binds it to nothing.
-    PreVote { last: Option<LogId>, members: Membership },
-    /// Would the receiver take over the lead?
-    Offer,
-    /// The leader of this term asks the receiver to start an election now.
-    TakeOver { term: u64 },
-}
-
-/// The answer to an [`ElectionRequest`].
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) enum Consent {
-    Yes,
-    No,
-    /// No, because the receiver leads.
-    Leads,
-}
 
 /// The part that one replica takes in the elections of its group.
 pub(super) struct Elections {
@@ -155,7 +134,7 @@ impl Elections {
         self.contact.silence() > self.config.election_max
     }
 
-    fn who_leads(&self, timeout: Duration) -> BoxFuture<'_, Option<Address>> {
+    pub(super) fn who_leads(&self, timeout: Duration) -> BoxFuture<'_, Option<Address>> {
         Box::pin(async move {
             let mut roles = RoleWatch::new(&self.raft);
             let mut role = roles.now();

@@ -29,10 +29,10 @@ use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse, VoteRequest};
 use openraft::{RaftLogReader as _, RaftNetwork as _, RaftNetworkFactory as _};
 
 use super::Elections;
-use crate::raft::account::{self, Inquiry};
-use crate::raft::engine::message::{RaftReply, RaftRequest};
+use crate::raft::engine::members::{is_majority, other_voters};
 use crate::raft::engine::{LogId, Member, Membership, Vote};
-use crate::raft::membership::{is_majority, other_voters};
+use crate::raft::network::message::{Inquiry, RaftReply, RaftRequest};
+use crate::raft::peers::account;
 use crate::types::NodeId;
 
 impl Elections {

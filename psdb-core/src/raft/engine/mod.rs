@@ -6,11 +6,12 @@
 //!
 //! **See also:** `state::replica`, which decodes the commands for its state machine.
 
-pub(super) mod append_size;
-mod commit_notice;
-pub(super) mod message;
-pub(super) mod network;
+pub(super) mod heartbeats;
+pub(super) mod members;
+pub(super) mod role_watch;
 pub(super) mod runtime;
+pub(super) mod snapshot_file;
+pub(super) mod status;
 
 use std::fmt;
 use std::sync::Arc;
@@ -18,9 +19,9 @@ use std::sync::Arc;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
-use super::snapshot::file::SnapshotBody;
 use crate::types::{Address, NodeId, RequestId, Timestamp};
 use runtime::SeededRuntime;
+use snapshot_file::SnapshotBody;
 
 /// One request inside a batch.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]

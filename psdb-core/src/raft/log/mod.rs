@@ -1,5 +1,4 @@
 //! The log of a group: its entries in the shared write-ahead log, and how long they are kept.
 
-pub(super) mod home;
 pub(super) mod retention;
 pub(super) mod store;

@@ -39,7 +39,7 @@ use super::store::LogStore;
 use crate::env::lock::{Mutex, rank};
 use crate::env::{Env, Instant, Task};
 use crate::raft::engine::Raft;
-use crate::raft::status::{GroupStatus, Role, StatusWatch};
+use crate::raft::engine::status::{GroupStatus, Role, StatusWatch};
 use crate::sorted::SortedMap;
 use crate::storage::DiskRoom;
 use crate::types::{LogIndex, NodeId};

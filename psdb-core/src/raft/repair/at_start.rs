@@ -16,7 +16,7 @@ use super::fetch::{Copy, Fetcher};
 use super::health::examine;
 use crate::codec::frame;
 use crate::raft::engine::{Entry, LogId};
-use crate::raft::start::links;
+use crate::raft::home::links;
 use crate::raft::state::machine::MachineKind;
 use crate::raft::{GroupOptions, LogHome, StateMachine};
 use crate::storage::RecoveredStream;

@@ -9,22 +9,20 @@
 //! 2. A source has at most one such file, and removes it when its chunks are not requested.
 //! 3. Neither side uses the reserve of its disk.
 //!
-//! **See also:** `snapshot::file` for the file and its checksum.
+//! **See also:** `engine::snapshot_file` for the file and its checksum.
 
 use std::sync::Arc;
 use std::time::Duration;
 
-use bytes::Bytes;
-use serde::{Deserialize, Serialize};
 use tokio::sync::{Mutex, Notify, watch};
 
 use super::health::{Peer, sources};
 use crate::env::{OpenMode, Task};
 use crate::raft::engine::Snapshot;
-use crate::raft::engine::message::{RaftReply, RaftRequest};
-use crate::raft::engine::network::{Link, Links};
-use crate::raft::snapshot::file::{SnapshotBody, SnapshotFile, Temporary};
-use crate::raft::snapshot::transfer::{Outgoing, write_file};
+use crate::raft::engine::snapshot_file::{SnapshotBody, SnapshotFile, Temporary};
+use crate::raft::network::message::{Fetch, Fetched, RaftReply, RaftRequest};
+use crate::raft::network::snapshot_transfer::{Outgoing, write_file};
+use crate::raft::network::{Link, Links};
 use crate::raft::state::applier::Applier;
 use crate::raft::state::machine::MachineKind;
 use crate::raft::state::replica::{Digests, ReplicaState};
@@ -42,27 +40,6 @@ const OFFER_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// Why a replica was not rebuilt, in words.
 type Attempt<T> = Result<T, String>;
-
-/// Requests the chunk at `offset`. An offset behind the file ends the transfer.
-#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
-pub(crate) struct Fetch {
-    from: NodeId,
-    transfer: u64,
-    /// The snapshot must have this entry, because the log of the damaged replica begins after it.
-    at_least: LogIndex,
-    offset: u64,
-}
-
-/// The answer to a [`Fetch`].
-#[derive(Clone, Debug, Serialize, Deserialize)]
-pub(crate) enum Fetched {
-    /// The file is being written. Ask again.
-    Preparing,
-    Chunk {
-        total: u64,
-        bytes: Bytes,
-    },
-}
 
 /// The sending half, one for each replica.
 #[derive(Default)]

@@ -7,26 +7,15 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use serde::{Deserialize, Serialize};
 
-use crate::raft::engine::message::{RaftReply, RaftRequest};
-use crate::raft::engine::network::Links;
+use crate::raft::network::Links;
+use crate::raft::network::message::{Health, RaftReply, RaftRequest};
 use crate::raft::state::integrity::Grade;
 use crate::raft::state::replica::Digests;
 use crate::types::{Address, LogIndex, NodeId};
 
 /// How long a replica may take to report its health.
 const EXAMINE_TIMEOUT: Duration = Duration::from_millis(500);
-
-/// A replica's report about its state.
-#[derive(Clone, Debug, Serialize, Deserialize)]
-pub(crate) struct Health {
-    pub(super) grade: Grade,
-    /// Its problem in words, if it has one.
-    pub(super) finding: Option<String>,
-    pub(super) applied: LogIndex,
-    pub(super) digests: Digests,
-}
 
 /// Another replica that has answered.
 #[derive(Clone, Debug)]

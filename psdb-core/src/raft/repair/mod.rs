@@ -16,36 +16,34 @@
 //! **See also:** `state::integrity` for the grades; `at_start` for a replica that cannot start.
 
 pub(super) mod at_start;
-pub(super) mod fetch;
-pub(super) mod health;
-pub(super) mod register;
+mod fetch;
+mod health;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::election::Elections;
-use super::engine::Raft;
-use super::engine::message::RaftReply;
-use super::engine::network::Links;
-use super::group::{Group, GroupOptions};
-use super::log::home::LogHome;
-use super::log::store::LogStore;
-use super::proposer::{ProposeError, group_name, leads};
-use super::role_watch::RoleWatch;
-use super::state::applier::Applier;
-use super::state::integrity::{Damage, Grade};
-use super::state::machine::MachineKind;
-use super::state::state_machine::StateMachine;
-use super::status::{GroupStatus, StatusWatch};
 use crate::env::{Env, Task};
 use crate::protocol::Symptom;
+use crate::raft::config::GroupOptions;
+use crate::raft::election::Elections;
+use crate::raft::engine::Raft;
+use crate::raft::engine::members::{group_name, leads};
+use crate::raft::engine::role_watch::RoleWatch;
+use crate::raft::engine::status::{GroupStatus, StatusWatch};
+use crate::raft::home::LogHome;
+use crate::raft::home::repairs::Repairs;
+use crate::raft::log::store::LogStore;
+use crate::raft::network::Links;
+use crate::raft::network::message::{Fetch, Health, RaftReply};
+use crate::raft::state::applier::Applier;
+use crate::raft::state::integrity::{Damage, Grade};
+use crate::raft::state::machine::MachineKind;
 use crate::storage::store::ScrubPosition;
 use crate::storage::{PAGE_BYTES, StorageError, Wal};
-use crate::types::{Address, Error, NodeId, Outcome};
-use fetch::{Fetch, Fetcher, Source, text};
-use health::{Health, Peer, Verdict, examine, judge};
-use register::Repairs;
+use crate::types::{Address, Error, NodeId};
+use fetch::{Fetcher, Source, text};
+use health::{Peer, Verdict, examine, judge};
 
 /// How many bytes the scrubs of a node read in a second at most.
 const SCRUB_BYTES_PER_SECOND: u64 = 4 << 20;
@@ -126,45 +124,15 @@ impl Repair {
         let served = self.source.serve(fetch, &self.doctor.applier, self.doctor.links.chunk_bytes);
         served.await.map_or_else(RaftReply::Refused, RaftReply::Fetched)
     }
-}
 
-impl<S: StateMachine> Group<S> {
-    /// Refuses a request that this replica must not serve because it is damaged.
-    pub(super) fn check_fit(&self) -> Result<(), ProposeError> {
-        match self.0.applier.integrity().damage() {
-            Some(damage) if self.0.repair.doctor.defers(&damage) => {
-                Err(ProposeError::NotLeader(None))
-            }
-            // A whole replica may be back before the caller gives up.
-            Some(Damage { grade: Grade::Halted, error, .. }) => {
-                let (what, reason) = (group_name(self.id()), error.to_string());
-                Err(Error::Unavailable { what, reason, outcome: Outcome::NotApplied }.into())
-            }
-            _ => Ok(()),
-        }
-    }
-
-    /// Returns whether `error` comes from a damaged page here, and another attempt can succeed:
-    /// another replica takes over, or this one has been rebuilt.
-    pub(crate) fn can_get_around(&self, error: &Error) -> bool {
-        let integrity = self.0.applier.integrity();
-        match (error, integrity.damage()) {
-            (Error::Corrupt { .. } | Error::Storage { .. }, Some(damage)) => {
-                self.0.repair.doctor.defers(&damage)
-            }
-            (Error::Corrupt { .. }, None) => integrity.has_new_file(),
-            _ => false,
-        }
-    }
-
-    /// Returns whether this replica applies no entries until it is rebuilt.
-    pub(crate) fn is_halted(&self) -> bool {
-        self.0.applier.integrity().grade() == Grade::Halted
+    /// Returns whether this replica leaves requests to another one because of `damage`.
+    pub(super) fn defers(&self, damage: &Damage) -> bool {
+        self.doctor.defers(damage)
     }
 
     /// Asks the other voters for the problems of their page files.
-    pub(crate) async fn findings_of_peers(&self) -> Vec<(NodeId, String)> {
-        let peers = self.0.repair.doctor.examine(false).await;
+    pub(super) async fn findings_of_peers(&self) -> Vec<(NodeId, String)> {
+        let peers = self.doctor.examine(false).await;
         peers.into_iter().filter_map(|peer| Some((peer.node, peer.health.finding?))).collect()
     }
 }

@@ -49,6 +49,7 @@ use tokio::sync::{Mutex as Turn, Notify, watch};
 
 use super::compactor::{compact_closed, shrink_in_memory};
 use super::give_back;
+use super::home_lock::HomeLock;
 use super::integrity::{Grade, Integrity};
 use super::log_clock::LogClock;
 use super::machine::{Machine, MachineKind, MachineView};
@@ -60,12 +61,11 @@ use super::state_machine::StateError;
 use crate::env::Instant;
 use crate::env::lending::is_thread_lent;
 use crate::env::lock::{Mutex, RwLock, RwLockReadGuard, rank};
+use crate::raft::engine::snapshot_file::{SnapshotBody, Temporary};
 use crate::raft::engine::{
     Answers, Engine, EngineError, Entry, EntrySize as _, LogId, Membership, Snapshot, SnapshotMeta,
 };
-use crate::raft::log::home::HomeLock;
 use crate::raft::log::store::LogStore;
-use crate::raft::snapshot::file::{SnapshotBody, Temporary};
 use crate::storage::store::{PageUse, ScrubPosition};
 use crate::storage::{self, DiskRoom, FileRoom, StorageError, Store, fits_above_floor};
 use crate::types::{Error, Feature, LogIndex, Timestamp};

@@ -13,7 +13,7 @@
 //! Invariant: if each entry copies at most a step, and no reader keeps old pages, deletions let a
 //! page file grow by about its share at most.
 //!
-//! **See also:** `raft::pacing`, where the leader keeps its entries that small.
+//! **See also:** `raft::group::space::pacing`, where the leader keeps its entries that small.
 
 use crate::storage::store::PageUse;
 use crate::storage::{DiskRoom, PAGE_BYTES};

@@ -14,7 +14,8 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-use super::level::{self, GroupCommand};
+use super::level;
+use super::level::GroupCommand;
 use super::raft_state::RaftState;
 use super::scope::ScopedId;
 use super::sessions::{SessionLimits, Verdict};

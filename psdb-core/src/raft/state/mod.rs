@@ -3,6 +3,7 @@
 pub(super) mod applier;
 pub(super) mod compactor;
 pub(super) mod give_back;
+pub(super) mod home_lock;
 pub(super) mod integrity;
 pub(super) mod label;
 pub(super) mod level;
@@ -15,3 +16,4 @@ pub(super) mod scope;
 pub(super) mod sessions;
 pub(super) mod shelves;
 pub(super) mod state_machine;
+pub(crate) mod tree_stream;

@@ -22,18 +22,17 @@ use bytes::Bytes;
 use openraft::EntryPayload;
 
 use super::compactor::{ONE_HALF, ONE_SIXTEENTH};
-use super::label;
 use super::level::clock_jump;
 use super::machine::{Machine, MachineKind, MachineView};
 use super::raft_state::{RaftState, applied_of};
 use super::scope::ScopedId;
 use super::sessions::{Recall, SessionLimits};
 use super::state_machine::{Position, StateError};
+use super::{label, tree_stream};
 use crate::env::Env;
 use crate::env::lock::{Mutex, rank};
-use crate::raft::engine::{Answers, Batch, Entry, LogId, SnapshotMeta};
-use crate::raft::snapshot::file::{self, SnapshotFile};
-use crate::raft::snapshot::tree_stream;
+use crate::raft::engine::snapshot_file::SnapshotFile;
+use crate::raft::engine::{Answers, Batch, Entry, LogId, SnapshotMeta, snapshot_file};
 use crate::storage::{Checkpoint, Draft, PAGE_BYTES, PageCache, Snapshot, StorageError, Store};
 use crate::types::{GroupId, LogIndex, Term, Timestamp};
 
@@ -65,7 +64,7 @@ pub(crate) struct ReplicaPlace {
 impl ReplicaPlace {
     /// Returns the path of the page file.
     pub(crate) fn path(&self) -> PathBuf {
-        self.dir.join(file::page_file(self.group))
+        self.dir.join(snapshot_file::page_file(self.group))
     }
 
     /// Makes an empty page file without its final name. `ending` tells the purposes of such files
@@ -146,9 +145,9 @@ impl ReplicaState {
         place: &ReplicaPlace,
     ) -> Result<ReplicaState, StateError> {
         let disk = place.env.disk();
-        file::remove_leftovers(&**disk, &place.dir, place.group)
+        snapshot_file::remove_leftovers(&**disk, &place.dir, place.group)
             .map_err(|error| StorageError::io("remove leftovers in", &place.dir, error))?;
-        if !file::has_page_file(&**disk, &place.dir, place.group)? {
+        if !snapshot_file::has_page_file(&**disk, &place.dir, place.group)? {
             let (trees, draft) = place.draft("new")?;
             return ReplicaState::assemble(kind, place, trees, Some(draft));
         }

@@ -5,8 +5,8 @@ use bytes::Bytes;
 use super::failures::single;
 use crate::codec::frame;
 use crate::env::SimDisk;
-use crate::raft::engine::message::{Chunk, ChunkReply, RaftMessage, RaftReply, RaftRequest};
 use crate::raft::engine::{SnapshotMeta, Vote};
+use crate::raft::network::message::{Chunk, ChunkReply, RaftMessage, RaftReply, RaftRequest};
 use crate::types::NodeId;
 
 #[tokio::test(start_paused = true)]

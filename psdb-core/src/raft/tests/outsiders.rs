@@ -14,7 +14,7 @@ use tokio::sync::watch;
 use crate::codec::frame;
 use crate::env::{Env, SimDisk, Task};
 use crate::raft::engine::Member;
-use crate::raft::engine::message::{RaftMessage, RaftReply, RaftRequest};
+use crate::raft::network::message::{RaftMessage, RaftReply, RaftRequest};
 use crate::raft::{
     Group, GroupOptions, LogHome, Position, RaftConfig, StateError, StateMachine, refuse,
 };

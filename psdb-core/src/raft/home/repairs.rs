@@ -1,0 +1,132 @@
+//! What a node knows about damage in its page files, for `status` and for metrics.
+//!
+//! It also limits the scrubs of all its replicas together.
+
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::sync::{Mutex as Turn, watch};
+
+use crate::protocol::{Finding, Symptom};
+use crate::raft::engine::members::group_name;
+use crate::raft::state::replica::ReplicaPlace;
+use crate::sorted::SortedMap;
+use crate::types::{Error, GroupId};
+
+/// The default pause between two scrubs of a page file.
+pub(crate) const SCRUB_PAUSE: Duration = Duration::from_mins(10);
+
+/// The damage and the repairs of one node. Clones share them.
+#[derive(Clone, Debug, Default)]
+pub struct Repairs(Arc<Shared>);
+
+#[derive(Debug, Default)]
+struct Shared {
+    record: watch::Sender<Record>,
+    scrub_turn: Turn<()>,
+}
+
+#[derive(Debug, Default)]
+struct Record {
+    node: String,
+    scrub_pause: Option<Duration>,
+    findings: SortedMap<GroupId, (PathBuf, Finding)>,
+    counts: RepairFigures,
+}
+
+/// The figures of [`Repairs`] at one moment. The counts begin at the start of the node.
+#[derive(Clone, Debug, Default)]
+#[non_exhaustive]
+pub struct RepairFigures {
+    /// The page files that are damaged now, or whose digests are disputed.
+    pub damaged_files: Vec<PathBuf>,
+    /// How often a damaged page file has become whole.
+    pub repaired: u64,
+    /// How many pages scrubs have read.
+    pub scrubbed_pages: u64,
+    /// How often a scrub has read a whole page file.
+    pub scrubs: u64,
+}
+
+impl Repairs {
+    /// Returns the present figures.
+    pub fn figures(&self) -> RepairFigures {
+        let record = self.0.record.borrow();
+        let damaged_files = record.findings.values().map(|(path, _)| path.clone()).collect();
+        RepairFigures { damaged_files, ..record.counts.clone() }
+    }
+
+    /// Sets the pause between two scrubs of a page file. Call this before the replicas start.
+    pub fn set_scrub_pause(&self, pause: Duration) {
+        self.0.record.send_modify(|record| record.scrub_pause = Some(pause));
+    }
+
+    /// Sets the name of the node, for the lines of the log.
+    pub(crate) fn set_node(&self, name: &str) {
+        self.0.record.send_modify(|record| name.clone_into(&mut record.node));
+    }
+
+    /// Returns the problems of all replicas.
+    pub(crate) fn findings(&self) -> Vec<Finding> {
+        self.0.record.borrow().findings.values().map(|(_, finding)| finding.clone()).collect()
+    }
+
+    /// Forgets the problem of a replica.
+    pub(crate) fn clear(&self, group: GroupId) {
+        self.0.record.send_modify(|record| drop(record.findings.remove(&group)));
+    }
+
+    pub(crate) fn finding(&self, group: GroupId) -> Option<Finding> {
+        self.0.record.borrow().findings.get(&group).map(|(_, finding)| finding.clone())
+    }
+
+    /// Notes that a replica is damaged, and why it is not rebuilt yet, if that is known.
+    pub(in crate::raft) fn damaged(
+        &self,
+        place: &ReplicaPlace,
+        error: &Error,
+        obstacle: Option<&str>,
+    ) {
+        let state =
+            obstacle.map_or("it is being rebuilt".into(), |it| format!("not rebuilt: {it}"));
+        let text = format!("({}): {error}; {state}", group_name(place.group));
+        self.report(place, &Symptom::Damaged.finding(text));
+    }
+
+    /// Notes the problem of a replica, and logs it if it is new.
+    pub(in crate::raft) fn report(&self, place: &ReplicaPlace, finding: &Finding) {
+        if self.finding(place.group).as_ref() == Some(finding) {
+            return;
+        }
+        let file = place.path();
+        let node = self.0.record.borrow().node.clone();
+        tracing::error!(%node, file = %file.display(), "{finding}");
+        let entry = (file, finding.clone());
+        self.0.record.send_modify(|record| drop(record.findings.insert(place.group, entry)));
+    }
+
+    /// Notes that a damaged replica is whole again.
+    pub(in crate::raft) fn repaired(&self, place: &ReplicaPlace) {
+        self.clear(place.group);
+        self.0.record.send_modify(|record| record.counts.repaired += 1);
+        let node = self.0.record.borrow().node.clone();
+        tracing::warn!(%node, file = %place.path().display(), "a damaged replica is whole again");
+    }
+
+    pub(in crate::raft) fn scrub_pause(&self) -> Duration {
+        self.0.record.borrow().scrub_pause.unwrap_or(SCRUB_PAUSE)
+    }
+
+    /// Held during a step of a scrub and the rest after it.
+    pub(in crate::raft) fn scrub_turn(&self) -> &Turn<()> {
+        &self.0.scrub_turn
+    }
+
+    pub(in crate::raft) fn scrubbed(&self, pages: u64, is_complete: bool) {
+        self.0.record.send_modify(|record| {
+            record.counts.scrubbed_pages += pages;
+            record.counts.scrubs += u64::from(is_complete);
+        });
+    }
+}
