@@ -1,7 +1,7 @@
 //! Collects the problems of nodes for the command `status`.
 //!
 //! Every few seconds each worker reports its problems and its clock to the leading master. What the
-//! leader knows of the other masters comes from their group (`Group::accounts`). Nothing of this is
+//! leader knows of the other masters comes from their group (`Group::peer_statuses`). Nothing of this is
 //! replicated, since a new leader gets the same reports soon.
 //!
 //! The leader also compares the clocks (`env::wall_clock`), and permits new rules for applying
@@ -82,15 +82,16 @@ impl Core {
         let names = self.admission.names();
         let masters = self
             .group
-            .accounts()
+            .peer_statuses()
             .into_iter()
             .filter_map(|(node, known)| Some((names.get(&node)?.clone(), known.ahead_millis)));
         let mut clocks: SortedMap<String, i64> = masters.collect();
         clocks.insert(self.options.name.clone(), 0);
 
-        let accounts = self.group.accounts().into_iter().filter(|(_, it)| it.account.is_full);
+        let peer_statuses =
+            self.group.peer_statuses().into_iter().filter(|(_, it)| it.peer_status.is_full);
         let own = self.group.is_disk_full().then_some(&self.options.name);
-        let full = accounts.filter_map(|(node, _)| names.get(&node)).chain(own);
+        let full = peer_statuses.filter_map(|(node, _)| names.get(&node)).chain(own);
         let problem =
             String::from(Symptom::DiskFull.finding("and has little room for the metadata"));
         let mut problems: Vec<_> =

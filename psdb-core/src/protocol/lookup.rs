@@ -4,7 +4,7 @@
 //! lost the lead without knowing it. But each worker also reports the terms of its replicas, and
 //! the client uses an answer only if a majority of the shard's voters has the leader's term.
 //!
-//! **See also:** `raft::group::reads::witness` for why this is linearizable.
+//! **See also:** `raft::group::reads::term_report` for why this is linearizable.
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};

@@ -16,7 +16,7 @@
 //!
 //! | part | job |
 //! |---|---|
-//! | `config`, `news` | settings; waking readers |
+//! | `config`, `notifier` | settings; waking readers |
 //! | `engine` | the Raft library with PSDB's types, and the status of a replica |
 //! | `log` | the entries of a group in the WAL |
 //! | `state` | applies entries, takes checkpoints, keeps sessions and the level |
@@ -44,7 +44,7 @@ mod group;
 mod home;
 mod log;
 mod network;
-mod news;
+mod notifier;
 mod offline;
 mod peers;
 mod proposer;
@@ -67,10 +67,10 @@ pub(crate) use home::repairs::SCRUB_PAUSE;
 pub use home::repairs::{RepairFigures, Repairs};
 pub use network::message::refuse;
 pub(crate) use network::message::voters_named_in;
-pub(crate) use news::News;
+pub(crate) use notifier::Notifier;
 pub(crate) use offline::survivor::LogEnd;
 pub use offline::{Findings, Mended, Offline, Salvaged};
-pub(crate) use peers::raising::Obstacle;
+pub(crate) use peers::upgrade::Obstacle;
 pub use proposer::ProposeError;
 pub(crate) use repair::at_start::Replacement;
 pub(crate) use state::level::{BASE as BASE_LEVEL, NEWEST as NEWEST_LEVEL, Permitted};

@@ -96,8 +96,11 @@ impl Core {
             }
 
             let (applied, state) = replica.whole_state_at()?;
-            let news =
-                state.feed(request.database).ok().flatten().map(|feed| feed.news.after(applied));
+            let notifier = state
+                .feed(request.database)
+                .ok()
+                .flatten()
+                .map(|feed| feed.notifier.after(applied));
             let page = match self.feed_page(place, state, &request, filter.as_ref()).await {
                 Ok(page) => page,
                 Err(error) if is_confirmed => return Err(ProposeError::Failed(error)),
@@ -113,13 +116,13 @@ impl Core {
             }
 
             Arc::make_mut(&mut request).stamp = page.end;
-            let Some(news) = news.filter(|_| !page.is_full) else {
+            let Some(notifier) = notifier.filter(|_| !page.is_full) else {
                 task::yield_now().await;
                 continue;
             };
             let changed = async {
                 // The news comes while its entry is applied, before a view can show it.
-                news.await;
+                notifier.await;
                 replica.watch().applied_after(applied).await
             };
             if !matches!(self.env.timeout(wait, changed).await, Ok(Some(()))) {

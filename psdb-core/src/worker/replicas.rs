@@ -210,8 +210,8 @@ impl Replicas {
     fn left_behind(&self) -> Option<Finding> {
         let mut found = Vec::new();
         for (shard, group) in self.all() {
-            for (node, said) in group.accounts() {
-                if !said.account.is_full && group.lacks_room(node) {
+            for (node, said) in group.peer_statuses() {
+                if !said.peer_status.is_full && group.lacks_room(node) {
                     let address = group.status().voters.get(&node).map(ToString::to_string);
                     found.push(format!(
                         "shard {shard} at {}",

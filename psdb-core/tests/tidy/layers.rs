@@ -51,7 +51,7 @@ const INNER_LAYERS: &[InnerLayers<'_>] = &[
         "raft",
         &[
             ("config", 0),
-            ("news", 0),
+            ("notifier", 0),
             ("engine", 1),
             ("log", 2),
             ("state", 3),

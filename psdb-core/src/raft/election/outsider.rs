@@ -31,8 +31,8 @@ use openraft::{RaftLogReader as _, RaftNetwork as _, RaftNetworkFactory as _};
 use super::Elections;
 use crate::raft::engine::members::{is_majority, other_voters};
 use crate::raft::engine::{LogId, Member, Membership, Vote};
-use crate::raft::network::message::{Inquiry, RaftReply, RaftRequest};
-use crate::raft::peers::account;
+use crate::raft::network::message::{RaftReply, RaftRequest, StatusRequest};
+use crate::raft::peers::peer_status;
 use crate::types::NodeId;
 
 impl Elections {
@@ -57,19 +57,24 @@ impl Elections {
 
     /// Returns a new term, if a majority answers and no voter that answers has reached `last`.
     async fn term_if_needed(&self, members: &Membership, last: LogId) -> Option<u64> {
-        let inquiry = Inquiry { from: self.node, time: None, members: members.clone() };
+        let status_request =
+            StatusRequest { from: self.node, time: None, members: members.clone() };
         let voters = other_voters(members, self.node);
-        let mut answers =
-            account::inquire_all(&self.links, voters, &inquiry, self.config.election_min);
+        let mut answers = peer_status::ask_statuses(
+            &self.links,
+            voters,
+            &status_request,
+            self.config.election_min,
+        );
 
         let mut term = self.probation.known_term()?.max(self.log.summary().term);
         let mut behind = Vec::new();
         while let Some((voter, answer)) = answers.next().await {
-            let Some(account) = answer else { continue };
-            if account.last >= Some(last) {
+            let Some(peer_status) = answer else { continue };
+            if peer_status.last >= Some(last) {
                 return None;
             }
-            term = term.max(account.term);
+            term = term.max(peer_status.term);
             behind.push(voter);
         }
         is_majority(members, |voter| behind.contains(voter)).then_some(term + 1)

@@ -7,7 +7,7 @@
 
 use super::Group;
 use crate::env::wall_clock::is_wrong;
-use crate::raft::peers::MemberAccount;
+use crate::raft::peers::MemberStatus;
 use crate::raft::state::state_machine::StateMachine;
 use crate::types::Timestamp;
 
@@ -15,12 +15,13 @@ impl<S: StateMachine> Group<S> {
     /// Whether the clocks of a majority of the voters show about `now`, the time of this leader.
     /// `None` while it has not heard from a majority.
     pub(crate) fn majority_shows(&self, now: Timestamp) -> Option<bool> {
-        let (voters, accounts, at) = (self.status().voters, self.accounts(), self.env().instant());
-        let agrees = |known: &MemberAccount| {
+        let (voters, peer_statuses, at) =
+            (self.status().voters, self.peer_statuses(), self.env().instant());
+        let agrees = |known: &MemberStatus| {
             let passed = at.elapsed_since(known.heard_at).as_millis() as u64;
-            !is_wrong(known.account.time.0.wrapping_add(passed).wrapping_sub(now.0) as i64)
+            !is_wrong(known.peer_status.time.0.wrapping_add(passed).wrapping_sub(now.0) as i64)
         };
-        let heard = voters.keys().filter_map(|node| match accounts.get(node) {
+        let heard = voters.keys().filter_map(|node| match peer_statuses.get(node) {
             Some(known) => Some(agrees(known)),
             None => (*node == self.node()).then_some(true),
         });

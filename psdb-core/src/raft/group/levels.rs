@@ -8,7 +8,7 @@
 
 use super::Group;
 use crate::raft::engine::members::known_leader;
-use crate::raft::peers::raising::{Obstacle, Round};
+use crate::raft::peers::upgrade::{Obstacle, UpgradeRound};
 use crate::raft::proposer::ProposeError;
 use crate::raft::state::state_machine::StateMachine;
 use crate::types::Feature;
@@ -23,16 +23,16 @@ const FINISH_TIMEOUT: Duration = Duration::from_millis(300);
 impl<S: StateMachine> Group<S> {
     /// Begins to raise the group now, if a higher level is permitted than in the last round.
     pub(crate) fn begin_raise(&self) {
-        let raising = &self.0.raising;
-        if raising.permitted.get() > raising.last_round.borrow().goal.max(self.level()) {
-            raising.wake.notify_one();
+        let upgrade = &self.0.upgrade;
+        if upgrade.permitted.get() > upgrade.last_round.borrow().goal.max(self.level()) {
+            upgrade.wake.notify_one();
         }
     }
 
     /// Waits a moment if this leader is about to raise the group.
     pub(crate) async fn finish_raise(&self) {
-        let goal = self.0.raising.permitted.get();
-        let is_over = |round: &Round| round.goal >= goal && !round.is_imminent;
+        let goal = self.0.upgrade.permitted.get();
+        let is_over = |round: &UpgradeRound| round.goal >= goal && !round.is_imminent;
         self.wait_for_level(goal, FINISH_TIMEOUT, is_over).await;
     }
 
@@ -61,27 +61,33 @@ impl<S: StateMachine> Group<S> {
     pub(crate) async fn reach_level(&self, level: u32, timeout: Duration) -> Result<(), Obstacle> {
         // The refusal has to arrive before the caller gives up.
         let limit = LEVEL_TIMEOUT.min(timeout / 3 * 2);
-        let is_hopeless = |round: &Round| matches!(round.obstacle(level), Some(Obstacle::Older(_)));
+        let is_hopeless =
+            |round: &UpgradeRound| matches!(round.obstacle(level), Some(Obstacle::Older(_)));
         self.wait_for_level(level, limit, is_hopeless).await;
 
         if self.level() >= level {
             Ok(())
         } else if self.leads() {
-            let obstacle = self.0.raising.last_round.borrow().obstacle(level);
+            let obstacle = self.0.upgrade.last_round.borrow().obstacle(level);
             Err(obstacle.unwrap_or(Obstacle::Unconfirmed))
         } else {
             Err(Obstacle::NotLeader(known_leader(self.raft())))
         }
     }
 
-    async fn wait_for_level(&self, level: u32, limit: Duration, gives_up: impl Fn(&Round) -> bool) {
+    async fn wait_for_level(
+        &self,
+        level: u32,
+        limit: Duration,
+        gives_up: impl Fn(&UpgradeRound) -> bool,
+    ) {
         let needs_no_wait = || self.level() >= level || !self.leads();
         if needs_no_wait() {
             return;
         }
 
         self.begin_raise();
-        let mut rounds = self.0.raising.last_round.subscribe();
+        let mut rounds = self.0.upgrade.last_round.subscribe();
         let ended =
             async { rounds.wait_for(|round| needs_no_wait() || gives_up(round)).await.is_ok() };
         let _in_time = self.env().timeout(limit, ended).await;

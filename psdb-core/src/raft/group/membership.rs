@@ -34,9 +34,9 @@ use crate::raft::engine::members::{CATCH_UP_ENTRIES, group_name, known_leader, l
 use crate::raft::engine::role_watch::RoleWatch;
 use crate::raft::engine::status::GroupStatus;
 use crate::raft::engine::{Member, Membership};
-use crate::raft::network::message::Inquiry;
-use crate::raft::peers::account;
-use crate::raft::peers::account::Inquiries;
+use crate::raft::network::message::StatusRequest;
+use crate::raft::peers::peer_status;
+use crate::raft::peers::peer_status::StatusRequests;
 use crate::raft::proposer::ProposeError;
 use crate::raft::state::state_machine::StateMachine;
 use crate::sorted::{Gather as _, SortedMap};
@@ -217,7 +217,7 @@ impl Parts {
         Box::pin(async move {
             let mut missing = members.clone();
             missing.remove(&self.options.node);
-            let mut answers = self.inquire(missing.clone(), timeout);
+            let mut answers = self.ask_status(missing.clone(), timeout);
 
             while 2 * missing.len() >= members.len() {
                 match answers.next().await {
@@ -237,20 +237,20 @@ impl Parts {
         let new = known.learner_ids().filter(|node| voters.contains(node));
         let new = new.filter_map(|node| Some((node, known.get_node(&node)?.address()))).gather();
 
-        let mut answers = self.inquire(new, timeout);
+        let mut answers = self.ask_status(new, timeout);
         while let Some((_, answer)) = answers.next().await {
-            if answer.is_none_or(|account| account.level < self.applier.level()) {
+            if answer.is_none_or(|peer_status| peer_status.level < self.applier.level()) {
                 return false;
             }
         }
         true
     }
 
-    fn inquire(&self, replicas: BTreeMap<NodeId, Address>, timeout: Duration) -> Inquiries {
+    fn ask_status(&self, replicas: BTreeMap<NodeId, Address>, timeout: Duration) -> StatusRequests {
         let members = RoleWatch::new(&self.raft).now().members.as_ref().clone();
-        let inquiry = Inquiry { from: self.options.node, time: None, members };
+        let status_request = StatusRequest { from: self.options.node, time: None, members };
         let timeout = timeout.min(self.options.config.election_max);
-        account::inquire_all(&self.links, replicas, &inquiry, timeout)
+        peer_status::ask_statuses(&self.links, replicas, &status_request, timeout)
     }
 
     async fn give_way(&self, members: &BTreeMap<NodeId, Address>) -> ProposeError {

@@ -45,12 +45,14 @@ use crate::raft::engine::status::{EngineEnd, GroupStatus, Role, StatusWatch};
 use crate::raft::engine::{Answer, LogId, Member, Raft, Request};
 use crate::raft::log::store::LogStore;
 use crate::raft::network::Links;
-use crate::raft::network::message::{Account, Inquiry, RaftMessage, RaftReply, RaftRequest};
+use crate::raft::network::message::{
+    PeerStatus, RaftMessage, RaftReply, RaftRequest, StatusRequest,
+};
 use crate::raft::network::snapshot_transfer::Receiver;
 use crate::raft::offline::survivor;
 use crate::raft::peers::probation::Probation;
-use crate::raft::peers::raising::Raising;
-use crate::raft::peers::{Accounts, MemberAccount};
+use crate::raft::peers::upgrade::LevelUpgrade;
+use crate::raft::peers::{MemberStatus, PeerStatuses};
 use crate::raft::proposer::{ProposeError, Proposer, Written};
 use crate::raft::repair::Repair;
 use crate::raft::state::applier::Applier;
@@ -66,8 +68,8 @@ use crate::types::{
 };
 use pieces::Collector;
 use reads::barrier::ReadBarrier;
-use space::RoomTask;
-use space::intake::Intake;
+use space::DiskSpaceTask;
+use space::admission::AdmissionControl;
 use space::pacing::{Rewrites, Turns};
 
 /// A command, with the request id that makes it apply once.
@@ -112,8 +114,8 @@ struct Parts {
     applier: Applier,
     log: LogStore,
     probation: Arc<Probation>,
-    accounts: Accounts,
-    raising: Arc<Raising>,
+    peer_statuses: PeerStatuses,
+    upgrade: Arc<LevelUpgrade>,
     proposer: Arc<Proposer>,
     barrier: ReadBarrier,
     receiver: Receiver,
@@ -121,10 +123,10 @@ struct Parts {
     collector: Collector,
     elections: Arc<Elections>,
     wal: Wal,
-    intake: Intake,
+    admission: AdmissionControl,
     links: Links,
     turns: Turns,
-    room_task: RoomTask,
+    disk_space_task: DiskSpaceTask,
     /// Whether it is being shut down.
     is_stopping: AtomicBool,
     _owned: (Heartbeats, [Task<()>; 5]),
@@ -400,8 +402,8 @@ impl<S: StateMachine> Group<S> {
 
     /// Returns what the other members reported in the last second; empty if this replica does not
     /// lead.
-    pub(crate) fn accounts(&self) -> SortedMap<NodeId, MemberAccount> {
-        self.0.accounts.lock().clone()
+    pub(crate) fn peer_statuses(&self) -> SortedMap<NodeId, MemberStatus> {
+        self.0.peer_statuses.lock().clone()
     }
 
     /// Returns the state as applied on this replica, in O(1). It is linearizable only after
@@ -637,15 +639,15 @@ impl Parts {
                 RaftReply::Health(self.repair.health(with_digests))
             }
             RaftRequest::Fetch(fetch) => Box::pin(self.repair.serve(fetch)).await,
-            RaftRequest::Inquire(Inquiry { from, time, members }) => {
+            RaftRequest::Status(StatusRequest { from, time, members }) => {
                 self.probation.note_members(members, Some(from));
                 Box::pin(self.forget_old_snapshot()).await;
                 let now = self.options.env.now();
                 if let Some(usual) = time {
                     self.options.env.note_clock(now.0.wrapping_sub(usual.0) as i64);
                 }
-                let level = self.raising.permitted.accepted(self.applier.level());
-                RaftReply::Account(Account::of(raft, &self.log, level, now, from))
+                let level = self.upgrade.permitted.accepted(self.applier.level());
+                RaftReply::PeerStatus(PeerStatus::of(raft, &self.log, level, now, from))
             }
         }
     }

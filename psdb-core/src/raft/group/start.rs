@@ -16,8 +16,8 @@ use openraft::SnapshotPolicy;
 
 use super::pieces::Collector;
 use super::reads::barrier::ReadBarrier;
-use super::space::RoomTask;
-use super::space::intake::Intake;
+use super::space::DiskSpaceTask;
+use super::space::admission::AdmissionControl;
 use super::space::pacing::Turns;
 use super::{Group, Parts};
 use crate::raft::config::{GroupOptions, RaftConfig};
@@ -29,8 +29,8 @@ use crate::raft::log::store::{LogBounds, LogStore};
 use crate::raft::network::Links;
 use crate::raft::network::snapshot_transfer::Receiver;
 use crate::raft::peers::probation::{Probation, Recovered};
-use crate::raft::peers::raising::Raising;
-use crate::raft::peers::{Accounts, Peers};
+use crate::raft::peers::upgrade::LevelUpgrade;
+use crate::raft::peers::{PeerStatuses, Peers};
 use crate::raft::proposer::{Gate, Proposer};
 use crate::raft::repair::Repair;
 use crate::raft::state::applier::Applier;
@@ -180,8 +180,8 @@ fn run(
     let compactor = env.spawn(compactor);
 
     // Reports of the other members.
-    let accounts = Accounts::default();
-    let raising = Arc::new(Raising::new(home.permitted().clone()));
+    let peer_statuses = PeerStatuses::default();
+    let upgrade = Arc::new(LevelUpgrade::new(home.permitted().clone()));
     let peers = Peers {
         env: env.clone(),
         node: options.node,
@@ -189,8 +189,8 @@ fn run(
         links: links.clone(),
         applier: applier.clone(),
         proposer: proposer.clone(),
-        accounts: accounts.clone(),
-        raising: raising.clone(),
+        peer_statuses: peer_statuses.clone(),
+        upgrade: upgrade.clone(),
     };
     let peers = env.spawn(peers.run());
 
@@ -203,8 +203,8 @@ fn run(
         applier,
         log,
         probation,
-        accounts,
-        raising,
+        peer_statuses,
+        upgrade,
         proposer,
         barrier,
         receiver: Receiver::new(links.place.clone()),
@@ -212,9 +212,9 @@ fn run(
         elections,
         wal: home.wal().clone(),
         turns: Turns::default(),
-        intake: Intake::new(kind.stores, home.wal().claim_room()),
+        admission: AdmissionControl::new(kind.stores, home.wal().claim_room()),
         links,
-        room_task: RoomTask::new(),
+        disk_space_task: DiskSpaceTask::new(),
         is_stopping: AtomicBool::new(false),
         _owned: (heartbeats, [campaigns, checkpoints, purges, compactor, peers]),
     })

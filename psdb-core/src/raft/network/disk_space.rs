@@ -22,7 +22,7 @@ const SILENCE: Duration = Duration::from_secs(2);
 
 /// What a replica knows of the room of the other members.
 #[derive(Default)]
-pub(crate) struct Room {
+pub(crate) struct PeerDiskSpace {
     pub(in crate::raft) members: Mutex<SortedMap<NodeId, Heard>, rank::MemberRoom>,
     /// Notified when a write has found the leader's own disk nearly full.
     pub(in crate::raft) is_full: Notify,
@@ -50,7 +50,7 @@ impl Heard {
     }
 }
 
-impl Room {
+impl PeerDiskSpace {
     /// Notes that a message goes to a member.
     pub(crate) fn asking(&self, to: NodeId, now: Instant) {
         self.members.lock().entry(to).or_default().unanswered_since.get_or_insert(now);
@@ -63,7 +63,7 @@ impl Room {
         match reply {
             RaftReply::Refused(_) => return,
             RaftReply::NoRoom => heard.refused_at = Some(now),
-            RaftReply::Account(account) => heard.is_full = account.is_full,
+            RaftReply::PeerStatus(peer_status) => heard.is_full = peer_status.is_full,
             _ => {}
         }
         heard.unanswered_since = None;

@@ -32,7 +32,7 @@ pub(crate) enum RaftRequest {
     /// The next part of a snapshot.
     Chunk(Chunk),
     /// Requests a replica's account.
-    Inquire(Inquiry),
+    Status(StatusRequest),
     /// A part of a message with entries that is too large to be sent at once.
     Piece(Piece),
     /// A pre-vote, or a step of a hand-over.
@@ -58,7 +58,7 @@ pub(crate) enum RaftReply {
     Chunk(ChunkReply),
     /// The replica cannot answer: it is stopping, has failed, or does not exist on this node.
     Refused(String),
-    Account(Account),
+    PeerStatus(PeerStatus),
     /// How many bytes of the message have arrived.
     Collected(u64),
     Election(Consent),
@@ -107,7 +107,7 @@ pub fn refuse(reason: &str) -> Bytes {
 /// Returns the voters of the group as the sender of a message knows them, if it names them.
 pub(crate) fn voters_named_in(body: &[u8]) -> Option<Vec<NodeId>> {
     match crate::codec::frame::decode::<RaftMessage>(body).ok()?.request {
-        RaftRequest::Inquire(Inquiry { members, .. })
+        RaftRequest::Status(StatusRequest { members, .. })
         | RaftRequest::Election(ElectionRequest::PreVote { members, .. }) => {
             Some(members.voter_ids().collect())
         }
@@ -117,7 +117,7 @@ pub(crate) fn voters_named_in(body: &[u8]) -> Option<Vec<NodeId>> {
 
 /// Asks a replica for its account.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub(crate) struct Inquiry {
+pub(crate) struct StatusRequest {
     /// The replica that asks.
     pub(crate) from: NodeId,
     /// The time that most clocks show, if a leader asks.
@@ -128,7 +128,7 @@ pub(crate) struct Inquiry {
 
 /// A replica's report about itself.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub(crate) struct Account {
+pub(crate) struct PeerStatus {
     /// The highest level that it understands (`level`).
     pub(crate) level: u32,
     /// The newest term it knows.

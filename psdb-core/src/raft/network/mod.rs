@@ -47,7 +47,7 @@ use crate::types::{Address, LogIndex, NodeId, PlantedBug, is_planted};
 use addresses::Addresses;
 use append_size::Sender;
 use commit_notice::CommitNotices;
-use disk_space::Room;
+use disk_space::PeerDiskSpace;
 use message::{RaftMessage, RaftReply, RaftRequest};
 
 /// Makes links from this replica to the others.
@@ -63,7 +63,7 @@ pub(crate) struct Links {
     pub(crate) vote_timeout: Duration,
     pub(crate) retention: Arc<Retention>,
     pub(crate) integrity: Arc<Integrity>,
-    pub(crate) room: Arc<Room>,
+    pub(crate) room: Arc<PeerDiskSpace>,
 }
 
 /// A link to one other replica.

@@ -16,7 +16,7 @@
 //!
 //! Invariants:
 //! 1. A follower has at most one transfer under way. A newer one replaces it, unless it is of a
-//!    deposed leader (`intake`).
+//!    deposed leader (`admission`).
 //! 2. The received file grows only at its end, and has bytes of only one transfer.
 //! 3. A snapshot is installed only if its checksum is right.
 //! 4. No file is written for a follower that does not answer.

@@ -129,7 +129,9 @@ pub(in crate::raft) fn is_outlived(request: &RaftRequest, log: &LogStore) -> boo
         RaftRequest::Vote(vote) => vote.vote.leader_id.term,
         RaftRequest::Chunk(chunk) => chunk.vote.leader_id.term,
         RaftRequest::Piece(piece) => piece.vote.leader_id.term,
-        RaftRequest::Inquire(inquiry) => inquiry.members.log_id().map_or(0, |id| id.leader_id.term),
+        RaftRequest::Status(status_request) => {
+            status_request.members.log_id().map_or(0, |id| id.leader_id.term)
+        }
         // The others neither change the log nor the term.
         _ => return false,
     };

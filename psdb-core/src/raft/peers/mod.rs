@@ -13,11 +13,11 @@
 //! Invariant: a level above the base is proposed only after every member, with or without a vote,
 //! has reported that it understands the level.
 //!
-//! **See also:** `account` for the reports of replicas; `raising` for requests that need a level.
+//! **See also:** `peer_status` for the reports of replicas; `upgrade` for requests that need a level.
 
-pub(super) mod account;
+pub(super) mod peer_status;
 pub(super) mod probation;
-pub(super) mod raising;
+pub(super) mod upgrade;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -29,13 +29,13 @@ use crate::env::{Env, Instant, Task};
 use crate::raft::engine::role_watch::{RoleStatus, RoleWatch};
 use crate::raft::engine::{Member, Raft, Request};
 use crate::raft::network::Links;
-use crate::raft::network::message::{Account, Inquiry};
+use crate::raft::network::message::{PeerStatus, StatusRequest};
 use crate::raft::proposer::Proposer;
 use crate::raft::state::applier::Applier;
 use crate::raft::state::level::{BASE, GroupCommand, NEWEST};
 use crate::sorted::{Gather as _, SortedMap};
 use crate::types::{Address, NodeId, Timestamp};
-use raising::{Obstacle, Raising, Round};
+use upgrade::{LevelUpgrade, Obstacle, UpgradeRound};
 
 /// How often a leader asks the members.
 const ASK_INTERVAL: Duration = Duration::from_secs(1);
@@ -46,8 +46,8 @@ const RAISE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The last account of a member.
 #[derive(Clone, Debug)]
-pub(crate) struct MemberAccount {
-    pub(crate) account: Account,
+pub(crate) struct MemberStatus {
+    pub(crate) peer_status: PeerStatus,
     /// By how many milliseconds its clock is ahead of the leader's. The time of a message makes
     /// this inexact.
     pub(crate) ahead_millis: i64,
@@ -56,7 +56,7 @@ pub(crate) struct MemberAccount {
 }
 
 /// The last accounts of the members, by their numbers; empty on a replica that does not lead.
-pub(crate) type Accounts = Arc<Mutex<SortedMap<NodeId, MemberAccount>, rank::MemberAccounts>>;
+pub(crate) type PeerStatuses = Arc<Mutex<SortedMap<NodeId, MemberStatus>, rank::MemberAccounts>>;
 
 /// The task that asks the members while this replica leads.
 pub(crate) struct Peers {
@@ -66,8 +66,8 @@ pub(crate) struct Peers {
     pub(crate) links: Links,
     pub(crate) applier: Applier,
     pub(crate) proposer: Arc<Proposer>,
-    pub(crate) accounts: Accounts,
-    pub(super) raising: Arc<Raising>,
+    pub(crate) peer_statuses: PeerStatuses,
+    pub(super) upgrade: Arc<LevelUpgrade>,
 }
 
 impl Peers {
@@ -85,8 +85,8 @@ impl Peers {
             let members = self.members();
             let time = Timestamp(self.env.now().0.saturating_add_signed(ahead));
             let (answers, understood) = self.ask_all(&members, Some(time)).await;
-            let level = self.raising.permitted.get();
-            let mut round = Round { goal: level, is_imminent: false, members: understood };
+            let level = self.upgrade.permitted.get();
+            let mut round = UpgradeRound { goal: level, is_imminent: false, members: understood };
             let obstacle = round.obstacle(level);
 
             if !answers.is_empty() {
@@ -94,7 +94,7 @@ impl Peers {
                 ahead = usual(others.chain([0]).collect());
                 self.env.note_clock(-ahead);
             }
-            *self.accounts.lock() = answers;
+            *self.peer_statuses.lock() = answers;
 
             // A member of an earlier release keeps the group only from the levels that it lacks.
             let known = round.members.iter().map(|(_, known)| known.unwrap_or(BASE));
@@ -111,7 +111,7 @@ impl Peers {
                 && now.elapsed_since(since) < ASK_INTERVAL
                 && !matches!(obstacle, Some(Obstacle::Older(_)));
             let pause = if round.is_imminent { FIRST_ASK_INTERVAL } else { ASK_INTERVAL };
-            self.raising.last_round.send_replace(round);
+            self.upgrade.last_round.send_replace(round);
 
             // If there is no other member and no level to raise, wait for another voter.
             let alone = members.is_empty() && self.applier.level() == NEWEST;
@@ -122,11 +122,11 @@ impl Peers {
                     return;
                 }
             } else {
-                let _elapsed = self.env.timeout(pause, self.raising.wake.notified()).await;
+                let _elapsed = self.env.timeout(pause, self.upgrade.wake.notified()).await;
             }
             if !status.now().leads {
-                self.accounts.lock().clear();
-                self.raising.last_round.send_replace(Round::default());
+                self.peer_statuses.lock().clear();
+                self.upgrade.last_round.send_replace(UpgradeRound::default());
                 goal = None;
             }
         }
@@ -163,30 +163,36 @@ impl Peers {
         &self,
         members: &BTreeMap<NodeId, Address>,
         time: Option<Timestamp>,
-    ) -> (SortedMap<NodeId, MemberAccount>, Vec<(Address, Option<u32>)>) {
+    ) -> (SortedMap<NodeId, MemberStatus>, Vec<(Address, Option<u32>)>) {
         let known = RoleWatch::new(&self.raft).now().members.as_ref().clone();
-        let asked: Vec<(NodeId, Task<Option<Account>>)> = members
+        let asked: Vec<(NodeId, Task<Option<PeerStatus>>)> = members
             .iter()
             .map(|(node, address)| {
                 let link = self.links.link(*node, address.clone());
-                let inquiry = Inquiry { from: self.node, time, members: known.clone() };
-                let asked = async move { account::inquire(&link, inquiry, ASK_INTERVAL).await };
+                let status_request =
+                    StatusRequest { from: self.node, time, members: known.clone() };
+                let asked = async move {
+                    peer_status::ask_status(&link, status_request, ASK_INTERVAL).await
+                };
                 (*node, self.env.spawn(asked))
             })
             .collect();
 
-        let mut accounts = SortedMap::new();
+        let mut peer_statuses = SortedMap::new();
         let mut levels = Vec::new();
         for (node, answer) in asked {
             let answer = answer.await.ok().flatten();
-            levels.push((members[&node].clone(), answer.as_ref().map(|account| account.level)));
-            if let Some(account) = answer {
-                let ahead_millis = account.time.0.wrapping_sub(self.env.now().0) as i64;
+            levels.push((
+                members[&node].clone(),
+                answer.as_ref().map(|peer_status| peer_status.level),
+            ));
+            if let Some(peer_status) = answer {
+                let ahead_millis = peer_status.time.0.wrapping_sub(self.env.now().0) as i64;
                 let heard_at = self.env.instant();
-                accounts.insert(node, MemberAccount { account, ahead_millis, heard_at });
+                peer_statuses.insert(node, MemberStatus { peer_status, ahead_millis, heard_at });
             }
         }
-        (accounts, levels)
+        (peer_statuses, levels)
     }
 
     /// Proposes to raise the group to this level.

@@ -50,14 +50,14 @@ use std::time::Duration;
 use futures_util::StreamExt as _;
 use tokio::sync::watch;
 
-use super::account;
+use super::peer_status;
 use crate::env::{Env, Task};
 use crate::raft::config::RaftConfig;
 use crate::raft::engine::members::{group_name, other_voters};
 use crate::raft::engine::{LogId, Membership};
 use crate::raft::log::store::LogStore;
 use crate::raft::network::Links;
-use crate::raft::network::message::{Account, ElectionRequest, Inquiry, RaftRequest};
+use crate::raft::network::message::{ElectionRequest, PeerStatus, RaftRequest, StatusRequest};
 use crate::sorted::SortedMap;
 use crate::types::{Address, Error, GroupId, NodeId};
 
@@ -69,7 +69,7 @@ const FIRST_PAUSE: Duration = Duration::from_millis(20);
 const LONGEST_PAUSE: Duration = Duration::from_millis(500);
 
 /// The answers of other voters.
-type Accounts = SortedMap<NodeId, Account>;
+type PeerStatuses = SortedMap<NodeId, PeerStatus>;
 
 /// The steps of a probation.
 #[derive(Clone, Debug)]
@@ -164,7 +164,7 @@ impl Probation {
     /// Returns whether the engine may get this request now.
     pub(crate) fn admits(&self, request: &RaftRequest) -> bool {
         match (&*self.standing.borrow(), request) {
-            (_, RaftRequest::Inquire(_) | RaftRequest::Examine { .. } | RaftRequest::Fetch(_)) => {
+            (_, RaftRequest::Status(_) | RaftRequest::Examine { .. } | RaftRequest::Fetch(_)) => {
                 true
             }
             (Standing::Asking | Standing::Refused(_), _) => false,
@@ -232,7 +232,7 @@ struct ProbationTask {
 impl ProbationTask {
     async fn run(mut self) {
         let mut began = self.env.instant();
-        let mut accounts = Accounts::new();
+        let mut peer_statuses = PeerStatuses::new();
         let mut floor = None;
         let mut rounds = 0;
         loop {
@@ -241,18 +241,18 @@ impl ProbationTask {
                 self.env.instant().elapsed_since(began) < self.all_answers_timeout;
             if !needs_more_answers {
                 // Replicas that have stopped answering do not count any more.
-                accounts.clear();
+                peer_statuses.clear();
             }
-            accounts.extend(answers);
+            peer_statuses.extend(answers);
 
             let is_asking = matches!(*self.standing.borrow(), Standing::Asking);
-            if is_asking && let Some(error) = self.find_lost_entries(&accounts) {
+            if is_asking && let Some(error) = self.find_lost_entries(&peer_statuses) {
                 self.standing.send_replace(Standing::Refused(error));
                 return;
             }
             let Recovered { node, members, .. } = &self.recovered;
-            if are_enough(members, *node, &accounts, needs_more_answers) {
-                let limit = VoteLimit::of(&accounts, self.removed_voter(&accounts));
+            if are_enough(members, *node, &peer_statuses, needs_more_answers) {
+                let limit = VoteLimit::of(&peer_statuses, self.removed_voter(&peer_statuses));
                 // Entries committed since the first round cannot be lost ones, so the floor never
                 // rises.
                 let lowest = floor.map_or(limit.floor, |floor| limit.floor.min(floor));
@@ -265,7 +265,7 @@ impl ProbationTask {
             } else if !needs_more_answers && self.take_newer_members() {
                 // Everything begins again with these.
                 began = self.env.instant();
-                accounts.clear();
+                peer_statuses.clear();
                 floor = None;
             }
 
@@ -276,11 +276,11 @@ impl ProbationTask {
     }
 
     /// Returns the voter that sets no floor, because it has left and the others answer for its log.
-    fn removed_voter(&self, accounts: &Accounts) -> Option<NodeId> {
+    fn removed_voter(&self, peer_statuses: &PeerStatuses) -> Option<NodeId> {
         let named = self.named.borrow();
         let (voter, members) = named.by_outsider.as_ref()?;
         let is_newer = members.log_id() > self.recovered.members.log_id();
-        let is_covered = are_enough(members, self.recovered.node, accounts, true);
+        let is_covered = are_enough(members, self.recovered.node, peer_statuses, true);
         (is_newer && is_covered).then_some(*voter)
     }
 
@@ -300,26 +300,28 @@ impl ProbationTask {
     }
 
     /// Asks all other voters, and returns the accounts of those that answer.
-    async fn ask_all(&self) -> Accounts {
+    async fn ask_all(&self) -> PeerStatuses {
         let Recovered { node: from, members, .. } = &self.recovered;
-        let inquiry = Inquiry { from: *from, time: None, members: members.clone() };
+        let status_request = StatusRequest { from: *from, time: None, members: members.clone() };
         let others = self.recovered.others();
-        let mut answers = account::inquire_all(&self.links, others, &inquiry, self.ask_timeout);
+        let mut answers =
+            peer_status::ask_statuses(&self.links, others, &status_request, self.ask_timeout);
 
-        let mut accounts = Accounts::new();
+        let mut peer_statuses = PeerStatuses::new();
         while let Some((node, answer)) = answers.next().await {
-            accounts.extend(answer.map(|account| (node, account)));
+            peer_statuses.extend(answer.map(|peer_status| (node, peer_status)));
         }
-        accounts
+        peer_statuses
     }
 
     /// Returns the error if another replica has entries from this one that it lacks.
-    fn find_lost_entries(&self, accounts: &Accounts) -> Option<Error> {
+    fn find_lost_entries(&self, peer_statuses: &PeerStatuses) -> Option<Error> {
         let last = self.last();
         let term = self.log.summary().term;
-        let witness = accounts.iter().find_map(|(node, account)| {
+        let witness = peer_statuses.iter().find_map(|(node, peer_status)| {
             // If this replica knows a later term, a later leader may have removed the entries.
-            (account.seen > last && term <= account.term).then_some((node, account.seen?))
+            (peer_status.seen > last && term <= peer_status.term)
+                .then_some((node, peer_status.seen?))
         });
         let (node, seen) = witness?;
 
@@ -350,7 +352,7 @@ impl ProbationTask {
 fn are_enough<A>(
     members: &Membership,
     own: NodeId,
-    accounts: &SortedMap<NodeId, A>,
+    peer_statuses: &SortedMap<NodeId, A>,
     from_each_majority: bool,
 ) -> bool {
     members.membership().get_joint_config().iter().all(|voters| {
@@ -359,7 +361,8 @@ fn are_enough<A>(
         let rest_of_majority = others.div_ceil(2);
         let required =
             if from_each_majority { others - rest_of_majority + 1 } else { rest_of_majority };
-        voters.iter().filter(|voter| accounts.contains_key(*voter)).count() >= required.min(others)
+        voters.iter().filter(|voter| peer_statuses.contains_key(*voter)).count()
+            >= required.min(others)
     })
 }
 
@@ -372,12 +375,13 @@ struct VoteLimit {
 
 impl VoteLimit {
     /// Returns the limit. The log of `removed` does not count.
-    fn of(answers: &Accounts, removed: Option<NodeId>) -> VoteLimit {
-        let accounts = || answers.values();
-        let term = accounts().map(|account| account.term).max().unwrap_or(0);
-        let leader = accounts().find(|account| account.leads && account.term == term);
+    fn of(answers: &PeerStatuses, removed: Option<NodeId>) -> VoteLimit {
+        let peer_statuses = || answers.values();
+        let term = peer_statuses().map(|peer_status| peer_status.term).max().unwrap_or(0);
+        let leader =
+            peer_statuses().find(|peer_status| peer_status.leads && peer_status.term == term);
         let counted = answers.iter().filter(|(node, _)| Some(**node) != removed);
-        let longest = counted.filter_map(|(_, account)| account.last).max();
+        let longest = counted.filter_map(|(_, peer_status)| peer_status.last).max();
         let floor = leader.map_or(longest, |leader| leader.committed);
         VoteLimit { floor, term }
     }
@@ -405,15 +409,15 @@ mod tests {
             let members = openraft::Membership::new(sets.map(nodes).to_vec(), all);
             let members = Membership::new(None, members);
             for answering in (0..64_u32).step_by(2) {
-                let accounts: SortedMap<NodeId, ()> =
+                let peer_statuses: SortedMap<NodeId, ()> =
                     nodes(answering).into_iter().map(|node| (node, ())).collect();
                 let is_majority = |part: u32, set: u32| {
                     2 * ((part | 1) & (set | 1)).count_ones() > (set | 1).count_ones()
                 };
                 let has_majority = sets.iter().all(|set| is_majority(answering, *set));
                 let meets_all = sets.iter().all(|set| *set == 1 || !is_majority(!answering, *set));
-                assert_eq!(are_enough(&members, OWN, &accounts, false), has_majority);
-                assert_eq!(are_enough(&members, OWN, &accounts, true), meets_all);
+                assert_eq!(are_enough(&members, OWN, &peer_statuses, false), has_majority);
+                assert_eq!(are_enough(&members, OWN, &peer_statuses, true), meets_all);
             }
         }
     }

@@ -64,13 +64,13 @@ const SUCCESSOR_TIMEOUTS: u32 = 3;
 
 /// The repair of one replica.
 pub(super) struct Repair {
-    doctor: Arc<Doctor>,
+    repairer: Arc<Repairer>,
     source: Source,
     _task: Task<()>,
 }
 
 /// What the task works with.
-struct Doctor {
+struct Repairer {
     env: Env,
     node: NodeId,
     kind: MachineKind,
@@ -91,7 +91,7 @@ impl Repair {
         (raft, log, applier, links): (&Raft, &LogStore, &Applier, &Links),
         elections: &Arc<Elections>,
     ) -> Repair {
-        let doctor = Arc::new(Doctor {
+        let repairer = Arc::new(Repairer {
             env: options.env.clone(),
             node: options.node,
             kind,
@@ -104,13 +104,13 @@ impl Repair {
             wal: home.wal().clone(),
             repairs: home.repairs().clone(),
         });
-        let task = options.env.spawn(doctor.clone().run());
-        Repair { doctor, source: Source::default(), _task: task }
+        let task = options.env.spawn(repairer.clone().run());
+        Repair { repairer, source: Source::default(), _task: task }
     }
 
     /// Returns this replica's report to another one.
     pub(super) fn health(&self, with_digests: bool) -> Health {
-        let Doctor { applier, repairs, .. } = &*self.doctor;
+        let Repairer { applier, repairs, .. } = &*self.repairer;
         Health {
             grade: applier.integrity().grade(),
             finding: repairs.finding(applier.place().group).map(String::from),
@@ -121,23 +121,24 @@ impl Repair {
 
     /// Answers a damaged replica's request for a part of a snapshot.
     pub(super) async fn serve(&self, fetch: Fetch) -> RaftReply {
-        let served = self.source.serve(fetch, &self.doctor.applier, self.doctor.links.chunk_bytes);
+        let served =
+            self.source.serve(fetch, &self.repairer.applier, self.repairer.links.chunk_bytes);
         served.await.map_or_else(RaftReply::Refused, RaftReply::Fetched)
     }
 
     /// Returns whether this replica leaves requests to another one because of `damage`.
     pub(super) fn defers(&self, damage: &Damage) -> bool {
-        self.doctor.defers(damage)
+        self.repairer.defers(damage)
     }
 
     /// Asks the other voters for the problems of their page files.
     pub(super) async fn findings_of_peers(&self) -> Vec<(NodeId, String)> {
-        let peers = self.doctor.examine(false).await;
+        let peers = self.repairer.examine(false).await;
         peers.into_iter().filter_map(|peer| Some((peer.node, peer.health.finding?))).collect()
     }
 }
 
-impl Doctor {
+impl Repairer {
     async fn run(self: Arc<Self>) {
         tokio::select! {
             biased;

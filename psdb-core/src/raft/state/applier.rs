@@ -54,7 +54,9 @@ use super::integrity::{Grade, Integrity};
 use super::log_clock::LogClock;
 use super::machine::{Machine, MachineKind, MachineView};
 use super::panic_guard::PanicGuard;
-use super::replica::{CompactionNeed, Digests, FrozenState, ReplicaPlace, ReplicaState, Round};
+use super::replica::{
+    CompactionNeed, Digests, FrozenState, ReplicaPlace, ReplicaState, UpgradeRound,
+};
 use super::scope::ScopedId;
 use super::sessions::{Recall, SessionLimits};
 use super::state_machine::StateError;
@@ -613,14 +615,14 @@ impl Applier {
     }
 
     /// Applies entries, and pauses between them for the checkpoints that a nearly full disk needs.
-    async fn apply_paced(&self, entries: Vec<Entry>) -> Result<Round, (LogId, StateError)> {
+    async fn apply_paced(&self, entries: Vec<Entry>) -> Result<UpgradeRound, (LogId, StateError)> {
         let mut room = self.room();
         if room.is_nearly_full() {
             self.0.limit_log(&entries, room);
         }
 
         let mut is_brief = self.0.is_likely_in_memory() || self.0.suits_lender(&entries);
-        let mut round = Round::new(entries);
+        let mut round = UpgradeRound::new(entries);
         while let Some(next) = round.next() {
             if give_back::is_due(room, self.page_use()) {
                 Box::pin(self.give_back()).await.map_err(|error| (next, error))?;
@@ -885,7 +887,11 @@ impl Shared {
 
     /// Applies entries on an async thread, as long as that does not wait for the disk, and until
     /// they have changed `pages` pages.
-    fn apply_in_memory(&self, round: &mut Round, pages: u64) -> Result<(), (LogId, StateError)> {
+    fn apply_in_memory(
+        &self,
+        round: &mut UpgradeRound,
+        pages: u64,
+    ) -> Result<(), (LogId, StateError)> {
         let _guard = self.panic_guard.guard();
         let _file_use = self.begin_file_use().map_err(|error| failed_before(round, error))?;
         let Some(mut replica) = self.replica.try_write_for(LOCK_ATTEMPT_TIMEOUT) else {
@@ -906,7 +912,7 @@ impl Shared {
     }
 
     /// Applies entries on a blocking thread, until they have changed `pages` pages.
-    fn apply(&self, round: &mut Round, mut pages: u64) -> Result<(), (LogId, StateError)> {
+    fn apply(&self, round: &mut UpgradeRound, mut pages: u64) -> Result<(), (LogId, StateError)> {
         let _guard = self.panic_guard.guard();
         let _file_use = self.begin_file_use().map_err(|error| failed_before(round, error))?;
 
@@ -986,7 +992,7 @@ impl Shared {
 }
 
 /// An error that happened before the next entry of a round.
-fn failed_before(round: &Round, error: StorageError) -> (LogId, StateError) {
+fn failed_before(round: &UpgradeRound, error: StorageError) -> (LogId, StateError) {
     (round.next().unwrap_or_default(), error.into())
 }
 

@@ -14,6 +14,6 @@ pub(super) mod raft_state;
 pub(super) mod replica;
 pub(super) mod scope;
 pub(super) mod sessions;
-pub(super) mod shelves;
+pub(super) mod spill_trees;
 pub(super) mod state_machine;
 pub(crate) mod tree_stream;

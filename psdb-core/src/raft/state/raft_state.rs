@@ -11,7 +11,7 @@
 //! This is written into the trees at each checkpoint, but only the sessions that have changed. The
 //! note repeats the last applied entry, so that the log can be purged without reading the trees.
 //!
-//! **See also:** `shelves` for the trees of evicted sessions.
+//! **See also:** `spill_trees` for the trees of evicted sessions.
 
 use std::borrow::Cow;
 
@@ -21,7 +21,7 @@ use serde::{Deserialize, Serialize};
 use super::level;
 use super::scope::{Inherits, ScopedId};
 use super::sessions::{Recall, Session, SessionLimits, Sessions, Verdict};
-use super::shelves::Shelves;
+use super::spill_trees::SpillTrees;
 use super::state_machine::StateError;
 use crate::codec::frame::{self, FrameError};
 use crate::raft::engine::{LogId, Membership};
@@ -36,7 +36,7 @@ const STATE_KEY: &[u8] = b"agreed";
 #[derive(Clone, Debug, Default)]
 pub(crate) struct RaftState {
     sessions: Sessions,
-    shelves: Shelves,
+    spill_trees: SpillTrees,
     pub(crate) applied: Option<LogId>,
     pub(crate) membership: Membership,
     /// The latest time that any proposer's clock has shown.
@@ -56,18 +56,18 @@ struct StoredState {
 
 impl StoredState {
     /// Decodes the frame of either version. Also returns the level and the shelves.
-    fn decode(bytes: &[u8]) -> Result<(StoredState, u32, Shelves), FrameError> {
+    fn decode(bytes: &[u8]) -> Result<(StoredState, u32, SpillTrees), FrameError> {
         if frame::version_of(bytes) == Some(frame::GROUP_VERSION) {
             return frame::decode_as(frame::GROUP_VERSION, bytes);
         }
-        frame::decode(bytes).map(|stored| (stored, 0, Shelves::default()))
+        frame::decode(bytes).map(|stored| (stored, 0, SpillTrees::default()))
     }
 
     /// Encodes a frame. From level 1 on it has a version that only builds with levels can read.
-    fn encode(self, level: u32, shelves: &Shelves) -> Bytes {
+    fn encode(self, level: u32, spill_trees: &SpillTrees) -> Bytes {
         match level {
             0 => frame::encode(&self),
-            level => frame::encode_as(frame::GROUP_VERSION, &(self, level, shelves)),
+            level => frame::encode_as(frame::GROUP_VERSION, &(self, level, spill_trees)),
         }
     }
 }
@@ -76,7 +76,7 @@ impl RaftState {
     /// Reads the state from the trees.
     pub(crate) fn open(trees: &Snapshot) -> Result<RaftState, StateError> {
         let stored = trees.get(STATE_TREE, STATE_KEY)?;
-        let (stored, level, shelves) = match stored {
+        let (stored, level, spill_trees) = match stored {
             Some(bytes) => {
                 StoredState::decode(&bytes).map_err(|error| damaged(error.to_string()))?
             }
@@ -96,7 +96,7 @@ impl RaftState {
 
         Ok(RaftState {
             sessions: Sessions::from_parts(stored.horizon, clients),
-            shelves,
+            spill_trees,
             applied: stored.applied,
             membership: stored.membership,
             time: stored.time,
@@ -121,13 +121,13 @@ impl RaftState {
             time: self.time,
             horizon,
         };
-        trees.insert(STATE_TREE, STATE_KEY, &stored.encode(self.level, &self.shelves))?;
+        trees.insert(STATE_TREE, STATE_KEY, &stored.encode(self.level, &self.spill_trees))?;
         Ok(())
     }
 
     /// Notes a jump of the clock before the next entry. It makes no session older.
     pub(crate) fn skip_time(&mut self, millis: u64) {
-        self.shelves.skip_time(millis);
+        self.spill_trees.skip_time(millis);
     }
 
     /// Notes the time of the next entry, and forgets the sessions that are too old by then.
@@ -139,7 +139,7 @@ impl RaftState {
     ) -> Result<(), StateError> {
         self.time = self.time.max(time);
         if self.level > 0
-            && let Some(forgotten) = self.shelves.rotate(trees, index, time)?
+            && let Some(forgotten) = self.spill_trees.rotate(trees, index, time)?
         {
             self.sessions.forget(forgotten);
         }
@@ -182,7 +182,7 @@ impl RaftState {
         if self.sessions.get(client).is_some() {
             return Ok(true);
         }
-        let Some(session) = self.shelves.find(trees, client)? else { return Ok(false) };
+        let Some(session) = self.spill_trees.find(trees, client)? else { return Ok(false) };
         self.sessions.take_back(client, session);
         Ok(true)
     }
@@ -195,7 +195,7 @@ impl RaftState {
     ) -> Result<Option<Cow<'_, Session>>, StateError> {
         match self.sessions.get(client) {
             Some(session) => Ok(Some(Cow::Borrowed(session))),
-            None => Ok(self.shelves.find(trees, client)?.map(Cow::Owned)),
+            None => Ok(self.spill_trees.find(trees, client)?.map(Cow::Owned)),
         }
     }
 
@@ -209,7 +209,7 @@ impl RaftState {
     ) -> Result<(), StateError> {
         self.sessions.record(request, answer, index, limits);
         while let Some((client, session)) = self.sessions.evict(limits) {
-            if !self.shelves.put(trees, client, &session)? {
+            if !self.spill_trees.put(trees, client, &session)? {
                 self.sessions.forget(session.used());
             }
         }
@@ -235,7 +235,7 @@ impl RaftState {
 
     /// Returns an index up to which everything was applied before `time`.
     pub(crate) fn index_before(&self, time: Timestamp) -> LogIndex {
-        self.shelves.index_before(time)
+        self.spill_trees.index_before(time)
     }
 
     /// Returns the note of a checkpoint of this state.

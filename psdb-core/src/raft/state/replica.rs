@@ -109,15 +109,15 @@ pub(crate) struct ReplicaState {
 }
 
 /// The entries that are still to be applied, in order, and the answers of those that were applied.
-pub(crate) struct Round {
+pub(crate) struct UpgradeRound {
     left: std::vec::IntoIter<Entry>,
     answers: Vec<Answers>,
 }
 
-impl Round {
-    pub(crate) fn new(entries: Vec<Entry>) -> Round {
+impl UpgradeRound {
+    pub(crate) fn new(entries: Vec<Entry>) -> UpgradeRound {
         let answers = Vec::with_capacity(entries.len());
-        Round { left: entries.into_iter(), answers }
+        UpgradeRound { left: entries.into_iter(), answers }
     }
 
     /// Returns the id of the next entry.
@@ -273,7 +273,7 @@ impl ReplicaState {
         entries: Vec<Entry>,
         limits: SessionLimits,
     ) -> Result<Vec<Answers>, (LogId, StateError)> {
-        let mut round = Round::new(entries);
+        let mut round = UpgradeRound::new(entries);
         self.apply_some(&mut round, limits, &|_| false)?;
         Ok(round.answers)
     }
@@ -281,7 +281,7 @@ impl ReplicaState {
     /// Applies the next entry of a round, and more entries until `must_pause` returns true.
     pub(crate) fn apply_some(
         &mut self,
-        round: &mut Round,
+        round: &mut UpgradeRound,
         limits: SessionLimits,
         must_pause: &dyn Fn(&Store) -> bool,
     ) -> Result<(), (LogId, StateError)> {

@@ -85,9 +85,9 @@ impl Handler for Replica {
             let reply =
                 if is_lost { refuse("lost") } else { self.group.handle(&message.body).await };
             match frame::decode(&reply) {
-                Ok(RaftReply::Account(mut account)) if is_older => {
-                    account.level -= 1;
-                    frame::encode(&RaftReply::Account(account))
+                Ok(RaftReply::PeerStatus(mut peer_status)) if is_older => {
+                    peer_status.level -= 1;
+                    frame::encode(&RaftReply::PeerStatus(peer_status))
                 }
                 _ => reply,
             }

@@ -30,7 +30,7 @@ use super::{Response, Shard};
 use crate::codec::digest::Hasher;
 use crate::codec::frame;
 use crate::protocol::{Cause, Clearing, FeedRecord, FeedSettings, FeedState, Stamp};
-use crate::raft::{News, Position, StateError};
+use crate::raft::{Notifier, Position, StateError};
 use crate::storage::{Snapshot, Store};
 use crate::types::{DatabaseId, PlantedBug, Timestamp, is_planted};
 
@@ -78,7 +78,7 @@ pub(crate) struct Feed {
     segments: Vec<Segment>,
     /// The last entry after which readers may find more.
     #[serde(skip)]
-    pub(crate) news: News,
+    pub(crate) notifier: Notifier,
 }
 
 /// The records in one tree.
@@ -144,7 +144,7 @@ impl Feed {
         if let Some(place) = self.proposed.iter().position(|proposed| *proposed == count) {
             self.proposed.remove(place);
         }
-        self.news.announce(at.index);
+        self.notifier.announce(at.index);
     }
 
     /// Adds the record of these effects to `new`. Each expired document gets its own.
@@ -228,7 +228,7 @@ impl Feed {
             let entries = pieces.iter().map(|(_, key, at)| (&key[..], &new.bytes[at.clone()]));
             let segment = &mut self.segments[pieces[0].0];
             segment.pieces += trees.insert_all(&segment.tree, &entries.collect::<Vec<_>>())?;
-            self.news.announce(at.index);
+            self.notifier.announce(at.index);
         }
         new.pieces.clear();
         new.bytes.clear();
@@ -419,7 +419,7 @@ impl Database {
             clearings: Vec::new(),
             proposed: Vec::new(),
             segments: Vec::new(),
-            news: News::default(),
+            notifier: Notifier::default(),
         });
         feed.settings = settings;
         feed.store(trees, &mut NewRecords::default(), at)

@@ -1,4 +1,4 @@
 //! Linearizable reads: how a replica, or its reader, confirms that it still leads.
 
 pub(super) mod barrier;
-mod witness;
+mod term_report;

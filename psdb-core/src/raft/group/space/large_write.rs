@@ -10,7 +10,7 @@
 //! | a majority without the leader | hands its lead to one of them |
 //! | no majority, and some disk is too small | refuses it |
 //!
-//! **See also:** `room` for disks that are nearly full; `intake` for the follower that is left out.
+//! **See also:** `room` for disks that are nearly full; `admission` for the follower that is left out.
 
 use std::time::Duration;
 

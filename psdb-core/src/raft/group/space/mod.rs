@@ -11,10 +11,10 @@
 //! Invariant: a follower without room holds no entries in the leader's log (`log::retention`),
 //! because the engine sees its refusals as failed messages.
 //!
-//! **See also:** `intake`, the follower's side; `large_write` for writes beyond the reserve;
+//! **See also:** `admission`, the follower's side; `large_write` for writes beyond the reserve;
 //! `pacing` for the room that deletions need.
 
-pub(super) mod intake;
+pub(super) mod admission;
 mod large_write;
 pub(in crate::raft) mod pacing;
 
@@ -32,7 +32,7 @@ use crate::raft::state::state_machine::StateMachine;
 use crate::types::{Error, NodeId, Outcome, Result};
 
 /// The task that acts for a leader. It is started after its replica.
-pub(super) type RoomTask = OnceLock<Task<()>>;
+pub(super) type DiskSpaceTask = OnceLock<Task<()>>;
 
 impl Parts {
     /// Fails if this leader must not propose a command that makes the state grow.
@@ -120,7 +120,7 @@ impl<S: StateMachine> Group<S> {
     pub(super) fn watch_room(&self) {
         let links = self.0.links.clone();
         let task = watch::<S>(Arc::downgrade(&self.0), RoleWatch::new(self.raft()), links);
-        self.0.room_task.get_or_init(|| self.env().spawn(task));
+        self.0.disk_space_task.get_or_init(|| self.env().spawn(task));
     }
 
     async fn act_on_room(&self, members: &Membership, links: &Links) {

@@ -4,7 +4,7 @@
 //! may still repeat. A repeated request gets its first answer again. Memory is limited: each
 //! request says which earlier ones are settled, so their answers can go. A session has a limited
 //! number of answers, and there is a limited number of sessions. If there are too many, the least
-//! recently used session is evicted. It is then kept on disk for more than an hour (`shelves`). In
+//! recently used session is evicted. It is then kept on disk for more than an hour (`spill_trees`). In
 //! groups that follow the rules of the first release, it is forgotten at once.
 //!
 //! A request has a log index `observed`, which its client had seen when it first sent the request.
@@ -27,7 +27,7 @@
 //! This follows the Raft thesis, section 6.3. There each client registers first, which would cost a
 //! new client one round trip to each shard. The horizon makes that unnecessary.
 //!
-//! **See also:** `shelves` for evicted sessions; `raft_state`, which evicts them; `scope` for
+//! **See also:** `spill_trees` for evicted sessions; `raft_state`, which evicts them; `scope` for
 //! the sessions of different users and databases.
 
 use std::collections::{BTreeMap, BTreeSet};

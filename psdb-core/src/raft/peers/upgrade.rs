@@ -12,16 +12,16 @@ use crate::types::{Address, Error, Feature, Outcome};
 
 /// What the task that raises a group shares with the requests that wait for it.
 #[derive(Debug)]
-pub(in crate::raft) struct Raising {
+pub(in crate::raft) struct LevelUpgrade {
     pub(in crate::raft) permitted: Permitted,
     /// Makes the task begin its next round now.
     pub(in crate::raft) wake: Notify,
-    pub(in crate::raft) last_round: watch::Sender<Round>,
+    pub(in crate::raft) last_round: watch::Sender<UpgradeRound>,
 }
 
 /// What a leader found when it last asked the other members.
 #[derive(Clone, Debug, Default)]
-pub(in crate::raft) struct Round {
+pub(in crate::raft) struct UpgradeRound {
     /// The level that was permitted.
     pub(in crate::raft) goal: u32,
     /// Whether the leader still expects to reach the goal within moments.
@@ -43,13 +43,13 @@ pub(crate) enum Obstacle {
     Unconfirmed,
 }
 
-impl Raising {
-    pub(in crate::raft) fn new(permitted: Permitted) -> Raising {
-        Raising { permitted, wake: Notify::new(), last_round: watch::Sender::default() }
+impl LevelUpgrade {
+    pub(in crate::raft) fn new(permitted: Permitted) -> LevelUpgrade {
+        LevelUpgrade { permitted, wake: Notify::new(), last_round: watch::Sender::default() }
     }
 }
 
-impl Round {
+impl UpgradeRound {
     /// Returns the member that keeps the group from `level`, an older one before a silent one.
     pub(in crate::raft) fn obstacle(&self, level: u32) -> Option<Obstacle> {
         let name = |(address, _): &(Address, Option<u32>)| format!("the node at {address}");
@@ -102,9 +102,9 @@ mod tests {
     #[test]
     fn a_silent_member_is_not_an_older_one() {
         let members = vec![("a".into(), None), ("b".into(), Some(3))];
-        let round = Round { members, ..Round::default() };
+        let round = UpgradeRound { members, ..UpgradeRound::default() };
         assert_eq!(round.obstacle(3), Some(Obstacle::Silent("the node at a".into())));
         assert_eq!(round.obstacle(4), Some(Obstacle::Older("the node at b".into())));
-        assert_eq!(Round::default().obstacle(4), None);
+        assert_eq!(UpgradeRound::default().obstacle(4), None);
     }
 }

@@ -8,9 +8,9 @@ use crate::types::LogIndex;
 
 /// The last entry that has changed a part of a state. Clones share it.
 #[derive(Clone, Default)]
-pub(crate) struct News(watch::Sender<LogIndex>);
+pub(crate) struct Notifier(watch::Sender<LogIndex>);
 
-impl News {
+impl Notifier {
     /// Says that the entry which is being applied has changed the part.
     pub(crate) fn announce(&self, entry: LogIndex) {
         self.0.send_replace(entry);
@@ -18,7 +18,7 @@ impl News {
 
     /// Waits until a later entry than `seen` is announced, or the part no longer exists.
     pub(crate) fn after(&self, seen: LogIndex) -> impl Future<Output = ()> + use<> {
-        let mut news = self.0.subscribe();
-        async move { drop(news.wait_for(|entry| *entry > seen).await) }
+        let mut notifier = self.0.subscribe();
+        async move { drop(notifier.wait_for(|entry| *entry > seen).await) }
     }
 }

@@ -41,12 +41,12 @@ const MAX_CLOCK_SKEW: Duration = Duration::from_mins(10);
 
 /// The log index and the time at which a shelf began.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-struct Shelf {
+struct SpillTree {
     begun: LogIndex,
     time: Timestamp,
 }
 
-impl Shelf {
+impl SpillTree {
     fn tree(self) -> Vec<u8> {
         format!("raft/shelf/{:020}", self.begun.0).into_bytes()
     }
@@ -54,9 +54,9 @@ impl Shelf {
 
 /// The shelves of a group, the oldest first.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Shelves(Vec<Shelf>);
+pub(crate) struct SpillTrees(Vec<SpillTree>);
 
-impl Shelves {
+impl SpillTrees {
     /// Begins a new shelf at the entry `begun`, if the last one has been open long enough. If that
     /// drops a shelf with sessions, returns the index up to which sessions may be forgotten now.
     pub(crate) fn rotate(
@@ -66,11 +66,13 @@ impl Shelves {
         time: Timestamp,
     ) -> Result<Option<LogIndex>, StateError> {
         // The time may go back when a clock is corrected. Then a new shelf begins, too.
-        let is_open = |shelf: &Shelf| shelf.time.0.abs_diff(time.0) < OPEN_TIME.as_millis() as u64;
+        let is_open = |spill_tree: &SpillTree| {
+            spill_tree.time.0.abs_diff(time.0) < OPEN_TIME.as_millis() as u64
+        };
         if self.0.last().is_some_and(is_open) {
             return Ok(None);
         }
-        self.0.push(Shelf { begun, time });
+        self.0.push(SpillTree { begun, time });
         if self.0.len() <= MAX_SHELVES {
             return Ok(None);
         }
@@ -82,8 +84,8 @@ impl Shelves {
 
     /// Makes the times of the shelves those of a clock that has jumped ahead by `millis`.
     pub(crate) fn skip_time(&mut self, millis: u64) {
-        for shelf in &mut self.0 {
-            shelf.time = Timestamp(shelf.time.0.saturating_add(millis));
+        for spill_tree in &mut self.0 {
+            spill_tree.time = Timestamp(spill_tree.time.0.saturating_add(millis));
         }
     }
 
@@ -94,8 +96,8 @@ impl Shelves {
         client: ClientId,
         session: &Session,
     ) -> Result<bool, StateError> {
-        let Some(shelf) = self.0.last() else { return Ok(false) };
-        trees.insert(&shelf.tree(), &client.0.to_be_bytes(), &frame::encode(session))?;
+        let Some(spill_tree) = self.0.last() else { return Ok(false) };
+        trees.insert(&spill_tree.tree(), &client.0.to_be_bytes(), &frame::encode(session))?;
         Ok(true)
     }
 
@@ -105,8 +107,8 @@ impl Shelves {
         trees: &Store,
         client: ClientId,
     ) -> Result<Option<Session>, StateError> {
-        for shelf in self.0.iter().rev() {
-            if let Some(found) = trees.get(&shelf.tree(), &client.0.to_be_bytes())? {
+        for spill_tree in self.0.iter().rev() {
+            if let Some(found) = trees.get(&spill_tree.tree(), &client.0.to_be_bytes())? {
                 let session = frame::decode(&found).map_err(|error| StateError::Decode {
                     what: "a session on a shelf",
                     reason: error.to_string(),
@@ -120,8 +122,8 @@ impl Shelves {
     /// Returns an index up to which everything was applied before `time`.
     pub(crate) fn index_before(&self, time: Timestamp) -> LogIndex {
         let latest = time.0.saturating_sub(MAX_CLOCK_SKEW.as_millis() as u64);
-        let before = self.0.iter().take_while(|shelf| shelf.time.0 <= latest);
-        before.last().map_or(LogIndex(0), |shelf| shelf.begun)
+        let before = self.0.iter().take_while(|spill_tree| spill_tree.time.0 <= latest);
+        before.last().map_or(LogIndex(0), |spill_tree| spill_tree.begun)
     }
 }
 

@@ -42,7 +42,7 @@ const SNAPSHOT_MEMORY: Duration = Duration::from_mins(1);
 type Append = AppendEntriesRequest<Engine>;
 
 /// What a follower remembers in order to decide.
-pub(in crate::raft) struct Intake {
+pub(in crate::raft) struct AdmissionControl {
     /// Whether an encoded command makes the state grow.
     grows: fn(&[u8]) -> bool,
     known: Mutex<Known, rank::Intake>,
@@ -58,10 +58,10 @@ struct Known {
     claimed_bytes: u64,
 }
 
-impl Intake {
-    pub(in crate::raft) fn new(grows: fn(&[u8]) -> bool, claim: Claim) -> Intake {
+impl AdmissionControl {
+    pub(in crate::raft) fn new(grows: fn(&[u8]) -> bool, claim: Claim) -> AdmissionControl {
         let known = Known { needed: None, snapshot: None, claim, claimed_bytes: 0 };
-        Intake { grows, known: Mutex::new(known) }
+        AdmissionControl { grows, known: Mutex::new(known) }
     }
 
     fn claim(&self, bytes: u64) {
@@ -74,7 +74,7 @@ impl Intake {
 impl Parts {
     /// Notes that the leader, whose log ends at `last`, needs this replica for a majority.
     pub(in crate::raft) fn use_reserve(&self, last: u64) {
-        self.intake.known.lock().needed = Some((self.options.env.instant(), last));
+        self.admission.known.lock().needed = Some((self.options.env.instant(), last));
     }
 
     /// Gives the engine those entries of a message for which the disk has room.
@@ -109,7 +109,7 @@ impl Parts {
 
         let is_question = chunk.bytes.is_empty();
         let (remembered, claimed) = {
-            let mut known = self.intake.known.lock();
+            let mut known = self.admission.known.lock();
             if !is_question {
                 known.snapshot = Some((self.options.env.instant(), chunk.total));
             }
@@ -126,12 +126,12 @@ impl Parts {
         }
 
         if !is_question {
-            self.intake.claim(wanted);
+            self.admission.claim(wanted);
         }
         let reply = self.receiver.take(chunk, &self.raft).await;
         if !matches!(reply, ChunkReply::Wants(_)) {
-            self.intake.claim(0);
-            self.intake.known.lock().snapshot = None;
+            self.admission.claim(0);
+            self.admission.known.lock().snapshot = None;
         }
         RaftReply::Chunk(reply)
     }
@@ -140,16 +140,16 @@ impl Parts {
     pub(in crate::raft) async fn forget_old_snapshot(&self) {
         let now = self.options.env.instant();
         let is_old = |(at, _): &mut (Instant, u64)| now.elapsed_since(*at) > SNAPSHOT_MEMORY;
-        let old = self.intake.known.lock().snapshot.take_if(is_old);
+        let old = self.admission.known.lock().snapshot.take_if(is_old);
         if old.is_some() {
             self.receiver.abandon().await;
-            self.intake.claim(0);
+            self.admission.claim(0);
         }
     }
 
     async fn refuse_snapshot(&self) -> RaftReply {
         self.receiver.abandon().await;
-        self.intake.claim(0);
+        self.admission.claim(0);
         RaftReply::NoRoom
     }
 
@@ -179,7 +179,7 @@ impl Parts {
                 _ => &[],
             };
             bytes += requests.iter().map(|it| room_for(it.command.len())).sum::<u64>();
-            if !requests.iter().any(|it| (self.intake.grows)(&it.command)) {
+            if !requests.iter().any(|it| (self.admission.grows)(&it.command)) {
                 return self.wal.fits(bytes)
                     || needed.is_some() && self.wal.promise_room(bytes).is_some();
             }
@@ -202,7 +202,7 @@ impl Parts {
 
     /// The end of the leader's log, if the leader needs this replica now.
     fn needed_up_to(&self) -> Option<u64> {
-        let (at, last) = self.intake.known.lock().needed?;
+        let (at, last) = self.admission.known.lock().needed?;
         (self.options.env.instant().elapsed_since(at) < NEEDED_FOR).then_some(last)
     }
 }

@@ -16,12 +16,12 @@ use openraft::ServerState;
 
 use crate::raft::engine::Raft;
 use crate::raft::log::store::LogStore;
-use crate::raft::network::message::{Account, Inquiry, RaftReply, RaftRequest};
+use crate::raft::network::message::{PeerStatus, RaftReply, RaftRequest, StatusRequest};
 use crate::raft::network::{Link, Links};
 use crate::transport::BoxFuture;
 use crate::types::{Address, NodeId, Timestamp};
 
-impl Account {
+impl PeerStatus {
     /// Returns the account of the replica with this engine and log, for the replica `asker`.
     pub(crate) fn of(
         raft: &Raft,
@@ -29,7 +29,7 @@ impl Account {
         level: u32,
         now: Timestamp,
         asker: NodeId,
-    ) -> Account {
+    ) -> PeerStatus {
         let metrics = raft.metrics();
         let metrics = metrics.borrow();
         let known = log.summary();
@@ -38,7 +38,7 @@ impl Account {
         // What this replica has received from a leader must be in that leader's log, because a
         // leader syncs its entries before it sends them.
         let received = known.last.filter(|last| known.leader == Some((last.leader_id.term, asker)));
-        Account {
+        PeerStatus {
             level,
             term: known.term.max(metrics.current_term),
             leads,
@@ -52,28 +52,32 @@ impl Account {
 }
 
 /// Inquiries that are under way.
-pub(crate) type Inquiries = FuturesUnordered<BoxFuture<'static, (NodeId, Option<Account>)>>;
+pub(crate) type StatusRequests = FuturesUnordered<BoxFuture<'static, (NodeId, Option<PeerStatus>)>>;
 
 /// Asks the replica at the other end of `link` for its account; `None` if it does not answer.
-pub(crate) async fn inquire(link: &Link, inquiry: Inquiry, timeout: Duration) -> Option<Account> {
-    match link.request(RaftRequest::Inquire(inquiry), timeout).await {
-        Ok(RaftReply::Account(account)) => Some(account),
+pub(crate) async fn ask_status(
+    link: &Link,
+    status_request: StatusRequest,
+    timeout: Duration,
+) -> Option<PeerStatus> {
+    match link.request(RaftRequest::Status(status_request), timeout).await {
+        Ok(RaftReply::PeerStatus(peer_status)) => Some(peer_status),
         _ => None,
     }
 }
 
 /// Asks several replicas at the same time. The results come in the order of their arrival.
-pub(crate) fn inquire_all(
+pub(crate) fn ask_statuses(
     links: &Links,
     replicas: BTreeMap<NodeId, Address>,
-    inquiry: &Inquiry,
+    status_request: &StatusRequest,
     timeout: Duration,
-) -> Inquiries {
+) -> StatusRequests {
     let ask =
-        |(node, address): (NodeId, Address)| -> BoxFuture<'static, (NodeId, Option<Account>)> {
+        |(node, address): (NodeId, Address)| -> BoxFuture<'static, (NodeId, Option<PeerStatus>)> {
             let link = links.link(node, address);
-            let inquiry = inquiry.clone();
-            Box::pin(async move { (node, inquire(&link, inquiry, timeout).await) })
+            let status_request = status_request.clone();
+            Box::pin(async move { (node, ask_status(&link, status_request, timeout).await) })
         };
     replicas.into_iter().map(ask).collect()
 }
