@@ -172,7 +172,7 @@ struct Core {
     directory: Directory,
     transport: Arc<dyn Transport>,
     admission: Arc<Admission>,
-    recovery: Mutex<recovery::News, rank::RecoveryNews>,
+    recovery: Mutex<recovery::RecoveryState, rank::RecoveryNews>,
     group: Group<Metadata>,
     health: Health,
     reconciler: Arc<Reconciler>,

@@ -21,7 +21,7 @@ use super::document_scan::visit_documents;
 use super::feed::Feed;
 use super::id_index;
 use super::index::Index;
-use super::transactions::{Known, Recent, Record, Records, has_forgotten_names, known_name};
+use super::transactions::{Intent, Intents, Known, Recent, has_forgotten_names, known_name};
 use super::{Shard, UniqueKey};
 use crate::codec::document::{EncodedDocument, ObjectRef};
 use crate::codec::entry::id_in;
@@ -43,7 +43,7 @@ pub struct ShardView(Arc<ShardState>);
 struct ShardState {
     databases: BPlusTree<DatabaseId, Arc<Database>>,
     closed: ClosedIds,
-    records: Records,
+    intents: Intents,
     recent: Recent,
     trees: Snapshot,
     /// The views of the databases that were read first.
@@ -55,7 +55,7 @@ impl ShardView {
         ShardView(Arc::new(ShardState {
             databases: shard.databases.clone(),
             closed: shard.closed.clone(),
-            records: shard.transactions.records.clone(),
+            intents: shard.transactions.intents.clone(),
             recent: shard.transactions.recent.clone(),
             trees,
             views: Default::default(),
@@ -68,14 +68,14 @@ impl ShardView {
     }
 
     /// The transactions that are prepared and not finished. The view has none of their writes.
-    pub(crate) fn records(&self) -> &[Arc<Record>] {
-        &self.0.records
+    pub(crate) fn intents(&self) -> &[Arc<Intent>] {
+        &self.0.intents
     }
 
     /// Whether no prepared transaction writes to a database: to the document with this id, or to
     /// any.
     pub(crate) fn is_settled(&self, database: DatabaseId, id: Option<&DocumentId>) -> bool {
-        !self.records().iter().any(|record| record.writes_in(database, id.map(key_of)))
+        !self.intents().iter().any(|intent| intent.writes_in(database, id.map(key_of)))
     }
 
     /// The recent changes of the replica, also those after this view.

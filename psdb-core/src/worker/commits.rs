@@ -202,8 +202,9 @@ impl Core {
             return answered(Box::pin(replica.answered_in_scope(request, refusal, timeout)).await?);
         }
 
-        let held =
-            self.holds.on((write.shard, write.database), commits.iter().flat_map(Commit::ids));
+        let held = self
+            .wait_queues
+            .on((write.shard, write.database), commits.iter().flat_map(Commit::ids));
         let timeout = held.pass(&self.env, timeout).await;
         let ids = || commits.iter().flat_map(Commit::ids).cloned().collect();
         let note = if keeps_ids { Note::Ids(ids()) } else { Note::None };

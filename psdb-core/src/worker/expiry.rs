@@ -17,10 +17,10 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use super::fast_path::at_once;
+use super::fast_path::run_fast;
+use super::intent_wait::{State, reads_of};
 use super::many::documents_per_entry;
 use super::service::Answer;
-use super::settle::{State, reads_of};
 use super::{Core, Worker, feed};
 use crate::codec::EncodedDocument;
 use crate::env::Task;
@@ -150,7 +150,7 @@ impl Core {
         let keeps_time = read.is_some_and(|(database, _)| {
             let is_query = |it: &Reads| it.is_whole || !it.filters.is_empty();
             reads.iter().any(|it| it.database == database && is_query(it))
-                && !self.holds.on((shard, database), std::iter::empty()).is_empty()
+                && !self.wait_queues.on((shard, database), std::iter::empty()).is_empty()
         });
         if keeps_time { Caller::Earlier } else { Caller::Holder }
     }
@@ -165,7 +165,7 @@ impl Core {
     ) -> Answer<State> {
         // A prepared transaction may write a document that is due, or make one live longer.
         let reads = || reads_of(request);
-        let state = self.settled(shard, replica, &reads, timeout).await?;
+        let state = self.state_without_intents(shard, replica, &reads, timeout).await?;
         let expires = replica.has_deadlines() && caller != Caller::Earlier;
         let Some((database, ids)) = expires.then(|| read_by(request)).flatten() else {
             return Ok(state);
@@ -177,7 +177,7 @@ impl Core {
         };
         drop(state);
         Box::pin(self.delete_due((shard, database), replica, due, caller, timeout)).await?;
-        Box::pin(self.settled(shard, replica, &reads, timeout)).await
+        Box::pin(self.state_without_intents(shard, replica, &reads, timeout)).await
     }
 
     /// Deletes the due documents that a write may meet. Returns how much of `timeout` is left.
@@ -294,7 +294,7 @@ impl Core {
     ) -> Answer<bool> {
         if caller == Caller::Plain {
             let ids = if let Expiring::Among(ids) = &documents { &ids[..] } else { &[] };
-            timeout = self.holds.on(place, ids.iter()).pass(&self.env, timeout).await;
+            timeout = self.wait_queues.on(place, ids.iter()).pass(&self.env, timeout).await;
         }
         if let Expiring::Among(ids) = &documents {
             for ids in ids.chunks(documents_per_entry(replica, place.1, ids.len())) {
@@ -385,7 +385,7 @@ impl Core {
         replica: &Group<Shard>,
         read: impl Fn() -> T + Send + 'static,
     ) -> T {
-        match at_once(replica, &read) {
+        match run_fast(replica, &read) {
             Some(found) => found,
             None => self.env.blocking(read).await,
         }

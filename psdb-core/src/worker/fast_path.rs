@@ -37,12 +37,12 @@ impl Core {
         if self.cursors.are_held_up() {
             return None;
         }
-        at_once(replica, || query.run(view))?
+        run_fast(replica, || query.run(view))?
     }
 }
 
 /// The result of `read`, unless it has to run on a blocking thread.
-pub(super) fn at_once<T>(replica: &Group<Shard>, read: impl FnOnce() -> T) -> Option<T> {
+pub(super) fn run_fast<T>(replica: &Group<Shard>, read: impl FnOnce() -> T) -> Option<T> {
     if replica.reads_may_wait() { without_waiting(read) } else { Some(read()) }
 }
 

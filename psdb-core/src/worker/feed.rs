@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 
-use super::fast_path::at_once;
+use super::fast_path::run_fast;
 use super::service::Answer;
 use super::{Core, Worker};
 use crate::env::{Task, task};
@@ -145,7 +145,7 @@ impl Core {
             // The client knows the name.
             None => Err(Error::FeedOff { database: String::new() }),
         };
-        match at_once(replica, || read(&Meter::brief())) {
+        match run_fast(replica, || read(&Meter::brief())) {
             None | Some(Err(Error::QueryLimit { .. })) => {
                 let running = self.cursors.begin(self.env.random_u64(), shard)?;
                 let stop = running.stop();

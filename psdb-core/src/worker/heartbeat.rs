@@ -234,7 +234,7 @@ impl Core {
             incarnation: identity.incarnation,
             start: self.start,
             traits: self.options.traits.clone(),
-            epoch: self.replicas.epoch().max(self.allegiance.first_epoch()),
+            epoch: self.replicas.epoch().max(self.recovery_fence.first_epoch()),
             shards: loads(&self.replicas),
         }
     }

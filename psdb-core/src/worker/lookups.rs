@@ -22,8 +22,8 @@ use bytes::Bytes;
 use super::Core;
 use super::expiry::get_unless_due;
 use super::fast_path::answer_fast;
+use super::intent_wait::{reads_of, writer_of};
 use super::service::Answer;
-use super::settle::{reads_of, writer_of};
 use crate::protocol::{
     Framed as _, LookedUp, Lookup, Lookups, Row, ShardEnvelope, ShardRequest, ShardResponse,
     TermReport,
@@ -64,12 +64,12 @@ impl Core {
 
         let parts: usize = lookups.iter().map(|lookup| lookup.shards.len()).sum();
         let answer = || self.answer_all(&snapshots, &lookups);
-        let at_once = match (parts <= MAX_INLINE_PARTS, snapshots.may_wait) {
+        let inline = match (parts <= MAX_INLINE_PARTS, snapshots.may_wait) {
             (true, false) => Some(answer()),
             (true, true) => without_waiting(answer),
             (false, _) => None,
         };
-        let answers = match at_once {
+        let answers = match inline {
             Some(answers) => answers,
             None => {
                 let core = self.clone();
@@ -123,7 +123,7 @@ impl Core {
             }
         };
 
-        let has_records = snapshots.views.values().any(|state| !state.records().is_empty())
+        let has_intents = snapshots.views.values().any(|state| !state.intents().is_empty())
             && !is_planted(PlantedBug::LookupsDoNotWait);
 
         let mut answers = Vec::new();
@@ -131,7 +131,7 @@ impl Core {
         for lookup in lookups {
             let envelope = ShardEnvelope::from_frame(&lookup.request).ok().filter(is_wanted);
             let request = envelope.map(|envelope| {
-                let reads = has_records.then(|| ReadSet::new(reads_of(&envelope)));
+                let reads = has_intents.then(|| ReadSet::new(reads_of(&envelope)));
                 let programs = BoundPrograms::new(&self.programs, envelope.options.bindings);
                 (envelope.request, programs, reads)
             });

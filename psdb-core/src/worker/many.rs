@@ -6,7 +6,7 @@
 //! ```
 //! The search goes through the ids in order, so it meets each document once, even one that matches
 //! again after its change. The leader keeps nothing between two steps: the next one may go to
-//! another leader. Documents that had a conflict are held while they are planned again (`holds`).
+//! another leader. Documents that had a conflict are held while they are planned again (`wait_queues`).
 //!
 //! Invariants:
 //! 1. A document is changed only in a state in which it matched.
@@ -21,9 +21,9 @@ use std::time::Duration;
 
 use super::Core;
 use super::commits::{Received, answered, check_count};
-use super::holds::drain;
 use super::service::Answer;
 use super::slow_queries::Described;
+use super::wait_queues::drain;
 use crate::codec::EncodedDocument;
 use crate::protocol::{Commit, ManyStep, Note, Progress, Reads, ShardResponse, SkippedDocuments};
 use crate::query::{
@@ -66,8 +66,8 @@ impl Core {
         }
 
         let place = (write.shard, write.database);
-        self.holds.on(place, std::iter::empty()).pass(&self.env, timeout).await;
-        let hold = (!again.is_empty()).then(|| self.holds.take(place, again));
+        self.wait_queues.on(place, std::iter::empty()).pass(&self.env, timeout).await;
+        let hold = (!again.is_empty()).then(|| self.wait_queues.take(place, again));
         if hold.is_some() {
             drain(replica, timeout).await?;
         }
@@ -76,7 +76,11 @@ impl Core {
         step.max_documents = documents_per_entry(replica, write.database, most) as u32;
 
         let reads = || vec![Reads::of_filter(place.1, Some(&step.filter), &step.bindings, false)];
-        let view = self.settled(place.0, replica, &reads, timeout).await?.1.database(place.1)?;
+        let view = self
+            .state_without_intents(place.0, replica, &reads, timeout)
+            .await?
+            .1
+            .database(place.1)?;
         let programs = BoundPrograms::new(&self.programs, std::mem::take(&mut step.bindings));
         let described = Described::of_filter(step.handle, &step.filter, &programs);
         let (level, now) = (replica.level(), self.env.now());

@@ -26,7 +26,6 @@
 //! **See also:** `master::placement` decides which worker holds which replica.
 
 mod activity;
-mod allegiance;
 mod backup;
 mod changes;
 mod commits;
@@ -37,21 +36,22 @@ mod fast_path;
 mod feed;
 mod fence;
 mod heartbeat;
-mod holds;
 mod index_builder;
+mod intent_wait;
 mod long_poll;
 mod lookups;
 mod many;
 mod old_clients;
 mod queries;
 mod query_bounds;
+mod recovery_fence;
 mod replicas;
 mod service;
-mod settle;
 mod slow_queries;
 mod stale;
 mod transactions;
 mod unused;
+mod wait_queues;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -80,11 +80,11 @@ use commits::LocalWrites;
 use cursors::Cursors;
 use expiry::Expiry;
 use heartbeat::Heartbeats;
-use holds::Holds;
 use replicas::{Failure, Replicas};
 use slow_queries::SlowQueries;
 use stale::Freshness;
 use transactions::Transactions;
+use wait_queues::WaitQueues;
 
 /// How long a shutdown waits for the worker's own tasks.
 const DUTIES_TIMEOUT: Duration = Duration::from_secs(2);
@@ -142,7 +142,7 @@ struct Core {
     cursors: Cursors,
     changes: Changes,
     local_writes: LocalWrites,
-    holds: Holds,
+    wait_queues: WaitQueues,
     expiry: Expiry,
     transactions: Transactions,
     programs: Programs,
@@ -158,7 +158,7 @@ struct Core {
     masters: RwLock<Vec<Address>, rank::WorkerMasters>,
     /// When the masters last accepted a heartbeat.
     heard: Mutex<Option<Instant>, rank::WorkerHeard>,
-    allegiance: allegiance::Allegiance,
+    recovery_fence: recovery_fence::RecoveryFence,
     /// Whether it has followed a map: each of its replicas runs, or is unusable or unused.
     has_joined: watch::Sender<bool>,
     /// The reason why the masters refuse this worker permanently, if they do.
@@ -228,7 +228,7 @@ impl Worker {
         let (refusal, _) = watch::channel(None);
         let core = Arc::new(Core {
             activity: activity::Activity::new(env.instant()),
-            allegiance: allegiance::Allegiance::new(env.instant()),
+            recovery_fence: recovery_fence::RecoveryFence::new(env.instant()),
             options,
             env,
             directory,
@@ -237,7 +237,7 @@ impl Worker {
             cursors,
             changes: Changes::default(),
             local_writes: LocalWrites::default(),
-            holds: Holds::default(),
+            wait_queues: WaitQueues::default(),
             expiry: Expiry::default(),
             transactions: Transactions::default(),
             programs: Programs::default(),
@@ -418,7 +418,7 @@ impl Handler for Worker {
     fn get_at_once(&self, shard: ShardId, database: DatabaseId, id: &DocumentId) -> Option<Found> {
         let (replica, view) = self.core.confirmed_view(shard, database, Some(id))?;
         let now = self.core.time_of_expiry(&replica);
-        let found = fast_path::at_once(&replica, || expiry::get_unless_due(&view, id, now))?;
+        let found = fast_path::run_fast(&replica, || expiry::get_unless_due(&view, id, now))?;
         found.inspect(|_| self.core.activity.reads.count_shortest())
     }
 
@@ -430,7 +430,7 @@ impl Handler for Worker {
     ) -> Option<BriefAnswer> {
         let (replica, view) = self.core.confirmed_view(shard, database, None)?;
         if let Some(now) = self.core.time_of_expiry(&replica)
-            && fast_path::at_once(&replica, || view.has_due(now))?.ok()?
+            && fast_path::run_fast(&replica, || view.has_due(now))?.ok()?
         {
             return None;
         }

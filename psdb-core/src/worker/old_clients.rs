@@ -30,7 +30,8 @@ impl Core {
         let applied = if let Err(refusal) = check_operations(&operations) {
             replica.answered_in_scope(Some(request), refusal, timeout).await?
         } else {
-            let held = self.holds.on((shard, database), operations.iter().filter_map(WriteOp::id));
+            let held =
+                self.wait_queues.on((shard, database), operations.iter().filter_map(WriteOp::id));
             let timeout = held.pass(&self.env, timeout).await;
             let command = Command::Write { database, operations };
             replica.propose_checked(Some(request), &command, timeout).await?

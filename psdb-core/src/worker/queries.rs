@@ -16,9 +16,9 @@ use super::Core;
 use super::cursors::{Place, Resumed, Running, Work};
 use super::expiry::Caller;
 use super::fast_path::answer_fast;
+use super::intent_wait::reads_of;
 use super::long_poll::PendingAnswer;
 use super::service::Answer;
-use super::settle::reads_of;
 use super::slow_queries::Described;
 use crate::protocol::{
     Among, Envelope, GroupPage, GroupQuery, Page, Query, RecordPage, Row, Selection, ShardEnvelope,
@@ -54,7 +54,8 @@ impl Core {
         // Before the wait, so that the client can close the query meanwhile.
         let running = self.running(shard, &envelope.request)?;
         let age = self.fresh_within(shard, replica, max_age, timeout).await?;
-        let (_, state) = self.settled(shard, replica, &|| reads_of(&envelope), timeout).await?;
+        let (_, state) =
+            self.state_without_intents(shard, replica, &|| reads_of(&envelope), timeout).await?;
         Ok((self.begin(running, replica, state, envelope, timeout).await?, age))
     }
 

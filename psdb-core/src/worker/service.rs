@@ -14,9 +14,9 @@ use super::Core;
 use super::changes::ChangeRequest;
 use super::commits::Received;
 use super::expiry::Caller;
-use super::fast_path::at_once;
-use super::holds::Hold;
-use super::settle::still_locked;
+use super::fast_path::run_fast;
+use super::intent_wait::still_locked;
+use super::wait_queues::QueuePlace;
 use crate::codec::frame;
 use crate::env::Instant;
 use crate::protocol::{
@@ -66,7 +66,7 @@ impl Core {
 
         // A write that meets a lock has changed nothing, and begins again when the lock is gone.
         let mut timeout = message.timeout;
-        let mut waiting: Option<(Instant, Vec<Hold>)> = None;
+        let mut waiting: Option<(Instant, Vec<QueuePlace>)> = None;
         let reply = loop {
             let answer = match ShardEnvelope::from_frame(&message.body) {
                 Ok(envelope) => {
@@ -84,12 +84,12 @@ impl Core {
                 Err(ProposeError::Failed(error)) => break Reply::Failed(error),
                 Err(ProposeError::PutOff(lock)) => lock,
             };
-            let (until, holds) =
+            let (until, places) =
                 waiting.get_or_insert_with(|| (self.end_of_wait(timeout), Vec::new()));
             // A write of many documents may meet another lock each time.
-            let lock = TransactionLock { key: lock.key.filter(|_| holds.is_empty()), ..lock };
+            let lock = TransactionLock { key: lock.key.filter(|_| places.is_empty()), ..lock };
             match Box::pin(self.after_lock(shard, &replica, lock, *until)).await {
-                Ok(hold) if self.env.instant() < *until => holds.push(hold),
+                Ok(hold) if self.env.instant() < *until => places.push(hold),
                 _ => break Reply::Failed(still_locked(shard)),
             }
             timeout = message.timeout / 2;
@@ -222,7 +222,7 @@ impl Core {
                 Ok(ShardResponse::CursorClosed)
             }
             ShardRequest::Reconfigure { epoch, members } => {
-                self.allegiance.admit(epoch)?;
+                self.recovery_fence.admit(epoch)?;
                 self.replicas.admit(shard, epoch, &members)?;
                 let reconfigured = Box::pin(replica.reconfigure(&members, timeout));
                 let Reconfigured { done, behind } = reconfigured.await?;
@@ -242,7 +242,8 @@ impl Core {
                 let running = self.cursors.begin(handle, shard)?;
                 replica.read_barrier(timeout).await?;
                 let reads = || databases.iter().copied().map(Reads::whole).collect();
-                let (_, state) = self.settled(shard, replica, &reads, timeout).await?;
+                let (_, state) =
+                    self.state_without_intents(shard, replica, &reads, timeout).await?;
                 self.snapshot(running, &state, &databases, &saved)
             }
             ShardRequest::Transaction(request) => {
@@ -373,7 +374,7 @@ impl Core {
         };
 
         // If no page has to be read from disk, the work is shorter than a change of threads.
-        match at_once(replica, &read) {
+        match run_fast(replica, &read) {
             Some(answer) => answer,
             None => self.env.blocking(read).await,
         }

@@ -45,7 +45,7 @@ const RESUME_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// What the requests to a survivor share with its ticks.
 #[derive(Default)]
-pub(super) struct News {
+pub(super) struct RecoveryState {
     /// The workers that have sent a heartbeat. The metadata may not know them.
     workers: SortedMap<NodeId, Address>,
     waits_for: String,

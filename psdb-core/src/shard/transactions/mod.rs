@@ -14,10 +14,10 @@
 //! 4. `Prepare` never waits for a lock, so there are no deadlocks.
 
 mod conflict;
+mod intent;
 mod order;
 mod receipts;
 mod recent;
-mod record;
 mod stored;
 
 use std::collections::BTreeMap;
@@ -38,13 +38,13 @@ use crate::raft::{Position, StateError};
 use crate::storage::Store;
 use crate::types::{DatabaseId, Error, Feature, LogIndex, PlantedBug, ShardId, is_planted};
 use conflict::{Change, KEPT_BYTES};
-use record::{Effects, StoredRecord, changes_of};
+use intent::{Effects, StoredIntent, changes_of};
 
 pub(crate) use conflict::ReadSet;
+pub(crate) use intent::{Intent, Intents};
 pub(crate) use receipts::Known;
 pub(super) use receipts::{drop_notes, has_forgotten_names, known_name, skip_time};
 pub(crate) use recent::Recent;
-pub(crate) use record::{Record, Records};
 pub use stored::{PreparedWrites, committed_transactions, prepared_writes};
 
 /// The most bytes of the records of a shard, unless there is only one.
@@ -94,7 +94,7 @@ pub enum TransactionStep {
 /// The transactions of a shard.
 #[derive(Default)]
 pub(super) struct Transactions {
-    pub(super) records: Records,
+    pub(super) intents: Intents,
     /// The attempts that are applied here, while these other shards may still ask for them.
     committed: BTreeMap<TransactionId, Vec<ShardId>>,
     /// The places in feeds that records have proposed, and those that committed attempts have.
@@ -109,14 +109,14 @@ pub(super) struct Transactions {
 impl Transactions {
     /// The lock that forbids a change.
     fn lock_on(&self, change: &Change) -> Option<TransactionLock> {
-        let record = self.records.iter().find(|record| record.locks(change))?;
-        Some(TransactionLock { database: Some(change.database), key: change.key, ..record.lock() })
+        let intent = self.intents.iter().find(|intent| intent.locks(change))?;
+        Some(TransactionLock { database: Some(change.database), key: change.key, ..intent.lock() })
     }
 
     /// Whether a record forbids an effect.
     pub(super) fn locks(&self, database: DatabaseId, effect: &Effect) -> bool {
         let mut room = KEPT_BYTES;
-        !self.records.is_empty() && self.lock_on(&Change::of(database, effect, &mut room)).is_some()
+        !self.intents.is_empty() && self.lock_on(&Change::of(database, effect, &mut room)).is_some()
     }
 
     /// A lock on any document of a database.
@@ -124,8 +124,8 @@ impl Transactions {
         self.lock_on(&Change::of_all(database))
     }
 
-    fn record_named(&self, name: u64) -> Option<&Arc<Record>> {
-        self.records.iter().find(|record| record.has_name(name))
+    fn intent_named(&self, name: u64) -> Option<&Arc<Intent>> {
+        self.intents.iter().find(|intent| intent.has_name(name))
     }
 }
 
@@ -154,7 +154,7 @@ impl Shard {
             }
             TransactionStep::FinishAt { id, order } => self.finish(trees, at, id, Some(order)),
             TransactionStep::Inquire { id, since } => {
-                let is_prepared = all.records.iter().any(|record| record.stored.id == id);
+                let is_prepared = all.intents.iter().any(|intent| intent.stored.id == id);
                 if is_prepared || all.committed.contains_key(&id) {
                     return Ok(all.orders.get(&id).cloned().map_or(DONE, Response::Ordered));
                 }
@@ -174,8 +174,8 @@ impl Shard {
                 Ok(DONE)
             }
             TransactionStep::Settle(name) => {
-                if let Some(record) = all.record_named(name) {
-                    return Ok(Response::PutOff(record.lock()));
+                if let Some(intent) = all.intent_named(name) {
+                    return Ok(Response::PutOff(intent.lock()));
                 }
                 if receipts::get(trees, name)? == Known::Nothing {
                     receipts::put(trees, name, None, (at.time, self.level))?;
@@ -200,7 +200,7 @@ impl Shard {
                     let reason = "its name has the outcome 'aborted'; use a new name".into();
                     return Ok(Response::Refused(Error::TransactionEnded { reason }));
                 }
-                Known::Nothing if all.record_named(*name).is_some() => {
+                Known::Nothing if all.intent_named(*name).is_some() => {
                     return Ok(no("another attempt with its name is being committed"));
                 }
                 Known::Nothing => {}
@@ -225,7 +225,7 @@ impl Shard {
         }
         let reads = ReadSet::new(seen.reads);
         if !all.recent.is_unchanged_in(&reads, at.index)
-            || all.records.iter().any(|record| record.writes(&reads))
+            || all.intents.iter().any(|intent| intent.writes(&reads))
         {
             return Ok(Response::Refused(Error::changed_meanwhile()));
         }
@@ -240,7 +240,7 @@ impl Shard {
             Err(refusal) => return Ok(Response::Refused(refusal)),
         };
         let all = &mut self.transactions;
-        if !all.records.is_empty()
+        if !all.intents.is_empty()
             && changes_of(&effects).iter().any(|it| all.lock_on(it).is_some())
         {
             return Ok(no("another transaction is being committed on its documents"));
@@ -256,13 +256,13 @@ impl Shard {
             writes.extend(effects.iter().map(|it| (*database, it.id.clone(), bytes(it))));
         }
         let reads = reads.into_reads();
-        let stored = StoredRecord { id, index: at.index, others, patience, receipt, reads, writes };
-        let record = Record::new(stored, &effects);
-        let bytes: usize = all.records.iter().map(|record| record.size_bytes()).sum();
-        if bytes > 0 && bytes + record.size_bytes() > MAX_PREPARED_BYTES {
+        let stored = StoredIntent { id, index: at.index, others, patience, receipt, reads, writes };
+        let intent = Intent::new(stored, &effects);
+        let bytes: usize = all.intents.iter().map(|intent| intent.size_bytes()).sum();
+        if bytes > 0 && bytes + intent.size_bytes() > MAX_PREPARED_BYTES {
             return Ok(no("too many large transactions are being committed"));
         }
-        Arc::make_mut(&mut all.records).push(Arc::new(record));
+        Arc::make_mut(&mut all.intents).push(Arc::new(intent));
         all.is_changed = true;
         self.propose_order(at, id, &effects)
     }
@@ -309,14 +309,14 @@ impl Shard {
         order: Option<FeedOrder>,
     ) -> Result<Response, StateError> {
         let all = &mut self.transactions;
-        let Some(place) = all.records.iter().position(|record| record.stored.id == id) else {
+        let Some(place) = all.intents.iter().position(|intent| intent.stored.id == id) else {
             return Ok(DONE);
         };
-        let record = Arc::make_mut(&mut all.records).remove(place);
+        let intent = Arc::make_mut(&mut all.intents).remove(place);
         all.is_changed = true;
         let Some(order) = self.settle_order(at, id, order)? else { return Ok(DONE) };
 
-        let StoredRecord { others, writes, receipt, .. } = &record.stored;
+        let StoredIntent { others, writes, receipt, .. } = &intent.stored;
         if !is_planted(PlantedBug::CommitForgotten) {
             self.transactions
                 .committed
@@ -391,7 +391,7 @@ impl Shard {
 
         // Each was drafted alone, so the documents of an id that comes twice are not the true ones.
         let all = &self.transactions;
-        let has_filters = all.records.iter().any(|record| record.has_filters(database));
+        let has_filters = all.intents.iter().any(|intent| intent.has_filters(database));
         let mut room = if has_filters && !has_repeated_id(&effects) { KEPT_BYTES } else { 0 };
         Ok(effects.iter().find_map(|effect| all.lock_on(&Change::of(database, effect, &mut room))))
     }

@@ -7,7 +7,7 @@
 //! another shard may have the transaction prepared.
 
 use super::DONE;
-use super::record::Effects;
+use super::intent::Effects;
 use crate::codec::digest;
 use crate::protocol::{Cause, FeedOrder, Stamp, TransactionId};
 use crate::raft::{Position, StateError};

@@ -14,7 +14,7 @@ use bytes::Bytes;
 use serde::de::DeserializeOwned;
 
 use super::Transactions;
-use super::record::{Record, StoredRecord};
+use super::intent::{Intent, StoredIntent};
 use crate::codec::digest::Hasher;
 use crate::codec::{EncodedDocument, frame};
 use crate::protocol::TransactionId;
@@ -43,12 +43,12 @@ pub struct PreparedWrites {
 ///
 /// [`StateError`] if the trees are damaged.
 pub fn prepared_writes(trees: &Snapshot) -> Result<Vec<PreparedWrites>, StateError> {
-    let shown = |record: &Arc<Record>| PreparedWrites {
-        id: record.stored.id,
-        participants: record.stored.others.iter().map(|(shard, _)| *shard).collect(),
-        writes: record.stored.writes.clone(),
+    let shown = |intent: &Arc<Intent>| PreparedWrites {
+        id: intent.stored.id,
+        participants: intent.stored.others.iter().map(|(shard, _)| *shard).collect(),
+        writes: intent.stored.writes.clone(),
     };
-    Ok(Transactions::open(trees)?.records.iter().map(shown).collect())
+    Ok(Transactions::open(trees)?.intents.iter().map(shown).collect())
 }
 
 /// The transactions that a shard has applied, and that other shards may still have prepared.
@@ -74,8 +74,8 @@ impl Transactions {
                 }
                 Some((b'f', [])) => all.floor = decode(&value)?,
                 Some((b'p', _)) => {
-                    let record = with_documents(trees, decode(&value)?)?;
-                    Arc::make_mut(&mut all.records).push(Arc::new(record));
+                    let intent = with_documents(trees, decode(&value)?)?;
+                    Arc::make_mut(&mut all.intents).push(Arc::new(intent));
                 }
                 _ => return Err(damaged(format!("a transaction has the key {key:02x?}"))),
             }
@@ -97,16 +97,16 @@ impl Transactions {
         if self.floor > LogIndex(0) {
             trees.insert(TREE, b"f", &frame::encode(&self.floor))?;
         }
-        let records = self.records.iter().filter(|_| !is_planted(PlantedBug::RecordsNotStored));
-        for (n, record) in (0_u32..).zip(records) {
+        let intents = self.intents.iter().filter(|_| !is_planted(PlantedBug::RecordsNotStored));
+        for (n, intent) in (0_u32..).zip(intents) {
             let key = [&b"p"[..], &n.to_be_bytes()].concat();
-            trees.insert(TREE, &key, &frame::encode(&record.stored))?;
+            trees.insert(TREE, &key, &frame::encode(&intent.stored))?;
         }
         Ok(())
     }
 
     pub(in crate::shard) fn hash_into(&self, hasher: &mut Hasher) {
-        let prepared = self.records.iter().map(|record| &record.stored.id);
+        let prepared = self.intents.iter().map(|intent| &intent.stored.id);
         for id in prepared.chain(self.committed.keys()).chain(self.orders.keys()) {
             hasher.bytes(&id.to_be_bytes());
         }
@@ -117,7 +117,7 @@ impl Transactions {
 }
 
 /// A record with the documents that it replaces. They are locked, so they are as they were.
-fn with_documents(trees: &Snapshot, stored: StoredRecord) -> Result<Record, StateError> {
+fn with_documents(trees: &Snapshot, stored: StoredIntent) -> Result<Intent, StateError> {
     let document = |bytes: Option<Bytes>| {
         let document = bytes.map(EncodedDocument::from_bytes).transpose();
         document.map_err(|error| damaged(error.to_string()))
@@ -131,7 +131,7 @@ fn with_documents(trees: &Snapshot, stored: StoredRecord) -> Result<Record, Stat
         };
         effects.push((writes[0].0, writes.iter().map(effect).collect::<Result<_, StateError>>()?));
     }
-    Ok(Record::new(stored, &effects))
+    Ok(Intent::new(stored, &effects))
 }
 
 fn decode<T: DeserializeOwned>(value: &[u8]) -> Result<T, StateError> {

@@ -9,7 +9,7 @@
 //! applied, and no other one can come in between. So a change finds the document as it is, however
 //! many other writes there are. The group writes nothing meanwhile, so such a round must be short.
 //! Changes that take longer are planned before they are proposed, on another thread. Other writes
-//! can then come first. The change is then planned again, and holds its document (`holds`).
+//! can then come first. The change is then planned again, and holds its document (`wait_queues`).
 //!
 //! Invariants:
 //! 1. A change is applied at most once, and only to the document that it was computed from
@@ -37,8 +37,8 @@ use tokio::sync::oneshot;
 
 use super::Core;
 use super::commits::Received;
-use super::holds::{Hold, drain};
 use super::service::Answer;
+use super::wait_queues::{QueuePlace, drain};
 use crate::codec::frame;
 use crate::env::lock::{Mutex, rank};
 use crate::env::{Instant, lending};
@@ -71,7 +71,7 @@ pub(super) struct ChangeRequest {
 pub(super) struct Waiting {
     pub(super) request: ChangeRequest,
     /// Holds its document after a conflict.
-    pub(super) hold: Option<Hold>,
+    pub(super) hold: Option<QueuePlace>,
     pub(super) deadline: Instant,
     pub(super) answer: oneshot::Sender<Answer<ShardResponse>>,
     /// Whether this replica has confirmed that it leads since the request arrived.
@@ -173,13 +173,13 @@ impl Core {
         let Received { shard, database, .. } = request.write;
         let id = if let Target::Id(id) = &request.change.target { Some(id) } else { None };
         let timeout =
-            self.holds.on((shard, database), id.into_iter()).pass(&self.env, timeout).await;
+            self.wait_queues.on((shard, database), id.into_iter()).pass(&self.env, timeout).await;
         if let Target::First { filter, .. } = &request.change.target {
             // The search has to see the transactions that were committed before this request.
             replica.read_barrier(timeout).await?;
             let bindings = request.programs.bindings();
             let reads = || vec![Reads::of_filter(database, filter.as_deref(), &bindings, false)];
-            self.settled(shard, replica, &reads, timeout).await?;
+            self.state_without_intents(shard, replica, &reads, timeout).await?;
         }
 
         let (answer, answered) = oneshot::channel();
@@ -316,7 +316,8 @@ impl Core {
     /// Puts changes first whose documents have changed since they were planned, and holds these.
     fn plan_again(&self, key: &QueueKey, outdated: Vec<(Waiting, DocumentId)>) {
         let hold = |(waiting, id): (Waiting, DocumentId)| {
-            let hold = Some(self.holds.take((key.shard, waiting.request.write.database), &[id]));
+            let hold =
+                Some(self.wait_queues.take((key.shard, waiting.request.write.database), &[id]));
             Waiting { hold, ..waiting }
         };
         if !outdated.is_empty() {

@@ -15,9 +15,9 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use super::expiry::Caller;
-use super::holds::{Holder, drain};
+use super::intent_wait::{State, reads_of, writer_of};
 use super::service::Answer;
-use super::settle::{State, reads_of, writer_of};
+use super::wait_queues::{QueueOwner, drain};
 use super::{Core, Worker};
 use crate::protocol::{
     Envelope, FeedOrder, Finding, ReadFrom, Reads, RequestOwner, Seen, ShardEnvelope, ShardRequest,
@@ -85,7 +85,7 @@ impl Worker {
         let [committed, conflicts, recovered] =
             [committed, conflicts, recovered].map(|count| count.load(Ordering::Relaxed));
         let led = self.core.replicas.all().into_values().filter(Group::leads);
-        let prepared = led.map(|replica| replica.state().records().len() as u64).sum();
+        let prepared = led.map(|replica| replica.state().intents().len() as u64).sum();
         TransactionFigures { committed, conflicts, recovered, prepared }
     }
 }
@@ -110,7 +110,7 @@ impl Core {
                     .map(done)
             }
             TransactionRequest::Release { holder } => {
-                self.holds.release(shard, holder);
+                self.wait_queues.release(shard, holder);
                 Ok(TransactionResponse::Done)
             }
             TransactionRequest::Prepare { request, holder, part } => {
@@ -138,7 +138,7 @@ impl Core {
             TransactionRequest::Undecided => {
                 replica.read_barrier(timeout).await?;
                 let state = replica.whole_state()?;
-                let ids = state.records().iter().map(|record| record.stored.id);
+                let ids = state.intents().iter().map(|record| record.stored.id);
                 Ok(TransactionResponse::Undecided(ids.collect()))
             }
             TransactionRequest::Pin { handle, databases } => {
@@ -249,22 +249,23 @@ impl Core {
             replica.read_barrier(timeout).await?;
         }
         // Without a hold its caller only has to try more often.
-        if !self.holds.has_room(&documents) {
+        if !self.wait_queues.has_room(&documents) {
             return Ok(());
         }
-        let (mut hold, before) = self.holds.queue(shard, Holder::Client(holder), documents.clone());
+        let (mut hold, before) =
+            self.wait_queues.queue(shard, QueueOwner::Client(holder), documents.clone());
         let timeout = before.pass(&self.env, timeout).await;
 
         if drains {
             drain(replica, timeout).await?;
             let deadline = self.end_of_wait(timeout);
             let lock = |state: ShardView| {
-                let mut records = state.records().iter().rev();
+                let mut records = state.intents().iter().rev();
                 let found = records.find(|it| documents.iter().any(|held| it.may_lock(held)));
                 found.map(|record| record.stored.index)
             };
             while let Some(record) = lock(replica.whole_state()?) {
-                self.after_record(shard, replica, record, deadline).await?;
+                self.after_intent(shard, replica, record, deadline).await?;
             }
         }
 
@@ -312,7 +313,8 @@ impl Core {
             self.expire((shard, *database), replica, None, Caller::Holder, timeout).await?;
         }
         drain(replica, timeout).await?;
-        let (applied, state) = self.settled(shard, replica, &|| reads.clone(), timeout).await?;
+        let (applied, state) =
+            self.state_without_intents(shard, replica, &|| reads.clone(), timeout).await?;
         state.recent().watch(applied, false);
         databases.iter().try_for_each(|database| state.database(*database).map(drop))?;
 
@@ -338,7 +340,7 @@ async fn outcome(
         replica.read_barrier(timeout).await?;
     }
     let state = replica.whole_state()?;
-    if let Some(record) = state.records().iter().find(|record| record.has_name(name)) {
+    if let Some(record) = state.intents().iter().find(|record| record.has_name(name)) {
         return Err(ProposeError::PutOff(record.lock()));
     }
     Ok(TransactionResponse::Outcome(match state.known_name(name)? {

@@ -9,7 +9,7 @@ use std::time::Duration;
 use crate::env::Instant;
 use crate::env::lock::{Mutex, rank};
 use crate::types::{DatabaseId, Error, Result, ShardId};
-use crate::worker::settle::State;
+use crate::worker::intent_wait::State;
 
 /// How long an unused state is kept.
 const IDLE_TIMEOUT: Duration = Duration::from_mins(1);

@@ -75,7 +75,7 @@ impl Recovery {
             for (shard, replica) in &led {
                 let known = due.remove(shard);
                 let times = due.entry(*shard).or_default();
-                for record in replica.state().records() {
+                for record in replica.state().intents() {
                     let (id, patience) = (record.stored.id, record.stored.patience);
                     let first_seen = |known: &SortedMap<_, Instant>| {
                         known.get(&id).copied().unwrap_or(now + patience.min(MAX_PATIENCE))

@@ -75,7 +75,7 @@ impl Core {
         let Applied { index, response, .. } =
             applied.ok_or_else(|| Error::unexpected_response("a shard"))??;
         let (refusal, order) = vote_in(response)?;
-        self.holds.release(shard, holder);
+        self.wait_queues.release(shard, holder);
         match &refusal {
             None if is_alone => self.transactions.committed.fetch_add(1, Ordering::Relaxed),
             Some(Error::TransactionConflict { .. }) => self.transactions.count_conflict(),
@@ -117,7 +117,7 @@ impl Core {
             let read = part.seen.reads.iter().filter(|_| !part.others.is_empty());
             written.chain(read.map(Reads::by_ids)).collect()
         };
-        if self.holds.refuses(shard, holder, locked) {
+        if self.wait_queues.refuses(shard, holder, locked) {
             return Err(Error::conflict("others have waited for its documents"));
         }
         Ok(())

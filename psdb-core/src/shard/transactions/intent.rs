@@ -14,7 +14,7 @@ use crate::types::{DatabaseId, DocumentId, LogIndex, PlantedBug, ShardId, is_pla
 
 /// The stored form of a record.
 #[derive(Serialize, Deserialize)]
-pub(crate) struct StoredRecord {
+pub(crate) struct StoredIntent {
     pub(crate) id: TransactionId,
     /// The entry that has prepared it.
     pub(crate) index: LogIndex,
@@ -29,8 +29,8 @@ pub(crate) struct StoredRecord {
 }
 
 /// A prepared part.
-pub(crate) struct Record {
-    pub(crate) stored: StoredRecord,
+pub(crate) struct Intent {
+    pub(crate) stored: StoredIntent,
     reads: ReadSet,
     /// The ids that it writes.
     written: ReadSet,
@@ -38,20 +38,20 @@ pub(crate) struct Record {
 }
 
 /// The records of a shard, oldest first. Cloning is cheap.
-pub(crate) type Records = Arc<Vec<Arc<Record>>>;
+pub(crate) type Intents = Arc<Vec<Arc<Intent>>>;
 
 /// The effects of a part, by database.
 pub(super) type Effects = Vec<(DatabaseId, Vec<Effect>)>;
 
-impl Record {
-    pub(super) fn new(stored: StoredRecord, effects: &Effects) -> Record {
+impl Intent {
+    pub(super) fn new(stored: StoredIntent, effects: &Effects) -> Intent {
         let changes = changes_of(effects);
         let keys_in = |database: &DatabaseId| {
             let changes = changes.iter().filter(|change| change.database == *database);
             Reads::of_keys(*database, changes.filter_map(|change| change.key).collect())
         };
         let written = ReadSet::new(effects.iter().map(|(database, _)| keys_in(database)).collect());
-        Record { reads: ReadSet::new(stored.reads.clone()), stored, written, changes }
+        Intent { reads: ReadSet::new(stored.reads.clone()), stored, written, changes }
     }
 
     /// Whether it changes what these reads would return.
@@ -102,7 +102,7 @@ impl Record {
 
     /// About how many bytes it takes.
     pub(super) fn size_bytes(&self) -> usize {
-        let StoredRecord { reads, writes, receipt, .. } = &self.stored;
+        let StoredIntent { reads, writes, receipt, .. } = &self.stored;
         let written = writes.iter().map(|(_, id, document)| {
             128 + id.as_str().len() + document.as_ref().map_or(0, Bytes::len)
         });

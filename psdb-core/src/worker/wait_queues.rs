@@ -33,7 +33,7 @@ const MAX_BYTES: usize = 32 << 20;
 
 /// The holds of a worker. Clones share them.
 #[derive(Clone, Default)]
-pub(super) struct Holds(Arc<HoldList>);
+pub(super) struct WaitQueues(Arc<HoldList>);
 
 #[derive(Default)]
 struct HoldList {
@@ -44,7 +44,7 @@ struct HoldList {
 
 /// Who has a hold.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Holder {
+pub(super) enum QueueOwner {
     /// A change that the leader plans.
     Change,
     /// The transaction or the snapshot with this number.
@@ -55,7 +55,7 @@ pub(super) enum Holder {
 
 struct Held {
     shard: ShardId,
-    holder: Holder,
+    holder: QueueOwner,
     documents: Vec<Reads>,
     bytes: usize,
     end: watch::Sender<()>,
@@ -69,39 +69,39 @@ impl Held {
 }
 
 /// Holds some documents until it is dropped or released.
-pub(super) struct Hold {
-    holds: Holds,
+pub(super) struct QueuePlace {
+    wait_queues: WaitQueues,
     ended: watch::Receiver<()>,
 }
 
 /// The holds for which a caller has to wait.
 pub(super) struct InTheWay(Vec<watch::Receiver<()>>);
 
-impl Holds {
+impl WaitQueues {
     /// Holds documents for a planned change.
     pub(super) fn take(
         &self,
         (shard, database): (ShardId, DatabaseId),
         ids: &[DocumentId],
-    ) -> Hold {
+    ) -> QueuePlace {
         let documents = vec![Reads::of_keys(database, ids.iter().map(key_of).collect())];
-        self.queue(shard, Holder::Change, documents).0
+        self.queue(shard, QueueOwner::Change, documents).0
     }
 
     /// Adds a hold to the queue. Also returns the holds of others before it.
     pub(super) fn queue(
         &self,
         shard: ShardId,
-        holder: Holder,
+        holder: QueueOwner,
         documents: Vec<Reads>,
-    ) -> (Hold, InTheWay) {
+    ) -> (QueuePlace, InTheWay) {
         let (end, ended) = watch::channel(());
         let mut held = self.0.held.lock();
         let before = held.iter().filter(|it| it.holder != holder && it.overlaps(shard, &documents));
         let before = InTheWay::of(before);
         held.push(Held { shard, holder, bytes: size_of_all(&documents), documents, end });
         self.0.count.store(held.len(), Ordering::Relaxed);
-        (Hold { holds: self.clone(), ended }, before)
+        (QueuePlace { wait_queues: self.clone(), ended }, before)
     }
 
     /// Whether there is room for a client's hold of these documents.
@@ -133,10 +133,10 @@ impl Holds {
             let overlaps = held.overlaps(shard, &documents);
             let waits = || waiters.iter().any(|waiter| waiter.overlaps(shard, &held.documents));
             match held.holder {
-                Holder::Waiter if !overlaps => waiters.push(held),
+                QueueOwner::Waiter if !overlaps => waiters.push(held),
                 _ if !overlaps => {}
                 // The holds behind a waiter wait for it, and it may be this very write.
-                holder if holder == Holder::Waiter || waits() => break,
+                holder if holder == QueueOwner::Waiter || waits() => break,
                 _ => before.push(held),
             }
         }
@@ -155,14 +155,14 @@ impl Holds {
         }
         let documents = documents();
         let held = self.0.held.lock();
-        let is_own = |held: &Held| held.shard == shard && held.holder == Holder::Client(holder);
+        let is_own = |held: &Held| held.shard == shard && held.holder == QueueOwner::Client(holder);
         held.iter().take_while(|held| !is_own(held)).any(|held| held.overlaps(shard, &documents))
     }
 
     /// Ends the holds of a client on a shard.
     pub(super) fn release(&self, shard: ShardId, holder: u64) {
         if self.count() > 0 {
-            self.remove(&|held| held.shard == shard && held.holder == Holder::Client(holder));
+            self.remove(&|held| held.shard == shard && held.holder == QueueOwner::Client(holder));
         }
     }
 
@@ -173,17 +173,17 @@ impl Holds {
     }
 }
 
-impl Hold {
+impl QueuePlace {
     /// Waits until it is released.
     pub(super) async fn released(&mut self) {
         let _ended = self.ended.changed().await;
     }
 }
 
-impl Drop for Hold {
+impl Drop for QueuePlace {
     fn drop(&mut self) {
         if self.ended.has_changed().is_ok() {
-            self.holds.remove(&|held| held.end.subscribe().same_channel(&self.ended));
+            self.wait_queues.remove(&|held| held.end.subscribe().same_channel(&self.ended));
         }
     }
 }
@@ -194,9 +194,9 @@ impl InTheWay {
     }
 
     /// The newest of these holds. In a long queue they wait for the older ones.
-    fn of<'h>(holds: impl DoubleEndedIterator<Item = &'h Held>) -> InTheWay {
+    fn of<'h>(wait_queues: impl DoubleEndedIterator<Item = &'h Held>) -> InTheWay {
         const WATCHED: usize = 32;
-        InTheWay(holds.rev().take(WATCHED).map(|held| held.end.subscribe()).collect())
+        InTheWay(wait_queues.rev().take(WATCHED).map(|held| held.end.subscribe()).collect())
     }
 
     /// Waits until the holds have ended, but at most for half of the request's time. Returns the
@@ -239,13 +239,15 @@ mod tests {
 
     #[test]
     fn a_search_that_was_put_off_does_not_wait_for_the_holds_behind_it() {
-        let (holds, shard, database) = (Holds::default(), ShardId(0), DatabaseId(1));
-        let in_the_way = || holds.on((shard, database), std::iter::empty()).0.len();
-        let whole =
-            |holder| holds.queue(shard, Holder::Client(holder), vec![Reads::whole(database)]);
+        let (wait_queues, shard, database) = (WaitQueues::default(), ShardId(0), DatabaseId(1));
+        let in_the_way = || wait_queues.on((shard, database), std::iter::empty()).0.len();
+        let whole = |holder| {
+            wait_queues.queue(shard, QueueOwner::Client(holder), vec![Reads::whole(database)])
+        };
 
         let _earlier = whole(1);
-        let own = holds.queue(shard, Holder::Waiter, vec![Reads::of_keys(database, vec![7])]);
+        let own =
+            wait_queues.queue(shard, QueueOwner::Waiter, vec![Reads::of_keys(database, vec![7])]);
         let _later = whole(2);
         assert_eq!(in_the_way(), 1);
         drop(own);
@@ -254,15 +256,15 @@ mod tests {
 
     #[test]
     fn large_holds_fill_the_room_until_one_ends() {
-        let holds = Holds::default();
+        let wait_queues = WaitQueues::default();
         let documents = vec![Reads::of_keys(DatabaseId(1), (0..20_000).collect())];
         let mut kept = Vec::new();
-        while holds.has_room(&documents) {
-            let holder = Holder::Client(kept.len() as u64);
-            kept.push(holds.queue(ShardId(0), holder, documents.clone()).0);
+        while wait_queues.has_room(&documents) {
+            let holder = QueueOwner::Client(kept.len() as u64);
+            kept.push(wait_queues.queue(ShardId(0), holder, documents.clone()).0);
         }
         assert_eq!(kept.len(), MAX_BYTES / size_of_all(&documents));
         kept.pop();
-        assert!(holds.has_room(&documents));
+        assert!(wait_queues.has_room(&documents));
     }
 }

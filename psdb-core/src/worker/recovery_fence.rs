@@ -28,17 +28,17 @@ const MASTERS_LOST_AFTER: Duration = Duration::from_secs(5);
 const BARRIER_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The recovery that a worker follows.
-pub(super) struct Allegiance {
+pub(super) struct RecoveryFence {
     /// `None` until it is read from the directory. Locked while it is changed.
     recovery: tokio::sync::Mutex<Option<Recovery>>,
     generation: AtomicU32,
     started: Instant,
 }
 
-impl Allegiance {
-    pub(super) fn new(started: Instant) -> Allegiance {
+impl RecoveryFence {
+    pub(super) fn new(started: Instant) -> RecoveryFence {
         let recovery = tokio::sync::Mutex::default();
-        Allegiance { recovery, generation: AtomicU32::new(0), started }
+        RecoveryFence { recovery, generation: AtomicU32::new(0), started }
     }
 
     /// The lowest epoch that this worker obeys.
@@ -60,7 +60,7 @@ impl Core {
     /// Follows `offered` from now on, durably, if its generation is later than the present one.
     /// Returns the recovery that this worker follows.
     pub(super) async fn follow_recovery(&self, offered: Recovery) -> Result<Recovery> {
-        let mut known = self.allegiance.recovery.lock().await;
+        let mut known = self.recovery_fence.recovery.lock().await;
         let mut followed = match *known {
             Some(followed) => followed,
             None => self.directory.read_note(Recovery::FILE_NAME).await?.unwrap_or_default(),
@@ -72,13 +72,13 @@ impl Core {
             followed = offered;
             tracing::warn!(worker = %self.options.name, "this worker follows recovered masters");
         }
-        self.allegiance.generation.store(followed.generation.0, Ordering::Release);
+        self.recovery_fence.generation.store(followed.generation.0, Ordering::Release);
         Ok(*known.insert(followed))
     }
 
     /// Answers a master that asks what this worker has.
     pub(super) async fn survey(&self, adopt: Option<Recovery>) -> Result<WorkerSurvey> {
-        let heard = self.heard.lock().unwrap_or(self.allegiance.started);
+        let heard = self.heard.lock().unwrap_or(self.recovery_fence.started);
         let has_masters = self.env.instant().elapsed_since(heard) < MASTERS_LOST_AFTER;
         let offered = adopt.filter(|_| !has_masters).unwrap_or_default();
         let follows = self.follow_recovery(offered).await?;

@@ -10,8 +10,8 @@
 use std::time::Duration;
 
 use super::Core;
-use super::holds::{Hold, Holder};
 use super::service::Answer;
+use super::wait_queues::{QueueOwner, QueuePlace};
 use crate::env::Instant;
 use crate::protocol::{Reads, ShardEnvelope, TransactionLock};
 use crate::raft::Group;
@@ -33,12 +33,12 @@ pub(super) fn reads_of(request: &ShardEnvelope) -> Vec<Reads> {
 
 /// The entry of a prepared transaction that writes what is read.
 pub(super) fn writer_of(state: &ShardView, reads: &ReadSet) -> Option<LogIndex> {
-    state.records().iter().find(|record| record.writes(reads)).map(|record| record.stored.index)
+    state.intents().iter().find(|record| record.writes(reads)).map(|record| record.stored.index)
 }
 
 impl Core {
     /// The present state, as soon as no prepared transaction writes the documents of `reads`.
-    pub(super) async fn settled(
+    pub(super) async fn state_without_intents(
         &self,
         shard: ShardId,
         replica: &Group<Shard>,
@@ -46,13 +46,13 @@ impl Core {
         timeout: Duration,
     ) -> Answer<State> {
         let state = replica.whole_state_at()?;
-        if state.1.records().is_empty() || is_planted(PlantedBug::ReadsDoNotWait) {
+        if state.1.intents().is_empty() || is_planted(PlantedBug::ReadsDoNotWait) {
             return Ok(state);
         }
-        Box::pin(self.settle(shard, replica, state, ReadSet::new(reads()), timeout)).await
+        Box::pin(self.wait_for_intents(shard, replica, state, ReadSet::new(reads()), timeout)).await
     }
 
-    async fn settle(
+    async fn wait_for_intents(
         &self,
         shard: ShardId,
         replica: &Group<Shard>,
@@ -65,11 +65,11 @@ impl Core {
         while let Some(record) = writer_of(&state.1, &reads) {
             if waits == WAITS_WITHOUT_HOLD {
                 let documents = reads.reads().iter().map(Reads::by_ids).collect();
-                _hold = Some(self.holds.queue(shard, Holder::Waiter, documents).0);
+                _hold = Some(self.wait_queues.queue(shard, QueueOwner::Waiter, documents).0);
             }
             waits += 1;
             drop(state);
-            state = self.after_record(shard, replica, record, deadline).await?;
+            state = self.after_intent(shard, replica, record, deadline).await?;
         }
         Ok(state)
     }
@@ -86,18 +86,19 @@ impl Core {
         replica: &Group<Shard>,
         TransactionLock { record, database, key }: TransactionLock,
         deadline: Instant,
-    ) -> Answer<Hold> {
+    ) -> Answer<QueuePlace> {
         let documents = database.map(|database| match key {
             Some(key) => Reads::of_keys(database, vec![key]),
             None => Reads::whole(database),
         });
-        let (hold, _) = self.holds.queue(shard, Holder::Waiter, documents.into_iter().collect());
-        self.after_record(shard, replica, record, deadline).await?;
+        let (hold, _) =
+            self.wait_queues.queue(shard, QueueOwner::Waiter, documents.into_iter().collect());
+        self.after_intent(shard, replica, record, deadline).await?;
         Ok(hold)
     }
 
     /// The first state without the transactions that were prepared in the entry `record`.
-    pub(super) async fn after_record(
+    pub(super) async fn after_intent(
         &self,
         shard: ShardId,
         replica: &Group<Shard>,
@@ -107,7 +108,7 @@ impl Core {
         let mut status = replica.watch();
         loop {
             let (applied, state) = replica.whole_state_at()?;
-            if applied >= record && state.records().iter().all(|it| it.stored.index != record) {
+            if applied >= record && state.intents().iter().all(|it| it.stored.index != record) {
                 return Ok((applied, state));
             }
             // A view would make the next entry copy each page that it changes.
