@@ -45,7 +45,7 @@ use crate::types::{
 pub struct Database<T = Document> {
     router: Arc<Router>,
     timeout: Duration,
-    named: Option<NamedRequest>,
+    idempotency_key: Option<NamedRequest>,
     name: Arc<str>,
     /// Whether PSDB keeps this database for itself. Only then its name may be a reserved one.
     is_own: bool,
@@ -72,7 +72,7 @@ impl Database {
         Database {
             router: client.router.clone(),
             timeout: client.timeout,
-            named: client.named,
+            idempotency_key: client.idempotency_key,
             name: Arc::from(name),
             is_own: false,
             id: None,
@@ -83,8 +83,14 @@ impl Database {
 
     /// A client with the settings of this database, outside any scope.
     pub(super) fn client(&self) -> Client {
-        let Database { timeout, named, .. } = *self;
-        Client { router: self.router.clone(), timeout, named, user: None, scope: Scope::Plain }
+        let Database { timeout, idempotency_key, .. } = *self;
+        Client {
+            router: self.router.clone(),
+            timeout,
+            idempotency_key,
+            user: None,
+            scope: Scope::Plain,
+        }
     }
 
     /// Another database with the same settings, in the same scope.
@@ -132,7 +138,7 @@ impl<T> Database<T> {
             scope,
             router: self.router.clone(),
             timeout: self.timeout,
-            named: self.named,
+            idempotency_key: self.idempotency_key,
             name: self.name.clone(),
             is_own: self.is_own,
             id: self.id,
@@ -147,8 +153,8 @@ impl<T> Database<T> {
 
     /// As [`Database::untyped`], without a copy.
     pub(super) fn into_untyped(self) -> Database {
-        let Database { router, timeout, named, name, is_own, id, scope, .. } = self;
-        Database { router, timeout, named, name, is_own, id, scope, _type: PhantomData }
+        let Database { router, timeout, idempotency_key, name, is_own, id, scope, .. } = self;
+        Database { router, timeout, idempotency_key, name, is_own, id, scope, _type: PhantomData }
     }
 
     /// Refuses a name that no database of a user can have.
@@ -165,7 +171,7 @@ impl<T> Database<T> {
     }
 
     pub(super) fn named(&self) -> Option<NamedRequest> {
-        self.named
+        self.idempotency_key
     }
 
     fn limits() -> Limits {
@@ -697,7 +703,7 @@ impl Database {
 
     /// Begins a call that writes. `content` hashes its arguments, if it has an idempotency key.
     pub(super) fn begin_call(&self, content: &dyn Fn(&mut Hasher)) -> WriteCall {
-        WriteCall::new(self.router.deadline(self.timeout), self.named, content)
+        WriteCall::new(self.router.deadline(self.timeout), self.idempotency_key, content)
     }
 
     /// The same database for a read that has to end by `deadline`.

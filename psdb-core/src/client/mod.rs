@@ -24,10 +24,10 @@
 
 mod admin;
 mod backup;
+mod cluster_snapshot;
 mod database;
 mod document;
 mod feed;
-mod moment;
 mod pipeline;
 mod read;
 mod route;
@@ -93,7 +93,7 @@ pub use crate::protocol::{
 pub struct Client {
     router: Arc<Router>,
     timeout: Duration,
-    named: Option<NamedRequest>,
+    idempotency_key: Option<NamedRequest>,
     /// The user to whom idempotency keys belong, if this is the client of a node.
     user: Option<UserKey>,
     /// The scope of its databases.
@@ -113,7 +113,7 @@ impl Client {
     ) -> Client {
         let router = Router::new(env, transport, masters, options);
         let (router, timeout) = (Arc::new(router), options.timeout);
-        Client { router, timeout, named: None, user: None, scope: Scope::Plain }
+        Client { router, timeout, idempotency_key: None, user: None, scope: Scope::Plain }
     }
 
     /// The same client, which also keeps `owner` alive, as does everything that it makes.
@@ -150,12 +150,12 @@ impl Client {
     ///
     /// The key belongs to the client's user, and for a write of documents also to the database.
     pub fn named(&self, request: NamedRequest) -> Client {
-        Client { named: Some(request.of_user(self.user)), ..self.clone() }
+        Client { idempotency_key: Some(request.of_user(self.user)), ..self.clone() }
     }
 
     /// The same client without an idempotency key.
     fn without_key(&self) -> Client {
-        Client { named: None, ..self.clone() }
+        Client { idempotency_key: None, ..self.clone() }
     }
 
     /// The same client for a server that writes on behalf of a user: the keys that are given to

@@ -1,13 +1,13 @@
 //! Snapshots: read-only transactions of any length.
 //!
-//! **See also:** `moment`, which makes the states of the shards one moment.
+//! **See also:** `cluster_snapshot`, which makes the states of the shards one moment.
 
 use std::sync::Arc;
 
 use bytes::Bytes;
 
+use super::cluster_snapshot::{ClusterSnapshot, by_shard};
 use super::database::shard_of;
-use super::moment::{Moment, by_shard};
 use super::route::map_cache::Route;
 use super::scope::Scope;
 use super::{Client, Database};
@@ -27,7 +27,7 @@ pub struct Snapshot(Arc<Shared>);
 struct Shared {
     client: Client,
     routes: SortedMap<String, Arc<Route>>,
-    moment: Moment,
+    cluster_snapshot: ClusterSnapshot,
     _keeps_alive: Task<()>,
 }
 
@@ -94,14 +94,14 @@ impl Client {
                 }
 
                 let databases = by_shard(&mut routes.values().map(|route| &route.info));
-                match Moment::take(router, &databases, deadline).await {
-                    Ok(moment) => {
-                        let task = router.env().spawn(moment.keep_alive());
+                match ClusterSnapshot::take(router, &databases, deadline).await {
+                    Ok(cluster_snapshot) => {
+                        let task = router.env().spawn(cluster_snapshot.keep_alive());
                         let client = self.in_scope(Scope::Plain);
                         return Ok(Snapshot(Arc::new(Shared {
                             client,
                             routes,
-                            moment,
+                            cluster_snapshot,
                             _keeps_alive: task,
                         })));
                     }
@@ -130,8 +130,8 @@ impl Snapshot {
         self.0.client.in_scope(Scope::Snapshot(self.clone()))
     }
 
-    pub(super) fn moment(&self) -> &Moment {
-        &self.0.moment
+    pub(super) fn cluster_snapshot(&self) -> &ClusterSnapshot {
+        &self.0.cluster_snapshot
     }
 
     pub(super) fn route(&self, name: &str) -> Result<&Route> {
@@ -150,7 +150,7 @@ impl Snapshot {
         let route = self.route(name)?;
         let request = ShardRequest::Get { database: route.info.id, ids: vec![id.clone()] };
         match self
-            .moment()
+            .cluster_snapshot()
             .ask(shard_of(route, id)?, request.into(), None, deadline)
             .await?
             .response

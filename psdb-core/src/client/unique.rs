@@ -148,7 +148,7 @@ impl Database {
                 content.bytes(index.as_bytes());
                 content.bytes(document.bytes());
             });
-            if call.named.is_none() || self.transaction().is_some() {
+            if call.idempotency_key.is_none() || self.transaction().is_some() {
                 return self.write_atomically(call, None, upsert).await;
             }
 

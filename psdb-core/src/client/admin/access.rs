@@ -40,7 +40,7 @@ impl Client {
         };
         self.scope.check_alone("changing users")?;
         let deadline = self.router.deadline(self.timeout);
-        match self.router.command_masters_once(&request, deadline, self.named).await? {
+        match self.router.command_masters_once(&request, deadline, self.idempotency_key).await? {
             MasterResponse::Access(AccessResponse::Changed) => Ok(()),
             _ => Err(Error::unexpected_response("the masters")),
         }
@@ -56,9 +56,9 @@ impl Client {
     /// [`Error::Unavailable`] when no master answers in time.
     #[cfg_attr(not(psdb_internals), doc(hidden))]
     pub async fn password_salt(&self, user: &str) -> Result<Option<[u8; 16]>> {
-        let Some(key) = self.named else { return Ok(None) };
+        let Some(key) = self.idempotency_key else { return Ok(None) };
         let secret = self.router.page_key(self.router.deadline(self.timeout)).await;
-        let secret = secret.map_err(|error| attempts_before(self.named).unsent(error))?;
+        let secret = secret.map_err(|error| attempts_before(self.idempotency_key).unsent(error))?;
         Ok(Some(secret.tag(&[b"salt/", &key.hash().to_le_bytes()[..], user.as_bytes()].concat())))
     }
 

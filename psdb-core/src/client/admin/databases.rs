@@ -191,10 +191,10 @@ impl Client {
             shards,
             deny_full_scan,
         };
-        let created = router.command_masters_once(&request, deadline, self.named).await;
+        let created = router.command_masters_once(&request, deadline, self.idempotency_key).await;
         let created = created.map_err(|error| match error {
             // It was created, and deleted since. The key is used up.
-            Error::DatabaseGone { .. } if self.named.is_some() => error.unsettled(),
+            Error::DatabaseGone { .. } if self.idempotency_key.is_some() => error.unsettled(),
             error => with_shown_fields(error),
         });
         let MasterResponse::Database(info) = created? else {
@@ -286,7 +286,7 @@ impl Client {
         request: &(dyn Fn(RequestId) -> MasterRequest + Sync),
     ) -> Result<()> {
         let deadline = self.router.deadline(self.timeout);
-        match self.router.command_masters_once(request, deadline, self.named).await? {
+        match self.router.command_masters_once(request, deadline, self.idempotency_key).await? {
             MasterResponse::Deleted => {
                 self.router.forget(name);
                 Ok(())
@@ -305,7 +305,7 @@ impl Client {
         self.scope.check_alone("clearing a database")?;
         let request = |request| MasterRequest::ClearDatabase { request, name: name.to_owned() };
         let deadline = self.router.deadline(self.timeout);
-        match self.router.command_masters_once(&request, deadline, self.named).await? {
+        match self.router.command_masters_once(&request, deadline, self.idempotency_key).await? {
             MasterResponse::Cleared { removed } => Ok(removed),
             _ => Err(Error::unexpected_response("the masters")),
         }

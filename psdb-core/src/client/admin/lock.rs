@@ -110,7 +110,7 @@ impl Client {
     ) -> Result<LockResponse> {
         let deadline = self.router.deadline(self.timeout);
         let request = |id| MasterRequest::Lock(request(id));
-        match self.router.command_masters_once(&request, deadline, self.named).await? {
+        match self.router.command_masters_once(&request, deadline, self.idempotency_key).await? {
             MasterResponse::Lock(response) => Ok(response),
             _ => Err(Error::unexpected_response("the masters")),
         }
@@ -174,7 +174,7 @@ impl Lock {
         validate_lock_ttl(self.ttl)?;
         validate_lock_wait(self.wait)?;
 
-        let mut id = self.client.router.masters_write_id(self.client.named);
+        let mut id = self.client.router.masters_write_id(self.client.idempotency_key);
         let refusal = tokio::select! {
             biased;
             refusal = refusal => refusal,
@@ -217,7 +217,7 @@ impl Lock {
         });
         let request = id.owned(request);
         let last_deadline = router.deadline(self.wait + self.client.timeout);
-        let mut attempts = attempts_before(self.client.named);
+        let mut attempts = attempts_before(self.client.idempotency_key);
 
         loop {
             // Each answer shows that there is a leader, so the next request has the full time

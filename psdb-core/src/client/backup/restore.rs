@@ -446,7 +446,7 @@ impl Restore {
                 operations.push(Commit::of(WriteOp::Restore { document }));
             }
 
-            let call = WriteCall::unnamed(router.deadline(self.client.timeout));
+            let call = WriteCall::without_key(router.deadline(self.client.timeout));
             let written = router.write_batch((shard, database), Batch::only(operations), call);
             written
                 .await?

@@ -33,7 +33,7 @@ use crate::backup::{
     BackupDirectory, DocumentFile, Manifest, Reusable, SavedBackup, SavedBlock, SavedDatabase,
 };
 use crate::client::Client;
-use crate::client::moment::{Moment, by_shard};
+use crate::client::cluster_snapshot::{ClusterSnapshot, by_shard};
 use crate::codec::{PageKey, digest};
 use crate::env::{Disk, RealDisk};
 use crate::protocol::{
@@ -282,21 +282,21 @@ impl Backup {
     }
 
     /// Takes a moment of all databases.
-    async fn take_moment(&self) -> Result<(Vec<DatabaseInfo>, Moment)> {
+    async fn take_cluster_snapshot(&self) -> Result<(Vec<DatabaseInfo>, ClusterSnapshot)> {
         let router = &self.client.router;
         let mut databases = self.databases().await?;
         let mut created = 0;
         loop {
             let (shards, deadline) =
                 (by_shard(&mut databases.iter()), router.deadline(self.client.timeout));
-            let moment = Moment::take(router, &shards, deadline).await?;
+            let cluster_snapshot = ClusterSnapshot::take(router, &shards, deadline).await?;
 
             // A transaction in the moment may have written to a database that was not in the list.
             let now = self.databases().await?;
             let is_known = |new: &DatabaseInfo| databases.iter().any(|old| old.id == new.id);
             if now.iter().all(is_known) || created == CREATED_DATABASES {
                 forget_dropped_constraints(&mut databases, &now);
-                return Ok((databases, moment));
+                return Ok((databases, cluster_snapshot));
             }
             (databases, created) = (now, created + 1);
         }
@@ -312,16 +312,23 @@ impl Backup {
     ) -> Result<(Taken, Vec<SavedShard>), (Error, bool)> {
         let (router, timeout) = (&self.client.router, self.client.timeout);
         let began_at = router.env().now();
-        let (databases, moment) = self.take_moment().await.map_err(|error| (error, false))?;
+        let (databases, cluster_snapshot) =
+            self.take_cluster_snapshot().await.map_err(|error| (error, false))?;
         let shards = by_shard(&mut databases.iter());
         let take = |(shard, databases): (&ShardId, &Vec<DatabaseId>)| {
             let saved =
                 databases.iter().map(|database| previous.totals(*shard, *database)).collect();
-            ShardSnapshot::take(router, timeout, (*shard, Some(&moment)), databases.clone(), saved)
+            ShardSnapshot::take(
+                router,
+                timeout,
+                (*shard, Some(&cluster_snapshot)),
+                databases.clone(),
+                saved,
+            )
         };
         let snapshots = try_join_all(shards.iter().map(take)).await;
         let snapshots = snapshots.map_err(|error| (error, true))?;
-        drop(moment);
+        drop(cluster_snapshot);
 
         let all = snapshots.iter().flat_map(|snapshot| &snapshot.totals);
         let shared = Shared {

@@ -5,7 +5,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::client::moment::Moment;
+use crate::client::cluster_snapshot::ClusterSnapshot;
 use crate::client::route::query_handle::{QueryHandle, Responder};
 use crate::client::route::router::Router;
 use crate::protocol::{DatabaseTotals, DocumentBlock, ShardRequest, ShardResponse};
@@ -35,7 +35,7 @@ impl ShardSnapshot {
     pub(crate) async fn take(
         router: &Arc<Router>,
         timeout: Duration,
-        (shard, moment): (ShardId, Option<&Moment>),
+        (shard, cluster_snapshot): (ShardId, Option<&ClusterSnapshot>),
         databases: Vec<DatabaseId>,
         saved: Vec<DatabaseTotals>,
     ) -> Result<ShardSnapshot> {
@@ -44,9 +44,10 @@ impl ShardSnapshot {
         let request = ShardRequest::Snapshot { handle: handle.number(), databases, saved };
 
         let deadline = router.deadline(timeout);
-        let (at, response) = match moment {
-            Some(moment) => {
-                let answer = moment.ask(shard, request.into(), Some(&handle), deadline).await?;
+        let (at, response) = match cluster_snapshot {
+            Some(cluster_snapshot) => {
+                let answer =
+                    cluster_snapshot.ask(shard, request.into(), Some(&handle), deadline).await?;
                 (answer.at, answer.response)
             }
             None => {

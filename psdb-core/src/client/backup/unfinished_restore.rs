@@ -418,7 +418,7 @@ impl Client {
 
     /// The same client without an idempotency key, which would apply only its first write.
     pub(crate) fn for_many_writes(&self) -> Client {
-        Client { named: None, ..self.clone() }
+        Client { idempotency_key: None, ..self.clone() }
     }
 }
 

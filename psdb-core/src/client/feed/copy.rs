@@ -80,7 +80,7 @@ fn copy<'a>(
     name: &'a str,
 ) -> BoxFuture<'a, Result<(DatabaseId, u64)>> {
     Box::pin(async move {
-        let (source, states, moment) = Source::at_moment(database).await?;
+        let (source, states, cluster_snapshot) = Source::at_moment(database).await?;
         let (cut, spans) = place.for_copy(&source, &states).await?;
         let client = database.client().without_key();
         let indexes = distinct_indexes(&database.definitions().await?);
@@ -102,7 +102,7 @@ fn copy<'a>(
         let target = client.database(name).with_id(id);
 
         let fill = async {
-            let mut present = moment.database(database.name()).find_all().await?;
+            let mut present = cluster_snapshot.database(database.name()).find_all().await?;
             loop {
                 let documents = next_piece(&mut present).await?;
                 if documents.is_empty() {
@@ -110,7 +110,7 @@ fn copy<'a>(
                 }
                 store(&target, documents).await?;
             }
-            drop((present, moment));
+            drop((present, cluster_snapshot));
 
             let is_later = |shard, event: &Event| cut.precedes(&states, shard, event);
             let mut effects = NetEffects::new(&source, &spans, &is_later);

@@ -83,7 +83,8 @@ impl Source {
             let snapshot = database.client().snapshot_of(vec![name.to_owned()]).await?;
             let info = &snapshot.route(name)?.info;
             let request = ShardRequest::FeedState { database: info.id }.into();
-            let answers = snapshot.moment().ask_all(&info.shards, &request, None, deadline).await;
+            let answers =
+                snapshot.cluster_snapshot().ask_all(&info.shards, &request, None, deadline).await;
             let answers = answers.map_err(moment_lost)?;
             let mut responses = answers.into_iter().map(|answer| (answer.shard, answer.response));
             let (source, states) = Source::of(database, info.id, &mut responses)?;

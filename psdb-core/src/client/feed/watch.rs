@@ -176,7 +176,7 @@ impl Watch {
     }
 
     async fn begin(&self, wanted: Wanted) -> Result<Reader> {
-        let (mut source, states, moment) = Source::at_moment(&self.database).await?;
+        let (mut source, states, cluster_snapshot) = Source::at_moment(&self.database).await?;
         let mut token = source.end_of(&states);
         let now = self.database.router().env().now();
         if let Start::Since(time) = self.start {
@@ -187,7 +187,7 @@ impl Watch {
 
         let mut snapshot = None;
         if let Start::Snapshot = self.start {
-            let documents = moment.database(self.database.name());
+            let documents = cluster_snapshot.database(self.database.name());
             let find = match &wanted {
                 Wanted::Matching(it) => {
                     documents.find(it.bindings.lambda(Purpose::Filter, &it.text))

@@ -15,8 +15,8 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 
+use crate::client::cluster_snapshot::{ClusterSnapshot, by_shard};
 use crate::client::database::Database;
-use crate::client::moment::{Moment, by_shard};
 use crate::client::route::long_poll::ReplicaAnswer;
 use crate::client::route::query_handle::QueryHandle;
 use crate::client::scope::Scope;
@@ -68,8 +68,12 @@ impl Database {
                     let info = &snapshot.route(self.name())?.info;
                     let request = request(info);
                     if reads_documents(&request) {
-                        let asked =
-                            snapshot.moment().ask_all(&info.shards, &request, handle, deadline);
+                        let asked = snapshot.cluster_snapshot().ask_all(
+                            &info.shards,
+                            &request,
+                            handle,
+                            deadline,
+                        );
                         return Box::pin(asked).await;
                     }
                     self.router().fresh_route(self.name(), deadline)
@@ -145,8 +149,9 @@ impl Database {
         Box::pin(async move {
             let databases = by_shard(&mut std::iter::once(info));
             loop {
-                let moment = Moment::take(self.router(), &databases, deadline).await?;
-                match moment.ask_all(&info.shards, request, handle, deadline).await {
+                let cluster_snapshot =
+                    ClusterSnapshot::take(self.router(), &databases, deadline).await?;
+                match cluster_snapshot.ask_all(&info.shards, request, handle, deadline).await {
                     // A replica is gone, and its state too.
                     Err(Error::Unavailable { .. } | Error::CursorExpired { .. })
                         if !self.router().has_passed(deadline) => {}

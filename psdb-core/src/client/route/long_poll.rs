@@ -101,7 +101,7 @@ impl RouterCore {
         deadline: Instant,
     ) -> BoxFuture<'a, Result<ShardResponse>> {
         Box::pin(async move {
-            let time_limit = self.time_left(deadline);
+            let timeout = self.time_left(deadline);
             let mut last_answer_at = self.env().instant();
             loop {
                 let request = ShardRequest::NextPage { handle, cursor }.into();
@@ -124,7 +124,7 @@ impl RouterCore {
             }
             Err(Error::DeadlineExceeded {
                 what: format!("shard {shard}"),
-                after: time_limit,
+                after: timeout,
                 outcome: Outcome::NotApplied,
             })
         })

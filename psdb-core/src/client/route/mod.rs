@@ -2,8 +2,8 @@
 //!
 //! Invariant: this module imports nothing else of `client`.
 
-mod at_once;
 pub(super) mod combiner;
+mod fast_path;
 pub(super) mod features;
 pub(super) mod feed_poll;
 pub(super) mod idempotency;

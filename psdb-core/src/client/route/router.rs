@@ -275,8 +275,8 @@ impl RouterCore {
     }
 
     /// The id of a write to the masters.
-    pub(crate) fn masters_write_id(&self, named: Option<NamedRequest>) -> WriteId<'_> {
-        let name = named.map(|named| (named, 1));
+    pub(crate) fn masters_write_id(&self, idempotency_key: Option<NamedRequest>) -> WriteId<'_> {
+        let name = idempotency_key.map(|idempotency_key| (idempotency_key, 1));
         WriteId::new(&self.env, &self.session, GroupId::METADATA, name)
     }
 
@@ -303,11 +303,11 @@ impl RouterCore {
         &'a self,
         request: &'a (dyn Fn(RequestId) -> MasterRequest + Sync),
         deadline: Instant,
-        named: Option<NamedRequest>,
+        idempotency_key: Option<NamedRequest>,
     ) -> BoxFuture<'a, Result<MasterResponse>> {
         Box::pin(async move {
-            let mut attempts = attempts_before(named);
-            let mut id = self.masters_write_id(named);
+            let mut attempts = attempts_before(idempotency_key);
+            let mut id = self.masters_write_id(idempotency_key);
             let mut is_renewed = false;
             loop {
                 let request = id.owned(request(id.request));
@@ -673,8 +673,8 @@ impl RouterCore {
 }
 
 /// The attempts of a write before this client sends it: the caller may have sent it before.
-pub(crate) fn attempts_before(named: Option<NamedRequest>) -> Attempts {
-    Attempts::after(named.is_some_and(NamedRequest::is_retry))
+pub(crate) fn attempts_before(idempotency_key: Option<NamedRequest>) -> Attempts {
+    Attempts::after(idempotency_key.is_some_and(NamedRequest::is_retry))
 }
 
 /// Returns the error if no answer came. A refusal is an answer.

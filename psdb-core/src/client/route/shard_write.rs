@@ -26,29 +26,29 @@ use crate::types::{Error, GroupId, LogIndex, RequestId, Result};
 #[derive(Clone, Copy)]
 pub(crate) struct WriteCall {
     pub(crate) deadline: Instant,
-    pub(crate) named: Option<NamedRequest>,
+    pub(crate) idempotency_key: Option<NamedRequest>,
     /// The hash of what the caller has asked for, if the call has an idempotency key.
     pub(crate) content: Option<u64>,
 }
 
 impl WriteCall {
     /// A call without an idempotency key.
-    pub(crate) fn unnamed(deadline: Instant) -> WriteCall {
-        WriteCall { deadline, named: None, content: None }
+    pub(crate) fn without_key(deadline: Instant) -> WriteCall {
+        WriteCall { deadline, idempotency_key: None, content: None }
     }
 
     /// A call whose arguments `content` hashes. What the client generates is not among them.
     pub(crate) fn new(
         deadline: Instant,
-        named: Option<NamedRequest>,
+        idempotency_key: Option<NamedRequest>,
         content: &dyn Fn(&mut Hasher),
     ) -> WriteCall {
-        let content = named.map(|_| {
+        let content = idempotency_key.map(|_| {
             let mut hasher = Hasher::default();
             content(&mut hasher);
             hasher.finish()
         });
-        WriteCall { deadline, named, content }
+        WriteCall { deadline, idempotency_key, content }
     }
 
     /// The same call with another deadline.
@@ -58,7 +58,7 @@ impl WriteCall {
 
     /// The error of this call for a failure before it has sent its write.
     pub(crate) fn unsent(&self, error: Error) -> Error {
-        attempts_before(self.named).unsent(error)
+        attempts_before(self.idempotency_key).unsent(error)
     }
 }
 
@@ -116,13 +116,13 @@ pub(crate) struct ShardWrite<'a> {
 impl RouterCore {
     /// Begins a write. `number` counts the writes of an idempotency key to this shard, from 1.
     pub(crate) fn begin_write(&self, place: Place, call: WriteCall, number: u64) -> ShardWrite<'_> {
-        let name = call.named.map(|named| (named, number));
+        let name = call.idempotency_key.map(|idempotency_key| (idempotency_key, number));
         ShardWrite {
             router: self,
             place,
             call,
             id: WriteId::new(self.env(), &self.session, GroupId::of_shard(place.0), name),
-            attempts: attempts_before(call.named),
+            attempts: attempts_before(call.idempotency_key),
             may_repeat: false,
             is_repeated: false,
             may_arrive: false,

@@ -44,7 +44,7 @@ impl<'a> WriteId<'a> {
         name: Option<(NamedRequest, u64)>,
     ) -> WriteId<'a> {
         let begun = env.instant();
-        let Some((named, number)) = name else {
+        let Some((idempotency_key, number)) = name else {
             let ticket = session.begin(group);
             let request = ticket.request;
             return WriteId {
@@ -60,10 +60,15 @@ impl<'a> WriteId<'a> {
         };
 
         // A retry was first sent earlier, maybe before what this client has observed.
-        let observed = if named.is_retry() { LogIndex(0) } else { session.observed(group) };
-        let sent_ago = if named.is_retry() { named.sent_ago() } else { Some(Duration::ZERO) };
-        let request = named.request(number, observed);
-        let owner = Some(named.owner());
+        let observed =
+            if idempotency_key.is_retry() { LogIndex(0) } else { session.observed(group) };
+        let sent_ago = if idempotency_key.is_retry() {
+            idempotency_key.sent_ago()
+        } else {
+            Some(Duration::ZERO)
+        };
+        let request = idempotency_key.request(number, observed);
+        let owner = Some(idempotency_key.owner());
         WriteId { env, session, group, request, ticket: None, owner, begun, sent_ago }
     }
 

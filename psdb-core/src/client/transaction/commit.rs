@@ -32,7 +32,7 @@ const PATIENCE: Duration = Duration::from_secs(1);
 const BYTES_PER_PATIENCE: usize = 2 << 20;
 
 /// The parts of a transaction, and what their requests need.
-struct Ballot {
+struct PrepareRound {
     router: Arc<Router>,
     id: TransactionId,
     holder: u64,
@@ -57,8 +57,8 @@ impl Transaction {
                     };
                 }
             };
-            let ballot = match self.ballot(note).await {
-                Ok(ballot) => ballot,
+            let prepare_round = match self.prepare_round(note).await {
+                Ok(prepare_round) => prepare_round,
                 // Its unique values may be taken by an earlier transaction with the same name.
                 Err(error) => return Err(self.fail(self.check_name().await.err().unwrap_or(error))),
             };
@@ -78,11 +78,11 @@ impl Transaction {
                 }
                 state.end = Some(End::Committed(Err(stopped())));
             }
-            let voters: Vec<ShardId> = ballot.parts.keys().copied().collect();
+            let voters: Vec<ShardId> = prepare_round.parts.keys().copied().collect();
             let result = match voters.len() {
-                0 | 1 => ballot.run().await,
+                0 | 1 => prepare_round.run().await,
                 _ => {
-                    let task = self.router().env().spawn(ballot.run()).keep_running();
+                    let task = self.router().env().spawn(prepare_round.run()).keep_running();
                     task.await.unwrap_or_else(|_| Err(stopped()))
                 }
             };
@@ -111,7 +111,7 @@ impl Transaction {
     }
 
     /// Makes the parts. There are none if the transaction has only read.
-    async fn ballot(&self, note: Bytes) -> Result<Ballot> {
+    async fn prepare_round(&self, note: Bytes) -> Result<PrepareRound> {
         self.claim_all().await?;
         let (router, name) = (self.router().clone(), self.0.name);
         let deadline = router.deadline(self.0.client.timeout);
@@ -146,7 +146,7 @@ impl Transaction {
             part.others = all.iter().copied().filter(|(other, _)| other != shard).collect();
         }
         let owner = name.map(|name| name.key.owner());
-        Ok(Ballot { router, id, holder: self.0.holder, owner, deadline, parts })
+        Ok(PrepareRound { router, id, holder: self.0.holder, owner, deadline, parts })
     }
 }
 
@@ -200,7 +200,7 @@ fn parts_of(
     parts
 }
 
-impl Ballot {
+impl PrepareRound {
     async fn run(mut self) -> Result<()> {
         let parts = std::mem::take(&mut self.parts);
         let shards: Vec<ShardId> = parts.keys().copied().collect();
@@ -236,7 +236,7 @@ impl Ballot {
     }
 
     async fn vote(&self, shard: ShardId, part: TransactionPart) -> Result<FeedOrder> {
-        let call = WriteCall::unnamed(self.deadline);
+        let call = WriteCall::without_key(self.deadline);
         let mut write =
             self.router.begin_write((shard, DatabaseId(0)), call, 1).owned_by(self.owner);
         let prepare =

@@ -201,7 +201,9 @@ impl Client {
     #[cfg_attr(not(psdb_internals), doc(hidden))]
     pub fn first_attempt(&self) -> Result<Attempt> {
         match &self.scope {
-            Scope::Transaction(outer) if self.named.is_none() => Ok(Attempt::inside(outer)),
+            Scope::Transaction(outer) if self.idempotency_key.is_none() => {
+                Ok(Attempt::inside(outer))
+            }
             Scope::Transaction(_) => Err(Error::InvalidRequest {
                 reason: "a transaction inside another one cannot have a name".into(),
             }),
@@ -213,8 +215,8 @@ impl Client {
     }
 
     fn begin_within(&self, limit: Duration) -> Transaction {
-        let client = Client { named: None, ..self.in_scope(Scope::Plain) };
-        let name = self.named.map(|key| Name { key });
+        let client = Client { idempotency_key: None, ..self.in_scope(Scope::Plain) };
+        let name = self.idempotency_key.map(|key| Name { key });
         Transaction::new(client, name, 0, (limit, self.router.deadline(limit)), State::default())
     }
 }

@@ -52,7 +52,7 @@ impl Database {
             let (transaction, _turn) = transaction.long_turn().await?;
             return work(self.within(&transaction), transaction).await;
         }
-        let client = Client { named: naming.map(|(name, _)| name), ..self.client() };
+        let client = Client { idempotency_key: naming.map(|(name, _)| name), ..self.client() };
         let mut attempt = client.first_attempt()?;
         loop {
             let result = work(self.within(&attempt.transaction()), attempt.transaction()).await;
@@ -91,7 +91,7 @@ impl Database {
         if self.transaction().is_none() {
             self.check_alone("writing")?;
         }
-        let Some(key) = call.named.filter(|_| self.transaction().is_none()) else {
+        let Some(key) = call.idempotency_key.filter(|_| self.transaction().is_none()) else {
             return self.atomically(None, work).await;
         };
 

@@ -50,8 +50,11 @@ impl Claim<'_> {
         if database.router().check_key(route, call).await? {
             return Err(begun_by_old_client());
         }
-        let named = call.named.filter(|_| !is_planted(PlantedBug::ClaimWithoutChoice));
-        let home = named.map(|named| shard_of(route, &named.stand_in(0))).transpose()?;
+        let idempotency_key =
+            call.idempotency_key.filter(|_| !is_planted(PlantedBug::ClaimWithoutChoice));
+        let home = idempotency_key
+            .map(|idempotency_key| shard_of(route, &idempotency_key.stand_in(0)))
+            .transpose()?;
 
         let change = || Work::Change {
             change: self.change.clone(),

@@ -48,7 +48,9 @@ impl RouterCore {
     ) -> BoxFuture<'_, Result<BatchResults>> {
         Box::pin(async move {
             let mut write = self.begin_write(place, call, number);
-            write.may_repeat = call.named.is_some_and(|named| named.makes_ids_of(&commits));
+            write.may_repeat = call
+                .idempotency_key
+                .is_some_and(|idempotency_key| idempotency_key.makes_ids_of(&commits));
             let copy = if write.may_repeat { commits.clone() } else { Vec::new() };
 
             let mut ids = Vec::new();
@@ -106,7 +108,7 @@ impl Router {
         let is_valid = |body: &bytes::Bytes| EncodedDocument::check(body).is_ok();
         let combiner = match &commit.mutations[..] {
             // An idempotency key is the id of a whole request.
-            _ if call.named.is_some() => None,
+            _ if call.idempotency_key.is_some() => None,
             [WriteOp::Delete { .. }] => Some(&self.combiners.deletions),
             [mutation] if mutation.fields().is_some_and(is_valid) => Some(&self.combiners.writes),
             _ => None,

@@ -243,7 +243,7 @@ impl Database {
             let batches = self.batches(all, placed);
             let (router, place) = (self.router().clone(), (shard, route.info.id));
             let task = async move {
-                if call.named.is_some() {
+                if call.idempotency_key.is_some() {
                     return router.write_in_order(place, batches, call).await;
                 }
                 let write = |(placed, batch)| {
@@ -296,7 +296,8 @@ impl Database {
 
     /// Generates an id. Under an idempotency key it belongs to the same shard in each attempt.
     fn new_id(&self, route: &Route, position: usize) -> DocumentId {
-        let shard = self.named().map(|named| route.shard_of(&named.stand_in(position)));
+        let shard =
+            self.named().map(|idempotency_key| route.shard_of(&idempotency_key.stand_in(position)));
         loop {
             let id = self.router().env().document_id();
             if shard.is_none_or(|shard| route.shard_of(&id) == shard) {

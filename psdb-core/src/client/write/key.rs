@@ -27,7 +27,7 @@ impl RouterCore {
         call: WriteCall,
     ) -> BoxFuture<'a, Result<bool>> {
         Box::pin(async move {
-            if call.named.is_none() {
+            if call.idempotency_key.is_none() {
                 return Ok(false);
             }
             let ask = |shard: ShardId| async move {

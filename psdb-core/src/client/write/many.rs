@@ -303,7 +303,7 @@ impl ShardJob {
 
             last_entry = committed.index;
             // An earlier attempt may have failed at a document that was repaired since.
-            let is_second_chance = self.call.named.is_some() && before.steps == 0;
+            let is_second_chance = self.call.idempotency_key.is_some() && before.steps == 0;
             let (mut progress, unclaimed) = progress_after(committed, is_second_chance)?;
             if !unclaimed.is_empty() {
                 match Box::pin(self.change_with_claims(&unclaimed, progress.steps)).await {

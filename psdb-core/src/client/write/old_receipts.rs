@@ -39,7 +39,7 @@ impl Database {
         number: [u64; 2],
         new_name: NamedRequest,
     ) -> Result<Option<T>> {
-        let Some(key) = call.named else { return Ok(None) };
+        let Some(key) = call.idempotency_key else { return Ok(None) };
         let outcome = async |key, settles| {
             match (Name { key }).outcome(self.router(), settles, call.deadline).await {
                 // The write's own receipt decides whether a late retry is safe.

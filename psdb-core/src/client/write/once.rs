@@ -191,7 +191,7 @@ impl Database {
         let content = digest::hash(&frame::encode(&content));
         let request =
             |request| MasterRequest::ReserveKey { request, database: database.into(), content };
-        match router.command_masters_once(&request, call.deadline, call.named).await? {
+        match router.command_masters_once(&request, call.deadline, call.idempotency_key).await? {
             MasterResponse::KeyReserved { last_database } => Ok(Some(last_database)),
             _ => Err(Error::unexpected_response("the masters")),
         }

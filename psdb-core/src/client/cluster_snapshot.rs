@@ -40,29 +40,29 @@ pub(crate) fn by_shard(databases: &mut dyn Iterator<Item = &DatabaseInfo>) -> By
 }
 
 /// The states that replicas keep. Dropping this ends them.
-pub(crate) struct Moment {
+pub(crate) struct ClusterSnapshot {
     router: Arc<Router>,
     handle: u64,
     /// The replica that keeps the state of each shard.
     kept_at: SortedMap<ShardId, Address>,
 }
 
-impl Moment {
+impl ClusterSnapshot {
     /// Takes a moment of these databases.
     #[inline(never)]
     pub(crate) fn take<'a>(
         router: &'a Arc<Router>,
         databases: &'a ByShard,
         deadline: Instant,
-    ) -> BoxFuture<'a, Result<Moment>> {
+    ) -> BoxFuture<'a, Result<ClusterSnapshot>> {
         Box::pin(async move {
             let (env, limit) = (router.env(), router.time_left(deadline));
 
             for attempt in 0.. {
                 let (handle, begun) = (env.random_u64(), env.instant());
-                let mut moment =
-                    Moment { router: router.clone(), handle, kept_at: SortedMap::new() };
-                let taken = moment.attempt(databases, attempt, deadline).await;
+                let mut cluster_snapshot =
+                    ClusterSnapshot { router: router.clone(), handle, kept_at: SortedMap::new() };
+                let taken = cluster_snapshot.attempt(databases, attempt, deadline).await;
                 for shard in databases.keys().filter(|_| attempt > 0) {
                     router.notify(*shard, None, TransactionRequest::Release { holder: handle });
                 }
@@ -74,7 +74,7 @@ impl Moment {
                         let took = env.instant().elapsed_since(begun);
                         env.sleep(took.min(hold_time(attempt))).await;
                     }
-                    taken => return taken.map(|()| moment).map_err(Error::not_applied),
+                    taken => return taken.map(|()| cluster_snapshot).map_err(Error::not_applied),
                 }
             }
             let what = "the shards of a snapshot".into();
@@ -164,7 +164,7 @@ impl Moment {
     }
 }
 
-impl Drop for Moment {
+impl Drop for ClusterSnapshot {
     fn drop(&mut self) {
         for (shard, at) in std::mem::take(&mut self.kept_at) {
             self.router.notify(shard, Some(at), TransactionRequest::Unpin { handle: self.handle });
