@@ -126,7 +126,7 @@ impl OpenLine {
 }
 
 impl Watcher for OpenLine {
-    fn note(&mut self, headers: &HeaderMap) {
+    fn note(&mut self, headers: &mut HeaderMap) {
         if let Some(code) = answer_end::code_in(headers) {
             self.end(code);
         }

@@ -4,9 +4,6 @@
 //! do. Health checks and logins need no user. The handshake of a Rust client needs one, so that the
 //! client learns at once that it has to log in.
 
-use std::pin::Pin;
-use std::sync::Arc;
-use std::task::{Context, Poll};
 use std::time::Duration;
 
 use http::{HeaderMap, Request, Response};
@@ -15,7 +12,6 @@ use psdb::wire::methods::operation_of;
 use psdb::wire::status;
 use psdb::{Error, Outcome};
 use tonic::body::Body;
-use tower::{Layer, Service};
 
 use super::audit::{AuditMode, OpenLine, Record, Slot};
 use super::rules::FIRST_ANSWER_TIMEOUT;
@@ -29,79 +25,47 @@ const HEALTH: &str = "/grpc.health.v1.Health/";
 /// How long a request without a deadline waits until this node knows the rules.
 const RULES_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// Puts an [`Identified`] before a service; without rules, the service alone.
-#[derive(Clone)]
-pub(crate) struct AccessLayer(pub(crate) Option<Arc<Access>>);
-
-impl<S> Layer<S> for AccessLayer {
-    type Service = Identified<S>;
-
-    fn layer(&self, inner: S) -> Identified<S> {
-        Identified { inner, access: self.0.clone() }
-    }
-}
-
-/// A service whose requests have a known user.
-#[derive(Clone)]
-pub(crate) struct Identified<S> {
-    inner: S,
-    access: Option<Arc<Access>>,
-}
-
-impl<S> Service<Request<Body>> for Identified<S>
-where
-    S: Service<Request<Body>, Response = Response<Body>> + Clone + Send + 'static,
-    S::Future: Send,
-{
-    type Response = Response<Body>;
-    type Error = S::Error;
-    type Future = Pin<Box<dyn Future<Output = Result<Response<Body>, S::Error>> + Send>>;
-
-    fn poll_ready(&mut self, context: &mut Context<'_>) -> Poll<Result<(), S::Error>> {
-        self.inner.poll_ready(context)
-    }
-
-    fn call(&mut self, mut request: Request<Body>) -> Self::Future {
-        let path = request.uri().path().to_owned();
-        let access = self.access.clone().filter(|_| !path.starts_with(HEALTH));
-        let Some(access) = access else { return Box::pin(self.inner.call(request)) };
-
-        // Only the service that `poll_ready` was called on may be called, so the clone stays here.
-        let clone = self.inner.clone();
-        let mut inner = std::mem::replace(&mut self.inner, clone);
-        Box::pin(async move {
-            let from = request.extensions().get().and_then(|caller: &Caller| caller.address);
-            let is_open = operation_of(&path).is_some_and(Operation::is_open);
-            let line = OpenLine::new(access.audit, path, from);
-            request.extensions_mut().insert(line.slot.clone());
-
-            let bearer = if is_open {
-                Ok(Bearer::Unknown)
-            } else {
-                // A node that has just started does not know the rules yet.
-                let limit = time_left(request.headers()).unwrap_or(RULES_TIMEOUT);
-                let identified = access.identify(request.headers());
-                tokio::time::timeout(limit, identified).await.unwrap_or_else(|_elapsed| {
-                    Err(Error::Unavailable {
-                        what: "the masters".into(),
-                        reason: "they have not told this node who may use it".into(),
-                        outcome: Outcome::NotApplied,
-                    })
-                })
-            };
-            let answer = match bearer {
-                Ok(bearer) => {
-                    request.extensions_mut().insert(bearer);
-                    inner.call(request).await?
-                }
-                Err(refusal) => status::from_error(&refusal).into_http(),
-            };
-            Ok(answer_end::watch(answer, line))
-        })
-    }
-}
-
 impl Access {
+    /// Passes a request to `next` once its user is known, and writes its line in the audit log.
+    pub(crate) async fn authenticate<F: Future<Output = Response<Body>>>(
+        &self,
+        mut request: Request<Body>,
+        next: impl FnOnce(Request<Body>) -> F,
+    ) -> Response<Body> {
+        let path = request.uri().path();
+        if path.starts_with(HEALTH) {
+            return next(request).await;
+        }
+
+        let from = request.extensions().get().and_then(|caller: &Caller| caller.address);
+        let is_open = operation_of(path).is_some_and(Operation::is_open);
+        let line = OpenLine::new(self.audit, path.to_owned(), from);
+        request.extensions_mut().insert(line.slot.clone());
+
+        let bearer = if is_open {
+            Ok(Bearer::Unknown)
+        } else {
+            // A node that has just started does not know the rules yet.
+            let limit = time_left(request.headers()).unwrap_or(RULES_TIMEOUT);
+            let identified = self.identify(request.headers());
+            tokio::time::timeout(limit, identified).await.unwrap_or_else(|_elapsed| {
+                Err(Error::Unavailable {
+                    what: "the masters".into(),
+                    reason: "they have not told this node who may use it".into(),
+                    outcome: Outcome::NotApplied,
+                })
+            })
+        };
+        let answer = match bearer {
+            Ok(bearer) => {
+                request.extensions_mut().insert(bearer);
+                next(request).await
+            }
+            Err(refusal) => status::from_error(&refusal).into_http(),
+        };
+        answer_end::watch(answer, line)
+    }
+
     /// The user in the headers of a request.
     ///
     /// # Errors

@@ -51,7 +51,6 @@ pub(crate) use audit::{AuditMode, Slot, write_refusal};
 pub(crate) use bearer::Bearer;
 pub(crate) use exposure::Exposure;
 pub(crate) use first_user::FirstUser;
-pub(crate) use layer::AccessLayer;
 pub(crate) use messages::{Checked, WaitingClaim};
 pub(crate) use password_reset::apply_password_reset;
 pub(crate) use rules::Origin;

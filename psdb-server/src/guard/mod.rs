@@ -21,4 +21,4 @@ mod service;
 
 pub(crate) use admission::MAX_REQUESTS;
 pub(crate) use deadline::time_left;
-pub(crate) use service::GuardLayer;
+pub(crate) use service::Guard;

@@ -1,16 +1,11 @@
-//! The guard as a layer around a service.
+//! Runs a request within the limits, and corrects the status of its answer.
 //!
 //! **See also:** `admission` limits the number of requests, `deadline` reads their time limits.
 
-use std::future::Future;
 use std::panic::AssertUnwindSafe;
-use std::pin::Pin;
-use std::task::{Context, Poll};
 
-use bytes::Bytes;
 use futures_util::FutureExt as _;
-use http::{Request, Response};
-use http_body::{Frame, SizeHint};
+use http::{HeaderMap, Request, Response};
 use psdb::env::within_request;
 use psdb::protocol::Operation;
 use psdb::wire::methods::operation_of;
@@ -19,102 +14,64 @@ use psdb::{Error, Outcome};
 use tokio::sync::OwnedSemaphorePermit;
 use tonic::Status;
 use tonic::body::Body;
-use tower::{Layer, Service};
 
 use super::admission::Admission;
 use super::deadline::time_left;
 use super::request_number;
+use crate::answer_end::{WatchedBody, Watcher};
 
-/// Puts a [`Guard`] before a service.
-#[derive(Clone)]
-pub(crate) struct GuardLayer {
+/// The limits of one port.
+pub(crate) struct Guard {
     /// `None` if the number of requests has no limit.
     admission: Option<Admission>,
 }
 
-impl GuardLayer {
+impl Guard {
     /// A guard that admits a limited number of requests.
-    pub(crate) fn for_clients() -> GuardLayer {
-        GuardLayer { admission: Some(Admission::new()) }
+    pub(crate) fn for_clients() -> Guard {
+        Guard { admission: Some(Admission::new()) }
     }
 
     /// A guard that admits all requests, so that it never refuses a heartbeat.
-    pub(crate) fn for_peers() -> GuardLayer {
-        GuardLayer { admission: None }
-    }
-}
-
-impl<S> Layer<S> for GuardLayer {
-    type Service = Guard<S>;
-
-    fn layer(&self, inner: S) -> Guard<S> {
-        Guard { inner, admission: self.admission.clone() }
-    }
-}
-
-/// A service with its guard.
-#[derive(Clone)]
-pub(crate) struct Guard<S> {
-    inner: S,
-    admission: Option<Admission>,
-}
-
-type Answer<E> = Pin<Box<dyn Future<Output = Result<Response<Body>, E>> + Send>>;
-
-impl<S> Service<Request<Body>> for Guard<S>
-where
-    S: Service<Request<Body>, Response = Response<Body>> + Clone + Send + 'static,
-    S::Future: Send,
-{
-    type Response = Response<Body>;
-    type Error = S::Error;
-    type Future = Answer<S::Error>;
-
-    fn poll_ready(&mut self, context: &mut Context<'_>) -> Poll<Result<(), S::Error>> {
-        self.inner.poll_ready(context)
+    pub(crate) fn for_peers() -> Guard {
+        Guard { admission: None }
     }
 
-    fn call(&mut self, request: Request<Body>) -> Self::Future {
+    /// Passes a request to `next` if it is admitted. Every answer has the number of the request.
+    pub(crate) async fn run<F: Future<Output = Response<Body>>>(
+        &self,
+        request: Request<Body>,
+        next: impl FnOnce(Request<Body>) -> F,
+    ) -> Response<Body> {
         let path = request.uri().path().to_owned();
         let number = request_number::of(request.headers());
-        let admitted = self.admission.as_ref().map(|admission| admission.admit(&path));
-        let permit = match admitted.transpose() {
+        let permit = match self.admission.as_ref().map_or(Ok(None), |it| it.admit(&path)) {
             Ok(permit) => permit,
             Err(full) => {
-                let refused = request_number::note(number, status::from_error(&full).into_http());
-                return Box::pin(async move { Ok(refused) });
+                return request_number::note(number, status::from_error(&full).into_http());
             }
         };
 
         let left = time_left(request.headers());
-        // Only the service that `poll_ready` was called on may be called, so the clone stays here.
-        let clone = self.inner.clone();
-        let mut inner = std::mem::replace(&mut self.inner, clone);
-
-        let answered = async move {
-            let permit = permit.flatten();
-
-            let answer = AssertUnwindSafe(async move { inner.call(request).await }).catch_unwind();
+        let answered = async {
+            let answer = AssertUnwindSafe(async { next(request).await }).catch_unwind();
             let answer = match left {
                 Some(left) => match tokio::time::timeout(left, answer).await {
                     Ok(answer) => answer,
-                    Err(_elapsed) => return Ok(deadline_exceeded(&path, left).into_http()),
+                    Err(_elapsed) => return deadline_exceeded(&path, left).into_http(),
                 },
                 None => answer.await,
             };
 
             match answer {
-                Ok(answer) => answer.map(|answer| refine(&path, answer, permit)),
+                Ok(answer) => refine(&path, answer, permit),
                 Err(_panic) => {
                     tracing::error!(path, "the handler of a request has panicked; this is a bug");
-                    Ok(panicked(&path).into_http())
+                    panicked(&path).into_http()
                 }
             }
         };
-        Box::pin(async move {
-            let answer = within_request(number, answered).await;
-            answer.map(|answer| request_number::note(number, answer))
-        })
+        request_number::note(number, within_request(number, answered).await)
     }
 }
 
@@ -142,40 +99,20 @@ fn refine(
         Some(_) => response,
         None => {
             let permit = permit.filter(|_| operation_of(path) == Some(Operation::Watch));
-            response.map(|body| Body::new(Refined { body, _permit: permit }))
+            response
+                .map(|body| Body::new(WatchedBody { body, watcher: Refiner { _permit: permit } }))
         }
     }
 }
 
-/// The body of an answer. Its trailers may have a status that is too long.
-struct Refined {
-    body: Body,
+/// Shortens the status in the trailers of an answer.
+struct Refiner {
     _permit: Option<OwnedSemaphorePermit>,
 }
 
-impl http_body::Body for Refined {
-    type Data = Bytes;
-    type Error = Status;
-
-    fn poll_frame(
-        mut self: Pin<&mut Self>,
-        context: &mut Context<'_>,
-    ) -> Poll<Option<Result<Frame<Bytes>, Status>>> {
-        let mut polled = Pin::new(&mut self.body).poll_frame(context);
-        if let Poll::Ready(Some(Ok(frame))) = &mut polled
-            && let Some(trailers) = frame.trailers_mut()
-        {
-            status::fit(trailers);
-        }
-        polled
-    }
-
-    fn is_end_stream(&self) -> bool {
-        self.body.is_end_stream()
-    }
-
-    fn size_hint(&self) -> SizeHint {
-        self.body.size_hint()
+impl Watcher for Refiner {
+    fn note(&mut self, trailers: &mut HeaderMap) {
+        status::fit(trailers);
     }
 }
 
@@ -198,10 +135,7 @@ fn panicked(path: &str) -> Status {
 mod tests {
     //! Proves that callers receive the right status if a handler does not return an answer.
 
-    use std::convert::Infallible;
-
-    use http_body::Body as _;
-    use tower::service_fn;
+    use http_body_util::{BodyExt as _, StreamBody};
 
     use super::*;
 
@@ -209,30 +143,26 @@ mod tests {
 
     /// Sends a request through a guard to a handler, and returns the status of the answer.
     async fn status_through<F>(
-        layer: &GuardLayer,
+        guard: &Guard,
         timeout: Option<&str>,
-        handler: impl Fn() -> F + Clone + Send + 'static,
+        handler: impl FnOnce() -> F,
     ) -> Status
     where
-        F: Future<Output = Response<Body>> + Send + 'static,
+        F: Future<Output = Response<Body>>,
     {
-        let service = service_fn(move |_request: Request<Body>| {
-            let answer = handler();
-            async move { Ok::<_, Infallible>(answer.await) }
-        });
         let mut request = Request::builder().uri(GET);
         if let Some(timeout) = timeout {
             request = request.header("grpc-timeout", timeout);
         }
         let request = request.body(Body::empty()).expect("the request is complete");
-        let response = layer.layer(service).call(request).await.expect("it cannot fail");
+        let response = guard.run(request, |_| handler()).await;
         Status::from_header_map(response.headers()).expect("the response has a status")
     }
 
     #[tokio::test]
     async fn a_panic_is_internal_and_of_unknown_outcome() {
         let boom = || async { panic!("a bug") };
-        let status = status_through(&GuardLayer::for_clients(), None, boom).await;
+        let status = status_through(&Guard::for_clients(), None, boom).await;
         assert_eq!(status.code(), tonic::Code::Internal);
         assert_eq!(status::outcome_of(&status), Outcome::Unknown);
     }
@@ -240,7 +170,7 @@ mod tests {
     #[tokio::test]
     async fn a_passed_deadline_is_reported_with_unknown_outcome() {
         let never = || std::future::pending();
-        let status = status_through(&GuardLayer::for_clients(), Some("10m"), never).await;
+        let status = status_through(&Guard::for_clients(), Some("10m"), never).await;
         assert_eq!(status.code(), tonic::Code::DeadlineExceeded);
         assert_eq!(status::outcome_of(&status), Outcome::Unknown);
     }
@@ -248,7 +178,7 @@ mod tests {
     #[tokio::test]
     async fn an_oversize_message_is_the_callers_mistake_and_not_applied() {
         let large = || async { Status::out_of_range("message too large").into_http() };
-        let status = status_through(&GuardLayer::for_clients(), None, large).await;
+        let status = status_through(&Guard::for_clients(), None, large).await;
         assert_eq!(status.code(), tonic::Code::InvalidArgument);
         assert_eq!(status::outcome_of(&status), Outcome::NotApplied);
     }
@@ -257,37 +187,21 @@ mod tests {
     async fn every_status_is_short_enough_for_clients() {
         let text = |count| format!("symbol '{}' not found", "\u{e9}".repeat(count));
         let long = move || async move { Status::not_found(text(9_000)).into_http() };
-        let status = status_through(&GuardLayer::for_peers(), None, long).await;
+        let status = status_through(&Guard::for_peers(), None, long).await;
         assert!(status.message().len() < 2_000 && status.message().ends_with("' not found"));
 
         // The same for a status at the end of a stream.
-        let late = service_fn(move |_request: Request<Body>| async move {
-            let mut trailers = http::HeaderMap::new();
-            Status::not_found(text(9_000)).add_header(&mut trailers).expect("it is one");
-            Ok::<_, Infallible>(Response::new(Body::new(Trailers(Some(trailers)))))
-        });
-        let answer = GuardLayer::for_peers().layer(late).call(Request::new(Body::empty())).await;
-        let mut body = answer.expect("it cannot fail").into_body();
-        let frame = std::future::poll_fn(|context| Pin::new(&mut body).poll_frame(context)).await;
+        let mut trailers = HeaderMap::new();
+        Status::not_found(text(9_000)).add_header(&mut trailers).expect("it is one");
+        let frames =
+            futures_util::stream::iter([Ok::<_, Status>(http_body::Frame::trailers(trailers))]);
+        let late = |_| async { Response::new(Body::new(StreamBody::new(frames))) };
+        let answer = Guard::for_peers().run(Request::new(Body::empty()), late).await;
+        let frame = answer.into_body().frame().await;
         let trailers = frame.expect("there is one").expect("it is read").into_trailers();
         let status = Status::from_header_map(&trailers.expect("they are trailers"));
         let status = status.expect("there is a status");
         assert!(status.message().len() < 2_000 && status.message().ends_with("' not found"));
-    }
-
-    /// An answer without messages.
-    struct Trailers(Option<http::HeaderMap>);
-
-    impl http_body::Body for Trailers {
-        type Data = Bytes;
-        type Error = Status;
-
-        fn poll_frame(
-            mut self: Pin<&mut Self>,
-            _context: &mut Context<'_>,
-        ) -> Poll<Option<Result<Frame<Bytes>, Status>>> {
-            Poll::Ready(self.0.take().map(|trailers| Ok(Frame::trailers(trailers))))
-        }
     }
 
     #[tokio::test]
@@ -303,27 +217,25 @@ mod tests {
     #[tokio::test]
     async fn requests_over_the_limit_are_refused_unseen() {
         let admission = Admission::of(1, 1);
-        let layer = GuardLayer { admission: Some(admission.clone()) };
+        let guard = Guard { admission: Some(admission.clone()) };
         let held = admission.admit(GET).expect("it admits one");
         let unseen = || async { unreachable!("no handler sees it") };
-        let status = status_through(&layer, Some("1S"), unseen).await;
+        let status = status_through(&guard, Some("1S"), unseen).await;
         assert_eq!(status.code(), tonic::Code::ResourceExhausted);
         assert_eq!(status::outcome_of(&status), Outcome::NotApplied);
         drop(held);
         let late = || async { Status::not_found("seen").into_http() };
-        assert_eq!(status_through(&layer, None, late).await.code(), tonic::Code::NotFound);
+        assert_eq!(status_through(&guard, None, late).await.code(), tonic::Code::NotFound);
     }
 
     #[tokio::test]
     async fn a_feed_counts_in_its_own_limit_until_it_ends() {
         const WATCH: &str = "/psdb.v1.FeedService/Watch";
         let admission = Admission::of(1, 1);
-        let layer = GuardLayer { admission: Some(admission.clone()) };
-        let started = service_fn(|_request: Request<Body>| async {
-            Ok::<_, Infallible>(Response::new(Body::new("started".to_owned())))
-        });
+        let guard = Guard { admission: Some(admission.clone()) };
+        let started = |_| async { Response::new(Body::new("started".to_owned())) };
         let request = Request::post(WATCH).body(Body::empty()).expect("it is complete");
-        let feed = layer.layer(started).call(request).await;
+        let feed = guard.run(request, started).await;
 
         let paths = [WATCH, GET, "/psdb.v1.DocumentService/CountDocuments"];
         assert_eq!(paths.map(|path| admission.admit(path).is_ok()), [false, true, true]);
@@ -334,13 +246,13 @@ mod tests {
     #[tokio::test]
     async fn long_requests_do_not_use_the_limit_of_short_ones() {
         let admission = Admission::of(1, 1);
-        let layer = GuardLayer { admission: Some(admission.clone()) };
+        let guard = Guard { admission: Some(admission.clone()) };
         let long = ["/psdb.v1.LockService/AcquireLock", "/psdb.v1.DocumentService/CountDocuments"];
         let _held = long.map(|path| admission.admit(path).expect("it admits one of each"));
         for path in long {
             assert!(matches!(admission.admit(path), Err(Error::Overloaded { .. })), "{path}");
         }
         let short = || async { Status::not_found("seen").into_http() };
-        assert_eq!(status_through(&layer, None, short).await.code(), tonic::Code::NotFound);
+        assert_eq!(status_through(&guard, None, short).await.code(), tonic::Code::NotFound);
     }
 }

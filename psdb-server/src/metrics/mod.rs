@@ -35,7 +35,7 @@ use crate::serve::{self, Callers, Connection, Services, UnderWay};
 use crate::settings::Settings;
 use crate::signals::stopped;
 use crate::tls::{Gate, with_tls};
-pub(crate) use requests::{CountLayer, Requests, name_of};
+pub(crate) use requests::{Requests, name_of};
 pub(crate) use source::Source;
 pub(crate) use traffic::Traffic;
 

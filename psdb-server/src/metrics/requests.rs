@@ -12,10 +12,8 @@
 
 use std::collections::BTreeMap;
 use std::mem::take;
-use std::pin::Pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::task::{Context, Poll};
 use std::time::Duration;
 
 use http::{HeaderMap, Request, Response};
@@ -24,7 +22,6 @@ use psdb::env::lock::{Mutex, rank};
 use psdb::wire::methods::operation_of;
 use tonic::Code;
 use tonic::body::Body;
-use tower::{Layer, Service};
 
 use crate::answer_end::{self, Watcher};
 
@@ -63,6 +60,28 @@ pub(super) struct Served {
 }
 
 impl Requests {
+    /// Passes a request to `next`, and counts it when its answer has ended.
+    pub(crate) async fn measure<F: Future<Output = Response<Body>>>(
+        self: &Arc<Self>,
+        request: Request<Body>,
+        next: impl FnOnce(Request<Body>) -> F,
+    ) -> Response<Body> {
+        let Some(method) = method_of(request.uri().path()).map(str::to_owned) else {
+            return next(request).await;
+        };
+
+        let call = Call {
+            #[cfg(feature = "opentelemetry")]
+            span: crate::traces::RequestSpan::begin(&method, request.headers()),
+            requests: self.clone(),
+            method,
+            begun: Instant::now(),
+            feed_started: None,
+            code: None,
+        };
+        answer_end::watch(next(request).await, call)
+    }
+
     pub(super) fn all(&self) -> BTreeMap<String, Served> {
         self.ended.lock().clone()
     }
@@ -112,57 +131,6 @@ pub(crate) fn name_of(code: Code) -> &'static str {
     }
 }
 
-/// Puts a [`Count`] before a service.
-#[derive(Clone)]
-pub(crate) struct CountLayer(pub(crate) Arc<Requests>);
-
-impl<S> Layer<S> for CountLayer {
-    type Service = Count<S>;
-
-    fn layer(&self, inner: S) -> Count<S> {
-        Count { inner, requests: self.0.clone() }
-    }
-}
-
-/// A service whose requests are counted.
-#[derive(Clone)]
-pub(crate) struct Count<S> {
-    inner: S,
-    requests: Arc<Requests>,
-}
-
-impl<S> Service<Request<Body>> for Count<S>
-where
-    S: Service<Request<Body>, Response = Response<Body>>,
-    S::Future: Send + 'static,
-{
-    type Response = Response<Body>;
-    type Error = S::Error;
-    type Future = Pin<Box<dyn Future<Output = Result<Response<Body>, S::Error>> + Send>>;
-
-    fn poll_ready(&mut self, context: &mut Context<'_>) -> Poll<Result<(), S::Error>> {
-        self.inner.poll_ready(context)
-    }
-
-    fn call(&mut self, request: Request<Body>) -> Self::Future {
-        let Some(method) = method_of(request.uri().path()).map(str::to_owned) else {
-            return Box::pin(self.inner.call(request));
-        };
-
-        let call = Call {
-            #[cfg(feature = "opentelemetry")]
-            span: crate::traces::RequestSpan::begin(&method, request.headers()),
-            requests: self.requests.clone(),
-            method,
-            begun: Instant::now(),
-            feed_started: None,
-            code: None,
-        };
-        let answer = self.inner.call(request);
-        Box::pin(async move { Ok(answer_end::watch(answer.await?, call)) })
-    }
-}
-
 /// An open request. It is counted when it is dropped.
 struct Call {
     requests: Arc<Requests>,
@@ -177,7 +145,7 @@ struct Call {
 }
 
 impl Watcher for Call {
-    fn note(&mut self, headers: &HeaderMap) {
+    fn note(&mut self, headers: &mut HeaderMap) {
         #[cfg(feature = "opentelemetry")]
         self.span.note(headers);
         self.code = answer_end::code_in(headers).or(self.code);
@@ -205,36 +173,26 @@ mod tests {
     //! Proves that each request is counted once, by its code, and that all methods that do not
     //! exist share one line.
 
-    use std::convert::Infallible;
+    use std::future::ready;
 
     use tonic::Status;
-    use tower::service_fn;
 
     use super::*;
 
     async fn ask(requests: &Arc<Requests>, path: &str, status: Option<Status>) {
-        let service = service_fn(move |_request: Request<Body>| {
-            let answer = match &status {
-                Some(status) => status.clone().into_http(),
-                // Without trailers the answer has no code, as when the caller has gone.
-                None => Response::new(Body::new("begun".to_owned())),
-            };
-            async move { Ok::<_, Infallible>(answer) }
-        });
+        // Without trailers the answer has no code, as when the caller has gone.
+        let answer = status.map_or(Response::new(Body::new("begun".to_owned())), Status::into_http);
         let request = Request::builder().uri(path).body(Body::empty()).expect("it is complete");
-        let answer = CountLayer(requests.clone()).layer(service).call(request).await;
-        drop(answer.expect("it cannot fail"));
+        drop(requests.measure(request, |_| ready(answer)).await);
     }
 
     #[tokio::test]
     async fn the_duration_of_a_feed_ends_with_its_start() {
         let requests = Arc::new(Requests::default());
-        let service = service_fn(|_request: Request<Body>| async {
-            Ok::<_, Infallible>(Response::new(Body::new("begun".to_owned())))
-        });
+        let service = |_| ready(Response::new(Body::new("begun".to_owned())));
         let request = Request::post(format!("/{FEED_METHOD}")).body(Body::empty()).unwrap();
         let begun = Instant::now();
-        let feed = CountLayer(requests.clone()).layer(service).call(request).await;
+        let feed = requests.measure(request, service).await;
         let start = Instant::now().elapsed_since(begun);
         while Instant::now().elapsed_since(begun) < 3 * start {
             tokio::task::yield_now().await;

@@ -16,6 +16,7 @@
 mod authority;
 mod exchange;
 mod gathering;
+mod grpc_services;
 mod incoming;
 mod probes;
 mod protocols;
@@ -27,13 +28,14 @@ mod transport_service;
 mod under_way;
 mod waiting_message;
 
-use std::future::Future;
+use std::convert::Infallible;
 use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::join_all;
 use futures_util::{Stream, TryStreamExt as _};
+use http::{Request, Response};
 use psdb::proto::internal::transport_service_server::TransportServiceServer;
 use psdb::proto::v1;
 use psdb::protocol::TokenHash;
@@ -41,26 +43,25 @@ use psdb::transport::MESSAGE_LIMIT_BYTES;
 use tokio::net::TcpListener;
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
+use tonic::body::Body;
 use tonic::service::{Routes, RoutesBuilder};
 use tonic::transport::Server;
 
-use crate::access::AccessLayer;
 use crate::api::Api;
 use crate::exit::Failure;
-use crate::guard::{GuardLayer, MAX_REQUESTS};
-use crate::metrics::{CountLayer, Counts};
+use crate::guard::{Guard, MAX_REQUESTS};
+use crate::metrics::Counts;
 use crate::signals::stopped;
-use crate::tls::{Caller, Gate, GateLayer, Tls, with_tls};
-use crate::web::{Door, Sites};
+use crate::tls::{Caller, Gate, Tls, with_tls};
+use crate::web::{Door, Sites, Web};
 pub(crate) use authority::Connection;
+pub(crate) use grpc_services::GrpcServices;
 pub(crate) use incoming::{Callers, incoming};
-use probes::ProbesLayer;
 use protocols::Protocols;
 pub(crate) use stalls::Usage;
 pub(crate) use target::{Refusal, Target};
 use transport_service::{Listener, NodeService};
 pub(crate) use under_way::UnderWay;
-use under_way::UnderWayLayer;
 
 /// How long open requests may take when the process stops. The node has to be closed after them,
 /// before [`crate::signals::END_LIMIT`].
@@ -127,32 +128,38 @@ pub(crate) fn start(
     let stopping = || stopped(services.stopping.clone());
     let tls = &services.tls;
     let gate = |callers| tls.as_ref().map_or(Gate::Open, |tls| tls.gate(callers));
-    let layers = |callers, guard, protocols| Layers {
-        under_way: UnderWayLayer(under_way.clone()),
-        probes: ProbesLayer((callers == Callers::Clients).then(|| services.api.clone().into())),
-        protocols,
-        count: CountLayer(services.counts.requests.clone()),
-        gate: GateLayer(gate(callers)),
-        access: AccessLayer((callers == Callers::Clients).then(|| services.api.access().clone())),
-        guard,
+    let grpc = |callers, guard, routes: Routes| {
+        Arc::new(GrpcServices {
+            requests: services.counts.requests.clone(),
+            gate: gate(callers),
+            access: (callers == Callers::Clients).then(|| services.api.access().clone()),
+            guard,
+            routes: routes.prepare(),
+        })
     };
 
-    let protocols = services.sites.clone().map_or(Protocols::Grpc(CLIENTS_PORT), |sites| {
-        let access = services.api.access().clone();
-        Protocols::Both(Door { sites, gate: gate(Callers::Clients), access, secret: None })
-    });
+    let public = grpc(Callers::Clients, Guard::for_clients(), public_routes(services, &under_way));
+    let protocols = match services.sites.clone() {
+        Some(sites) => {
+            let access = services.api.access().clone();
+            let door = Door { sites, gate: gate(Callers::Clients), access, secret: None };
+            Protocols::Both(public.clone(), Web::new(door, public))
+        }
+        None => Protocols::Grpc(public, CLIENTS_PORT),
+    };
     let public = serve(
-        public_routes(services, &under_way),
-        layers(Callers::Clients, GuardLayer::for_clients(), protocols),
+        Port { under_way: under_way.clone(), probed: Some(services.api.clone()), protocols },
         with_tls(incoming(clients, Callers::Clients), tls.clone(), Callers::Clients),
         stopping(),
     );
     let mut tasks = vec![tokio::spawn(public)];
 
     if let Some(peers) = peers {
+        let routes = Routes::new(transport(services, &under_way, Listener::Peers));
+        let protocols =
+            Protocols::Grpc(grpc(Callers::Nodes, Guard::for_peers(), routes), PEERS_PORT);
         let internal = serve(
-            Routes::new(transport(services, &under_way, Listener::Peers)),
-            layers(Callers::Nodes, GuardLayer::for_peers(), Protocols::Grpc(PEERS_PORT)),
+            Port { under_way: under_way.clone(), probed: None, protocols },
             with_tls(incoming(peers, Callers::Nodes), tls.clone(), Callers::Nodes),
             stopping(),
         );
@@ -171,17 +178,17 @@ pub(crate) fn start_console(
     let under_way = UnderWay::default();
     let access = api.access().clone();
     let door = Door { sites: Sites::default(), gate: Gate::Open, access, secret: Some(secret) };
-    let layers = Layers {
-        under_way: UnderWayLayer(under_way.clone()),
-        probes: ProbesLayer(None),
-        protocols: Protocols::Http(door),
-        count: CountLayer(Arc::default()),
-        gate: GateLayer(Gate::Open),
-        access: AccessLayer(None),
-        guard: GuardLayer::for_clients(),
+    let grpc = GrpcServices {
+        requests: Arc::default(),
+        gate: Gate::Open,
+        access: None,
+        guard: Guard::for_clients(),
+        routes: api.routes().prepare(),
     };
+    let protocols = Protocols::Http(Web::new(door, Arc::new(grpc)));
+    let port = Port { under_way: under_way.clone(), probed: None, protocols };
     let connections = with_tls(incoming(listener, Callers::Clients), None, Callers::Clients);
-    let task = tokio::spawn(serve(api.routes(), layers, connections, stopped(stopping)));
+    let task = tokio::spawn(serve(port, connections, stopped(stopping)));
     Serving { tasks: vec![task], under_way }
 }
 
@@ -269,25 +276,40 @@ fn public_routes(services: &Services, under_way: &UnderWay) -> Routes {
     routes.routes()
 }
 
-/// What a request passes before its service, from the outermost layer to the innermost.
-struct Layers {
-    under_way: UnderWayLayer,
-    probes: ProbesLayer,
+/// What answers the requests of one listener.
+struct Port {
+    under_way: UnderWay,
+    /// `None` if the port answers no probes.
+    probed: Option<Api>,
     protocols: Protocols,
-    /// Requests that the next layers refuse are counted too.
-    count: CountLayer,
-    gate: GateLayer,
-    access: AccessLayer,
-    guard: GuardLayer,
+}
+
+impl Port {
+    async fn answer(&self, request: Request<Body>) -> Response<Body> {
+        let next = move |request| async move {
+            match self.probed.as_ref().zip(probes::subject_of(&request)) {
+                // The box keeps this large future out of those of all other requests.
+                Some((api, subject)) => probes::answer(Box::pin(api.passes_probe(subject)).await),
+                None => self.protocols.answer(request).await,
+            }
+        };
+        self.under_way.track(request, next).await
+    }
 }
 
 /// Serves one listener until the process stops and its connections are closed.
 async fn serve(
-    routes: Routes,
-    layers: Layers,
+    port: Port,
     connections: impl Stream<Item = io::Result<(psdb::tls::Stream, Caller)>>,
     stopping: impl Future<Output = ()>,
 ) {
+    let port = Arc::new(port);
+    let service = tower::service_fn(move |request| {
+        let port = port.clone();
+        // The server moves this future several times, which is cheaper in a box.
+        Box::pin(async move { Ok::<_, Infallible>(port.answer(request).await) })
+    });
+
     let connections = connections.map_ok(Connection::new);
     let served = Server::builder()
         .accept_http1(true)
@@ -296,15 +318,7 @@ async fn serve(
         .initial_connection_window_size(CONNECTION_WINDOW_BYTES)
         .http2_keepalive_interval(Some(KEEPALIVE_INTERVAL))
         .http2_keepalive_timeout(Some(KEEPALIVE_TIMEOUT))
-        .layer(layers.under_way)
-        .layer(layers.probes)
-        .layer(layers.protocols)
-        .layer(layers.count)
-        .layer(layers.gate)
-        .layer(layers.access)
-        .layer(layers.guard)
-        .add_routes(routes)
-        .serve_with_incoming_shutdown(connections, stopping)
+        .serve_with_incoming_shutdown(service, connections, stopping)
         .await;
     if let Err(error) = served {
         tracing::error!(%error, "a listener has failed");

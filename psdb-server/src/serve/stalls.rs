@@ -43,9 +43,7 @@ impl Usage {
     }
 }
 
-impl Watcher for Busy {
-    fn note(&mut self, _headers: &http::HeaderMap) {}
-}
+impl Watcher for Busy {}
 
 impl Drop for Busy {
     fn drop(&mut self) {

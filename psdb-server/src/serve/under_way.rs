@@ -6,21 +6,16 @@
 //! The node cannot wait for connections instead: a client may keep an idle connection, an
 //! incomplete request, or a stream open as long as it wants.
 
-use std::future::Future;
-use std::pin::Pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::task::{Context, Poll};
 
-use bytes::Bytes;
 use http::{Request, Response};
-use http_body::{Body as _, Frame, SizeHint};
+use http_body::Body as _;
 use psdb::env::lock::{Mutex, rank};
 use tokio::sync::Notify;
-use tonic::Status;
 use tonic::body::Body;
-use tower::{Layer, Service};
 
+use crate::answer_end::{self, NextFrame, WatchedBody, Watcher};
 use crate::web::is_feed;
 
 /// The methods whose answers end only when their clients want. They do not count.
@@ -45,6 +40,29 @@ impl UnderWay {
     pub(crate) fn begin(&self) -> Ticket {
         self.0.count.fetch_add(1, Ordering::SeqCst);
         Ticket(self.0.clone())
+    }
+
+    /// Passes a request to `next`, and counts it while it is under way.
+    pub(super) async fn track<F: Future<Output = Response<Body>>>(
+        &self,
+        request: Request<Body>,
+        next: impl FnOnce(Request<Body>) -> F,
+    ) -> Response<Body> {
+        let path = request.uri().path();
+        if ENDLESS_METHODS.contains(&path) || is_feed(path) {
+            return next(request).await;
+        }
+
+        let progress = Progress(Arc::new(Mutex::new(Stage::Arriving(self.clone()))));
+        let end_guard = EndGuard(progress.clone());
+        let request = request.map(|body| {
+            // A request without a body has arrived already.
+            if body.is_end_stream() {
+                progress.arrived();
+            }
+            Body::new(WatchedBody { body, watcher: progress })
+        });
+        answer_end::watch(next(request).await, end_guard)
     }
 
     pub(crate) fn count(&self) -> usize {
@@ -73,62 +91,6 @@ impl Drop for Ticket {
     }
 }
 
-/// Puts a [`Watched`] before a service.
-#[derive(Clone)]
-pub(super) struct UnderWayLayer(pub(super) UnderWay);
-
-impl<S> Layer<S> for UnderWayLayer {
-    type Service = Watched<S>;
-
-    fn layer(&self, inner: S) -> Watched<S> {
-        Watched { inner, under_way: self.0.clone() }
-    }
-}
-
-/// A service whose requests are counted while they are under way.
-#[derive(Clone)]
-pub(super) struct Watched<S> {
-    inner: S,
-    under_way: UnderWay,
-}
-
-impl<S> Service<Request<Body>> for Watched<S>
-where
-    S: Service<Request<Body>, Response = Response<Body>>,
-    S::Future: Send + 'static,
-{
-    type Response = Response<Body>;
-    type Error = S::Error;
-    type Future = Pin<Box<dyn Future<Output = Result<Response<Body>, S::Error>> + Send>>;
-
-    fn poll_ready(&mut self, context: &mut Context<'_>) -> Poll<Result<(), S::Error>> {
-        self.inner.poll_ready(context)
-    }
-
-    fn call(&mut self, request: Request<Body>) -> Self::Future {
-        let path = request.uri().path();
-        if ENDLESS_METHODS.contains(&path) || is_feed(path) {
-            return Box::pin(self.inner.call(request));
-        }
-
-        let progress = Progress(Arc::new(Mutex::new(Stage::Arriving(self.under_way.clone()))));
-        let end_guard = EndGuard(progress.clone());
-        let request = request.map(|body| {
-            // A request without a body has arrived already.
-            if body.is_end_stream() {
-                progress.arrived();
-            }
-            Body::new(RequestBody { body, progress })
-        });
-
-        let answer = self.inner.call(request);
-        Box::pin(async move {
-            let answer = answer.await?;
-            Ok(answer.map(|body| Body::new(AnswerBody { body, _end_guard: end_guard })))
-        })
-    }
-}
-
 /// How far a request has got.
 enum Stage {
     Arriving(UnderWay),
@@ -151,8 +113,18 @@ impl Progress {
     }
 }
 
+impl Watcher for Progress {
+    fn see(&mut self, frame: &mut NextFrame, rest: &mut Body) {
+        if frame.is_none() || rest.is_end_stream() {
+            self.arrived();
+        }
+    }
+}
+
 /// Ends the request when it is dropped: after the answer, or when the client has gone.
 struct EndGuard(Progress);
+
+impl Watcher for EndGuard {}
 
 impl Drop for EndGuard {
     fn drop(&mut self) {
@@ -160,109 +132,38 @@ impl Drop for EndGuard {
     }
 }
 
-/// The body of a request.
-struct RequestBody {
-    body: Body,
-    progress: Progress,
-}
-
-impl http_body::Body for RequestBody {
-    type Data = Bytes;
-    type Error = Status;
-
-    fn poll_frame(
-        mut self: Pin<&mut Self>,
-        context: &mut Context<'_>,
-    ) -> Poll<Option<Result<Frame<Bytes>, Status>>> {
-        let polled = Pin::new(&mut self.body).poll_frame(context);
-        if matches!(polled, Poll::Ready(None)) || self.body.is_end_stream() {
-            self.progress.arrived();
-        }
-        polled
-    }
-
-    fn is_end_stream(&self) -> bool {
-        self.body.is_end_stream()
-    }
-
-    fn size_hint(&self) -> SizeHint {
-        self.body.size_hint()
-    }
-}
-
-/// The body of an answer.
-struct AnswerBody {
-    body: Body,
-    _end_guard: EndGuard,
-}
-
-impl http_body::Body for AnswerBody {
-    type Data = Bytes;
-    type Error = Status;
-
-    fn poll_frame(
-        mut self: Pin<&mut Self>,
-        context: &mut Context<'_>,
-    ) -> Poll<Option<Result<Frame<Bytes>, Status>>> {
-        Pin::new(&mut self.body).poll_frame(context)
-    }
-
-    fn is_end_stream(&self) -> bool {
-        self.body.is_end_stream()
-    }
-
-    fn size_hint(&self) -> SizeHint {
-        self.body.size_hint()
-    }
-}
-
 #[cfg(test)]
 mod tests {
     //! Proves that a request counts exactly from its last byte to the last byte of its answer.
 
-    use std::convert::Infallible;
-    use std::future::poll_fn;
-
+    use bytes::Bytes;
     use futures_util::FutureExt as _;
+    use http_body::Frame;
+    use http_body_util::{BodyExt as _, StreamBody};
     use tokio::sync::mpsc;
-    use tower::service_fn;
+    use tokio_stream::wrappers::UnboundedReceiverStream;
+    use tonic::Status;
 
     use super::*;
-
-    /// A body that is sent part by part.
-    struct Parts(mpsc::UnboundedReceiver<Bytes>);
-
-    impl http_body::Body for Parts {
-        type Data = Bytes;
-        type Error = Status;
-
-        fn poll_frame(
-            mut self: Pin<&mut Self>,
-            context: &mut Context<'_>,
-        ) -> Poll<Option<Result<Frame<Bytes>, Status>>> {
-            self.0.poll_recv(context).map(|part| part.map(|part| Ok(Frame::data(part))))
-        }
-    }
 
     #[tokio::test]
     async fn a_request_is_under_way_from_its_last_byte_to_that_of_its_answer() {
         let under_way = UnderWay::default();
-        let service = service_fn(|request: Request<Body>| async {
-            let mut body = request.into_body();
-            while poll_fn(|context| Pin::new(&mut body).poll_frame(context)).await.is_some() {}
-            Ok::<_, Infallible>(Response::new(Body::new("read".to_owned())))
-        });
-        let mut service = UnderWayLayer(under_way.clone()).layer(service);
-        let (client, parts) = mpsc::unbounded_channel();
+        let service = |request: Request<Body>| async {
+            request.into_body().collect().await.expect("it ends");
+            Response::new(Body::new("read".to_owned()))
+        };
+        let (client, parts) = mpsc::unbounded_channel::<Result<_, Status>>();
+        let request = Request::new(Body::new(StreamBody::new(UnboundedReceiverStream::new(parts))));
 
-        let mut answer = service.call(Request::new(Body::new(Parts(parts))));
-        client.send(Bytes::from_static(b"half")).expect("it is read");
+        let mut answer = Box::pin(under_way.track(request, service));
+        client.send(Ok(Frame::data(Bytes::from_static(b"half")))).expect("it is read");
         assert!((&mut answer).now_or_never().is_none(), "it waits for the other half");
         assert_eq!(under_way.count(), 0, "half a request does not count");
         under_way.all_ended().await;
 
         drop(client);
-        let answer = answer.await.expect("it is answered");
+        let answer = answer.await;
         assert_eq!(under_way.count(), 1, "the answer was not sent yet");
         assert!(under_way.all_ended().now_or_never().is_none());
         drop(answer);

@@ -7,15 +7,11 @@
 //!
 //! While a cluster changes to TLS (`--tls optional`), connections without TLS are served too.
 
-use std::future::{Ready, ready};
-use std::task::{Context, Poll};
-
-use futures_util::future::Either;
-use http::{Request, Response};
+use http::Request;
 use psdb::Error;
 use psdb::wire::status;
+use tonic::Status;
 use tonic::body::Body;
-use tower::{Layer, Service};
 
 use super::caller::{Caller, Certificate};
 use crate::access::write_refusal;
@@ -67,52 +63,16 @@ impl Gate {
             ),
         }
     }
-}
 
-/// Puts a [`Gated`] before a service.
-#[derive(Clone, Copy)]
-pub(crate) struct GateLayer(pub(crate) Gate);
-
-impl<S> Layer<S> for GateLayer {
-    type Service = Gated<S>;
-
-    fn layer(&self, inner: S) -> Gated<S> {
-        Gated { inner, gate: self.0 }
-    }
-}
-
-/// A service behind a gate.
-#[derive(Clone)]
-pub(crate) struct Gated<S> {
-    inner: S,
-    gate: Gate,
-}
-
-impl<S> Service<Request<Body>> for Gated<S>
-where
-    S: Service<Request<Body>, Response = Response<Body>>,
-{
-    type Response = Response<Body>;
-    type Error = S::Error;
-    type Future = Either<S::Future, Ready<Result<Response<Body>, S::Error>>>;
-
-    fn poll_ready(&mut self, context: &mut Context<'_>) -> Poll<Result<(), S::Error>> {
-        self.inner.poll_ready(context)
-    }
-
-    fn call(&mut self, request: Request<Body>) -> Self::Future {
+    /// Checks the caller of a gRPC request. The refusal of a client is in the audit log.
+    pub(crate) fn check(self, request: &Request<Body>) -> Result<(), Status> {
         let caller: Option<&Caller> = request.extensions().get();
-        let Some(refusal) = self.gate.refusal(caller) else {
-            return Either::Left(self.inner.call(request));
-        };
-        if matches!(self.gate, Gate::Tls { callers: Callers::Clients, .. }) {
-            write_refusal(
-                request.uri().path(),
-                caller.and_then(|caller| caller.address),
-                refusal.code().as_str(),
-            );
+        let Some(refusal) = self.refusal(caller) else { return Ok(()) };
+        if matches!(self, Gate::Tls { callers: Callers::Clients, .. }) {
+            let from = caller.and_then(|caller| caller.address);
+            write_refusal(request.uri().path(), from, refusal.code().as_str());
         }
-        Either::Right(ready(Ok(status::from_error(&refusal).into_http())))
+        Err(status::from_error(&refusal))
     }
 }
 

@@ -26,5 +26,5 @@ mod replacement;
 
 pub(crate) use accept::with_tls;
 pub(crate) use caller::Caller;
-pub(crate) use gate::{Gate, GateLayer};
+pub(crate) use gate::Gate;
 pub(crate) use keys::{ListenCertificate, Tls, TlsSettings};

@@ -2,16 +2,14 @@
 //!
 //! Invariant: a body ends without an error only if its sender has ended it.
 
-use std::pin::Pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use axum::body::Body;
 use bytes::Bytes;
 use http::Version;
-use http_body::{Body as _, Frame, SizeHint};
+use http_body::Body as _;
 use http_body_util::BodyExt as _;
 use psdb::Error;
 use psdb::wire::status;
@@ -19,6 +17,7 @@ use tokio::time::{Instant, timeout, timeout_at};
 use tonic::Status;
 
 use super::failure::Refusal;
+use crate::answer_end::{NextFrame, WatchedBody, Watcher};
 
 /// The most bytes that all requests of a port gather at the same time.
 const BUDGET_BYTES: usize = 256 << 20;
@@ -105,48 +104,27 @@ pub(super) async fn next(body: &mut Body) -> Result<Option<Bytes>, Status> {
 /// The same body, whose rest is read and thrown away when it is dropped. Many clients read the
 /// answer only after they have sent everything, and would see a reset instead of their error.
 pub(super) fn drained(body: tonic::body::Body, version: Version) -> Body {
-    Body::new(Drained { body, version })
+    Body::new(WatchedBody { body, watcher: Drainer(version) })
 }
 
-struct Drained {
-    body: tonic::body::Body,
-    version: Version,
-}
+struct Drainer(Version);
 
-impl http_body::Body for Drained {
-    type Data = Bytes;
-    type Error = Status;
-
-    fn poll_frame(
-        mut self: Pin<&mut Self>,
-        context: &mut Context<'_>,
-    ) -> Poll<Option<Result<Frame<Bytes>, Status>>> {
-        let mut frame = ready!(Pin::new(&mut self.body).poll_frame(context));
+impl Watcher for Drainer {
+    fn see(&mut self, frame: &mut NextFrame, rest: &mut tonic::body::Body) {
         // hyper reports a reset with `NO_ERROR` as the end. Only a real end has `END_STREAM`.
-        if frame.is_none() && self.version == Version::HTTP_2 && !self.body.is_end_stream() {
-            frame = Some(Err(Status::cancelled("the sender has reset the stream")));
+        if frame.is_none() && self.0 == Version::HTTP_2 && !rest.is_end_stream() {
+            *frame = Some(Err(Status::cancelled("the sender has reset the stream")));
         }
         if !matches!(frame, Some(Ok(_))) {
-            self.body = tonic::body::Body::empty();
+            *rest = tonic::body::Body::empty();
         }
-        Poll::Ready(frame)
     }
 
-    fn is_end_stream(&self) -> bool {
-        self.body.is_end_stream()
-    }
-
-    fn size_hint(&self) -> SizeHint {
-        self.body.size_hint()
-    }
-}
-
-impl Drop for Drained {
-    fn drop(&mut self) {
-        if !self.body.is_end_stream()
+    fn finish(&mut self, rest: &mut tonic::body::Body) {
+        if !rest.is_end_stream()
             && let Ok(runtime) = tokio::runtime::Handle::try_current()
         {
-            let mut rest = std::mem::take(&mut self.body);
+            let mut rest = std::mem::take(rest);
             let drain = async move { while let Some(Ok(_)) = rest.frame().await {} };
             runtime.spawn(async { timeout(DRAIN_TIMEOUT, drain).await });
         }

@@ -4,7 +4,7 @@
 //! sites ─► routes ─► request, body, to_proto ─► a method of gRPC, in this process
 //!             └─► the console, openapi                 └─► to_json, answer, feed, failure
 //! ```
-//! Each route calls one method of `psdb.v1` through the layers that every gRPC request passes. So
+//! Each route calls one method of `psdb.v1` through the steps that every gRPC request passes. So
 //! users, limits, the audit log and metrics need no code here, and cannot differ. `schema` knows
 //! the fields of all messages, for both directions and for `openapi`.
 //!
@@ -27,7 +27,6 @@ mod tags;
 mod to_json;
 mod to_proto;
 
-use std::convert::Infallible;
 use std::sync::Arc;
 
 use axum::Router;
@@ -38,9 +37,9 @@ use http::StatusCode;
 use http::header::{self, HeaderName, HeaderValue};
 use tonic::body::Body;
 use tower::ServiceExt as _;
-use tower::util::BoxCloneSyncService;
 
 use crate::access::Access;
+use crate::serve::GrpcServices;
 use crate::tls::Gate;
 use body::Budget;
 use failure::Refusal;
@@ -58,11 +57,7 @@ const JSON: &str = "application/json";
 const NDJSON: &str = "application/x-ndjson";
 const EVENTS: &str = "text/event-stream";
 
-/// The gRPC services, behind their layers.
-pub(crate) type Grpc = BoxCloneSyncService<http::Request<Body>, http::Response<Body>, Infallible>;
-
 /// Who may send HTTP to a port.
-#[derive(Clone)]
 pub(crate) struct Door {
     pub(crate) sites: Sites,
     pub(crate) gate: Gate,
@@ -78,7 +73,7 @@ pub(crate) struct Web {
 }
 
 impl Web {
-    pub(crate) fn new(door: Door, grpc: Grpc) -> Web {
+    pub(crate) fn new(door: Door, grpc: Arc<GrpcServices>) -> Web {
         let backend = Arc::new((grpc, Budget::default()));
         let mut router = Router::new();
         for route in &*ROUTES {
@@ -136,9 +131,12 @@ impl Web {
 }
 
 /// Answers a request with the method of its route.
-async fn call(backend: Arc<(Grpc, Budget)>, route: &'static Route, request: Request) -> Response {
+async fn call(
+    backend: Arc<(Arc<GrpcServices>, Budget)>,
+    route: &'static Route,
+    request: Request,
+) -> Response {
     let (grpc, budget) = &*backend;
     let (request, asked) = request::translate(route, request, budget.share()).await;
-    let Ok(reply) = grpc.clone().oneshot(request).await;
-    answer::translate(asked, reply).await
+    answer::translate(asked, grpc.answer(request).await).await
 }
