@@ -1,4 +1,10 @@
-//! The operation of each gRPC method, and the fields that say what a request is about.
+//! The table of public methods. A row has the gRPC method, its operation, the fields that say what
+//! a request is about, and its HTTP routes:
+//!
+//! ```text
+//! Method: Operation = Request(on SUBJECT key KEY in TRANSACTION) [AUDITED] => "ROUTE" body FIELD;
+//! ```
+//! `DB` in a path stands for that of a database. Without `body`, the body has all other fields.
 //!
 //! **See also:** [`Operation`], from which the right, the limit and the audit line follow.
 
@@ -44,16 +50,22 @@ impl<'r> Target<'r> {
     }
 }
 
-/// Makes [`METHODS`] and [`operation_of`], and implements [`Targeted`] for the named requests.
+/// Makes [`METHODS`], [`HTTP_ROUTES`] and [`operation_of`], and implements [`Targeted`].
 macro_rules! methods {
     ($($service:ident {
         $($method:ident: $operation:ident
             $(= $request:ident($(on $subject:ident)? $(key $key:ident)? $(in $scope:ident)?)
-                $([$($detail:ident),+])?)?;)*
+                $([$($detail:ident),+])?)?
+            $(=> $($route:literal $(body $body:ident)?),+)?;)*
     })*) => {
         /// The service, the name and the operation of each public method.
         pub const METHODS: &[(&str, &str, Operation)] =
             &[$($((stringify!($service), stringify!($method), Operation::$operation),)*)*];
+
+        /// The verb and path of each HTTP route, its method, and the field that its body fills. The
+        /// field is empty if the body is an object with all fields, or if there is no body.
+        pub const HTTP_ROUTES: &[(&str, &str, &str)] =
+            &[$($($($(($route, stringify!($method), concat!($(stringify!($body))?)),)+)?)*)*];
 
         /// The operation of the method with this path, such as `/psdb.v1.LockService/ListLocks`.
         pub fn operation_of(path: &str) -> Option<Operation> {
@@ -84,111 +96,155 @@ macro_rules! methods {
 
 methods! {
     DocumentService {
-        InsertDocument: Insert = InsertDocumentRequest(on database key request_id in transaction);
+        InsertDocument: Insert = InsertDocumentRequest(on database key request_id in transaction)
+            => "POST DB/documents" body document;
         InsertDocuments: InsertMany =
-            InsertDocumentsRequest(on database key request_id in transaction);
-        GetDocument: Get = GetDocumentRequest(on database in transaction);
-        GetDocumentByIndex: GetBy = GetDocumentByIndexRequest(on database in transaction);
+            InsertDocumentsRequest(on database key request_id in transaction)
+            => "POST DB/insert_many";
+        GetDocument: Get = GetDocumentRequest(on database in transaction)
+            => "GET DB/documents/{id}";
+        GetDocumentByIndex: GetBy = GetDocumentByIndexRequest(on database in transaction)
+            => "POST DB/get_by_index";
         UpsertDocumentByIndex: UpsertBy =
-            UpsertDocumentByIndexRequest(on database key request_id in transaction);
-        UpdateDocument: Update = UpdateDocumentRequest(on database key request_id in transaction);
-        ReplaceDocument: Replace =
-            ReplaceDocumentRequest(on database key request_id in transaction);
-        DeleteDocument: Delete = DeleteDocumentRequest(on database key request_id in transaction);
+            UpsertDocumentByIndexRequest(on database key request_id in transaction)
+            => "POST DB/upsert_by_index";
+        UpdateDocument: Update = UpdateDocumentRequest(on database key request_id in transaction)
+            => "PATCH DB/documents/{id}" body patch, "POST DB/update";
+        ReplaceDocument: Replace = ReplaceDocumentRequest(on database key request_id in transaction)
+            => "PUT DB/documents/{id}" body document;
+        DeleteDocument: Delete = DeleteDocumentRequest(on database key request_id in transaction)
+            => "DELETE DB/documents/{id}";
         FindAndUpdateDocument: FindAndUpdate =
-            FindAndUpdateDocumentRequest(on database key request_id in transaction);
+            FindAndUpdateDocumentRequest(on database key request_id in transaction)
+            => "POST DB/find_and_update";
         FindAndDeleteDocument: FindAndDelete =
-            FindAndDeleteDocumentRequest(on database key request_id in transaction);
+            FindAndDeleteDocumentRequest(on database key request_id in transaction)
+            => "POST DB/find_and_delete";
         UpdateDocuments: UpdateMany =
-            UpdateDocumentsRequest(on database key request_id in transaction);
+            UpdateDocumentsRequest(on database key request_id in transaction)
+            => "POST DB/update_many";
         DeleteDocuments: DeleteMany =
-            DeleteDocumentsRequest(on database key request_id in transaction);
-        QueryDocuments: Query = QueryDocumentsRequest(on database in transaction);
-        CountDocuments: Count = CountDocumentsRequest(on database in transaction);
-        GroupDocuments: Group = GroupDocumentsRequest(on database in transaction);
-        ListDistinctValues: Distinct = ListDistinctValuesRequest(on database in transaction);
-        DescribeDocuments: Describe = DescribeDocumentsRequest(on database in transaction);
+            DeleteDocumentsRequest(on database key request_id in transaction)
+            => "POST DB/delete_many";
+        QueryDocuments: Query = QueryDocumentsRequest(on database in transaction)
+            => "GET DB/documents", "POST DB/query";
+        CountDocuments: Count = CountDocumentsRequest(on database in transaction)
+            => "POST DB/count";
+        GroupDocuments: Group = GroupDocumentsRequest(on database in transaction)
+            => "POST DB/group";
+        ListDistinctValues: Distinct = ListDistinctValuesRequest(on database in transaction)
+            => "POST DB/distinct";
+        DescribeDocuments: Describe = DescribeDocumentsRequest(on database in transaction)
+            => "GET DB/fields";
         ImportDocuments: InsertMany;
-        ExplainQuery: Explain;
+        ExplainQuery: Explain => "POST DB/explain";
     }
     PipelineService {
-        RunPipeline: Pipeline = RunPipelineRequest(on database in transaction);
-        ExplainPipeline: Explain;
+        RunPipeline: Pipeline = RunPipelineRequest(on database in transaction)
+            => "POST DB/pipeline";
+        ExplainPipeline: Explain => "POST DB/explain_pipeline";
     }
     FeedService {
         EnableFeed: EnableFeed =
-            EnableFeedRequest(on database key request_id) [max_age_millis, max_bytes];
-        DisableFeed: DisableFeed = DisableFeedRequest(on database key request_id);
-        GetFeed: GetFeed = GetFeedRequest(on database);
-        Watch: Watch = WatchRequest(on database);
-        GetHistory: History = GetHistoryRequest(on database);
-        PlanUndo: PlanUndo = PlanUndoRequest(on database);
-        ApplyUndo: Undo = ApplyUndoRequest(on database);
-        CopyDatabase: CopyDatabase = CopyDatabaseRequest(on to key request_id) [database, at];
+            EnableFeedRequest(on database key request_id) [max_age_millis, max_bytes]
+            => "PUT DB/feed";
+        DisableFeed: DisableFeed = DisableFeedRequest(on database key request_id)
+            => "DELETE DB/feed";
+        GetFeed: GetFeed = GetFeedRequest(on database) => "GET DB/feed";
+        Watch: Watch = WatchRequest(on database) => "GET DB/changes";
+        GetHistory: History = GetHistoryRequest(on database) => "GET DB/history";
+        PlanUndo: PlanUndo = PlanUndoRequest(on database) => "POST DB/plan_undo";
+        ApplyUndo: Undo = ApplyUndoRequest(on database) => "POST DB/undo";
+        CopyDatabase: CopyDatabase = CopyDatabaseRequest(on to key request_id) [database, at]
+            => "POST DB/copy";
     }
     FileService {
-        ImportFile: Import = ImportFileRequest(on database);
-        ExportFile: Export;
+        ImportFile: Import = ImportFileRequest(on database) => "POST DB/import" body data;
+        ExportFile: Export => "POST DB/export";
     }
     ConsoleService {
-        GetSession: Session = GetSessionRequest();
-        GetActivity: Activity = GetActivityRequest();
-        ListFaults: ListFaults = ListFaultsRequest();
-        CauseFault: CauseFault = CauseFaultRequest() [fault];
+        GetSession: Session = GetSessionRequest() => "GET /v1/session";
+        GetActivity: Activity = GetActivityRequest() => "GET /v1/cluster/activity";
+        ListFaults: ListFaults = ListFaultsRequest() => "GET /v1/cluster/faults";
+        CauseFault: CauseFault = CauseFaultRequest() [fault] => "POST /v1/cluster/faults";
     }
     TransactionService {
-        GetTransactionOutcome: GetOutcome = GetTransactionOutcomeRequest();
-        ExecuteBatch: Batch;
+        GetTransactionOutcome: GetOutcome = GetTransactionOutcomeRequest()
+            => "POST /v1/transaction/outcome";
+        ExecuteBatch: Batch => "POST /v1/transaction";
         BeginTransaction: Begin;
         CommitTransaction: Commit;
         AbortTransaction: Abort;
     }
     DatabaseService {
-        CreateDatabase: CreateDatabase = CreateDatabaseRequest(on name key request_id);
-        GetDatabase: GetDatabase = GetDatabaseRequest(on name);
-        ListDatabases: ListDatabases = ListDatabasesRequest();
+        CreateDatabase: CreateDatabase = CreateDatabaseRequest(on name key request_id) => "PUT DB";
+        GetDatabase: GetDatabase = GetDatabaseRequest(on name) => "GET DB";
+        ListDatabases: ListDatabases = ListDatabasesRequest() => "GET /v1/databases";
         UpdateDatabase: ConfigureDatabase =
-            UpdateDatabaseRequest(on name key request_id) [deny_full_scan];
-        ClearDatabase: ClearDatabase = ClearDatabaseRequest(on name key request_id);
-        DeleteDatabase: DeleteDatabase = DeleteDatabaseRequest(on name key request_id);
-        CreateIndex: CreateIndex = CreateIndexRequest(on database key request_id) [name, index];
-        ListIndexes: ListIndexes = ListIndexesRequest(on database);
-        DeleteIndex: DropIndex = DeleteIndexRequest(on database key request_id) [name];
-        SetExpiry: SetExpiry = SetExpiryRequest(on database key request_id) [expiry];
-        DeleteExpiry: DropExpiry = DeleteExpiryRequest(on database key request_id);
-        SetRule: SetRule = SetRuleRequest(on database key request_id) [rule];
-        DeleteRule: DropRule = DeleteRuleRequest(on database key request_id) [name];
-        ListConstraints: ListConstraints = ListConstraintsRequest(on database);
+            UpdateDatabaseRequest(on name key request_id) [deny_full_scan] => "PATCH DB";
+        ClearDatabase: ClearDatabase = ClearDatabaseRequest(on name key request_id)
+            => "POST DB/clear";
+        DeleteDatabase: DeleteDatabase = DeleteDatabaseRequest(on name key request_id)
+            => "DELETE DB";
+        CreateIndex: CreateIndex = CreateIndexRequest(on database key request_id) [name, index]
+            => "POST DB/indexes";
+        ListIndexes: ListIndexes = ListIndexesRequest(on database) => "GET DB/indexes";
+        DeleteIndex: DropIndex = DeleteIndexRequest(on database key request_id) [name]
+            => "DELETE DB/indexes/{name}";
+        SetExpiry: SetExpiry = SetExpiryRequest(on database key request_id) [expiry]
+            => "PUT DB/expiry";
+        DeleteExpiry: DropExpiry = DeleteExpiryRequest(on database key request_id)
+            => "DELETE DB/expiry";
+        SetRule: SetRule = SetRuleRequest(on database key request_id) [rule] => "POST DB/rules";
+        DeleteRule: DropRule = DeleteRuleRequest(on database key request_id) [name]
+            => "DELETE DB/rules/{name}";
+        ListConstraints: ListConstraints = ListConstraintsRequest(on database)
+            => "GET DB/constraints";
     }
     LockService {
-        AcquireLock: AcquireLock = AcquireLockRequest(on name key request_id);
-        RenewLock: RenewLock = RenewLockRequest(on name key request_id);
-        ReleaseLock: ReleaseLock = ReleaseLockRequest(on name key request_id);
-        ListLocks: ListLocks = ListLocksRequest();
+        AcquireLock: AcquireLock = AcquireLockRequest(on name key request_id)
+            => "POST /v1/locks/{name}/acquire";
+        RenewLock: RenewLock = RenewLockRequest(on name key request_id)
+            => "POST /v1/locks/{name}/renew";
+        ReleaseLock: ReleaseLock = ReleaseLockRequest(on name key request_id)
+            => "POST /v1/locks/{name}/release";
+        ListLocks: ListLocks = ListLocksRequest() => "GET /v1/locks";
     }
     ClusterService {
-        GetStatus: Status = GetStatusRequest();
-        ListMasters: ListMasters = ListMastersRequest();
-        ListWorkers: ListWorkers = ListWorkersRequest();
-        ListShards: ListShards = ListShardsRequest();
-        AddMaster: AddMaster = AddMasterRequest() [name, address];
-        RemoveMaster: RemoveMaster = RemoveMasterRequest() [name];
-        DrainWorker: DrainWorker = DrainWorkerRequest() [name, cancel];
-        RemoveWorker: RemoveWorker = RemoveWorkerRequest() [name];
-        MoveShard: MoveShard = MoveShardRequest() [shard, from, to];
-        MoveLeader: MoveLeader = MoveLeaderRequest() [shard, to];
+        GetStatus: Status = GetStatusRequest() => "GET /v1/cluster";
+        ListMasters: ListMasters = ListMastersRequest() => "GET /v1/cluster/masters";
+        ListWorkers: ListWorkers = ListWorkersRequest() => "GET /v1/cluster/workers";
+        ListShards: ListShards = ListShardsRequest() => "GET /v1/cluster/shards";
+        AddMaster: AddMaster = AddMasterRequest() [name, address]
+            => "PUT /v1/cluster/masters/{name}";
+        RemoveMaster: RemoveMaster = RemoveMasterRequest() [name]
+            => "DELETE /v1/cluster/masters/{name}";
+        DrainWorker: DrainWorker = DrainWorkerRequest() [name, cancel]
+            => "POST /v1/cluster/workers/{name}/drain";
+        RemoveWorker: RemoveWorker = RemoveWorkerRequest() [name]
+            => "DELETE /v1/cluster/workers/{name}";
+        MoveShard: MoveShard = MoveShardRequest() [shard, from, to]
+            => "POST /v1/cluster/shards/{shard}/move";
+        MoveLeader: MoveLeader = MoveLeaderRequest() [shard, to] => "POST /v1/cluster/move_leader";
     }
     AccessService {
-        Login: Login = LoginRequest(on user);
-        CreateUser: CreateUser = CreateUserRequest(on name key request_id);
-        ListUsers: ListUsers = ListUsersRequest();
-        SetPassword: SetPassword = SetPasswordRequest(on name key request_id);
-        GrantRight: Grant = GrantRightRequest(on name key request_id) [name, right];
-        RevokeRight: Revoke = RevokeRightRequest(on name key request_id) [name, right];
-        DeleteUser: DeleteUser = DeleteUserRequest(on name key request_id);
-        CreateToken: CreateToken = CreateTokenRequest(on user);
-        RevokeToken: RevokeToken = RevokeTokenRequest(on user key request_id);
-        RequireUsers: RequireUsers = RequireUsersRequest(key request_id);
+        Login: Login = LoginRequest(on user) => "POST /v1/login";
+        CreateUser: CreateUser = CreateUserRequest(on name key request_id)
+            => "PUT /v1/users/{user}";
+        ListUsers: ListUsers = ListUsersRequest() => "GET /v1/users";
+        SetPassword: SetPassword = SetPasswordRequest(on name key request_id)
+            => "PUT /v1/users/{user}/password";
+        GrantRight: Grant = GrantRightRequest(on name key request_id) [name, right]
+            => "PUT /v1/users/{user}/rights/{right}";
+        RevokeRight: Revoke = RevokeRightRequest(on name key request_id) [name, right]
+            => "DELETE /v1/users/{user}/rights/{right}";
+        DeleteUser: DeleteUser = DeleteUserRequest(on name key request_id)
+            => "DELETE /v1/users/{user}";
+        CreateToken: CreateToken = CreateTokenRequest(on user) => "POST /v1/users/{user}/tokens";
+        RevokeToken: RevokeToken = RevokeTokenRequest(on user key request_id)
+            => "DELETE /v1/users/{user}/tokens/{name}";
+        RequireUsers: RequireUsers = RequireUsersRequest(key request_id)
+            => "POST /v1/require_users";
     }
 }
 

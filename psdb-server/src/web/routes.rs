@@ -1,4 +1,4 @@
-//! The routes, each with the method of gRPC that answers it.
+//! The routes, each with the method of gRPC that answers it. `psdb::wire::methods` lists them.
 //!
 //! A name in a path fills the field with that name, also inside the request's `query` or
 //! `pipeline`. If the request has no such field, it fills the field `name`.
@@ -8,7 +8,7 @@ use std::sync::LazyLock;
 use http::Uri;
 use psdb::protocol::Operation;
 use psdb::wire::document::ACCEPTED_BYTES;
-use psdb::wire::methods::operation_of;
+use psdb::wire::methods::{HTTP_ROUTES, operation_of};
 
 use super::schema::{self, Message, Method};
 use crate::api::{DOCUMENT_MESSAGE_BYTES, PIPELINE_MESSAGE_BYTES};
@@ -19,91 +19,11 @@ const DATABASE: &str = "/v1/databases/{database}";
 /// The largest body of a login, which any caller may send.
 const LOGIN_BYTES: usize = 16 << 10;
 
-const TABLE: &[(&str, &str, Content)] = &[
-    ("GET /v1/databases", "ListDatabases", Nothing),
-    ("PUT DB", "CreateDatabase", Fields),
-    ("GET DB", "GetDatabase", Nothing),
-    ("PATCH DB", "UpdateDatabase", Fields),
-    ("DELETE DB", "DeleteDatabase", Nothing),
-    ("POST DB/clear", "ClearDatabase", Fields),
-    ("GET DB/fields", "DescribeDocuments", Nothing),
-    ("POST DB/documents", "InsertDocument", Document("document")),
-    ("GET DB/documents", "QueryDocuments", Nothing),
-    ("GET DB/documents/{id}", "GetDocument", Nothing),
-    ("PUT DB/documents/{id}", "ReplaceDocument", Document("document")),
-    ("PATCH DB/documents/{id}", "UpdateDocument", Document("patch")),
-    ("DELETE DB/documents/{id}", "DeleteDocument", Nothing),
-    ("POST DB/insert_many", "InsertDocuments", Fields),
-    ("POST DB/update", "UpdateDocument", Fields),
-    ("POST DB/get_by_index", "GetDocumentByIndex", Fields),
-    ("POST DB/upsert_by_index", "UpsertDocumentByIndex", Fields),
-    ("POST DB/find_and_update", "FindAndUpdateDocument", Fields),
-    ("POST DB/find_and_delete", "FindAndDeleteDocument", Fields),
-    ("POST DB/update_many", "UpdateDocuments", Fields),
-    ("POST DB/delete_many", "DeleteDocuments", Fields),
-    ("POST DB/query", "QueryDocuments", Fields),
-    ("POST DB/count", "CountDocuments", Fields),
-    ("POST DB/group", "GroupDocuments", Fields),
-    ("POST DB/distinct", "ListDistinctValues", Fields),
-    ("POST DB/explain", "ExplainQuery", Fields),
-    ("POST DB/pipeline", "RunPipeline", Fields),
-    ("POST DB/explain_pipeline", "ExplainPipeline", Fields),
-    ("POST DB/import", "ImportFile", File),
-    ("POST DB/export", "ExportFile", Fields),
-    ("GET DB/indexes", "ListIndexes", Nothing),
-    ("POST DB/indexes", "CreateIndex", Fields),
-    ("DELETE DB/indexes/{name}", "DeleteIndex", Nothing),
-    ("GET DB/constraints", "ListConstraints", Nothing),
-    ("PUT DB/expiry", "SetExpiry", Fields),
-    ("DELETE DB/expiry", "DeleteExpiry", Nothing),
-    ("POST DB/rules", "SetRule", Fields),
-    ("DELETE DB/rules/{name}", "DeleteRule", Nothing),
-    ("PUT DB/feed", "EnableFeed", Fields),
-    ("DELETE DB/feed", "DisableFeed", Nothing),
-    ("GET DB/feed", "GetFeed", Nothing),
-    ("GET DB/changes", "Watch", Nothing),
-    ("GET DB/history", "GetHistory", Nothing),
-    ("POST DB/plan_undo", "PlanUndo", Fields),
-    ("POST DB/undo", "ApplyUndo", Fields),
-    ("POST DB/copy", "CopyDatabase", Fields),
-    ("POST /v1/transaction", "ExecuteBatch", Fields),
-    ("POST /v1/transaction/outcome", "GetTransactionOutcome", Fields),
-    ("GET /v1/locks", "ListLocks", Nothing),
-    ("POST /v1/locks/{name}/acquire", "AcquireLock", Fields),
-    ("POST /v1/locks/{name}/renew", "RenewLock", Fields),
-    ("POST /v1/locks/{name}/release", "ReleaseLock", Fields),
-    ("GET /v1/cluster", "GetStatus", Nothing),
-    ("GET /v1/cluster/activity", "GetActivity", Nothing),
-    ("GET /v1/cluster/masters", "ListMasters", Nothing),
-    ("PUT /v1/cluster/masters/{name}", "AddMaster", Fields),
-    ("DELETE /v1/cluster/masters/{name}", "RemoveMaster", Nothing),
-    ("GET /v1/cluster/workers", "ListWorkers", Nothing),
-    ("POST /v1/cluster/workers/{name}/drain", "DrainWorker", Fields),
-    ("DELETE /v1/cluster/workers/{name}", "RemoveWorker", Nothing),
-    ("GET /v1/cluster/shards", "ListShards", Nothing),
-    ("POST /v1/cluster/shards/{shard}/move", "MoveShard", Fields),
-    ("POST /v1/cluster/move_leader", "MoveLeader", Fields),
-    ("GET /v1/cluster/faults", "ListFaults", Nothing),
-    ("POST /v1/cluster/faults", "CauseFault", Fields),
-    ("POST /v1/login", "Login", Fields),
-    ("GET /v1/session", "GetSession", Nothing),
-    ("GET /v1/users", "ListUsers", Nothing),
-    ("POST /v1/require_users", "RequireUsers", Fields),
-    ("PUT /v1/users/{user}", "CreateUser", Fields),
-    ("DELETE /v1/users/{user}", "DeleteUser", Nothing),
-    ("PUT /v1/users/{user}/password", "SetPassword", Fields),
-    ("PUT /v1/users/{user}/rights/{right}", "GrantRight", Fields),
-    ("DELETE /v1/users/{user}/rights/{right}", "RevokeRight", Nothing),
-    ("POST /v1/users/{user}/tokens", "CreateToken", Fields),
-    ("DELETE /v1/users/{user}/tokens/{name}", "RevokeToken", Nothing),
-];
-
 pub(super) static ROUTES: LazyLock<Vec<Route>> = LazyLock::new(|| {
     let methods = schema::methods();
-    let route = |&(line, method, content): &(&str, &str, _)| {
-        Route::new(line, methods[method].clone(), content)
-    };
-    TABLE.iter().map(route).collect()
+    let route =
+        |&(line, method, body): &(_, &str, _)| Route::new(line, methods[method].clone(), body);
+    HTTP_ROUTES.iter().map(route).collect()
 });
 
 /// What the body of a request is.
@@ -135,10 +55,16 @@ pub(super) struct Route {
 }
 
 impl Route {
-    fn new(line: &str, method: Method, content: Content) -> Route {
+    fn new(line: &str, method: Method, body_field: &'static str) -> Route {
         let (verb, path) = line.split_once(' ').expect("a route has a verb and a path");
         let path = path.replace("DB", DATABASE);
         let target = format!("/psdb.v1.{}/{}", method.service, method.name);
+        let content = match (verb, body_field) {
+            ("GET" | "DELETE", _) => Nothing,
+            (_, "") => Fields,
+            (_, "data") => File,
+            (_, field) => Document(field),
+        };
 
         let leaves = method.request.leaves();
         let with_field = |name: &str| {
@@ -202,6 +128,8 @@ pub(crate) fn is_feed(path: &str) -> bool {
 mod tests {
     //! Proves that each method has a route or a reason, and that the manual lists all routes.
 
+    use std::collections::BTreeSet;
+
     use psdb::wire::methods::METHODS;
 
     use super::*;
@@ -209,7 +137,8 @@ mod tests {
     #[test]
     fn only_methods_of_open_transactions_and_duplex_streams_have_no_route() {
         let names = METHODS.iter().map(|(_, name, _)| *name);
-        let missing: Vec<_> = names.filter(|name| TABLE.iter().all(|it| it.1 != *name)).collect();
+        let missing: Vec<_> =
+            names.filter(|name| HTTP_ROUTES.iter().all(|it| it.1 != *name)).collect();
         assert_eq!(
             missing,
             ["ImportDocuments", "BeginTransaction", "CommitTransaction", "AbortTransaction"]
@@ -218,11 +147,17 @@ mod tests {
 
     #[test]
     fn the_manual_has_each_route_with_its_method() {
-        let rows = TABLE.iter().map(|(line, method, _)| format!("| `{line}` | `{method}` |\n"));
-        let table = rows.collect::<Vec<_>>().concat();
+        let row = |(line, method, _): &(&str, &str, &str)| format!("| `{line}` | `{method}` |");
+        let rows: BTreeSet<_> = HTTP_ROUTES.iter().map(row).collect();
 
         let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/http.md");
         let page = std::fs::read_to_string(path).expect("the manual has this page");
-        assert!(page.contains(&table), "docs/http.md needs this table:\n\n{table}");
+        let table = page.lines().skip_while(|line| !line.starts_with("| route | method")).skip(2);
+        let listed = table.take_while(|line| !line.is_empty()).map(str::to_owned).collect();
+        let wrong: Vec<_> = rows.symmetric_difference(&listed).collect();
+        assert!(
+            wrong.is_empty(),
+            "docs/http.md lacks these rows, or has them in excess: {wrong:#?}"
+        );
     }
 }
