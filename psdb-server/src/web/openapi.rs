@@ -72,7 +72,10 @@ impl Schemas {
         for (path, field) in route.method.request.leaves() {
             if let Some((name, _)) = route.names.iter().find(|(_, filled)| *filled == path) {
                 let schema = self.field(field, Side::Request);
-                all.push(json!({"name": name, "in": "path", "required": true, "schema": schema}));
+                let mut parameter =
+                    json!({"name": name, "in": "path", "required": true, "schema": schema});
+                parameter["description"] = json!(format!("Or -, with ?{name}= in the query."));
+                all.push(parameter);
             }
         }
         for (name, field) in route.in_url.leaves() {

@@ -2,6 +2,9 @@
 //!
 //! A mistake becomes the error of the call's message. So it is reported after the check of the
 //! user, and it is counted like any other failure.
+//!
+//! Clients remove `.` and `..` from a path, also if they are percent-encoded. So a name in a path
+//! may be `-`, with its value in the query: `documents/-?id=..`.
 
 use std::borrow::Cow;
 use std::sync::Arc;
@@ -33,6 +36,8 @@ use super::{EVENTS, JSON, NDJSON};
 
 /// The bytes before each message of gRPC: a flag, and its length.
 pub(super) const PREFIX_BYTES: usize = 5;
+/// Stands in a path for a name that is in the query.
+const PLACEHOLDER: &str = "-";
 /// What a form, or a script without a preflight, can send.
 const FORM_TYPES: [&str; 3] =
     ["application/x-www-form-urlencoded", "multipart/form-data", "text/plain"];
@@ -114,10 +119,13 @@ impl Draft {
 
         let names = RawPathParams::from_request_parts(head, &()).await;
         let names = names.map_err(|_| Refusal::INVALID.status("the path is not UTF-8"))?;
-        for ((_, value), (_, field)) in names.iter().zip(&asked.route.names) {
+        let mut query = pairs_in(head.uri.query().unwrap_or_default())?;
+        for ((name, value), (_, field)) in names.iter().zip(&asked.route.names) {
+            let in_query = query.iter().position(|(key, _)| value == PLACEHOLDER && key == name);
+            let value = in_query.map_or(Cow::Borrowed(value), |at| query.remove(at).1.into());
             match field.as_str() {
-                "id" if asked.only_inserts() => draft.id = Some(value.to_owned()),
-                field => draft.set(field, value)?,
+                "id" if asked.only_inserts() => draft.id = Some(value.into_owned()),
+                field => draft.set(field, &value)?,
             }
         }
         if draft.route.operation == Operation::Replace {
@@ -126,7 +134,7 @@ impl Draft {
 
         draft.read_type(&head.headers, has_body)?;
         let replaced = draft.read_last_event(&head.headers)?;
-        draft.read_url(head, replaced)?;
+        draft.read_url(query, head, replaced)?;
         if draft.route.verb != http::Method::GET {
             draft.require(&asked.conditions)?;
             draft.read_key(&head.headers)?;
@@ -186,12 +194,15 @@ impl Draft {
         }
     }
 
-    fn read_url(&mut self, head: &mut Parts, replaced: &[&str]) -> Result<(), Status> {
+    fn read_url(
+        &mut self,
+        query: Vec<(String, String)>,
+        head: &mut Parts,
+        replaced: &[&str],
+    ) -> Result<(), Status> {
         let fields = &self.route.in_url;
         let mut seen = Vec::new();
-        for pair in head.uri.query().unwrap_or_default().split('&').filter(|it| !it.is_empty()) {
-            let (name, value) = pair.split_once('=').unwrap_or((pair, ""));
-            let (name, value) = (decoded(name)?, decoded(value)?);
+        for (name, value) in query {
             if seen.contains(&name) {
                 return Err(Refusal::INVALID.status(format!("{} is given twice", quoted(&name))));
             }
@@ -329,6 +340,13 @@ fn with_id(document: Json<'_>, id: &str) -> Result<String, Mistake> {
 
 fn text_of<'h>(headers: &'h HeaderMap, name: &str) -> Option<Cow<'h, str>> {
     headers.get(name).map(|value| String::from_utf8_lossy(value.as_bytes()))
+}
+
+/// The names and values of a URL's query.
+fn pairs_in(query: &str) -> Result<Vec<(String, String)>, Status> {
+    let pairs = query.split('&').filter(|pair| !pair.is_empty());
+    let pairs = pairs.map(|pair| pair.split_once('=').unwrap_or((pair, "")));
+    pairs.map(|(name, value)| Ok((decoded(name)?, decoded(value)?))).collect()
 }
 
 /// Reads a name or a value of a URL's query.

@@ -27,6 +27,44 @@ async fn numbers_order_and_texts_pass_unchanged_in_every_position() {
     }
 }
 
+/// No path here has a segment that a client would remove (RFC 3986, 5.2.4).
+#[tokio::test]
+async fn every_name_of_a_path_can_be_in_the_query() {
+    let (web, _node) = start(&[]).await;
+    assert_eq!(web.json("PUT DB/documents/-", r#"{"n": 0}"#).await.end(), "201");
+    for name in [".", ".."] {
+        let with = async |verb: &str, header: &str, body: &str| {
+            web.send(&format!("{verb} DB/documents/-?id={name}"), &[JSON, header], body).await
+        };
+        assert_eq!(with("PUT", "If-None-Match: *", "{}").await.end(), "201");
+        assert_eq!(with("PUT", "X: y", "{}").await.end(), "200");
+        assert_eq!(with("PATCH", "If-Match: *", r#"{"n": 1}"#).await.end(), "200");
+        let read = with("GET", "X: y", "").await;
+        assert_eq!((&read.last()["_id"], &read.last()["n"]), (&json!(name), &json!(1)));
+        let current = format!("If-Match: {}", read.header("etag").expect("a tag"));
+        assert_eq!(with("DELETE", &current, "").await.end(), "200");
+        assert_eq!(with("GET", "X: y", "").await.end(), "404 DOCUMENT_NOT_FOUND");
+
+        let index = json!({"name": name, "index": {"fields": ["n"]}});
+        let rule = json!({"rule": {"name": name, "filter": "lambda d: True"}});
+        for (kind, body) in [("indexes", index), ("rules", rule)] {
+            let created = web.json(&format!("POST DB/{kind}"), &body.to_string()).await;
+            assert_eq!(created.end(), "200", "{created:?}");
+            let deleted = web.json(&format!("DELETE DB/{kind}/-?name={name}"), "").await;
+            assert_eq!(deleted.end(), "200", "{deleted:?}");
+        }
+        let acquire = format!("POST /v1/locks/-/acquire?timeout=30s&name={name}");
+        let lock = web.json(&acquire, r#"{"ttl_millis": 60000}"#).await;
+        assert_eq!(lock.last()["lock"]["name"], name, "{lock:?}");
+    }
+
+    // Two ids are a mistake, and `-` alone is an ordinary id.
+    for path in ["a?id=-", "-?id=-&id=-"] {
+        assert_eq!(web.json(&format!("DELETE DB/documents/{path}"), "").await.status, 400);
+    }
+    assert_eq!(web.json("GET DB/documents/-", "").await.last()["n"], 0);
+}
+
 #[tokio::test]
 async fn a_tag_names_one_state_of_one_document() {
     let (web, _node) = start(&[]).await;
