@@ -55,6 +55,15 @@ export function databasePath(name) {
 }
 
 /**
+ * Returns the end of the URL of a document or an index. A browser would resolve `.` and `..`.
+ * @param {"id" | "name"} key
+ * @param {string} value
+ */
+export function lastSegment(key, value) {
+  return value === "." || value === ".." ? `-?${key}=${value}` : encodeURIComponent(value);
+}
+
+/**
  * Returns a successful response, or throws an ApiError.
  * @param {string} method
  * @param {string} path

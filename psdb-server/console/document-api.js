@@ -1,8 +1,6 @@
 // Reads and writes one document. Each change is conditional on the revision that the user has seen.
-//
-// Browsers remove `.` and `..` from a path, so these two ids go through a transaction.
 
-import { ApiError, call, cutOff, databasePath, send, writer } from "./api.js";
+import { ApiError, cutOff, databasePath, lastSegment, send, writer } from "./api.js";
 import { parse, print } from "./json.js";
 
 /** @import { Json, JsonObject } from "./json.js" */
@@ -22,14 +20,6 @@ export const METADATA = ["_version", "_created_at", "_updated_at"];
  * @param {AbortSignal} [signal]
  */
 export async function readDocument(database, id, signal) {
-  if (isDots(id)) {
-    const { results } = await call("POST", "v1/transaction", {
-      body: { steps: [{ get: { database, id } }] },
-      signal,
-    });
-    return stored(results[0].get?.document, "");
-  }
-
   try {
     const response = await send("GET", documentPath(database, id), { signal });
     // A proxy that compresses answers marks their tags as weak.
@@ -64,26 +54,10 @@ export function documentWriter(database) {
      * @param {Revision} revision
      * @param {string} [body]
      */
-    async change(id, { tag, version, createdAt }, body) {
-      if (!isDots(id)) {
-        await write(body ? "PUT" : "DELETE", documentPath(database, id), {
-          body,
-          headers: { "If-Match": tag },
-        });
-        return;
-      }
-
-      const target = JSON.stringify({
-        database,
-        id,
-        if_version: version,
-        if_created_at: createdAt,
-      });
-      const step = body
-        ? `"replace":${target.slice(0, -1)},"document":${body}}`
-        : `"delete":${target}`;
-      await write("POST", "v1/transaction", { body: `{"steps":[{${step}}]}` }).catch((error) => {
-        if (error.reason !== "TRANSACTION_APPLIED") throw error;
+    async change(id, { tag }, body) {
+      await write(body ? "PUT" : "DELETE", documentPath(database, id), {
+        body,
+        headers: { "If-Match": tag },
       });
     },
   };
@@ -105,17 +79,12 @@ export function announceWrite() {
   dispatchEvent(new Event("psdb-write"));
 }
 
-/** @param {string} id */
-function isDots(id) {
-  return id === "." || id === "..";
-}
-
 /**
  * @param {string} database
  * @param {string} id
  */
 function documentPath(database, id) {
-  return `${databasePath(database)}/documents/${encodeURIComponent(id)}`;
+  return `${databasePath(database)}/documents/${lastSegment("id", id)}`;
 }
 
 /**

@@ -1,6 +1,6 @@
 // Lists, creates and drops the indexes of a database.
 
-import { call, writer } from "./api.js";
+import { call, lastSegment, writer } from "./api.js";
 import { badge, button, checkbox, labelled, meter, table } from "./controls.js";
 import { ask } from "./dialog.js";
 import { h, patch } from "./dom.js";
@@ -100,10 +100,7 @@ export function indexesTab({ name, path, signal }) {
     ];
 
     ask({ title: "Drop this index?", content, verb: "Drop", destroys: true }, async () => {
-      // The browser would resolve the dots, and send DELETE to the database itself.
-      if (/^\.\.?$/.test(index.name))
-        throw new Error("A browser cannot send this name. Use 'index drop' in the shell.");
-      await write("DELETE", `${path}/indexes/${encodeURIComponent(index.name)}`);
+      await write("DELETE", `${path}/indexes/${lastSegment("name", index.name)}`);
       toast("Index dropped");
       reload();
     });

@@ -85,6 +85,16 @@ test("ids that mean something in a URL are edited and deleted like others", () =
     assert.equal(await database.count(), 1);
   }));
 
+test("an index whose name is dots is dropped like others", () =>
+  withPage(async ({ open, sees, press }) => {
+    const films = await createDatabase(server);
+    await films.send("POST", "/indexes", { name: "..", index: { fields: ["year"] } });
+    await open(server, `db/${films.name}/indexes`);
+    await press("Drop ..");
+    await press("Drop");
+    await sees("No indexes yet");
+  }));
+
 test("the keyboard edits a document, whose draft survives Escape and a reload", () =>
   withPage(async ({ page, open, field, sees, press, closed }) => {
     const films = await createDatabase(server);
