@@ -257,7 +257,7 @@ async fn stop_with_repeated_signals() -> Duration {
 async fn a_node_all_of_whose_threads_hang_ends_in_time() {
     let mut dev = Command::new(BINARY)
         .args(["dev", "--listen", "127.0.0.1:0"])
-        .env("PSDB_LOG", "trace")
+        .env("PSDB_LOG", "trace,openraft=trace")
         .stdout(Stdio::null())
         .stderr(Stdio::piped())
         .spawn()
