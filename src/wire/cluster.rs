@@ -38,7 +38,7 @@ pub fn from_worker(worker: &WorkerInfo) -> v1::Worker {
     }
 }
 
-/// Encodes a shard.
+/// Encodes a shard, without the names of its workers.
 pub fn from_shard(shard: &ShardInfo) -> v1::Shard {
     let text = |address: &psdb_core::Address| address.as_str().to_owned();
     v1::Shard {
@@ -54,5 +54,6 @@ pub fn from_shard(shard: &ShardInfo) -> v1::Shard {
         moving_from: shard.moving.as_ref().map(|(from, _)| text(from)),
         moving_to: shard.moving.as_ref().map(|(_, to)| text(to)),
         moving_behind: shard.behind,
+        ..v1::Shard::default()
     }
 }

@@ -7,7 +7,7 @@ use std::num::NonZeroU16;
 
 use psdb::proto::v1;
 use psdb::proto::v1::cluster_service_server::ClusterService;
-use psdb::protocol::{MasterInfo, WorkerInfo};
+use psdb::protocol::{MasterInfo, ShardInfo, WorkerInfo};
 use psdb::transport::VERSION;
 use psdb::wire::{cluster, status};
 use psdb::{Address, Client, Error, ShardId};
@@ -42,7 +42,7 @@ impl ClusterService for Api {
         Ok(Response::new(v1::GetStatusResponse {
             masters: encode_masters(&status.masters, &releases),
             workers: encode_workers(&status.workers, &releases),
-            shards: status.shards.iter().map(cluster::from_shard).collect(),
+            shards: encode_shards(&status.shards, &status.workers),
             node: self.node.to_string(),
             version: VERSION.to_owned(),
             problems: status.problems.iter().map(ToString::to_string).collect(),
@@ -77,8 +77,10 @@ impl ClusterService for Api {
         &self,
         request: Request<v1::ListShardsRequest>,
     ) -> Answer<v1::ListShardsResponse> {
-        let shards = self.admit(&request).await?.shards().await.map_err(failed)?;
-        let shards = shards.iter().map(cluster::from_shard).collect();
+        let client = self.admit(&request).await?;
+        let (shards, workers) =
+            tokio::try_join!(client.shards(), client.workers()).map_err(failed)?;
+        let shards = encode_shards(&shards, &workers);
         Ok(Response::new(v1::ListShardsResponse { shards }))
     }
 
@@ -198,4 +200,20 @@ fn encode_workers(workers: &[WorkerInfo], releases: &Releases) -> Vec<v1::Worker
         ..cluster::from_worker(worker)
     };
     workers.iter().map(encode).collect()
+}
+
+fn encode_shards(shards: &[ShardInfo], workers: &[WorkerInfo]) -> Vec<v1::Shard> {
+    let name = |address: &Address| {
+        // A new worker may have the address of an empty one that is not removed yet.
+        let there = workers.iter().filter(|worker| worker.address == *address);
+        there.max_by_key(|worker| worker.shards).map_or_else(String::new, |it| it.name.clone())
+    };
+    let encode = |shard: &ShardInfo| v1::Shard {
+        leader_name: shard.leader.as_ref().map(name),
+        replica_names: shard.replicas.iter().map(name).collect(),
+        moving_from_name: shard.moving.as_ref().map(|(from, _)| name(from)),
+        moving_to_name: shard.moving.as_ref().map(|(_, to)| name(to)),
+        ..cluster::from_shard(shard)
+    };
+    shards.iter().map(encode).collect()
 }

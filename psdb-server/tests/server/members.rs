@@ -78,3 +78,40 @@ async fn workers_and_masters_come_and_go() {
     assert_eq!(left.len(), 3);
     client.create_database("after").await.expect("the masters take changes");
 }
+
+/// The names that `ListShards` and `GetStatus` return are those that `MoveShard` takes.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_shard_is_moved_by_the_names_in_its_list() {
+    let mut cluster = Processes::start(1, 1, 1).await;
+    cluster.serving(&["m1"], |client| client.create_database("notes")).await;
+    let members = ClusterServiceClient::new(channel(&cluster.clients["m1"]).await);
+    cluster.add("w2").await;
+
+    // Each list has to name the worker at each address, at any stage of the move.
+    let listed = || async {
+        let listed = members.clone().list_shards(v1::ListShardsRequest {}).await;
+        let status = members.clone().get_status(v1::GetStatusRequest {}).await;
+        let shards = [listed?.into_inner().shards.remove(0), status?.into_inner().shards.remove(0)];
+        let name = |address: &String| cluster.name_of(address);
+        for shard in &shards {
+            assert_eq!(shard.replica_names, shard.replicas.iter().map(name).collect::<Vec<_>>());
+            assert_eq!(shard.leader_name, shard.leader.as_ref().map(name));
+            assert_eq!(shard.moving_from_name, shard.moving_from.as_ref().map(name));
+            assert_eq!(shard.moving_to_name, shard.moving_to.as_ref().map(name));
+        }
+        let [shard, _] = shards;
+        Ok::<_, tonic::Status>(shard)
+    };
+
+    let before = eventually("the shard is listed", CHANGE_TIMEOUT, listed).await;
+    let from = before.replica_names[0].clone();
+    let request = v1::MoveShardRequest { shard: before.shard, from, to: "w2".into() };
+    eventually("the shard has moved", CHANGE_TIMEOUT, || async {
+        let begun = members.clone().move_shard(request.clone()).await;
+        match listed().await {
+            Ok(shard) if shard.leader_name.as_deref() == Some("w2") => Ok(()),
+            other => Err(format!("{begun:?}, {other:?}")),
+        }
+    })
+    .await;
+}
