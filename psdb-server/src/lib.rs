@@ -2,8 +2,8 @@
 //!
 //! ```text
 //! args ─► settings ─► node (or dev): data directory, log, master or worker ◄─ metrics
-//!                 └─► serve: two listeners ─► guard ─┬─ api: psdb.v1, through the node's client
-//!                                                    └─ transport: the core's own messages
+//!                 └─► serve: two listeners ─► limiter ─┬─ api: psdb.v1, through the node's client
+//!                                                      └─ transport: the core's own messages
 //! ```
 //! A node is the core's master or worker with a network around it. Every node answers the whole
 //! public API, whatever its role: it asks the cluster as any client does.
@@ -20,8 +20,8 @@ mod args;
 mod console;
 mod dev;
 mod exit;
-mod guard;
 mod init;
+mod limiter;
 mod log;
 mod metrics;
 mod node;

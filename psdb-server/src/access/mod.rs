@@ -1,7 +1,7 @@
 //! Who may do what on the ports for clients and metrics.
 //!
 //! ```text
-//! request ─► layer: which user? ─► services ─► check: may this user do it? ─► the cluster
+//! request ─► authentication ─────► services ─► check: may this user do it? ─► the cluster
 //!                     ▲                              ▲
 //!                  bearer                   rules, a copy of those of the masters
 //! ```
@@ -13,7 +13,7 @@
 //! - `exposure`: which ports others could misuse.
 //! - `first_user`: creates the administrator of a new cluster.
 //! - `bearer`: who a token belongs to.
-//! - `layer`: finds the user of each request, and refuses requests without one.
+//! - `authentication`: finds the user of each request, and refuses requests without one.
 //! - `logins`: checks passwords, and slows down those who guess them.
 //! - `messages`: checks the messages of Rust clients.
 //! - `password_reset`: sets a password that an operator has left in a master's directory.
@@ -28,10 +28,10 @@
 //! 5. The request id of a write belongs to the user that this node has found.
 
 mod audit;
+mod authentication;
 mod bearer;
 mod exposure;
 mod first_user;
-mod layer;
 mod logins;
 mod messages;
 mod password_reset;

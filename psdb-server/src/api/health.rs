@@ -32,7 +32,7 @@ use super::{
     DocumentServiceServer, FeedServiceServer, FileServiceServer, LockServiceServer,
     PipelineServiceServer, TransactionServiceServer,
 };
-use crate::guard::time_left;
+use crate::limiter::time_left;
 use crate::signals::stopped;
 use crate::tls::Tls;
 

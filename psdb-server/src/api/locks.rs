@@ -15,7 +15,7 @@ use tonic::{Request, Response, Status};
 
 use super::fields::failed_in;
 use super::{Answer, Api, failed};
-use crate::guard::time_left;
+use crate::limiter::time_left;
 use crate::signals::stopped;
 
 #[tonic::async_trait]

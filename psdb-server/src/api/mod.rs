@@ -60,7 +60,7 @@ use tonic::{Response, Status};
 use tonic_health::pb::health_server::HealthServer;
 
 use crate::access::Access;
-use crate::guard::time_left;
+use crate::limiter::time_left;
 pub(crate) use health::Subject;
 use open_transactions::OpenTransactions;
 

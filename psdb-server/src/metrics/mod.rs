@@ -34,7 +34,7 @@ use crate::exit::Failure;
 use crate::serve::{self, Callers, Connection, Services, UnderWay};
 use crate::settings::Settings;
 use crate::signals::stopped;
-use crate::tls::{Gate, with_tls};
+use crate::tls::{TlsCheck, with_tls};
 pub(crate) use requests::{Requests, name_of};
 pub(crate) use source::Source;
 pub(crate) use traffic::Traffic;
@@ -75,7 +75,7 @@ pub(crate) fn start(
     let stopping = services.stopping.clone();
     let api = services.api.clone();
     let tls = services.tls.clone();
-    let gate = tls.as_ref().map_or(Gate::Open, |tls| tls.gate(Callers::Clients));
+    let tls_check = tls.as_ref().map_or(TlsCheck::Open, |tls| tls.tls_check(Callers::Clients));
     let source = Arc::new(source);
     let begun = Instant::now();
     let under_way = under_way.clone();
@@ -89,7 +89,7 @@ pub(crate) fn start(
         async move {
             let _under_way = ticket;
             let request = request.map(drop);
-            let refused = match refusal(&request, gate) {
+            let refused = match refusal(&request, tls_check) {
                 Some(refusal) => Some(refusal),
                 None => api
                     .access()
@@ -127,8 +127,8 @@ pub(crate) fn start(
 }
 
 /// The answer to a request for anything but the page; `None` for the page.
-fn refusal(request: &Request<()>, gate: Gate) -> Option<Response<String>> {
-    if let Some(error) = gate.refusal(request.extensions().get()) {
+fn refusal(request: &Request<()>, tls_check: TlsCheck) -> Option<Response<String>> {
+    if let Some(error) = tls_check.refusal(request.extensions().get()) {
         return Some(response(StatusCode::UNAUTHORIZED, format!("{error}\n")));
     }
     if request.uri().path() != "/metrics" {

@@ -1,7 +1,7 @@
 //! `GrpcServices`: the services of a port, behind the steps that each call of gRPC or HTTP passes.
 //!
 //! ```text
-//! metrics ─► gate ─► access: which user? ─► guard ─► the service
+//! metrics ─► TLS check ─► access: which user? ─► limiter ─► the service
 //! ```
 //! Invariant: the metrics also count the calls that a later step refuses.
 
@@ -13,16 +13,16 @@ use tonic::service::Routes;
 use tower::ServiceExt as _;
 
 use crate::access::Access;
-use crate::guard::Guard;
+use crate::limiter::Limiter;
 use crate::metrics::Requests;
-use crate::tls::Gate;
+use crate::tls::TlsCheck;
 
 pub(crate) struct GrpcServices {
     pub(super) requests: Arc<Requests>,
-    pub(super) gate: Gate,
+    pub(super) tls_check: TlsCheck,
     /// `None` if the port has no users.
     pub(super) access: Option<Arc<Access>>,
-    pub(super) guard: Guard,
+    pub(super) limiter: Limiter,
     /// After [`Routes::prepare`], without which each call would build its route again.
     pub(super) routes: Routes,
 }
@@ -33,9 +33,9 @@ impl GrpcServices {
             let Ok(answer) = self.routes.clone().oneshot(request).await;
             answer
         };
-        let limited = move |request| self.guard.run(request, routed);
+        let limited = move |request| self.limiter.run(request, routed);
         let checked = move |request| async move {
-            match (self.gate.check(&request), &self.access) {
+            match (self.tls_check.check(&request), &self.access) {
                 (Err(refusal), _) => refusal.into_http(),
                 (Ok(()), Some(access)) => access.authenticate(request, limited).await,
                 (Ok(()), None) => limited(request).await,

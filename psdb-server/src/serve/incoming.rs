@@ -11,7 +11,7 @@
 //! The connection of a refused caller ends before its first request. The caller then tries another
 //! node, or tries again later.
 //!
-//! **See also:** `guard` limits the number of requests.
+//! **See also:** `limiter` limits the number of requests.
 
 use std::future::ready;
 use std::io;

@@ -49,11 +49,11 @@ use tonic::transport::Server;
 
 use crate::api::Api;
 use crate::exit::Failure;
-use crate::guard::{Guard, MAX_REQUESTS};
+use crate::limiter::{Limiter, MAX_REQUESTS};
 use crate::metrics::Counts;
 use crate::signals::stopped;
-use crate::tls::{Caller, Gate, Tls, with_tls};
-use crate::web::{Door, Sites, Web};
+use crate::tls::{Caller, Tls, TlsCheck, with_tls};
+use crate::web::{OriginCheck, Sites, Web};
 pub(crate) use authority::Connection;
 pub(crate) use grpc_services::GrpcServices;
 pub(crate) use incoming::{Callers, incoming};
@@ -70,7 +70,7 @@ const DRAIN_LIMIT: Duration = Duration::from_secs(4);
 /// this time. Connections whose clients do not close them end with the process.
 const CLOSE_TIMEOUT: Duration = Duration::from_millis(250);
 /// How many requests may be open on one connection. HTTP/2 delays further ones without an error.
-/// The guard refuses them with an error, so this limit is higher than that of the guard.
+/// The limiter refuses them with an error, so this limit is higher than that of the limiter.
 const STREAMS_PER_CONNECTION: u32 = 2 * MAX_REQUESTS as u32;
 /// How many bytes of one stream may be sent before the receiver has read them.
 const STREAM_WINDOW_BYTES: u32 = 2 << 20;
@@ -127,23 +127,25 @@ pub(crate) fn start(
     let under_way = UnderWay::default();
     let stopping = || stopped(services.stopping.clone());
     let tls = &services.tls;
-    let gate = |callers| tls.as_ref().map_or(Gate::Open, |tls| tls.gate(callers));
-    let grpc = |callers, guard, routes: Routes| {
+    let tls_check = |callers| tls.as_ref().map_or(TlsCheck::Open, |tls| tls.tls_check(callers));
+    let grpc = |callers, limiter, routes: Routes| {
         Arc::new(GrpcServices {
             requests: services.counts.requests.clone(),
-            gate: gate(callers),
+            tls_check: tls_check(callers),
             access: (callers == Callers::Clients).then(|| services.api.access().clone()),
-            guard,
+            limiter,
             routes: routes.prepare(),
         })
     };
 
-    let public = grpc(Callers::Clients, Guard::for_clients(), public_routes(services, &under_way));
+    let public =
+        grpc(Callers::Clients, Limiter::for_clients(), public_routes(services, &under_way));
     let protocols = match services.sites.clone() {
         Some(sites) => {
             let access = services.api.access().clone();
-            let door = Door { sites, gate: gate(Callers::Clients), access, secret: None };
-            Protocols::Both(public.clone(), Web::new(door, public))
+            let origin_check =
+                OriginCheck { sites, tls_check: tls_check(Callers::Clients), access, secret: None };
+            Protocols::Both(public.clone(), Web::new(origin_check, public))
         }
         None => Protocols::Grpc(public, CLIENTS_PORT),
     };
@@ -157,7 +159,7 @@ pub(crate) fn start(
     if let Some(peers) = peers {
         let routes = Routes::new(transport(services, &under_way, Listener::Peers));
         let protocols =
-            Protocols::Grpc(grpc(Callers::Nodes, Guard::for_peers(), routes), PEERS_PORT);
+            Protocols::Grpc(grpc(Callers::Nodes, Limiter::for_peers(), routes), PEERS_PORT);
         let internal = serve(
             Port { under_way: under_way.clone(), probed: None, protocols },
             with_tls(incoming(peers, Callers::Nodes), tls.clone(), Callers::Nodes),
@@ -177,15 +179,20 @@ pub(crate) fn start_console(
 ) -> Serving {
     let under_way = UnderWay::default();
     let access = api.access().clone();
-    let door = Door { sites: Sites::default(), gate: Gate::Open, access, secret: Some(secret) };
+    let origin_check = OriginCheck {
+        sites: Sites::default(),
+        tls_check: TlsCheck::Open,
+        access,
+        secret: Some(secret),
+    };
     let grpc = GrpcServices {
         requests: Arc::default(),
-        gate: Gate::Open,
+        tls_check: TlsCheck::Open,
         access: None,
-        guard: Guard::for_clients(),
+        limiter: Limiter::for_clients(),
         routes: api.routes().prepare(),
     };
-    let protocols = Protocols::Http(Web::new(door, Arc::new(grpc)));
+    let protocols = Protocols::Http(Web::new(origin_check, Arc::new(grpc)));
     let port = Port { under_way: under_way.clone(), probed: None, protocols };
     let connections = with_tls(incoming(listener, Callers::Clients), None, Callers::Clients);
     let task = tokio::spawn(serve(port, connections, stopped(stopping)));

@@ -22,8 +22,8 @@ use tokio_rustls::rustls::server::danger::ClientCertVerifier;
 use tokio_rustls::rustls::{ClientConfig, ServerConfig};
 
 use super::caller::Certificate;
+use super::check::TlsCheck;
 use super::expiry::Expiry;
-use super::gate::Gate;
 use super::parts::{ClientAuthority, Loaded, Own, Public, Unusable, explain};
 use crate::exit::Failure;
 use crate::serve::Callers;
@@ -143,8 +143,8 @@ impl Tls {
     }
 
     /// The rules for a port.
-    pub(crate) fn gate(&self, callers: Callers) -> Gate {
-        Gate::Tls {
+    pub(crate) fn tls_check(&self, callers: Callers) -> TlsCheck {
+        TlsCheck::Tls {
             callers,
             is_required: self.settings.is_required,
             needs_certificate: self.settings.client_authority.is_some(),

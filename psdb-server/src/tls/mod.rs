@@ -1,7 +1,7 @@
 //! TLS on the ports of a node, and who is on the other side.
 //!
 //! ```text
-//! files ─► parts ─► keys ─┬─► accept: a Connection with its Caller ─► gate ─► services
+//! files ─► parts ─► keys ─┬─► accept: a Connection with its Caller ─► check ─► services
 //!   ▲                     └─► a dialer for connections to other nodes
 //! certs, renew
 //! ```
@@ -9,7 +9,8 @@
 //! refuses each of their requests. So the other side gets a status that says what to do, whatever
 //! library it uses. A refusal inside TLS would only end the connection.
 //!
-//! Invariant: no service sees a request that [`Gate`] refuses. Only probes are answered before it.
+//! Invariant: no service sees a request that [`TlsCheck`] refuses. Only probes are answered before
+//! it.
 //!
 //! **See also:** `psdb::tls`, which begins connections.
 
@@ -17,8 +18,8 @@ mod accept;
 mod authority;
 mod caller;
 pub(crate) mod certs;
+mod check;
 mod expiry;
-mod gate;
 mod keys;
 mod parts;
 pub(crate) mod renew;
@@ -26,5 +27,5 @@ mod replacement;
 
 pub(crate) use accept::with_tls;
 pub(crate) use caller::Caller;
-pub(crate) use gate::Gate;
+pub(crate) use check::TlsCheck;
 pub(crate) use keys::{ListenCertificate, Tls, TlsSettings};

@@ -40,7 +40,7 @@ use tower::ServiceExt as _;
 
 use crate::access::Access;
 use crate::serve::GrpcServices;
-use crate::tls::Gate;
+use crate::tls::TlsCheck;
 use body::Budget;
 use failure::Refusal;
 pub(crate) use routes::is_feed;
@@ -58,9 +58,9 @@ const NDJSON: &str = "application/x-ndjson";
 const EVENTS: &str = "text/event-stream";
 
 /// Who may send HTTP to a port.
-pub(crate) struct Door {
+pub(crate) struct OriginCheck {
     pub(crate) sites: Sites,
-    pub(crate) gate: Gate,
+    pub(crate) tls_check: TlsCheck,
     pub(crate) access: Arc<Access>,
     /// The hash of the secret of `psdb console`, which takes the place of users.
     pub(crate) secret: Option<psdb::protocol::TokenHash>,
@@ -68,12 +68,12 @@ pub(crate) struct Door {
 
 /// Answers the HTTP requests of a port.
 pub(crate) struct Web {
-    door: Door,
+    origin_check: OriginCheck,
     router: Router,
 }
 
 impl Web {
-    pub(crate) fn new(door: Door, grpc: Arc<GrpcServices>) -> Web {
+    pub(crate) fn new(origin_check: OriginCheck, grpc: Arc<GrpcServices>) -> Web {
         let backend = Arc::new((grpc, Budget::default()));
         let mut router = Router::new();
         for route in &*ROUTES {
@@ -105,14 +105,14 @@ impl Web {
             .fallback(async || {
                 Refusal::NO_ROUTE.answer("there is no such route; /v1/openapi.json lists all")
             });
-        Web { door, router: router.with_state(()) }
+        Web { origin_check, router: router.with_state(()) }
     }
 
     pub(crate) async fn answer(&self, request: http::Request<Body>) -> http::Response<Body> {
         let version = request.version();
         let request = request.map(|body| body::drained(body, version));
-        let guest = self.door.sites.guest(request.headers());
-        let mut answer = match self.door.check(&request, guest.is_some()) {
+        let guest = self.origin_check.sites.guest(request.headers());
+        let mut answer = match self.origin_check.check(&request, guest.is_some()) {
             Err(refusal) => failure::answer(&refusal, b""),
             Ok(()) if guest.is_some() && request.method() == http::Method::OPTIONS => {
                 (StatusCode::NO_CONTENT, sites::preflight(request.headers())).into_response()

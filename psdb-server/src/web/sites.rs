@@ -21,7 +21,7 @@ use psdb::wire::status;
 use tonic::Status;
 
 use super::failure::{Refusal, quoted};
-use super::{Door, openapi};
+use super::{OriginCheck, openapi};
 use crate::access::write_refusal;
 use crate::metrics::name_of;
 use crate::tls::Caller;
@@ -71,7 +71,7 @@ impl Sites {
     }
 }
 
-impl Door {
+impl OriginCheck {
     /// Checks where a request comes from. A refusal is in the audit log.
     pub(super) fn check(&self, request: &Request, is_guest: bool) -> Result<(), Status> {
         let caller: Option<&Caller> = request.extensions().get();
@@ -89,7 +89,7 @@ impl Door {
         is_guest: bool,
     ) -> Option<Status> {
         let is_encrypted = caller.is_some_and(|caller| caller.is_encrypted);
-        if let Some(refusal) = self.gate.refusal(caller) {
+        if let Some(refusal) = self.tls_check.refusal(caller) {
             let plain =
                 Error::Unauthenticated { reason: "this port needs TLS: use https://".into() };
             return Some(status::from_error(if is_encrypted { &refusal } else { &plain }));

@@ -25,7 +25,7 @@ use super::permit::{Needs, Permit};
 use super::reads::millis;
 use super::streams::{Batches, Messages, until};
 use super::{Answer, Api, DEFAULT_TIMEOUT, parameters};
-use crate::guard::time_left;
+use crate::limiter::time_left;
 use crate::signals::stopped;
 use events::Changes;
 

@@ -17,7 +17,7 @@ use super::audit::{AuditMode, OpenLine, Record, Slot};
 use super::rules::FIRST_ANSWER_TIMEOUT;
 use super::{Access, Bearer, check_with};
 use crate::answer_end;
-use crate::guard::time_left;
+use crate::limiter::time_left;
 use crate::tls::Caller;
 
 /// How the paths of health checks begin.

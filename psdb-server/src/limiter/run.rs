@@ -21,20 +21,20 @@ use super::request_number;
 use crate::answer_end::{WatchedBody, Watcher};
 
 /// The limits of one port.
-pub(crate) struct Guard {
+pub(crate) struct Limiter {
     /// `None` if the number of requests has no limit.
     admission: Option<Admission>,
 }
 
-impl Guard {
-    /// A guard that admits a limited number of requests.
-    pub(crate) fn for_clients() -> Guard {
-        Guard { admission: Some(Admission::new()) }
+impl Limiter {
+    /// A limiter that admits a limited number of requests.
+    pub(crate) fn for_clients() -> Limiter {
+        Limiter { admission: Some(Admission::new()) }
     }
 
-    /// A guard that admits all requests, so that it never refuses a heartbeat.
-    pub(crate) fn for_peers() -> Guard {
-        Guard { admission: None }
+    /// A limiter that admits all requests, so that it never refuses a heartbeat.
+    pub(crate) fn for_peers() -> Limiter {
+        Limiter { admission: None }
     }
 
     /// Passes a request to `next` if it is admitted. Every answer has the number of the request.
@@ -141,9 +141,9 @@ mod tests {
 
     const GET: &str = "/psdb.v1.DocumentService/GetDocument";
 
-    /// Sends a request through a guard to a handler, and returns the status of the answer.
+    /// Sends a request through a limiter to a handler, and returns the status of the answer.
     async fn status_through<F>(
-        guard: &Guard,
+        limiter: &Limiter,
         timeout: Option<&str>,
         handler: impl FnOnce() -> F,
     ) -> Status
@@ -155,14 +155,14 @@ mod tests {
             request = request.header("grpc-timeout", timeout);
         }
         let request = request.body(Body::empty()).expect("the request is complete");
-        let response = guard.run(request, |_| handler()).await;
+        let response = limiter.run(request, |_| handler()).await;
         Status::from_header_map(response.headers()).expect("the response has a status")
     }
 
     #[tokio::test]
     async fn a_panic_is_internal_and_of_unknown_outcome() {
         let boom = || async { panic!("a bug") };
-        let status = status_through(&Guard::for_clients(), None, boom).await;
+        let status = status_through(&Limiter::for_clients(), None, boom).await;
         assert_eq!(status.code(), tonic::Code::Internal);
         assert_eq!(status::outcome_of(&status), Outcome::Unknown);
     }
@@ -170,7 +170,7 @@ mod tests {
     #[tokio::test]
     async fn a_passed_deadline_is_reported_with_unknown_outcome() {
         let never = || std::future::pending();
-        let status = status_through(&Guard::for_clients(), Some("10m"), never).await;
+        let status = status_through(&Limiter::for_clients(), Some("10m"), never).await;
         assert_eq!(status.code(), tonic::Code::DeadlineExceeded);
         assert_eq!(status::outcome_of(&status), Outcome::Unknown);
     }
@@ -178,7 +178,7 @@ mod tests {
     #[tokio::test]
     async fn an_oversize_message_is_the_callers_mistake_and_not_applied() {
         let large = || async { Status::out_of_range("message too large").into_http() };
-        let status = status_through(&Guard::for_clients(), None, large).await;
+        let status = status_through(&Limiter::for_clients(), None, large).await;
         assert_eq!(status.code(), tonic::Code::InvalidArgument);
         assert_eq!(status::outcome_of(&status), Outcome::NotApplied);
     }
@@ -187,7 +187,7 @@ mod tests {
     async fn every_status_is_short_enough_for_clients() {
         let text = |count| format!("symbol '{}' not found", "\u{e9}".repeat(count));
         let long = move || async move { Status::not_found(text(9_000)).into_http() };
-        let status = status_through(&Guard::for_peers(), None, long).await;
+        let status = status_through(&Limiter::for_peers(), None, long).await;
         assert!(status.message().len() < 2_000 && status.message().ends_with("' not found"));
 
         // The same for a status at the end of a stream.
@@ -196,7 +196,7 @@ mod tests {
         let frames =
             futures_util::stream::iter([Ok::<_, Status>(http_body::Frame::trailers(trailers))]);
         let late = |_| async { Response::new(Body::new(StreamBody::new(frames))) };
-        let answer = Guard::for_peers().run(Request::new(Body::empty()), late).await;
+        let answer = Limiter::for_peers().run(Request::new(Body::empty()), late).await;
         let frame = answer.into_body().frame().await;
         let trailers = frame.expect("there is one").expect("it is read").into_trailers();
         let status = Status::from_header_map(&trailers.expect("they are trailers"));
@@ -217,25 +217,25 @@ mod tests {
     #[tokio::test]
     async fn requests_over_the_limit_are_refused_unseen() {
         let admission = Admission::of(1, 1);
-        let guard = Guard { admission: Some(admission.clone()) };
+        let limiter = Limiter { admission: Some(admission.clone()) };
         let held = admission.admit(GET).expect("it admits one");
         let unseen = || async { unreachable!("no handler sees it") };
-        let status = status_through(&guard, Some("1S"), unseen).await;
+        let status = status_through(&limiter, Some("1S"), unseen).await;
         assert_eq!(status.code(), tonic::Code::ResourceExhausted);
         assert_eq!(status::outcome_of(&status), Outcome::NotApplied);
         drop(held);
         let late = || async { Status::not_found("seen").into_http() };
-        assert_eq!(status_through(&guard, None, late).await.code(), tonic::Code::NotFound);
+        assert_eq!(status_through(&limiter, None, late).await.code(), tonic::Code::NotFound);
     }
 
     #[tokio::test]
     async fn a_feed_counts_in_its_own_limit_until_it_ends() {
         const WATCH: &str = "/psdb.v1.FeedService/Watch";
         let admission = Admission::of(1, 1);
-        let guard = Guard { admission: Some(admission.clone()) };
+        let limiter = Limiter { admission: Some(admission.clone()) };
         let started = |_| async { Response::new(Body::new("started".to_owned())) };
         let request = Request::post(WATCH).body(Body::empty()).expect("it is complete");
-        let feed = guard.run(request, started).await;
+        let feed = limiter.run(request, started).await;
 
         let paths = [WATCH, GET, "/psdb.v1.DocumentService/CountDocuments"];
         assert_eq!(paths.map(|path| admission.admit(path).is_ok()), [false, true, true]);
@@ -246,13 +246,13 @@ mod tests {
     #[tokio::test]
     async fn long_requests_do_not_use_the_limit_of_short_ones() {
         let admission = Admission::of(1, 1);
-        let guard = Guard { admission: Some(admission.clone()) };
+        let limiter = Limiter { admission: Some(admission.clone()) };
         let long = ["/psdb.v1.LockService/AcquireLock", "/psdb.v1.DocumentService/CountDocuments"];
         let _held = long.map(|path| admission.admit(path).expect("it admits one of each"));
         for path in long {
             assert!(matches!(admission.admit(path), Err(Error::Overloaded { .. })), "{path}");
         }
         let short = || async { Status::not_found("seen").into_http() };
-        assert_eq!(status_through(&guard, None, short).await.code(), tonic::Code::NotFound);
+        assert_eq!(status_through(&limiter, None, short).await.code(), tonic::Code::NotFound);
     }
 }

@@ -1,4 +1,4 @@
-//! `Gate`: which connections a port serves.
+//! `TlsCheck`: which connections a port serves.
 //!
 //! | port | needs |
 //! |---|---|
@@ -19,7 +19,7 @@ use crate::serve::Callers;
 
 /// The rules of one port.
 #[derive(Clone, Copy, Debug)]
-pub(crate) enum Gate {
+pub(crate) enum TlsCheck {
     /// The node has no certificate: everything is served.
     Open,
     Tls {
@@ -31,10 +31,10 @@ pub(crate) enum Gate {
     },
 }
 
-impl Gate {
+impl TlsCheck {
     /// Why a request from this caller is refused; `None` if it is served.
     pub(crate) fn refusal(self, caller: Option<&Caller>) -> Option<Error> {
-        let Gate::Tls { callers, is_required, needs_certificate } = self else { return None };
+        let TlsCheck::Tls { callers, is_required, needs_certificate } = self else { return None };
         let refuse = |reason: String| Some(Error::Unauthenticated { reason });
         let Some(caller) = caller.filter(|caller| caller.is_encrypted) else {
             let advice = match callers {
@@ -68,7 +68,7 @@ impl Gate {
     pub(crate) fn check(self, request: &Request<Body>) -> Result<(), Status> {
         let caller: Option<&Caller> = request.extensions().get();
         let Some(refusal) = self.refusal(caller) else { return Ok(()) };
-        if matches!(self, Gate::Tls { callers: Callers::Clients, .. }) {
+        if matches!(self, TlsCheck::Tls { callers: Callers::Clients, .. }) {
             let from = caller.and_then(|caller| caller.address);
             write_refusal(request.uri().path(), from, refusal.code().as_str());
         }
@@ -94,22 +94,23 @@ mod tests {
             ("node", encrypted(Certificate::OfNode("m1".into()))),
         ];
         let clients = Callers::Clients;
-        let tls = |callers, is_required, needs_certificate| Gate::Tls {
+        let tls = |callers, is_required, needs_certificate| TlsCheck::Tls {
             callers,
             is_required,
             needs_certificate,
         };
-        for (gate, served) in [
-            (Gate::Open, &["plain", "no certificate", "wrong", "client", "node"][..]),
+        for (tls_check, served) in [
+            (TlsCheck::Open, &["plain", "no certificate", "wrong", "client", "node"][..]),
             (tls(clients, true, false), &["no certificate", "client", "node"]),
             (tls(clients, true, true), &["client", "node"]),
             (tls(clients, false, true), &["plain", "client", "node"]),
             (tls(Callers::Nodes, true, false), &["node"]),
             (tls(Callers::Nodes, false, false), &["plain", "node"]),
         ] {
-            let passed = callers.iter().filter(|(_, caller)| gate.refusal(Some(caller)).is_none());
+            let passed =
+                callers.iter().filter(|(_, caller)| tls_check.refusal(Some(caller)).is_none());
             let passed: Vec<_> = passed.map(|(name, _)| *name).collect();
-            assert_eq!(passed, served, "{gate:?}");
+            assert_eq!(passed, served, "{tls_check:?}");
         }
     }
 }

@@ -1,6 +1,6 @@
 //! Protects every service: limits the number of requests and their time, and catches panics.
 //!
-//! | what happens | without the guard | with it |
+//! | what happens | without the limiter | with it |
 //! |---|---|---|
 //! | a handler panics | CANCELLED | INTERNAL, outcome unknown |
 //! | the caller's deadline passes | CANCELLED | DEADLINE_EXCEEDED, outcome unknown |
@@ -10,15 +10,15 @@
 //!
 //! It also gives each request a number, which the log lines of all nodes about it have.
 //!
-//! Invariant: the guard reports *not applied* only for requests that no handler has seen.
+//! Invariant: the limiter reports *not applied* only for requests that no handler has seen.
 //!
 //! **Not supported:** permissions.
 
 mod admission;
 mod deadline;
 mod request_number;
-mod service;
+mod run;
 
 pub(crate) use admission::MAX_REQUESTS;
 pub(crate) use deadline::time_left;
-pub(crate) use service::Guard;
+pub(crate) use run::Limiter;
