@@ -1,4 +1,4 @@
-// The present user, and what that user may do. This only hides controls: nodes enforce the rights.
+// The present user, and what that user may do. This only hides controls: nodes enforce it.
 
 /** @import { Session } from "./messages.js" */
 

@@ -19,7 +19,7 @@ use crate::serve::{self, Serving};
 
 /// What a console shows.
 pub struct Shown {
-    /// The client whose rights it has.
+    /// The client whose permissions it has.
     pub client: Client,
     /// Where the data is, for the user.
     pub name: String,

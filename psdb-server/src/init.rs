@@ -1,7 +1,7 @@
 //! `psdb-server init DIR`: prepares a new cluster with TLS and users.
 //!
 //! ```text
-//! DIR/authority/   the authority, which signs the certificates of further nodes
+//! DIR/authority/   the CA, which signs the certificates of further nodes
 //! DIR/m1/ ...      all that a node needs: psdb.toml, its certificate and key, ca.pem; for masters
 //!                  also first-user
 //! DIR/client/      psdb.toml and ca.pem for the shell
@@ -27,8 +27,8 @@ use crate::tls::certs::{self, CertsArguments};
 
 /// The first port for clients, and the first one for nodes.
 const FIRST_PORTS: [u16; 2] = [50050, 50150];
-/// The directory of the authority.
-pub(crate) const AUTHORITY: &str = "authority";
+/// The directory of the CA.
+pub(crate) const CA_DIRECTORY: &str = "authority";
 /// The certificate and the key in the directory of a node.
 const NODE_FILES: [&str; 2] = ["cert.pem", "key.pem"];
 /// The first line of each `psdb.toml`.
@@ -106,7 +106,7 @@ pub(crate) fn make(arguments: &InitArguments) -> Result<String, Failure> {
 
     let client = directory.join("client");
     create(&client)?;
-    copy(&directory.join(AUTHORITY).join("ca.pem"), &client.join("ca.pem"))?;
+    copy(&directory.join(CA_DIRECTORY).join("ca.pem"), &client.join("ca.pem"))?;
     let settings = format!(
         "{RELATIVE}\n[client]\nmasters = [{}]\nca = \"ca.pem\"\nuser = \"{}\"\n",
         quoted(seeds.into_iter()),
@@ -116,16 +116,16 @@ pub(crate) fn make(arguments: &InitArguments) -> Result<String, Failure> {
     Ok(next_steps)
 }
 
-/// The directory of `init` to which this authority belongs, if its name says so.
-pub(crate) fn cluster_of(authority: &Path) -> Option<PathBuf> {
-    let authority = authority.canonicalize().ok()?;
-    let cluster = authority.parent().filter(|_| authority.ends_with(AUTHORITY))?;
+/// The directory of `init` to which this CA belongs, if its name says so.
+pub(crate) fn cluster_of(ca: &Path) -> Option<PathBuf> {
+    let ca = ca.canonicalize().ok()?;
+    let cluster = ca.parent().filter(|_| ca.ends_with(CA_DIRECTORY))?;
     Some(cluster.to_owned())
 }
 
-/// The certificates and keys that `init` has written for a node beside this authority.
-pub(crate) fn files_of_node(authority: &Path, name: &str) -> Vec<[PathBuf; 2]> {
-    let Some(cluster) = cluster_of(authority) else { return Vec::new() };
+/// The certificates and keys that `init` has written for a node beside this CA.
+pub(crate) fn files_of_node(ca: &Path, name: &str) -> Vec<[PathBuf; 2]> {
+    let Some(cluster) = cluster_of(ca) else { return Vec::new() };
     let in_secret = |secret| certs::files_of(name).map(|file| cluster.join(secret).join(file));
     let own = NODE_FILES.map(|file| cluster.join(name).join(file));
     let places = SECRETS.iter().map(|(secret, ..)| in_secret(secret)).chain([own]);
@@ -143,7 +143,7 @@ fn write_secrets(
         return Err(Failure::usage(format!("--kubernetes '{namespace}': 1 to 63 of a-z 0-9 -")));
     }
 
-    let authority = directory.join(AUTHORITY);
+    let ca = directory.join(CA_DIRECTORY);
     let mut next_steps = "Create the secrets, and then apply the manifest:\n\n".to_owned();
     for (secret, set, pods) in SECRETS {
         let names: Vec<String> = (0..pods).map(|number| format!("{set}-{number}")).collect();
@@ -152,13 +152,13 @@ fn write_secrets(
             qualified.iter().map(|host| format!("{host}.cluster.local")).collect();
         hosts.extend(qualified);
         hosts.extend([format!("psdb.{namespace}"), "psdb".into(), "localhost".into()]);
-        make_certificates(&authority, names.clone(), hosts)?;
+        make_certificates(&ca, names.clone(), hosts)?;
 
         let place = directory.join(secret);
         create_private(&place)?;
-        copy(&authority.join("ca.pem"), &place.join("ca.pem"))?;
+        copy(&ca.join("ca.pem"), &place.join("ca.pem"))?;
         for file in names.iter().flat_map(|name| certs::files_of(name)) {
-            rename(&authority.join(&file), &place.join(&file))?;
+            rename(&ca.join(&file), &place.join(&file))?;
         }
         // Writing to a String cannot fail.
         let _ = writeln!(
@@ -188,12 +188,8 @@ fn write_master_pods(directory: &Path, namespace: &str) -> Result<(), Failure> {
     })
 }
 
-fn make_certificates(
-    authority: &Path,
-    nodes: Vec<String>,
-    hosts: Vec<String>,
-) -> Result<(), Failure> {
-    let directory = authority.to_owned();
+fn make_certificates(ca: &Path, nodes: Vec<String>, hosts: Vec<String>) -> Result<(), Failure> {
+    let directory = ca.to_owned();
     let arguments = CertsArguments {
         directory,
         nodes: Some(nodes),
@@ -216,15 +212,15 @@ fn write_nodes(
     let mut hosts: Vec<String> = hosts.chain(["localhost".into(), "127.0.0.1".into()]).collect();
     hosts.sort();
     hosts.dedup();
-    let authority = directory.join(AUTHORITY);
-    make_certificates(&authority, nodes.iter().map(|node| node.name.clone()).collect(), hosts)?;
+    let ca = directory.join(CA_DIRECTORY);
+    make_certificates(&ca, nodes.iter().map(|node| node.name.clone()).collect(), hosts)?;
 
     for node in nodes {
         let place = directory.join(&node.name);
         create_private(&place)?;
         write(&place.join("psdb.toml"), &settings_of(node, nodes))?;
-        copy(&authority.join("ca.pem"), &place.join("ca.pem"))?;
-        let [cert, key] = certs::files_of(&node.name).map(|file| authority.join(file));
+        copy(&ca.join("ca.pem"), &place.join("ca.pem"))?;
+        let [cert, key] = certs::files_of(&node.name).map(|file| ca.join(file));
         let [own_cert, own_key] = NODE_FILES.map(|file| place.join(file));
         copy(&cert, &own_cert)?;
         // The key is needed only on the machine of its node.
@@ -252,7 +248,7 @@ fn nodes(arguments: &InitArguments) -> Result<Vec<Node>, Failure> {
         let wrong = |what: &str| Failure::usage(format!("'{text}': {what}"));
         let (name, host) = text.split_once('=').ok_or_else(|| wrong("write ID=HOST"))?;
         psdb::validate_database_name(name).map_err(|_| wrong("an ID has A-Z a-z 0-9 _ -"))?;
-        if nodes.iter().any(|node| node.name == name) || [AUTHORITY, "client"].contains(&name) {
+        if nodes.iter().any(|node| node.name == name) || [CA_DIRECTORY, "client"].contains(&name) {
             return Err(wrong("this ID is taken"));
         }
 

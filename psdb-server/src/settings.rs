@@ -250,8 +250,8 @@ fn tls(values: &Values, has_peers: bool) -> Result<Option<TlsSettings>, Failure>
         return Ok(None);
     };
 
-    let authority = ca.or_else(|| client_ca.clone());
-    if has_peers && authority.is_none() {
+    let ca = ca.or_else(|| client_ca.clone());
+    if has_peers && ca.is_none() {
         return Err(Failure::usage(
             "--ca is missing: nodes accept each other by the authority of their certificates",
         ));
@@ -260,8 +260,8 @@ fn tls(values: &Values, has_peers: bool) -> Result<Option<TlsSettings>, Failure>
         cert,
         key,
         for_clients,
-        authority: authority.filter(|_| has_peers),
-        client_authority: client_ca,
+        ca: ca.filter(|_| has_peers),
+        client_ca,
         is_required: tls.unwrap_or_default() == TlsMode::Required,
     }))
 }

@@ -1,4 +1,4 @@
-//! Stops the process on SIGTERM or SIGINT, or when its node has failed, within a time limit.
+//! Stops the process on SIGTERM or SIGINT, or when its node has failed, within a timeout.
 //!
 //! ```text
 //! asked ─► requests under way may end ─► the node is closed ─► the process ends
@@ -22,7 +22,7 @@ use tokio::sync::{Notify, watch};
 
 use crate::exit::Failure;
 
-/// The exit code if the time limit or a second signal ends the process: that of the node's failure,
+/// The exit code if the timeout or a second signal ends the process: that of the node's failure,
 /// or 0 if it has not failed.
 static EXIT_CODE: AtomicU8 = AtomicU8::new(0);
 /// Whether the first signal only goes to [`asked`].

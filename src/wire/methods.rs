@@ -6,7 +6,7 @@
 //! ```
 //! `DB` in a path stands for that of a database. Without `body`, the body has all other fields.
 //!
-//! **See also:** [`Operation`], from which the right, the limit and the audit line follow.
+//! **See also:** [`Operation`], from which the permission, the limit and the audit line follow.
 
 use std::fmt::Debug;
 

@@ -92,7 +92,7 @@ impl Access {
         let _first = slot.record.set(Record { mode: AuditMode::of(effect), user, action });
     }
 
-    /// Checks whether the metrics may be read. With users, this needs the right `cluster`.
+    /// Checks whether the metrics may be read. With users, this needs the permission `cluster`.
     ///
     /// # Errors
     ///

@@ -136,8 +136,8 @@ impl Access {
 
         let expires_at = Timestamp(now().0 + LIFETIME.as_millis() as u64);
         let token = sign_login(&rules, name, expires_at);
-        let is_right = matches!(checked.await, Ok(true));
-        match token.filter(|_| is_right) {
+        let is_correct = matches!(checked.await, Ok(true));
+        match token.filter(|_| is_correct) {
             Some(token) => {
                 self.logins.wrong.lock().remove(&guesser);
                 Ok((token, LIFETIME))

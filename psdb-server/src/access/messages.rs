@@ -5,7 +5,7 @@
 //!
 //! Invariants:
 //! 1. A handle belongs to one database. A client that knows the handle of another one's query
-//!    cannot read its results with a right for a different database.
+//!    cannot read its results with a permission for a different database.
 //! 2. The owner of a write is the user of its connection, whatever the message says.
 //! 3. A poll of a feed is checked again when it has its answer, which may have later writes.
 
@@ -103,7 +103,7 @@ pub(crate) struct Checked {
     is_unread: bool,
 }
 
-/// A claim that has to be withdrawn if its user loses its right while it waits.
+/// A claim that has to be withdrawn if its user loses its permission while it waits.
 #[derive(Clone, Debug)]
 pub(crate) struct WaitingClaim {
     /// The name of the lock.
@@ -366,7 +366,7 @@ impl Access {
         match request.need() {
             ShardNeed::User => check_with(rules, user, Need::User),
             ShardNeed::Node => check_with(rules, user, Need::Node),
-            // No database has an empty name, so this asks for a right for all of them.
+            // No database has an empty name, so this asks for a permission for all of them.
             ShardNeed::ReadAll => check_with(rules, user, Need::Database(Role::Read, "")),
             ShardNeed::Database(role, database) => {
                 self.check_database(rules, user, role, database).await?;
@@ -382,7 +382,7 @@ impl Access {
                 // Nothing happens when a query is closed that there is not.
                 None if matches!(request, ShardRequest::CloseCursor { .. }) => Ok(()),
                 // A query from before there were users, or a backup that waits for its next blocks.
-                // A right for all databases is enough, whichever this is.
+                // A permission for all databases is enough, whichever this is.
                 None => {
                     let allowed = check_with(rules, user, Need::Database(Role::Read, ""));
                     allowed.map_err(|_denied| expired())
@@ -398,7 +398,7 @@ impl Access {
         role: Role,
         database: DatabaseId,
     ) -> Result<(), Error> {
-        // No database has an empty name, so this asks for a right for all of them.
+        // No database has an empty name, so this asks for a permission for all of them.
         if check_with(rules, user, Need::Database(role, "")).is_ok() {
             return Ok(());
         }

@@ -5,9 +5,9 @@
 //!                     ▲                              ▲
 //!                  bearer                   rules, a copy of those of the masters
 //! ```
-//! A node sends the requests of its clients on with its own rights. So everything is checked here,
-//! before it is sent on, and again for each part of a long answer: a right that was taken away ends
-//! a stream in its middle, and the wait for a lock.
+//! A node sends the requests of its clients on with its own permissions. So everything is checked
+//! here, before it is sent on, and again for each part of a long answer: a permission that was
+//! taken away ends a stream in its middle, and the wait for a lock.
 //!
 //! - `audit`: writes down who did what.
 //! - `exposure`: which ports others could misuse.
@@ -24,8 +24,8 @@
 //! 1. [`Access::check`] uses the newest rules that this node has, also for an old connection.
 //! 2. What a user may not see has the same answer whether it exists or not.
 //! 3. No client can send what only nodes send, once there are users.
-//! 4. A token makes no secret that outlives it, unless its user has the right `cluster`.
-//! 5. The request id of a write belongs to the user that this node has found.
+//! 4. A token makes no secret that outlives it, unless its user has the permission `cluster`.
+//! 5. The idempotency key of a write belongs to the user that this node has found.
 
 mod audit;
 mod authentication;
@@ -114,7 +114,7 @@ impl Access {
         self.is_strict || self.rules.borrow().as_ref().is_some_and(|rules| rules.is_required)
     }
 
-    /// The user of a request with its rights, if it has one.
+    /// The user of a request with its permissions, if it has one.
     pub(crate) async fn session(
         &self,
         bearer: &Bearer,

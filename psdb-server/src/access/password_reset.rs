@@ -1,7 +1,7 @@
 //! Sets the passwords that `psdb-server reset-password` has left in the directory of this master.
 //!
-//! It is an ordinary change of users, sent with the node's own rights. So all masters apply it, and
-//! no request exists with which a client could do the same.
+//! It is an ordinary change of users, sent with the node's own permissions. So all masters apply
+//! it, and no request exists with which a client could do the same.
 //!
 //! Invariants:
 //! 1. The file is removed before the change is sent. So no later start undoes a later password.

@@ -15,8 +15,8 @@ use crate::access::{describe_change, describe_new_user};
 use crate::tls::Caller;
 
 impl Api {
-    /// Reads the right in a request. The audit log has the request also if that fails.
-    async fn right_in(
+    /// Reads the permission in a request. The audit log has the request also if that fails.
+    async fn permission_in(
         &self,
         request: &Request<impl Targeted>,
         text: &str,
@@ -119,7 +119,7 @@ impl AccessService for Api {
         request: Request<v1::GrantRightRequest>,
     ) -> Answer<v1::GrantRightResponse> {
         let v1::GrantRightRequest { name, right, .. } = request.get_ref();
-        let right = self.right_in(&request, right).await?;
+        let right = self.permission_in(&request, right).await?;
         let change = AccessChange::Grant { name: name.clone(), right };
         self.change(&request, change).await?;
         Ok(Response::new(v1::GrantRightResponse {}))
@@ -130,7 +130,7 @@ impl AccessService for Api {
         request: Request<v1::RevokeRightRequest>,
     ) -> Answer<v1::RevokeRightResponse> {
         let v1::RevokeRightRequest { name, right, .. } = request.get_ref();
-        let right = self.right_in(&request, right).await?;
+        let right = self.permission_in(&request, right).await?;
         let change = AccessChange::Revoke { name: name.clone(), right };
         self.change(&request, change).await?;
         Ok(Response::new(v1::RevokeRightResponse {}))

@@ -20,7 +20,7 @@ use psdb::{Client, Error, Result};
 use tonic::Status;
 
 use super::permit::{Needs, Permit};
-use super::scope::{key_of, named};
+use super::scope::{key_of, with_key};
 use super::{changes, conditions, failed, reads};
 
 /// The most bytes that a result needs in an answer besides its own: a tag and a length.
@@ -61,7 +61,7 @@ struct Batch {
     needs: Needs,
 }
 
-/// Checks the form of the steps, and returns the rights that they need.
+/// Checks the form of the steps, and returns the permissions that they need.
 pub(super) fn needs(steps: &[v1::BatchStep]) -> Result<Needs, Status> {
     let mut needs = Needs::default();
     for (position, step) in steps.iter().enumerate() {
@@ -79,7 +79,7 @@ pub(super) fn needs(steps: &[v1::BatchStep]) -> Result<Needs, Status> {
     Ok(needs)
 }
 
-/// The status of a batch that was not admitted. It names the first step that lacks its right.
+/// The status of a batch that was not admitted. It names the first step that lacks its permission.
 pub(super) async fn refused(permit: &Permit, steps: &[v1::BatchStep], refusal: Error) -> Status {
     for (position, step) in steps.iter().filter_map(|step| step.step.as_ref()).enumerate() {
         match permit.admit(target_of(step).need()).await {
@@ -104,7 +104,7 @@ pub(super) async fn run(
     let steps = request.steps.into_iter().filter_map(|step| step.step).collect();
     let batch = Arc::new(Batch { steps, permit, needs });
     let attempt = move |transaction| attempt(batch, transaction);
-    Ok(named(client.clone(), key.as_ref()).try_transaction(attempt).await?)
+    Ok(with_key(client.clone(), key.as_ref()).try_transaction(attempt).await?)
 }
 
 async fn attempt(
@@ -121,7 +121,7 @@ async fn attempt(
         results.push(result);
     }
 
-    // A right may have been revoked meanwhile.
+    // A permission may have been revoked meanwhile.
     batch.permit.checker().await?(&batch.needs)?;
     Ok(results)
 }

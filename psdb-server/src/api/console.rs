@@ -1,4 +1,4 @@
-//! `ConsoleService`: the caller's rights, the activity of workers, and the faults of a dev cluster.
+//! `ConsoleService`: the caller's permissions, the activity of workers, and a dev cluster's faults.
 
 use psdb::cluster::{NodeRole, NodeState};
 use psdb::operations::Operation;

@@ -44,7 +44,7 @@ pub(super) struct Insertions {
 }
 
 impl Insertions {
-    /// Begins a stream. Its first message names the database, whose rights are checked then.
+    /// Begins a stream. Its first message names the database, whose permissions are checked then.
     pub(super) async fn begin(
         api: &Api,
         request: Request<Streaming<v1::InsertDocumentsRequest>>,
@@ -128,7 +128,7 @@ impl Insertions {
         Ok(Some(written.iter().map(document::from_result).collect()))
     }
 
-    /// Writes the documents of a message, if the user still has the right.
+    /// Writes the documents of a message, if the user still has the permission.
     async fn write(
         &mut self,
         request: &v1::InsertDocumentsRequest,

@@ -44,7 +44,7 @@ impl LockService for Api {
             biased;
             acquired = claim.acquire_unless(revoked) => acquired.map_err(failed)?,
             // The claim keeps its place in the queue for a while. The client asks another node with
-            // the same request id.
+            // the same idempotency key.
             () = stopped(self.stopping.clone()), if request.wait_millis > 0 => {
                 return Err(failed(Error::ShuttingDown { node: Address::from(&*self.node) }));
             }

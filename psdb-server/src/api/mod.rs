@@ -1,7 +1,7 @@
 //! The public gRPC services. Each node answers them through its own client of the cluster.
 //!
 //! ```text
-//! request ─► Target ─► scope: right, audit line, key, transaction ─► decode ─► call ─► encode
+//! request ─► Target ─► scope: permission, audit line, key, transaction ─► decode ─► call ─► encode
 //! ```
 //! So a master can answer requests for documents, and a worker those for databases. The client
 //! finds the right node, retries within the caller's deadline, and reports the outcome of a write.
@@ -92,7 +92,7 @@ pub(crate) struct Api {
     exports: files::Turns,
     /// The cluster in this process, if it may have faults.
     dev: Option<Cluster>,
-    /// Whether `client` has a user of its own, whose rights other nodes check.
+    /// Whether `client` has a user of its own, whose permissions other nodes check.
     is_remote: bool,
 }
 
@@ -173,7 +173,7 @@ impl Api {
     }
 }
 
-/// A time limit that ends shortly before the deadline of the caller.
+/// A timeout that ends shortly before the deadline of the caller.
 fn timeout_of(headers: &MetadataMap) -> Duration {
     time_left(headers.as_ref()).unwrap_or(DEFAULT_TIMEOUT).min(MAX_TIMEOUT)
 }

@@ -72,7 +72,7 @@ struct Open {
     owner: Owner,
     name: Option<NamedRequest>,
     work: Work,
-    /// The rights that its calls have needed.
+    /// The permissions that its calls have needed.
     needs: Needs,
     is_committing: bool,
     ends_at: Instant,
@@ -152,7 +152,7 @@ impl OpenTransactions {
         }
     }
 
-    /// The client for a call inside a transaction. The user has the right for this call.
+    /// The client for a call inside a transaction. The user has the permission for this call.
     pub(super) fn enter(&self, owner: Owner, target: Target<'_>) -> Result<(Client, Option<Call>)> {
         let mut table = self.table.lock();
         let number = self.find(&table, owner, target.transaction)?;

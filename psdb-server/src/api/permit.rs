@@ -21,13 +21,13 @@ use crate::access::{Access, Bearer, Owner, Slot, describe};
 pub(super) struct Permit {
     access: Arc<Access>,
     pub(super) bearer: Bearer,
-    /// The time limit of the request.
+    /// The timeout of the request.
     pub(super) timeout: Duration,
     /// For the audit log.
     slot: Arc<Slot>,
 }
 
-/// The rights that a transaction or a stream needs: a role for each of its databases.
+/// The permissions that a transaction or a stream needs: a role for each of its databases.
 #[derive(Default)]
 pub(super) struct Needs {
     roles: BTreeMap<String, Role>,
@@ -134,7 +134,7 @@ impl Permit {
         self.access.may_see(&self.bearer, need).await
     }
 
-    /// Ends a stream when its user has lost one of the rights for it.
+    /// Ends a stream when its user has lost one of the permissions for it.
     pub(super) fn guard<T: Send + 'static>(
         self,
         needs: Needs,

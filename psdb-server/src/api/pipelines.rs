@@ -1,7 +1,8 @@
 //! `PipelineService`: runs and explains pipelines.
 //!
-//! The client of the node has all rights, and a pipeline names several databases. So the rights for
-//! all of them are checked here before anything runs, and a transaction notes them for its commit.
+//! The client of the node has all permissions, and a pipeline names several databases. So the
+//! permissions for all of them are checked here before anything runs, and a transaction notes them
+//! for its commit.
 //!
 //! **See also:** `steps`, for the messages.
 
@@ -35,7 +36,7 @@ struct Admitted {
 }
 
 impl Api {
-    /// Decodes a pipeline, and checks all rights for it. `operation` is that of the method.
+    /// Decodes a pipeline, and checks all permissions for it. `operation` is that of the method.
     async fn admit_pipeline(
         &self,
         permit: &Permit,

@@ -67,7 +67,7 @@ impl Api {
         fields.answer(scope.end(done))
     }
 
-    /// As [`Api::answer`], with a stream that ends when its user loses the right for it.
+    /// As [`Api::answer`], with a stream that ends when its user loses the permission for it.
     pub(super) async fn stream<R: Targeted, T: Send + 'static, F>(
         &self,
         request: Request<R>,
@@ -115,7 +115,7 @@ impl Api {
         let effect = target.operation.effect();
         if target.transaction.is_empty() {
             let key = target.key.map(key_of).transpose()?;
-            let client = named(self.client_of(user, permit.timeout), key.as_ref());
+            let client = with_key(self.client_of(user, permit.timeout), key.as_ref());
             return Ok(Scope { client, key, call: None, effect });
         }
 
@@ -135,7 +135,7 @@ pub(super) fn key_of(request: &v1::RequestId) -> Result<IdempotencyKey> {
 }
 
 /// A client that writes under `key`, if there is one.
-pub(super) fn named(client: Client, key: Option<&IdempotencyKey>) -> Client {
+pub(super) fn with_key(client: Client, key: Option<&IdempotencyKey>) -> Client {
     match key {
         Some(key) => client.named(key.name()),
         None => client,

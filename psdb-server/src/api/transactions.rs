@@ -25,16 +25,16 @@ impl Api {
     ) -> Result<String> {
         permit.describe(Operation::Begin, "").await;
         let user = permit.admit(Operation::Begin.need("")).await?;
-        let name = request.request_id.as_ref().map(key_of).transpose()?.map(|key| key.name());
+        let key = request.request_id.as_ref().map(key_of).transpose()?.map(|key| key.name());
 
         let owner = permit.owner().await?;
-        let transaction = self.transactions.again(owner, name, &request.retry_of);
+        let transaction = self.transactions.again(owner, key, &request.retry_of);
         let transaction = transaction.unwrap_or_else(|| {
             // The deadline of this call is not that of the commit.
             let client = self.client_of(user, DEFAULT_TIMEOUT);
-            name.map_or_else(|| client.begin(), |name| client.named(name).begin())
+            key.map_or_else(|| client.begin(), |key| client.named(key).begin())
         });
-        self.transactions.add(owner, name, Work::Writing(transaction))
+        self.transactions.add(owner, key, Work::Writing(transaction))
     }
 
     /// Begins a read-only transaction, and returns its id.

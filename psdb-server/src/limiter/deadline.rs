@@ -1,6 +1,6 @@
 //! Reads the deadline of a request from its `grpc-timeout` header.
 //!
-//! **See also:** `api`, for the time limit of requests without this header.
+//! **See also:** `api`, for the timeout of requests without this header.
 
 use std::time::Duration;
 

@@ -1,6 +1,6 @@
 //! Runs a request within the limits, and corrects the status of its answer.
 //!
-//! **See also:** `admission` limits the number of requests, `deadline` reads their time limits.
+//! **See also:** `admission` limits the number of requests, `deadline` reads their timeouts.
 
 use std::panic::AssertUnwindSafe;
 

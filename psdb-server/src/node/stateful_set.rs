@@ -1,7 +1,8 @@
 //! Asks Kubernetes how many workers the stateful set of this one should have.
 //!
 //! A pod gets the same SIGTERM for a restart and for its end. Only the API server knows which it
-//! is. The one request reads the `scale` of the set, so the pod's account needs no other right.
+//! is. The one request reads the `scale` of the set, so the pod's account needs no other
+//! permission.
 //!
 //! Invariant: the token goes only to a server that `ca.crt` of the account has certified.
 

@@ -128,7 +128,7 @@ impl NodeService {
         proto::Reply { id, result: Some(result) }
     }
 
-    /// Waits for the answer to a claim. Withdraws the claim if its user loses the right first.
+    /// Waits for the answer to a claim. Withdraws the claim if its user loses the permission first.
     async fn unless_revoked(
         &self,
         access: &Access,

@@ -1,10 +1,10 @@
-//! `psdb-server certs DIR`: makes an authority, and certificates of nodes and clients.
+//! `psdb-server certs DIR`: makes a CA, and certificates of nodes and clients.
 //!
 //! ```text
-//! ca.pem  ca-key.pem          the authority; used if it is there, and never replaced
+//! ca.pem  ca-key.pem          the CA; used if it is there, and never replaced
 //! NAME.pem  NAME-key.pem      the certificate and the key of a node or a client
 //! ```
-//! A node that has a certificate keeps its hosts, unless others are given. In the authority of
+//! A node that has a certificate keeps its hosts, unless others are given. In the CA of
 //! `psdb-server init`, the files that the node reads are replaced too.
 //!
 //! Invariants:
@@ -13,7 +13,7 @@
 //!
 //! **Not supported:** lists of revoked certificates.
 //!
-//! **See also:** `authority`, which signs; `renew`, which changes only the dates.
+//! **See also:** `ca`, which signs; `renew`, which changes only the dates.
 
 use std::collections::BTreeSet;
 use std::fmt::Write as _;
@@ -29,7 +29,9 @@ use rcgen::{
 use tokio_rustls::rustls::pki_types::CertificateDer;
 use tokio_rustls::rustls::pki_types::pem::PemObject as _;
 
-use super::authority::{Authority, CERTIFICATE_FILE, CLOCK_MARGIN, KEY_FILE, hosts_in, not_made};
+use super::ca::{
+    CERTIFICATE_FILE, CLOCK_MARGIN, CertificateAuthority, KEY_FILE, hosts_in, not_made,
+};
 use super::replacement::{Readers, Replacement};
 use crate::exit::Failure;
 use crate::init;
@@ -90,7 +92,7 @@ pub(crate) fn make(arguments: &CertsArguments) -> Result<String, Failure> {
         .map_err(|error| Failure::io(format!("could not make {}: {error}", directory.display())))?;
 
     // Sign all certificates first, so that a refusal changes none.
-    let authority = Authority::open(directory)?;
+    let ca = CertificateAuthority::open(directory)?;
     let mut signed = Vec::new();
     for Holder { name, is_node, places } in &holders {
         let hosts = match hosts {
@@ -109,7 +111,7 @@ pub(crate) fn make(arguments: &CertsArguments) -> Result<String, Failure> {
         }
 
         let key = KeyPair::generate().map_err(not_made)?;
-        signed.push((places, authority.sign(params, &key)?, key));
+        signed.push((places, ca.sign(params, &key)?, key));
     }
 
     let replaced = listed(holders.iter().filter(|holder| holder.exists()));
@@ -131,7 +133,7 @@ pub(crate) fn make(arguments: &CertsArguments) -> Result<String, Failure> {
         // Writing to a String cannot fail.
         let _ = writeln!(text, "The keys of {names} are replaced: copy each with its certificate.");
     }
-    text.extend(authority.warning_for(*days));
+    text.extend(ca.warning_for(*days));
     Ok(text)
 }
 

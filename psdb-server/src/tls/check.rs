@@ -2,7 +2,7 @@
 //!
 //! | port | needs |
 //! |---|---|
-//! | clients, metrics | TLS; a valid certificate, if there is an authority for those of clients |
+//! | clients, metrics | TLS; a valid certificate, if there is a CA for those of clients |
 //! | nodes | TLS, and the certificate of a node |
 //!
 //! While a cluster changes to TLS (`--tls optional`), connections without TLS are served too.

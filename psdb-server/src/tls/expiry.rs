@@ -15,7 +15,7 @@ const NOTICE_DIVISOR: u64 = 5;
 /// The longest warning.
 const MAX_NOTICE_SECONDS: u64 = 30 * DAY_SECONDS;
 
-/// The end of one certificate, of the node or of an authority.
+/// The end of one certificate, of the node or of a CA.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Expiry {
     /// Seconds since 1970.

@@ -24,7 +24,7 @@ use tokio_rustls::rustls::{ClientConfig, ServerConfig};
 use super::caller::Certificate;
 use super::check::TlsCheck;
 use super::expiry::Expiry;
-use super::parts::{ClientAuthority, Loaded, Own, Public, Unusable, explain};
+use super::parts::{ClientCa, Loaded, Own, Public, Unusable, explain};
 use crate::exit::Failure;
 use crate::serve::Callers;
 use crate::signals;
@@ -39,15 +39,15 @@ pub(crate) struct TlsSettings {
     pub(crate) key: PathBuf,
     /// What clients are shown instead of `cert`.
     pub(crate) for_clients: Option<ListenCertificate>,
-    /// The authorities of nodes; `None` only for a `dev` cluster, which has no port for nodes.
-    pub(crate) authority: Option<PathBuf>,
-    /// The authorities of clients; `None` if clients need no certificate.
-    pub(crate) client_authority: Option<PathBuf>,
+    /// The CAs of nodes; `None` only for a `dev` cluster, which has no port for nodes.
+    pub(crate) ca: Option<PathBuf>,
+    /// The CAs of clients; `None` if clients need no certificate.
+    pub(crate) client_ca: Option<PathBuf>,
     /// Whether connections without TLS are refused.
     pub(crate) is_required: bool,
 }
 
-/// A separate certificate for the ports of clients, which any authority may have signed.
+/// A separate certificate for the ports of clients, which any CA may have signed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct ListenCertificate {
     pub(crate) cert: PathBuf,
@@ -61,7 +61,7 @@ pub(crate) struct ListenCertificate {
 pub(super) struct Keys {
     own: Loaded<Own>,
     public: Loaded<Option<Public>>,
-    clients: Loaded<ClientAuthority>,
+    clients: Loaded<ClientCa>,
 }
 
 /// The TLS of a node.
@@ -147,7 +147,7 @@ impl Tls {
         TlsCheck::Tls {
             callers,
             is_required: self.settings.is_required,
-            needs_certificate: self.settings.client_authority.is_some(),
+            needs_certificate: self.settings.client_ca.is_some(),
         }
     }
 
@@ -313,7 +313,7 @@ mod tests {
         KeyPair::generate().expect("a key")
     }
 
-    fn authority(name: &str, last_year: i32) -> CertificateParams {
+    fn ca(name: &str, last_year: i32) -> CertificateParams {
         let mut params = CertificateParams::default();
         params.distinguished_name.push(DnType::CommonName, name);
         params.is_ca = rcgen::IsCa::Ca(rcgen::BasicConstraints::Unconstrained);
@@ -325,7 +325,7 @@ mod tests {
         fn new() -> Files {
             let directory = tempfile::tempdir().expect("a directory");
             let path = |file| directory.path().join(file);
-            let root = CertifiedIssuer::self_signed(authority("root", 4000), key()).expect("signs");
+            let root = CertifiedIssuer::self_signed(ca("root", 4000), key()).expect("signs");
             std::fs::write(path("ca"), root.pem()).expect("writes");
             let advertised = Address::from("localhost:1");
             let public =
@@ -334,8 +334,8 @@ mod tests {
                 cert: path("own"),
                 key: path("own"),
                 for_clients: Some(public),
-                authority: Some(path("ca")),
-                client_authority: None,
+                ca: Some(path("ca")),
+                client_ca: None,
                 is_required: true,
             };
 
@@ -345,9 +345,9 @@ mod tests {
             files
         }
 
-        /// Writes a key, its certificate and an intermediate authority, which end in these years.
+        /// Writes a key, its certificate and an intermediate CA, which end in these years.
         fn issue(&self, file: &str, purposes: &[ExtendedKeyUsagePurpose], years: [i32; 2]) {
-            let issuer = CertifiedIssuer::signed_by(authority("next", years[1]), key(), &self.root);
+            let issuer = CertifiedIssuer::signed_by(ca("next", years[1]), key(), &self.root);
             let issuer = issuer.expect("signs");
             let mut params = CertificateParams::new(["localhost".into()]).expect("a host");
             params

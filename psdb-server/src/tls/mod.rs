@@ -15,7 +15,7 @@
 //! **See also:** `psdb::tls`, which begins connections.
 
 mod accept;
-mod authority;
+mod ca;
 mod caller;
 pub(crate) mod certs;
 mod check;

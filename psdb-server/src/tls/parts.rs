@@ -4,7 +4,7 @@
 //! |---|---|
 //! | [`Own`] | `--cert`, `--key`, `--ca` |
 //! | [`Public`] | `--listen-cert`, `--listen-key` |
-//! | [`ClientAuthority`] | `--client-ca` |
+//! | [`ClientCa`] | `--client-ca` |
 //!
 //! Invariants:
 //! 1. A part is replaced as a whole or not at all, whatever happens to the other parts. Different
@@ -31,7 +31,7 @@ use super::accept::AnyCertificate;
 use super::expiry::Expiry;
 use super::keys::TlsSettings;
 
-/// Public authorities issue neither `clientAuth` nor URIs.
+/// Public CAs issue neither `clientAuth` nor URIs.
 const ADVICE: &str = " (a certificate of a public authority belongs in --listen-cert)";
 
 /// Files that are replaced together.
@@ -61,7 +61,7 @@ pub(super) enum Unusable {
     Wrong(String),
 }
 
-/// The certificate of the node, and the authorities of all nodes.
+/// The certificate of the node, and the CAs of all nodes.
 #[derive(Clone)]
 pub(super) struct Own {
     pub(super) for_clients: Arc<ServerConfig>,
@@ -81,11 +81,11 @@ pub(super) struct Public {
     pub(super) end: UnixTime,
 }
 
-/// The authorities of clients; `None` if clients need no certificate.
+/// The CAs of clients; `None` if clients need no certificate.
 #[derive(Clone)]
-pub(super) struct ClientAuthority(pub(super) Option<Arc<dyn ClientCertVerifier>>);
+pub(super) struct ClientCa(pub(super) Option<Arc<dyn ClientCertVerifier>>);
 
-/// A certificate for a server, with its key and its intermediate authorities.
+/// A certificate for a server, with its key and its intermediate CAs.
 struct Chain<'f> {
     file: &'f Path,
     certified: CertifiedKey,
@@ -130,12 +130,12 @@ impl<P: Part> Loaded<P> {
 
 impl Part for Own {
     fn files(settings: &TlsSettings) -> (Vec<&PathBuf>, Option<&PathBuf>) {
-        (std::iter::once(&settings.cert).chain(&settings.authority).collect(), Some(&settings.key))
+        (std::iter::once(&settings.cert).chain(&settings.ca).collect(), Some(&settings.key))
     }
 
     fn read(settings: &TlsSettings, name: &str) -> Result<Own, Unusable> {
         let chain = Chain::read(&settings.cert, &settings.key)?;
-        let nodes = settings.authority.as_deref().map(verifier).transpose()?;
+        let nodes = settings.ca.as_deref().map(verifier).transpose()?;
         if let Some(nodes) = &nodes {
             chain.check_as_node(name, nodes.as_ref())?;
         }
@@ -144,10 +144,10 @@ impl Part for Own {
         let Chain { certified, end, .. } = chain;
         let dialing = |file| config_for_nodes(read_authorities(file)?, certified.clone());
         Ok(Own {
-            for_clients: server_config(&certified, settings.client_authority.is_some())?,
+            for_clients: server_config(&certified, settings.client_ca.is_some())?,
             for_nodes: server_config(&certified, true)?,
             nodes,
-            dialing: settings.authority.as_deref().map(dialing).transpose()?.map(Arc::new),
+            dialing: settings.ca.as_deref().map(dialing).transpose()?.map(Arc::new),
             end,
         })
     }
@@ -175,23 +175,23 @@ impl Part for Option<Public> {
                 files.advertised
             ))
         });
-        let for_clients = server_config(&chain.certified, settings.client_authority.is_some())?;
+        let for_clients = server_config(&chain.certified, settings.client_ca.is_some())?;
         Ok(Some(Public { for_clients, wrong_host, end: chain.end }))
     }
 }
 
-impl Part for ClientAuthority {
+impl Part for ClientCa {
     fn files(settings: &TlsSettings) -> (Vec<&PathBuf>, Option<&PathBuf>) {
-        (settings.client_authority.iter().collect(), None)
+        (settings.client_ca.iter().collect(), None)
     }
 
-    fn read(settings: &TlsSettings, _name: &str) -> Result<ClientAuthority, Unusable> {
-        Ok(ClientAuthority(settings.client_authority.as_deref().map(verifier).transpose()?))
+    fn read(settings: &TlsSettings, _name: &str) -> Result<ClientCa, Unusable> {
+        Ok(ClientCa(settings.client_ca.as_deref().map(verifier).transpose()?))
     }
 }
 
 impl<'f> Chain<'f> {
-    /// Checks what can be checked without the authorities that clients trust.
+    /// Checks what can be checked without the CAs that clients trust.
     fn read(file: &'f Path, key: &Path) -> Result<Chain<'f>, String> {
         let shown = file.display();
         let certified = read_own_certificate(file, key)?;
@@ -223,7 +223,7 @@ impl<'f> Chain<'f> {
     }
 
     fn check_purpose(&self) -> Result<(), String> {
-        // Without authorities this always fails, but it reports a wrong purpose first.
+        // Without CAs this always fails, but it reports a wrong purpose first.
         let verdict = verify_server_cert_signed_by_trust_anchor(
             &self.parsed()?,
             &RootCertStore::empty(),
@@ -302,10 +302,10 @@ pub(super) fn explain(error: &Error) -> String {
     }
 }
 
-fn verifier(authorities: &Path) -> Result<Arc<dyn ClientCertVerifier>, String> {
-    let roots = Arc::new(read_authorities(authorities)?);
+fn verifier(ca_file: &Path) -> Result<Arc<dyn ClientCertVerifier>, String> {
+    let roots = Arc::new(read_authorities(ca_file)?);
     let verifier = WebPkiClientVerifier::builder_with_provider(roots, provider()).build();
-    verifier.map_err(|error| format!("{}: {error}", authorities.display()))
+    verifier.map_err(|error| format!("{}: {error}", ca_file.display()))
 }
 
 fn server_config(certified: &CertifiedKey, asks: bool) -> Result<Arc<ServerConfig>, String> {

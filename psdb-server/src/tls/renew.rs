@@ -1,11 +1,11 @@
 //! `psdb-server renew DIR`: gives new dates to the certificates that `init` or `certs` has made.
 //!
 //! Each certificate keeps its names, its hosts and its key. So no key is needed here but that of
-//! the authority, and only public files have to be copied to the machines.
+//! the CA, and only public files have to be copied to the machines.
 //!
-//! Invariant: a file that the authority has not signed is not changed.
+//! Invariant: a file that the CA has not signed is not changed.
 //!
-//! **Not supported:** renewing the authority itself.
+//! **Not supported:** renewing the CA itself.
 
 use std::fmt::Write as _;
 use std::path::{Path, PathBuf};
@@ -15,7 +15,7 @@ use psdb::tls::Validity;
 use tokio_rustls::rustls::pki_types::CertificateDer;
 use tokio_rustls::rustls::pki_types::pem::PemObject as _;
 
-use super::authority::{Authority, CERTIFICATE_FILE};
+use super::ca::{CERTIFICATE_FILE, CertificateAuthority};
 use super::certs::{days_from, valid_for};
 use super::replacement::{Readers, Replacement};
 use crate::exit::Failure;
@@ -36,12 +36,12 @@ pub(crate) struct RenewArguments {
 pub(crate) fn renew(arguments: &RenewArguments) -> Result<String, Failure> {
     let RenewArguments { directory, days } = arguments;
     let shown = directory.display();
-    let places = [directory.join(init::AUTHORITY), directory.clone()];
+    let places = [directory.join(init::CA_DIRECTORY), directory.clone()];
     let place = places.iter().find(|place| place.join(CERTIFICATE_FILE).exists());
     let place = place.ok_or_else(|| {
         Failure::usage(format!("{shown} has no authority; name the directory of init or certs"))
     })?;
-    let authority = Authority::open(place)?;
+    let ca = CertificateAuthority::open(place)?;
     let directories = match init::cluster_of(place) {
         Some(cluster) => entries(&cluster)?,
         None => vec![place.clone()],
@@ -53,13 +53,13 @@ pub(crate) fn renew(arguments: &RenewArguments) -> Result<String, Failure> {
     for directory in directories.iter().filter(|entry| entry.is_dir()) {
         for file in entries(directory)? {
             let Some((old, is_alone)) = first_certificate(&file)? else { continue };
-            if !authority.has_signed(&old) {
+            if !ca.has_signed(&old) {
                 skipped.push(format!(
                     "Not renewed: {} is not a node or client of this authority.\n",
                     file.display()
                 ));
             } else if is_alone {
-                renewed.push((file, authority.renew(&old, valid_for(*days, Vec::new())?)?));
+                renewed.push((file, ca.renew(&old, valid_for(*days, Vec::new())?)?));
             } else {
                 // A renewal would delete the rest.
                 skipped.push(format!(
@@ -84,14 +84,14 @@ pub(crate) fn renew(arguments: &RenewArguments) -> Result<String, Failure> {
     replacement.finish()?;
     text.push_str("\nCopy them to the nodes that run elsewhere. No node needs a restart.\n");
     text.extend(skipped);
-    text.extend(authority.warning_for(*days));
+    text.extend(ca.warning_for(*days));
     Ok(text)
 }
 
 /// The first certificate in a file, and whether the file has nothing else. Returns `None` for the
-/// authority, and for files that are not for certificates.
+/// CA, and for files that are not for certificates.
 fn first_certificate(file: &Path) -> Result<Option<(CertificateDer<'static>, bool)>, Failure> {
-    // Keys are known by their names, since this user may have no right to read them.
+    // Keys are known by their names, since this user may have no permission to read them.
     let name = file.file_name().unwrap_or_default().to_string_lossy();
     let is_key =
         ["key.pem", "privkey.pem"].contains(&name.rsplit(['-', '_']).next().unwrap_or_default());

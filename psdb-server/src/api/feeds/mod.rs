@@ -3,8 +3,8 @@
 //! - `events`: the messages of a feed and of a history.
 //! - `undo`: the messages of an undo.
 //!
-//! Invariant: the right is checked after each message of a stream is made. So a write that follows
-//! a revocation is never delivered.
+//! Invariant: the permission is checked after each message of a stream is made. So a write that
+//! follows a revocation is never delivered.
 
 mod events;
 mod undo;
@@ -159,7 +159,7 @@ impl FeedService for Api {
 }
 
 impl Api {
-    /// Ends a stream when its user loses the right or the node stops, also while it is idle.
+    /// Ends a stream when its user loses the permission or the node stops, also while it is idle.
     fn while_allowed<T: Send + 'static>(
         &self,
         permit: Permit,

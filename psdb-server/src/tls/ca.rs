@@ -1,19 +1,20 @@
-//! The authority in a directory, which signs certificates: `ca.pem` and `ca-key.pem`.
+//! The CA in a directory, which signs certificates: `ca.pem` and `ca-key.pem`.
 //!
 //! | the directory has | what happens |
 //! |---|---|
-//! | neither file | a new authority is made |
+//! | neither file | a new CA is made |
 //! | both files | they are used, whichever program made them |
 //! | one file | it is refused |
 //!
-//! A peer finds the authority of a certificate by the exact bytes of its name. rcgen cannot write
+//! A peer finds the CA of a certificate by the exact bytes of its name. rcgen cannot write
 //! every name, such as one with two `DC` parts. So it only drafts a certificate. This module copies
 //! the name into the draft, and signs that.
 //!
 //! Invariants:
 //! 1. Neither file is ever replaced. Running nodes load `ca.pem` when it changes.
-//! 2. A node that trusts `ca.pem` accepts each certificate that [`Authority::sign`] returns.
-//! 3. Only a certificate that this authority has signed is renewed.
+//! 2. A node that trusts `ca.pem` accepts each certificate that [`CertificateAuthority::sign`]
+//!    returns.
+//! 3. Only a certificate that this CA has signed is renewed.
 
 #![allow(
     clippy::redundant_closure_for_method_calls,
@@ -43,13 +44,13 @@ use yasna::{ASN1Error, ASN1ErrorKind, ASN1Result, Tag};
 use super::replacement::not_written;
 use crate::exit::Failure;
 
-/// The file with the certificate of the authority.
+/// The file with the certificate of the CA.
 pub(super) const CERTIFICATE_FILE: &str = "ca.pem";
 /// The file with its private key.
 pub(super) const KEY_FILE: &str = "ca-key.pem";
 /// How much earlier than now certificates begin, for machines whose clocks are behind.
 pub(super) const CLOCK_MARGIN: Duration = Duration::from_hours(1);
-/// How long a new authority is valid.
+/// How long a new CA is valid.
 const VALIDITY: Duration = Duration::from_hours(3_650 * 24);
 
 /// The positions of fields in the signed part of a certificate of version 3 (RFC 5280, 4.1).
@@ -70,21 +71,21 @@ const SIGNS_CERTIFICATES: u8 = 0x04;
 const DNS_NAME: u64 = 2;
 const IP_ADDRESS: u64 = 7;
 
-/// An authority that can sign.
-pub(super) struct Authority {
+/// A CA that can sign.
+pub(super) struct CertificateAuthority {
     certificate: Certificate,
     signer: Box<dyn Signer>,
     algorithm: &'static SignatureAlgorithm,
-    /// Checks certificates as a node does that trusts only this authority.
+    /// Checks certificates as a node does that trusts only this CA.
     verifier: Arc<dyn ClientCertVerifier>,
     /// A time at which each new certificate is valid, even one of 0 days.
     opened_at: UnixTime,
     validity: Option<Validity>,
 }
 
-impl Authority {
-    /// Opens the authority in this directory, or creates one if the directory has neither file.
-    pub(super) fn open(directory: &Path) -> Result<Authority, Failure> {
+impl CertificateAuthority {
+    /// Opens the CA in this directory, or creates one if the directory has neither file.
+    pub(super) fn open(directory: &Path) -> Result<CertificateAuthority, Failure> {
         let certificate_file = directory.join(CERTIFICATE_FILE);
         let key_file = directory.join(KEY_FILE);
         let shown = directory.display();
@@ -104,10 +105,10 @@ impl Authority {
                 )));
             }
         }
-        Authority::read(&certificate_file, &key_file).map_err(Failure::configuration)
+        CertificateAuthority::read(&certificate_file, &key_file).map_err(Failure::configuration)
     }
 
-    fn read(certificate_file: &Path, key_file: &Path) -> Result<Authority, String> {
+    fn read(certificate_file: &Path, key_file: &Path) -> Result<CertificateAuthority, String> {
         let (shown, shown_key) = (certificate_file.display(), key_file.display());
         // Nodes must be able to read the whole file.
         read_authorities(certificate_file)?;
@@ -124,7 +125,7 @@ impl Authority {
         let (signer, algorithm) =
             algorithms.into_iter().find_map(signer_for).ok_or_else(unsupported)?;
 
-        // The file may have several authorities, such as an old one and a new one.
+        // The file may have several CAs, such as an old one and a new one.
         let public_key = key.public_key().ok_or_else(unsupported)?;
         let all = CertificateDer::pem_file_iter(certificate_file)
             .map_err(|error| format!("{shown}: {error}"))?;
@@ -151,10 +152,10 @@ impl Authority {
         if read_expiry(certificate_file)? < opened_at {
             return Err(format!("a certificate in {shown} has expired; renew or remove it"));
         }
-        Ok(Authority { certificate, signer, algorithm, verifier, opened_at, validity })
+        Ok(CertificateAuthority { certificate, signer, algorithm, verifier, opened_at, validity })
     }
 
-    /// Returns a warning if this authority expires in less than `days` days.
+    /// Returns a warning if this CA expires in less than `days` days.
     pub(super) fn warning_for(&self, days: u32) -> Option<String> {
         let seconds = self.validity?.not_after.as_secs().saturating_sub(self.opened_at.as_secs());
         let left = seconds.div_ceil(Duration::from_hours(24).as_secs());
@@ -172,7 +173,7 @@ impl Authority {
         self.finish(&fields, algorithm)
     }
 
-    /// Whether this is a certificate of a node or a client that this authority has signed. It may
+    /// Whether this is a certificate of a node or a client that this CA has signed. It may
     /// have expired.
     pub(super) fn has_signed(&self, certificate: &CertificateDer<'_>) -> bool {
         Validity::of(certificate).is_some_and(|dates| {
@@ -181,7 +182,7 @@ impl Authority {
     }
 
     /// Returns the same certificate with the dates of `params` and a new serial number, as PEM.
-    /// [`Authority::has_signed`] must have accepted it.
+    /// [`CertificateAuthority::has_signed`] must have accepted it.
     pub(super) fn renew(
         &self,
         certificate: &CertificateDer<'_>,
@@ -224,7 +225,7 @@ impl Authority {
         });
         let certificate = CertificateDer::from(sequence(&[signed, algorithm, signature]));
 
-        // An authority may be limited to some names.
+        // A CA may be limited to some names.
         self.verifier.verify_client_cert(&certificate, &[], self.opened_at).map_err(|error| {
             Failure::configuration(format!(
                 "nodes that trust {CERTIFICATE_FILE} would refuse the new certificate: {error}"
@@ -236,7 +237,7 @@ impl Authority {
     }
 }
 
-/// What is needed of the certificate of an authority.
+/// What is needed of the certificate of a CA.
 struct Certificate {
     /// Its name, as DER.
     subject: Vec<u8>,
@@ -263,7 +264,7 @@ impl Certificate {
 
         let constraints = extension(BASIC_CONSTRAINTS).map(elements).transpose()?;
         let yes = yasna::encode_der(&true);
-        let is_authority = constraints.is_some_and(|fields| fields.first() == Some(&yes));
+        let is_ca = constraints.is_some_and(|fields| fields.first() == Some(&yes));
         let usage = extension(KEY_USAGE)
             .map(|value| yasna::parse_ber(value, |reader| reader.read_bitvec_bytes()));
         let is_allowed = usage.transpose()?.is_none_or(|(bits, _)| {
@@ -274,12 +275,12 @@ impl Certificate {
             subject: field(SUBJECT)?,
             public_key: field(PUBLIC_KEY)?,
             key_identifier,
-            may_sign: is_authority && is_allowed,
+            may_sign: is_ca && is_allowed,
         })
     }
 }
 
-/// Stands for the key of the authority in a draft.
+/// Stands for the key of the CA in a draft.
 struct Unsigned(&'static SignatureAlgorithm);
 
 impl PublicKeyData for Unsigned {
@@ -328,7 +329,7 @@ fn is_there(path: &Path) -> Result<bool, Failure> {
     }
 }
 
-/// Makes a new authority.
+/// Makes a new CA.
 fn create(certificate_file: &Path, key_file: &Path) -> Result<(), Failure> {
     let mut params = CertificateParams::default();
     params.not_before = (SystemTime::now() - CLOCK_MARGIN).into();
