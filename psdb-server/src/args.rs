@@ -17,7 +17,7 @@ use crate::tls::renew::RenewArguments;
 /// Runs a node of PSDB.
 #[derive(Debug, Parser)]
 #[command(name = "psdb-server", version, about)]
-pub(crate) struct Arguments {
+pub(crate) struct ServerArguments {
     #[command(subcommand)]
     pub(crate) role: RoleArguments,
 }

@@ -16,22 +16,22 @@ use psdb::Error;
 
 /// Why the process ends, and with which code.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Failure {
+pub(crate) struct ExitError {
     pub(crate) code: u8,
     pub(crate) message: String,
 }
 
-impl Failure {
-    pub(crate) fn usage(message: impl Into<String>) -> Failure {
-        Failure { code: 2, message: message.into() }
+impl ExitError {
+    pub(crate) fn usage(message: impl Into<String>) -> ExitError {
+        ExitError { code: 2, message: message.into() }
     }
 
-    pub(crate) fn configuration(message: impl Into<String>) -> Failure {
-        Failure { code: 78, message: message.into() }
+    pub(crate) fn configuration(message: impl Into<String>) -> ExitError {
+        ExitError { code: 78, message: message.into() }
     }
 
-    pub(crate) fn io(message: impl Into<String>) -> Failure {
-        Failure { code: 74, message: message.into() }
+    pub(crate) fn io(message: impl Into<String>) -> ExitError {
+        ExitError { code: 74, message: message.into() }
     }
 
     pub(crate) fn exit_code(&self) -> ExitCode {
@@ -39,8 +39,8 @@ impl Failure {
     }
 }
 
-impl From<Error> for Failure {
-    fn from(error: Error) -> Failure {
+impl From<Error> for ExitError {
+    fn from(error: Error) -> ExitError {
         let code = match &error {
             Error::Corrupt { .. } => 65,
             Error::Storage { .. } => 74,
@@ -52,7 +52,7 @@ impl From<Error> for Failure {
             | Error::InvalidName { .. } => 78,
             _ => 70,
         };
-        Failure { code, message: error.to_string() }
+        ExitError { code, message: error.to_string() }
     }
 }
 
@@ -74,7 +74,7 @@ mod tests {
             (another, 78),
             (newer, 78),
         ] {
-            assert_eq!(Failure::from(error.clone()).code, code, "{error}");
+            assert_eq!(ExitError::from(error.clone()).code, code, "{error}");
         }
     }
 }

@@ -22,7 +22,7 @@ use clap::Args;
 use psdb::access::hash_password;
 use psdb::protocol::Hidden;
 
-use crate::exit::Failure;
+use crate::exit::ExitError;
 use crate::tls::certs::{self, CertsArguments};
 
 /// The first port for clients, and the first one for nodes.
@@ -85,18 +85,20 @@ struct Node {
 }
 
 /// Writes all directories, and returns how to start the cluster.
-pub(crate) fn make(arguments: &InitArguments) -> Result<String, Failure> {
+pub(crate) fn make(arguments: &InitArguments) -> Result<String, ExitError> {
     let directory = &arguments.directory;
     if directory.exists() {
         let directory = directory.display();
-        return Err(Failure::usage(format!("{directory} exists already; choose a new directory")));
+        return Err(ExitError::usage(format!(
+            "{directory} exists already; choose a new directory"
+        )));
     }
     let nodes = nodes(arguments)?;
     psdb::validate_database_name(&arguments.admin).map_err(|_| {
-        Failure::usage(format!("--admin '{}': use A-Z a-z 0-9 _ -", arguments.admin))
+        ExitError::usage(format!("--admin '{}': use A-Z a-z 0-9 _ -", arguments.admin))
     })?;
     let password = password(arguments.password_file.as_deref(), &arguments.admin)?;
-    let hash = hash_password(&password.0).map_err(|error| Failure::usage(error.to_string()))?;
+    let hash = hash_password(&password.0).map_err(|error| ExitError::usage(error.to_string()))?;
 
     let first_user = format!("{}\n{}\n", arguments.admin, hash.0);
     let (seeds, next_steps) = match &arguments.kubernetes {
@@ -137,10 +139,10 @@ fn write_secrets(
     directory: &Path,
     namespace: &str,
     first_user: &str,
-) -> Result<(Vec<String>, String), Failure> {
+) -> Result<(Vec<String>, String), ExitError> {
     let is_valid = |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit() || byte == b'-';
     if !(1..=63).contains(&namespace.len()) || !namespace.bytes().all(is_valid) {
-        return Err(Failure::usage(format!("--kubernetes '{namespace}': 1 to 63 of a-z 0-9 -")));
+        return Err(ExitError::usage(format!("--kubernetes '{namespace}': 1 to 63 of a-z 0-9 -")));
     }
 
     let ca = directory.join(CA_DIRECTORY);
@@ -174,7 +176,7 @@ fn write_secrets(
 
 /// Writes the settings of each master's pod. A master that has lost its volume needs a new name,
 /// and its pod cannot get one.
-fn write_master_pods(directory: &Path, namespace: &str) -> Result<(), Failure> {
+fn write_master_pods(directory: &Path, namespace: &str) -> Result<(), ExitError> {
     let [(secret, set, pods), _] = SECRETS;
     let names = || (0..pods).map(|number| format!("{set}-{number}"));
     let peers = quoted(names().map(|name| format!("{name}={name}.{set}.{namespace}.svc:50060")));
@@ -188,7 +190,7 @@ fn write_master_pods(directory: &Path, namespace: &str) -> Result<(), Failure> {
     })
 }
 
-fn make_certificates(ca: &Path, nodes: Vec<String>, hosts: Vec<String>) -> Result<(), Failure> {
+fn make_certificates(ca: &Path, nodes: Vec<String>, hosts: Vec<String>) -> Result<(), ExitError> {
     let directory = ca.to_owned();
     let arguments = CertsArguments {
         directory,
@@ -205,7 +207,7 @@ fn write_nodes(
     directory: &Path,
     nodes: &[Node],
     first_user: &str,
-) -> Result<(Vec<String>, String), Failure> {
+) -> Result<(Vec<String>, String), ExitError> {
     let hosts = nodes.iter().filter_map(|node| Some(node.clients.rsplit_once(':')?.0));
     // A certificate has IPv6 addresses without brackets.
     let hosts = hosts.map(|host| host.trim_start_matches('[').trim_end_matches(']').to_owned());
@@ -235,17 +237,17 @@ fn write_nodes(
 }
 
 /// Reads the names and hosts, and gives each node its ports.
-fn nodes(arguments: &InitArguments) -> Result<Vec<Node>, Failure> {
+fn nodes(arguments: &InitArguments) -> Result<Vec<Node>, ExitError> {
     let [clients, peers] = match arguments.ports.as_deref() {
         None => FIRST_PORTS,
         Some([clients, peers]) => [*clients, *peers],
-        Some(_) => return Err(Failure::usage("--ports needs two ports, such as 50050,50150")),
+        Some(_) => return Err(ExitError::usage("--ports needs two ports, such as 50050,50150")),
     };
     let masters = arguments.masters.iter().map(|text| (text, true));
     let workers = arguments.workers.iter().map(|text| (text, false));
     let mut nodes: Vec<Node> = Vec::new();
     for (text, is_master) in masters.chain(workers) {
-        let wrong = |what: &str| Failure::usage(format!("'{text}': {what}"));
+        let wrong = |what: &str| ExitError::usage(format!("'{text}': {what}"));
         let (name, host) = text.split_once('=').ok_or_else(|| wrong("write ID=HOST"))?;
         psdb::validate_database_name(name).map_err(|_| wrong("an ID has A-Z a-z 0-9 _ -"))?;
         if nodes.iter().any(|node| node.name == name) || [CA_DIRECTORY, "client"].contains(&name) {
@@ -264,7 +266,7 @@ fn nodes(arguments: &InitArguments) -> Result<Vec<Node>, Failure> {
         nodes.push(Node { name: name.to_owned(), is_master, clients, peers });
     }
     if !nodes.iter().any(|node| node.is_master) {
-        return Err(Failure::usage("a cluster needs at least one master"));
+        return Err(ExitError::usage("a cluster needs at least one master"));
     }
     Ok(nodes)
 }
@@ -306,7 +308,7 @@ fn next_steps(directory: &Path, nodes: &[Node]) -> String {
 }
 
 /// Reads the new password of `user`: from the file, the environment or the terminal.
-pub(crate) fn password(file: Option<&Path>, user: &str) -> Result<Hidden<String>, Failure> {
+pub(crate) fn password(file: Option<&Path>, user: &str) -> Result<Hidden<String>, ExitError> {
     if let Some(file) = file {
         let Hidden(text) = psdb::access::read_secret(file).map_err(|error| failed(file, &error))?;
         return Ok(Hidden(text.lines().next().unwrap_or_default().to_owned()));
@@ -316,23 +318,23 @@ pub(crate) fn password(file: Option<&Path>, user: &str) -> Result<Hidden<String>
     }
     let ask = |question: String| {
         rpassword::prompt_password(question).map(Hidden).map_err(|_| {
-            Failure::usage("there is no terminal to ask for a password; use --password-file")
+            ExitError::usage("there is no terminal to ask for a password; use --password-file")
         })
     };
     let password = ask(format!("New password of {user}: "))?;
     if ask("The same again: ".into())? != password {
-        return Err(Failure::usage("the two passwords differ"));
+        return Err(ExitError::usage("the two passwords differ"));
     }
     Ok(password)
 }
 
-fn create(path: &Path) -> Result<(), Failure> {
+fn create(path: &Path) -> Result<(), ExitError> {
     std::fs::create_dir_all(path).map_err(|error| failed(path, &error))
 }
 
 /// Makes a directory that only its owner can open. A master keeps the hashes of passwords and the
 /// secret of all logins below it.
-fn create_private(path: &Path) -> Result<(), Failure> {
+fn create_private(path: &Path) -> Result<(), ExitError> {
     create(path)?;
     #[cfg(unix)]
     {
@@ -343,20 +345,20 @@ fn create_private(path: &Path) -> Result<(), Failure> {
     Ok(())
 }
 
-fn copy(from: &Path, to: &Path) -> Result<(), Failure> {
+fn copy(from: &Path, to: &Path) -> Result<(), ExitError> {
     std::fs::copy(from, to).map(|_| ()).map_err(|error| failed(to, &error))
 }
 
-fn rename(from: &Path, to: &Path) -> Result<(), Failure> {
+fn rename(from: &Path, to: &Path) -> Result<(), ExitError> {
     std::fs::rename(from, to).map_err(|error| failed(from, &error))
 }
 
-fn write(path: &Path, text: &str) -> Result<(), Failure> {
+fn write(path: &Path, text: &str) -> Result<(), ExitError> {
     std::fs::write(path, text).map_err(|error| failed(path, &error))
 }
 
 /// Writes a file that only its owner can read.
-fn write_secret(path: &Path, text: &str) -> Result<(), Failure> {
+fn write_secret(path: &Path, text: &str) -> Result<(), ExitError> {
     write(path, "")?;
     #[cfg(unix)]
     {
@@ -367,8 +369,8 @@ fn write_secret(path: &Path, text: &str) -> Result<(), Failure> {
     write(path, text)
 }
 
-fn failed(path: &Path, error: &std::io::Error) -> Failure {
-    Failure::io(format!("{}: {error}", path.display()))
+fn failed(path: &Path, error: &std::io::Error) -> ExitError {
+    ExitError::io(format!("{}: {error}", path.display()))
 }
 
 #[cfg(all(test, unix))]

@@ -43,9 +43,9 @@ use futures_util::future::LocalBoxFuture;
 use args::{NodeArguments, RoleArguments};
 #[doc(hidden)]
 pub use console::{Console, Shown};
-use exit::Failure;
+use exit::ExitError;
 use psdb::env::descriptors;
-use settings::{Role, Settings};
+use settings::{NodeSettings, ProcessRole};
 
 /// Runs the command line of this process.
 #[doc(hidden)]
@@ -56,7 +56,7 @@ pub fn main() -> ExitCode {
         signals::ignore_hangups();
     }
 
-    let ended = match args::Arguments::parse().role {
+    let ended = match args::ServerArguments::parse().role {
         RoleArguments::Master(arguments) => start("master", arguments),
         RoleArguments::Worker(arguments) => start("worker", arguments),
         RoleArguments::Dev(arguments) => start("dev", arguments),
@@ -83,13 +83,14 @@ pub fn main() -> ExitCode {
 #[doc(hidden)]
 pub fn accepts_settings(kind: &str, text: &str) -> bool {
     toml::from_str(text).is_ok_and(|values| {
-        Settings::resolve(kind, NodeArguments { config: None, print_config: true, values }).is_ok()
+        NodeSettings::resolve(kind, NodeArguments { config: None, print_config: true, values })
+            .is_ok()
     })
 }
 
 /// Runs a node or a cluster, or prints its settings.
-fn start(kind: &str, arguments: NodeArguments) -> Result<(), Failure> {
-    let settings = Settings::resolve(kind, arguments)?;
+fn start(kind: &str, arguments: NodeArguments) -> Result<(), ExitError> {
+    let settings = NodeSettings::resolve(kind, arguments)?;
     log::start(settings.log_format);
     for warning in &settings.warnings {
         tracing::warn!("{warning}");
@@ -105,7 +106,7 @@ fn start(kind: &str, arguments: NodeArguments) -> Result<(), Failure> {
 }
 
 /// Runs the node or the cluster until it ends.
-fn run(settings: &Settings) -> Result<(), Failure> {
+fn run(settings: &NodeSettings) -> Result<(), ExitError> {
     if let Err(error) = descriptors::raise_limit() {
         tracing::warn!(%error, "could not raise the limit of open files");
     }
@@ -113,14 +114,14 @@ fn run(settings: &Settings) -> Result<(), Failure> {
     let runtime = tokio::runtime::Builder::new_multi_thread()
         .enable_all()
         .build()
-        .map_err(|error| Failure::io(format!("could not start: {error}")))?;
+        .map_err(|error| ExitError::io(format!("could not start: {error}")))?;
     // `block_on` would compile a future of a known type three times.
     let work: LocalBoxFuture<'_, _> = Box::pin(async {
         #[cfg(feature = "opentelemetry")]
         let _exporter = traces::Exporter::start(&settings.node_id);
         match settings.role {
-            Role::Dev { .. } => dev::run(settings).await,
-            Role::Master { .. } | Role::Worker { .. } => node::run(settings).await,
+            ProcessRole::Dev { .. } => dev::run(settings).await,
+            ProcessRole::Master { .. } | ProcessRole::Worker { .. } => node::run(settings).await,
         }
     });
     let ended = runtime.block_on(work);

@@ -13,7 +13,7 @@ use psdb::env::Env;
 use psdb::master::{PasswordReset, StoppedMaster};
 use psdb::protocol::Need;
 
-use crate::exit::Failure;
+use crate::exit::ExitError;
 use crate::init;
 
 /// How many names of a list are shown.
@@ -51,9 +51,9 @@ pub(crate) struct ResetArguments {
 }
 
 /// Makes a stopped master the only one of its cluster.
-pub(crate) fn recover(arguments: &RecoverArguments) -> Result<(), Failure> {
+pub(crate) fn recover(arguments: &RecoverArguments) -> Result<(), ExitError> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
-    let runtime = runtime.map_err(|error| Failure::io(format!("could not start: {error}")))?;
+    let runtime = runtime.map_err(|error| ExitError::io(format!("could not start: {error}")))?;
     let _inside = runtime.enter();
     let master = StoppedMaster::open(&Env::real(), &arguments.data_dir)?;
     let name = master.name().to_owned();
@@ -95,14 +95,14 @@ All nodes need release 0.1.2 or later afterwards. Recover only one master."
 }
 
 /// Leaves a new password in the directory of a stopped master.
-pub(crate) fn reset_password(arguments: &ResetArguments) -> Result<(), Failure> {
+pub(crate) fn reset_password(arguments: &ResetArguments) -> Result<(), ExitError> {
     let master = StoppedMaster::open(&Env::real(), &arguments.data_dir)?;
     let (name, user) = (master.name(), &arguments.user);
     let rules = master.metadata().access();
     let Some(record) = rules.users.get(user) else {
         let all = rules.users.keys().map(String::as_str);
         let known = listed(all.filter(|user| rules.allows(user, Need::Cluster)));
-        return Err(Failure::usage(format!(
+        return Err(ExitError::usage(format!(
             "master '{name}' knows no user '{user}'; these have the right 'cluster': {known}"
         )));
     };
@@ -116,7 +116,8 @@ Its old password is lost, and its logins end. Its rights stay, and so do its tok
     confirm(arguments.yes)?;
 
     let password = init::password(arguments.password_file.as_deref(), user)?;
-    let password = hash_password(&password.0).map_err(|error| Failure::usage(error.to_string()))?;
+    let password =
+        hash_password(&password.0).map_err(|error| ExitError::usage(error.to_string()))?;
     master.reset_password(PasswordReset {
         user: user.clone(),
         password,
@@ -128,18 +129,18 @@ Its old password is lost, and its logins end. Its rights stay, and so do its tok
     Ok(())
 }
 
-fn confirm(yes: bool) -> Result<(), Failure> {
+fn confirm(yes: bool) -> Result<(), ExitError> {
     let mut answer = String::new();
     if !yes && std::io::stdin().is_terminal() {
         print!("Continue? [y/N] ");
         let asked =
             std::io::stdout().flush().and_then(|()| std::io::stdin().read_line(&mut answer));
-        asked.map_err(|error| Failure::io(format!("could not ask: {error}")))?;
+        asked.map_err(|error| ExitError::io(format!("could not ask: {error}")))?;
     }
     if yes || ["y", "yes"].contains(&answer.trim()) {
         return Ok(());
     }
-    Err(Failure::usage("nothing was changed; --yes confirms it"))
+    Err(ExitError::usage("nothing was changed; --yes confirms it"))
 }
 
 fn listed<'a>(names: impl Iterator<Item = &'a str>) -> String {

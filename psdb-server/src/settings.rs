@@ -15,14 +15,14 @@ use psdb::{Address, duration, validate_database_name};
 
 use crate::access::{AuditMode, Exposure};
 use crate::args::{LogFormat, NodeArguments, OnOff, TlsMode, UsersMode, Values};
-use crate::exit::Failure;
+use crate::exit::ExitError;
 use crate::serve::Callers;
 use crate::tls::{ListenCertificate, TlsSettings};
 use crate::web::Sites;
 
 /// The kind of process, with the settings that only this kind has.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Role {
+pub(crate) enum ProcessRole {
     Master {
         peers: BTreeMap<String, Address>,
         join: bool,
@@ -71,8 +71,8 @@ pub(crate) struct Protection {
 
 /// All settings of a process.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Settings {
-    pub(crate) role: Role,
+pub(crate) struct NodeSettings {
+    pub(crate) role: ProcessRole,
     pub(crate) node_id: String,
     pub(crate) listen: String,
     pub(crate) peer_listen: String,
@@ -99,14 +99,14 @@ pub(crate) struct Settings {
     pub(crate) warnings: Vec<String>,
 }
 
-impl Settings {
+impl NodeSettings {
     /// Reads the file, adds the defaults of this kind of process (`master`, `worker` or `dev`), and
     /// checks the result.
     ///
     /// # Errors
     ///
     /// Code 2 if a setting is missing or wrong, 78 if the file cannot be read or parsed.
-    pub(crate) fn resolve(kind: &str, arguments: NodeArguments) -> Result<Settings, Failure> {
+    pub(crate) fn resolve(kind: &str, arguments: NodeArguments) -> Result<NodeSettings, ExitError> {
         let NodeArguments { config, print_config, values } = arguments;
 
         let file = config.as_deref().map(read_file).transpose()?.unwrap_or_default();
@@ -126,7 +126,7 @@ impl Settings {
     }
 }
 
-impl Settings {
+impl NodeSettings {
     /// What to warn of, if these ports can be reached by others; `None` if they are meant to be.
     pub(crate) fn exposure(&self, mut ports: Vec<(Callers, String)>) -> Option<Exposure> {
         // The port for metrics is read by clients too. Port 0 stands for any, on the same address.
@@ -137,11 +137,11 @@ impl Settings {
     }
 }
 
-fn read_file(path: &Path) -> Result<Values, Failure> {
+fn read_file(path: &Path) -> Result<Values, ExitError> {
     let text = std::fs::read_to_string(path).map_err(|error| {
-        Failure::configuration(format!("could not read {}: {error}", path.display()))
+        ExitError::configuration(format!("could not read {}: {error}", path.display()))
     })?;
-    let wrong = |reason: String| Failure::configuration(format!("{}: {reason}", path.display()));
+    let wrong = |reason: String| ExitError::configuration(format!("{}: {reason}", path.display()));
     let mut values: Values = toml::from_str(&text).map_err(|error| wrong(error.to_string()))?;
 
     let paths = [
@@ -216,18 +216,18 @@ fn with_defaults(kind: &str, mut values: Values) -> Values {
     values
 }
 
-fn to_toml(values: &Values) -> Result<String, Failure> {
+fn to_toml(values: &Values) -> Result<String, ExitError> {
     toml::to_string(values)
-        .map_err(|error| Failure::configuration(format!("cannot be printed: {error}")))
+        .map_err(|error| ExitError::configuration(format!("cannot be printed: {error}")))
 }
 
 /// Returns a value that this kind of process needs.
-fn required<T>(value: Option<T>, flag: &str) -> Result<T, Failure> {
-    value.ok_or_else(|| Failure::usage(format!("{flag} is missing")))
+fn required<T>(value: Option<T>, flag: &str) -> Result<T, ExitError> {
+    value.ok_or_else(|| ExitError::usage(format!("{flag} is missing")))
 }
 
 /// The settings for TLS; `None` if there are none.
-fn tls(values: &Values, has_peers: bool) -> Result<Option<TlsSettings>, Failure> {
+fn tls(values: &Values, has_peers: bool) -> Result<Option<TlsSettings>, ExitError> {
     let Values { cert, key, ca, client_ca, tls, .. } = values.clone();
     let ca = ca.filter(|_| has_peers);
     let for_clients = match (values.listen_cert.clone(), values.listen_key.clone()) {
@@ -240,19 +240,19 @@ fn tls(values: &Values, has_peers: bool) -> Result<Option<TlsSettings>, Failure>
             })
         }
         (None, None) => None,
-        _ => return Err(Failure::usage("give both --listen-cert and --listen-key, or none")),
+        _ => return Err(ExitError::usage("give both --listen-cert and --listen-key, or none")),
     };
     let (Some(cert), Some(key)) = (cert, key) else {
         let given = [&values.cert, &values.key, &ca, &values.client_ca, &values.listen_cert];
         if given.iter().any(|file| file.is_some()) || tls.is_some() {
-            return Err(Failure::usage("TLS needs both --cert and --key"));
+            return Err(ExitError::usage("TLS needs both --cert and --key"));
         }
         return Ok(None);
     };
 
     let ca = ca.or_else(|| client_ca.clone());
     if has_peers && ca.is_none() {
-        return Err(Failure::usage(
+        return Err(ExitError::usage(
             "--ca is missing: nodes accept each other by the authority of their certificates",
         ));
     }
@@ -276,12 +276,12 @@ fn protection(values: &Values) -> Protection {
 }
 
 /// The names that HTTP accepts; `None` if it is off.
-fn sites(values: &Values) -> Result<Option<Sites>, Failure> {
+fn sites(values: &Values) -> Result<Option<Sites>, ExitError> {
     let own = [&values.listen, &values.advertise, &values.peer_advertise];
     let own: Vec<&str> = own.into_iter().filter_map(Option::as_deref).collect();
     let [hosts, origins] =
         [&values.http_hosts, &values.http_origins].map(|list| list.as_deref().unwrap_or_default());
-    let sites = Sites::new(&own, hosts, origins).map_err(Failure::usage)?;
+    let sites = Sites::new(&own, hosts, origins).map_err(ExitError::usage)?;
     Ok((values.http != Some(OnOff::Off)).then_some(sites))
 }
 
@@ -298,17 +298,17 @@ fn spill(values: &Values) -> SpillLimits {
 }
 
 /// The settings of a single node.
-fn node(role: Role, values: Values) -> Result<Settings, Failure> {
+fn node(role: ProcessRole, values: Values) -> Result<NodeSettings, ExitError> {
     let protection = protection(&values);
     let spill = spill(&values);
     let tls = tls(&values, true)?;
     let sites = sites(&values)?;
     let node_id = required(values.node_id, "--node-id")?;
     validate_database_name(&node_id).map_err(|_| {
-        Failure::usage(format!("--node-id '{node_id}': 1 to 64 of A-Z a-z 0-9 _ -"))
+        ExitError::usage(format!("--node-id '{node_id}': 1 to 64 of A-Z a-z 0-9 _ -"))
     })?;
 
-    let settings = Settings {
+    let settings = NodeSettings {
         role,
         node_id,
         listen: required(values.listen, "--listen")?,
@@ -335,38 +335,44 @@ fn node(role: Role, values: Values) -> Result<Settings, Failure> {
     Ok(settings)
 }
 
-fn master(mut values: Values) -> Result<Settings, Failure> {
+fn master(mut values: Values) -> Result<NodeSettings, ExitError> {
     let shards = required(values.shards, "--shards")?;
     let replicas = required(values.replicas, "--replicas")?;
     if shards == 0 || replicas == 0 {
-        return Err(Failure::usage("--shards and --replicas must be at least 1"));
+        return Err(ExitError::usage("--shards and --replicas must be at least 1"));
     }
 
     let join = values.join.unwrap_or(false);
     let peers = parse_peers(&values.peers.take().unwrap_or_default())?;
     let replace_after = replace_after(&values)?;
     let hold_upgrade = values.hold_upgrade.unwrap_or(false);
-    let role =
-        Role::Master { peers: peers.clone(), join, hold_upgrade, shards, replicas, replace_after };
+    let role = ProcessRole::Master {
+        peers: peers.clone(),
+        join,
+        hold_upgrade,
+        shards,
+        replicas,
+        replace_after,
+    };
     let settings = node(role, values)?;
 
     if join && peers.len() < 2 {
-        return Err(Failure::usage("--join needs --peers with the masters of the cluster"));
+        return Err(ExitError::usage("--join needs --peers with the masters of the cluster"));
     }
     if !peers.is_empty() && !peers.contains_key(&settings.node_id) {
         let id = &settings.node_id;
-        return Err(Failure::usage(format!("--peers names all masters, '{id}' included")));
+        return Err(ExitError::usage(format!("--peers names all masters, '{id}' included")));
     }
     Ok(settings)
 }
 
-fn worker(mut values: Values) -> Result<Settings, Failure> {
+fn worker(mut values: Values) -> Result<NodeSettings, ExitError> {
     let list = required(values.masters.take(), "--masters")?.join(",");
     let masters =
-        parse_url(&list).map_err(|error| Failure::usage(format!("--masters: {error}")))?;
+        parse_url(&list).map_err(|error| ExitError::usage(format!("--masters: {error}")))?;
     let capacity = required(values.capacity, "--capacity")?;
     if capacity == 0 {
-        return Err(Failure::usage("--capacity must be at least 1"));
+        return Err(ExitError::usage("--capacity must be at least 1"));
     }
     let traits = WorkerTraits { zone: values.zone.take(), capacity };
     let slow_query = slow_query(&values)?;
@@ -374,25 +380,25 @@ fn worker(mut values: Values) -> Result<Settings, Failure> {
         (Some(api), Some(account)) => Some(KubernetesSettings { api: api.into(), account }),
         (None, None) => None,
         _ => {
-            return Err(Failure::usage(
+            return Err(ExitError::usage(
                 "give both --kubernetes-api and --service-account, or none",
             ));
         }
     };
-    node(Role::Worker { masters, traits, slow_query, kubernetes }, values)
+    node(ProcessRole::Worker { masters, traits, slow_query, kubernetes }, values)
 }
 
-fn slow_query(values: &Values) -> Result<Duration, Failure> {
+fn slow_query(values: &Values) -> Result<Duration, ExitError> {
     let text = required(values.slow_query.as_deref(), "--slow-query")?;
-    duration::parse(text).map_err(|wrong| Failure::usage(format!("--slow-query {wrong}")))
+    duration::parse(text).map_err(|wrong| ExitError::usage(format!("--slow-query {wrong}")))
 }
 
-fn replace_after(values: &Values) -> Result<Duration, Failure> {
+fn replace_after(values: &Values) -> Result<Duration, ExitError> {
     let text = required(values.replace_after.as_deref(), "--replace-after")?;
-    duration::parse(text).map_err(|wrong| Failure::usage(format!("--replace-after {wrong}")))
+    duration::parse(text).map_err(|wrong| ExitError::usage(format!("--replace-after {wrong}")))
 }
 
-fn dev(values: Values) -> Result<Settings, Failure> {
+fn dev(values: Values) -> Result<NodeSettings, ExitError> {
     let protection = protection(&values);
     let spill = spill(&values);
     let tls = tls(&values, false)?;
@@ -403,14 +409,14 @@ fn dev(values: Values) -> Result<Settings, Failure> {
     let masters = values.masters.unwrap_or_default().join(",");
     let masters = masters
         .parse()
-        .map_err(|_| Failure::usage(format!("--masters '{masters}': how many, for dev")))?;
+        .map_err(|_| ExitError::usage(format!("--masters '{masters}': how many, for dev")))?;
     let workers = required(values.workers, "--workers")?;
     let shards = required(values.shards, "--shards")?;
     let replicas = required(values.replicas, "--replicas")?;
     let replicas = replicas.min(workers);
 
-    Ok(Settings {
-        role: Role::Dev { masters, workers, shards, replicas, replace_after, slow_query },
+    Ok(NodeSettings {
+        role: ProcessRole::Dev { masters, workers, shards, replicas, replace_after, slow_query },
         node_id: required(values.node_id, "--node-id")?,
         listen: required(values.listen, "--listen")?,
         peer_listen: String::new(),
@@ -430,10 +436,10 @@ fn dev(values: Values) -> Result<Settings, Failure> {
     })
 }
 
-fn parse_peers(peers: &[String]) -> Result<BTreeMap<String, Address>, Failure> {
+fn parse_peers(peers: &[String]) -> Result<BTreeMap<String, Address>, ExitError> {
     let mut found = BTreeMap::new();
     for peer in peers {
-        let wrong = |what: &str| Failure::usage(format!("--peers '{peer}': {what}"));
+        let wrong = |what: &str| ExitError::usage(format!("--peers '{peer}': {what}"));
         let (id, address) = peer.split_once('=').ok_or_else(|| wrong("write ID=HOST:PORT"))?;
         let addresses = parse_url(address).map_err(|error| wrong(&error.to_string()))?;
         validate_database_name(id).map_err(|_| wrong("an ID is 1 to 64 of A-Z a-z 0-9 _ -"))?;
@@ -453,24 +459,24 @@ fn check_reachable(
     advertise: Option<&str>,
     flag: &str,
     advertise_flag: &str,
-) -> Result<(), Failure> {
+) -> Result<(), ExitError> {
     let is_wildcard = ["0.0.0.0:", "[::]:"].iter().any(|prefix| listen.starts_with(prefix));
     match advertise {
         Some(address) => parse_url(address)
             .map(|_| ())
-            .map_err(|error| Failure::usage(format!("{advertise_flag}: {error}"))),
-        None if is_wildcard => Err(Failure::usage(format!(
+            .map_err(|error| ExitError::usage(format!("{advertise_flag}: {error}"))),
+        None if is_wildcard => Err(ExitError::usage(format!(
             "other machines cannot connect to {listen} ({flag}); set {advertise_flag} too"
         ))),
         None => Ok(()),
     }
 }
 
-fn scrub_pause(text: &str) -> Result<Duration, Failure> {
+fn scrub_pause(text: &str) -> Result<Duration, ExitError> {
     match duration::parse(text) {
         Ok(pause) if pause >= Duration::from_millis(100) => Ok(pause),
-        Ok(_) => Err(Failure::usage("--scrub-pause must be at least 100ms")),
-        Err(wrong) => Err(Failure::usage(format!("--scrub-pause {wrong}"))),
+        Ok(_) => Err(ExitError::usage("--scrub-pause must be at least 100ms")),
+        Err(wrong) => Err(ExitError::usage(format!("--scrub-pause {wrong}"))),
     }
 }
 
@@ -481,17 +487,17 @@ mod tests {
     use clap::Parser as _;
 
     use super::*;
-    use crate::args::{Arguments, RoleArguments};
+    use crate::args::{RoleArguments, ServerArguments};
 
-    fn resolve(line: &str) -> Result<Settings, Failure> {
+    fn resolve(line: &str) -> Result<NodeSettings, ExitError> {
         let words = std::iter::once("psdb-server").chain(line.split_whitespace());
-        let (kind, arguments) = match Arguments::try_parse_from(words).expect(line).role {
+        let (kind, arguments) = match ServerArguments::try_parse_from(words).expect(line).role {
             RoleArguments::Master(arguments) => ("master", arguments),
             RoleArguments::Worker(arguments) => ("worker", arguments),
             RoleArguments::Dev(arguments) => ("dev", arguments),
             _ => panic!("{line} is no node"),
         };
-        Settings::resolve(kind, arguments)
+        NodeSettings::resolve(kind, arguments)
     }
 
     #[test]
@@ -507,7 +513,7 @@ mod tests {
         assert_eq!((settings.node_id.as_str(), settings.listen.as_str()), ("m1", "127.0.0.1:1"));
         assert_eq!(
             settings.role,
-            Role::Master {
+            ProcessRole::Master {
                 peers: BTreeMap::new(),
                 join: false,
                 hold_upgrade: false,

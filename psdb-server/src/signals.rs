@@ -20,7 +20,7 @@ use std::time::Duration;
 use tokio::runtime;
 use tokio::sync::{Notify, watch};
 
-use crate::exit::Failure;
+use crate::exit::ExitError;
 
 /// The exit code if the timeout or a second signal ends the process: that of the node's failure,
 /// or 0 if it has not failed.
@@ -50,10 +50,10 @@ pub(crate) fn ignore_hangups() {
 }
 
 /// Starts to wait for signals. The returned channel becomes `true` when the process has to stop.
-pub(crate) fn listen() -> Result<watch::Sender<bool>, Failure> {
+pub(crate) fn listen() -> Result<watch::Sender<bool>, ExitError> {
     let (stop, _) = watch::channel(false);
     let started = start(stop.clone());
-    started.map_err(|error| Failure::io(format!("could not watch for signals: {error}")))?;
+    started.map_err(|error| ExitError::io(format!("could not watch for signals: {error}")))?;
     Ok(stop)
 }
 
@@ -99,7 +99,7 @@ pub(crate) async fn asked() {
 }
 
 /// Notes the exit code of a node that has failed.
-pub(crate) fn failed(failure: &Failure) {
+pub(crate) fn failed(failure: &ExitError) {
     EXIT_CODE.store(failure.code, Ordering::Relaxed);
 }
 

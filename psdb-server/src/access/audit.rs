@@ -54,30 +54,30 @@ impl AuditMode {
 
 /// What a request does, for the log.
 #[derive(Clone, Debug)]
-pub(crate) struct Record {
+pub(crate) struct AuditRecord {
     pub(super) mode: AuditMode,
     pub(super) user: Option<String>,
     pub(super) action: String,
 }
 
-impl Default for Record {
+impl Default for AuditRecord {
     /// The record of a request of which nothing is known.
-    fn default() -> Record {
-        Record { mode: AuditMode::All, user: None, action: String::new() }
+    fn default() -> AuditRecord {
+        AuditRecord { mode: AuditMode::All, user: None, action: String::new() }
     }
 }
 
 /// What a service has found out about its request.
 #[derive(Debug, Default)]
-pub(crate) struct Slot {
-    pub(super) record: OnceLock<Record>,
+pub(crate) struct AuditSlot {
+    pub(super) record: OnceLock<AuditRecord>,
     /// The database of a stream, which only its first message names.
     database: OnceLock<String>,
     /// The beginning of the id of the request's transaction.
     transaction: OnceLock<String>,
 }
 
-impl Slot {
+impl AuditSlot {
     /// Notes the database of a stream.
     pub(crate) fn note_database(&self, name: &str) {
         self.database.get_or_init(|| name.chars().take(LONGEST).collect());
@@ -96,7 +96,7 @@ pub(super) struct OpenLine {
     from: Option<SocketAddr>,
     /// The path of the method; `None` when the line is written.
     path: Option<String>,
-    pub(super) slot: Arc<Slot>,
+    pub(super) slot: Arc<AuditSlot>,
 }
 
 impl OpenLine {
@@ -145,12 +145,12 @@ fn method_of(path: &str) -> &str {
 
 /// Writes the line of a request to `path` that is refused before its user is known.
 pub(crate) fn write_refusal(path: &str, from: Option<SocketAddr>, code: &str) {
-    let record = Record { action: format!("{} ", method_of(path)), ..Record::default() };
+    let record = AuditRecord { action: format!("{} ", method_of(path)), ..AuditRecord::default() };
     write(AuditMode::Admin, &record, from, code);
 }
 
 /// Writes a line, if the node is to write down such requests. `result` is a code such as `OK`.
-pub(crate) fn write(mode: AuditMode, record: &Record, from: Option<SocketAddr>, result: &str) {
+pub(crate) fn write(mode: AuditMode, record: &AuditRecord, from: Option<SocketAddr>, result: &str) {
     let is_refusal = ["PERMISSION_DENIED", "UNAUTHENTICATED"].contains(&result);
     if record.mode > mode && !is_refusal {
         return;

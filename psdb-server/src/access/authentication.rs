@@ -13,12 +13,12 @@ use psdb::wire::status;
 use psdb::{Error, Outcome};
 use tonic::body::Body;
 
-use super::audit::{AuditMode, OpenLine, Record, Slot};
+use super::audit::{AuditMode, AuditRecord, AuditSlot, OpenLine};
 use super::rules::FIRST_ANSWER_TIMEOUT;
 use super::{Access, Bearer, check_with};
 use crate::answer_end;
 use crate::limiter::time_left;
-use crate::tls::Caller;
+use crate::tls::RemoteCaller;
 
 /// How the paths of health checks begin.
 const HEALTH: &str = "/grpc.health.v1.Health/";
@@ -37,7 +37,7 @@ impl Access {
             return next(request).await;
         }
 
-        let from = request.extensions().get().and_then(|caller: &Caller| caller.address);
+        let from = request.extensions().get().and_then(|caller: &RemoteCaller| caller.address);
         let is_open = operation_of(path).is_some_and(Operation::is_open);
         let line = OpenLine::new(self.audit, path.to_owned(), from);
         request.extensions_mut().insert(line.slot.clone());
@@ -80,7 +80,7 @@ impl Access {
     /// Describes a request for the audit log. Only the first description counts.
     pub(crate) async fn describe(
         &self,
-        slot: &Slot,
+        slot: &AuditSlot,
         bearer: &Bearer,
         effect: Effect,
         action: String,
@@ -89,7 +89,7 @@ impl Access {
             return;
         }
         let user = self.name_of_user(bearer).await;
-        let _first = slot.record.set(Record { mode: AuditMode::of(effect), user, action });
+        let _first = slot.record.set(AuditRecord { mode: AuditMode::of(effect), user, action });
     }
 
     /// Checks whether the metrics may be read. With users, this needs the permission `cluster`.

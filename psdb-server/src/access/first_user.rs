@@ -11,7 +11,7 @@ use psdb::protocol::{AccessChange, Hidden, Right, Role};
 use psdb::{Client, Error};
 
 use super::Access;
-use crate::exit::Failure;
+use crate::exit::ExitError;
 
 /// The pause between two attempts.
 const PAUSE: Duration = Duration::from_millis(500);
@@ -29,9 +29,10 @@ impl FirstUser {
     /// # Errors
     ///
     /// Code 78 when it cannot be read.
-    pub(crate) fn read(file: &Path) -> Result<FirstUser, Failure> {
-        let wrong =
-            |what: &str| Failure::configuration(format!("--first-user {}: {what}", file.display()));
+    pub(crate) fn read(file: &Path) -> Result<FirstUser, ExitError> {
+        let wrong = |what: &str| {
+            ExitError::configuration(format!("--first-user {}: {what}", file.display()))
+        };
         let Hidden(text) =
             psdb::access::read_secret(file).map_err(|error| wrong(&error.to_string()))?;
         match text.lines().collect::<Vec<_>>()[..] {

@@ -25,7 +25,7 @@ use psdb::transport::{Message, Service};
 use psdb::{DatabaseId, Error};
 use tokio::time::timeout;
 
-use super::audit::{self, AuditMode, Record};
+use super::audit::{self, AuditMode, AuditRecord};
 use super::bearer::key_of_user;
 use super::targets::describe_message;
 use super::{Access, Bearer, check_with, named};
@@ -94,7 +94,7 @@ pub(crate) struct Checked {
     /// Whether the user may not see everything in the answer.
     pub(crate) is_filtered: bool,
     /// What to write into the audit log when the answer is there.
-    record: Option<Record>,
+    record: Option<AuditRecord>,
     /// The claim of a message that may wait for a lock.
     pub(crate) claim: Option<WaitingClaim>,
     /// The database whose feed the message polls.
@@ -139,7 +139,7 @@ fn feed_page(answer: &[u8]) -> Option<Box<FeedPage>> {
 
 /// Says in a record what a request to a shard does, and returns its database. A transaction is
 /// described by its first step.
-fn describe(request: &ShardRequest, record: &mut Record) -> Option<DatabaseId> {
+fn describe(request: &ShardRequest, record: &mut AuditRecord) -> Option<DatabaseId> {
     let Some(operation) = request.operation() else {
         record.action = Need::Node.action();
         return None;
@@ -174,7 +174,7 @@ fn describe(request: &ShardRequest, record: &mut Record) -> Option<DatabaseId> {
 
 /// Says in the record of a message which transaction it belongs to. The log gets too little of an
 /// id to use it.
-fn note_transaction(request: &TransactionRequest, record: &mut Record) {
+fn note_transaction(request: &TransactionRequest, record: &mut AuditRecord) {
     let shown = |id: &TransactionId| format!("transaction {:012x}", id >> 80);
     match request {
         TransactionRequest::Prepare { part, .. } => {
@@ -225,7 +225,7 @@ impl Access {
     ) -> Result<Checked, Error> {
         let rules = self.rules().await?;
         let user = self.user(&rules, bearer)?;
-        let mut record = Record { user: user.map(str::to_owned), ..Record::default() };
+        let mut record = AuditRecord { user: user.map(str::to_owned), ..AuditRecord::default() };
 
         let mut claim = None;
         let mut feed = None;

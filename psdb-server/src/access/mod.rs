@@ -47,13 +47,13 @@ use psdb::protocol::{AccessChange, AccessRules, Need, Right, UserKey};
 use psdb::{Client, DatabaseId, Error, Outcome, Timestamp};
 use tokio::sync::watch;
 
-pub(crate) use audit::{AuditMode, Slot, write_refusal};
+pub(crate) use audit::{AuditMode, AuditSlot, write_refusal};
 pub(crate) use bearer::Bearer;
 pub(crate) use exposure::Exposure;
 pub(crate) use first_user::FirstUser;
 pub(crate) use messages::{Checked, WaitingClaim};
 pub(crate) use password_reset::apply_password_reset;
-pub(crate) use rules::Origin;
+pub(crate) use rules::RulesSource;
 pub(crate) use targets::{describe, describe_change, describe_new_user};
 
 use logins::Logins;

@@ -15,7 +15,7 @@ use psdb::storage::Directory;
 use psdb::{Client, Error};
 
 use super::AuditMode;
-use super::audit::{self, Record};
+use super::audit::{self, AuditRecord};
 
 /// The pause between two attempts to reach the masters.
 const PAUSE: Duration = Duration::from_millis(200);
@@ -54,7 +54,7 @@ async fn set(reset: PasswordReset, master: &str, client: &Client) -> Result<(), 
     }
 
     let action = format!("ResetPassword of user '{user}' from the disk of master '{master}'");
-    let record = Record { mode: AuditMode::Admin, action, ..Record::default() };
+    let record = AuditRecord { mode: AuditMode::Admin, action, ..AuditRecord::default() };
     audit::write(AuditMode::Admin, &record, None, "BEGUN");
     let changed = client.change_access(AccessChange::SetPassword { name: user, password }).await;
     let result = changed.as_ref().map_or_else(|error| error.code().as_str(), |()| "OK");

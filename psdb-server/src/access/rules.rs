@@ -39,7 +39,7 @@ pub(super) const FIRST_ANSWER_TIMEOUT: Duration = Duration::from_secs(3);
 const MARKER: &str = "no-users";
 
 /// Where the rules come from.
-pub(crate) struct Origin<'a> {
+pub(crate) struct RulesSource<'a> {
     pub(crate) client: Client,
     /// The name of this node.
     pub(crate) node: &'a str,
@@ -58,8 +58,9 @@ pub(crate) struct Origin<'a> {
 
 impl Access {
     /// Starts to follow the rules.
-    pub(crate) fn start(origin: Origin<'_>) -> Arc<Access> {
-        let Origin { client, node, directory, is_strict, audit, exposure, tls, roles } = origin;
+    pub(crate) fn start(origin: RulesSource<'_>) -> Arc<Access> {
+        let RulesSource { client, node, directory, is_strict, audit, exposure, tls, roles } =
+            origin;
         let directory = directory.cloned();
         let had_no_users =
             directory.as_ref().is_some_and(|it| it.env().disk().exists(&it.path().join(MARKER)));

@@ -12,7 +12,7 @@ use tonic::{Request, Response, Status};
 use super::fields::{failed_access, failed_in};
 use super::{Answer, Api, failed};
 use crate::access::{describe_change, describe_new_user};
-use crate::tls::Caller;
+use crate::tls::RemoteCaller;
 
 impl Api {
     /// Reads the permission in a request. The audit log has the request also if that fails.
@@ -45,7 +45,7 @@ impl Api {
 #[tonic::async_trait]
 impl AccessService for Api {
     async fn login(&self, request: Request<v1::LoginRequest>) -> Answer<v1::LoginResponse> {
-        let from = request.extensions().get().and_then(|caller: &Caller| caller.address);
+        let from = request.extensions().get().and_then(|caller: &RemoteCaller| caller.address);
         self.permit(&request).describe(Operation::Login, &request.get_ref().user).await;
         let v1::LoginRequest { user, password } = request.into_inner();
         let logged_in = self.access.log_in(&user, password, from.map(|from| from.ip())).await;

@@ -8,7 +8,7 @@ use tonic::{Request, Response, Streaming};
 
 use super::fields::Fields;
 use super::insertions::Insertions;
-use super::streams::Messages;
+use super::streams::MessageStream;
 use super::{Answer, Api, changes, reads};
 
 #[tonic::async_trait]
@@ -27,7 +27,7 @@ impl DocumentService for Api {
         Ok(Response::new(Insertions::begin(self, request).await.answer_once().await?))
     }
 
-    type ImportDocumentsStream = Messages<v1::InsertDocumentsResponse>;
+    type ImportDocumentsStream = MessageStream<v1::InsertDocumentsResponse>;
 
     async fn import_documents(
         &self,
@@ -107,7 +107,7 @@ impl DocumentService for Api {
             .await
     }
 
-    type QueryDocumentsStream = Messages<v1::QueryDocumentsResponse>;
+    type QueryDocumentsStream = MessageStream<v1::QueryDocumentsResponse>;
 
     async fn query_documents(
         &self,
@@ -123,7 +123,7 @@ impl DocumentService for Api {
         self.answer(request, Fields::of_count, reads::count).await
     }
 
-    type GroupDocumentsStream = Messages<v1::GroupDocumentsResponse>;
+    type GroupDocumentsStream = MessageStream<v1::GroupDocumentsResponse>;
 
     async fn group_documents(
         &self,
@@ -132,7 +132,7 @@ impl DocumentService for Api {
         self.stream(request, Fields::of_group, reads::group).await
     }
 
-    type ListDistinctValuesStream = Messages<v1::ListDistinctValuesResponse>;
+    type ListDistinctValuesStream = MessageStream<v1::ListDistinctValuesResponse>;
 
     async fn list_distinct_values(
         &self,

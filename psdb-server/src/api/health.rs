@@ -75,17 +75,17 @@ impl std::fmt::Debug for Readiness {
 
 /// What a request asks for.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Subject {
+pub(crate) enum HealthSubject {
     Serving,
     Ready,
 }
 
-impl Subject {
+impl HealthSubject {
     /// Finds the subject by the name in the request.
-    fn named(name: &str) -> Result<Subject, Status> {
+    fn named(name: &str) -> Result<HealthSubject, Status> {
         match name {
-            READY => Ok(Subject::Ready),
-            name if name.is_empty() || SERVICES.contains(&name) => Ok(Subject::Serving),
+            READY => Ok(HealthSubject::Ready),
+            name if name.is_empty() || SERVICES.contains(&name) => Ok(HealthSubject::Serving),
             _ => Err(Status::not_found(format!(
                 "there is no service '{name}'; ask for none, '{READY}', or one of {}",
                 SERVICES.join(", ")
@@ -100,7 +100,7 @@ impl Health for Api {
         &self,
         request: Request<HealthCheckRequest>,
     ) -> Result<Response<HealthCheckResponse>, Status> {
-        let subject = Subject::named(&request.get_ref().service)?;
+        let subject = HealthSubject::named(&request.get_ref().service)?;
         // A part of the deadline is left for the answer: "not serving" is better than no answer.
         let timeout = time_left(request.metadata().as_ref())
             .map_or(STATUS_TIMEOUT, |left| STATUS_TIMEOUT.min(left * 9 / 10));
@@ -114,7 +114,7 @@ impl Health for Api {
         &self,
         request: Request<HealthCheckRequest>,
     ) -> Result<Response<Self::WatchStream>, Status> {
-        let subject = Subject::named(&request.get_ref().service)?;
+        let subject = HealthSubject::named(&request.get_ref().service)?;
         let begin = (self.clone(), None);
         let changes = unfold(begin, move |(api, last): (Api, Option<ServingStatus>)| async move {
             if last.is_some() && api.is_stopping() {
@@ -139,18 +139,22 @@ impl Api {
     }
 
     /// The same answer for a probe over HTTP.
-    pub(crate) async fn passes_probe(&self, subject: Subject) -> bool {
+    pub(crate) async fn passes_probe(&self, subject: HealthSubject) -> bool {
         self.health_of(subject, STATUS_TIMEOUT).await == ServingStatus::Serving
     }
 
-    async fn health_of(&self, subject: Subject, timeout: Duration) -> ServingStatus {
-        let is_serving =
-            !self.is_stopping() && (subject == Subject::Serving || self.is_ready(timeout).await);
+    async fn health_of(&self, subject: HealthSubject, timeout: Duration) -> ServingStatus {
+        let is_serving = !self.is_stopping()
+            && (subject == HealthSubject::Serving || self.is_ready(timeout).await);
         if is_serving { ServingStatus::Serving } else { ServingStatus::NotServing }
     }
 
     /// Waits until the health differs from `last`, and returns it.
-    async fn next_health(&self, subject: Subject, last: Option<ServingStatus>) -> ServingStatus {
+    async fn next_health(
+        &self,
+        subject: HealthSubject,
+        last: Option<ServingStatus>,
+    ) -> ServingStatus {
         loop {
             let now = self.health_of(subject, STATUS_TIMEOUT).await;
             if last != Some(now) {
@@ -158,7 +162,7 @@ impl Api {
             }
             tokio::select! {
                 () = stopped(self.stopping.clone()) => return ServingStatus::NotServing,
-                () = tokio::time::sleep(WATCH_INTERVAL), if subject == Subject::Ready => {}
+                () = tokio::time::sleep(WATCH_INTERVAL), if subject == HealthSubject::Ready => {}
             }
         }
     }

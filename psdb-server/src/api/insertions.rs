@@ -22,7 +22,7 @@ use tonic::{Code, Request, Status, Streaming};
 use super::Api;
 use super::fields::Fields;
 use super::permit::Permit;
-use super::streams::Messages;
+use super::streams::MessageStream;
 
 /// The largest number of results in one answer of an import. They take less than 4 MiB, even if all
 /// of them are errors.
@@ -73,7 +73,7 @@ impl Insertions {
     }
 
     /// Inserts all documents, and answers after each message.
-    pub(super) fn answer_each(self) -> Messages<v1::InsertDocumentsResponse> {
+    pub(super) fn answer_each(self) -> MessageStream<v1::InsertDocumentsResponse> {
         let begin = Some((self, Vec::new().into_iter()));
         Box::pin(unfold(begin, |state| async {
             let (mut stream, mut results) = state?;

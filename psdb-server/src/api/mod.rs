@@ -61,7 +61,7 @@ use tonic_health::pb::health_server::HealthServer;
 
 use crate::access::Access;
 use crate::limiter::time_left;
-pub(crate) use health::Subject;
+pub(crate) use health::HealthSubject;
 use open_transactions::OpenTransactions;
 
 /// How long a request without a deadline may take.
@@ -88,8 +88,8 @@ pub(crate) struct Api {
     stopping: watch::Receiver<bool>,
     readiness: health::Readiness,
     transactions: OpenTransactions,
-    imports: files::Turns,
-    exports: files::Turns,
+    imports: files::FileTurns,
+    exports: files::FileTurns,
     /// The cluster in this process, if it may have faults.
     dev: Option<Cluster>,
     /// Whether `client` has a user of its own, whose permissions other nodes check.
@@ -113,8 +113,8 @@ impl Api {
             stopping,
             readiness: health::Readiness::default(),
             transactions,
-            imports: files::Turns::default(),
-            exports: files::Turns::default(),
+            imports: files::FileTurns::default(),
+            exports: files::FileTurns::default(),
             dev: None,
             is_remote: false,
         }

@@ -53,7 +53,7 @@ pub(super) struct OpenTransactions {
 }
 
 /// The two kinds of transactions.
-pub(super) enum Work {
+pub(super) enum AnyTransaction {
     Writing(Transaction),
     Reading(Snapshot),
 }
@@ -71,7 +71,7 @@ struct Table {
 struct Open {
     owner: Owner,
     name: Option<NamedRequest>,
-    work: Work,
+    work: AnyTransaction,
     /// The permissions that its calls have needed.
     needs: Needs,
     is_committing: bool,
@@ -117,7 +117,7 @@ impl OpenTransactions {
         &self,
         owner: Owner,
         name: Option<NamedRequest>,
-        work: Work,
+        work: AnyTransaction,
     ) -> Result<String> {
         let number =
             Number::from(self.env.random_u64()) << 64 | Number::from(self.env.random_u64());
@@ -153,7 +153,11 @@ impl OpenTransactions {
     }
 
     /// The client for a call inside a transaction. The user has the permission for this call.
-    pub(super) fn enter(&self, owner: Owner, target: Target<'_>) -> Result<(Client, Option<Call>)> {
+    pub(super) fn enter(
+        &self,
+        owner: Owner,
+        target: Target<'_>,
+    ) -> Result<(Client, Option<TransactionCall>)> {
         let mut table = self.table.lock();
         let number = self.find(&table, owner, target.transaction)?;
         let Some(open) = table.open.get_mut(&number) else {
@@ -169,13 +173,13 @@ impl OpenTransactions {
 
         open.needs.add(target);
         let client = match &open.work {
-            Work::Writing(transaction) => transaction.client(),
-            Work::Reading(snapshot) => {
+            AnyTransaction::Writing(transaction) => transaction.client(),
+            AnyTransaction::Reading(snapshot) => {
                 open.ends_at = self.env.instant() + Limits::TRANSACTION_TIME;
                 snapshot.client()
             }
         };
-        Ok((client, Some(Call { transactions: self.clone(), number })))
+        Ok((client, Some(TransactionCall { transactions: self.clone(), number })))
     }
 
     /// Commits a transaction, if `check` allows all that its calls have needed. A later call has
@@ -189,8 +193,8 @@ impl OpenTransactions {
         let (number, end) =
             self.decide(owner, id, |open| match (check(&open.needs), &open.work) {
                 (Err(refusal), _) => End::Failed(refusal),
-                (Ok(()), Work::Reading(_)) => End::Committed,
-                (Ok(()), Work::Writing(transaction)) => End::Known(transaction.clone()),
+                (Ok(()), AnyTransaction::Reading(_)) => End::Committed,
+                (Ok(()), AnyTransaction::Writing(transaction)) => End::Known(transaction.clone()),
             })?;
         self.result(number, end).await
     }
@@ -278,12 +282,12 @@ impl OpenTransactions {
 }
 
 /// A call inside a transaction. When it ends, the transaction's memory is counted again.
-pub(super) struct Call {
+pub(super) struct TransactionCall {
     transactions: OpenTransactions,
     number: Number,
 }
 
-impl Call {
+impl TransactionCall {
     /// Fails, and ends the transaction, if the node has no room for what it has now.
     pub(super) fn count(&self) -> Result<()> {
         let OpenTransactions { table, env, .. } = &self.transactions;
@@ -291,7 +295,7 @@ impl Call {
     }
 }
 
-impl Drop for Call {
+impl Drop for TransactionCall {
     fn drop(&mut self) {
         let _told_to_the_next_call = self.count();
     }
@@ -327,11 +331,11 @@ impl Table {
         self.open_bytes -= open.bytes;
         let kept_bytes = match (&end, &open.work) {
             (End::Known(transaction), _) => transaction.size_bytes(),
-            (End::Failed(error), Work::Writing(transaction)) => {
+            (End::Failed(error), AnyTransaction::Writing(transaction)) => {
                 transaction.abort();
                 error.to_string().len()
             }
-            (End::Failed(error), Work::Reading(_)) => error.to_string().len(),
+            (End::Failed(error), AnyTransaction::Reading(_)) => error.to_string().len(),
             (End::Committed, _) => 0,
         };
 
@@ -366,23 +370,23 @@ impl Table {
 impl Open {
     /// Its end, if that is decided already: it has failed, or its commit has begun.
     fn own_end(&self) -> Option<End> {
-        let Work::Writing(transaction) = &self.work else { return None };
+        let AnyTransaction::Writing(transaction) = &self.work else { return None };
         (self.is_committing || !transaction.is_open()).then(|| End::Known(transaction.clone()))
     }
 
     fn end_by_time(&self) -> End {
         let seconds = Limits::TRANSACTION_TIME.as_secs();
         let limit = match self.work {
-            Work::Writing(_) => format!("it took more than {seconds} seconds"),
-            Work::Reading(_) => format!("it had no call for {seconds} seconds"),
+            AnyTransaction::Writing(_) => format!("it took more than {seconds} seconds"),
+            AnyTransaction::Reading(_) => format!("it had no call for {seconds} seconds"),
         };
         self.own_end().unwrap_or(End::Failed(Error::TransactionLimit { limit }))
     }
 
     fn size_bytes(&self) -> usize {
         let work = match &self.work {
-            Work::Writing(transaction) => transaction.size_bytes(),
-            Work::Reading(_) => 0,
+            AnyTransaction::Writing(transaction) => transaction.size_bytes(),
+            AnyTransaction::Reading(_) => 0,
         };
         ENTRY_BYTES + self.needs.size_bytes() + work
     }
@@ -437,7 +441,9 @@ mod tests {
         client: &Client,
         transactions: &OpenTransactions,
     ) -> (String, Result<()>) {
-        let id = transactions.add(None, None, Work::Writing(client.begin())).expect("it has room");
+        let id = transactions
+            .add(None, None, AnyTransaction::Writing(client.begin()))
+            .expect("it has room");
         let target = Target { transaction: &id, ..Target::new(Operation::Insert, "films") };
         let (client, call) = transactions.enter(None, target).expect("it is open");
         client.database("films").insert_json("{}").await.expect("it is valid");
@@ -485,7 +491,7 @@ mod tests {
     #[tokio::test]
     async fn a_full_node_refuses_transactions_until_one_ends() {
         let (client, transactions) = node().await;
-        let add = || transactions.add(None, None, Work::Writing(client.begin()));
+        let add = || transactions.add(None, None, AnyTransaction::Writing(client.begin()));
         let ids: Vec<_> = (0..OPEN_COUNT).map(|_| add().expect("it has room")).collect();
         assert!(matches!(add(), Err(Error::Overloaded { .. })));
         transactions.abort(None, &ids[0]).await.expect("it is open");

@@ -12,9 +12,9 @@ use psdb::wire::methods::Target;
 use tonic::Request;
 use tonic::metadata::MetadataMap;
 
-use super::streams::Messages;
+use super::streams::MessageStream;
 use super::{Api, failed, timeout_of};
-use crate::access::{Access, Bearer, Owner, Slot, describe};
+use crate::access::{Access, AuditSlot, Bearer, Owner, describe};
 
 /// The user of a request.
 #[derive(Clone)]
@@ -24,7 +24,7 @@ pub(super) struct Permit {
     /// The timeout of the request.
     pub(super) timeout: Duration,
     /// For the audit log.
-    slot: Arc<Slot>,
+    slot: Arc<AuditSlot>,
 }
 
 /// The permissions that a transaction or a stream needs: a role for each of its databases.
@@ -138,8 +138,8 @@ impl Permit {
     pub(super) fn guard<T: Send + 'static>(
         self,
         needs: Needs,
-        messages: Messages<T>,
-    ) -> Messages<T> {
+        messages: MessageStream<T>,
+    ) -> MessageStream<T> {
         let begin = Some((self, needs, messages));
         Box::pin(unfold(begin, move |state| async move {
             let (permit, needs, mut messages) = state?;

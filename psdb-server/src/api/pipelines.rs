@@ -19,8 +19,8 @@ use tonic::Request;
 use super::fields::Fields;
 use super::permit::{Needs, Permit};
 use super::reads::{millis, reading, sized};
-use super::scope::Scope;
-use super::streams::{Batches, Messages, Results};
+use super::scope::RequestScope;
+use super::streams::{MessageStream, ResultBatches, StreamedResults};
 use super::{Answer, Api, parameters, steps};
 
 /// The most bytes of JSON in one result. With it a message stays below the 32 MiB that the manual
@@ -31,7 +31,7 @@ const RESULT_BYTES: usize = 31 << 20;
 struct Admitted {
     spec: PipelineSpec,
     documents: Documents,
-    scope: Scope,
+    scope: RequestScope,
     needs: Needs,
 }
 
@@ -75,7 +75,7 @@ impl Api {
 
 #[tonic::async_trait]
 impl PipelineService for Api {
-    type RunPipelineStream = Messages<v1::RunPipelineResponse>;
+    type RunPipelineStream = MessageStream<v1::RunPipelineResponse>;
 
     async fn run_pipeline(
         &self,
@@ -89,7 +89,7 @@ impl PipelineService for Api {
                 self.admit_pipeline(&permit, Operation::Pipeline, request).await?;
             let writes = spec.target().is_some();
             let rows = scope.end(documents.pipeline(spec).await)?;
-            let messages = Batches::of(Encoded(rows)).into_stream();
+            let messages = ResultBatches::of(Encoded(rows)).into_stream();
             // The insertions are done by now, so a refusal would misreport their outcome.
             Ok(if writes { messages } else { permit.guard(needs, messages) })
         };
@@ -117,7 +117,7 @@ impl PipelineService for Api {
 /// The results of a pipeline, as JSON text.
 struct Encoded(Rows);
 
-impl Results for Encoded {
+impl StreamedResults for Encoded {
     type Item = Bytes;
     type Message = v1::RunPipelineResponse;
 

@@ -12,7 +12,7 @@ use psdb::wire::document::{from_found, from_skipped};
 use psdb::{Error, Result};
 
 use super::parameters;
-use super::streams::{Batches, Messages, Results};
+use super::streams::{MessageStream, ResultBatches, StreamedResults};
 
 /// Reads a document by its id. The answer is empty if the document does not exist.
 pub(super) async fn get(
@@ -48,7 +48,7 @@ pub(super) async fn get_by(
 pub(super) async fn find(
     documents: Documents,
     mut request: v1::QueryDocumentsRequest,
-) -> Result<Messages<v1::QueryDocumentsResponse>> {
+) -> Result<MessageStream<v1::QueryDocumentsResponse>> {
     let token = Some(std::mem::take(&mut request.page_token)).filter(|token| !token.is_empty());
     let size = u64::from(request.page_size);
     if size == 0 && token.is_some() {
@@ -64,7 +64,7 @@ pub(super) async fn find(
         page.results.reverse();
         Source::Page(page, age)
     };
-    Ok(Batches::of(Found { source, selects }).into_stream())
+    Ok(ResultBatches::of(Found { source, selects }).into_stream())
 }
 
 /// Returns all results of a query in one message; `None` if they have more than `room` bytes.
@@ -80,7 +80,7 @@ pub(super) async fn find_all(
     let selects = request.select.is_some();
     let (documents, query) = query_of(documents, request)?;
     let source = Source::All(documents.find(query).await?);
-    let mut batches = Batches::of(Found { source, selects });
+    let mut batches = ResultBatches::of(Found { source, selects });
     let mut all = v1::QueryDocumentsResponse::default();
     while let Some(part) = batches.next().await? {
         let Some(left) = room.checked_sub(part.encoded_len()) else { return Ok(None) };
@@ -119,7 +119,7 @@ pub(super) async fn count(
 pub(super) async fn group(
     documents: Documents,
     request: v1::GroupDocumentsRequest,
-) -> Result<Messages<v1::GroupDocumentsResponse>> {
+) -> Result<MessageStream<v1::GroupDocumentsResponse>> {
     let has_list = !request.aggregates.is_empty();
     if has_list && request.aggregate.is_some() {
         return Err(refused("use either aggregate or aggregates"));
@@ -133,13 +133,13 @@ pub(super) async fn group(
         ..GroupSpec::by(request.key)
     };
     let documents = documents.reading(reading(request.at_one_moment, request.max_age_millis)?);
-    Ok(Batches::of(Grouped { groups: documents.group(spec).await?, has_list }).into_stream())
+    Ok(ResultBatches::of(Grouped { groups: documents.group(spec).await?, has_list }).into_stream())
 }
 
 pub(super) async fn distinct(
     documents: Documents,
     request: v1::ListDistinctValuesRequest,
-) -> Result<Messages<v1::ListDistinctValuesResponse>> {
+) -> Result<MessageStream<v1::ListDistinctValuesResponse>> {
     let spec = GroupSpec {
         filter: request.filter.map(lambda),
         strict: request.strict,
@@ -147,7 +147,7 @@ pub(super) async fn distinct(
         ..GroupSpec::by(request.lambda)
     };
     let documents = documents.reading(reading(request.at_one_moment, request.max_age_millis)?);
-    Ok(Batches::of(Keys(documents.group(spec).await?)).into_stream())
+    Ok(ResultBatches::of(Keys(documents.group(spec).await?)).into_stream())
 }
 
 pub(super) async fn describe(
@@ -256,7 +256,7 @@ enum Source {
     Page(ResultPage<Row>, Duration),
 }
 
-impl Results for Found {
+impl StreamedResults for Found {
     type Item = Bytes;
     type Message = v1::QueryDocumentsResponse;
 
@@ -293,7 +293,7 @@ struct Grouped {
     has_list: bool,
 }
 
-impl Results for Grouped {
+impl StreamedResults for Grouped {
     type Item = v1::Group;
     type Message = v1::GroupDocumentsResponse;
 
@@ -315,7 +315,7 @@ impl Results for Grouped {
 /// The keys of groups.
 struct Keys(Groups);
 
-impl Results for Keys {
+impl StreamedResults for Keys {
     type Item = Bytes;
     type Message = v1::ListDistinctValuesResponse;
 

@@ -1,4 +1,4 @@
-//! `Scope`: the client for one request, once its user is admitted.
+//! `RequestScope`: the client for one request, once its user is admitted.
 //!
 //! It has the idempotency key or the transaction of the request. The code that answers the request
 //! does not know the difference.
@@ -14,22 +14,22 @@ use psdb::{Client, Error, Result};
 use tonic::{Request, Status};
 
 use super::fields::Fields;
-use super::open_transactions::Call;
+use super::open_transactions::TransactionCall;
 use super::permit::{Needs, Permit};
-use super::streams::Messages;
+use super::streams::MessageStream;
 use super::{Answer, Api, failed};
 use crate::access::describe;
 
 /// A client for one request. Keep it until the request is answered.
-pub(super) struct Scope {
+pub(super) struct RequestScope {
     client: Client,
     key: Option<IdempotencyKey>,
     /// Its place in a transaction.
-    call: Option<Call>,
+    call: Option<TransactionCall>,
     effect: Effect,
 }
 
-impl Scope {
+impl RequestScope {
     /// The documents of a database, for this request.
     pub(super) fn documents(&self, database: &str) -> Documents {
         let documents = Documents::new(&self.client, database);
@@ -39,11 +39,11 @@ impl Scope {
     /// The result of the request, unless the node has no room for its writes in their transaction.
     pub(super) fn end<T>(self, done: Result<T>) -> Result<T> {
         let writing = self.call.as_ref().filter(|_| self.effect != Effect::Reads);
-        writing.map_or(Ok(()), Call::count).and(done)
+        writing.map_or(Ok(()), TransactionCall::count).and(done)
     }
 }
 
-impl Deref for Scope {
+impl Deref for RequestScope {
     type Target = Client;
 
     fn deref(&self) -> &Client {
@@ -73,9 +73,9 @@ impl Api {
         request: Request<R>,
         fields: fn(&R) -> Fields,
         call: fn(Documents, R) -> F,
-    ) -> Answer<Messages<T>>
+    ) -> Answer<MessageStream<T>>
     where
-        F: Future<Output = Result<Messages<T>>>,
+        F: Future<Output = Result<MessageStream<T>>>,
     {
         let permit = self.permit(&request);
         let mut needs = Needs::default();
@@ -88,7 +88,7 @@ impl Api {
     pub(super) fn admit<'a>(
         &'a self,
         request: &'a Request<impl Targeted>,
-    ) -> BoxFuture<'a, Result<Scope, Status>> {
+    ) -> BoxFuture<'a, Result<RequestScope, Status>> {
         let (target, details) = (request.get_ref().target(), request.get_ref().details());
         let action = describe(target.operation, target.subject, &details);
         self.admit_to(target, action, self.permit(request))
@@ -101,7 +101,7 @@ impl Api {
         target: Target<'a>,
         action: String,
         permit: Permit,
-    ) -> BoxFuture<'a, Result<Scope, Status>> {
+    ) -> BoxFuture<'a, Result<RequestScope, Status>> {
         Box::pin(async move {
             permit.note_transaction(target.transaction);
             permit.describe_as(target.operation.effect(), action).await;
@@ -110,13 +110,17 @@ impl Api {
     }
 
     /// The scope of a request, or of one message of a stream, if its user may send it now.
-    pub(super) async fn scope_of(&self, target: Target<'_>, permit: &Permit) -> Result<Scope> {
+    pub(super) async fn scope_of(
+        &self,
+        target: Target<'_>,
+        permit: &Permit,
+    ) -> Result<RequestScope> {
         let user = permit.admit(target.need()).await?;
         let effect = target.operation.effect();
         if target.transaction.is_empty() {
             let key = target.key.map(key_of).transpose()?;
             let client = with_key(self.client_of(user, permit.timeout), key.as_ref());
-            return Ok(Scope { client, key, call: None, effect });
+            return Ok(RequestScope { client, key, call: None, effect });
         }
 
         if target.key.is_some() {
@@ -124,7 +128,7 @@ impl Api {
             return Err(Error::InvalidRequest { reason: reason.into() });
         }
         let (client, call) = self.transactions.enter(permit.owner().await?, target)?;
-        Ok(Scope { client: client.with_timeout(permit.timeout), key: None, call, effect })
+        Ok(RequestScope { client: client.with_timeout(permit.timeout), key: None, call, effect })
     }
 }
 

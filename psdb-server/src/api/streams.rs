@@ -21,10 +21,10 @@ const BATCH_RESULTS: usize = 256;
 const BATCH_BYTES: usize = 256 << 10;
 
 /// The messages of an answer.
-pub(super) type Messages<T> = Pin<Box<dyn Stream<Item = Result<T, Status>> + Send>>;
+pub(super) type MessageStream<T> = Pin<Box<dyn Stream<Item = Result<T, Status>> + Send>>;
 
 /// Results that are sent in batches.
-pub(super) trait Results: Send + 'static {
+pub(super) trait StreamedResults: Send + 'static {
     /// One result, encoded.
     type Item: Send;
     type Message: Send;
@@ -37,16 +37,16 @@ pub(super) trait Results: Send + 'static {
 }
 
 /// Cuts results into messages.
-pub(super) struct Batches<R: Results> {
+pub(super) struct ResultBatches<R: StreamedResults> {
     /// `None` after the last message.
     results: Option<R>,
     /// The result that did not fit into the message before.
     held: Option<(R::Item, usize)>,
 }
 
-impl<R: Results> Batches<R> {
-    pub(super) fn of(results: R) -> Batches<R> {
-        Batches { results: Some(results), held: None }
+impl<R: StreamedResults> ResultBatches<R> {
+    pub(super) fn of(results: R) -> ResultBatches<R> {
+        ResultBatches { results: Some(results), held: None }
     }
 
     /// The next message. There is at least one, and none after an error.
@@ -69,7 +69,7 @@ impl<R: Results> Batches<R> {
         }
     }
 
-    pub(super) fn into_stream(self) -> Messages<R::Message> {
+    pub(super) fn into_stream(self) -> MessageStream<R::Message> {
         Box::pin(unfold(self, |mut batches| async {
             let next = batches.next().await.map_err(failed).transpose()?;
             Some((next, batches))
@@ -79,9 +79,9 @@ impl<R: Results> Batches<R> {
 
 /// Ends a stream with the error of `end`, as soon as there is one.
 pub(super) fn until<T: Send + 'static>(
-    messages: Messages<T>,
+    messages: MessageStream<T>,
     end: impl Future<Output = Error> + Send + 'static,
-) -> Messages<T> {
+) -> MessageStream<T> {
     Box::pin(unfold(Some((messages, Box::pin(end))), |state| async {
         let (mut messages, mut end) = state?;
         tokio::select! {

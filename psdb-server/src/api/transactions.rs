@@ -11,7 +11,7 @@ use psdb::{Error, Result};
 use tonic::{Request, Response, Status};
 
 use super::fields::failed_in;
-use super::open_transactions::{Work, unsettled};
+use super::open_transactions::{AnyTransaction, unsettled};
 use super::permit::{Needs, Permit};
 use super::scope::key_of;
 use super::{Answer, Api, DEFAULT_TIMEOUT, batch, failed};
@@ -34,7 +34,7 @@ impl Api {
             let client = self.client_of(user, DEFAULT_TIMEOUT);
             key.map_or_else(|| client.begin(), |key| client.named(key).begin())
         });
-        self.transactions.add(owner, key, Work::Writing(transaction))
+        self.transactions.add(owner, key, AnyTransaction::Writing(transaction))
     }
 
     /// Begins a read-only transaction, and returns its id.
@@ -46,7 +46,7 @@ impl Api {
         let user = permit.admit_all(&needs).await?;
         let client = self.client_of(user, permit.timeout);
         let snapshot = client.snapshot(databases).await?;
-        self.transactions.add(permit.owner().await?, None, Work::Reading(snapshot))
+        self.transactions.add(permit.owner().await?, None, AnyTransaction::Reading(snapshot))
     }
 }
 

@@ -14,18 +14,19 @@ use psdb::cluster::NodeRole;
 use psdb::transport::{BoxFuture, Hello, Message, NodeEntry, Transport};
 use psdb::{Address, Cluster};
 
-use crate::access::{Access, Origin};
-use crate::exit::Failure;
-use crate::serve::{self, Callers, Refusal, Services, Target, bind};
-use crate::settings::{Role, Settings};
+use crate::access::{Access, RulesSource};
+use crate::exit::ExitError;
+use crate::serve::{self, Callers, MessageRefusal, MessageTarget, Services, bind};
+use crate::settings::{NodeSettings, ProcessRole};
 use crate::tls::Tls;
 use crate::{api, metrics, service_manager, signals};
 
 /// Runs the cluster until it is asked to stop.
-pub(crate) async fn run(settings: &Settings) -> Result<(), Failure> {
-    let Role::Dev { masters, workers, shards, replicas, replace_after, slow_query } = settings.role
+pub(crate) async fn run(settings: &NodeSettings) -> Result<(), ExitError> {
+    let ProcessRole::Dev { masters, workers, shards, replicas, replace_after, slow_query } =
+        settings.role
     else {
-        return Err(Failure::usage("this is not a dev cluster"));
+        return Err(ExitError::usage("this is not a dev cluster"));
     };
 
     let stop = signals::listen()?;
@@ -57,7 +58,7 @@ pub(crate) async fn run(settings: &Settings) -> Result<(), Failure> {
         metrics::bound(scrapers.as_ref())?,
     );
 
-    let access = Access::start(Origin {
+    let access = Access::start(RulesSource {
         client: cluster.client(),
         node: &settings.node_id,
         directory: None,
@@ -82,7 +83,7 @@ pub(crate) async fn run(settings: &Settings) -> Result<(), Failure> {
     let mut serving = serve::start(&services, clients, None);
     if let Some(scrapers) = scrapers {
         let data_dir = settings.data_dir.clone();
-        let source = metrics::Source::Cluster { cluster: cluster.clone(), data_dir };
+        let source = metrics::MetricsSource::Cluster { cluster: cluster.clone(), data_dir };
         let under_way = serving.under_way();
         serving.add(metrics::start(source, scrapers, under_way, &services));
     }
@@ -91,7 +92,7 @@ pub(crate) async fn run(settings: &Settings) -> Result<(), Failure> {
     let ended = tokio::select! {
         biased;
         () = signals::stopped(stopping) => Ok(()),
-        failed = cluster.failed() => Err(Failure::from(failed)),
+        failed = cluster.failed() => Err(ExitError::from(failed)),
     };
 
     // As with a single node, the service manager decides whether to start the process again.
@@ -101,7 +102,7 @@ pub(crate) async fn run(settings: &Settings) -> Result<(), Failure> {
     stop.send_replace(true);
     service_manager::stopping();
     serving.drain().await;
-    ended.and(cluster.close().await.map_err(Failure::from))
+    ended.and(cluster.close().await.map_err(ExitError::from))
 }
 
 /// The nodes in this process, as clients see them.
@@ -130,7 +131,7 @@ impl InnerNodes {
     }
 }
 
-impl Target for InnerNodes {
+impl MessageTarget for InnerNodes {
     fn hello(&self) -> Hello {
         let node = self.nodes.first().cloned().unwrap_or_else(|| NodeEntry {
             name: "dev".into(),
@@ -156,7 +157,7 @@ impl Target for InnerNodes {
         self: Arc<Self>,
         to: &Address,
         message: Message,
-    ) -> Result<BoxFuture<'static, Result<Bytes, String>>, Refusal> {
+    ) -> Result<BoxFuture<'static, Result<Bytes, String>>, MessageRefusal> {
         if !self.nodes.iter().any(|node| node.peer == *to) {
             return Err(format!("there is no node '{to}' in this cluster"));
         }

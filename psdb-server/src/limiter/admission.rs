@@ -34,7 +34,7 @@ struct Limit {
 
 /// The limits for all kinds of requests. Clones share them.
 #[derive(Clone)]
-pub(super) struct Admission {
+pub(super) struct RequestLimits {
     others: Limit,
     queries: Limit,
     claims: Limit,
@@ -47,13 +47,13 @@ impl Limit {
     }
 }
 
-impl Admission {
-    pub(super) fn new() -> Admission {
-        Admission::of(MAX_REQUESTS_PER_KIND, Limits::LOCK_CLAIMS)
+impl RequestLimits {
+    pub(super) fn new() -> RequestLimits {
+        RequestLimits::of(MAX_REQUESTS_PER_KIND, Limits::LOCK_CLAIMS)
     }
 
-    pub(super) fn of(per_kind: usize, claims: usize) -> Admission {
-        Admission {
+    pub(super) fn of(per_kind: usize, claims: usize) -> RequestLimits {
+        RequestLimits {
             others: Limit::new("this node", per_kind),
             queries: Limit::new("this node (queries)", per_kind),
             claims: Limit::new("this node (claims to locks)", claims),

@@ -15,7 +15,7 @@ use tokio::sync::OwnedSemaphorePermit;
 use tonic::Status;
 use tonic::body::Body;
 
-use super::admission::Admission;
+use super::admission::RequestLimits;
 use super::deadline::time_left;
 use super::request_number;
 use crate::answer_end::{WatchedBody, Watcher};
@@ -23,13 +23,13 @@ use crate::answer_end::{WatchedBody, Watcher};
 /// The limits of one port.
 pub(crate) struct Limiter {
     /// `None` if the number of requests has no limit.
-    admission: Option<Admission>,
+    admission: Option<RequestLimits>,
 }
 
 impl Limiter {
     /// A limiter that admits a limited number of requests.
     pub(crate) fn for_clients() -> Limiter {
-        Limiter { admission: Some(Admission::new()) }
+        Limiter { admission: Some(RequestLimits::new()) }
     }
 
     /// A limiter that admits all requests, so that it never refuses a heartbeat.
@@ -206,7 +206,7 @@ mod tests {
 
     #[tokio::test]
     async fn health_checks_are_never_refused() {
-        let admission = Admission::of(0, 0);
+        let admission = RequestLimits::of(0, 0);
         assert!(matches!(admission.admit(GET), Err(Error::Overloaded { .. })));
         for method in ["Check", "Watch"] {
             let admitted = admission.admit(&format!("/grpc.health.v1.Health/{method}"));
@@ -216,7 +216,7 @@ mod tests {
 
     #[tokio::test]
     async fn requests_over_the_limit_are_refused_unseen() {
-        let admission = Admission::of(1, 1);
+        let admission = RequestLimits::of(1, 1);
         let limiter = Limiter { admission: Some(admission.clone()) };
         let held = admission.admit(GET).expect("it admits one");
         let unseen = || async { unreachable!("no handler sees it") };
@@ -231,7 +231,7 @@ mod tests {
     #[tokio::test]
     async fn a_feed_counts_in_its_own_limit_until_it_ends() {
         const WATCH: &str = "/psdb.v1.FeedService/Watch";
-        let admission = Admission::of(1, 1);
+        let admission = RequestLimits::of(1, 1);
         let limiter = Limiter { admission: Some(admission.clone()) };
         let started = |_| async { Response::new(Body::new("started".to_owned())) };
         let request = Request::post(WATCH).body(Body::empty()).expect("it is complete");
@@ -245,7 +245,7 @@ mod tests {
 
     #[tokio::test]
     async fn long_requests_do_not_use_the_limit_of_short_ones() {
-        let admission = Admission::of(1, 1);
+        let admission = RequestLimits::of(1, 1);
         let limiter = Limiter { admission: Some(admission.clone()) };
         let long = ["/psdb.v1.LockService/AcquireLock", "/psdb.v1.DocumentService/CountDocuments"];
         let _held = long.map(|path| admission.admit(path).expect("it admits one of each"));

@@ -11,7 +11,7 @@ use std::fmt::{Display, Write as _};
 
 /// The type of a family of samples.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Kind {
+pub(super) enum MetricKind {
     /// Only grows, until the process ends.
     Counter,
     /// Goes up and down.
@@ -26,11 +26,11 @@ pub(super) struct Exposition(String);
 
 impl Exposition {
     /// Begins a family. Its samples have to follow.
-    pub(super) fn family(&mut self, name: &str, kind: Kind, help: &str) {
+    pub(super) fn family(&mut self, name: &str, kind: MetricKind, help: &str) {
         let kind = match kind {
-            Kind::Counter => "counter",
-            Kind::Gauge => "gauge",
-            Kind::Histogram => "histogram",
+            MetricKind::Counter => "counter",
+            MetricKind::Gauge => "gauge",
+            MetricKind::Histogram => "histogram",
         };
         self.line(format_args!("# HELP {name} {help}\n# TYPE {name} {kind}"));
     }
@@ -46,7 +46,7 @@ impl Exposition {
     }
 
     /// Adds a family with one sample that has no labels.
-    pub(super) fn single(&mut self, name: &str, kind: Kind, help: &str, value: impl Display) {
+    pub(super) fn single(&mut self, name: &str, kind: MetricKind, help: &str, value: impl Display) {
         self.family(name, kind, help);
         self.sample(name, &[], value);
     }
@@ -74,7 +74,7 @@ mod tests {
     #[test]
     fn labels_are_escaped() {
         let mut page = Exposition::default();
-        page.single("a_total", Kind::Counter, "Counts.", 1);
+        page.single("a_total", MetricKind::Counter, "Counts.", 1);
         page.sample("b", &[("x", "a\"b\\c\nd"), ("y", "")], 0.5);
         let text = "# HELP a_total Counts.\n# TYPE a_total counter\na_total 1\n\
                     b{x=\"a\\\"b\\\\c\\nd\",y=\"\"} 0.5\n";

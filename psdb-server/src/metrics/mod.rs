@@ -30,27 +30,27 @@ use tonic::body::Body;
 use tonic::transport::Server;
 use tower::service_fn;
 
-use crate::exit::Failure;
-use crate::serve::{self, Callers, Connection, Services, UnderWay};
-use crate::settings::Settings;
+use crate::exit::ExitError;
+use crate::serve::{self, AcceptedConnection, Callers, InFlightRequests, Services};
+use crate::settings::NodeSettings;
 use crate::signals::stopped;
 use crate::tls::{TlsCheck, with_tls};
-pub(crate) use requests::{Requests, name_of};
-pub(crate) use source::Source;
-pub(crate) use traffic::Traffic;
+pub(crate) use requests::{RequestMetrics, name_of};
+pub(crate) use source::MetricsSource;
+pub(crate) use traffic::TrafficMetrics;
 
 /// The content type that Prometheus expects.
 const CONTENT_TYPE: &str = "text/plain; version=0.0.4; charset=utf-8";
 
 /// The counters between scrapes.
 #[derive(Debug, Default)]
-pub(crate) struct Counts {
-    pub(crate) requests: Arc<Requests>,
-    pub(crate) traffic: Traffic,
+pub(crate) struct NodeCounters {
+    pub(crate) requests: Arc<RequestMetrics>,
+    pub(crate) traffic: TrafficMetrics,
 }
 
 /// Binds the listener for metrics, if the settings have one.
-pub(crate) async fn bind(settings: &Settings) -> Result<Option<TcpListener>, Failure> {
+pub(crate) async fn bind(settings: &NodeSettings) -> Result<Option<TcpListener>, ExitError> {
     match &settings.metrics_listen {
         Some(address) => serve::bind(address).await.map(Some),
         None => Ok(None),
@@ -58,7 +58,7 @@ pub(crate) async fn bind(settings: &Settings) -> Result<Option<TcpListener>, Fai
 }
 
 /// The part of the ready line about this listener; empty without one.
-pub(crate) fn bound(listener: Option<&TcpListener>) -> Result<String, Failure> {
+pub(crate) fn bound(listener: Option<&TcpListener>) -> Result<String, ExitError> {
     listener.map_or(Ok(String::new()), |listener| {
         serve::bound(listener).map(|address| format!(", metrics {address}"))
     })
@@ -66,9 +66,9 @@ pub(crate) fn bound(listener: Option<&TcpListener>) -> Result<String, Failure> {
 
 /// Serves the page until the process is asked to stop.
 pub(crate) fn start(
-    source: Source,
+    source: MetricsSource,
     listener: TcpListener,
-    under_way: &UnderWay,
+    under_way: &InFlightRequests,
     services: &Services,
 ) -> JoinHandle<()> {
     let counts = services.counts.clone();
@@ -118,7 +118,7 @@ pub(crate) fn start(
         // Prometheus uses HTTP/1.1, and tonic's server supports it.
         let server = Server::builder().accept_http1(true);
         let incoming = serve::incoming(listener, Callers::Clients);
-        let incoming = with_tls(incoming, tls, Callers::Clients).map_ok(Connection::new);
+        let incoming = with_tls(incoming, tls, Callers::Clients).map_ok(AcceptedConnection::new);
         let served = server.serve_with_incoming_shutdown(service, incoming, stopped(stopping));
         if let Err(error) = served.await {
             tracing::error!(%error, "the listener for metrics has failed");

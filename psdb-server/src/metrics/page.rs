@@ -12,11 +12,11 @@ use psdb::cluster::{GroupReport, NodeReport};
 use psdb::raft::{RepairFigures, Role};
 use psdb::transport::VERSION;
 
-use super::Counts;
-use super::exposition::{Exposition, Kind};
-use super::requests::{Requests, STEPS_SECONDS};
-use super::source::{Figures, Sample};
-use super::traffic::Traffic;
+use super::NodeCounters;
+use super::exposition::{Exposition, MetricKind};
+use super::requests::{RequestMetrics, STEPS_SECONDS};
+use super::source::{MetricsSample, WorkerFigures};
+use super::traffic::TrafficMetrics;
 
 /// A gauge of a replica or a node: its name, its description, and its value if there is one.
 type Gauge<T> = (&'static str, &'static str, fn(&T) -> Option<f64>);
@@ -90,84 +90,84 @@ const NODE_GAUGES: [Gauge<NodeReport>; 5] = [
 ];
 
 /// A metric of the shards that a worker leads: its name, its kind, its description, and its value.
-type Figure = (&'static str, Kind, &'static str, fn(&Figures) -> u64);
+type Figure = (&'static str, MetricKind, &'static str, fn(&WorkerFigures) -> u64);
 
 const WORKER_FIGURES: [Figure; 9] = [
     (
         "psdb_transactions_committed_total",
-        Kind::Counter,
+        MetricKind::Counter,
         "Transactions that were committed, once for each of their shards that this worker leads.",
         |figures| figures.transactions.committed,
     ),
     (
         "psdb_transaction_conflicts_total",
-        Kind::Counter,
+        MetricKind::Counter,
         "Conflicts of transactions on the shards that this worker leads.",
         |figures| figures.transactions.conflicts,
     ),
     (
         "psdb_transactions_recovered_total",
-        Kind::Counter,
+        MetricKind::Counter,
         "Transactions that this worker has decided, because their client did not finish them.",
         |figures| figures.transactions.recovered,
     ),
     (
         "psdb_transactions_prepared",
-        Kind::Gauge,
+        MetricKind::Gauge,
         "How many transactions lock documents on the shards that this worker leads.",
         |figures| figures.transactions.prepared,
     ),
     (
         "psdb_documents_expired_total",
-        Kind::Counter,
+        MetricKind::Counter,
         "Documents that expiry has deleted on the shards that this worker leads.",
         |figures| figures.expiry.expired,
     ),
     (
         "psdb_expiry_backlog_documents",
-        Kind::Gauge,
+        MetricKind::Gauge,
         "About how many documents have expired that this worker has not deleted yet.",
         |figures| figures.expiry.backlog,
     ),
     (
         "psdb_feed_changes",
-        Kind::Gauge,
+        MetricKind::Gauge,
         "How many changes the feeds keep on the shards that this worker leads.",
         |figures| figures.feeds.iter().map(|feed| feed.changes).sum(),
     ),
     (
         "psdb_feed_bytes",
-        Kind::Gauge,
+        MetricKind::Gauge,
         "The size of the changes that the feeds keep on the shards that this worker leads.",
         |figures| figures.feeds.iter().map(|feed| feed.bytes).sum(),
     ),
     (
         "psdb_feed_age_seconds",
-        Kind::Gauge,
+        MetricKind::Gauge,
         "The age of the oldest change that a feed keeps on the shards that this worker leads.",
         |figures| figures.feeds.iter().map(|feed| feed.age.as_secs()).max().unwrap_or(0),
     ),
 ];
 
 /// Writes the page.
-pub(super) fn write(sample: &Sample, counts: &Counts, uptime: Duration) -> String {
+pub(super) fn write(sample: &MetricsSample, counts: &NodeCounters, uptime: Duration) -> String {
     let mut page = Exposition::default();
 
-    page.family("psdb_build_info", Kind::Gauge, "The version of the program.");
+    page.family("psdb_build_info", MetricKind::Gauge, "The version of the program.");
     page.sample("psdb_build_info", &[("version", VERSION)], 1);
     let uptime = uptime.as_secs_f64();
-    page.single("psdb_uptime_seconds", Kind::Gauge, "How long the node has served.", uptime);
+    page.single("psdb_uptime_seconds", MetricKind::Gauge, "How long the node has served.", uptime);
 
     let help = "How many ports of this process others can use without TLS or without a user.";
-    page.single("psdb_unprotected_ports", Kind::Gauge, help, sample.unprotected_ports);
+    page.single("psdb_unprotected_ports", MetricKind::Gauge, help, sample.unprotected_ports);
     if let Some((expiry, renewal)) = sample.certificate_expiry {
         let help = "When the first certificate of this node or of its authorities expires.";
-        page.single("psdb_certificate_expiry_timestamp_seconds", Kind::Gauge, help, expiry);
+        page.single("psdb_certificate_expiry_timestamp_seconds", MetricKind::Gauge, help, expiry);
         let help = "When the first of these certificates is due for renewal.";
-        page.single("psdb_certificate_renewal_timestamp_seconds", Kind::Gauge, help, renewal);
+        page.single("psdb_certificate_renewal_timestamp_seconds", MetricKind::Gauge, help, renewal);
         let help = "1 while changed certificates or keys cannot be used, and the old ones stay.";
         let refused = u8::from(sample.has_refused_certificate);
-        page.single("psdb_certificate_reload_failed", Kind::Gauge, help, refused);
+        page.single("psdb_certificate_reload_failed", MetricKind::Gauge, help, refused);
     }
 
     write_nodes(&mut page, sample);
@@ -179,7 +179,7 @@ pub(super) fn write(sample: &Sample, counts: &Counts, uptime: Duration) -> Strin
     page.finish()
 }
 
-fn write_nodes(page: &mut Exposition, sample: &Sample) {
+fn write_nodes(page: &mut Exposition, sample: &MetricsSample) {
     let replicas: Vec<_> = sample
         .nodes
         .iter()
@@ -194,7 +194,7 @@ fn write_nodes(page: &mut Exposition, sample: &Sample) {
         .collect();
 
     for (name, help, value) in REPLICA_GAUGES {
-        page.family(name, Kind::Gauge, help);
+        page.family(name, MetricKind::Gauge, help);
         for (node, (kind, group), replica) in &replicas {
             if let Some(value) = value(replica) {
                 page.sample(name, &[("node", node), (kind, group)], value);
@@ -203,7 +203,7 @@ fn write_nodes(page: &mut Exposition, sample: &Sample) {
     }
 
     for (name, help, value) in NODE_GAUGES {
-        page.family(name, Kind::Gauge, help);
+        page.family(name, MetricKind::Gauge, help);
         for (node, report) in &sample.nodes {
             if let Some(value) = value(report) {
                 page.sample(name, &[("node", node)], value);
@@ -219,19 +219,27 @@ fn write_nodes(page: &mut Exposition, sample: &Sample) {
     }
 
     let name = "psdb_replicas_unusable";
-    page.family(name, Kind::Gauge, "How many replicas of this worker could not be started.");
+    page.family(name, MetricKind::Gauge, "How many replicas of this worker could not be started.");
     if let Some((node, count)) = &sample.unusable {
         page.sample(name, &[("node", node)], count);
     }
 
     let name = "psdb_clock_ahead_seconds";
-    page.family(name, Kind::Gauge, "How far this node's clock is ahead of most others, or behind.");
+    page.family(
+        name,
+        MetricKind::Gauge,
+        "How far this node's clock is ahead of most others, or behind.",
+    );
     for (node, millis) in &sample.clocks_ahead {
         page.sample(name, &[("node", node)], *millis as f64 / 1_000.0);
     }
 
     let name = "psdb_workers";
-    page.family(name, Kind::Gauge, "How many workers are in each state, as this master knows.");
+    page.family(
+        name,
+        MetricKind::Gauge,
+        "How many workers are in each state, as this master knows.",
+    );
     for (node, report) in &sample.nodes {
         for (status, count) in report.metadata.iter().flat_map(|metadata| &metadata.workers) {
             page.sample(name, &[("node", node), ("status", status)], count);
@@ -239,9 +247,9 @@ fn write_nodes(page: &mut Exposition, sample: &Sample) {
     }
 }
 
-fn write_repairs(page: &mut Exposition, sample: &Sample) {
+fn write_repairs(page: &mut Exposition, sample: &MetricsSample) {
     let name = "psdb_damaged_file";
-    page.family(name, Kind::Gauge, "1 for each page file that is damaged now.");
+    page.family(name, MetricKind::Gauge, "1 for each page file that is damaged now.");
     for (node, figures) in &sample.repairs {
         for file in &figures.damaged_files {
             page.sample(name, &[("node", node), ("file", &file.display().to_string())], 1);
@@ -249,7 +257,7 @@ fn write_repairs(page: &mut Exposition, sample: &Sample) {
     }
 
     let mut count = |name, help, value: fn(&RepairFigures) -> u64| {
-        page.family(name, Kind::Counter, help);
+        page.family(name, MetricKind::Counter, help);
         for (node, figures) in &sample.repairs {
             page.sample(name, &[("node", node)], value(figures));
         }
@@ -259,21 +267,21 @@ fn write_repairs(page: &mut Exposition, sample: &Sample) {
     count("psdb_scrubbed_pages_total", "Pages that scrubs have read.", |it| it.scrubbed_pages);
 }
 
-fn write_open_transactions(page: &mut Exposition, sample: &Sample) {
+fn write_open_transactions(page: &mut Exposition, sample: &MetricsSample) {
     let (count, bytes) = sample.open_transactions;
     let help = "How many transactions of gRPC clients are open at this node.";
-    page.single("psdb_transactions_open", Kind::Gauge, help, count);
+    page.single("psdb_transactions_open", MetricKind::Gauge, help, count);
     page.single(
         "psdb_transactions_open_bytes",
-        Kind::Gauge,
+        MetricKind::Gauge,
         "The memory of open transactions.",
         bytes,
     );
 }
 
-fn write_memory_and_disk(page: &mut Exposition, sample: &Sample) {
-    let gauge = Kind::Gauge;
-    let counter = Kind::Counter;
+fn write_memory_and_disk(page: &mut Exposition, sample: &MetricsSample) {
+    let gauge = MetricKind::Gauge;
+    let counter = MetricKind::Counter;
 
     let bytes = sample.cache_bytes;
     page.single("psdb_page_cache_bytes", gauge, "The size of the page cache.", bytes);
@@ -296,30 +304,34 @@ fn write_memory_and_disk(page: &mut Exposition, sample: &Sample) {
     }
 }
 
-fn write_traffic(page: &mut Exposition, traffic: &Traffic) {
+fn write_traffic(page: &mut Exposition, traffic: &TrafficMetrics) {
     let totals = traffic.totals();
 
     let name = "psdb_messages_received_total";
-    page.family(name, Kind::Counter, "Messages from nodes and Rust clients, by receiving service.");
+    page.family(
+        name,
+        MetricKind::Counter,
+        "Messages from nodes and Rust clients, by receiving service.",
+    );
     for (service, messages, _) in totals {
         page.sample(name, &[("service", service)], messages);
     }
 
     let name = "psdb_messages_received_bytes_total";
-    page.family(name, Kind::Counter, "The size of these messages.");
+    page.family(name, MetricKind::Counter, "The size of these messages.");
     for (service, _, bytes) in totals {
         page.sample(name, &[("service", service)], bytes);
     }
 }
 
-fn write_requests(page: &mut Exposition, requests: &Requests) {
+fn write_requests(page: &mut Exposition, requests: &RequestMetrics) {
     let help = "How many feeds of gRPC and HTTP clients are open at this node.";
-    page.single("psdb_feeds_open", Kind::Gauge, help, requests.open_feeds());
+    page.single("psdb_feeds_open", MetricKind::Gauge, help, requests.open_feeds());
 
     let methods = requests.all();
 
     let name = "psdb_grpc_requests_total";
-    page.family(name, Kind::Counter, "gRPC requests that have ended, by method and code.");
+    page.family(name, MetricKind::Counter, "gRPC requests that have ended, by method and code.");
     for (method, served) in &methods {
         for (code, count) in &served.codes {
             page.sample(name, &[("method", method), ("code", code)], count);
@@ -327,7 +339,7 @@ fn write_requests(page: &mut Exposition, requests: &Requests) {
     }
 
     let name = "psdb_grpc_request_duration_seconds";
-    page.family(name, Kind::Histogram, "How long gRPC requests took, to the last byte.");
+    page.family(name, MetricKind::Histogram, "How long gRPC requests took, to the last byte.");
     for (method, served) in &methods {
         for (count, step) in served.within.iter().zip(STEPS_SECONDS) {
             let step = if step.is_finite() { step.to_string() } else { "+Inf".to_owned() };

@@ -43,7 +43,7 @@ const STANDARD_METHODS: [&str; 4] = [
 
 /// All requests so far, by method.
 #[derive(Debug, Default)]
-pub(crate) struct Requests {
+pub(crate) struct RequestMetrics {
     ended: Mutex<BTreeMap<String, Served>, rank::ServedRequests>,
     open_feeds: AtomicUsize,
 }
@@ -59,7 +59,7 @@ pub(super) struct Served {
     pub(super) time: Duration,
 }
 
-impl Requests {
+impl RequestMetrics {
     /// Passes a request to `next`, and counts it when its answer has ended.
     pub(crate) async fn measure<F: Future<Output = Response<Body>>>(
         self: &Arc<Self>,
@@ -133,7 +133,7 @@ pub(crate) fn name_of(code: Code) -> &'static str {
 
 /// An open request. It is counted when it is dropped.
 struct Call {
-    requests: Arc<Requests>,
+    requests: Arc<RequestMetrics>,
     method: String,
     begun: Instant,
     /// When the answer of a feed has begun; `None` for other requests.
@@ -179,7 +179,7 @@ mod tests {
 
     use super::*;
 
-    async fn ask(requests: &Arc<Requests>, path: &str, status: Option<Status>) {
+    async fn ask(requests: &Arc<RequestMetrics>, path: &str, status: Option<Status>) {
         // Without trailers the answer has no code, as when the caller has gone.
         let answer = status.map_or(Response::new(Body::new("begun".to_owned())), Status::into_http);
         let request = Request::builder().uri(path).body(Body::empty()).expect("it is complete");
@@ -188,7 +188,7 @@ mod tests {
 
     #[tokio::test]
     async fn the_duration_of_a_feed_ends_with_its_start() {
-        let requests = Arc::new(Requests::default());
+        let requests = Arc::new(RequestMetrics::default());
         let service = |_| ready(Response::new(Body::new("begun".to_owned())));
         let request = Request::post(format!("/{FEED_METHOD}")).body(Body::empty()).unwrap();
         let begun = Instant::now();
@@ -203,7 +203,7 @@ mod tests {
 
     #[tokio::test]
     async fn each_request_counts_once_by_its_code() {
-        let requests = Arc::new(Requests::default());
+        let requests = Arc::new(RequestMetrics::default());
         let method = "psdb.v1.LockService/ListLocks";
         ask(&requests, &format!("/{method}"), Some(Status::not_found("x"))).await;
         ask(&requests, &format!("/{method}"), None).await;

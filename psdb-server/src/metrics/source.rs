@@ -14,7 +14,7 @@ use psdb::storage::PageCache;
 use psdb::worker::{ExpiryFigures, FeedFigures, TransactionFigures, Worker};
 
 /// What the metrics describe.
-pub(crate) enum Source {
+pub(crate) enum MetricsSource {
     /// The node that this process is.
     Node { name: String, handler: Arc<NodeHandler>, env: Env, cache: PageCache, data_dir: PathBuf },
     /// All nodes of a `dev` cluster; `data_dir` is `None` if it is in memory.
@@ -23,13 +23,13 @@ pub(crate) enum Source {
 
 /// The state at the moment of a scrape.
 #[derive(Debug, Default)]
-pub(super) struct Sample {
+pub(super) struct MetricsSample {
     pub(super) nodes: BTreeMap<String, NodeReport>,
     /// On a worker: its name, and how many of its replicas could not be started.
     pub(super) unusable: Option<(String, usize)>,
     /// By how many milliseconds the clock of each node is ahead of most others.
     pub(super) clocks_ahead: BTreeMap<String, i64>,
-    pub(super) workers: BTreeMap<String, Figures>,
+    pub(super) workers: BTreeMap<String, WorkerFigures>,
     pub(super) repairs: BTreeMap<String, RepairFigures>,
     /// How many transactions of gRPC clients are open, and their memory in bytes.
     pub(super) open_transactions: (usize, usize),
@@ -49,15 +49,15 @@ pub(super) struct Sample {
 
 /// What happens on the shards that a worker leads.
 #[derive(Debug)]
-pub(super) struct Figures {
+pub(super) struct WorkerFigures {
     pub(super) transactions: TransactionFigures,
     pub(super) expiry: ExpiryFigures,
     pub(super) feeds: Vec<FeedFigures>,
 }
 
-impl Figures {
-    fn of(worker: &Worker) -> Figures {
-        Figures {
+impl WorkerFigures {
+    fn of(worker: &Worker) -> WorkerFigures {
+        WorkerFigures {
             transactions: worker.transactions(),
             expiry: worker.expiry(),
             feeds: worker.feeds(),
@@ -65,23 +65,23 @@ impl Figures {
     }
 }
 
-impl Source {
+impl MetricsSource {
     /// Reads the present state.
-    pub(super) async fn sample(&self) -> Sample {
+    pub(super) async fn sample(&self) -> MetricsSample {
         let unusable = match self {
-            Source::Node { name, handler, .. } => {
+            MetricsSource::Node { name, handler, .. } => {
                 let worker = handler.worker.as_ref();
                 worker.map(|worker| (name.clone(), worker.unusable().len()))
             }
-            Source::Cluster { .. } => None,
+            MetricsSource::Cluster { .. } => None,
         };
 
         let (env, data_dir, nodes, cache) = match self {
-            Source::Node { name, handler, env, cache, data_dir } => {
+            MetricsSource::Node { name, handler, env, cache, data_dir } => {
                 let nodes = BTreeMap::from([(name.clone(), handler.report())]);
                 (env, Some(data_dir), nodes, (cache.bytes(), cache.budget_bytes()))
             }
-            Source::Cluster { cluster, data_dir } => {
+            MetricsSource::Cluster { cluster, data_dir } => {
                 let cache = (cluster.cached_bytes(), cluster.cache_budget_bytes());
                 (cluster.env(), data_dir.as_ref(), cluster.reports().await, cache)
             }
@@ -90,22 +90,24 @@ impl Source {
         let mut clocks_ahead = BTreeMap::new();
         for name in nodes.keys() {
             let ahead = match self {
-                Source::Node { env, .. } => Ok(env.clock_ahead_millis()),
-                Source::Cluster { cluster, .. } => cluster.clock_ahead_millis(name).await,
+                MetricsSource::Node { env, .. } => Ok(env.clock_ahead_millis()),
+                MetricsSource::Cluster { cluster, .. } => cluster.clock_ahead_millis(name).await,
             };
             clocks_ahead.extend(ahead.ok().map(|ahead| (name.clone(), ahead)));
         }
 
         let workers = match self {
-            Source::Node { name, handler, .. } => {
-                handler.worker.iter().map(|worker| (name.clone(), Figures::of(worker))).collect()
-            }
-            Source::Cluster { cluster, .. } => cluster.ask_workers(Figures::of).await,
+            MetricsSource::Node { name, handler, .. } => handler
+                .worker
+                .iter()
+                .map(|worker| (name.clone(), WorkerFigures::of(worker)))
+                .collect(),
+            MetricsSource::Cluster { cluster, .. } => cluster.ask_workers(WorkerFigures::of).await,
         };
 
         let repairs = match self {
-            Source::Node { name, handler, .. } => [(name.clone(), handler.repairs())].into(),
-            Source::Cluster { cluster, .. } => cluster.repairs().await,
+            MetricsSource::Node { name, handler, .. } => [(name.clone(), handler.repairs())].into(),
+            MetricsSource::Cluster { cluster, .. } => cluster.repairs().await,
         };
 
         let space = match data_dir.cloned() {
@@ -118,7 +120,7 @@ impl Source {
 
         let (cache_bytes, cache_budget_bytes) = cache;
         let disk = env.disk().stats();
-        Sample {
+        MetricsSample {
             nodes,
             unusable,
             clocks_ahead,

@@ -7,7 +7,7 @@ use psdb::transport::Service;
 
 /// The number and total size of received messages, by service.
 #[derive(Debug, Default)]
-pub(crate) struct Traffic {
+pub(crate) struct TrafficMetrics {
     raft: Flow,
     master: Flow,
     shard: Flow,
@@ -19,7 +19,7 @@ struct Flow {
     bytes: AtomicU64,
 }
 
-impl Traffic {
+impl TrafficMetrics {
     /// Counts a message.
     pub(crate) fn count(&self, service: Service, bytes: usize) {
         let flow = match service {

@@ -23,9 +23,9 @@ use psdb::tls::TlsDialer;
 use psdb::transport::{PROTOCOL, VERSION};
 use tonic::transport::Endpoint;
 
-use super::local::Local;
-use crate::exit::Failure;
-use crate::settings::Role;
+use super::local::LocalNode;
+use crate::exit::ExitError;
+use crate::settings::ProcessRole;
 
 /// The time between two checks.
 const CHECK_INTERVAL: Duration = Duration::from_secs(2);
@@ -54,9 +54,9 @@ struct ConfiguredMasters {
 }
 
 impl ConfiguredMasters {
-    fn of(role: &Role, own_name: &str) -> ConfiguredMasters {
+    fn of(role: &ProcessRole, own_name: &str) -> ConfiguredMasters {
         match role {
-            Role::Master { peers, .. } => {
+            ProcessRole::Master { peers, .. } => {
                 let others = peers.iter().filter(|(name, _)| *name != own_name);
                 let others: Vec<_> = others.map(|(_, address)| address.clone()).collect();
                 ConfiguredMasters {
@@ -66,13 +66,13 @@ impl ConfiguredMasters {
                     new_node_flag: " and --join",
                 }
             }
-            Role::Worker { masters, .. } => ConfiguredMasters {
+            ProcessRole::Worker { masters, .. } => ConfiguredMasters {
                 others: masters.clone(),
                 count: masters.len(),
                 setting: "the masters in --masters",
                 new_node_flag: "",
             },
-            Role::Dev { .. } => {
+            ProcessRole::Dev { .. } => {
                 ConfiguredMasters { others: Vec::new(), count: 1, setting: "", new_node_flag: "" }
             }
         }
@@ -82,10 +82,10 @@ impl ConfiguredMasters {
 /// Waits until most masters of `role` have said that they are in another cluster than this node.
 /// Never returns if one of them is in the same cluster.
 pub(super) async fn wait_for_mismatch(
-    local: &Local,
-    role: &Role,
+    local: &LocalNode,
+    role: &ProcessRole,
     tls: Option<&TlsDialer>,
-) -> Failure {
+) -> ExitError {
     let masters = ConfiguredMasters::of(role, &local.entry().name);
     if masters.others.is_empty() {
         return std::future::pending().await;
@@ -118,9 +118,9 @@ fn judge(own: u64, clusters: &[u64], masters: usize) -> Verdict {
     majority.map_or(Verdict::Unknown, |cluster| Verdict::OtherCluster(*cluster))
 }
 
-fn mismatch(local: &Local, own: u64, theirs: u64, masters: &ConfiguredMasters) -> Failure {
+fn mismatch(local: &LocalNode, own: u64, theirs: u64, masters: &ConfiguredMasters) -> ExitError {
     let ConfiguredMasters { setting, new_node_flag, .. } = masters;
-    Failure::configuration(format!(
+    ExitError::configuration(format!(
         "directory {} belongs to cluster {own:016x}, but {setting} are of cluster {theirs:016x}; \
          point the node to its own masters, or start it under a new name with an empty \
          directory{new_node_flag}",

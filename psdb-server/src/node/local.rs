@@ -12,11 +12,11 @@ use psdb::transport::{
     Acquaintance, AddressBook, BoxFuture, Handler as _, Hello, Message, NodeEntry,
 };
 
-use crate::serve::{Refusal, Target};
+use crate::serve::{MessageRefusal, MessageTarget};
 
 /// This node.
 #[derive(Debug)]
-pub(crate) struct Local {
+pub(crate) struct LocalNode {
     entry: NodeEntry,
     directory: Directory,
     book: AddressBook,
@@ -33,12 +33,12 @@ impl std::fmt::Debug for Running {
     }
 }
 
-impl Local {
-    pub(super) fn new(entry: NodeEntry, directory: Directory, masters: &[Address]) -> Local {
+impl LocalNode {
+    pub(super) fn new(entry: NodeEntry, directory: Directory, masters: &[Address]) -> LocalNode {
         let book = AddressBook::default();
         book.learn(entry.clone());
         book.learn_masters(masters.iter().cloned());
-        Local { entry, directory, book, handler: OnceLock::new() }
+        LocalNode { entry, directory, book, handler: OnceLock::new() }
     }
 
     pub(crate) fn entry(&self) -> &NodeEntry {
@@ -61,7 +61,7 @@ impl Local {
     }
 }
 
-impl Acquaintance for Local {
+impl Acquaintance for LocalNode {
     fn node(&self) -> Option<NodeEntry> {
         Some(self.entry.clone())
     }
@@ -76,7 +76,7 @@ impl Acquaintance for Local {
     }
 }
 
-impl Target for Local {
+impl MessageTarget for LocalNode {
     fn hello(&self) -> Hello {
         Hello { node: self.entry.clone(), cluster: self.cluster(), masters: self.book.masters() }
     }
@@ -97,7 +97,7 @@ impl Target for Local {
         self: Arc<Self>,
         to: &Address,
         message: Message,
-    ) -> Result<BoxFuture<'static, Result<bytes::Bytes, String>>, Refusal> {
+    ) -> Result<BoxFuture<'static, Result<bytes::Bytes, String>>, MessageRefusal> {
         if *to != self.entry.peer {
             return Err(format!("this is node '{}' at {}", self.entry.name, self.entry.peer));
         }

@@ -11,19 +11,19 @@ use psdb::Address;
 use psdb::env::Env;
 use psdb::transport::{BoxFuture, Dialer, Message, Transport, TransportError};
 
-use super::local::Local;
-use crate::serve::Target as _;
+use super::local::LocalNode;
+use crate::serve::MessageTarget as _;
 
 /// A transport that does not use the network for messages of a node to itself.
 #[derive(Debug)]
 pub(super) struct Loopback {
     env: Env,
-    local: Arc<Local>,
+    local: Arc<LocalNode>,
     dialer: Dialer,
 }
 
 impl Loopback {
-    pub(super) fn new(env: Env, local: Arc<Local>, dialer: Dialer) -> Loopback {
+    pub(super) fn new(env: Env, local: Arc<LocalNode>, dialer: Dialer) -> Loopback {
         Loopback { env, local, dialer }
     }
 

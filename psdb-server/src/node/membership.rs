@@ -8,13 +8,13 @@ use std::time::Duration;
 
 use psdb::Client;
 
-use super::local::Local;
+use super::local::LocalNode;
 
 /// The time between two requests to the masters.
 const CHECK_INTERVAL: Duration = Duration::from_secs(30);
 
 /// Keeps the address book up to date.
-pub(super) async fn follow(local: &Local, client: &Client) -> Infallible {
+pub(super) async fn follow(local: &LocalNode, client: &Client) -> Infallible {
     loop {
         tokio::time::sleep(CHECK_INTERVAL).await;
         if let (Ok(masters), Ok(workers)) = (client.masters().await, client.workers().await) {

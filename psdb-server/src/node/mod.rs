@@ -38,13 +38,13 @@ use psdb::worker::{Worker, WorkerOptions};
 use psdb::{Address, Client, ClientOptions};
 use tokio::net::TcpListener;
 
-use crate::access::{Access, FirstUser, Origin, apply_password_reset};
-use crate::exit::Failure;
+use crate::access::{Access, FirstUser, RulesSource, apply_password_reset};
+use crate::exit::ExitError;
 use crate::serve::{self, Callers, Services, bind};
-use crate::settings::{Role, Settings};
+use crate::settings::{NodeSettings, ProcessRole};
 use crate::tls::Tls;
 use crate::{api, metrics, service_manager, signals};
-use local::Local;
+use local::LocalNode;
 use loopback::Loopback;
 use stateful_set::StatefulSet;
 
@@ -53,7 +53,7 @@ use stateful_set::StatefulSet;
 const HAND_OVER_LIMIT: std::time::Duration = std::time::Duration::from_millis(750);
 
 /// Runs a master or a worker until it is asked to stop.
-pub(crate) async fn run(settings: &Settings) -> Result<(), Failure> {
+pub(crate) async fn run(settings: &NodeSettings) -> Result<(), ExitError> {
     let first_user = settings.protection.first_user.as_deref().map(FirstUser::read).transpose()?;
     let stop = signals::listen()?;
     // The listeners stop later than the signal comes: a hand-over needs them.
@@ -78,7 +78,7 @@ pub(crate) async fn run(settings: &Settings) -> Result<(), Failure> {
         metrics::bound(scrapers.as_ref())?,
     );
 
-    let access = Access::start(Origin {
+    let access = Access::start(RulesSource {
         client: node.client.clone(),
         node: &settings.node_id,
         directory: Some(&node.directory),
@@ -130,7 +130,7 @@ pub(crate) async fn run(settings: &Settings) -> Result<(), Failure> {
         () = signals::stopped(stop.subscribe()) => Ok(()),
         () = departure::until_stop(&node, set.as_ref()) => Ok(()),
         failure = wait_for_mismatch => Err(failure),
-        failed = node.handler.failed() => Err(Failure::from(failed)),
+        failed = node.handler.failed() => Err(ExitError::from(failed)),
     };
 
     // A node that has failed is closed in the same way: first its listeners, then its role.
@@ -155,7 +155,7 @@ pub(crate) async fn run(settings: &Settings) -> Result<(), Failure> {
 
 /// A running node, without its listeners.
 struct Node {
-    local: Arc<Local>,
+    local: Arc<LocalNode>,
     handler: Arc<NodeHandler>,
     client: Client,
     env: Env,
@@ -166,11 +166,11 @@ struct Node {
 
 impl Node {
     async fn start(
-        settings: &Settings,
+        settings: &NodeSettings,
         clients: &TcpListener,
         peers: &TcpListener,
         tls: Option<&Tls>,
-    ) -> Result<Node, Failure> {
+    ) -> Result<Node, ExitError> {
         let env = Env::real();
         env.set_spill_limits(settings.spill);
         let path = settings.data_dir.as_deref().unwrap_or(Path::new("."));
@@ -183,7 +183,7 @@ impl Node {
         }
 
         let (entry, masters) = identity(settings, clients, peers, &directory)?;
-        let local = Arc::new(Local::new(entry.clone(), directory.clone(), &masters));
+        let local = Arc::new(LocalNode::new(entry.clone(), directory.clone(), &masters));
         let transport = |lanes| -> Arc<dyn Transport> {
             let dialer = Dialer::new(env.clone(), local.clone(), lanes);
             let dialer = dialer.with_tls(tls.and_then(Tls::dialer));
@@ -203,8 +203,8 @@ impl Node {
     }
 
     /// What the metrics of this node are read from.
-    fn metrics_source(&self, settings: &Settings) -> metrics::Source {
-        metrics::Source::Node {
+    fn metrics_source(&self, settings: &NodeSettings) -> metrics::MetricsSource {
+        metrics::MetricsSource::Node {
             name: settings.node_id.clone(),
             handler: self.handler.clone(),
             env: self.env.clone(),
@@ -214,7 +214,7 @@ impl Node {
     }
 
     /// Stops the role, seals the log, and releases the directory.
-    async fn stop(self) -> Result<(), Failure> {
+    async fn stop(self) -> Result<(), ExitError> {
         self.handler.shutdown().await;
         let closed = self.home.close().await;
         self.env.idle().await;
@@ -225,18 +225,18 @@ impl Node {
 
 /// The name and addresses of this node, and the addresses of the masters.
 fn identity(
-    settings: &Settings,
+    settings: &NodeSettings,
     clients: &TcpListener,
     peers: &TcpListener,
     directory: &Directory,
-) -> Result<(NodeEntry, Vec<Address>), Failure> {
+) -> Result<(NodeEntry, Vec<Address>), ExitError> {
     let or_bound = |given: &Option<String>, listener| match given {
         Some(address) => Ok(Address::from(address.as_str())),
         None => serve::bound(listener).map(Address::from),
     };
     let mut peer = or_bound(&settings.peer_advertise, peers)?;
     let (role, masters) = match &settings.role {
-        Role::Master { peers, .. } => {
+        ProcessRole::Master { peers, .. } => {
             // All masters have the same `--peers`, and know each other by these addresses.
             if let Some(configured) = peers.get(&settings.node_id) {
                 peer = configured.clone();
@@ -244,8 +244,8 @@ fn identity(
             let masters: Vec<_> = peers.values().cloned().collect();
             (NodeRole::Master, if masters.is_empty() { vec![peer.clone()] } else { masters })
         }
-        Role::Worker { masters, .. } => (NodeRole::Worker, masters.clone()),
-        Role::Dev { .. } => (NodeRole::Both, Vec::new()),
+        ProcessRole::Worker { masters, .. } => (NodeRole::Worker, masters.clone()),
+        ProcessRole::Dev { .. } => (NodeRole::Both, Vec::new()),
     };
 
     let entry = NodeEntry {
@@ -260,19 +260,19 @@ fn identity(
 
 /// Starts the master or the worker.
 async fn start_role(
-    settings: &Settings,
+    settings: &NodeSettings,
     env: &Env,
     entry: NodeEntry,
     directory: &Directory,
     home: &LogHome,
     transport: Arc<dyn Transport>,
-) -> Result<NodeHandler, Failure> {
+) -> Result<NodeHandler, ExitError> {
     let env = env.clone();
     let directory = directory.clone();
     let home = home.clone();
     let mut handler = NodeHandler::default();
     match &settings.role {
-        Role::Master { peers, join, hold_upgrade, shards, replicas, replace_after } => {
+        ProcessRole::Master { peers, join, hold_upgrade, shards, replicas, replace_after } => {
             // A new cluster has no release to go back to.
             if *hold_upgrade && (*join || directory.identity().cluster.is_some()) {
                 home.hold_upgrade();
@@ -290,7 +290,7 @@ async fn start_role(
             let master = Master::start(options, env, directory, home, transport).await?;
             handler.master = Some(master);
         }
-        Role::Worker { masters, traits, slow_query, .. } => {
+        ProcessRole::Worker { masters, traits, slow_query, .. } => {
             let options = WorkerOptions {
                 traits: traits.clone(),
                 ..WorkerOptions::new(entry.name, entry.peer, masters.clone())
@@ -299,7 +299,7 @@ async fn start_role(
             worker.log_queries_over(*slow_query);
             handler.worker = Some(worker);
         }
-        Role::Dev { .. } => {}
+        ProcessRole::Dev { .. } => {}
     }
     Ok(handler)
 }

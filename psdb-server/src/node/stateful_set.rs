@@ -15,8 +15,8 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 
-use crate::exit::Failure;
-use crate::settings::{KubernetesSettings, Role, Settings};
+use crate::exit::ExitError;
+use crate::settings::{KubernetesSettings, NodeSettings, ProcessRole};
 
 /// How long one request may take.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
@@ -33,14 +33,14 @@ pub(super) struct StatefulSet {
 
 impl StatefulSet {
     /// The set that the name of the worker implies; `None` outside of Kubernetes.
-    pub(super) fn of(settings: &Settings) -> Result<Option<StatefulSet>, Failure> {
-        let Role::Worker { kubernetes: Some(kubernetes), .. } = &settings.role else {
+    pub(super) fn of(settings: &NodeSettings) -> Result<Option<StatefulSet>, ExitError> {
+        let ProcessRole::Worker { kubernetes: Some(kubernetes), .. } = &settings.role else {
             return Ok(None);
         };
         let parts = settings.node_id.rsplit_once('-');
         let parts = parts.and_then(|(name, number)| Some((name.to_owned(), number.parse().ok()?)));
         let (name, ordinal) = parts.ok_or_else(|| {
-            Failure::usage("with --kubernetes-api, --node-id is the name of the pod: SET-NUMBER")
+            ExitError::usage("with --kubernetes-api, --node-id is the name of the pod: SET-NUMBER")
         })?;
         Ok(Some(StatefulSet { settings: kubernetes.clone(), name, ordinal }))
     }

@@ -28,7 +28,7 @@ use tonic::transport::server::Connected;
 
 use super::gathering::Gathered;
 use super::stalls::Stalls;
-use crate::tls::Caller;
+use crate::tls::RemoteCaller;
 
 /// The first bytes of every HTTP/2 connection.
 const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
@@ -44,18 +44,18 @@ const AUTHORITY_PREFIX: &[u8] = b"\x40\x0a:authority";
 const LENGTH_MASK: u8 = 0x7f;
 
 /// A connection whose requests may name several servers.
-pub(crate) struct Connection {
+pub(crate) struct AcceptedConnection {
     stream: Stream,
-    caller: Caller,
+    caller: RemoteCaller,
     frames: Frames,
     gathered: Gathered,
     stalls: Stalls,
 }
 
-impl Connection {
-    pub(crate) fn new((stream, caller): (Stream, Caller)) -> Connection {
+impl AcceptedConnection {
+    pub(crate) fn new((stream, caller): (Stream, RemoteCaller)) -> AcceptedConnection {
         let stalls = Stalls::new(caller.usage.clone());
-        Connection {
+        AcceptedConnection {
             stream,
             caller,
             frames: Frames::default(),
@@ -204,7 +204,7 @@ fn value(left: usize, has_comma: bool) -> Header {
     if left == 0 { Header::Name(0) } else { Header::Value { left, has_comma } }
 }
 
-impl AsyncRead for Connection {
+impl AsyncRead for AcceptedConnection {
     fn poll_read(
         mut self: Pin<&mut Self>,
         context: &mut Context<'_>,
@@ -221,7 +221,7 @@ impl AsyncRead for Connection {
     }
 }
 
-impl AsyncWrite for Connection {
+impl AsyncWrite for AcceptedConnection {
     fn poll_write(
         self: Pin<&mut Self>,
         context: &mut Context<'_>,
@@ -235,7 +235,7 @@ impl AsyncWrite for Connection {
         context: &mut Context<'_>,
         parts: &[IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
-        let Connection { stream, frames, gathered, stalls, .. } = self.get_mut();
+        let AcceptedConnection { stream, frames, gathered, stalls, .. } = self.get_mut();
         if frames.is_http2() {
             gathered.poll_write(stream, context, parts)
         } else {
@@ -250,21 +250,21 @@ impl AsyncWrite for Connection {
     }
 
     fn poll_flush(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
-        let Connection { stream, gathered, .. } = self.get_mut();
+        let AcceptedConnection { stream, gathered, .. } = self.get_mut();
         gathered.poll_flush(stream, context)
     }
 
     fn poll_shutdown(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
-        let Connection { stream, gathered, .. } = self.get_mut();
+        let AcceptedConnection { stream, gathered, .. } = self.get_mut();
         ready!(gathered.poll_empty(stream, context))?;
         Pin::new(stream).poll_shutdown(context)
     }
 }
 
-impl Connected for Connection {
-    type ConnectInfo = Caller;
+impl Connected for AcceptedConnection {
+    type ConnectInfo = RemoteCaller;
 
-    fn connect_info(&self) -> Caller {
+    fn connect_info(&self) -> RemoteCaller {
         self.caller.clone()
     }
 }

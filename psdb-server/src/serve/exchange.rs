@@ -28,7 +28,7 @@ use tokio::sync::{mpsc, watch};
 use tonic::{Status, Streaming};
 
 use super::transport_service::NodeService;
-use super::under_way::{Ticket, UnderWay};
+use super::under_way::{InFlightRequests, InFlightTicket};
 use crate::signals::stopped;
 
 /// How many messages of one stream may be open. This is more than the limits for lock claims and
@@ -143,7 +143,7 @@ struct Load {
     /// The kind, for the error.
     what: &'static str,
     max_messages: usize,
-    under_way: UnderWay,
+    under_way: InFlightRequests,
     bytes: Arc<AtomicUsize>,
 }
 
@@ -152,12 +152,12 @@ struct Load {
 struct OpenMessage {
     bytes: usize,
     all_bytes: Arc<AtomicUsize>,
-    _tickets: [Ticket; 2],
+    _tickets: [InFlightTicket; 2],
 }
 
 impl Load {
     fn new(what: &'static str, max_messages: usize) -> Load {
-        Load { what, max_messages, under_way: UnderWay::default(), bytes: Arc::default() }
+        Load { what, max_messages, under_way: InFlightRequests::default(), bytes: Arc::default() }
     }
 
     /// The refusal if a limit is reached; `None` if there is room for the message.
@@ -187,7 +187,7 @@ impl Load {
     }
 
     /// Counts a message, in this load and in `all`.
-    fn begin(&self, bytes: usize, all: &UnderWay) -> OpenMessage {
+    fn begin(&self, bytes: usize, all: &InFlightRequests) -> OpenMessage {
         self.bytes.fetch_add(bytes, Ordering::Relaxed);
         let tickets = [self.under_way.begin(), all.begin()];
         OpenMessage { bytes, all_bytes: self.bytes.clone(), _tickets: tickets }

@@ -14,11 +14,11 @@ use tower::ServiceExt as _;
 
 use crate::access::Access;
 use crate::limiter::Limiter;
-use crate::metrics::Requests;
+use crate::metrics::RequestMetrics;
 use crate::tls::TlsCheck;
 
 pub(crate) struct GrpcServices {
-    pub(super) requests: Arc<Requests>,
+    pub(super) requests: Arc<RequestMetrics>,
     pub(super) tls_check: TlsCheck,
     /// `None` if the port has no users.
     pub(super) access: Option<Arc<Access>>,

@@ -11,7 +11,7 @@
 //! When the process stops, all listeners close at once. All open requests together have
 //! [`DRAIN_LIMIT`] to end.
 //!
-//! **See also:** `api`, and the core behind [`Target`], for what the services do.
+//! **See also:** `api`, and the core behind [`MessageTarget`], for what the services do.
 
 mod authority;
 mod exchange;
@@ -48,20 +48,20 @@ use tonic::service::{Routes, RoutesBuilder};
 use tonic::transport::Server;
 
 use crate::api::Api;
-use crate::exit::Failure;
+use crate::exit::ExitError;
 use crate::limiter::{Limiter, MAX_REQUESTS};
-use crate::metrics::Counts;
+use crate::metrics::NodeCounters;
 use crate::signals::stopped;
-use crate::tls::{Caller, Tls, TlsCheck, with_tls};
-use crate::web::{OriginCheck, Sites, Web};
-pub(crate) use authority::Connection;
+use crate::tls::{RemoteCaller, Tls, TlsCheck, with_tls};
+use crate::web::{HttpFrontEnd, OriginCheck, Sites};
+pub(crate) use authority::AcceptedConnection;
 pub(crate) use grpc_services::GrpcServices;
 pub(crate) use incoming::{Callers, incoming};
 use protocols::Protocols;
 pub(crate) use stalls::Usage;
-pub(crate) use target::{Refusal, Target};
+pub(crate) use target::{MessageRefusal, MessageTarget};
 use transport_service::{Listener, NodeService};
-pub(crate) use under_way::UnderWay;
+pub(crate) use under_way::InFlightRequests;
 
 /// How long open requests may take when the process stops. The node has to be closed after them,
 /// before [`crate::signals::END_LIMIT`].
@@ -91,8 +91,8 @@ const PEERS_PORT: &str =
 /// What the listeners need.
 pub(crate) struct Services {
     pub(crate) api: Api,
-    pub(crate) target: Arc<dyn Target>,
-    pub(crate) counts: Arc<Counts>,
+    pub(crate) target: Arc<dyn MessageTarget>,
+    pub(crate) counts: Arc<NodeCounters>,
     pub(crate) stopping: watch::Receiver<bool>,
     /// `None` without TLS.
     pub(crate) tls: Option<Arc<Tls>>,
@@ -103,19 +103,19 @@ pub(crate) struct Services {
 /// The running listeners.
 pub(crate) struct Serving {
     tasks: Vec<JoinHandle<()>>,
-    under_way: UnderWay,
+    under_way: InFlightRequests,
 }
 
 /// Binds a listener.
-pub(crate) async fn bind(address: &str) -> Result<TcpListener, Failure> {
+pub(crate) async fn bind(address: &str) -> Result<TcpListener, ExitError> {
     let bound = TcpListener::bind(address).await;
-    bound.map_err(|error| Failure::io(format!("could not listen on {address}: {error}")))
+    bound.map_err(|error| ExitError::io(format!("could not listen on {address}: {error}")))
 }
 
 /// The address of a listener.
-pub(crate) fn bound(listener: &TcpListener) -> Result<String, Failure> {
+pub(crate) fn bound(listener: &TcpListener) -> Result<String, ExitError> {
     let address = listener.local_addr().map(|address| address.to_string());
-    address.map_err(|error| Failure::io(format!("a listener has no address: {error}")))
+    address.map_err(|error| ExitError::io(format!("a listener has no address: {error}")))
 }
 
 /// Starts serving clients on one listener and nodes on the other.
@@ -124,7 +124,7 @@ pub(crate) fn start(
     clients: TcpListener,
     peers: Option<TcpListener>,
 ) -> Serving {
-    let under_way = UnderWay::default();
+    let under_way = InFlightRequests::default();
     let stopping = || stopped(services.stopping.clone());
     let tls = &services.tls;
     let tls_check = |callers| tls.as_ref().map_or(TlsCheck::Open, |tls| tls.tls_check(callers));
@@ -145,7 +145,7 @@ pub(crate) fn start(
             let access = services.api.access().clone();
             let origin_check =
                 OriginCheck { sites, tls_check: tls_check(Callers::Clients), access, secret: None };
-            Protocols::Both(public.clone(), Web::new(origin_check, public))
+            Protocols::Both(public.clone(), HttpFrontEnd::new(origin_check, public))
         }
         None => Protocols::Grpc(public, CLIENTS_PORT),
     };
@@ -177,7 +177,7 @@ pub(crate) fn start_console(
     listener: TcpListener,
     stopping: watch::Receiver<bool>,
 ) -> Serving {
-    let under_way = UnderWay::default();
+    let under_way = InFlightRequests::default();
     let access = api.access().clone();
     let origin_check = OriginCheck {
         sites: Sites::default(),
@@ -192,7 +192,7 @@ pub(crate) fn start_console(
         limiter: Limiter::for_clients(),
         routes: api.routes().prepare(),
     };
-    let protocols = Protocols::Http(Web::new(origin_check, Arc::new(grpc)));
+    let protocols = Protocols::Http(HttpFrontEnd::new(origin_check, Arc::new(grpc)));
     let port = Port { under_way: under_way.clone(), probed: None, protocols };
     let connections = with_tls(incoming(listener, Callers::Clients), None, Callers::Clients);
     let task = tokio::spawn(serve(port, connections, stopped(stopping)));
@@ -206,7 +206,7 @@ impl Serving {
     }
 
     /// The requests for which [`Serving::drain`] waits.
-    pub(crate) fn under_way(&self) -> &UnderWay {
+    pub(crate) fn under_way(&self) -> &InFlightRequests {
         &self.under_way
     }
 
@@ -240,7 +240,7 @@ impl Serving {
 /// The service that receives the core's own messages on a listener.
 fn transport(
     services: &Services,
-    under_way: &UnderWay,
+    under_way: &InFlightRequests,
     listener: Listener,
 ) -> TransportServiceServer<NodeService> {
     let service = NodeService::new(
@@ -257,7 +257,7 @@ fn transport(
 }
 
 /// All services for clients.
-fn public_routes(services: &Services, under_way: &UnderWay) -> Routes {
+fn public_routes(services: &Services, under_way: &InFlightRequests) -> Routes {
     let api = &services.api;
     let mut routes = RoutesBuilder::from(api.routes());
     routes.add_service(api.health_service()).add_service(transport(
@@ -285,7 +285,7 @@ fn public_routes(services: &Services, under_way: &UnderWay) -> Routes {
 
 /// What answers the requests of one listener.
 struct Port {
-    under_way: UnderWay,
+    under_way: InFlightRequests,
     /// `None` if the port answers no probes.
     probed: Option<Api>,
     protocols: Protocols,
@@ -307,7 +307,7 @@ impl Port {
 /// Serves one listener until the process stops and its connections are closed.
 async fn serve(
     port: Port,
-    connections: impl Stream<Item = io::Result<(psdb::tls::Stream, Caller)>>,
+    connections: impl Stream<Item = io::Result<(psdb::tls::Stream, RemoteCaller)>>,
     stopping: impl Future<Output = ()>,
 ) {
     let port = Arc::new(port);
@@ -317,7 +317,7 @@ async fn serve(
         Box::pin(async move { Ok::<_, Infallible>(port.answer(request).await) })
     });
 
-    let connections = connections.map_ok(Connection::new);
+    let connections = connections.map_ok(AcceptedConnection::new);
     let served = Server::builder()
         .accept_http1(true)
         .max_concurrent_streams(STREAMS_PER_CONNECTION)

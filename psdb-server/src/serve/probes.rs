@@ -11,13 +11,13 @@ use http::header::{CONTENT_TYPE, HeaderValue};
 use http::{Method, Request, Response, StatusCode};
 use tonic::body::Body;
 
-use crate::api::Subject;
+use crate::api::HealthSubject;
 
 /// What a request asks about; `None` if it is not a probe.
-pub(super) fn subject_of(request: &Request<Body>) -> Option<Subject> {
+pub(super) fn subject_of(request: &Request<Body>) -> Option<HealthSubject> {
     match (request.method(), request.uri().path()) {
-        (&Method::GET | &Method::HEAD, "/health") => Some(Subject::Serving),
-        (&Method::GET | &Method::HEAD, "/ready") => Some(Subject::Ready),
+        (&Method::GET | &Method::HEAD, "/health") => Some(HealthSubject::Serving),
+        (&Method::GET | &Method::HEAD, "/ready") => Some(HealthSubject::Ready),
         _ => None,
     }
 }

@@ -13,15 +13,15 @@ use tonic::body::Body;
 
 use super::GrpcServices;
 use crate::answer_end;
-use crate::tls::Caller;
-use crate::web::Web;
+use crate::tls::RemoteCaller;
+use crate::web::HttpFrontEnd;
 
 /// What a port serves.
 pub(super) enum Protocols {
     /// Other requests get this line about the port.
     Grpc(Arc<GrpcServices>, &'static str),
-    Http(Web),
-    Both(Arc<GrpcServices>, Web),
+    Http(HttpFrontEnd),
+    Both(Arc<GrpcServices>, HttpFrontEnd),
 }
 
 impl Protocols {
@@ -33,7 +33,8 @@ impl Protocols {
             }
             Protocols::Grpc(_, line) => refusal(line, request.version()),
             Protocols::Http(web) | Protocols::Both(_, web) => {
-                let usage = request.extensions().get().map(|caller: &Caller| caller.usage.clone());
+                let usage =
+                    request.extensions().get().map(|caller: &RemoteCaller| caller.usage.clone());
                 let busy = usage.unwrap_or_default().begin();
                 answer_end::watch(web.answer(request).await, busy)
             }

@@ -1,4 +1,4 @@
-//! `Target`: what answers the core's own messages behind a listener.
+//! `MessageTarget`: what answers the core's own messages behind a listener.
 
 use std::fmt::Debug;
 use std::sync::Arc;
@@ -8,10 +8,10 @@ use psdb::Address;
 use psdb::transport::{BoxFuture, Hello, Message, NodeEntry};
 
 /// Why a message was refused before the core saw it.
-pub(crate) type Refusal = String;
+pub(crate) type MessageRefusal = String;
 
 /// A node, or a whole cluster in one process.
-pub(crate) trait Target: Debug + Send + Sync + 'static {
+pub(crate) trait MessageTarget: Debug + Send + Sync + 'static {
     /// How this side introduces itself in a handshake.
     fn hello(&self) -> Hello;
 
@@ -30,5 +30,5 @@ pub(crate) trait Target: Debug + Send + Sync + 'static {
         self: Arc<Self>,
         to: &Address,
         message: Message,
-    ) -> Result<BoxFuture<'static, Result<Bytes, String>>, Refusal>;
+    ) -> Result<BoxFuture<'static, Result<Bytes, String>>, MessageRefusal>;
 }

@@ -23,7 +23,7 @@ use tokio::sync::watch;
 use tokio::task::JoinSet;
 
 use super::transport_service::{Listener, NodeService};
-use super::{Refusal, Services, Serving, Target, UnderWay, bound};
+use super::{InFlightRequests, MessageRefusal, MessageTarget, Services, Serving, bound};
 use crate::access::Access;
 use crate::api::Api;
 
@@ -34,7 +34,7 @@ struct Echo {
     handled: AtomicUsize,
 }
 
-impl Target for Echo {
+impl MessageTarget for Echo {
     fn hello(&self) -> Hello {
         Hello { node: self.entry.clone(), cluster: Some(7), masters: Vec::new() }
     }
@@ -53,7 +53,7 @@ impl Target for Echo {
         self: Arc<Self>,
         _to: &Address,
         message: Message,
-    ) -> Result<BoxFuture<'static, Result<Bytes, String>>, Refusal> {
+    ) -> Result<BoxFuture<'static, Result<Bytes, String>>, MessageRefusal> {
         self.handled.fetch_add(1, Ordering::Relaxed);
         Ok(Box::pin(async move {
             assert_ne!(&message.body[..], b"panic", "this panic is part of the test");
@@ -239,7 +239,7 @@ async fn slow_messages_do_not_delay_others_and_too_many_are_refused() {
 #[tokio::test]
 async fn a_message_whose_sender_has_given_up_is_not_looked_at() {
     let echo = serve("127.0.0.1:0", None).await;
-    let under_way = UnderWay::default();
+    let under_way = InFlightRequests::default();
     let (_stop, stopping) = watch::channel(false);
     let service = || {
         let target = echo.target.clone();

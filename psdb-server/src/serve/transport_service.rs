@@ -28,12 +28,12 @@ use tokio::sync::watch;
 use tonic::{Request, Response, Status, Streaming};
 
 use super::exchange::{self, refused};
-use super::target::Target;
-use super::under_way::UnderWay;
+use super::target::MessageTarget;
+use super::under_way::InFlightRequests;
 use super::waiting_message::WaitingMessage;
 use crate::access::{Access, Bearer, Checked, WaitingClaim, write_refusal};
-use crate::metrics::Counts;
-use crate::tls::Caller;
+use crate::metrics::NodeCounters;
+use crate::tls::RemoteCaller;
 
 /// The listener that received a message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -45,7 +45,7 @@ pub(super) enum Listener {
 /// The transport service of one listener. Cheap to clone.
 #[derive(Clone, Debug)]
 pub(super) struct NodeService {
-    target: Arc<dyn Target>,
+    target: Arc<dyn MessageTarget>,
     listener: Listener,
     /// What clients may do; `None` on the listener for nodes.
     access: Option<Arc<Access>>,
@@ -53,18 +53,18 @@ pub(super) struct NodeService {
     bearer: Bearer,
     /// The address at the other end of the connection.
     from: Option<SocketAddr>,
-    counts: Arc<Counts>,
-    under_way: UnderWay,
+    counts: Arc<NodeCounters>,
+    under_way: InFlightRequests,
     stopping: watch::Receiver<bool>,
 }
 
 impl NodeService {
     pub(super) fn new(
-        target: Arc<dyn Target>,
+        target: Arc<dyn MessageTarget>,
         listener: Listener,
         access: Option<Arc<Access>>,
-        counts: Arc<Counts>,
-        under_way: UnderWay,
+        counts: Arc<NodeCounters>,
+        under_way: InFlightRequests,
         stopping: watch::Receiver<bool>,
     ) -> NodeService {
         let bearer = Bearer::Unknown;
@@ -74,7 +74,7 @@ impl NodeService {
     /// This service for the user of a request.
     fn for_user<T>(&self, request: &Request<T>) -> NodeService {
         let bearer = request.extensions().get().cloned().unwrap_or(Bearer::Unknown);
-        let from = request.extensions().get().and_then(|caller: &Caller| caller.address);
+        let from = request.extensions().get().and_then(|caller: &RemoteCaller| caller.address);
         NodeService { bearer, from, ..self.clone() }
     }
 
@@ -88,7 +88,7 @@ impl NodeService {
     }
 
     /// The requests for which a stopping node waits.
-    pub(super) fn under_way(&self) -> &UnderWay {
+    pub(super) fn under_way(&self) -> &InFlightRequests {
         &self.under_way
     }
 
@@ -249,7 +249,7 @@ impl TransportService for NodeService {
         &self,
         request: Request<proto::HandshakeRequest>,
     ) -> Result<Response<proto::HandshakeResponse>, Status> {
-        let certified = request.extensions().get().and_then(Caller::node).map(str::to_owned);
+        let certified = request.extensions().get().and_then(RemoteCaller::node).map(str::to_owned);
         let request = request.into_inner();
         if let (Some(node), Some(certified)) = (&request.node, certified)
             && node.name != certified

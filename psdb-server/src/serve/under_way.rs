@@ -23,7 +23,7 @@ const ENDLESS_METHODS: [&str; 2] = ["/grpc.health.v1.Health/Watch", "/psdb.v1.Fe
 
 /// The number of requests under way. Clones share it.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct UnderWay(Arc<Shared>);
+pub(crate) struct InFlightRequests(Arc<Shared>);
 
 #[derive(Debug, Default)]
 struct Shared {
@@ -33,13 +33,13 @@ struct Shared {
 
 /// One request under way, until it is dropped.
 #[derive(Debug)]
-pub(crate) struct Ticket(Arc<Shared>);
+pub(crate) struct InFlightTicket(Arc<Shared>);
 
-impl UnderWay {
+impl InFlightRequests {
     /// Counts a request until the ticket is dropped.
-    pub(crate) fn begin(&self) -> Ticket {
+    pub(crate) fn begin(&self) -> InFlightTicket {
         self.0.count.fetch_add(1, Ordering::SeqCst);
-        Ticket(self.0.clone())
+        InFlightTicket(self.0.clone())
     }
 
     /// Passes a request to `next`, and counts it while it is under way.
@@ -83,7 +83,7 @@ impl UnderWay {
     }
 }
 
-impl Drop for Ticket {
+impl Drop for InFlightTicket {
     fn drop(&mut self) {
         if self.0.count.fetch_sub(1, Ordering::SeqCst) == 1 {
             self.0.all_ended.notify_waiters();
@@ -93,8 +93,8 @@ impl Drop for Ticket {
 
 /// How far a request has got.
 enum Stage {
-    Arriving(UnderWay),
-    UnderWay { _ticket: Ticket },
+    Arriving(InFlightRequests),
+    UnderWay { _ticket: InFlightTicket },
     Answered,
 }
 
@@ -148,7 +148,7 @@ mod tests {
 
     #[tokio::test]
     async fn a_request_is_under_way_from_its_last_byte_to_that_of_its_answer() {
-        let under_way = UnderWay::default();
+        let under_way = InFlightRequests::default();
         let service = |request: Request<Body>| async {
             request.into_body().collect().await.expect("it ends");
             Response::new(Body::new("read".to_owned()))

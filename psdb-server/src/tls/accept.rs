@@ -19,7 +19,7 @@ use tokio_rustls::rustls::server::danger::{ClientCertVerified, ClientCertVerifie
 use tokio_rustls::rustls::{DigitallySignedStruct, DistinguishedName, Error, SignatureScheme};
 use tokio_rustls::{TlsAcceptor, TlsStream};
 
-use super::caller::Caller;
+use super::caller::RemoteCaller;
 use super::keys::Tls;
 use crate::serve::Callers;
 
@@ -35,7 +35,7 @@ pub(crate) fn with_tls(
     connections: impl Stream<Item = io::Result<TcpStream>> + Send,
     tls: Option<Arc<Tls>>,
     callers: Callers,
-) -> impl Stream<Item = io::Result<(tls::Stream, Caller)>> + Send {
+) -> impl Stream<Item = io::Result<(tls::Stream, RemoteCaller)>> + Send {
     let begun = connections.map(move |accepted| {
         let tls = tls.clone();
         async move {
@@ -49,13 +49,13 @@ pub(crate) fn with_tls(
     begun.buffer_unordered(MAX_BEGINNING).filter_map(std::future::ready)
 }
 
-fn plain(tcp: TcpStream) -> (tls::Stream, Caller) {
-    let caller = Caller::plain(tcp.peer_addr().ok());
+fn plain(tcp: TcpStream) -> (tls::Stream, RemoteCaller) {
+    let caller = RemoteCaller::plain(tcp.peer_addr().ok());
     (tls::Stream::Plain(tcp), caller)
 }
 
 /// Begins one connection; `None` if that fails.
-async fn begin(tcp: TcpStream, tls: &Tls, callers: Callers) -> Option<(tls::Stream, Caller)> {
+async fn begin(tcp: TcpStream, tls: &Tls, callers: Callers) -> Option<(tls::Stream, RemoteCaller)> {
     let address = tcp.peer_addr().ok();
     let keys = tls.keys();
     let begun = async {
@@ -71,7 +71,10 @@ async fn begin(tcp: TcpStream, tls: &Tls, callers: Callers) -> Option<(tls::Stre
         let stream = TlsAcceptor::from(keys.config(callers)).accept(tcp).await?;
         let stream = tls::Stream::Encrypted(Box::new(TlsStream::Server(stream)));
         let certificate = keys.check(callers, stream.certificates());
-        Ok((stream, Caller { is_encrypted: true, certificate, ..Caller::plain(address) }))
+        Ok((
+            stream,
+            RemoteCaller { is_encrypted: true, certificate, ..RemoteCaller::plain(address) },
+        ))
     };
 
     match tokio::time::timeout(BEGIN_TIMEOUT, begun).await {

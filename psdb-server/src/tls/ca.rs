@@ -42,7 +42,7 @@ use tokio_rustls::rustls::{RootCertStore, SignatureScheme};
 use yasna::{ASN1Error, ASN1ErrorKind, ASN1Result, Tag};
 
 use super::replacement::not_written;
-use crate::exit::Failure;
+use crate::exit::ExitError;
 
 /// The file with the certificate of the CA.
 pub(super) const CERTIFICATE_FILE: &str = "ca.pem";
@@ -85,7 +85,7 @@ pub(super) struct CertificateAuthority {
 
 impl CertificateAuthority {
     /// Opens the CA in this directory, or creates one if the directory has neither file.
-    pub(super) fn open(directory: &Path) -> Result<CertificateAuthority, Failure> {
+    pub(super) fn open(directory: &Path) -> Result<CertificateAuthority, ExitError> {
         let certificate_file = directory.join(CERTIFICATE_FILE);
         let key_file = directory.join(KEY_FILE);
         let shown = directory.display();
@@ -93,19 +93,19 @@ impl CertificateAuthority {
             (true, true) => {}
             (false, false) => create(&certificate_file, &key_file)?,
             (true, false) => {
-                return Err(Failure::configuration(format!(
+                return Err(ExitError::configuration(format!(
                     "{shown} has the authority {CERTIFICATE_FILE}, but not its key {KEY_FILE}; put \
                      the key back, or choose another directory for a new authority"
                 )));
             }
             (false, true) => {
-                return Err(Failure::configuration(format!(
+                return Err(ExitError::configuration(format!(
                     "{shown} has the key {KEY_FILE}, but not its authority {CERTIFICATE_FILE}; copy \
                      it from a node, or choose another directory for a new authority"
                 )));
             }
         }
-        CertificateAuthority::read(&certificate_file, &key_file).map_err(Failure::configuration)
+        CertificateAuthority::read(&certificate_file, &key_file).map_err(ExitError::configuration)
     }
 
     fn read(certificate_file: &Path, key_file: &Path) -> Result<CertificateAuthority, String> {
@@ -168,7 +168,11 @@ impl CertificateAuthority {
     }
 
     /// Returns a certificate for `key`, as PEM.
-    pub(super) fn sign(&self, params: CertificateParams, key: &KeyPair) -> Result<String, Failure> {
+    pub(super) fn sign(
+        &self,
+        params: CertificateParams,
+        key: &KeyPair,
+    ) -> Result<String, ExitError> {
         let (fields, algorithm) = self.draft(params, key)?;
         self.finish(&fields, algorithm)
     }
@@ -187,7 +191,7 @@ impl CertificateAuthority {
         &self,
         certificate: &CertificateDer<'_>,
         params: CertificateParams,
-    ) -> Result<String, Failure> {
+    ) -> Result<String, ExitError> {
         let [signed, ..] = parts(certificate).map_err(not_made)?;
         let mut fields = elements(&signed).map_err(not_made)?;
 
@@ -202,7 +206,7 @@ impl CertificateAuthority {
         &self,
         mut params: CertificateParams,
         key: &KeyPair,
-    ) -> Result<(Vec<Vec<u8>>, Vec<u8>), Failure> {
+    ) -> Result<(Vec<Vec<u8>>, Vec<u8>), ExitError> {
         let mut issuer = CertificateParams::default();
         let identifier = self.certificate.key_identifier.clone();
         params.use_authority_key_identifier_extension = identifier.is_some();
@@ -217,7 +221,7 @@ impl CertificateAuthority {
     }
 
     /// Signs the fields of a certificate, and returns it as PEM.
-    fn finish(&self, fields: &[Vec<u8>], algorithm: Vec<u8>) -> Result<String, Failure> {
+    fn finish(&self, fields: &[Vec<u8>], algorithm: Vec<u8>) -> Result<String, ExitError> {
         let signed = sequence(fields);
         let signature = self.signer.sign(&signed).map_err(not_made)?;
         let signature = yasna::construct_der(|writer| {
@@ -227,7 +231,7 @@ impl CertificateAuthority {
 
         // A CA may be limited to some names.
         self.verifier.verify_client_cert(&certificate, &[], self.opened_at).map_err(|error| {
-            Failure::configuration(format!(
+            ExitError::configuration(format!(
                 "nodes that trust {CERTIFICATE_FILE} would refuse the new certificate: {error}"
             ))
         })?;
@@ -321,16 +325,16 @@ pub(super) fn hosts_in(certificate: &[u8]) -> Option<Vec<String>> {
 }
 
 /// Whether a file exists. A link counts even if its target is away.
-fn is_there(path: &Path) -> Result<bool, Failure> {
+fn is_there(path: &Path) -> Result<bool, ExitError> {
     match path.symlink_metadata() {
         Ok(_) => Ok(true),
         Err(error) if error.kind() == ErrorKind::NotFound => Ok(false),
-        Err(error) => Err(Failure::io(format!("could not read {}: {error}", path.display()))),
+        Err(error) => Err(ExitError::io(format!("could not read {}: {error}", path.display()))),
     }
 }
 
 /// Makes a new CA.
-fn create(certificate_file: &Path, key_file: &Path) -> Result<(), Failure> {
+fn create(certificate_file: &Path, key_file: &Path) -> Result<(), ExitError> {
     let mut params = CertificateParams::default();
     params.not_before = (SystemTime::now() - CLOCK_MARGIN).into();
     params.not_after = (SystemTime::now() + VALIDITY).into();
@@ -351,14 +355,14 @@ fn create(certificate_file: &Path, key_file: &Path) -> Result<(), Failure> {
 }
 
 /// Opens a file with these options, and writes `text` to it.
-fn write(options: &OpenOptions, path: &Path, text: &str) -> Result<(), Failure> {
+fn write(options: &OpenOptions, path: &Path, text: &str) -> Result<(), ExitError> {
     let written = options.open(path).and_then(|mut file| file.write_all(text.as_bytes()));
     written.map_err(|error| not_written(path, &error))
 }
 
 /// The failure for a certificate that cannot be made, for example because of a name in it.
-pub(super) fn not_made(error: impl std::fmt::Display) -> Failure {
-    Failure::usage(format!("no certificate could be made: {error}"))
+pub(super) fn not_made(error: impl std::fmt::Display) -> ExitError {
+    ExitError::usage(format!("no certificate could be made: {error}"))
 }
 
 /// The signed part of a certificate, the algorithm and the signature, each as DER.

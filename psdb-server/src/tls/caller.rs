@@ -1,4 +1,5 @@
-//! `Caller`: who is on the other side of a connection. Each request on it has this as an extension.
+//! `RemoteCaller`: who is on the other side of a connection. Each request on it has this as an
+//! extension.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -7,17 +8,17 @@ use crate::serve::Usage;
 
 /// The other side of a connection.
 #[derive(Clone, Debug)]
-pub(crate) struct Caller {
+pub(crate) struct RemoteCaller {
     /// Its address; `None` if it has closed the connection already.
     pub(crate) address: Option<SocketAddr>,
     pub(crate) is_encrypted: bool,
-    pub(crate) certificate: Certificate,
+    pub(crate) certificate: CallerCertificate,
     pub(crate) usage: Usage,
 }
 
 /// What the certificate of the other side says.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Certificate {
+pub(crate) enum CallerCertificate {
     /// It has shown none, or this port does not ask for one.
     Missing,
     /// It is not valid, for this reason.
@@ -28,13 +29,13 @@ pub(crate) enum Certificate {
     OfNode(Arc<str>),
 }
 
-impl Caller {
+impl RemoteCaller {
     /// A caller without TLS.
-    pub(crate) fn plain(address: Option<SocketAddr>) -> Caller {
-        Caller {
+    pub(crate) fn plain(address: Option<SocketAddr>) -> RemoteCaller {
+        RemoteCaller {
             address,
             is_encrypted: false,
-            certificate: Certificate::Missing,
+            certificate: CallerCertificate::Missing,
             usage: Usage::default(),
         }
     }
@@ -42,7 +43,7 @@ impl Caller {
     /// The node that its certificate names.
     pub(crate) fn node(&self) -> Option<&str> {
         match &self.certificate {
-            Certificate::OfNode(name) => Some(name),
+            CallerCertificate::OfNode(name) => Some(name),
             _ => None,
         }
     }

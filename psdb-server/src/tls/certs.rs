@@ -32,8 +32,8 @@ use tokio_rustls::rustls::pki_types::pem::PemObject as _;
 use super::ca::{
     CERTIFICATE_FILE, CLOCK_MARGIN, CertificateAuthority, KEY_FILE, hosts_in, not_made,
 };
-use super::replacement::{Readers, Replacement};
-use crate::exit::Failure;
+use super::replacement::{FileReaders, FileReplacement};
+use crate::exit::ExitError;
 use crate::init;
 
 const DAY: Duration = Duration::from_hours(24);
@@ -85,11 +85,12 @@ pub(super) fn days_from(least: i64) -> clap::builder::RangedI64ValueParser<u32> 
 }
 
 /// Makes the files, and returns what it has made.
-pub(crate) fn make(arguments: &CertsArguments) -> Result<String, Failure> {
+pub(crate) fn make(arguments: &CertsArguments) -> Result<String, ExitError> {
     let CertsArguments { directory, hosts, days, .. } = arguments;
     let holders = holders(arguments)?;
-    std::fs::create_dir_all(directory)
-        .map_err(|error| Failure::io(format!("could not make {}: {error}", directory.display())))?;
+    std::fs::create_dir_all(directory).map_err(|error| {
+        ExitError::io(format!("could not make {}: {error}", directory.display()))
+    })?;
 
     // Sign all certificates first, so that a refusal changes none.
     let ca = CertificateAuthority::open(directory)?;
@@ -115,11 +116,11 @@ pub(crate) fn make(arguments: &CertsArguments) -> Result<String, Failure> {
     }
 
     let replaced = listed(holders.iter().filter(|holder| holder.exists()));
-    let mut replacement = Replacement::default();
+    let mut replacement = FileReplacement::default();
     for (places, certificate, key) in signed {
         for [certificate_file, key_file] in places {
-            replacement.add(key_file, &key.serialize_pem(), Readers::Owner)?;
-            replacement.add(certificate_file, &certificate, Readers::All)?;
+            replacement.add(key_file, &key.serialize_pem(), FileReaders::Owner)?;
+            replacement.add(certificate_file, &certificate, FileReaders::All)?;
         }
     }
     replacement.finish()?;
@@ -138,7 +139,7 @@ pub(crate) fn make(arguments: &CertsArguments) -> Result<String, Failure> {
 }
 
 /// The nodes and clients that get a certificate.
-fn holders(arguments: &CertsArguments) -> Result<Vec<Holder>, Failure> {
+fn holders(arguments: &CertsArguments) -> Result<Vec<Holder>, ExitError> {
     let CertsArguments { directory, nodes, clients, .. } = arguments;
     let or_default = |given: &Option<Vec<String>>, default: &[&str], is_node| {
         let default = || default.iter().map(|name| (*name).to_owned()).collect();
@@ -168,7 +169,7 @@ fn listed<'h>(holders: impl Iterator<Item = &'h Holder>) -> Option<String> {
 }
 
 /// The settings for a certificate that is valid from now on.
-pub(super) fn valid_for(days: u32, hosts: Vec<String>) -> Result<CertificateParams, Failure> {
+pub(super) fn valid_for(days: u32, hosts: Vec<String>) -> Result<CertificateParams, ExitError> {
     let mut params = CertificateParams::new(hosts).map_err(not_made)?;
     params.not_before = (SystemTime::now() - CLOCK_MARGIN).into();
     params.not_after = (SystemTime::now() + DAY * days).into();
@@ -194,17 +195,17 @@ pub(crate) fn files_of(name: &str) -> [String; 2] {
 }
 
 /// Checks that the names are valid, and that each has its own files.
-fn check_names<'n>(names: impl Iterator<Item = &'n String>) -> Result<(), Failure> {
+fn check_names<'n>(names: impl Iterator<Item = &'n String>) -> Result<(), ExitError> {
     let mut taken = BTreeSet::new();
     for name in names {
         validate_database_name(name)
-            .map_err(|_| Failure::usage(format!("'{name}': 1 to 64 of A-Z a-z 0-9 _ -")))?;
+            .map_err(|_| ExitError::usage(format!("'{name}': 1 to 64 of A-Z a-z 0-9 _ -")))?;
         for file in files_of(name) {
             // Some file systems ignore the case of letters.
             let is_reserved =
                 [CERTIFICATE_FILE, KEY_FILE].iter().any(|own| own.eq_ignore_ascii_case(&file));
             if is_reserved || !taken.insert(file.clone()) {
-                return Err(Failure::usage(format!(
+                return Err(ExitError::usage(format!(
                     "two files would be called {file}; choose another name than '{name}'"
                 )));
             }

@@ -13,7 +13,7 @@ use psdb::wire::status;
 use tonic::Status;
 use tonic::body::Body;
 
-use super::caller::{Caller, Certificate};
+use super::caller::{CallerCertificate, RemoteCaller};
 use crate::access::write_refusal;
 use crate::serve::Callers;
 
@@ -33,7 +33,7 @@ pub(crate) enum TlsCheck {
 
 impl TlsCheck {
     /// Why a request from this caller is refused; `None` if it is served.
-    pub(crate) fn refusal(self, caller: Option<&Caller>) -> Option<Error> {
+    pub(crate) fn refusal(self, caller: Option<&RemoteCaller>) -> Option<Error> {
         let TlsCheck::Tls { callers, is_required, needs_certificate } = self else { return None };
         let refuse = |reason: String| Some(Error::Unauthenticated { reason });
         let Some(caller) = caller.filter(|caller| caller.is_encrypted) else {
@@ -48,16 +48,16 @@ impl TlsCheck {
 
         #[allow(clippy::match_same_arms, reason = "a line for each case is easier to check")]
         match (&caller.certificate, callers) {
-            (Certificate::Refused(reason), _) => {
+            (CallerCertificate::Refused(reason), _) => {
                 refuse(format!("this node does not accept the caller: {reason}"))
             }
-            (Certificate::OfNode(_), _) => None,
-            (Certificate::OfClient, Callers::Clients) => None,
-            (Certificate::Missing, Callers::Clients) if needs_certificate => {
+            (CallerCertificate::OfNode(_), _) => None,
+            (CallerCertificate::OfClient, Callers::Clients) => None,
+            (CallerCertificate::Missing, Callers::Clients) if needs_certificate => {
                 refuse("this port needs a certificate of the client: use --cert and --key".into())
             }
-            (Certificate::Missing, Callers::Clients) => None,
-            (Certificate::OfClient | Certificate::Missing, Callers::Nodes) => refuse(
+            (CallerCertificate::Missing, Callers::Clients) => None,
+            (CallerCertificate::OfClient | CallerCertificate::Missing, Callers::Nodes) => refuse(
                 "this port is for nodes only, whose certificates have a URI psdb://node/NAME"
                     .into(),
             ),
@@ -66,7 +66,7 @@ impl TlsCheck {
 
     /// Checks the caller of a gRPC request. The refusal of a client is in the audit log.
     pub(crate) fn check(self, request: &Request<Body>) -> Result<(), Status> {
-        let caller: Option<&Caller> = request.extensions().get();
+        let caller: Option<&RemoteCaller> = request.extensions().get();
         let Some(refusal) = self.refusal(caller) else { return Ok(()) };
         if matches!(self, TlsCheck::Tls { callers: Callers::Clients, .. }) {
             let from = caller.and_then(|caller| caller.address);
@@ -84,14 +84,17 @@ mod tests {
 
     #[test]
     fn each_port_has_its_callers() {
-        let encrypted =
-            |certificate| Caller { is_encrypted: true, certificate, ..Caller::plain(None) };
+        let encrypted = |certificate| RemoteCaller {
+            is_encrypted: true,
+            certificate,
+            ..RemoteCaller::plain(None)
+        };
         let callers = [
-            ("plain", Caller::plain(None)),
-            ("no certificate", encrypted(Certificate::Missing)),
-            ("wrong", encrypted(Certificate::Refused("it has expired".into()))),
-            ("client", encrypted(Certificate::OfClient)),
-            ("node", encrypted(Certificate::OfNode("m1".into()))),
+            ("plain", RemoteCaller::plain(None)),
+            ("no certificate", encrypted(CallerCertificate::Missing)),
+            ("wrong", encrypted(CallerCertificate::Refused("it has expired".into()))),
+            ("client", encrypted(CallerCertificate::OfClient)),
+            ("node", encrypted(CallerCertificate::OfNode("m1".into()))),
         ];
         let clients = Callers::Clients;
         let tls = |callers, is_required, needs_certificate| TlsCheck::Tls {

@@ -17,7 +17,7 @@ const MAX_NOTICE_SECONDS: u64 = 30 * DAY_SECONDS;
 
 /// The end of one certificate, of the node or of a CA.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Expiry {
+pub(super) struct CertificateExpiry {
     /// Seconds since 1970.
     pub(super) at_seconds: u64,
     /// When the warning begins.
@@ -25,17 +25,24 @@ pub(super) struct Expiry {
     file: PathBuf,
 }
 
-impl Expiry {
+impl CertificateExpiry {
     /// The certificates in a file.
-    pub(super) fn read(file: &Path) -> Result<Vec<Expiry>, String> {
-        Ok(read_validities(file)?.into_iter().map(|dates| Expiry::new(dates, file)).collect())
+    pub(super) fn read(file: &Path) -> Result<Vec<CertificateExpiry>, String> {
+        Ok(read_validities(file)?
+            .into_iter()
+            .map(|dates| CertificateExpiry::new(dates, file))
+            .collect())
     }
 
-    fn new(validity: Validity, file: &Path) -> Expiry {
+    fn new(validity: Validity, file: &Path) -> CertificateExpiry {
         let at_seconds = validity.not_after.as_secs();
         let lifetime = at_seconds.saturating_sub(validity.not_before.as_secs());
         let notice = MAX_NOTICE_SECONDS.min(lifetime / NOTICE_DIVISOR);
-        Expiry { at_seconds, renewal_seconds: at_seconds - notice, file: file.to_owned() }
+        CertificateExpiry {
+            at_seconds,
+            renewal_seconds: at_seconds - notice,
+            file: file.to_owned(),
+        }
     }
 
     /// A sentence for the log and for `status`, if it is time to renew the certificate.
@@ -76,7 +83,7 @@ mod tests {
             (3_650 * 24, 30 * 24, "within 30 days"),
         ] {
             let validity = Validity { not_before: time(0), not_after: time(lifetime) };
-            let expiry = Expiry::new(validity, Path::new("c.pem"));
+            let expiry = CertificateExpiry::new(validity, Path::new("c.pem"));
             let says = |at, text| {
                 expiry.warning(at).is_some_and(|warning| warning.to_string().contains(text))
             };

@@ -21,11 +21,13 @@ use tokio_rustls::rustls::pki_types::{CertificateDer, UnixTime};
 use tokio_rustls::rustls::server::danger::ClientCertVerifier;
 use tokio_rustls::rustls::{ClientConfig, ServerConfig};
 
-use super::caller::Certificate;
+use super::caller::CallerCertificate;
 use super::check::TlsCheck;
-use super::expiry::Expiry;
-use super::parts::{ClientCa, Loaded, Own, Public, Unusable, explain};
-use crate::exit::Failure;
+use super::expiry::CertificateExpiry;
+use super::parts::{
+    ClientCa, LoadedTlsFiles, NodeCertificate, PublicCertificate, Unusable, explain,
+};
+use crate::exit::ExitError;
 use crate::serve::Callers;
 use crate::signals;
 
@@ -58,17 +60,17 @@ pub(crate) struct ListenCertificate {
 
 /// What was read from the files.
 #[derive(Clone)]
-pub(super) struct Keys {
-    own: Loaded<Own>,
-    public: Loaded<Option<Public>>,
-    clients: Loaded<ClientCa>,
+pub(super) struct TlsKeys {
+    own: LoadedTlsFiles<NodeCertificate>,
+    public: LoadedTlsFiles<Option<PublicCertificate>>,
+    clients: LoadedTlsFiles<ClientCa>,
 }
 
 /// The TLS of a node.
 pub(crate) struct Tls {
     name: String,
     settings: TlsSettings,
-    keys: watch::Sender<Arc<Keys>>,
+    keys: watch::Sender<Arc<TlsKeys>>,
     /// The configuration for connections to other nodes.
     dialing: Option<watch::Sender<Arc<ClientConfig>>>,
     /// Why changed files are not in use.
@@ -86,9 +88,9 @@ impl Tls {
         settings: Option<&TlsSettings>,
         name: &str,
         stopping: &watch::Receiver<bool>,
-    ) -> Result<Option<Arc<Tls>>, Failure> {
+    ) -> Result<Option<Arc<Tls>>, ExitError> {
         let Some(settings) = settings else { return Ok(None) };
-        let keys = Keys::wait_for(settings, name, stopping).await?;
+        let keys = TlsKeys::wait_for(settings, name, stopping).await?;
         let tls = Arc::new(Tls {
             name: name.into(),
             settings: settings.clone(),
@@ -101,7 +103,7 @@ impl Tls {
     }
 
     /// The keys for new connections.
-    pub(super) fn keys(&self) -> Arc<Keys> {
+    pub(super) fn keys(&self) -> Arc<TlsKeys> {
         self.keys.borrow().clone()
     }
 
@@ -172,7 +174,7 @@ impl Tls {
     /// the result of the last call.
     fn reload(&self, is_asked: bool, failed: &[String]) -> Vec<String> {
         let Tls { name, settings, .. } = self;
-        let mut keys = Keys::clone(&self.keys());
+        let mut keys = TlsKeys::clone(&self.keys());
         let results = [
             ("--cert", keys.own.reload(settings, name, is_asked)),
             ("--listen-cert", keys.public.reload(settings, name, is_asked)),
@@ -207,13 +209,13 @@ impl Tls {
     }
 }
 
-impl Keys {
-    fn read(settings: &TlsSettings, name: &str) -> Result<Keys, Unusable> {
-        let clients = Loaded::read(settings, name)?;
-        match (Loaded::read(settings, name), Loaded::read(settings, name)) {
+impl TlsKeys {
+    fn read(settings: &TlsSettings, name: &str) -> Result<TlsKeys, Unusable> {
+        let clients = LoadedTlsFiles::read(settings, name)?;
+        match (LoadedTlsFiles::read(settings, name), LoadedTlsFiles::read(settings, name)) {
             // Waiting for one certificate does not repair the other.
             (Err(Unusable::Early(_)), Err(unusable)) => Err(unusable),
-            (own, public) => Ok(Keys { own: own?, public: public?, clients }),
+            (own, public) => Ok(TlsKeys { own: own?, public: public?, clients }),
         }
     }
 
@@ -223,13 +225,13 @@ impl Keys {
         settings: &TlsSettings,
         name: &str,
         stopping: &watch::Receiver<bool>,
-    ) -> Result<Keys, Failure> {
+    ) -> Result<TlsKeys, ExitError> {
         let mut reported = None;
         loop {
-            let reason = match Keys::read(settings, name) {
+            let reason = match TlsKeys::read(settings, name) {
                 Ok(keys) => return Ok(keys),
                 Err(Unusable::Wrong(reason)) if reported.is_none() => {
-                    return Err(Failure::configuration(reason));
+                    return Err(ExitError::configuration(reason));
                 }
                 Err(unusable) => unusable.to_string(),
             };
@@ -242,7 +244,7 @@ impl Keys {
                 biased;
                 () = signals::stopped(stopping.clone()) => {
                     let message = "stopped while it waited for its certificate".into();
-                    return Err(Failure { code: 0, message });
+                    return Err(ExitError { code: 0, message });
                 }
                 _ = tokio::time::timeout(CHECK_INTERVAL, signals::hangup()) => {}
             }
@@ -258,7 +260,7 @@ impl Keys {
         }
     }
 
-    fn expiries(&self) -> impl Iterator<Item = &Expiry> {
+    fn expiries(&self) -> impl Iterator<Item = &CertificateExpiry> {
         self.own.expiries.iter().chain(&self.public.expiries).chain(&self.clients.expiries)
     }
 
@@ -269,8 +271,12 @@ impl Keys {
     }
 
     /// Checks the certificate that the other side has shown.
-    pub(super) fn check(&self, callers: Callers, shown: &[CertificateDer<'static>]) -> Certificate {
-        let Some((own, others)) = shown.split_first() else { return Certificate::Missing };
+    pub(super) fn check(
+        &self,
+        callers: Callers,
+        shown: &[CertificateDer<'static>],
+    ) -> CallerCertificate {
+        let Some((own, others)) = shown.split_first() else { return CallerCertificate::Missing };
         let now = UnixTime::now();
         let checked = |verifier: &Arc<dyn ClientCertVerifier>| {
             verifier.verify_client_cert(own, others, now).map(|_valid| ())
@@ -278,16 +284,16 @@ impl Keys {
 
         let as_node = self.own.part.nodes.as_ref().map(checked);
         if let (Some(Ok(())), Some(name)) = (&as_node, node_name_in(own)) {
-            return Certificate::OfNode(name.into());
+            return CallerCertificate::OfNode(name.into());
         }
         let verdict = match callers {
             Callers::Clients => self.clients.part.0.as_ref().map(checked),
             Callers::Nodes => as_node,
         };
         match verdict {
-            None => Certificate::Missing,
-            Some(Ok(())) => Certificate::OfClient,
-            Some(Err(error)) => Certificate::Refused(explain(&error).into()),
+            None => CallerCertificate::Missing,
+            Some(Ok(())) => CallerCertificate::OfClient,
+            Some(Err(error)) => CallerCertificate::Refused(explain(&error).into()),
         }
     }
 }
@@ -362,7 +368,7 @@ mod tests {
             std::fs::write(self.directory.path().join(file), text).expect("writes");
         }
 
-        async fn start(&self) -> Result<Arc<Tls>, Failure> {
+        async fn start(&self) -> Result<Arc<Tls>, ExitError> {
             let started = Tls::start(Some(&self.settings), "m1", &watch::channel(false).1).await;
             started.map(|tls| tls.expect("it has settings"))
         }
@@ -393,7 +399,7 @@ mod tests {
                 files.issue(wrong, purposes, years);
                 files.issue(other, BOTH, [3000, 2500]);
 
-                let Failure { code, message } = files.start().await.err().expect(said);
+                let ExitError { code, message } = files.start().await.err().expect(said);
                 assert!(code == 78 && message.contains(said), "{message}");
                 assert!(!message.contains("--listen-cert"), "{message}");
 

@@ -1,7 +1,7 @@
 //! TLS on the ports of a node, and who is on the other side.
 //!
 //! ```text
-//! files ─► parts ─► keys ─┬─► accept: a Connection with its Caller ─► check ─► services
+//! files ─► parts ─► keys ─┬─► accept: a connection with its caller ─► check ─► services
 //!   ▲                     └─► a dialer for connections to other nodes
 //! certs, renew
 //! ```
@@ -26,6 +26,6 @@ pub(crate) mod renew;
 mod replacement;
 
 pub(crate) use accept::with_tls;
-pub(crate) use caller::Caller;
+pub(crate) use caller::RemoteCaller;
 pub(crate) use check::TlsCheck;
 pub(crate) use keys::{ListenCertificate, Tls, TlsSettings};

@@ -2,8 +2,8 @@
 //!
 //! | part | files |
 //! |---|---|
-//! | [`Own`] | `--cert`, `--key`, `--ca` |
-//! | [`Public`] | `--listen-cert`, `--listen-key` |
+//! | [`NodeCertificate`] | `--cert`, `--key`, `--ca` |
+//! | [`PublicCertificate`] | `--listen-cert`, `--listen-key` |
 //! | [`ClientCa`] | `--client-ca` |
 //!
 //! Invariants:
@@ -28,14 +28,14 @@ use tokio_rustls::rustls::sign::{CertifiedKey, SingleCertAndKey};
 use tokio_rustls::rustls::{CertificateError, ClientConfig, Error, RootCertStore, ServerConfig};
 
 use super::accept::AnyCertificate;
-use super::expiry::Expiry;
+use super::expiry::CertificateExpiry;
 use super::keys::TlsSettings;
 
 /// Public CAs issue neither `clientAuth` nor URIs.
 const ADVICE: &str = " (a certificate of a public authority belongs in --listen-cert)";
 
 /// Files that are replaced together.
-pub(super) trait Part: Sized {
+pub(super) trait TlsFiles: Sized {
     /// Its files with certificates, and that with its key.
     fn files(settings: &TlsSettings) -> (Vec<&PathBuf>, Option<&PathBuf>);
 
@@ -45,9 +45,9 @@ pub(super) trait Part: Sized {
 
 /// A part that is in use.
 #[derive(Clone)]
-pub(super) struct Loaded<P> {
+pub(super) struct LoadedTlsFiles<P> {
     pub(super) part: P,
-    pub(super) expiries: Vec<Expiry>,
+    pub(super) expiries: Vec<CertificateExpiry>,
     contents: Contents,
 }
 
@@ -63,7 +63,7 @@ pub(super) enum Unusable {
 
 /// The certificate of the node, and the CAs of all nodes.
 #[derive(Clone)]
-pub(super) struct Own {
+pub(super) struct NodeCertificate {
     pub(super) for_clients: Arc<ServerConfig>,
     pub(super) for_nodes: Arc<ServerConfig>,
     pub(super) nodes: Option<Arc<dyn ClientCertVerifier>>,
@@ -73,7 +73,7 @@ pub(super) struct Own {
 
 /// The separate certificate for clients.
 #[derive(Clone)]
-pub(super) struct Public {
+pub(super) struct PublicCertificate {
     pub(super) for_clients: Arc<ServerConfig>,
     /// The warning that it does not name the advertised host. That is no error: clients of gRPC
     /// may know the node by another name.
@@ -95,16 +95,16 @@ struct Chain<'f> {
     end: UnixTime,
 }
 
-impl<P: Part> Loaded<P> {
+impl<P: TlsFiles> LoadedTlsFiles<P> {
     pub(super) fn read(settings: &TlsSettings, name: &str) -> Result<Self, Unusable> {
         // First, so that a file that changes meanwhile is read again.
         let contents = Self::contents(settings);
         let part = P::read(settings, name)?;
         let mut expiries = Vec::new();
         for file in P::files(settings).0 {
-            expiries.extend(Expiry::read(file)?);
+            expiries.extend(CertificateExpiry::read(file)?);
         }
-        Ok(Loaded { part, expiries, contents })
+        Ok(LoadedTlsFiles { part, expiries, contents })
     }
 
     /// Reads the files again if they have changed, or if `is_asked`. Returns whether it has.
@@ -128,12 +128,12 @@ impl<P: Part> Loaded<P> {
     }
 }
 
-impl Part for Own {
+impl TlsFiles for NodeCertificate {
     fn files(settings: &TlsSettings) -> (Vec<&PathBuf>, Option<&PathBuf>) {
         (std::iter::once(&settings.cert).chain(&settings.ca).collect(), Some(&settings.key))
     }
 
-    fn read(settings: &TlsSettings, name: &str) -> Result<Own, Unusable> {
+    fn read(settings: &TlsSettings, name: &str) -> Result<NodeCertificate, Unusable> {
         let chain = Chain::read(&settings.cert, &settings.key)?;
         let nodes = settings.ca.as_deref().map(verifier).transpose()?;
         if let Some(nodes) = &nodes {
@@ -143,7 +143,7 @@ impl Part for Own {
 
         let Chain { certified, end, .. } = chain;
         let dialing = |file| config_for_nodes(read_authorities(file)?, certified.clone());
-        Ok(Own {
+        Ok(NodeCertificate {
             for_clients: server_config(&certified, settings.client_ca.is_some())?,
             for_nodes: server_config(&certified, true)?,
             nodes,
@@ -153,13 +153,13 @@ impl Part for Own {
     }
 }
 
-impl Part for Option<Public> {
+impl TlsFiles for Option<PublicCertificate> {
     fn files(settings: &TlsSettings) -> (Vec<&PathBuf>, Option<&PathBuf>) {
         let files = settings.for_clients.as_ref();
         files.map(|files| (vec![&files.cert], Some(&files.key))).unwrap_or_default()
     }
 
-    fn read(settings: &TlsSettings, _name: &str) -> Result<Option<Public>, Unusable> {
+    fn read(settings: &TlsSettings, _name: &str) -> Result<Option<PublicCertificate>, Unusable> {
         let Some(files) = &settings.for_clients else { return Ok(None) };
         let chain = Chain::read(&files.cert, &files.key)?;
         chain.check_begin()?;
@@ -176,11 +176,11 @@ impl Part for Option<Public> {
             ))
         });
         let for_clients = server_config(&chain.certified, settings.client_ca.is_some())?;
-        Ok(Some(Public { for_clients, wrong_host, end: chain.end }))
+        Ok(Some(PublicCertificate { for_clients, wrong_host, end: chain.end }))
     }
 }
 
-impl Part for ClientCa {
+impl TlsFiles for ClientCa {
     fn files(settings: &TlsSettings) -> (Vec<&PathBuf>, Option<&PathBuf>) {
         (settings.client_ca.iter().collect(), None)
     }

@@ -17,8 +17,8 @@ use tokio_rustls::rustls::pki_types::pem::PemObject as _;
 
 use super::ca::{CERTIFICATE_FILE, CertificateAuthority};
 use super::certs::{days_from, valid_for};
-use super::replacement::{Readers, Replacement};
-use crate::exit::Failure;
+use super::replacement::{FileReaders, FileReplacement};
+use crate::exit::ExitError;
 use crate::init;
 
 /// What to renew.
@@ -33,13 +33,13 @@ pub(crate) struct RenewArguments {
 }
 
 /// Renews the certificates, and returns which files it has written.
-pub(crate) fn renew(arguments: &RenewArguments) -> Result<String, Failure> {
+pub(crate) fn renew(arguments: &RenewArguments) -> Result<String, ExitError> {
     let RenewArguments { directory, days } = arguments;
     let shown = directory.display();
     let places = [directory.join(init::CA_DIRECTORY), directory.clone()];
     let place = places.iter().find(|place| place.join(CERTIFICATE_FILE).exists());
     let place = place.ok_or_else(|| {
-        Failure::usage(format!("{shown} has no authority; name the directory of init or certs"))
+        ExitError::usage(format!("{shown} has no authority; name the directory of init or certs"))
     })?;
     let ca = CertificateAuthority::open(place)?;
     let directories = match init::cluster_of(place) {
@@ -71,13 +71,13 @@ pub(crate) fn renew(arguments: &RenewArguments) -> Result<String, Failure> {
     }
     if renewed.is_empty() {
         let text = format!("{shown} has no certificate to renew\n{}", skipped.concat());
-        return Err(Failure::usage(text.trim_end()));
+        return Err(ExitError::usage(text.trim_end()));
     }
 
     let mut text = format!("These certificates are now valid for {days} days:\n\n");
-    let mut replacement = Replacement::default();
+    let mut replacement = FileReplacement::default();
     for (file, certificate) in renewed {
-        replacement.add(&file, &certificate, Readers::All)?;
+        replacement.add(&file, &certificate, FileReaders::All)?;
         // Writing to a String cannot fail.
         let _ = writeln!(text, "  {}", file.display());
     }
@@ -90,7 +90,7 @@ pub(crate) fn renew(arguments: &RenewArguments) -> Result<String, Failure> {
 
 /// The first certificate in a file, and whether the file has nothing else. Returns `None` for the
 /// CA, and for files that are not for certificates.
-fn first_certificate(file: &Path) -> Result<Option<(CertificateDer<'static>, bool)>, Failure> {
+fn first_certificate(file: &Path) -> Result<Option<(CertificateDer<'static>, bool)>, ExitError> {
     // Keys are known by their names, since this user may have no permission to read them.
     let name = file.file_name().unwrap_or_default().to_string_lossy();
     let is_key =
@@ -103,7 +103,7 @@ fn first_certificate(file: &Path) -> Result<Option<(CertificateDer<'static>, boo
     let sections = pem::parse_many(&text).map_or(0, |sections| sections.len());
     let first = CertificateDer::from_pem_slice(&text).ok();
     if sections == 0 || first.as_ref().is_some_and(|first| Validity::of(first).is_none()) {
-        return Err(Failure::configuration(format!(
+        return Err(ExitError::configuration(format!(
             "{} is empty or damaged, so nothing was renewed; restore or remove it",
             file.display()
         )));
@@ -112,7 +112,7 @@ fn first_certificate(file: &Path) -> Result<Option<(CertificateDer<'static>, boo
 }
 
 /// What a directory has, sorted by name.
-fn entries(directory: &Path) -> Result<Vec<PathBuf>, Failure> {
+fn entries(directory: &Path) -> Result<Vec<PathBuf>, ExitError> {
     let found = std::fs::read_dir(directory).and_then(|found| {
         found.map(|entry| entry.map(|entry| entry.path())).collect::<Result<Vec<_>, _>>()
     });
@@ -121,6 +121,6 @@ fn entries(directory: &Path) -> Result<Vec<PathBuf>, Failure> {
     Ok(found)
 }
 
-fn unreadable(path: &Path, error: &std::io::Error) -> Failure {
-    Failure::io(format!("could not read {}: {error}", path.display()))
+fn unreadable(path: &Path, error: &std::io::Error) -> ExitError {
+    ExitError::io(format!("could not read {}: {error}", path.display()))
 }

@@ -9,25 +9,30 @@ use std::fs::{self, File};
 use std::io::{self, Write as _};
 use std::path::{Path, PathBuf};
 
-use crate::exit::Failure;
+use crate::exit::ExitError;
 
 /// Who may read a file that does not exist yet.
 #[derive(Clone, Copy, PartialEq)]
-pub(super) enum Readers {
+pub(super) enum FileReaders {
     All,
     Owner,
 }
 
 /// New files that wait beside their targets. Those that are left are removed on drop.
 #[derive(Default)]
-pub(super) struct Replacement {
+pub(super) struct FileReplacement {
     /// Each new file, and its target.
     waiting: Vec<(PathBuf, PathBuf)>,
 }
 
-impl Replacement {
+impl FileReplacement {
     /// Writes the next content of `file`, without changing it yet.
-    pub(super) fn add(&mut self, file: &Path, text: &str, readers: Readers) -> Result<(), Failure> {
+    pub(super) fn add(
+        &mut self,
+        file: &Path,
+        text: &str,
+        readers: FileReaders,
+    ) -> Result<(), ExitError> {
         let target = fs::canonicalize(file).unwrap_or_else(|_| file.to_owned());
         let new = target.with_added_extension(format!("{}.partial", std::process::id()));
         // Several links may lead to one file.
@@ -39,7 +44,7 @@ impl Replacement {
     }
 
     /// Gives all files their new content.
-    pub(super) fn finish(self) -> Result<(), Failure> {
+    pub(super) fn finish(self) -> Result<(), ExitError> {
         for (new, target) in &self.waiting {
             fs::rename(new, target).map_err(|error| not_written(target, &error))?;
         }
@@ -47,7 +52,7 @@ impl Replacement {
     }
 }
 
-impl Drop for Replacement {
+impl Drop for FileReplacement {
     fn drop(&mut self) {
         for (new, _) in &self.waiting {
             // It has been renamed, or another error is reported already.
@@ -59,11 +64,11 @@ impl Drop for Replacement {
 fn write(
     path: &Path,
     text: &str,
-    readers: Readers,
+    readers: FileReaders,
     existing: Option<&fs::Metadata>,
 ) -> io::Result<()> {
     let mut options = File::options();
-    if readers == Readers::Owner {
+    if readers == FileReaders::Owner {
         #[cfg(unix)]
         std::os::unix::fs::OpenOptionsExt::mode(&mut options, 0o600);
     }
@@ -82,8 +87,8 @@ fn write(
     file.sync_all()
 }
 
-pub(super) fn not_written(path: &Path, error: &io::Error) -> Failure {
-    Failure::io(format!("could not write {}: {error}", path.display()))
+pub(super) fn not_written(path: &Path, error: &io::Error) -> ExitError {
+    ExitError::io(format!("could not write {}: {error}", path.display()))
 }
 
 #[cfg(all(test, unix))]
@@ -100,9 +105,11 @@ mod tests {
         let first = directory.path().join("first.pem");
         fs::write(&first, "old").expect("writes");
 
-        let mut replacement = Replacement::default();
-        replacement.add(&first, "new", Readers::All).expect("writes");
-        assert!(replacement.add(&directory.path().join("no/such.pem"), "", Readers::All).is_err());
+        let mut replacement = FileReplacement::default();
+        replacement.add(&first, "new", FileReaders::All).expect("writes");
+        assert!(
+            replacement.add(&directory.path().join("no/such.pem"), "", FileReaders::All).is_err()
+        );
         drop(replacement);
 
         assert_eq!(fs::read_to_string(&first).expect("reads"), "old");
@@ -116,9 +123,9 @@ mod tests {
         fs::write(&real, "old").and_then(|()| symlink(&real, &link)).expect("writes");
         fs::set_permissions(&real, fs::Permissions::from_mode(0o640)).expect("its owner may");
 
-        let mut replacement = Replacement::default();
+        let mut replacement = FileReplacement::default();
         for file in [&real, &link, &key] {
-            replacement.add(file, "new", Readers::Owner).expect("writes");
+            replacement.add(file, "new", FileReaders::Owner).expect("writes");
         }
         replacement.finish().expect("renames");
 

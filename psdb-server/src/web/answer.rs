@@ -20,10 +20,10 @@ use psdb::wire::status;
 use tonic::{Code, Status};
 use tonic_types::StatusExt as _;
 
-use super::failure::{self, Refusal, last_line};
-use super::request::{Asked, PREFIX_BYTES};
-use super::routes::Route;
-use super::schema::Message;
+use super::failure::{self, HttpRefusal, last_line};
+use super::request::{HttpCall, PREFIX_BYTES};
+use super::routes::HttpRoute;
+use super::schema::MessageSchema;
 use super::tags::Tag;
 use super::{JSON, NDJSON, feed, to_json};
 
@@ -32,9 +32,12 @@ const GATHERED_BYTES: usize = 16 << 20;
 /// Lines that are ready are sent together, until they have this size.
 const PART_BYTES: usize = 64 << 10;
 
-pub(super) async fn translate(asked: Asked, reply: http::Response<tonic::body::Body>) -> Response {
+pub(super) async fn translate(
+    asked: HttpCall,
+    reply: http::Response<tonic::body::Body>,
+) -> Response {
     let (mut head, body) = reply.into_parts();
-    let messages = Messages { body, unread: Bytes::new() };
+    let messages = EncodedMessages { body, unread: Bytes::new() };
     let answer = match (check(&head.headers), asked.route.operation) {
         (Err(status), _) if asked.wants_events && status.get_details_retry_info().is_some() => {
             Ok(feed::try_again(&status))
@@ -61,12 +64,12 @@ pub(super) async fn translate(asked: Asked, reply: http::Response<tonic::body::B
 }
 
 /// The encoded messages of a call.
-pub(super) struct Messages {
+pub(super) struct EncodedMessages {
     body: tonic::body::Body,
     unread: Bytes,
 }
 
-impl Messages {
+impl EncodedMessages {
     /// The next message; `None` after the last. Nothing is lost if the future is dropped.
     pub(super) async fn next(&mut self) -> Result<Option<Bytes>, Status> {
         loop {
@@ -107,7 +110,7 @@ pub(super) fn typed(kind: &'static str, body: impl Into<Body>) -> Response {
 }
 
 /// The answer of a method with one message.
-async fn single(asked: &Asked, mut messages: Messages) -> Result<Response, Status> {
+async fn single(asked: &HttpCall, mut messages: EncodedMessages) -> Result<Response, Status> {
     let mut message = messages.next().await?.unwrap_or_default();
     messages.next().await?;
 
@@ -138,10 +141,10 @@ async fn single(asked: &Asked, mut messages: Messages) -> Result<Response, Statu
     Ok(answer)
 }
 
-fn document(asked: &Asked, json: &[u8]) -> Result<Response, Status> {
+fn document(asked: &HttpCall, json: &[u8]) -> Result<Response, Status> {
     let tag = Tag::of(json).ok_or_else(|| Status::internal("the document has no version"))?;
     if asked.conditions.required.as_ref().is_some_and(|tags| !tags.has(tag)) {
-        return Err(Refusal::OTHER_TAG.status("the document has another tag"));
+        return Err(HttpRefusal::OTHER_TAG.status("the document has another tag"));
     }
     let mut answer = match &asked.conditions.excluded {
         Some(tags) if tags.has(tag) => StatusCode::NOT_MODIFIED.into_response(),
@@ -151,7 +154,7 @@ fn document(asked: &Asked, json: &[u8]) -> Result<Response, Status> {
     Ok(answer)
 }
 
-fn object(message: &Message, encoded: &[u8]) -> Response {
+fn object(message: &MessageSchema, encoded: &[u8]) -> Response {
     let mut body = Vec::with_capacity(encoded.len() + 128);
     body.extend_from_slice(br#"{"ok":true"#);
     to_json::members(message, encoded, |_| true, &mut body);
@@ -160,7 +163,7 @@ fn object(message: &Message, encoded: &[u8]) -> Response {
 }
 
 /// All messages as one object. Encoded messages merge when they are joined.
-async fn gathered(asked: &Asked, mut messages: Messages) -> Result<Response, Status> {
+async fn gathered(asked: &HttpCall, mut messages: EncodedMessages) -> Result<Response, Status> {
     let response = &asked.route.method.response;
     let mut all = Vec::from(messages.next().await?.unwrap_or_default());
     loop {
@@ -180,7 +183,7 @@ async fn gathered(asked: &Asked, mut messages: Messages) -> Result<Response, Sta
 }
 
 /// Adds a part to an answer that leaves in one piece, or refuses it with this advice.
-fn gather(asked: &Asked, part: &[u8], all: &mut Vec<u8>, advice: &str) -> Result<(), Status> {
+fn gather(asked: &HttpCall, part: &[u8], all: &mut Vec<u8>, advice: &str) -> Result<(), Status> {
     if all.len() + part.len() > GATHERED_BYTES {
         let limit = format!("the results have over {GATHERED_BYTES} bytes; {advice}");
         return Err(status::from_error(&Error::QueryLimit { limit }));
@@ -192,7 +195,7 @@ fn gather(asked: &Asked, part: &[u8], all: &mut Vec<u8>, advice: &str) -> Result
 
 /// The answer of a stream that has failed after these messages, of which nothing is sent yet. Only
 /// those of an import are still of use: they say what is stored.
-fn ended_early(route: &Route, status: &Status, encoded: &[u8]) -> Response {
+fn ended_early(route: &HttpRoute, status: &Status, encoded: &[u8]) -> Response {
     let mut report = Vec::new();
     if route.operation == Operation::Import {
         to_json::members(&route.method.response, encoded, |_| true, &mut report);
@@ -202,8 +205,8 @@ fn ended_early(route: &Route, status: &Status, encoded: &[u8]) -> Response {
 
 /// The lines of a stream.
 struct Lines {
-    route: &'static Route,
-    messages: Messages,
+    route: &'static HttpRoute,
+    messages: EncodedMessages,
     /// The latest message. The last line has its fields that are no lists.
     latest: Bytes,
     /// How the call has ended, once it has.
@@ -211,7 +214,7 @@ struct Lines {
 }
 
 impl Lines {
-    fn new(route: &'static Route, messages: Messages) -> Lines {
+    fn new(route: &'static HttpRoute, messages: EncodedMessages) -> Lines {
         Lines { route, messages, latest: Bytes::new(), end: None }
     }
 
@@ -255,7 +258,7 @@ impl Lines {
 }
 
 /// The bytes of an export. An error after the first ones breaks off the answer.
-async fn file(asked: &Asked, mut messages: Messages) -> Result<Response, Status> {
+async fn file(asked: &HttpCall, mut messages: EncodedMessages) -> Result<Response, Status> {
     let data = |message| decode::<v1::ExportFileResponse>(message).data;
     let first: v1::ExportFileResponse = decode(messages.next().await?.unwrap_or_default());
     let body = if asked.version == Version::HTTP_10 {

@@ -16,7 +16,7 @@ use psdb::wire::status;
 use tokio::time::{Instant, timeout, timeout_at};
 use tonic::Status;
 
-use super::failure::Refusal;
+use super::failure::HttpRefusal;
 use crate::answer_end::{NextFrame, WatchedBody, Watcher};
 
 /// The most bytes that all requests of a port gather at the same time.
@@ -31,7 +31,7 @@ const DRAIN_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// How many bytes the requests of a port have gathered.
 #[derive(Default)]
-pub(super) struct Budget(Arc<AtomicUsize>);
+pub(super) struct BodyBudget(Arc<AtomicUsize>);
 
 /// The part of one request. It is returned when this is dropped.
 pub(super) struct Share {
@@ -39,7 +39,7 @@ pub(super) struct Share {
     own: AtomicUsize,
 }
 
-impl Budget {
+impl BodyBudget {
     pub(super) fn share(&self) -> Arc<Share> {
         Arc::new(Share { all: self.0.clone(), own: AtomicUsize::new(0) })
     }
@@ -73,14 +73,14 @@ pub(super) async fn read(mut body: Body, limit: usize, share: &Share) -> Result<
         if bytes <= limit as u64 {
             return Ok(());
         }
-        Err(Refusal::TOO_LARGE
+        Err(HttpRefusal::TOO_LARGE
             .status(format!("the body has over {limit} bytes, the limit of this route")))
     };
     check(body.size_hint().lower())?;
 
     let mut all = Vec::new();
     let mut deadline = Instant::now() + PATIENCE;
-    let late = |_| Refusal::TOO_SLOW.status("the body has arrived too slowly");
+    let late = |_| HttpRefusal::TOO_SLOW.status("the body has arrived too slowly");
     while let Some(part) = timeout_at(deadline, next(&mut body)).await.map_err(late)?? {
         check((all.len() + part.len()) as u64)?;
         share.take(part.len())?;
@@ -96,7 +96,7 @@ pub(super) async fn next(body: &mut Body) -> Result<Option<Bytes>, Status> {
     if body.is_end_stream() {
         return Ok(None);
     }
-    let broken = |_| Refusal::INVALID.status("the body is incomplete");
+    let broken = |_| HttpRefusal::INVALID.status("the body is incomplete");
     let frame = body.frame().await.transpose().map_err(broken)?;
     Ok(frame.and_then(|frame| frame.into_data().ok()))
 }
@@ -152,7 +152,7 @@ mod tests {
             psdb::env::sleep(Duration::from_secs(seconds)).await;
             Ok::<_, Status>(vec![b' '; bytes])
         });
-        let read = read(Body::from_stream(parts), 2 << 20, &Budget::default().share()).await;
+        let read = read(Body::from_stream(parts), 2 << 20, &BodyBudget::default().share()).await;
         status::reason_of(&read.err()?)
     }
 
@@ -191,7 +191,7 @@ mod tests {
         stream.write_all(&start.concat()).await.expect("it reads");
         let body = bodies.recv().await.expect("the request arrives");
         stream.write_all(end).await.expect("it reads");
-        read(body, 100, &Budget::default().share()).await
+        read(body, 100, &BodyBudget::default().share()).await
     }
 
     #[tokio::test]
@@ -211,7 +211,7 @@ mod tests {
 
     #[test]
     fn a_full_budget_refuses_only_large_bodies_and_only_while_it_is_full() {
-        let budget = Budget::default();
+        let budget = BodyBudget::default();
         let large = budget.share();
         assert!(large.take(BUDGET_BYTES).is_ok());
         assert!(budget.share().take(FREE_BYTES).is_ok());

@@ -23,19 +23,23 @@ const TEXTS: [&str; 6] = ["outcome", "index", "id", "rule", "condition", "path"]
 
 /// Why this front end refuses a request: the code and the reason. Nothing was applied.
 #[derive(Clone, Copy)]
-pub(super) struct Refusal(Code, &'static str);
+pub(super) struct HttpRefusal(Code, &'static str);
 
-impl Refusal {
-    pub(super) const INVALID: Refusal = Refusal(Code::InvalidArgument, "INVALID_REQUEST");
-    pub(super) const NO_ROUTE: Refusal = Refusal(Code::NotFound, "ROUTE_NOT_FOUND");
-    pub(super) const WRONG_METHOD: Refusal = Refusal(Code::InvalidArgument, "METHOD_NOT_ALLOWED");
-    pub(super) const WRONG_TYPE: Refusal = Refusal(Code::InvalidArgument, "CONTENT_TYPE");
-    pub(super) const TOO_LARGE: Refusal = Refusal(Code::InvalidArgument, "BODY_TOO_LARGE");
-    pub(super) const TOO_SLOW: Refusal = Refusal(Code::DeadlineExceeded, "BODY_TOO_SLOW");
-    pub(super) const OTHER_TAG: Refusal = Refusal(Code::FailedPrecondition, "VERSION_CONFLICT");
-    pub(super) const FOREIGN_ORIGIN: Refusal = Refusal(Code::PermissionDenied, "FOREIGN_ORIGIN");
-    pub(super) const FOREIGN_HOST: Refusal = Refusal(Code::PermissionDenied, "FOREIGN_HOST");
-    pub(super) const NO_SECRET: Refusal = Refusal(Code::Unauthenticated, "CONSOLE_SECRET");
+impl HttpRefusal {
+    pub(super) const INVALID: HttpRefusal = HttpRefusal(Code::InvalidArgument, "INVALID_REQUEST");
+    pub(super) const NO_ROUTE: HttpRefusal = HttpRefusal(Code::NotFound, "ROUTE_NOT_FOUND");
+    pub(super) const WRONG_METHOD: HttpRefusal =
+        HttpRefusal(Code::InvalidArgument, "METHOD_NOT_ALLOWED");
+    pub(super) const WRONG_TYPE: HttpRefusal = HttpRefusal(Code::InvalidArgument, "CONTENT_TYPE");
+    pub(super) const TOO_LARGE: HttpRefusal = HttpRefusal(Code::InvalidArgument, "BODY_TOO_LARGE");
+    pub(super) const TOO_SLOW: HttpRefusal = HttpRefusal(Code::DeadlineExceeded, "BODY_TOO_SLOW");
+    pub(super) const OTHER_TAG: HttpRefusal =
+        HttpRefusal(Code::FailedPrecondition, "VERSION_CONFLICT");
+    pub(super) const FOREIGN_ORIGIN: HttpRefusal =
+        HttpRefusal(Code::PermissionDenied, "FOREIGN_ORIGIN");
+    pub(super) const FOREIGN_HOST: HttpRefusal =
+        HttpRefusal(Code::PermissionDenied, "FOREIGN_HOST");
+    pub(super) const NO_SECRET: HttpRefusal = HttpRefusal(Code::Unauthenticated, "CONSOLE_SECRET");
 
     pub(super) fn status(self, message: impl Into<String>) -> Status {
         self.status_in(message.into(), None)
@@ -128,10 +132,10 @@ fn error(status: &Status) -> Value {
 fn status_of(status: &Status, is_retryable: bool) -> StatusCode {
     let reason = reason_of(status).unwrap_or_default();
     match status.code() {
-        _ if reason == Refusal::WRONG_METHOD.1 => StatusCode::METHOD_NOT_ALLOWED,
-        _ if reason == Refusal::WRONG_TYPE.1 => StatusCode::UNSUPPORTED_MEDIA_TYPE,
-        _ if reason == Refusal::TOO_LARGE.1 => StatusCode::PAYLOAD_TOO_LARGE,
-        _ if reason == Refusal::TOO_SLOW.1 => StatusCode::REQUEST_TIMEOUT,
+        _ if reason == HttpRefusal::WRONG_METHOD.1 => StatusCode::METHOD_NOT_ALLOWED,
+        _ if reason == HttpRefusal::WRONG_TYPE.1 => StatusCode::UNSUPPORTED_MEDIA_TYPE,
+        _ if reason == HttpRefusal::TOO_LARGE.1 => StatusCode::PAYLOAD_TOO_LARGE,
+        _ if reason == HttpRefusal::TOO_SLOW.1 => StatusCode::REQUEST_TIMEOUT,
         _ if reason == "DISK_FULL" => StatusCode::INSUFFICIENT_STORAGE,
         Code::InvalidArgument => StatusCode::BAD_REQUEST,
         Code::Unauthenticated => StatusCode::UNAUTHORIZED,

@@ -14,10 +14,10 @@ use prost::Message as _;
 use psdb::proto::v1;
 use tonic::Status;
 
-use super::answer::{Messages, decode, typed};
+use super::answer::{EncodedMessages, decode, typed};
 use super::failure::last_line;
-use super::request::Asked;
-use super::schema::Field;
+use super::request::HttpCall;
+use super::schema::FieldSchema;
 use super::{EVENTS, NDJSON, to_json};
 
 /// After this time without a batch, a comment keeps proxies from closing the connection.
@@ -26,14 +26,14 @@ const KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(15);
 /// The text of a feed.
 struct Text {
     /// The list of batches in a message.
-    batches: &'static Field,
+    batches: &'static FieldSchema,
     is_events: bool,
     /// The parts of a batch so far. Encoded messages merge when they are joined.
     begun: Vec<u8>,
 }
 
 /// The answer for a feed that has started.
-pub(super) fn answer(asked: &Asked, messages: Messages) -> Response {
+pub(super) fn answer(asked: &HttpCall, messages: EncodedMessages) -> Response {
     let batches = asked.route.method.response.field("batches").expect("a feed has batches");
     let text = Text { batches, is_events: asked.wants_events, begun: Vec::new() };
     let parts = unfold(Some((text, messages)), |state| async {
@@ -100,15 +100,15 @@ mod tests {
     use psdb::{Error, wire};
 
     use super::*;
-    use crate::web::body::Budget;
-    use crate::web::routes::Route;
+    use crate::web::body::BodyBudget;
+    use crate::web::routes::HttpRoute;
     use crate::web::{answer, request};
 
     /// The status and the first part of the answer, when the service replies like this.
     async fn first_part(reply: http::Response<tonic::body::Body>) -> (u16, Bytes) {
         let request = http::Request::get("/").header("accept", EVENTS).body(Body::empty()).unwrap();
-        let route = Route::of(Operation::Watch);
-        let (_, asked) = request::translate(route, request, Budget::default().share()).await;
+        let route = HttpRoute::of(Operation::Watch);
+        let (_, asked) = request::translate(route, request, BodyBudget::default().share()).await;
         let mut answer = answer::translate(asked, reply).await;
         let part = answer.body_mut().frame().await.unwrap().unwrap();
         (answer.status().as_u16(), part.into_data().unwrap())

@@ -7,16 +7,16 @@ use serde::de::IgnoredAny;
 
 /// Valid JSON without space around it.
 #[derive(Clone, Copy)]
-pub(super) struct Json<'t>(&'t str);
+pub(super) struct JsonText<'t>(&'t str);
 
-impl<'t> Json<'t> {
+impl<'t> JsonText<'t> {
     /// Checks a text. This needs no stack, however deep the text is nested.
-    pub(super) fn parse(bytes: &'t [u8]) -> Result<Json<'t>, String> {
+    pub(super) fn parse(bytes: &'t [u8]) -> Result<JsonText<'t>, String> {
         let text = std::str::from_utf8(bytes)
             .map_err(|error| format!("is not UTF-8 at byte {}", error.valid_up_to()))?;
         serde_json::from_str::<IgnoredAny>(text)
             .map_err(|error| format!("is not JSON: {error}"))?;
-        Ok(Json(text.trim_ascii()))
+        Ok(JsonText(text.trim_ascii()))
     }
 
     pub(super) fn text(self) -> &'t str {
@@ -29,18 +29,18 @@ impl<'t> Json<'t> {
     }
 
     /// The elements of an array; `None` for other values.
-    pub(super) fn elements(self) -> Option<impl Iterator<Item = Json<'t>>> {
+    pub(super) fn elements(self) -> Option<impl Iterator<Item = JsonText<'t>>> {
         self.0.starts_with('[').then(|| self.parts())
     }
 
     /// The keys and values of an object; `None` for other values.
-    pub(super) fn members(self) -> Option<impl Iterator<Item = (Json<'t>, Json<'t>)>> {
+    pub(super) fn members(self) -> Option<impl Iterator<Item = (JsonText<'t>, JsonText<'t>)>> {
         let mut parts = self.0.starts_with('{').then(|| self.parts())?;
         Some(std::iter::from_fn(move || Some((parts.next()?, parts.next()?))))
     }
 
     /// The values between two brackets.
-    fn parts(self) -> impl Iterator<Item = Json<'t>> {
+    fn parts(self) -> impl Iterator<Item = JsonText<'t>> {
         let mut rest = &self.0[1..self.0.len() - 1];
         std::iter::from_fn(move || {
             rest = rest.trim_start_matches([' ', '\t', '\n', '\r', ',', ':']);
@@ -48,7 +48,7 @@ impl<'t> Json<'t> {
             values.next()?.ok()?;
             let part;
             (part, rest) = rest.split_at(values.byte_offset());
-            Some(Json(part))
+            Some(JsonText(part))
         })
     }
 }

@@ -41,10 +41,10 @@ use tower::ServiceExt as _;
 use crate::access::Access;
 use crate::serve::GrpcServices;
 use crate::tls::TlsCheck;
-use body::Budget;
-use failure::Refusal;
+use body::BodyBudget;
+use failure::HttpRefusal;
 pub(crate) use routes::is_feed;
-use routes::{ROUTES, Route};
+use routes::{HttpRoute, ROUTES};
 pub(crate) use sites::Sites;
 
 /// The name, the content type and the text of each file of the console.
@@ -67,14 +67,14 @@ pub(crate) struct OriginCheck {
 }
 
 /// Answers the HTTP requests of a port.
-pub(crate) struct Web {
+pub(crate) struct HttpFrontEnd {
     origin_check: OriginCheck,
     router: Router,
 }
 
-impl Web {
-    pub(crate) fn new(origin_check: OriginCheck, grpc: Arc<GrpcServices>) -> Web {
-        let backend = Arc::new((grpc, Budget::default()));
+impl HttpFrontEnd {
+    pub(crate) fn new(origin_check: OriginCheck, grpc: Arc<GrpcServices>) -> HttpFrontEnd {
+        let backend = Arc::new((grpc, BodyBudget::default()));
         let mut router = Router::new();
         for route in &*ROUTES {
             let verb =
@@ -100,12 +100,13 @@ impl Web {
             .route("/console", get(Redirect::temporary("./")))
             .route(openapi::PATH, get(description))
             .method_not_allowed_fallback(async || {
-                Refusal::WRONG_METHOD.answer("this route has only the methods in the header Allow")
+                HttpRefusal::WRONG_METHOD
+                    .answer("this route has only the methods in the header Allow")
             })
             .fallback(async || {
-                Refusal::NO_ROUTE.answer("there is no such route; /v1/openapi.json lists all")
+                HttpRefusal::NO_ROUTE.answer("there is no such route; /v1/openapi.json lists all")
             });
-        Web { origin_check, router: router.with_state(()) }
+        HttpFrontEnd { origin_check, router: router.with_state(()) }
     }
 
     pub(crate) async fn answer(&self, request: http::Request<Body>) -> http::Response<Body> {
@@ -132,8 +133,8 @@ impl Web {
 
 /// Answers a request with the method of its route.
 async fn call(
-    backend: Arc<(Arc<GrpcServices>, Budget)>,
-    route: &'static Route,
+    backend: Arc<(Arc<GrpcServices>, BodyBudget)>,
+    route: &'static HttpRoute,
     request: Request,
 ) -> Response {
     let (grpc, budget) = &*backend;

@@ -5,8 +5,8 @@ use std::sync::LazyLock;
 use psdb::protocol::Operation;
 use serde_json::{Map, Value, json};
 
-use super::routes::{Content, ROUTES, Route};
-use super::schema::{Field, Kind, Message};
+use super::routes::{BodyContent, HttpRoute, ROUTES};
+use super::schema::{FieldSchema, FieldType, MessageSchema};
 use super::{EVENTS, JSON, NDJSON};
 
 pub(super) const PATH: &str = "/v1/openapi.json";
@@ -41,7 +41,7 @@ enum Side {
 struct Schemas(Map<String, Value>);
 
 impl Schemas {
-    fn operation(&mut self, route: &Route) -> Value {
+    fn operation(&mut self, route: &HttpRoute) -> Value {
         let method = &route.method;
         let is_second = ROUTES
             .iter()
@@ -56,18 +56,18 @@ impl Schemas {
         });
 
         let (kind, schema) = match route.content {
-            Content::Nothing => return operation,
-            Content::Fields => (JSON, self.message(&route.in_body, Side::Request)),
-            Content::Document(_) => (JSON, json!({"type": "object"})),
-            Content::File => ("application/octet-stream", binary()),
+            BodyContent::Nothing => return operation,
+            BodyContent::Fields => (JSON, self.message(&route.in_body, Side::Request)),
+            BodyContent::Document(_) => (JSON, json!({"type": "object"})),
+            BodyContent::File => ("application/octet-stream", binary()),
         };
-        let is_required = matches!(route.content, Content::Document("document"));
+        let is_required = matches!(route.content, BodyContent::Document("document"));
         operation["requestBody"] =
             json!({"required": is_required, "content": {kind: {"schema": schema}}});
         operation
     }
 
-    fn parameters(&mut self, route: &Route) -> Vec<Value> {
+    fn parameters(&mut self, route: &HttpRoute) -> Vec<Value> {
         let mut all = Vec::new();
         for (path, field) in route.method.request.leaves() {
             if let Some((name, _)) = route.names.iter().find(|(_, filled)| *filled == path) {
@@ -81,7 +81,7 @@ impl Schemas {
         for (name, field) in route.in_url.leaves() {
             let schema = self.field(field, Side::Request);
             all.push(match field.kind {
-                Kind::Json | Kind::Values => {
+                FieldType::Json | FieldType::Values => {
                     json!({"name": name, "in": "query", "content": {JSON: {"schema": schema}}})
                 }
                 _ => json!({"name": name, "in": "query", "schema": schema}),
@@ -105,7 +105,7 @@ impl Schemas {
         all
     }
 
-    fn responses(&mut self, route: &Route) -> Value {
+    fn responses(&mut self, route: &HttpRoute) -> Value {
         let response = &route.method.response;
         let mut done = json!({"description": "The request has succeeded."});
         match route.operation {
@@ -134,7 +134,7 @@ impl Schemas {
                 done["content"][JSON]["schema"] = schema;
                 if route.method.streams {
                     let lists = response.fields.iter().filter(|field| field.is_list);
-                    let names = lists.map(Field::singular).collect::<Vec<_>>().join(" or ");
+                    let names = lists.map(FieldSchema::singular).collect::<Vec<_>>().join(" or ");
                     done["content"][NDJSON] = json!({});
                     done["description"] = json!(format!(
                         "One object with Accept: {JSON}. Otherwise lines, each with one {names}; \
@@ -161,7 +161,7 @@ impl Schemas {
         responses
     }
 
-    fn message(&mut self, message: &Message, side: Side) -> Value {
+    fn message(&mut self, message: &MessageSchema, side: Side) -> Value {
         let schema = self.object(message, side);
         if message.name.is_empty() {
             return schema;
@@ -172,11 +172,11 @@ impl Schemas {
         reference(&name)
     }
 
-    fn object(&mut self, message: &Message, side: Side) -> Value {
+    fn object(&mut self, message: &MessageSchema, side: Side) -> Value {
         let mut properties = Map::new();
         for field in &message.fields {
             let mut schema = self.field(field, side);
-            if side == Side::Request && (field.is_list || !matches!(field.kind, Kind::Json)) {
+            if side == Side::Request && (field.is_list || !matches!(field.kind, FieldType::Json)) {
                 schema = json!({"anyOf": [schema, {"type": "null"}]});
             }
             properties.insert(field.name.clone(), schema);
@@ -194,16 +194,16 @@ impl Schemas {
         }
     }
 
-    fn field(&mut self, field: &Field, side: Side) -> Value {
+    fn field(&mut self, field: &FieldSchema, side: Side) -> Value {
         let mut schema = match &field.kind {
-            Kind::Text => json!({"type": "string"}),
-            Kind::Json => json!({}),
-            Kind::Flag => json!({"type": "boolean"}),
-            Kind::Count(max) => json!({"type": "integer", "minimum": 0, "maximum": max}),
-            Kind::Fraction => json!({"type": "number"}),
-            Kind::Named(names) => json!({"type": "string", "enum": names}),
-            Kind::Message(message) => self.message(message, side),
-            Kind::Values => json!({"type": "object"}),
+            FieldType::Text => json!({"type": "string"}),
+            FieldType::Json => json!({}),
+            FieldType::Flag => json!({"type": "boolean"}),
+            FieldType::Count(max) => json!({"type": "integer", "minimum": 0, "maximum": max}),
+            FieldType::Fraction => json!({"type": "number"}),
+            FieldType::Named(names) => json!({"type": "string", "enum": names}),
+            FieldType::Message(message) => self.message(message, side),
+            FieldType::Values => json!({"type": "object"}),
         };
         if field.is_list {
             schema = json!({"type": "array", "items": schema});

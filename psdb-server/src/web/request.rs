@@ -27,11 +27,11 @@ use psdb::protocol::Operation;
 use tonic::Status;
 
 use super::body::{self, Share};
-use super::failure::{Refusal, quoted};
-use super::json::Json;
-use super::routes::{Content, Route};
-use super::tags::{Conditions, Tags};
-use super::to_proto::{self, Mistake};
+use super::failure::{HttpRefusal, quoted};
+use super::json::JsonText;
+use super::routes::{BodyContent, HttpRoute};
+use super::tags::{Preconditions, Tags};
+use super::to_proto::{self, FieldMistake};
 use super::{EVENTS, JSON, NDJSON};
 
 /// The bytes before each message of gRPC: a flag, and its length.
@@ -47,9 +47,9 @@ const FEED_STARTS: [&str; 3] = ["after", "since", "snapshot"];
 const MAX_TIMEOUT: Duration = Duration::from_hours(24);
 
 /// What the answer depends on.
-pub(super) struct Asked {
-    pub(super) route: &'static Route,
-    pub(super) conditions: Conditions,
+pub(super) struct HttpCall {
+    pub(super) route: &'static HttpRoute,
+    pub(super) conditions: Preconditions,
     /// Whether the caller wants one object instead of lines.
     pub(super) wants_object: bool,
     /// Whether the caller wants a feed as server-sent events.
@@ -58,21 +58,21 @@ pub(super) struct Asked {
     pub(super) share: Arc<Share>,
 }
 
-impl Asked {
+impl HttpCall {
     /// Whether this is a `PUT` that may only insert.
     pub(super) fn only_inserts(&self) -> bool {
         self.route.operation == Operation::Replace && self.conditions.excluded.is_some()
     }
 
     /// The route whose method is called.
-    fn called(&self) -> &'static Route {
-        if self.only_inserts() { Route::of(Operation::Insert) } else { self.route }
+    fn called(&self) -> &'static HttpRoute {
+        if self.only_inserts() { HttpRoute::of(Operation::Insert) } else { self.route }
     }
 }
 
 /// The first message of a call, while its fields are gathered.
 struct Draft {
-    route: &'static Route,
+    route: &'static HttpRoute,
     /// Room for the prefix, and the fields so far.
     encoded: Vec<u8>,
     /// The id that an inserted document must have.
@@ -80,16 +80,16 @@ struct Draft {
 }
 
 pub(super) async fn translate(
-    route: &'static Route,
+    route: &'static HttpRoute,
     request: Request,
     share: Arc<Share>,
-) -> (http::Request<tonic::body::Body>, Asked) {
+) -> (http::Request<tonic::body::Body>, HttpCall) {
     let (mut head, body) = request.into_parts();
     let accept = text_of(&head.headers, ACCEPT.as_str()).unwrap_or_default().to_ascii_lowercase();
     let wants_object = accept.contains(JSON) && !accept.contains(NDJSON);
-    let mut asked = Asked {
+    let mut asked = HttpCall {
         route,
-        conditions: Conditions::default(),
+        conditions: Preconditions::default(),
         wants_object,
         wants_events: route.operation == Operation::Watch && accept.contains(EVENTS),
         version: head.version,
@@ -98,7 +98,7 @@ pub(super) async fn translate(
 
     let has_body = !body.is_end_stream() && body.size_hint().upper() != Some(0);
     let messages = match Draft::of(&mut asked, &mut head, has_body).await {
-        Ok(draft) if route.content == Content::File => draft.with_file(body),
+        Ok(draft) if route.content == BodyContent::File => draft.with_file(body),
         Ok(draft) => once(draft.with_body(body, asked.share.clone())).boxed(),
         Err(refusal) => once(async { Err(refusal) }).boxed(),
     };
@@ -111,14 +111,14 @@ pub(super) async fn translate(
 
 impl Draft {
     /// Reads everything but the body. Of two values for one field, the later one counts.
-    async fn of(asked: &mut Asked, head: &mut Parts, has_body: bool) -> Result<Draft, Status> {
-        asked.conditions = Conditions::read(asked.route, &head.headers)?;
+    async fn of(asked: &mut HttpCall, head: &mut Parts, has_body: bool) -> Result<Draft, Status> {
+        asked.conditions = Preconditions::read(asked.route, &head.headers)?;
         let mut encoded = Vec::with_capacity(256);
         encoded.resize(PREFIX_BYTES, 0);
         let mut draft = Draft { route: asked.called(), encoded, id: None };
 
         let names = RawPathParams::from_request_parts(head, &()).await;
-        let names = names.map_err(|_| Refusal::INVALID.status("the path is not UTF-8"))?;
+        let names = names.map_err(|_| HttpRefusal::INVALID.status("the path is not UTF-8"))?;
         let mut query = pairs_in(head.uri.query().unwrap_or_default())?;
         for ((name, value), (_, field)) in names.iter().zip(&asked.route.names) {
             let in_query = query.iter().position(|(key, _)| value == PLACEHOLDER && key == name);
@@ -154,19 +154,19 @@ impl Draft {
         let is_packed = headers.get(CONTENT_ENCODING).is_some_and(|it| it != "identity");
 
         let advice = match self.route.content {
-            content if content == Content::Nothing || !(has_body || is_form) => return Ok(()),
-            Content::File if is_form || !kind.contains('/') => {
+            content if content == BodyContent::Nothing || !(has_body || is_form) => return Ok(()),
+            BodyContent::File if is_form || !kind.contains('/') => {
                 "send the bare file, with a Content-Type such as text/csv, application/x-ndjson or \
                  application/octet-stream"
             }
-            Content::File => return self.describe_file(kind, &full),
+            BodyContent::File => return self.describe_file(kind, &full),
             _ if is_packed => "only an import may be compressed; send no Content-Encoding",
             _ if kind == JSON => return Ok(()),
             _ => {
                 "the body needs the header Content-Type: application/json; curl sets it with --json"
             }
         };
-        Err(Refusal::WRONG_TYPE.status(advice))
+        Err(HttpRefusal::WRONG_TYPE.status(advice))
     }
 
     /// Sets the options that the content type of a file stands for.
@@ -204,7 +204,9 @@ impl Draft {
         let mut seen = Vec::new();
         for (name, value) in query {
             if seen.contains(&name) {
-                return Err(Refusal::INVALID.status(format!("{} is given twice", quoted(&name))));
+                return Err(
+                    HttpRefusal::INVALID.status(format!("{} is given twice", quoted(&name)))
+                );
             }
 
             if name == "timeout" {
@@ -220,16 +222,14 @@ impl Draft {
         Ok(())
     }
 
-    fn require(&mut self, conditions: &Conditions) -> Result<(), Status> {
+    fn require(&mut self, conditions: &Preconditions) -> Result<(), Status> {
         match (&conditions.required, conditions.tag()) {
             (_, Some(tag)) => {
                 self.set("if_version", &tag.version.to_string())?;
                 self.set("if_created_at", &tag.created_at.to_string())
             }
-            (Some(Tags::Among(_)), None) => {
-                Err(Refusal::OTHER_TAG
-                    .status("If-Match has no tag of PSDB; send the ETag of a read"))
-            }
+            (Some(Tags::Among(_)), None) => Err(HttpRefusal::OTHER_TAG
+                .status("If-Match has no tag of PSDB; send the ETag of a read")),
             (Some(Tags::Any), None) if self.route.operation != Operation::Delete => {
                 self.set("upsert", "false")
             }
@@ -246,13 +246,14 @@ impl Draft {
                 Operation::Import | Operation::Pipeline | Operation::CreateToken
             ) {
                 let reason = "this route takes no Idempotency-Key, since a retry would run again";
-                return Err(Refusal::INVALID.status(reason));
+                return Err(HttpRefusal::INVALID.status(reason));
             }
             return Ok(());
         };
 
         let age = text_of(headers, "idempotency-age").map(|text| text.parse::<u32>()).transpose();
-        let age = age.map_err(|_| Refusal::INVALID.status("Idempotency-Age is whole seconds"))?;
+        let age =
+            age.map_err(|_| HttpRefusal::INVALID.status("Idempotency-Age is whole seconds"))?;
         let key = v1::RequestId {
             id: id.trim_matches('"').to_owned(),
             retry: age.is_some(),
@@ -270,10 +271,10 @@ impl Draft {
         Ok(framed(self.encoded))
     }
 
-    fn add(&mut self, body: &[u8]) -> Result<(), Mistake> {
-        let parsed = || Json::parse(body).map_err(Mistake::new);
+    fn add(&mut self, body: &[u8]) -> Result<(), FieldMistake> {
+        let parsed = || JsonText::parse(body).map_err(FieldMistake::new);
         match self.route.content {
-            Content::Document(name) => {
+            BodyContent::Document(name) => {
                 let field = self.route.method.request.field(name).expect("the table names a field");
                 let named = self.id.as_ref().map(|id| with_id(parsed()?, id)).transpose()?;
                 let document = named.as_ref().map_or(body, String::as_bytes);
@@ -285,7 +286,7 @@ impl Draft {
                 let before = self.encoded.len();
                 to_proto::object(&self.route.in_body, parsed()?, &mut self.encoded)?;
                 if self.encoded.len() == before {
-                    return Err(Mistake::new("needs 'required': true or false"));
+                    return Err(FieldMistake::new("needs 'required': true or false"));
                 }
                 Ok(())
             }
@@ -321,15 +322,15 @@ fn framed(mut encoded: Vec<u8>) -> Bytes {
 }
 
 /// The document with the id of its path.
-fn with_id(document: Json<'_>, id: &str) -> Result<String, Mistake> {
+fn with_id(document: JsonText<'_>, id: &str) -> Result<String, FieldMistake> {
     let mut comma = "";
     let mut has_id = false;
-    for (key, value) in document.members().ok_or_else(|| Mistake::new("must be an object"))? {
+    for (key, value) in document.members().ok_or_else(|| FieldMistake::new("must be an object"))? {
         comma = ",";
         if key.string().is_some_and(|key| key == "_id") {
             has_id = true;
             if value.string().as_deref().unwrap_or(value.text()) != id {
-                return Err(Mistake::new("has another _id than the path"));
+                return Err(FieldMistake::new("has another _id than the path"));
             }
         }
     }
@@ -353,13 +354,13 @@ fn pairs_in(query: &str) -> Result<Vec<(String, String)>, Status> {
 fn decoded(text: &str) -> Result<String, Status> {
     let text = text.replace('+', " ");
     let decoded = percent_decode_str(&text).decode_utf8().map(Cow::into_owned);
-    decoded.map_err(|_| Refusal::INVALID.status("the URL is not UTF-8"))
+    decoded.map_err(|_| HttpRefusal::INVALID.status("the URL is not UTF-8"))
 }
 
 /// The value of `grpc-timeout` for a duration such as `5s`.
 fn timeout(text: &str) -> Result<HeaderValue, Status> {
     let limit = psdb::duration::parse(text).map_err(|_| {
-        Refusal::INVALID
+        HttpRefusal::INVALID
             .status(format!("'timeout' must be a time such as 500ms or 5m, not {}", quoted(text)))
     })?;
     let value = format!("{}m", limit.min(MAX_TIMEOUT).as_millis());

@@ -10,25 +10,25 @@ use psdb::protocol::Operation;
 use psdb::wire::document::ACCEPTED_BYTES;
 use psdb::wire::methods::{HTTP_ROUTES, operation_of};
 
-use super::schema::{self, Message, Method};
+use super::schema::{self, MessageSchema, Method};
 use crate::api::{DOCUMENT_MESSAGE_BYTES, PIPELINE_MESSAGE_BYTES};
-use Content::{Document, Fields, File, Nothing};
+use BodyContent::{Document, Fields, File, Nothing};
 
 /// What `DB` stands for in the table.
 const DATABASE: &str = "/v1/databases/{database}";
 /// The largest body of a login, which any caller may send.
 const LOGIN_BYTES: usize = 16 << 10;
 
-pub(super) static ROUTES: LazyLock<Vec<Route>> = LazyLock::new(|| {
+pub(super) static ROUTES: LazyLock<Vec<HttpRoute>> = LazyLock::new(|| {
     let methods = schema::methods();
     let route =
-        |&(line, method, body): &(_, &str, _)| Route::new(line, methods[method].clone(), body);
+        |&(line, method, body): &(_, &str, _)| HttpRoute::new(line, methods[method].clone(), body);
     HTTP_ROUTES.iter().map(route).collect()
 });
 
 /// What the body of a request is.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Content {
+pub(super) enum BodyContent {
     Nothing,
     /// An object with the fields of the message. All other requests have them in the URL.
     Fields,
@@ -38,10 +38,10 @@ pub(super) enum Content {
     File,
 }
 
-pub(super) struct Route {
+pub(super) struct HttpRoute {
     pub(super) verb: http::Method,
     pub(super) path: String,
-    pub(super) content: Content,
+    pub(super) content: BodyContent,
     pub(super) method: Method,
     /// The path of the method.
     pub(super) target: Uri,
@@ -49,13 +49,13 @@ pub(super) struct Route {
     /// Each name in the path, with the field that it fills.
     pub(super) names: Vec<(String, String)>,
     /// The fields that the URL may set.
-    pub(super) in_url: Message,
+    pub(super) in_url: MessageSchema,
     /// The fields that the body may set.
-    pub(super) in_body: Message,
+    pub(super) in_body: MessageSchema,
 }
 
-impl Route {
-    fn new(line: &str, method: Method, body_field: &'static str) -> Route {
+impl HttpRoute {
+    fn new(line: &str, method: Method, body_field: &'static str) -> HttpRoute {
         let (verb, path) = line.split_once(' ').expect("a route has a verb and a path");
         let path = path.replace("DB", DATABASE);
         let target = format!("/psdb.v1.{}/{}", method.service, method.name);
@@ -81,10 +81,10 @@ impl Route {
         };
         let taken = names.iter().map(|(_, field)| field.as_str()).chain(of_body.iter().copied());
         let free = taken.fold((*method.request).clone(), |rest, field| rest.without(field));
-        let none = Message::default();
+        let none = MessageSchema::default();
         let (in_url, in_body) = if content == Fields { (none, free) } else { (free, none) };
 
-        Route {
+        HttpRoute {
             verb: verb.parse().expect("the table has usual verbs"),
             operation: operation_of(&target).expect("each method is an operation"),
             target: target.parse().expect("the name of a method is a path"),
@@ -98,7 +98,7 @@ impl Route {
     }
 
     /// The first route of an operation.
-    pub(super) fn of(operation: Operation) -> &'static Route {
+    pub(super) fn of(operation: Operation) -> &'static HttpRoute {
         ROUTES.iter().find(|route| route.operation == operation).expect("the table has it")
     }
 

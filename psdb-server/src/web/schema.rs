@@ -22,27 +22,27 @@ pub(super) struct Method {
     pub(super) service: String,
     pub(super) name: String,
     pub(super) comment: String,
-    pub(super) request: Arc<Message>,
-    pub(super) response: Arc<Message>,
+    pub(super) request: Arc<MessageSchema>,
+    pub(super) response: Arc<MessageSchema>,
     /// Whether it answers with several messages.
     pub(super) streams: bool,
 }
 
 /// A message, with the fields that JSON has.
 #[derive(Clone, Default)]
-pub(super) struct Message {
+pub(super) struct MessageSchema {
     /// Empty if a route has taken some of its fields.
     pub(super) name: String,
-    pub(super) fields: Vec<Field>,
+    pub(super) fields: Vec<FieldSchema>,
     /// The number of its `request_id`, which is a header in HTTP.
     pub(super) key: Option<u32>,
 }
 
 #[derive(Clone)]
-pub(super) struct Field {
+pub(super) struct FieldSchema {
     pub(super) name: String,
     pub(super) number: u32,
-    pub(super) kind: Kind,
+    pub(super) kind: FieldType,
     pub(super) is_list: bool,
     /// Whether a missing value differs from the default.
     pub(super) is_optional: bool,
@@ -52,7 +52,7 @@ pub(super) struct Field {
 }
 
 #[derive(Clone)]
-pub(super) enum Kind {
+pub(super) enum FieldType {
     Text,
     /// Bytes that are JSON text.
     Json,
@@ -62,23 +62,23 @@ pub(super) enum Kind {
     Fraction,
     /// The names of the values, by their number.
     Named(Vec<String>),
-    Message(Arc<Message>),
+    Message(Arc<MessageSchema>),
     /// A map from names to JSON texts.
     Values,
 }
 
-impl Message {
-    pub(super) fn field(&self, name: &str) -> Option<&Field> {
+impl MessageSchema {
+    pub(super) fn field(&self, name: &str) -> Option<&FieldSchema> {
         self.fields.iter().find(|field| field.name == name)
     }
 
     /// The same message without the field at a path such as `query.database`.
-    pub(super) fn without(&self, path: &str) -> Message {
-        let mut rest = Message { name: String::new(), ..self.clone() };
+    pub(super) fn without(&self, path: &str) -> MessageSchema {
+        let mut rest = MessageSchema { name: String::new(), ..self.clone() };
         rest.fields.retain(|field| field.name != path);
         if let Some((outer, inner)) = path.split_once('.')
             && let Some(field) = rest.fields.iter_mut().find(|field| field.name == outer)
-            && let Kind::Message(message) = &mut field.kind
+            && let FieldType::Message(message) = &mut field.kind
         {
             *message = Arc::new(message.without(inner));
         }
@@ -86,12 +86,12 @@ impl Message {
     }
 
     /// The fields that a URL can set, each with its path.
-    pub(super) fn leaves(&self) -> Vec<(String, &Field)> {
+    pub(super) fn leaves(&self) -> Vec<(String, &FieldSchema)> {
         let mut leaves = Vec::new();
         for field in &self.fields {
             match &field.kind {
-                Kind::Message(_) if field.is_list => {}
-                Kind::Message(inner) => {
+                FieldType::Message(_) if field.is_list => {}
+                FieldType::Message(inner) => {
                     let inside = |(path, leaf)| (format!("{}.{path}", field.name), leaf);
                     leaves.extend(inner.leaves().into_iter().map(inside));
                 }
@@ -102,7 +102,7 @@ impl Message {
     }
 }
 
-impl Field {
+impl FieldSchema {
     /// The name of one element of this list.
     pub(super) fn singular(&self) -> &str {
         self.name.strip_suffix('s').filter(|name| !name.ends_with('s')).unwrap_or(&self.name)
@@ -161,9 +161,10 @@ impl<'d> Types<'d> {
         }
     }
 
-    fn message(&self, name: &str) -> Arc<Message> {
+    fn message(&self, name: &str) -> Arc<MessageSchema> {
         let (described, file, place) = &self.messages[name];
-        let mut message = Message { name: described.name().into(), ..Message::default() };
+        let mut message =
+            MessageSchema { name: described.name().into(), ..MessageSchema::default() };
         for (field, position) in described.field.iter().zip(0..) {
             let number = field.number() as u32;
             match field.name() {
@@ -172,9 +173,10 @@ impl<'d> Types<'d> {
                 "transaction" | "continues" => {}
                 name => {
                     let kind = self.kind(field.r#type(), field.type_name());
-                    let is_list = field.label() == Label::Repeated && !matches!(kind, Kind::Values);
-                    let is_message = matches!(kind, Kind::Message(_)) && !is_list;
-                    message.fields.push(Field {
+                    let is_list =
+                        field.label() == Label::Repeated && !matches!(kind, FieldType::Values);
+                    let is_message = matches!(kind, FieldType::Message(_)) && !is_list;
+                    message.fields.push(FieldSchema {
                         name: name.into(),
                         number,
                         kind,
@@ -189,23 +191,25 @@ impl<'d> Types<'d> {
         Arc::new(message)
     }
 
-    fn kind(&self, kind: Type, name: &str) -> Kind {
+    fn kind(&self, kind: Type, name: &str) -> FieldType {
         let is_map =
             || self.messages[name].0.options.iter().any(prost_types::MessageOptions::map_entry);
         match kind {
-            Type::String => Kind::Text,
-            Type::Bytes => Kind::Json,
-            Type::Bool => Kind::Flag,
-            Type::Uint32 => Kind::Count(u32::MAX.into()),
-            Type::Uint64 | Type::Fixed64 => Kind::Count(u64::MAX),
-            Type::Double => Kind::Fraction,
+            Type::String => FieldType::Text,
+            Type::Bytes => FieldType::Json,
+            Type::Bool => FieldType::Flag,
+            Type::Uint32 => FieldType::Count(u32::MAX.into()),
+            Type::Uint64 | Type::Fixed64 => FieldType::Count(u64::MAX),
+            Type::Double => FieldType::Fraction,
             Type::Enum => {
                 let values = &self.enums[name.trim_start_matches(".psdb.v1.")].value;
                 let prefix = values[0].name().trim_end_matches("UNSPECIFIED").len();
-                Kind::Named(values.iter().map(|it| it.name()[prefix..].to_lowercase()).collect())
+                FieldType::Named(
+                    values.iter().map(|it| it.name()[prefix..].to_lowercase()).collect(),
+                )
             }
-            Type::Message if is_map() => Kind::Values,
-            Type::Message => Kind::Message(self.message(name)),
+            Type::Message if is_map() => FieldType::Values,
+            Type::Message => FieldType::Message(self.message(name)),
             _ => unreachable!("psdb.v1 has no field of the type {kind:?}"),
         }
     }

@@ -20,11 +20,11 @@ use psdb::access::hash_of_token;
 use psdb::wire::status;
 use tonic::Status;
 
-use super::failure::{Refusal, quoted};
+use super::failure::{HttpRefusal, quoted};
 use super::{OriginCheck, openapi};
 use crate::access::write_refusal;
 use crate::metrics::name_of;
-use crate::tls::Caller;
+use crate::tls::RemoteCaller;
 
 /// The names that are not foreign to a node.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -74,7 +74,7 @@ impl Sites {
 impl OriginCheck {
     /// Checks where a request comes from. A refusal is in the audit log.
     pub(super) fn check(&self, request: &Request, is_guest: bool) -> Result<(), Status> {
-        let caller: Option<&Caller> = request.extensions().get();
+        let caller: Option<&RemoteCaller> = request.extensions().get();
         self.refusal(request, caller, is_guest).map_or(Ok(()), |refusal| {
             let action = format!("HTTP {}", status::reason_of(&refusal).unwrap_or_default());
             write_refusal(&action, caller.and_then(|it| it.address), name_of(refusal.code()));
@@ -85,7 +85,7 @@ impl OriginCheck {
     fn refusal(
         &self,
         request: &Request,
-        caller: Option<&Caller>,
+        caller: Option<&RemoteCaller>,
         is_guest: bool,
     ) -> Option<Status> {
         let is_encrypted = caller.is_some_and(|caller| caller.is_encrypted);
@@ -99,7 +99,7 @@ impl OriginCheck {
         let host = request.uri().authority().map(Authority::as_str).or_else(|| text("host"));
         let host = host.unwrap_or_default();
         if !self.sites.is_own(host) && !self.access.requires_users() {
-            return Some(Refusal::FOREIGN_HOST.status(format!(
+            return Some(HttpRefusal::FOREIGN_HOST.status(format!(
                 "{} is not a name of this node; use its address, add the name to --http-hosts, or \
                  require users",
                 quoted(host)
@@ -115,14 +115,14 @@ impl OriginCheck {
         };
         if is_foreign {
             let reason = "a page of another site may use this node only if it is in --http-origins";
-            return Some(Refusal::FOREIGN_ORIGIN.status(reason));
+            return Some(HttpRefusal::FOREIGN_ORIGIN.status(reason));
         }
 
         // Hashes are compared, so that the time of a refusal says nothing about the secret.
         let secret = self.secret.filter(|_| has_data)?;
         let given = text("authorization").and_then(|value| value.strip_prefix("Bearer "));
         let reason = "open the link that 'psdb console' has printed";
-        (given.map(hash_of_token) != Some(secret)).then(|| Refusal::NO_SECRET.status(reason))
+        (given.map(hash_of_token) != Some(secret)).then(|| HttpRefusal::NO_SECRET.status(reason))
     }
 }
 

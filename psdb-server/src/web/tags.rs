@@ -10,8 +10,8 @@ use psdb::protocol::Operation;
 use serde::Deserialize;
 use tonic::Status;
 
-use super::failure::Refusal;
-use super::routes::Route;
+use super::failure::HttpRefusal;
+use super::routes::HttpRoute;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) struct Tag {
@@ -28,7 +28,7 @@ pub(super) enum Tags {
 
 /// The conditions of a request.
 #[derive(Default)]
-pub(super) struct Conditions {
+pub(super) struct Preconditions {
     pub(super) required: Option<Tags>,
     pub(super) excluded: Option<Tags>,
 }
@@ -79,9 +79,9 @@ impl Tags {
     }
 }
 
-impl Conditions {
+impl Preconditions {
     /// Reads the conditions, and refuses those that a write would ignore.
-    pub(super) fn read(route: &Route, headers: &HeaderMap) -> Result<Conditions, Status> {
+    pub(super) fn read(route: &HttpRoute, headers: &HeaderMap) -> Result<Preconditions, Status> {
         let (required, excluded) =
             (Tags::read(headers, &IF_MATCH), Tags::read(headers, &IF_NONE_MATCH));
         let can_check = match (&required, &excluded) {
@@ -94,12 +94,12 @@ impl Conditions {
             _ => false,
         };
         if !can_check {
-            return Err(Refusal::INVALID.status(
+            return Err(HttpRefusal::INVALID.status(
                 "this condition cannot be checked: a write to documents/ID takes If-Match with one \
                  tag or *, and its PUT also If-None-Match: *",
             ));
         }
-        Ok(Conditions { required, excluded })
+        Ok(Preconditions { required, excluded })
     }
 
     /// The tag that a write requires.

@@ -6,7 +6,7 @@
 use prost::encoding::{WireType, decode_key, decode_varint};
 use serde::Serialize;
 
-use super::schema::{Field, Kind, Message};
+use super::schema::{FieldSchema, FieldType, MessageSchema};
 
 /// The value of a field, as protobuf has it. The other one of the two is empty.
 #[derive(Clone, Copy, Default)]
@@ -17,9 +17,9 @@ struct Wire<'b> {
 
 /// Appends the fields that `wanted` selects as members of an object, each after a comma.
 pub(super) fn members(
-    message: &Message,
+    message: &MessageSchema,
     encoded: &[u8],
-    wanted: fn(&Field) -> bool,
+    wanted: fn(&FieldSchema) -> bool,
     out: &mut Vec<u8>,
 ) {
     for field in message.fields.iter().filter(|field| wanted(field)) {
@@ -44,7 +44,7 @@ pub(super) fn members(
 }
 
 /// Appends a line for each element of each list.
-pub(super) fn lines(message: &Message, encoded: &[u8], out: &mut Vec<u8>) {
+pub(super) fn lines(message: &MessageSchema, encoded: &[u8], out: &mut Vec<u8>) {
     for field in message.fields.iter().filter(|field| field.is_list) {
         each(field, encoded, |element| {
             key(b'{', field.singular(), out);
@@ -55,7 +55,7 @@ pub(super) fn lines(message: &Message, encoded: &[u8], out: &mut Vec<u8>) {
 }
 
 /// Appends one element of a list of messages.
-pub(super) fn element(list: &Field, encoded: &[u8], out: &mut Vec<u8>) {
+pub(super) fn element(list: &FieldSchema, encoded: &[u8], out: &mut Vec<u8>) {
     value(&list.kind, Wire { number: 0, bytes: encoded }, out);
 }
 
@@ -70,16 +70,18 @@ fn key(before: u8, name: &str, out: &mut Vec<u8>) {
     out.push(b':');
 }
 
-fn value(kind: &Kind, Wire { number, bytes }: Wire<'_>, out: &mut Vec<u8>) {
+fn value(kind: &FieldType, Wire { number, bytes }: Wire<'_>, out: &mut Vec<u8>) {
     match kind {
-        Kind::Text => write(&*String::from_utf8_lossy(bytes), out),
-        Kind::Json => out.extend_from_slice(if bytes.is_empty() { b"null" } else { bytes }),
-        Kind::Flag => write(&(number != 0), out),
-        Kind::Count(_) => write(&number, out),
-        Kind::Fraction => write(&f64::from_bits(number), out),
-        Kind::Named(names) => write(names[number as usize].as_str(), out),
-        Kind::Message(inner) => enclosed(*b"{}", out, |out| members(inner, bytes, |_| true, out)),
-        Kind::Values => unreachable!("only requests have maps"),
+        FieldType::Text => write(&*String::from_utf8_lossy(bytes), out),
+        FieldType::Json => out.extend_from_slice(if bytes.is_empty() { b"null" } else { bytes }),
+        FieldType::Flag => write(&(number != 0), out),
+        FieldType::Count(_) => write(&number, out),
+        FieldType::Fraction => write(&f64::from_bits(number), out),
+        FieldType::Named(names) => write(names[number as usize].as_str(), out),
+        FieldType::Message(inner) => {
+            enclosed(*b"{}", out, |out| members(inner, bytes, |_| true, out));
+        }
+        FieldType::Values => unreachable!("only requests have maps"),
     }
 }
 
@@ -95,8 +97,8 @@ fn enclosed([open, close]: [u8; 2], out: &mut Vec<u8>, fill: impl FnOnce(&mut Ve
 }
 
 /// Visits each value of a field.
-fn each<'b>(field: &Field, mut encoded: &'b [u8], mut visit: impl FnMut(Wire<'b>)) {
-    let is_packed = field.is_list && matches!(field.kind, Kind::Count(_));
+fn each<'b>(field: &FieldSchema, mut encoded: &'b [u8], mut visit: impl FnMut(Wire<'b>)) {
+    let is_packed = field.is_list && matches!(field.kind, FieldType::Count(_));
     while let Some((number, mut found)) = next(&mut encoded) {
         if number == field.number && !is_packed {
             visit(found);

@@ -10,61 +10,64 @@ use std::collections::BTreeSet;
 use prost::encoding::{WireType, encode_key, encode_varint};
 use tonic::Status;
 
-use super::failure::{Refusal, quoted};
-use super::json::Json;
-use super::schema::{Field, Kind, Message};
+use super::failure::{HttpRefusal, quoted};
+use super::json::JsonText;
+use super::schema::{FieldSchema, FieldType, MessageSchema};
 
 /// The most elements in one list or map. Each takes more memory than its text.
 const MAX_ELEMENTS: usize = 100_000;
 
 /// What is wrong, and in which field.
-pub(super) struct Mistake {
+pub(super) struct FieldMistake {
     path: String,
     text: String,
 }
 
-type Encoded = Result<(), Mistake>;
+type Encoded = Result<(), FieldMistake>;
 
-impl Mistake {
-    pub(super) fn new(text: impl Into<String>) -> Mistake {
-        Mistake { path: String::new(), text: text.into() }
+impl FieldMistake {
+    pub(super) fn new(text: impl Into<String>) -> FieldMistake {
+        FieldMistake { path: String::new(), text: text.into() }
     }
 
     /// The same mistake, seen from the message or list around it.
-    fn inside(self, name: &str) -> Mistake {
+    fn inside(self, name: &str) -> FieldMistake {
         let dot = if self.path.is_empty() || self.path.starts_with('[') { "" } else { "." };
-        Mistake { path: format!("{name}{dot}{}", self.path), ..self }
+        FieldMistake { path: format!("{name}{dot}{}", self.path), ..self }
     }
 
     /// The refusal of a request. `whole` is the part of it that was read.
     pub(super) fn status(self, whole: &str) -> Status {
-        let Mistake { path, text } = self;
+        let FieldMistake { path, text } = self;
         if path.is_empty() {
-            return Refusal::INVALID.status(format!("{whole} {text}"));
+            return HttpRefusal::INVALID.status(format!("{whole} {text}"));
         }
-        Refusal::INVALID.status_in(format!("'{path}' {text}"), Some(&path))
+        HttpRefusal::INVALID.status_in(format!("'{path}' {text}"), Some(&path))
     }
 }
 
 /// Appends the members of an object.
-pub(super) fn object(message: &Message, json: Json<'_>, out: &mut Vec<u8>) -> Encoded {
+pub(super) fn object(message: &MessageSchema, json: JsonText<'_>, out: &mut Vec<u8>) -> Encoded {
     let mut seen = Vec::new();
     let mut chosen = None;
-    for (key, json) in json.members().ok_or_else(|| Mistake::new("must be an object"))? {
+    for (key, json) in json.members().ok_or_else(|| FieldMistake::new("must be an object"))? {
         let field = field_of(message, &key.string().unwrap_or_default())?;
         if seen.contains(&field.number) {
-            return Err(Mistake::new("is given twice").inside(&field.name));
+            return Err(FieldMistake::new("is given twice").inside(&field.name));
         }
         seen.push(field.number);
 
         // Null means an absent field, unless the field takes any JSON value.
-        if json.text() == "null" && (field.is_list || !matches!(field.kind, Kind::Json)) {
+        if json.text() == "null" && (field.is_list || !matches!(field.kind, FieldType::Json)) {
             continue;
         }
         if field.is_choice
             && let Some(other) = chosen.replace(&field.name)
         {
-            return Err(Mistake::new(format!("has both '{other}' and '{}'; use one", field.name)));
+            return Err(FieldMistake::new(format!(
+                "has both '{other}' and '{}'; use one",
+                field.name
+            )));
         }
         let encode = if field.is_list { list } else { value };
         encode(field, json, out).map_err(|mistake| mistake.inside(&field.name))?;
@@ -73,17 +76,19 @@ pub(super) fn object(message: &Message, json: Json<'_>, out: &mut Vec<u8>) -> En
 }
 
 /// Appends the field at a path such as `order.key`. A string needs no quotes here.
-pub(super) fn text(message: &Message, path: &str, given: &str, out: &mut Vec<u8>) -> Encoded {
+pub(super) fn text(message: &MessageSchema, path: &str, given: &str, out: &mut Vec<u8>) -> Encoded {
     let (name, rest) = path.split_once('.').map_or((path, None), |(name, rest)| (name, Some(rest)));
     let field = field_of(message, name)?;
     let encoded = match (&field.kind, rest) {
-        (Kind::Message(inner), Some(rest)) => {
+        (FieldType::Message(inner), Some(rest)) => {
             nested(field.number, out, |out| text(inner, rest, given, out))
         }
-        (_, Some(_)) => Err(Mistake::new("has no fields")),
-        (Kind::Json | Kind::Values | Kind::Message(_), None) => Json::parse(given.as_bytes())
-            .map_err(Mistake::new)
-            .and_then(|json| value(field, json, out)),
+        (_, Some(_)) => Err(FieldMistake::new("has no fields")),
+        (FieldType::Json | FieldType::Values | FieldType::Message(_), None) => {
+            JsonText::parse(given.as_bytes())
+                .map_err(FieldMistake::new)
+                .and_then(|json| value(field, json, out))
+        }
         (_, None) => scalar(field, given, out),
     };
     encoded.map_err(|mistake| mistake.inside(name))
@@ -96,16 +101,16 @@ pub(super) fn bytes(number: u32, bytes: &[u8], out: &mut Vec<u8>) {
     out.extend_from_slice(bytes);
 }
 
-fn field_of<'m>(message: &'m Message, name: &str) -> Result<&'m Field, Mistake> {
+fn field_of<'m>(message: &'m MessageSchema, name: &str) -> Result<&'m FieldSchema, FieldMistake> {
     message.field(name).ok_or_else(|| {
         let names: Vec<_> = message.fields.iter().map(|field| field.name.as_str()).collect();
         let names = if names.is_empty() { "none on this route".into() } else { names.join(", ") };
-        Mistake::new(format!("has no field {}; it takes {names}", quoted(name)))
+        FieldMistake::new(format!("has no field {}; it takes {names}", quoted(name)))
     })
 }
 
-fn list(field: &Field, json: Json<'_>, out: &mut Vec<u8>) -> Encoded {
-    let elements = json.elements().ok_or_else(|| Mistake::new("must be an array"))?;
+fn list(field: &FieldSchema, json: JsonText<'_>, out: &mut Vec<u8>) -> Encoded {
+    let elements = json.elements().ok_or_else(|| FieldMistake::new("must be an array"))?;
     for (position, element) in elements.enumerate() {
         check_room(position)?;
         value(field, element, out).map_err(|mistake| mistake.inside(&format!("[{position}]")))?;
@@ -113,56 +118,57 @@ fn list(field: &Field, json: Json<'_>, out: &mut Vec<u8>) -> Encoded {
     Ok(())
 }
 
-fn value(field: &Field, json: Json<'_>, out: &mut Vec<u8>) -> Encoded {
+fn value(field: &FieldSchema, json: JsonText<'_>, out: &mut Vec<u8>) -> Encoded {
     match &field.kind {
-        Kind::Message(inner) => nested(field.number, out, |out| object(inner, json, out)),
-        Kind::Values => map(field.number, json, out),
-        Kind::Text | Kind::Named(_) => {
-            let string = json.string().ok_or_else(|| Mistake::new("must be a valid string"))?;
+        FieldType::Message(inner) => nested(field.number, out, |out| object(inner, json, out)),
+        FieldType::Values => map(field.number, json, out),
+        FieldType::Text | FieldType::Named(_) => {
+            let string =
+                json.string().ok_or_else(|| FieldMistake::new("must be a valid string"))?;
             scalar(field, &string, out)
         }
-        Kind::Json | Kind::Flag | Kind::Count(_) | Kind::Fraction => {
+        FieldType::Json | FieldType::Flag | FieldType::Count(_) | FieldType::Fraction => {
             scalar(field, json.text(), out)
         }
     }
 }
 
-fn map(number: u32, json: Json<'_>, out: &mut Vec<u8>) -> Encoded {
+fn map(number: u32, json: JsonText<'_>, out: &mut Vec<u8>) -> Encoded {
     let mut names = BTreeSet::new();
-    for (key, json) in json.members().ok_or_else(|| Mistake::new("must be an object"))? {
+    for (key, json) in json.members().ok_or_else(|| FieldMistake::new("must be an object"))? {
         check_room(names.len())?;
-        let name = key.string().ok_or_else(|| Mistake::new("has a name that is not valid"))?;
+        let name = key.string().ok_or_else(|| FieldMistake::new("has a name that is not valid"))?;
         let mut entry = Vec::new();
         bytes(1, name.as_bytes(), &mut entry);
         bytes(2, json.text().as_bytes(), &mut entry);
         bytes(number, &entry, out);
         if let Some(name) = names.replace(name) {
-            return Err(Mistake::new(format!("has {} twice", quoted(&name))));
+            return Err(FieldMistake::new(format!("has {} twice", quoted(&name))));
         }
     }
     Ok(())
 }
 
-fn scalar(field: &Field, text: &str, out: &mut Vec<u8>) -> Encoded {
-    let must_be = |what: &str| Mistake::new(format!("must be {what}, not {}", quoted(text)));
+fn scalar(field: &FieldSchema, text: &str, out: &mut Vec<u8>) -> Encoded {
+    let must_be = |what: &str| FieldMistake::new(format!("must be {what}, not {}", quoted(text)));
     let among = |name: &str| name.eq_ignore_ascii_case(text);
     let number = match &field.kind {
-        Kind::Flag => {
+        FieldType::Flag => {
             ["false", "true"].into_iter().position(among).ok_or_else(|| must_be("true or false"))?
                 as u64
         }
-        Kind::Named(names) => {
+        FieldType::Named(names) => {
             let found = names.iter().map(String::as_str).position(among);
             found.ok_or_else(|| must_be(&format!("one of {}", names[1..].join(", "))))? as u64
         }
-        Kind::Count(max) => {
+        FieldType::Count(max) => {
             // Some languages write every number with a fraction.
             let number = text.strip_suffix(".0").unwrap_or(text).parse().ok();
             number
                 .filter(|it| it <= max)
                 .ok_or_else(|| must_be(&format!("a whole number from 0 to {max}")))?
         }
-        Kind::Fraction => {
+        FieldType::Fraction => {
             let number = text.parse().map_err(|_| must_be("a number"))?;
             prost::encoding::double::encode(field.number, &number, out);
             return Ok(());
@@ -185,7 +191,9 @@ fn nested(number: u32, out: &mut Vec<u8>, fill: impl FnOnce(&mut Vec<u8>) -> Enc
 
 fn check_room(elements: usize) -> Encoded {
     if elements == MAX_ELEMENTS {
-        return Err(Mistake::new(format!("has over {MAX_ELEMENTS} elements; send it in parts")));
+        return Err(FieldMistake::new(format!(
+            "has over {MAX_ELEMENTS} elements; send it in parts"
+        )));
     }
     Ok(())
 }

@@ -18,7 +18,7 @@ use psdb::wire::document::{from_found, from_skipped};
 use psdb::{Error, Result};
 
 use crate::api::failed;
-use crate::api::streams::{Messages, Results};
+use crate::api::streams::{MessageStream, StreamedResults};
 
 /// The most bytes of events and tokens in a message. A larger event is alone in its message.
 const MESSAGE_BYTES: usize = 1 << 20;
@@ -27,7 +27,7 @@ const MESSAGE_BYTES: usize = 1 << 20;
 type Events = Peekable<Map<vec::IntoIter<Event>, fn(Event) -> v1::FeedEvent>>;
 
 /// The messages of a feed.
-pub(super) struct Changes {
+pub(super) struct FeedMessages {
     feed: Feed,
     /// The part of a batch that did not fit into the message before.
     rest: Option<Unsent>,
@@ -42,9 +42,9 @@ struct Unsent {
     token: String,
 }
 
-impl Changes {
+impl FeedMessages {
     /// The start of the feed, and then its batches until its first error.
-    pub(super) fn stream(feed: Feed) -> Messages<v1::WatchResponse> {
+    pub(super) fn stream(feed: Feed) -> MessageStream<v1::WatchResponse> {
         let token = feed.token();
         let start = v1::FeedBatch {
             begins_snapshot: token.is_none(),
@@ -52,7 +52,7 @@ impl Changes {
             ..Default::default()
         };
 
-        let changes = Box::new(Changes { feed, rest: None, failure: None, skipped: 0 });
+        let changes = Box::new(FeedMessages { feed, rest: None, failure: None, skipped: 0 });
         let batches = unfold(Some(changes), |changes| async {
             let mut changes = changes?;
             let batches = changes.next().await;
@@ -128,7 +128,7 @@ impl Unsent {
     }
 }
 
-impl Results for History {
+impl StreamedResults for History {
     type Item = v1::FeedEvent;
     type Message = v1::GetHistoryResponse;
 

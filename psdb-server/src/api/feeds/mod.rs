@@ -23,19 +23,19 @@ use tonic::{Request, Response, Status};
 use super::fields::{Fields, failed, failed_in};
 use super::permit::{Needs, Permit};
 use super::reads::millis;
-use super::streams::{Batches, Messages, until};
+use super::streams::{MessageStream, ResultBatches, until};
 use super::{Answer, Api, DEFAULT_TIMEOUT, parameters};
 use crate::limiter::time_left;
 use crate::signals::stopped;
-use events::Changes;
+use events::FeedMessages;
 
 /// The filter of a request that has none.
 const ALL_DOCUMENTS: &str = "lambda d: True";
 
 #[tonic::async_trait]
 impl FeedService for Api {
-    type WatchStream = Messages<v1::WatchResponse>;
-    type GetHistoryStream = Messages<v1::GetHistoryResponse>;
+    type WatchStream = MessageStream<v1::WatchResponse>;
+    type GetHistoryStream = MessageStream<v1::GetHistoryResponse>;
 
     async fn enable_feed(
         &self,
@@ -96,7 +96,7 @@ impl FeedService for Api {
             _ => fields.status(&error),
         })?;
 
-        let mut messages = Changes::stream(feed);
+        let mut messages = FeedMessages::stream(feed);
         if let Some(deadline) = deadline {
             messages = until(messages, deadline);
         }
@@ -111,7 +111,7 @@ impl FeedService for Api {
         let client = self.admit(&request).await?;
         let v1::GetHistoryRequest { database, id } = request.into_inner();
         let history = client.database(&database).history(&DocumentId::from(id)).await;
-        let messages = Batches::of(history.map_err(failed)?).into_stream();
+        let messages = ResultBatches::of(history.map_err(failed)?).into_stream();
         Ok(Response::new(self.while_allowed(permit, Operation::History, database, messages)))
     }
 
@@ -165,8 +165,8 @@ impl Api {
         permit: Permit,
         operation: Operation,
         database: String,
-        messages: Messages<T>,
-    ) -> Messages<T> {
+        messages: MessageStream<T>,
+    ) -> MessageStream<T> {
         let mut needs = Needs::default();
         needs.add(Target::new(operation, &database));
         let guarded = permit.clone().guard(needs, messages);

@@ -13,7 +13,7 @@ use tonic::{Request, Status};
 use super::{error_of, refused, stream_of};
 use crate::api::fields::{Fields, failed_in};
 use crate::api::permit::Needs;
-use crate::api::streams::Messages;
+use crate::api::streams::MessageStream;
 use crate::api::{Api, failed, reads};
 
 const MESSAGE_BYTES: usize = 256 << 10;
@@ -23,7 +23,7 @@ const READER_TIMEOUT: Duration = Duration::from_mins(2);
 pub(super) async fn begin(
     api: &Api,
     request: Request<v1::ExportFileRequest>,
-) -> Result<Messages<v1::ExportFileResponse>, Status> {
+) -> Result<MessageStream<v1::ExportFileResponse>, Status> {
     let permit = api.permit(&request);
     let scope = api.admit(&request).await?;
     let mut needs = Needs::default();

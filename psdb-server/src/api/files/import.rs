@@ -22,7 +22,7 @@ use tokio::sync::mpsc;
 use tonic::{Request, Status, Streaming};
 
 use super::{error_of, refused, stream_of};
-use crate::api::streams::Messages;
+use crate::api::streams::MessageStream;
 use crate::api::{Api, failed};
 use crate::signals::stopped;
 
@@ -41,7 +41,7 @@ type Part = io::Result<Option<Bytes>>;
 pub(super) async fn begin(
     api: &Api,
     request: Request<Requests>,
-) -> Result<Messages<v1::ImportFileResponse>, Status> {
+) -> Result<MessageStream<v1::ImportFileResponse>, Status> {
     let permit = api.permit(&request);
     let mut requests = request.into_inner();
     let first = next(&mut requests).await?;

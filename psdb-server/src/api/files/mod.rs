@@ -18,7 +18,7 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status, Streaming};
 
-use super::streams::Messages;
+use super::streams::MessageStream;
 use super::{Answer, Api};
 
 /// How many imports a node runs at the same time, and how many exports.
@@ -26,15 +26,15 @@ const MAX_TRANSFERS: usize = 8;
 
 /// The turns of transfers in one direction. Clones share them.
 #[derive(Clone)]
-pub(super) struct Turns(Arc<Semaphore>);
+pub(super) struct FileTurns(Arc<Semaphore>);
 
-impl Default for Turns {
-    fn default() -> Turns {
-        Turns(Arc::new(Semaphore::new(MAX_TRANSFERS)))
+impl Default for FileTurns {
+    fn default() -> FileTurns {
+        FileTurns(Arc::new(Semaphore::new(MAX_TRANSFERS)))
     }
 }
 
-impl Turns {
+impl FileTurns {
     /// Waits for a turn, for half of the request's time.
     async fn take(&self, timeout: Duration) -> Result<OwnedSemaphorePermit> {
         let turn = tokio::time::timeout(timeout / 2, self.0.clone().acquire_owned()).await;
@@ -48,7 +48,7 @@ impl Turns {
 
 #[tonic::async_trait]
 impl FileService for Api {
-    type ImportFileStream = Messages<v1::ImportFileResponse>;
+    type ImportFileStream = MessageStream<v1::ImportFileResponse>;
 
     async fn import_file(
         &self,
@@ -57,7 +57,7 @@ impl FileService for Api {
         import::begin(self, request).await.map(Response::new)
     }
 
-    type ExportFileStream = Messages<v1::ExportFileResponse>;
+    type ExportFileStream = MessageStream<v1::ExportFileResponse>;
 
     async fn export_file(
         &self,
@@ -71,7 +71,7 @@ impl FileService for Api {
 fn stream_of<T: Send + 'static>(
     sent: mpsc::Receiver<T>,
     work: impl Future<Output = Vec<Result<T, Status>>> + Send + 'static,
-) -> Messages<T> {
+) -> MessageStream<T> {
     let last = once(tokio::spawn(work)).flat_map(|ended| {
         iter(ended.unwrap_or_else(|stopped| vec![Err(Status::internal(stopped.to_string()))]))
     });
