@@ -21,6 +21,7 @@
 //! 2. A call ends within its message's `timeout`, whatever the network does.
 //! 3. A call notices within some seconds that its receiver cannot be reached any more. So callers
 //!    may set long timeouts for slow connections.
+//! 4. A transport that delivers a call twice returns a refusal only if both copies were refused.
 //!
 //! **See also:** [`crate::protocol`] for the requests and replies; the package `psdb` for real
 //! networks.
@@ -100,6 +101,9 @@ pub enum TransportError {
 /// The sending half: reaches any node by its address.
 pub trait Transport: Debug + Send + Sync + 'static {
     /// Sends `message` to the node at `to` and returns its reply. Waits at most `message.timeout`.
+    ///
+    /// The network may deliver a message twice. The reply may then be a refusal only if both copies
+    /// were refused, because the caller concludes from it that nothing was applied.
     ///
     /// # Errors
     ///
