@@ -117,7 +117,25 @@ impl Disturbance {
         }
         let ends = self.world.env().instant() + self.up_to(self.options.longest);
         self.world.env().trace(|| format!("fault begins: {class}"));
+        let nodes = match &kind {
+            Kind::Crashed(nodes) => nodes.clone(),
+            Kind::Network(NetworkFault::Pause(node))
+            | Kind::Disk(node, _)
+            | Kind::Clock(Some(node)) => vec![node.clone()],
+            Kind::Network(_) => cluster.nodes().await.into_iter().map(|node| node.name).collect(),
+            Kind::Clock(None) => Vec::new(),
+        };
+        // It is ended at the first look after its time.
+        self.note_affected(&nodes, ends + self.options.longest / 4);
         self.active.push(Active { class, cluster: Some(cluster), ends, kind });
+    }
+
+    fn note_affected(&self, nodes: &[String], until: Instant) {
+        let mut affected = self.world.0.affected.lock();
+        for node in nodes {
+            let last = affected.entry(node.clone()).or_insert(until);
+            *last = until.max(*last);
+        }
     }
 
     /// Causes a fault of a cluster.

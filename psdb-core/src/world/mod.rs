@@ -37,7 +37,7 @@ pub use faults::Faults;
 
 use crate::cluster::{Cluster, ClusterBuilder, Roster};
 use crate::env::lock::{Mutex, rank};
-use crate::env::{Elapsed, Env, Stop, Task, random};
+use crate::env::{Elapsed, Env, Instant, Stop, Task, random};
 use crate::types::Result;
 
 /// How long a message takes at most in a simulated network without faults.
@@ -81,6 +81,8 @@ struct Inner {
     applications: Mutex<Vec<watch::Sender<()>>, rank::Applications>,
     /// How often each fault has happened.
     fired: Mutex<BTreeMap<FaultClass, u64>, rank::FaultCounts>,
+    /// When each node that has had a fault was last affected by one.
+    affected: Mutex<BTreeMap<String, Instant>, rank::FaultCounts>,
     disturbances: Mutex<Vec<Disturbance>, rank::Disturbances>,
 }
 
@@ -105,6 +107,7 @@ impl World {
             clusters: Roster::default(),
             applications: Mutex::default(),
             fired: Mutex::default(),
+            affected: Mutex::default(),
             disturbances: Mutex::default(),
         }))
     }
@@ -216,6 +219,13 @@ impl World {
     /// How often each class of faults has happened.
     pub fn fired(&self) -> BTreeMap<FaultClass, u64> {
         self.0.fired.lock().clone()
+    }
+
+    /// The nodes that a fault may have affected at `since` or later.
+    #[cfg_attr(not(psdb_internals), doc(hidden))]
+    pub fn affected_since(&self, since: Instant) -> Vec<String> {
+        let affected = self.0.affected.lock();
+        affected.iter().filter(|(_, last)| **last >= since).map(|(node, _)| node.clone()).collect()
     }
 
     /// Ends all faults, starts every node that does not run, and requires that all clusters of this

@@ -80,6 +80,15 @@ impl Setting {
         self.world.env().instant() >= self.end
     }
 
+    /// Whether `error` says that a worker has lost the results of a read that began at `since`, and
+    /// that worker has had a fault meanwhile. The loss of a snapshot names no worker.
+    pub(crate) fn explains_lost_cursor(&self, error: &Error, since: Instant) -> bool {
+        let Error::CursorExpired { what } = error else { return false };
+        let worker = what.split_once(" on ").map(|(_, worker)| worker);
+        let affected = self.world.affected_since(since);
+        affected.iter().any(|node| worker.map_or(node.starts_with("worker"), |it| it == node))
+    }
+
     /// A new client, which waits briefly or longer than most faults.
     pub(crate) fn new_client(&self) -> Client {
         let choices = [40, 150, 1_000, 6_000];

@@ -177,11 +177,8 @@ async fn write(database: &Database, draw: &Draw) -> Result<()> {
 
 /// Whether a client may get this error because of another client or a fault.
 fn is_expected(error: &Error) -> bool {
-    // A new cluster refuses an index on a lambda until all nodes have reported their release.
-    matches!(error, Error::DiskFull { .. } | Error::NotReady { .. })
+    matches!(error, Error::DiskFull { .. })
         || matches!(error, Error::QueryLimit { limit } if limit.contains("cannot spill"))
-        // The worker with the further results was restarted, or has lost its replica.
-        || matches!(error, Error::CursorExpired { .. })
         || error.is_not_found()
         || error.is_conflict()
         || error.is_retryable()
@@ -214,9 +211,11 @@ pub(crate) async fn start(setting: &Setting) -> Vec<Task<()>> {
         let database = setting.new_client().database("notes");
         setting.world.clone().spawn(async move {
             while !setting.is_over() {
+                let begun = setting.world.env().instant();
                 let done = job.run(&database, &draw).await;
                 if let Err(error) = done {
-                    assert!(is_expected(&error), "{error:?}");
+                    let is_lost = setting.explains_lost_cursor(&error, begun);
+                    assert!(is_lost || is_expected(&error), "{error:?}");
                 }
                 let pause = [80, 400, 800][job as usize];
                 setting.world.sleep(Duration::from_millis(draw.below(pause))).await;

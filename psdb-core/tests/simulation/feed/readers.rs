@@ -126,6 +126,8 @@ impl<'a> Readers<'a> {
     }
 
     async fn fill(&self, part: &mut Part, watch: Watch, most: Option<u64>) -> Result<(), Error> {
+        let setting = &self.stage.setting;
+        let begun = setting.world.env().instant();
         let mut feed = watch.await?;
         part.token = feed.token();
         while !part.is_at_end && most != Some(part.batches.len() as u64) {
@@ -139,7 +141,11 @@ impl<'a> Readers<'a> {
                     self.stage.setting.pause(100).await;
                 }
                 // A worker has lost the snapshot. Without a token, the caller begins again.
-                Ok(Err(Error::CursorExpired { .. })) if part.token.is_none() => break,
+                Ok(Err(lost))
+                    if part.token.is_none() && setting.explains_lost_cursor(&lost, begun) =>
+                {
+                    break;
+                }
                 Ok(Err(error)) => return Err(error),
                 Err(_) => part.is_at_end = had_all_writes,
             }
