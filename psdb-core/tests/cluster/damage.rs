@@ -296,6 +296,21 @@ async fn deleted_page_files_are_written_again_by_the_scrub_and_at_the_end() {
     assert!(trees.trees().any(|tree| trees.iter(tree).flatten().count() == DOCUMENTS + 1));
 }
 
+/// No scrub has noticed the loss, and no replica could repair another one.
+#[tokio::test(start_paused = true)]
+async fn page_files_that_are_deleted_on_all_replicas_are_written_again_by_a_stop() {
+    let (cluster, notes) = filled(8, NEVER).await;
+    for node in WORKERS {
+        delete_page_file(&cluster, node).await;
+    }
+    notes.insert_one(&json!({})).await.expect("inserts");
+    cluster.close().await.expect("stops");
+    restart_everything(&cluster).await;
+    cluster.settle(TIMEOUT).await.expect("settles");
+    assert_eq!(notes.count_all().await.expect("counts").count, DOCUMENTS as u64 + 1);
+    check_trees(&cluster).await.expect("all are whole");
+}
+
 #[tokio::test(start_paused = true)]
 async fn a_truncated_file_is_repaired_once_and_soon_after_a_source_returns() {
     let (cluster, _notes) = filled(9, Duration::from_secs(5)).await;
