@@ -50,8 +50,8 @@
 //! work without a cluster.
 //!
 //! These pages hide the items that only the programs of PSDB need, and methods that repeat another
-//! one. They stay compatible like all others. To see them, run
-//! `RUSTDOCFLAGS="--cfg psdb_internals" cargo doc`.
+//! one. Those that release 0.1.2 had stay compatible. Hidden items that are newer are not API, and
+//! may change in any release. To see them, run `RUSTDOCFLAGS="--cfg psdb_internals" cargo doc`.
 //!
 //! **See also:** the crate `psdb` for connections over a network, `psdb-server` and `psdb-cli` for
 //! programs, and `docs/architecture.md` for the layers of the modules.
