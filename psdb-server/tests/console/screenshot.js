@@ -1,4 +1,4 @@
-// Takes the README's picture of the console. scripts/screenshot-console runs it.
+// Takes the picture of the manual of the console. scripts/screenshot-console runs it.
 
 import { stopAll, withPage } from "./browser.js";
 import { createDatabase, example } from "./client.js";
