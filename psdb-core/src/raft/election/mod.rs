@@ -3,7 +3,8 @@
 //!
 //! ```text
 //! the leader is silent, or its connection closes ─► campaign ─► pre-vote ─┐
-//!                                                                         ├─► the engine's election
+//!                                                                         ├─► the engine's
+//!                                                                         │   election
 //! the leader stops, abstains, or is told to move ─► hand_over ────────────┘
 //! ```
 //! - `contact`: when this replica last heard from a leader.

@@ -1,8 +1,8 @@
 //! Waits for a change of a replica's role, term or members.
 //!
-//! A [`StatusWatch`](super::status::StatusWatch) wakes its task at each step of the engine: several times
-//! for each entry, and for each heartbeat. So tasks that wait as long as their replica runs use
-//! this watch.
+//! A [`StatusWatch`](super::status::StatusWatch) wakes its task at each step of the engine: several
+//! times for each entry, and for each heartbeat. So tasks that wait as long as their replica runs
+//! use this watch.
 //!
 //! It shows a change a moment before the status does. After waiting here, read from here.
 

@@ -1,7 +1,8 @@
 //! Snapshot files: a group's whole state at one log index, for another replica.
 //!
 //! ```text
-//! | magic "PSDBSNAP" | meta length u32 | meta: framed SnapshotMeta | body ... | body length u64 | crc32 u32 |
+//! | magic "PSDBSNAP" | meta length u32 | meta: framed SnapshotMeta | body ... |
+//! | body length u64 | crc32 u32 |
 //! ```
 //! All numbers are little-endian. The crc covers all bytes before it. `tree_stream` writes the
 //! body. Sender and receiver both write the file when a replica needs it, and remove it afterwards.

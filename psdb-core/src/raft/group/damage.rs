@@ -16,7 +16,7 @@ impl<S: StateMachine> Group<S> {
     pub(super) fn check_fit(&self) -> Result<(), ProposeError> {
         match self.0.applier.integrity().damage() {
             Some(damage) if self.0.repair.defers(&damage) => Err(ProposeError::NotLeader(None)),
-            // A whole replica may be back before the caller gives up.
+            // A healthy replica may be back before the caller gives up.
             Some(Damage { grade: Grade::Halted, error, .. }) => {
                 let (what, reason) = (group_name(self.id()), error.to_string());
                 Err(Error::Unavailable { what, reason, outcome: Outcome::NotApplied }.into())

@@ -31,7 +31,7 @@ impl<S: StateMachine> Group<S> {
     /// [`ProposeError::NotLeader`] on any replica but the leader. [`Error::NotReady`] when no
     /// successor takes over; then this replica still leads.
     pub(crate) async fn pass_lead(&self, to: Option<NodeId>) -> Result<(), ProposeError> {
-        // A successor without room would hand the lead back at once.
+        // A successor without disk space would hand the lead back at once.
         if to.is_some_and(|to| self.lacks_room(to)) && self.leads() && self.check_room().is_ok() {
             return Err(self.0.elections.not_ready("the disk of that node is nearly full".into()));
         }

@@ -167,8 +167,8 @@ impl<S: StateMachine> Group<S> {
     ///
     /// [`ProposeError::NotLeader`] when nothing was proposed. [`ProposeError::Failed`] otherwise;
     /// its outcome is unknown unless the error says more. After [`Error::DiskFull`] this call has
-    /// proposed nothing: commands that make the state grow are refused while no majority has room.
-    /// An earlier attempt of the same request may still have been applied.
+    /// proposed nothing: commands that make the state grow are refused while no majority has disk
+    /// space. An earlier attempt of the same request may still have been applied.
     pub async fn propose(
         &self,
         request: Option<RequestId>,
@@ -362,7 +362,7 @@ impl<S: StateMachine> Group<S> {
         Ok(Applied { term: Term(log_id.leader_id.term), index: LogIndex(log_id.index), response })
     }
 
-    /// Fails while only deletions are allowed, because disks are nearly full (`room`).
+    /// Fails while only deletions are allowed, because disks are nearly full (`space`).
     pub(crate) fn check_room(&self) -> Result<()> {
         self.0.check_room()
     }

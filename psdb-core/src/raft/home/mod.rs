@@ -167,8 +167,8 @@ impl LogHome {
     }
 
     /// Frees all that no replica needs, before the first one starts. Applying the log again may
-    /// copy as many pages as did not fit before. The checkpoints that give their room back need
-    /// some room themselves.
+    /// copy as many pages as did not fit before. The checkpoints that give their disk space back
+    /// need some disk space themselves.
     async fn make_room(&self) -> Result<()> {
         let dir = self.groups.clone();
         let find = move |disk: &dyn Disk| {

@@ -41,7 +41,7 @@ struct Record {
 pub struct RepairFigures {
     /// The page files that are damaged now, or whose digests are disputed.
     pub damaged_files: Vec<PathBuf>,
-    /// How often a damaged page file has become whole.
+    /// How often a damaged page file has been repaired.
     pub repaired: u64,
     /// How many pages scrubs have read.
     pub scrubbed_pages: u64,
@@ -106,7 +106,7 @@ impl Repairs {
         self.0.record.send_modify(|record| drop(record.findings.insert(place.group, entry)));
     }
 
-    /// Notes that a damaged replica is whole again.
+    /// Notes that a damaged replica is healthy again.
     pub(in crate::raft) fn repaired(&self, place: &ReplicaPlace) {
         self.clear(place.group);
         self.0.record.send_modify(|record| record.counts.repaired += 1);

@@ -13,8 +13,8 @@
 //! The engine never purges the log by itself. The task here requests it, after each checkpoint and
 //! when a hold ends.
 //!
-//! On a nearly full disk the log has to make room. But a follower there cannot take a snapshot, and
-//! deletions come in many small entries. So only bytes count then:
+//! On a nearly full disk the log has to free space. But a follower there cannot take a snapshot,
+//! and deletions come in many small entries. So only bytes count then:
 //!
 //! | the replica | keeps |
 //! |---|---|

@@ -14,13 +14,13 @@ use tokio::sync::Notify;
 /// How often a leader looks at the disks, and offers entries to a follower that has refused them.
 pub(in crate::raft) const CHECK_INTERVAL: Duration = Duration::from_millis(500);
 
-/// A member that has refused a message has no room for this long.
+/// A member that has refused a message has no disk space for this long.
 const REFUSAL_LIFETIME: Duration = Duration::from_millis(1_500);
 
 /// A member that leaves messages unanswered for this long does not count for a majority.
 const SILENCE: Duration = Duration::from_secs(2);
 
-/// What a replica knows of the room of the other members.
+/// What a replica knows of the disk space of the other members.
 #[derive(Default)]
 pub(crate) struct PeerDiskSpace {
     pub(in crate::raft) members: Mutex<SortedMap<NodeId, Heard>, rank::MemberRoom>,
@@ -30,7 +30,7 @@ pub(crate) struct PeerDiskSpace {
 
 #[derive(Clone, Copy, Default)]
 pub(in crate::raft) struct Heard {
-    /// Whether its last account says that its disk is nearly full.
+    /// Whether its last status says that its disk is nearly full.
     is_full: bool,
     refused_at: Option<Instant>,
     unanswered_since: Option<Instant>,

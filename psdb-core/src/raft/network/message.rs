@@ -31,7 +31,7 @@ pub(crate) enum RaftRequest {
     Vote(VoteRequest<NodeId>),
     /// The next part of a snapshot.
     Chunk(Chunk),
-    /// Requests a replica's account.
+    /// Requests a replica's status.
     Status(StatusRequest),
     /// A part of a message with entries that is too large to be sent at once.
     Piece(Piece),
@@ -41,12 +41,12 @@ pub(crate) enum RaftRequest {
     Examine { with_digests: bool },
     /// A damaged replica requests a part of a snapshot.
     Fetch(Fetch),
-    /// No majority has room, so the leader needs this replica although its disk is nearly full.
+    /// No majority has space, so the leader needs this replica although its disk is nearly full.
     UseReserve {
         /// The index at which the leader's log ends.
         last: u64,
     },
-    /// Asks whether the disk has room for this many bytes, before a large write.
+    /// Asks whether the disk has space for this many bytes, before a large write.
     Fits { bytes: u64 },
 }
 
@@ -64,7 +64,7 @@ pub(crate) enum RaftReply {
     Election(Consent),
     Health(Health),
     Fetched(Fetched),
-    /// The replica follows the sender, but its disk has no room for the entries or the snapshot.
+    /// The replica follows the sender, but its disk has no space for the entries or the snapshot.
     NoRoom,
     /// The request needs no other answer.
     Noted,
@@ -115,7 +115,7 @@ pub(crate) fn voters_named_in(body: &[u8]) -> Option<Vec<NodeId>> {
     }
 }
 
-/// Asks a replica for its account.
+/// Asks a replica for its status.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct StatusRequest {
     /// The replica that asks.

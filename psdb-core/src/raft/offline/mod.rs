@@ -4,7 +4,7 @@
 //! check      reads all pages and pointers, then all entries, and tries to build the state of them
 //! unmatched  finds missing page files, and page files that are not in the log
 //! repair     rebuilds the list of used pages in place. If that is not enough, it makes a new file
-//!            from the whole trees, and the state machine rebuilds the others (its indexes)
+//!            from the intact trees, and the state machine rebuilds the others (its indexes)
 //! renew_log  makes a log that begins where the page files end, for a group with one replica
 //! salvage    reads what can be read, and applies the log to it
 //! ```
@@ -239,7 +239,7 @@ impl Offline {
         Ok(Findings { store, content, applied })
     }
 
-    /// Checks the entries of the newest checkpoint that is whole. Returns their errors, and the
+    /// Checks the entries of the newest checkpoint that is intact. Returns their errors, and the
     /// last entry of the log that they cover.
     fn content<S: StateMachine>(
         &self,
@@ -293,7 +293,8 @@ impl Offline {
             return Ok(mended);
         }
 
-        // Otherwise copy all readable entries into a new file. The group's own trees must be whole.
+        // Otherwise copy all readable entries into a new file. The group's own trees must be
+        // intact.
         let (mut trees, draft) = place.draft("mended")?;
         let report = copy_readable_entries(&place, &mut trees).inspect_err(|_| draft.abandon())?;
         let reserved = |tree: &&TreeReport| tree.name.starts_with(RESERVED_TREES.as_bytes());

@@ -13,7 +13,8 @@
 //! Invariant: a level above the base is proposed only after every member, with or without a vote,
 //! has reported that it understands the level.
 //!
-//! **See also:** `peer_status` for the reports of replicas; `upgrade` for requests that need a level.
+//! **See also:** `peer_status` for the reports of replicas; `upgrade` for requests that need a
+//! level.
 
 pub(super) mod peer_status;
 pub(super) mod probation;
@@ -44,7 +45,7 @@ const FIRST_ASK_INTERVAL: Duration = Duration::from_millis(40);
 /// How long raising the level may take.
 const RAISE_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// The last account of a member.
+/// The last status of a member.
 #[derive(Clone, Debug)]
 pub(crate) struct MemberStatus {
     pub(crate) peer_status: PeerStatus,
@@ -55,7 +56,7 @@ pub(crate) struct MemberStatus {
     pub(crate) heard_at: Instant,
 }
 
-/// The last accounts of the members, by their numbers; empty on a replica that does not lead.
+/// The last status of each member, by its number; empty on a replica that does not lead.
 pub(crate) type PeerStatuses = Arc<Mutex<SortedMap<NodeId, MemberStatus>, rank::MemberAccounts>>;
 
 /// The task that asks the members while this replica leads.
@@ -157,7 +158,7 @@ impl Peers {
         others.map(|(node, member): (&NodeId, &Member)| (*node, member.address())).gather()
     }
 
-    /// Asks all members at the same time. Returns the accounts of those that answer, and the level
+    /// Asks all members at the same time. Returns the statuses of those that answer, and the level
     /// that each member understands, if it answers.
     async fn ask_all(
         &self,

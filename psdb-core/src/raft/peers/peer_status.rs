@@ -1,12 +1,12 @@
-//! Accounts: a replica's report about itself, and about the replica that asks for it.
+//! Peer status: a replica's report about itself, and about the replica that asks for it.
 //!
 //! ```text
-//! Inquiry ─► Account    a restarted replica asks which of its entries the others have: `probation`
+//! request ─► status     a restarted replica asks which of its entries the others have: `probation`
 //!                       a leader asks the members for their level, disk and clock: `peers`
 //!                       a leader asks who runs, before it changes the voters: `membership`
 //!                       a replica without a vote asks who lacks its entries: `election::outsider`
 //! ```
-//! A replica answers an inquiry at any time, even while it may not vote yet.
+//! A replica answers a status request at any time, even while it may not vote yet.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -22,7 +22,7 @@ use crate::transport::BoxFuture;
 use crate::types::{Address, NodeId, Timestamp};
 
 impl PeerStatus {
-    /// Returns the account of the replica with this engine and log, for the replica `asker`.
+    /// Returns the status of the replica with this engine and log, for the replica `asker`.
     pub(crate) fn of(
         raft: &Raft,
         log: &LogStore,
@@ -51,10 +51,10 @@ impl PeerStatus {
     }
 }
 
-/// Inquiries that are under way.
+/// Status requests that are under way.
 pub(crate) type StatusRequests = FuturesUnordered<BoxFuture<'static, (NodeId, Option<PeerStatus>)>>;
 
-/// Asks the replica at the other end of `link` for its account; `None` if it does not answer.
+/// Asks the replica at the other end of `link` for its status; `None` if it does not answer.
 pub(crate) async fn ask_status(
     link: &Link,
     status_request: StatusRequest,

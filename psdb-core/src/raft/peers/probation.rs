@@ -32,8 +32,9 @@
 //! committed, so a majority of them has every committed entry of its log. A leader of release 0.1.2
 //! that has removed itself needs this rule, because it never stands.
 //!
-//! All other voters may have been replaced while this replica was down. So each inquiry names the
-//! members. If too few of those that it knows answer, the replica asks the newest ones instead.
+//! All other voters may have been replaced while this replica was down. So each status request
+//! names the members. If too few of those that it knows answer, the replica asks the newest ones
+//! instead.
 //!
 //! Invariants:
 //! 1. In a group with other voters, a replica leads only if it was elected after its last start.
@@ -284,7 +285,7 @@ impl ProbationTask {
         (is_newer && is_covered).then_some(*voter)
     }
 
-    /// Takes the members that an inquiry has named, and returns whether they are newer.
+    /// Takes the members that a status request has named, and returns whether they are newer.
     fn take_newer_members(&mut self) -> bool {
         let named = self.named.borrow();
         let is_newer = named.newest.log_id() > self.recovered.members.log_id();
@@ -299,7 +300,7 @@ impl ProbationTask {
         self.log.summary().last.max(self.recovered.applied)
     }
 
-    /// Asks all other voters, and returns the accounts of those that answer.
+    /// Asks all other voters, and returns the statuses of those that answer.
     async fn ask_all(&self) -> PeerStatuses {
         let Recovered { node: from, members, .. } = &self.recovered;
         let status_request = StatusRequest { from: *from, time: None, members: members.clone() };
@@ -366,7 +367,7 @@ fn are_enough<A>(
     })
 }
 
-/// What follows from the accounts for the votes of a replica.
+/// What follows from the statuses for the votes of a replica.
 #[derive(Debug, PartialEq)]
 struct VoteLimit {
     floor: Option<LogId>,

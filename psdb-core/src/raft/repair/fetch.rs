@@ -1,8 +1,8 @@
-//! A damaged replica fetches a snapshot from a whole one.
+//! A damaged replica fetches a snapshot from a healthy one.
 //!
 //! The engine sends a snapshot only to a follower that lacks entries, and only from the leader. A
 //! damaged replica lacks no entries, and its group may have no leader. So it requests the file
-//! itself, chunk by chunk, from any whole replica. The source takes a checkpoint for it first.
+//! itself, chunk by chunk, from any healthy replica. The source takes a checkpoint for it first.
 //!
 //! Invariants:
 //! 1. A replica that is known to be damaged sends nothing.
@@ -219,7 +219,8 @@ impl Fetcher<'_> {
                 }
             };
 
-            // The rest of this file needs room, and the new page file about as much as all of it.
+            // The rest of this file needs disk space, and the new page file about as much as all of
+            // it.
             claim.set(total.saturating_mul(2).saturating_sub(offset));
             self.check_room()?;
 

@@ -1,4 +1,4 @@
-//! The health of the other replicas: which are whole, and whether their digests agree.
+//! The health of the other replicas: which are healthy, and whether their digests agree.
 //!
 //! Digests are compared only at equal log indexes. A replica is *outvoted* if a majority of the
 //! voters agrees on another digest than its own.
@@ -78,7 +78,7 @@ pub(super) fn judge(own: &[(u64, u64)], others: &[&Peer], voters: usize) -> Verd
     own.iter().map(judge_one).max().unwrap_or(Verdict::Unknown)
 }
 
-/// Returns the peers that are whole and not outvoted, the most advanced first. `own` are the
+/// Returns the peers that are healthy and not outvoted, the most advanced first. `own` are the
 /// digests of the replica that needs them.
 pub(super) fn sources(peers: &[Peer], own: Digests, voters: usize) -> Vec<&Peer> {
     let own = Health { grade: Grade::Damaged, finding: None, applied: LogIndex(0), digests: own };

@@ -1,7 +1,7 @@
 //! Finds damage in the state of a replica, and rebuilds that state from a peer.
 //!
 //! ```text
-//! whole     pause ─► scrub the page file ─► compare digests with the other voters ─► pause ...
+//! healthy   pause ─► scrub the page file ─► compare digests with the other voters ─► pause ...
 //! damaged   leave the lead to a better replica, and meanwhile:
 //!           fetch a peer's state ─► apply the own log to it ─► rename it over the damaged file
 //! ```
@@ -9,7 +9,7 @@
 //! all the time: a damaged replica votes and acknowledges, and its group loses no member.
 //!
 //! Invariants:
-//! 1. The damaged file stays until a whole one is durable, which has all its entries. So after a
+//! 1. The damaged file stays until an intact one is durable, which has all its entries. So after a
 //!    crash at any step, the replica starts from one of the two.
 //! 2. A damaged replica serves requests only if no better one can lead.
 //!
@@ -199,7 +199,7 @@ impl Repairer {
         self.repairs.repaired(place);
     }
 
-    /// Reads the whole page file, slowly. Returns whether it is whole.
+    /// Reads the whole page file, slowly. Returns whether it is intact.
     async fn scrub(&self) -> bool {
         let mut next = Some(ScrubPosition::default());
         while let Some(from) = next {

@@ -33,7 +33,7 @@
 //! 4. One checkpoint is written at a time, and none while a snapshot is installed.
 //! 5. All work on the page file holds the lock of the [`LogHome`](crate::raft::LogHome). After
 //!    [`Applier::close`] there is no such work.
-//! 6. A checkpoint for which the disk has no room is left out. The log keeps its entries.
+//! 6. A checkpoint for which the disk has no space is left out. The log keeps its entries.
 //!
 //! **See also:** when checkpoints are taken. The engine counts entries, `start` watches their
 //! bytes, `give_back` needs some on a nearly full disk, and `group` takes one at the end.
@@ -110,7 +110,7 @@ struct Shared {
     limits: SessionLimits,
     log: LogStore,
     log_clock: LogClock,
-    /// The room into which the page file grows.
+    /// The disk space into which the page file grows.
     file_room: Arc<FileRoom>,
     /// How many bytes of entries came on a nearly full disk, since they last caused a checkpoint.
     paced_bytes: AtomicU64,
@@ -399,7 +399,7 @@ impl Applier {
         self.0.compaction_due.notify_one();
     }
 
-    /// Returns the room on the disk.
+    /// Returns the free disk space.
     pub(crate) fn room(&self) -> DiskRoom {
         self.0.log.room()
     }
@@ -411,7 +411,7 @@ impl Applier {
         PageUse { all, available, retired, held }
     }
 
-    /// Returns whether changed pages stay in memory, because the disk has no room for them.
+    /// Returns whether changed pages stay in memory, because the disk has no space for them.
     pub(crate) fn waits_for_room(&self) -> bool {
         self.0.file_room.is_denied()
     }
@@ -755,7 +755,7 @@ impl Shared {
 
         // Freeze the trees. Only this step stops entries from being applied.
         let Some(frozen) = self.change_slowly(freeze)? else {
-            // Nothing has changed since the last checkpoint, or there is no room.
+            // Nothing has changed since the last checkpoint, or there is no disk space.
             return if self.file_room.is_denied() { self.mirror() } else { Ok(()) };
         };
 
@@ -783,7 +783,7 @@ impl Shared {
         self.allow_purge(purgeable?)
     }
 
-    /// Gives up the older checkpoint, so that its log makes room for the next one. The caller has
+    /// Gives up the older checkpoint, so that its log frees space for the next one. The caller has
     /// the turn.
     fn mirror(&self) -> Result<(), StateError> {
         let mirror = self.change(|replica| replica.move_pages(|trees| Ok(trees.mirror())))?;

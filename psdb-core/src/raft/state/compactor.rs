@@ -40,8 +40,8 @@ const WORKING_PAGES: u64 = 32;
 /// A close reads at most this many pages (256 MiB) to free them, and as many to move them.
 const MAX_CLOSED_PAGES: u64 = 32_768;
 
-/// Frees dropped trees, and moves the pages for which the disk has no room to free places. Needs no
-/// checkpoint. It is for a replica that is being closed.
+/// Frees dropped trees, and moves the pages for which the disk has no space to free places. Needs
+/// no checkpoint. It is for a replica that is being closed.
 pub(super) fn shrink_in_memory(trees: &mut Store) -> Result<(), StorageError> {
     trees.free_dropped(MAX_CLOSED_PAGES as usize)?;
     if !trees.secure_room() {

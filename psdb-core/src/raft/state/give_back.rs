@@ -1,4 +1,4 @@
-//! Decides when a replica stops applying entries, so that checkpoints give room back.
+//! Decides when a replica stops applying entries, so that checkpoints give disk space back.
 //!
 //! A deletion copies each page that it changes. The old place can be used again only after two
 //! checkpoints. So deletions that are far apart let a page file grow, by up to its whole size.
@@ -34,7 +34,7 @@ pub(crate) fn small_step_pages(room: DiskRoom) -> u64 {
 }
 
 /// How many pages an entry should copy at most. The steps of all page files together take half of
-/// the room besides the reserve.
+/// the space besides the reserve.
 pub(crate) fn step_pages(room: DiskRoom, pages: PageUse) -> u64 {
     // Other files may have taken most of the reserve.
     let possible = pages.available.midpoint(pages_in(room.unused_bytes / room.files));

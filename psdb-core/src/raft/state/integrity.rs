@@ -1,12 +1,12 @@
 //! Whether the state of a replica can be trusted.
 //!
 //! ```text
-//! whole ── a read finds a damaged page ──► damaged ── an entry or a checkpoint needs it ──► halted
+//! healthy ─ a read finds a damaged page ─► damaged ── an entry or a checkpoint needs it ──► halted
 //!   └───────────────────── its digest differs from that of a majority ─────────────────────┘
 //! ```
 //! A *damaged* replica still applies entries, and what it can read is right. A *halted* one applies
 //! none and answers no request. Both keep their log and their vote. A new page file makes them
-//! whole again.
+//! healthy again.
 //!
 //! Invariant: damage in a page file that was replaced, which an old reader finds, does not count.
 //!
@@ -55,7 +55,7 @@ pub(crate) struct Integrity {
 }
 
 impl Integrity {
-    /// Returns what is wrong; `None` if the replica is whole.
+    /// Returns what is wrong; `None` if the replica is healthy.
     pub(crate) fn damage(&self) -> Option<Damage> {
         let is_damaged = self.is_damaged.load(Ordering::SeqCst);
         is_damaged.then(|| self.record.borrow().damage.clone()).flatten()
@@ -77,7 +77,7 @@ impl Integrity {
         let _open = record.wait_for(|record| record.damage.is_some() == is_damaged).await.is_ok();
     }
 
-    /// Notes that the replica has this page file now, and is whole.
+    /// Notes that the replica has this page file now, and is healthy.
     pub(super) fn begin_file(self: &Arc<Self>, trees: &Store) {
         let mut file = 0;
         self.change(|record| {

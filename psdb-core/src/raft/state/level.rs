@@ -19,14 +19,19 @@
 //! run beside this one. New groups and old directories begin below it. So neither a hold nor a node
 //! that is down keeps a group from the base; only a node that reports a lower level does.
 //!
-//! | level | rules |
-//! |---|---|
-//! | 0 | those of the first release |
-//! | 1 | documents get the leader's time without correction; sessions are kept for an hour; leases of locks are measured in elapsed time; definitions of indexes may have names in quotes, and lambdas |
-//! | 2 | the metadata may have users |
-//! | 3 | a new index of more than one batch is built from sorted runs |
-//! | 4 | a request id belongs to its user and database; tokens are limited for each user; PSDB may have databases of its own; writes are commits; the lambdas of indexes compute with times, and indexes whose results may change are built again |
-//! | 5 | the masters keep the content of a write with its idempotency key, and delete a database by its id; a receipt can belong to a database; a lower retention drops single records of a feed; the log has the jumps of the clock; requests have envelopes |
+//! The rules of each level:
+//! - Level 0: those of the first release.
+//! - Level 1: documents get the leader's time without correction; sessions are kept for an hour;
+//!   leases of locks are measured in elapsed time; definitions of indexes may have names in quotes,
+//!   and lambdas.
+//! - Level 2: the metadata may have users.
+//! - Level 3: a new index of more than one batch is built from sorted runs.
+//! - Level 4: a request id belongs to its user and database; tokens are limited for each user; PSDB
+//!   may have databases of its own; writes are commits; the lambdas of indexes compute with times,
+//!   and indexes whose results may change are built again.
+//! - Level 5: the masters keep the content of a write with its idempotency key, and delete a
+//!   database by its id; a receipt can belong to a database; a lower retention drops single records
+//!   of a feed; the log has the jumps of the clock; requests have envelopes.
 //!
 //! Invariant: the level of a group never falls.
 //!

@@ -3,7 +3,7 @@
 //! ```text
 //! tree raft/agreed     "agreed" ─▶ frame: applied, membership, time, horizon of the sessions;
 //!                                  from level 1 on a frame of another version, which also has the
-//!                                  level and the shelves
+//!                                  level and the spill trees
 //!                      "group", "cluster" ─▶ see `label`
 //! tree raft/sessions   client, 8 bytes big-endian ─▶ frame: its session
 //! note of a checkpoint             frame: applied
@@ -45,7 +45,7 @@ pub(crate) struct RaftState {
     pub(crate) level: u32,
 }
 
-/// The stored form, without the level and the shelves.
+/// The stored form, without the level and the spill trees.
 #[derive(Default, Serialize, Deserialize)]
 struct StoredState {
     applied: Option<LogId>,
@@ -55,7 +55,7 @@ struct StoredState {
 }
 
 impl StoredState {
-    /// Decodes the frame of either version. Also returns the level and the shelves.
+    /// Decodes the frame of either version. Also returns the level and the spill trees.
     fn decode(bytes: &[u8]) -> Result<(StoredState, u32, SpillTrees), FrameError> {
         if frame::version_of(bytes) == Some(frame::GROUP_VERSION) {
             return frame::decode_as(frame::GROUP_VERSION, bytes);
@@ -177,7 +177,8 @@ impl RaftState {
         Ok(self.sessions.check(&id))
     }
 
-    /// Takes the session of a client into memory, if it is on a shelf. Returns whether it has one.
+    /// Takes the session of a client into memory, if it is in a spill tree. Returns whether it has
+    /// one.
     fn recall(&mut self, trees: &Store, client: ClientId) -> Result<bool, StateError> {
         if self.sessions.get(client).is_some() {
             return Ok(true);
@@ -187,7 +188,7 @@ impl RaftState {
         Ok(true)
     }
 
-    /// Returns the session of a client, from memory or from a shelf.
+    /// Returns the session of a client, from memory or from a spill tree.
     fn session(
         &self,
         trees: &Store,

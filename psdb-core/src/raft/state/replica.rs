@@ -455,7 +455,7 @@ impl ReplicaState {
         self.machine.flush(&mut self.trees)
     }
 
-    /// Begins a checkpoint, unless the disk has no room for it.
+    /// Begins a checkpoint, unless the disk has no space for it.
     fn freeze_now(&mut self) -> Result<Option<FrozenState>, StateError> {
         self.trees.free_dropped(FREED_PER_ROUND)?;
         self.machine.flush(&mut self.trees)?;

@@ -114,7 +114,7 @@ pub trait StateMachine: Sized + Send + Sync + 'static {
     }
 
     /// Returns how many values `command` writes or removes at most. Each may copy pages, so
-    /// such commands are paced while the disk has little room. By default this is 0.
+    /// such commands are paced while the disk has little space. By default this is 0.
     fn rewrites(_command: &Self::Command) -> usize {
         0
     }

@@ -18,8 +18,8 @@
 //! 2. `load` reads exactly the bytes that `save` wrote, so other data may follow in the same
 //!    stream.
 //!
-//! **See also:** `engine::snapshot_file`, which adds a checksum of the whole stream; `network::snapshot_transfer`,
-//! which sends it.
+//! **See also:** `engine::snapshot_file`, which adds a checksum of the whole stream;
+//! `network::snapshot_transfer`, which sends it.
 
 use std::io::{Read, Write};
 

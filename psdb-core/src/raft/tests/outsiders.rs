@@ -60,7 +60,7 @@ struct Losses {
     limits: BTreeMap<u64, u64>,
     /// The candidate whose requests for votes are lost.
     candidate: Option<NodeId>,
-    /// The node whose accounts say that it lacks the newest level.
+    /// The node whose status says that it lacks the newest level.
     older: Option<NodeId>,
 }
 

@@ -20,8 +20,8 @@
 //! 3. These voters are those of the last committed change of members, and are no joint
 //!    configuration. So the next leader needs a majority of them.
 //!
-//! **See also:** `client::route::lookup_round` counts the answers; `reads::barrier` serves all other
-//! reads.
+//! **See also:** `client::route::lookup_round` counts the answers; `reads::barrier` serves all
+//! other reads.
 
 use std::time::Duration;
 

@@ -10,11 +10,11 @@
 //! Equal disks do not fill at the same entry. The first half of the reserve lets the follower that
 //! fills first keep up until the leader refuses growth, so that it sees the deletions too.
 //!
-//! A follower is *needed* while its leader says that no majority has room (`room`). The leader then
-//! proposes nothing that grows, so the reserve is used only to reach the deletions in the log.
-//! A snapshot is taken only if its file and the new page file fit above the floor. On a small disk
-//! one entry can exceed the reserve. If it does not fit above the floor, the last row applies. No
-//! entry is taken for which the log itself has no room.
+//! A follower is *needed* while its leader says that no majority has disk space (`group::space`).
+//! The leader then proposes nothing that grows, so the reserve is used only to reach the deletions
+//! in the log. A snapshot is taken only if its file and the new page file fit above the floor. On a
+//! small disk one entry can exceed the reserve. If it does not fit above the floor, the last row
+//! applies. No entry is taken for which the log itself has no space.
 //!
 //! Invariant: a refused message still counts as a heartbeat, so the follower starts no election.
 
@@ -53,7 +53,7 @@ struct Known {
     needed: Option<(Instant, u64)>,
     /// When the last chunk of an unfinished snapshot arrived, and the length of its file.
     snapshot: Option<(Instant, u64)>,
-    /// The room that the snapshot in progress still needs.
+    /// The disk space that the snapshot in progress still needs.
     claim: Claim,
     claimed_bytes: u64,
 }
@@ -77,7 +77,7 @@ impl Parts {
         self.admission.known.lock().needed = Some((self.options.env.instant(), last));
     }
 
-    /// Gives the engine those entries of a message for which the disk has room.
+    /// Gives the engine those entries of a message for which the disk has space.
     pub(in crate::raft) async fn append(&self, mut request: Append) -> RaftReply {
         let taken = self.count_taken(&request);
         let is_part = taken < request.entries.len();
@@ -136,7 +136,7 @@ impl Parts {
         RaftReply::Chunk(reply)
     }
 
-    /// Frees the room of a snapshot whose sender has given up.
+    /// Frees the disk space of a snapshot whose sender has given up.
     pub(in crate::raft) async fn forget_old_snapshot(&self) {
         let now = self.options.env.instant();
         let is_old = |(at, _): &mut (Instant, u64)| now.elapsed_since(*at) > SNAPSHOT_MEMORY;

@@ -1,4 +1,4 @@
-//! Finds room for a large write before it is proposed.
+//! Finds disk space for a large write before it is proposed.
 //!
 //! On a small disk one write can exceed the reserve, although the disk is not nearly full. Once in
 //! the leader's log, an entry that no majority can take would block all later ones, deletions too.
@@ -10,7 +10,8 @@
 //! | a majority without the leader | hands its lead to one of them |
 //! | no majority, and some disk is too small | refuses it |
 //!
-//! **See also:** `room` for disks that are nearly full; `admission` for the follower that is left out.
+//! **See also:** `group::space` for disks that are nearly full; `admission` for the follower that
+//! is left out.
 
 use std::time::Duration;
 
@@ -33,14 +34,14 @@ pub(in crate::raft) const LARGE_BYTES: usize = 2 << 20;
 /// How long the leader waits for a majority of answers.
 const ASK_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// The room that commands take: once in the log, and once in the page file.
+/// The space that commands take: once in the log, and once in the page file.
 pub(in crate::raft) fn room_for(size_bytes: usize) -> u64 {
     2 * size_bytes as u64
 }
 
 impl<S: StateMachine> Group<S> {
-    /// Finds room for commands that store this many bytes. The caller keeps the result until they
-    /// are applied, so that other writes do not count on the same room.
+    /// Finds disk space for commands that store this many bytes. The caller keeps the result until
+    /// they are applied, so that other writes do not count on the same disk space.
     ///
     /// # Errors
     ///
@@ -85,7 +86,7 @@ impl Parts {
                 }
             };
 
-            // Other writes may have claimed the room meanwhile.
+            // Other writes may have claimed the disk space meanwhile.
             if let Some(space) = self.space().filter(|_| !self.wal.fits(bytes)) {
                 if has_majority && !able.contains(&own) {
                     self.elections.pass_lead(able.first().copied()).await?;
@@ -101,7 +102,7 @@ impl Parts {
                 return Err(Error::DiskFull { path, free_bytes: 0, reserve_bytes: 0 }.into());
             }
 
-            // This is the half for the log. The applier claims the room for the pages.
+            // This is the half for the log. The applier claims the space for the pages.
             let claim = self.wal.claim_room();
             claim.set(bytes / 2);
             Ok(claim)

@@ -1,18 +1,18 @@
 //! What a leader does when disks of its group are nearly full.
 //!
-//! | a majority of the voters has room and answers | the leader |
+//! | a majority of the voters has space and answers | the leader |
 //! |---|---|
-//! | yes, and its own disk has room | goes on; the others fall behind, as if they were down |
-//! | yes, but its own disk is nearly full | hands its lead to a voter with room |
+//! | yes, and its own disk has space | goes on; the others fall behind, as if they were down |
+//! | yes, but its own disk is nearly full | hands its lead to a voter with space |
 //! | no | refuses growth, and tells the full voters to use their reserve for deletions |
 //!
-//! It learns who has room from the answers to all its messages.
+//! It learns who has disk space from the answers to all its messages.
 //!
-//! Invariant: a follower without room holds no entries in the leader's log (`log::retention`),
+//! Invariant: a follower without space holds no entries in the leader's log (`log::retention`),
 //! because the engine sees its refusals as failed messages.
 //!
 //! **See also:** `admission`, the follower's side; `large_write` for writes beyond the reserve;
-//! `pacing` for the room that deletions need.
+//! `pacing` for the disk space that deletions need.
 
 pub(super) mod admission;
 mod large_write;
@@ -67,20 +67,20 @@ impl Parts {
         }
     }
 
-    /// Whether this leader has heard that another member has no room.
+    /// Whether this leader has heard that another member has no disk space.
     pub(super) fn any_member_lacks_room(&self) -> bool {
         let now = self.options.env.instant();
         self.links.room.members.lock().values().any(|it| it.lacks_room(now))
     }
 
-    /// Whether the voters that have room and answer can commit an entry.
+    /// Whether the voters that have disk space and answer can commit an entry.
     fn majority_has_room(&self, members: &Membership, has_room_here: bool) -> bool {
         is_majority(members, |node| {
             if *node == self.options.node { has_room_here } else { self.is_able(*node) }
         })
     }
 
-    /// Whether another member has room and answers.
+    /// Whether another member has disk space and answers.
     fn is_able(&self, node: NodeId) -> bool {
         let now = self.options.env.instant();
         let heard = self.links.room.of(node);
@@ -99,7 +99,7 @@ impl<S: StateMachine> Group<S> {
         self.0.log.room().is_critical()
     }
 
-    /// Lets this replica return the room that its log and its page file do not need. Call it
+    /// Lets this replica return the space that its log and its page file do not need. Call it
     /// again and again while the disk is nearly full.
     pub(crate) async fn free_room(&self) -> Result<()> {
         self.0.links.retention.review();
@@ -111,7 +111,7 @@ impl<S: StateMachine> Group<S> {
         if is_saved || status.applied.0 == 0 { Ok(()) } else { self.snapshot().await }
     }
 
-    /// Returns whether another member has reported that it has no room.
+    /// Returns whether another member has reported that it has no disk space.
     pub(crate) fn lacks_room(&self, node: NodeId) -> bool {
         self.0.links.room.of(node).lacks_room(self.env().instant())
     }

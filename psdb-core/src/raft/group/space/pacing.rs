@@ -1,8 +1,8 @@
-//! Keeps the entries of a leader so small that a disk with little room can apply them.
+//! Keeps the entries of a leader so small that a nearly full disk can apply them.
 //!
 //! A command that writes or removes values copies pages: up to one in each tree for each
-//! value. A replica gets that room back only between entries (`state::give_back`). So an entry
-//! should copy at most a *step*.
+//! value. A replica gets that disk space back only between entries (`state::give_back`). So an
+//! entry should copy at most a *step*.
 //!
 //! | work | how it keeps to a step |
 //! |---|---|
@@ -10,12 +10,12 @@
 //! | of many callers at once | they take turns here, so that one entry has a step of them |
 //! | one larger command | it is refused, unless it fits above the floor of the disk |
 //!
-//! A command of up to a step is refused only if the log has no room for it, if readers keep the
-//! pages that it needs, or if memory is full of pages that wait for room.
+//! A command of up to a step is refused only if the log has no space for it, if readers keep the
+//! pages that it needs, or if memory is full of pages that wait for space.
 //!
-//! Invariant: on a disk with plenty of room, a command takes no turn and waits for nothing.
+//! Invariant: on a disk with plenty of free space, a command takes no turn and waits for nothing.
 //!
-//! **See also:** `room` for commands that make the state grow.
+//! **See also:** `group::space` for commands that make the state grow.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -32,13 +32,13 @@ use crate::types::{Error, Outcome, Result};
 
 /// Into how many parts a step is divided among commands.
 const PARTS: u32 = 128;
-/// If the disk has this much room for each value, the pages of a command are not estimated.
+/// If the disk has this much space for each value, the pages of a command are not estimated.
 const PLENTY_BYTES: u64 = 1 << 20;
 /// A command of so few pages never counts as large. It may be the single writes of a busy client.
 const FEW_PAGES: u64 = 64;
 /// About what the log takes for a command besides its values.
 const ENTRY_BYTES: u64 = 512;
-/// How long a command waits for room in the log, and how often it asks.
+/// How long a command waits for space in the log, and how often it asks.
 const LOG_ROOM_TIMEOUT: Duration = Duration::from_secs(1);
 const LOG_ROOM_PAUSE: Duration = Duration::from_millis(10);
 
@@ -51,7 +51,7 @@ impl Default for Turns {
     }
 }
 
-/// The room of a command. Its caller keeps this until the command is applied.
+/// The disk space reserved for a command. Its caller keeps this until the command is applied.
 pub(crate) struct Turn {
     _parts: OwnedSemaphorePermit,
     _log: Claim,
@@ -74,7 +74,7 @@ impl<S: StateMachine> Group<S> {
         if self.0.any_member_lacks_room() { own.min(small_step_pages(room)) } else { own }
     }
 
-    /// Waits until the disk has room for the pages that a command copies. `pages` estimates them.
+    /// Waits until the disk has space for the pages that a command copies. `pages` estimates them.
     ///
     /// # Errors
     ///
@@ -134,7 +134,8 @@ impl Parts {
         })
     }
 
-    /// Keeps room in the log. A checkpoint may have asked for all of it, so this waits a moment.
+    /// Reserves space in the log. A checkpoint may have asked for all of it, so this waits a
+    /// moment.
     async fn promise_log(&self, bytes: u64, timeout: Duration) -> Result<Claim> {
         let env = &self.options.env;
         let deadline = env.instant() + LOG_ROOM_TIMEOUT.min(timeout / 4);
@@ -153,7 +154,7 @@ impl Parts {
         }
     }
 
-    /// Claims the room for the pages that find no free place in the file.
+    /// Claims the disk space for the pages that find no free place in the file.
     async fn claim_pages(&self, rewrites: Rewrites, pages: u64) -> Result<Claim> {
         let growth = || pages.saturating_sub(self.applier.page_use().available) * PAGE_BYTES as u64;
         let fits = || growth() == 0 || self.wal.fits(growth());

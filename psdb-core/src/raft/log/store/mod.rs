@@ -184,12 +184,12 @@ impl LogStore {
         self.room().is_nearly_full()
     }
 
-    /// Returns the room on the log's disk.
+    /// Returns the free space on the log's disk.
     pub(crate) fn room(&self) -> DiskRoom {
         self.wal.room()
     }
 
-    /// Returns the room for the group's page file, which is on the log's disk.
+    /// Returns the space for the group's page file, which is on the log's disk.
     pub(crate) fn file_room(&self) -> FileRoom {
         self.wal.file_room()
     }

@@ -13,7 +13,7 @@ use crate::raft::state::sessions::{Recall, SessionLimits, Verdict};
 use crate::storage::{PageCache, Store};
 use crate::types::{ClientId, DatabaseId, LogIndex, RequestId, Timestamp};
 
-/// With room for one session in memory, all others are on a shelf.
+/// With room for one session in memory, all others are in a spill tree.
 const LIMITS: [SessionLimits; 2] = [
     SessionLimits { clients: 100, answers: 9, bytes: u64::MAX },
     SessionLimits { clients: 1, answers: 9, bytes: u64::MAX },

@@ -4,8 +4,8 @@
 //! may still repeat. A repeated request gets its first answer again. Memory is limited: each
 //! request says which earlier ones are settled, so their answers can go. A session has a limited
 //! number of answers, and there is a limited number of sessions. If there are too many, the least
-//! recently used session is evicted. It is then kept on disk for more than an hour (`spill_trees`). In
-//! groups that follow the rules of the first release, it is forgotten at once.
+//! recently used session is evicted. It is then kept on disk for more than an hour (`spill_trees`).
+//! In groups that follow the rules of the first release, it is forgotten at once.
 //!
 //! A request has a log index `observed`, which its client had seen when it first sent the request.
 //! When a session is forgotten, the *horizon* rises to the index at which the session was last
