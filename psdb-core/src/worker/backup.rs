@@ -1,7 +1,7 @@
 //! The worker's half of a backup: sends the documents of a snapshot, block by block.
 //!
 //! ```text
-//! Snapshot    ─► a snapshot of some databases at one moment, kept as a cursor (`cursors`)
+//! Snapshot    ─► a consistent snapshot of some databases, kept as a cursor (`cursors`)
 //! NextBlocks  ─► its next blocks; without their documents if the client has them
 //! ```
 //! The hash of a document's id decides whether a block ends behind it. So a change of a document
@@ -43,7 +43,7 @@ pub(super) struct SnapshotScan {
 }
 
 impl Core {
-    /// Takes a snapshot of some databases, all at the same moment.
+    /// Takes a consistent snapshot of some databases.
     pub(super) fn snapshot(
         &self,
         running: Running,

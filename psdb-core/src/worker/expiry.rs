@@ -72,9 +72,10 @@ struct Batches {
 /// Who meets documents that are due.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Caller {
-    /// Their deletion waits for holds, as other writes do.
+    /// Their deletion waits in the wait queue, as other writes do.
     Plain,
-    /// A transaction or a snapshot. The deletion does not wait, since the hold may be its own.
+    /// A transaction or a snapshot. The deletion does not wait, since the place in the queue may be
+    /// its own.
     Holder,
     /// A read that may show an earlier time. Nothing is deleted for it.
     Earlier,
@@ -138,8 +139,8 @@ impl Core {
     }
 
     /// What a transaction is that has read `reads` here and now sends `request`. After a conflict
-    /// it holds the whole database. It then keeps the time of its first query there, or else its
-    /// own reads could delete what it has read in every attempt.
+    /// it has a place in the wait queue for the whole database. It then keeps the time of its first
+    /// query there, or else its own reads could delete what it has read in every attempt.
     pub(super) fn caller_of(
         &self,
         (shard, replica): (ShardId, &Group<Shard>),
@@ -155,7 +156,8 @@ impl Core {
         if keeps_time { Caller::Earlier } else { Caller::Holder }
     }
 
-    /// The state for a read: settled, and without the due documents that the read may meet.
+    /// The state for a read: after the wait for intents, and without the due documents that the
+    /// read may meet.
     pub(super) async fn state_to_read(
         &self,
         (shard, replica): (ShardId, &Group<Shard>),
@@ -331,7 +333,7 @@ impl Core {
         Ok(removed > 0 && backlog > 0)
     }
 
-    /// Proposes one deletion, unless the clocks differ or the disk has no room for it. Returns its
+    /// Proposes one deletion, unless the clocks differ or the disk has no space for it. Returns its
     /// time, and how many documents it has deleted.
     async fn propose_expiry(
         &self,

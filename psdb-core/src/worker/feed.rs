@@ -121,7 +121,7 @@ impl Core {
                 continue;
             };
             let changed = async {
-                // The news comes while its entry is applied, before a view can show it.
+                // The notification comes while its entry is applied, before a view can show it.
                 notifier.await;
                 replica.watch().applied_after(applied).await
             };
@@ -178,7 +178,7 @@ impl Core {
 }
 
 /// Refuses a write to a database with a feed while the disk is nearly full. A deletion makes no
-/// room there, because the feed keeps the document.
+/// disk space there, because the feed keeps the document.
 pub(super) fn check_room(replica: &Group<Shard>, database: DatabaseId) -> Result<()> {
     match replica.check_room() {
         Err(_) if replica.look(|shard| shard.feed(database).is_none()).1 => Ok(()),

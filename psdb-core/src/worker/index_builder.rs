@@ -41,7 +41,7 @@ pub(super) async fn run(core: Arc<Core>) {
     let _stopped = core.stop.unless(build(&core)).await;
 }
 
-/// Fails if an index of the database is not complete, and the shard has no room to build it.
+/// Fails if an index of the database is not complete, and the shard has no disk space to build it.
 pub(super) async fn check_room(
     replica: &Group<Shard>,
     database: DatabaseId,

@@ -5,7 +5,8 @@
 //! again when the lock is gone. On a shard without prepared transactions this is one test for
 //! emptiness.
 //!
-//! A request that has to wait repeatedly takes a hold, so that no new transaction gets in its way.
+//! A request that has to wait repeatedly takes a place in the wait queue, so that no new
+//! transaction gets in its way.
 
 use std::time::Duration;
 
@@ -20,7 +21,7 @@ use crate::types::{Error, LogIndex, Outcome, PlantedBug, ShardId, is_planted};
 
 /// How long one message waits at most. Then its client sends it again.
 const MAX_WAIT: Duration = Duration::from_secs(2);
-/// After waiting for this many transactions, a read takes a hold.
+/// After waiting for this many transactions, a read takes a place in the wait queue.
 const WAITS_WITHOUT_HOLD: u32 = 2;
 
 /// The state of a replica, with its last entry.
@@ -79,7 +80,8 @@ impl Core {
         self.env.instant() + MAX_WAIT.min(timeout / 2)
     }
 
-    /// Waits until a lock is gone. The hold keeps further transactions from its documents.
+    /// Waits until a lock is gone. The place in the wait queue keeps further transactions from its
+    /// documents.
     pub(super) async fn after_lock(
         &self,
         shard: ShardId,

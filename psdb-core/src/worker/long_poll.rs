@@ -4,7 +4,7 @@
 //! client   query ───────► "working"  next(7) ───────► "working"  next(7) ────► the answer
 //! worker        computes ............................................... done
 //! ```
-//! The work is a task of its own. A request waits for it for a part of its own time limit; then the
+//! The work is a task of its own. A request waits for it for a part of its own timeout; then the
 //! worker answers that the client should ask again. So the work may take as long as the client
 //! wants, but each request is short, and the client soon notices when a worker has failed.
 //!
@@ -26,10 +26,10 @@ use crate::env::{Env, Task};
 use crate::protocol::ShardResponse;
 use crate::types::{Error, Outcome};
 
-/// The fraction of a request's time limit after which the worker answers, ready or not. The rest of
+/// The fraction of a request's timeout after which the worker answers, ready or not. The rest of
 /// the time is for the network, and for waits before the work could begin.
 const ANSWER_FRACTION: u32 = 3;
-/// The longest time after which the worker answers, whatever the time limit is.
+/// The longest time after which the worker answers, whatever the timeout is.
 const MAX_WAIT: Duration = Duration::from_secs(1);
 
 /// Work that is running, or its result. Clones share it.
@@ -53,7 +53,7 @@ impl PendingAnswer {
         PendingAnswer { env: env.clone(), answer, _work: Arc::new(work) }
     }
 
-    /// Waits for a fraction of a request's time limit; `None` if the work takes longer.
+    /// Waits for a fraction of a request's timeout; `None` if the work takes longer.
     pub(super) async fn within(&self, timeout: Duration) -> Option<Answer<ShardResponse>> {
         let mut answer = self.answer.clone();
         let time_limit = (timeout / ANSWER_FRACTION).min(MAX_WAIT);

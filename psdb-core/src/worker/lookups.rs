@@ -9,7 +9,7 @@
 //! another one, and nothing remains on the worker after the answer.
 //!
 //! Invariants:
-//! 1. Only the database of the request is read, because rights are checked for that one.
+//! 1. Only the database of the request is read, because permissions are checked for that one.
 //! 2. The answer ends after the part with which it reaches [`MAX_BYTES`], or after [`MAX_PARTS`].
 //!
 //! **See also:** `client::route::lookup_round` checks that the leaders still led.

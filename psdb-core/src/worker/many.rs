@@ -6,7 +6,8 @@
 //! ```
 //! The search goes through the ids in order, so it meets each document once, even one that matches
 //! again after its change. The leader keeps nothing between two steps: the next one may go to
-//! another leader. Documents that had a conflict are held while they are planned again (`wait_queues`).
+//! another leader. Other writers of documents that had a conflict wait while these are planned
+//! again (`wait_queues`).
 //!
 //! Invariants:
 //! 1. A document is changed only in a state in which it matched.
@@ -105,7 +106,8 @@ impl Core {
         let command = write.command(commits, Note::Many(Box::new(progress)));
         let left = timeout.saturating_sub(took);
         match replica.propose_checked(Some(write.request), &command, left).await {
-            // Other writes have taken room since the step was planned. Its next attempt is smaller.
+            // Other writes have taken disk space since the step was planned. Its next attempt is
+            // smaller.
             Err(ProposeError::Failed(full @ Error::DiskFull { .. }))
                 if documents_per_entry(replica, write.database, documents) < documents =>
             {
@@ -117,7 +119,7 @@ impl Core {
 }
 
 /// How many documents of a database the next entry should change or delete: `most`, or fewer if a
-/// disk has little room for the pages that they copy.
+/// disk has little space for the pages that they copy.
 pub(super) fn documents_per_entry(
     replica: &Group<Shard>,
     database: DatabaseId,

@@ -1,16 +1,16 @@
-//! Holds: they make the writers of busy documents wait, so that a slow caller gets through.
+//! Wait queues: they make the writers of busy documents wait, so that a slow caller gets through.
 //!
 //! | holder | why | plain writes | transactions of others |
 //! |---|---|---|---|
 //! | a planned change, a transaction, a snapshot | it had a conflict | wait | get a no |
 //! | a request that waits for prepared transactions | new ones keep coming | go on | get a no |
 //!
-//! The holds of a worker are one queue. Transactions and snapshots wait for the holds before
-//! theirs, so the writers of a busy document take turns.
+//! A worker has one queue. Transactions and snapshots wait for the places before theirs, so the
+//! writers of a busy document take turns.
 //!
 //! Invariants:
-//! 1. A hold only decides who waits. Conditions and votes decide what is applied.
-//! 2. A caller waits only for holds that exist when it arrives, so it cannot starve.
+//! 1. A place in the queue only decides who waits. Conditions and votes decide what is applied.
+//! 2. A caller waits only for places that exist when it arrives, so it cannot starve.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -25,24 +25,24 @@ use crate::raft::{Commands, Group, ProposeError};
 use crate::shard::Shard;
 use crate::types::{DatabaseId, DocumentId, ShardId};
 
-/// How long a caller waits for holds at most.
+/// How long a caller waits in the queue at most.
 const MAX_WAIT: Duration = Duration::from_secs(5);
-/// With this many holds, or this many bytes in them, a worker has no room for those of clients.
+/// With this many places, or this many bytes in them, a worker has no room for those of clients.
 const MAX_HOLDS: usize = 4_096;
 const MAX_BYTES: usize = 32 << 20;
 
-/// The holds of a worker. Clones share them.
+/// The wait queue of a worker. Clones share it.
 #[derive(Clone, Default)]
 pub(super) struct WaitQueues(Arc<HoldList>);
 
 #[derive(Default)]
 struct HoldList {
-    /// The length of `held`, so that a write needs no lock if there is no hold.
+    /// The length of `held`, so that a write needs no lock if the queue is empty.
     count: AtomicUsize,
     held: Mutex<Vec<Held>, rank::Holds>,
 }
 
-/// Who has a hold.
+/// Who has a place in the queue.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum QueueOwner {
     /// A change that the leader plans.
@@ -68,17 +68,17 @@ impl Held {
     }
 }
 
-/// Holds some documents until it is dropped or released.
+/// A place in the queue for some documents. It lasts until it is dropped or released.
 pub(super) struct QueuePlace {
     wait_queues: WaitQueues,
     ended: watch::Receiver<()>,
 }
 
-/// The holds for which a caller has to wait.
+/// The places for which a caller has to wait.
 pub(super) struct InTheWay(Vec<watch::Receiver<()>>);
 
 impl WaitQueues {
-    /// Holds documents for a planned change.
+    /// Takes a place in the queue for the documents of a planned change.
     pub(super) fn take(
         &self,
         (shard, database): (ShardId, DatabaseId),
@@ -88,7 +88,7 @@ impl WaitQueues {
         self.queue(shard, QueueOwner::Change, documents).0
     }
 
-    /// Adds a hold to the queue. Also returns the holds of others before it.
+    /// Adds a place to the queue. Also returns the places of others before it.
     pub(super) fn queue(
         &self,
         shard: ShardId,
@@ -104,20 +104,20 @@ impl WaitQueues {
         (QueuePlace { wait_queues: self.clone(), ended }, before)
     }
 
-    /// Whether there is room for a client's hold of these documents.
+    /// Whether there is room for a client's place for these documents.
     pub(super) fn has_room(&self, documents: &[Reads]) -> bool {
         let held = self.0.held.lock();
         let bytes: usize = held.iter().map(|held| held.bytes).sum();
         held.len() < MAX_HOLDS && bytes + size_of_all(documents) <= MAX_BYTES
     }
 
-    /// How many holds there are.
+    /// How many places there are.
     pub(super) fn count(&self) -> usize {
         self.0.count.load(Ordering::Relaxed)
     }
 
-    /// The holds for which a plain write of these documents waits. Without ids, those on the whole
-    /// database.
+    /// The places for which a plain write of these documents waits. Without ids, those for the
+    /// whole database.
     pub(super) fn on<'i>(
         &self,
         (shard, database): (ShardId, DatabaseId),
@@ -135,7 +135,7 @@ impl WaitQueues {
             match held.holder {
                 QueueOwner::Waiter if !overlaps => waiters.push(held),
                 _ if !overlaps => {}
-                // The holds behind a waiter wait for it, and it may be this very write.
+                // The places behind a waiter wait for it, and it may be this very write.
                 holder if holder == QueueOwner::Waiter || waits() => break,
                 _ => before.push(held),
             }
@@ -159,7 +159,7 @@ impl WaitQueues {
         held.iter().take_while(|held| !is_own(held)).any(|held| held.overlaps(shard, &documents))
     }
 
-    /// Ends the holds of a client on a shard.
+    /// Ends the places of a client on a shard.
     pub(super) fn release(&self, shard: ShardId, holder: u64) {
         if self.count() > 0 {
             self.remove(&|held| held.shard == shard && held.holder == QueueOwner::Client(holder));
@@ -193,13 +193,13 @@ impl InTheWay {
         self.0.is_empty()
     }
 
-    /// The newest of these holds. In a long queue they wait for the older ones.
+    /// The newest of these places. In a long queue they wait for the older ones.
     fn of<'h>(wait_queues: impl DoubleEndedIterator<Item = &'h Held>) -> InTheWay {
         const WATCHED: usize = 32;
         InTheWay(wait_queues.rev().take(WATCHED).map(|held| held.end.subscribe()).collect())
     }
 
-    /// Waits until the holds have ended, but at most for half of the request's time. Returns the
+    /// Waits until the places have ended, but at most for half of the request's time. Returns the
     /// time that is left.
     pub(super) async fn pass(self, env: &Env, timeout: Duration) -> Duration {
         if self.0.is_empty() {
@@ -221,7 +221,7 @@ fn size_of_all(documents: &[Reads]) -> usize {
     documents.iter().map(Reads::size_bytes).sum()
 }
 
-/// Waits until the writes are applied that were proposed before a hold began. Writes nothing.
+/// Waits until the writes are applied that were proposed before a place was taken. Writes nothing.
 pub(super) async fn drain(replica: &Group<Shard>, timeout: Duration) -> Result<(), ProposeError> {
     // The first turn may be in the same entry as those writes, and comes before them there.
     for _ in 0..2 {
@@ -233,7 +233,7 @@ pub(super) async fn drain(replica: &Group<Shard>, timeout: Duration) -> Result<(
 
 #[cfg(test)]
 mod tests {
-    //! Proves that the holds of clients are bounded in bytes, and that no write waits for itself.
+    //! Proves that the places of clients are bounded in bytes, and that no write waits for itself.
 
     use super::*;
 

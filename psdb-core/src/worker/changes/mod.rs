@@ -2,14 +2,15 @@
 //! the first document that a lambda matches.
 //!
 //! ```text
-//! requests ─► queue ─► a round: plan all that wait on the present state ─► one log entry ─► answers
+//! requests ─► queue ─► a round: plan all that wait on the present state ─► one entry ─► answers
 //!                        └─ needs more than 50 µs, or the disk ─► a queue and rounds of its own
 //! ```
 //! A round is planned while its log entry is written. At that moment every earlier entry is
 //! applied, and no other one can come in between. So a change finds the document as it is, however
 //! many other writes there are. The group writes nothing meanwhile, so such a round must be short.
 //! Changes that take longer are planned before they are proposed, on another thread. Other writes
-//! can then come first. The change is then planned again, and holds its document (`wait_queues`).
+//! can then come first. The change is then planned again, with a place in the wait queue of its
+//! document (`wait_queues`).
 //!
 //! Invariants:
 //! 1. A change is applied at most once, and only to the document that it was computed from
@@ -70,7 +71,7 @@ pub(super) struct ChangeRequest {
 /// A change that waits for its answer.
 pub(super) struct Waiting {
     pub(super) request: ChangeRequest,
-    /// Holds its document after a conflict.
+    /// Its place in the wait queue of its document, after a conflict.
     pub(super) hold: Option<QueuePlace>,
     pub(super) deadline: Instant,
     pub(super) answer: oneshot::Sender<Answer<ShardResponse>>,
@@ -313,7 +314,8 @@ impl Core {
         self.plan_again(key, round.finish(replica, applied));
     }
 
-    /// Puts changes first whose documents have changed since they were planned, and holds these.
+    /// Puts changes first whose documents have changed since they were planned, and gives them
+    /// places in the wait queue.
     fn plan_again(&self, key: &QueueKey, outdated: Vec<(Waiting, DocumentId)>) {
         let hold = |(waiting, id): (Waiting, DocumentId)| {
             let hold =

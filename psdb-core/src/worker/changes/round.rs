@@ -146,7 +146,7 @@ impl Round {
         self.proposed.push((waiting, planned));
     }
 
-    /// Whether a change of this round holds its document.
+    /// Whether a change of this round has a place in the wait queue of its document.
     pub(super) fn has_holds(&self) -> bool {
         self.waiting.iter().any(|waiting| waiting.hold.is_some())
     }

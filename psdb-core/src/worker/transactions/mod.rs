@@ -1,7 +1,8 @@
 //! Answers the requests of transactions and snapshots.
 //!
 //! A worker keeps nothing for a transaction until it commits: each read brings along what was read
-//! before. So a client that dies before its commit leaves at most a hold, which ends by itself.
+//! before. So a client that dies before its commit leaves at most a place in a wait queue, which
+//! ends by itself.
 //!
 //! **See also:** `shard::transactions` for what entries do, `client::transaction` for the client.
 
@@ -29,7 +30,7 @@ use crate::types::{ClientId, DatabaseId, Error, Limits, LogIndex, RequestId, Res
 use pinned::PinnedStates;
 use vote::step;
 
-/// The longest hold.
+/// The longest time for which a place in a wait queue lasts.
 const MAX_HOLD: Duration = Duration::from_secs(2);
 /// The most databases that one request names.
 const MAX_DATABASES: usize = 10_000;
@@ -43,12 +44,12 @@ pub(super) struct Transactions {
     committed: AtomicU64,
     conflicts: AtomicU64,
     recovered: AtomicU64,
-    /// How many records its leaders have not been able to decide for some seconds.
+    /// How many intents its leaders have not been able to decide for some seconds.
     stuck: AtomicU64,
 }
 
 impl Transactions {
-    /// The records that cannot be decided in words, if there are any.
+    /// The intents that cannot be decided in words, if there are any.
     pub(super) fn problem(&self) -> Option<Finding> {
         let stuck = self.stuck.load(Ordering::Relaxed);
         (stuck > 0).then(|| {
@@ -248,7 +249,7 @@ impl Core {
         if !replica.leads() {
             replica.read_barrier(timeout).await?;
         }
-        // Without a hold its caller only has to try more often.
+        // Without a place in the wait queue, its caller only has to try more often.
         if !self.wait_queues.has_room(&documents) {
             return Ok(());
         }
@@ -349,7 +350,7 @@ async fn outcome(
     }))
 }
 
-/// The name of a transaction, as one of its user.
+/// The idempotency key of a transaction, scoped to its user.
 fn name_of(name: u64, owner: RequestOwner) -> u64 {
     let id =
         RequestId { client: ClientId(name), sequence: 0, settled_below: 0, observed: LogIndex(0) };

@@ -22,7 +22,7 @@ pub(in crate::worker) struct PinnedStates(
 
 struct Pinned {
     state: State,
-    /// Only these are of one moment with those of the other shards.
+    /// Only these form a consistent snapshot with those of the other shards.
     databases: Vec<DatabaseId>,
     used: Instant,
 }

@@ -1,12 +1,12 @@
 //! Decides the transactions that their clients have left, and forgets finished ones.
 //!
 //! ```text
-//! a record is too old, or inherited      ─► Inquire on its other shards ─► all yes: commit
+//! an intent is too old, or inherited     ─► Inquire on its other shards ─► all yes: commit
 //!                                                                          one no:  abort
 //! the mark of a committed attempt ─► Undecided on its other shards ─► none has it: forget
 //! ```
 //! Any number of leaders may do this at once, also deposed ones. They only propose `Finish`, which
-//! does nothing without a record.
+//! does nothing without an intent.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -31,11 +31,11 @@ use crate::worker::Core;
 use super::dead_claims::Searched;
 use super::vote::step;
 
-/// How often a leader looks at its records.
+/// How often a leader looks at its intents.
 const INTERVAL: Duration = Duration::from_millis(500);
-/// The longest time for which it leaves a record to its client.
+/// The longest time for which it leaves an intent to its client.
 const MAX_PATIENCE: Duration = Duration::from_secs(10);
-/// A record that it could not decide for this long is a problem for `status`.
+/// An intent that it could not decide for this long is a problem for `status`.
 const STUCK_AFTER: Duration = Duration::from_secs(5);
 /// Marks are looked at after this many intervals.
 const INTERVALS_BETWEEN_FORGETTING: u32 = 4;
@@ -58,7 +58,7 @@ pub(in crate::worker) async fn run(core: Arc<Core>) {
 impl Recovery {
     async fn watch(self: Arc<Self>) {
         let env = &self.core.env;
-        // For each record of the shards that are led here: from when on the leader decides it.
+        // For each intent of the shards that are led here: from when on the leader decides it.
         let mut due: SortedMap<ShardId, SortedMap<TransactionId, Instant>> = SortedMap::new();
         let mut deciding: SortedMap<(ShardId, TransactionId), Task<()>> = SortedMap::new();
         let mut forgetting: Option<Task<()>> = None;

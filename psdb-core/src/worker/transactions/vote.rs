@@ -93,7 +93,7 @@ impl Core {
     ) -> Result<()> {
         check_reads(&part.seen.reads)?;
         part.commits().flat_map(|commit| &commit.mutations).try_for_each(check_restored)?;
-        // Only the other shards can end a record, so they must exist.
+        // Only the other shards can end an intent, so they must exist.
         let map = self.replicas.map();
         if part.others.len() >= map.shards.len().max(1)
             || part.others.iter().any(|(other, _)| !map.shards.contains_key(other))
