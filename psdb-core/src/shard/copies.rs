@@ -7,7 +7,8 @@
 //! In a command each document counts as an average one of its database. A leader that chooses the
 //! documents of a step also counts their own index entries ([`PageBudget`]).
 //!
-//! **See also:** `raft::group::space::pacing`, which needs these numbers while a disk has little room.
+//! **See also:** `raft::group::space::pacing`, which needs these numbers while a disk has little
+//! space.
 
 use super::database::Database;
 use super::{Command, DatabaseView, Expiring, Shard};

@@ -88,12 +88,12 @@ impl ShardView {
         Ok(self.0.databases.get(&database).ok_or(Error::DatabaseGone { database })?.feed.as_ref())
     }
 
-    /// What the shard knows of the name of a transaction.
+    /// What the shard knows of the idempotency key of a transaction.
     pub(crate) fn known_name(&self, name: u64) -> Result<Known> {
         known_name(&self.0.trees, name).map_err(|error| error.to_public())
     }
 
-    /// Whether the shard has forgotten the name of any transaction.
+    /// Whether the shard has forgotten the idempotency key of any transaction.
     pub(crate) fn has_forgotten_names(&self) -> Result<bool> {
         has_forgotten_names(&self.0.trees).map_err(|error| error.to_public())
     }

@@ -10,7 +10,7 @@
 //! | update | `DocumentNotFound` | `VersionConflict` | top-level fields merged, version + 1 |
 //! | replace | `DocumentNotFound` | `VersionConflict` | all fields replaced, version + 1 |
 //! | delete | `DocumentNotFound` | `VersionConflict` | removed; returns the deleted version |
-//! | restore | stored as it is, with its version and times | - | unchanged if equal, else `DocumentExists` |
+//! | restore | stored with its version and times | - | unchanged if equal, else `DocumentExists` |
 //!
 //! Updating and replacing keep the time of creation. "Now" is the time in the command's position,
 //! so all replicas store the same time.

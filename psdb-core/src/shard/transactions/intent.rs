@@ -1,4 +1,4 @@
-//! The record of a prepared part. It has the final documents, and it is the lock on them and on
+//! The intent of a prepared part. It has the final documents, and it is the lock on them and on
 //! what the transaction has read.
 
 use std::sync::Arc;
@@ -12,7 +12,7 @@ use crate::protocol::{Reads, Receipt, TransactionId, TransactionLock};
 use crate::shard::database::Effect;
 use crate::types::{DatabaseId, DocumentId, LogIndex, PlantedBug, ShardId, is_planted};
 
-/// The stored form of a record.
+/// The stored form of an intent.
 #[derive(Serialize, Deserialize)]
 pub(crate) struct StoredIntent {
     pub(crate) id: TransactionId,
@@ -37,7 +37,7 @@ pub(crate) struct Intent {
     changes: Vec<Change>,
 }
 
-/// The records of a shard, oldest first. Cloning is cheap.
+/// The intents of a shard, oldest first. Cloning is cheap.
 pub(crate) type Intents = Arc<Vec<Arc<Intent>>>;
 
 /// The effects of a part, by database.
@@ -85,7 +85,7 @@ impl Intent {
                 .any(|it| it.overlaps(documents))
     }
 
-    /// Whether its transaction has this name.
+    /// Whether its transaction has this idempotency key.
     pub(crate) fn has_name(&self, name: u64) -> bool {
         self.stored.receipt.as_ref().is_some_and(|receipt| receipt.name == name)
     }

@@ -2,15 +2,15 @@
 //!
 //! ```text
 //! Prepare   test the reads, draft the writes ─┬─ the only shard: store the documents
-//!                                             └─ else: a record, which locks ─► Finish
-//! Inquire   a record, or the mark of a committed one ─► yes;  else raise the floor ─► no
+//!                                             └─ else: an intent, which locks ─► Finish
+//! Inquire   an intent, or the mark of a committed one ─► yes;  else raise the floor ─► no
 //! ```
 //! A yes is `Response::Changed` or `Response::Ordered`, and a no is `Response::Refused`.
 //!
 //! Invariants:
-//! 1. Nothing that a record has read or writes is changed while the record exists.
-//! 2. A record has final documents, so `Finish` cannot be refused.
-//! 3. After a no to an inquiry, that attempt never gets a yes.
+//! 1. Nothing that an intent has read or writes is changed while the intent exists.
+//! 2. An intent has final documents, so `Finish` cannot be refused.
+//! 3. After a no to `Inquire`, that attempt never gets a yes.
 //! 4. `Prepare` never waits for a lock, so there are no deadlocks.
 
 mod conflict;
@@ -47,7 +47,7 @@ pub(super) use receipts::{drop_notes, has_forgotten_names, known_name, skip_time
 pub(crate) use recent::Recent;
 pub use stored::{PreparedWrites, committed_transactions, prepared_writes};
 
-/// The most bytes of the records of a shard, unless there is only one.
+/// The most bytes of the intents of a shard, unless there is only one.
 const MAX_PREPARED_BYTES: usize = 64 << 20;
 /// A yes, or the answer to a step without a vote.
 const DONE: Response = Response::Changed { removed: 0 };
@@ -64,7 +64,7 @@ pub enum TransactionStep {
     },
     /// Votes no. It is logged, so that a second message of the request gets no other vote.
     Refuse(Error),
-    /// Applies or drops a record, if there is one.
+    /// Applies or drops an intent, if there is one.
     Finish {
         /// The attempt.
         id: TransactionId,
@@ -80,9 +80,9 @@ pub enum TransactionStep {
     },
     /// Forgets committed attempts that all their shards have finished.
     Forget(Vec<TransactionId>),
-    /// Makes sure that a name has an outcome.
+    /// Makes sure that an idempotency key has an outcome.
     Settle(u64),
-    /// Applies a record that gets a place in a feed, if there is one.
+    /// Applies an intent that gets a place in a feed, if there is one.
     FinishAt {
         /// The attempt.
         id: TransactionId,
@@ -97,7 +97,7 @@ pub(super) struct Transactions {
     pub(super) intents: Intents,
     /// The attempts that are applied here, while these other shards may still ask for them.
     committed: BTreeMap<TransactionId, Vec<ShardId>>,
-    /// The places in feeds that records have proposed, and those that committed attempts have.
+    /// The places in feeds that intents have proposed, and those that committed attempts have.
     orders: BTreeMap<TransactionId, FeedOrder>,
     /// A part that has checked this shard only up to an earlier entry gets a no.
     floor: LogIndex,
@@ -113,7 +113,7 @@ impl Transactions {
         Some(TransactionLock { database: Some(change.database), key: change.key, ..intent.lock() })
     }
 
-    /// Whether a record forbids an effect.
+    /// Whether an intent forbids an effect.
     pub(super) fn locks(&self, database: DatabaseId, effect: &Effect) -> bool {
         let mut room = KEPT_BYTES;
         !self.intents.is_empty() && self.lock_on(&Change::of(database, effect, &mut room)).is_some()
@@ -300,7 +300,7 @@ impl Shard {
         Ok(Ok(all))
     }
 
-    /// Applies a record at a place in the feeds, or with `None` drops it.
+    /// Applies an intent at a place in the feeds, or with `None` drops it.
     fn finish(
         &mut self,
         trees: &mut Store,
@@ -324,7 +324,7 @@ impl Shard {
         }
         let mut effects = Effects::new();
         for writes in writes.chunk_by(|a, b| a.0 == b.0) {
-            // A database is not closed while a record writes to it.
+            // A database is not closed while an intent writes to it.
             let Some(database) = self.databases.get(&writes[0].0) else { continue };
             let mut of_database = Vec::with_capacity(writes.len());
             for (_, id, after) in writes {

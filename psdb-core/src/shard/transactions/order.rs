@@ -3,7 +3,7 @@
 //! Each yes proposes the next count of its feeds. The client, or a leader that decides in its
 //! place, joins the votes. So all shards order any two transactions in the same way.
 //!
-//! Invariant: a shard answers inquiries with its proposal, or with the joined order, for as long as
+//! Invariant: a shard answers `Inquire` with its proposal, or with the joined order, for as long as
 //! another shard may have the transaction prepared.
 
 use super::DONE;

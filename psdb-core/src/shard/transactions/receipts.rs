@@ -1,9 +1,9 @@
-//! Receipts: the outcomes of transactions that have a name.
+//! Receipts: the outcomes of transactions that have an idempotency key.
 //!
 //! ```text
-//! tree receipts         name, 8 bytes ─▶ frame: the note; none if the name can never commit
-//! tree receipts/ages    time, name    ─▶ nothing
-//! tree receipts/of/ID   name          ─▶ the note, if it belongs to this database
+//! tree receipts         key, 8 bytes  ─▶ frame: the note; none if the key can never commit
+//! tree receipts/ages    time, key     ─▶ nothing
+//! tree receipts/of/ID   key           ─▶ the note, if it belongs to this database
 //! tree receipts/facts   "lost", "lag" ─▶ see [`LOST`] and [`LAG`]; from level 5 on
 //! ```
 //! Each new receipt removes up to two old ones, so no timer is needed. From level 5 on, the jumps
@@ -36,7 +36,7 @@ const MAX_STEP_MILLIS: u64 = 10 * 60_000;
 /// How long a receipt is kept: the hour that is promised, and one more for clocks that differ.
 const KEPT_MILLIS: u64 = 2 * 3_600_000;
 
-/// What a shard knows of a name.
+/// What a shard knows of an idempotency key.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Known {
     Nothing,
@@ -46,7 +46,7 @@ pub(crate) enum Known {
     Committed(Bytes),
 }
 
-/// What a shard knows of a name. The note is empty if its database was closed.
+/// What a shard knows of an idempotency key. The note is empty if its database was closed.
 pub(in crate::shard) fn known_name(trees: &Snapshot, name: u64) -> Result<Known, StateError> {
     let name = name.to_be_bytes();
     let known = decode(trees.get(RECEIPTS, &name)?)?;
@@ -64,7 +64,7 @@ pub(super) fn get(trees: &Store, name: u64) -> Result<Known, StateError> {
     decode(trees.get(RECEIPTS, &name.to_be_bytes())?)
 }
 
-/// Stores the outcome of a name that has none.
+/// Stores the outcome of an idempotency key that has none.
 pub(super) fn put(
     trees: &mut Store,
     name: u64,
@@ -129,8 +129,8 @@ fn number(bytes: &[u8]) -> Result<u64, StateError> {
     number.ok_or_else(|| damaged("a time of the receipts is too short".to_owned()))
 }
 
-/// Stores the commit of a name that has no outcome. The note is kept only if its database
-/// `is_open`.
+/// Stores the commit of an idempotency key that has no outcome. The note is kept only if its
+/// database `is_open`.
 pub(super) fn put_in_database(
     trees: &mut Store,
     name: u64,
@@ -169,7 +169,7 @@ fn tree_of(database: DatabaseId) -> Vec<u8> {
     format!("receipts/of/{}", database.0).into_bytes()
 }
 
-/// Reads the value of a name in the tree of receipts.
+/// Reads the value of an idempotency key in the tree of receipts.
 fn decode(value: Option<Bytes>) -> Result<Known, StateError> {
     let Some(value) = value else { return Ok(Known::Nothing) };
     let note: Option<Bytes> = frame::decode(&value).map_err(|error| damaged(error.to_string()))?;

@@ -4,7 +4,7 @@
 //! tree transactions   "c", id ─▶ frame: the other shards     committed here, maybe not there
 //!                     "f"     ─▶ frame: the floor
 //!                     "o", id ─▶ frame: its place in feeds   only if one is on
-//!                     "p", n  ─▶ frame: the n-th record      n: 4 bytes, id: 16, big-endian
+//!                     "p", n  ─▶ frame: the n-th intent      n: 4 bytes, id: 16, big-endian
 //! ```
 //! A shard that has never had a transaction over several shards has no such tree.
 
@@ -116,7 +116,7 @@ impl Transactions {
     }
 }
 
-/// A record with the documents that it replaces. They are locked, so they are as they were.
+/// An intent with the documents that it replaces. They are locked, so they are as they were.
 fn with_documents(trees: &Snapshot, stored: StoredIntent) -> Result<Intent, StateError> {
     let document = |bytes: Option<Bytes>| {
         let document = bytes.map(EncodedDocument::from_bytes).transpose();
