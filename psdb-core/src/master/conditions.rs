@@ -1,11 +1,11 @@
 //! Collects the problems of nodes for the command `status`.
 //!
 //! Every few seconds each worker reports its problems and its clock to the leading master. What the
-//! leader knows of the other masters comes from their group (`Group::peer_statuses`). Nothing of this is
-//! replicated, since a new leader gets the same reports soon.
+//! leader knows of the other masters comes from their group (`Group::peer_statuses`). Nothing of
+//! this is replicated, since a new leader gets the same reports soon.
 //!
 //! The leader also compares the clocks (`env::wall_clock`), and permits new rules for applying
-//! entries when all workers understand them (`raft::level`).
+//! entries when all workers understand them (`raft::state::level`).
 //!
 //! **See also:** `master/health.rs`, which decides which workers are alive.
 

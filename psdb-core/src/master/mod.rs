@@ -279,7 +279,7 @@ impl Master {
         self.shared.home.repairs()
     }
 
-    /// Whether this master keeps the way back from an upgrade open ([`LogHome::hold_upgrade`]).
+    /// Whether this master keeps the rollback of an upgrade possible ([`LogHome::hold_upgrade`]).
     #[cfg_attr(not(psdb_internals), doc(hidden))]
     pub fn holds_upgrade(&self) -> bool {
         let is_open = |group: &Group<Metadata>| group.level() < crate::raft::NEWEST_LEVEL;

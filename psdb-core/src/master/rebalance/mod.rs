@@ -9,8 +9,8 @@
 //! 2. spread   of two replicas of a shard in one zone, one moves to another zone with room
 //! 3. relieve  a worker above ceil(1.25 x its fair share) passes replicas to one with room
 //! 4. fill     a worker below 0.75 x its fair share, rounded down, takes from the fullest
-//! 5. level    a worker with more than 1.25 x its fair share of the data passes replicas to one with
-//!             less, as long as both keep a number of replicas between these two
+//! 5. level    a worker with more than 1.25 x its fair share of the data passes replicas to one
+//!             with less, as long as both keep a number of replicas between these two
 //! ```
 //! So a worker that joins first gets its share of the replicas, and then its share of the bytes.
 //!

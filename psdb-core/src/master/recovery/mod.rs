@@ -17,7 +17,7 @@
 //! 3. A master ends permanently when it learns that a worker follows a later generation. A leader
 //!    asks the workers that send it no heartbeats.
 //!
-//! **See also:** `worker::allegiance`, `raft::offline::survivor`, `metadata::resumption`.
+//! **See also:** `worker::recovery_fence`, `raft::offline::survivor`, `metadata::resumption`.
 
 mod placements;
 
