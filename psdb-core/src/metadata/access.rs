@@ -1,4 +1,4 @@
-//! Changes of users, rights and tokens.
+//! Changes of users, permissions and tokens.
 //!
 //! Invariants:
 //! 1. While users are required, at least one of them has the role `cluster`. So an administrator

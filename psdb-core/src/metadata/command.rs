@@ -184,7 +184,7 @@ pub enum Command {
         /// The change.
         command: LockCommand,
     },
-    /// Changes users, rights or tokens. Only from level 2 of the group on.
+    /// Changes users, permissions or tokens. Only from level 2 of the group on.
     ChangeAccess {
         /// The change.
         change: AccessChange,

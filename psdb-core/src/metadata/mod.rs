@@ -16,7 +16,7 @@
 //! left. Random numbers and decisions (the cluster's number, the shards of a database, a placement)
 //! are made before the proposal and are part of the command.
 //!
-//! - `access`: users, their rights and their tokens.
+//! - `access`: users, their permissions and their tokens.
 //! - `command`: the commands and their answers.
 //! - `databases`: the life of a database.
 //! - `indexes`: which indexes a database should have, and how it may be read.
