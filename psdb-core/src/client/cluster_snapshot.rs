@@ -1,4 +1,4 @@
-//! A moment: states of several shards that were all true at once.
+//! A consistent snapshot: states of several shards that were all true at once.
 //!
 //! ```text
 //! first attempt              Pin on all shards ─► check on all that nothing has changed
@@ -7,7 +7,7 @@
 //! If all checks pass, the states were true between the two rounds. Writers wait for these rounds
 //! at most, and never for the reader.
 //!
-//! **See also:** `snapshot` and `backup::save`, which read from moments.
+//! **See also:** `snapshot` and `backup::save`, which read from consistent snapshots.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -48,7 +48,7 @@ pub(crate) struct ClusterSnapshot {
 }
 
 impl ClusterSnapshot {
-    /// Takes a moment of these databases.
+    /// Takes a consistent snapshot of these databases.
     #[inline(never)]
     pub(crate) fn take<'a>(
         router: &'a Arc<Router>,

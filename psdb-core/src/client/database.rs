@@ -291,12 +291,12 @@ impl<T: FromDocument> Database<T> {
     /// a backup.
     ///
     /// If exactly the same document is stored already, nothing changes. On a cluster with users
-    /// this needs the right `admin`.
+    /// this needs the permission `admin`.
     ///
     /// # Errors
     ///
     /// As [`Database::insert_many`]. In the answer, [`Error::DocumentExists`] when another document
-    /// has the `_id`, and [`Error::NotReady`] while a worker is of an older release.
+    /// has the `_id`.
     ///
     /// # Examples
     ///
@@ -393,12 +393,12 @@ impl<T: FromDocument> Database<T> {
         found.map(|bytes| T::from_document(self.router.received(bytes)?)).transpose()
     }
 
-    /// The documents with these ids, in their order, as they were at one moment. In a transaction
+    /// The documents with these ids, in their order, from one consistent snapshot. In a transaction
     /// this takes fewer rounds than a [`Database::get`] for each.
     ///
     /// # Errors
     ///
-    /// As [`Database::get`], and [`Error::NotReady`] while a node is of a release before 0.1.2.
+    /// As [`Database::get`].
     pub async fn get_many(&self, ids: &[DocumentId]) -> Result<Vec<Option<T>>> {
         let found = self.untyped().get_all(ids).await?;
         found.into_iter().map(|found| found.map(T::from_document).transpose()).collect()

@@ -8,7 +8,7 @@
 //!        ── Backup, Restore        ─► every shard, and a directory of this machine
 //!        ── Lock ── acquire, renew, release        ─► the masters
 //! ```
-//! A client finds leaders, follows their hints, and retries within its time limit under one request
+//! A client finds leaders, follows their hints, and retries within its timeout under one request
 //! id. It keeps copies of the shard map and of the databases it has used. It has no network code of
 //! its own: its messages go through a `Transport`.
 //!
@@ -131,12 +131,12 @@ impl Client {
         Client { router: self.router.clone(), scope, ..*self }
     }
 
-    /// The same client with another time limit for each request, retries included.
+    /// The same client with another timeout for each request, retries included.
     pub fn with_timeout(&self, timeout: Duration) -> Client {
         Client { timeout, ..self.clone() }
     }
 
-    /// The time limit of each request of this client.
+    /// The timeout of each request of this client.
     pub fn timeout(&self) -> Duration {
         self.timeout
     }

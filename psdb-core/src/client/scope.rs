@@ -21,7 +21,7 @@ pub(crate) enum Scope {
     /// Each stands alone.
     #[default]
     Plain,
-    /// Each stands alone, and each query shows one moment over all shards.
+    /// Each stands alone, and each query reads a consistent snapshot of all shards.
     OneMoment,
     Snapshot(Snapshot),
     Transaction(Transaction),
@@ -51,11 +51,12 @@ impl<T> Database<T> {
         self.in_scope(Scope::Transaction(transaction.clone()))
     }
 
-    /// The same database, on which each find, count and group shows one moment over all shards.
+    /// The same database, on which each find, count and group reads a consistent snapshot of all
+    /// shards.
     ///
-    /// Otherwise each shard of a cluster answers from a moment of its own, so a query can show half
-    /// of a transaction. This costs two more rounds, and writers may have to wait for them. For
-    /// several queries use [`crate::Client::snapshot`].
+    /// Otherwise each shard of a cluster answers from a snapshot of its own, so a query can show
+    /// half of a transaction. This costs two more rounds, and writers may have to wait for them.
+    /// For several queries use [`crate::Client::snapshot`].
     pub fn at_one_moment(&self) -> Database<T> {
         match self.scope() {
             Scope::Plain => self.in_scope(Scope::OneMoment),

@@ -1,6 +1,6 @@
 //! Snapshots: read-only transactions of any length.
 //!
-//! **See also:** `cluster_snapshot`, which makes the states of the shards one moment.
+//! **See also:** `cluster_snapshot`, which makes the states of the shards one consistent snapshot.
 
 use std::sync::Arc;
 
@@ -17,7 +17,7 @@ use crate::sorted::SortedMap;
 use crate::transport::BoxFuture;
 use crate::types::{DocumentId, Error, Result, validate_database_name};
 
-/// Some databases as they were at one moment, over all shards. Clones share it.
+/// A consistent snapshot of some databases, over all shards. Clones share it.
 ///
 /// It never has a conflict, and writers do not wait for it. Its shards keep the old pages until it
 /// is dropped. If a node that keeps them restarts, reads fail with [`Error::CursorExpired`].
@@ -44,8 +44,7 @@ impl Client {
     ///
     /// # Errors
     ///
-    /// [`Error::DatabaseNotFound`], [`Error::Unavailable`], and [`Error::NotReady`] while a node is
-    /// of a release before 0.1.2.
+    /// [`Error::DatabaseNotFound`], [`Error::Unavailable`].
     ///
     /// # Examples
     ///

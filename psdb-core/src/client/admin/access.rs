@@ -13,7 +13,7 @@ use crate::protocol::{
 use crate::types::{DatabaseId, Error, Result};
 
 impl Client {
-    /// Returns all users, rights and tokens, without their secrets.
+    /// Returns all users, permissions and tokens, without their secrets.
     ///
     /// # Errors
     ///
@@ -26,8 +26,8 @@ impl Client {
         }
     }
 
-    /// Changes users, rights or tokens. Returns when all nodes obey that the masters have heard a
-    /// short time ago.
+    /// Changes users, permissions or tokens. Returns when all nodes obey that the masters have
+    /// heard a short time ago.
     ///
     /// # Errors
     ///
@@ -85,14 +85,14 @@ impl Client {
         }
     }
 
-    /// Returns the rights that name a database, each with its user. They remain when the database
-    /// is deleted, and apply to a new one of this name.
+    /// Returns the permissions that name a database, each with its user. They remain when the
+    /// database is deleted, and apply to a new one of this name.
     ///
-    /// A user without the right `cluster` gets only its own.
+    /// A user without the permission `cluster` gets only its own.
     ///
     /// # Errors
     ///
-    /// [`Error::PermissionDenied`] without a right for the database, [`Error::Unavailable`].
+    /// [`Error::PermissionDenied`] without a permission for the database, [`Error::Unavailable`].
     pub async fn rights_on(&self, database: &str) -> Result<Vec<(String, Right)>> {
         match self.ask(&MasterRequest::RightsOn { database: database.into() }).await? {
             MasterResponse::Rights(rights) => Ok(rights),
@@ -100,7 +100,7 @@ impl Client {
         }
     }
 
-    /// Returns the user of this client with its rights; `None` without a user.
+    /// Returns the user of this client with its permissions; `None` without a user.
     ///
     /// # Errors
     ///

@@ -143,8 +143,7 @@ impl<T: FromDocument> Database<T> {
     ///
     /// [`Error::Violators`] with the documents that break it; the rules stay as they were.
     /// [`Error::InvalidQuery`], [`Error::InvalidName`], [`Error::InvalidRequest`] beyond a limit,
-    /// [`Error::NotReady`] while a node is of release 0.1.1, [`Error::DatabaseNotFound`],
-    /// [`Error::Unavailable`].
+    /// [`Error::DatabaseNotFound`], [`Error::Unavailable`].
     ///
     /// # Examples
     ///
@@ -183,8 +182,8 @@ impl<T: FromDocument> Database<T> {
     ///
     /// # Errors
     ///
-    /// [`Error::InvalidName`] or [`Error::InvalidRequest`] for the field, [`Error::NotReady`] while
-    /// a node is of release 0.1.1, [`Error::DatabaseNotFound`], [`Error::Unavailable`].
+    /// [`Error::InvalidName`] or [`Error::InvalidRequest`] for the field,
+    /// [`Error::DatabaseNotFound`], [`Error::Unavailable`].
     ///
     /// # Examples
     ///
@@ -351,8 +350,8 @@ impl Database {
         Err(Error::Violators { rule: rule.into(), count, examples, reason })
     }
 
-    /// How many documents of a shard would break a rule, and the first of them. The client's time
-    /// limit applies to each step.
+    /// How many documents of a shard would break a rule, and the first of them. The client's
+    /// timeout applies to each step.
     async fn violators_on(
         &self,
         shard: ShardId,

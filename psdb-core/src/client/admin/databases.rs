@@ -335,8 +335,7 @@ impl Client {
         }
     }
 
-    /// The problems that nodes and masters report; none if the leading master is of an earlier
-    /// release, which does not have this request.
+    /// The problems that nodes and masters report.
     pub(crate) async fn reported_problems(&self) -> Result<Vec<NodeProblem>> {
         match self.ask(&MasterRequest::ListProblems).await {
             Ok(MasterResponse::Problems(problems)) => Ok(problems),
@@ -427,14 +426,14 @@ impl Client {
         self.order(MasterRequest::RemoveMaster { name: name.to_owned() }).await
     }
 
-    /// Closes the way back from an upgrade that masters hold with `--hold-upgrade`. Returns when
-    /// the masters and all shards have the features of their release. If they have them, nothing
-    /// changes.
+    /// Ends the option of a rollback for an upgrade that masters hold with `--hold-upgrade`.
+    /// Returns when the masters and all shards have the features of their release. If they have
+    /// them, nothing changes.
     ///
     /// # Errors
     ///
-    /// [`crate::Error::NotReady`] while a node has an older release or does not answer; the way
-    /// back then stays open. [`crate::Error::Unavailable`].
+    /// [`crate::Error::NotReady`] while a node has an older release or does not answer; a rollback
+    /// then stays possible. [`crate::Error::Unavailable`].
     pub async fn finish_upgrade(&self) -> Result<()> {
         let deadline = self.router.deadline(self.timeout);
         self.order(MasterRequest::FinishUpgrade).await?;

@@ -173,8 +173,8 @@ impl BuildWait {
         BuildWait { pause: FIRST_PAUSE, deadline: None }
     }
 
-    /// Waits before the next question. Fails when the index has waited for space for the time
-    /// limit of the client.
+    /// Waits before the next question. Fails when the index has waited for space until the timeout
+    /// of the client.
     pub(super) async fn pause(&mut self, database: &Database) -> Result<()> {
         let router = database.router();
         let full = if self.pause == LONGEST_PAUSE { database.lack_of_space().await } else { None };
@@ -236,10 +236,9 @@ impl<T: FromDocument> Database<T> {
     /// Awaiting it returns [`Error::IndexExists`] for another index of that name or on those
     /// fields, [`Error::InvalidName`], [`Error::InvalidRequest`] beyond a limit,
     /// [`Error::DatabaseNotFound`], [`Error::IndexNotFound`] when another client drops it
-    /// meanwhile, [`Error::NotReady`] for a name in quotes while a node of an older release holds a
-    /// replica, and [`Error::Unavailable`] when a node does not answer in time; then the index may
-    /// still be built. [`Error::DiskFull`] when it has waited for space for the time limit of the
-    /// client; the index stays, and is built when there is room.
+    /// meanwhile, and [`Error::Unavailable`] when a node does not answer in time; then the index
+    /// may still be built. [`Error::DiskFull`] when it has waited for space until the timeout of
+    /// the client; the index stays, and is built when there is room.
     ///
     /// # Examples
     ///

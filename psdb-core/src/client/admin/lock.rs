@@ -146,9 +146,9 @@ impl Lock {
     /// after the time of [`Lock::wait`].
     ///
     /// It costs one entry in the masters' log, and one more for each 7.5 s of waiting. The client's
-    /// time limit applies to the masters' answers and not to the wait. Dropping the future cancels
-    /// the claim: its place is lost within 15 s, and a lease that was granted in the meantime ends
-    /// by itself.
+    /// timeout applies to the masters' answers and not to the wait. Dropping the future cancels the
+    /// claim: its place is lost within 15 s, and a lease that was granted in the meantime ends by
+    /// itself.
     ///
     /// # Errors
     ///
@@ -161,7 +161,7 @@ impl Lock {
         self.acquire_unless(Box::pin(std::future::pending())).await
     }
 
-    /// As [`Lock::acquire`], for a node whose user can lose its right while it waits.
+    /// As [`Lock::acquire`], for a node whose user can lose its permission while it waits.
     ///
     /// # Errors
     ///
@@ -220,8 +220,7 @@ impl Lock {
         let mut attempts = attempts_before(self.client.idempotency_key);
 
         loop {
-            // Each answer shows that there is a leader, so the next request has the full time
-            // limit.
+            // Each answer shows that there is a leader, so the next request has the full timeout.
             let deadline = router.deadline(self.client.timeout);
             match router.command_masters(&request, deadline, &mut attempts).await? {
                 MasterResponse::Lock(LockResponse::Granted(lease)) => {

@@ -73,7 +73,7 @@ impl Database {
     }
 
     /// Changes the definitions that the masters have, and returns them. The masters also get an
-    /// edit that changes nothing, so that it needs the same right.
+    /// edit that changes nothing, so that it needs the same permission.
     pub(crate) async fn redefine(&self, edit: &Edit<'_>) -> Result<Vec<IndexDefinition>> {
         self.check_alone("changing a constraint")?;
         let router = self.router();

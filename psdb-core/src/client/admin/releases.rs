@@ -37,7 +37,8 @@ impl Client {
     /// Returns the release of each master and worker, such as `0.1.2`, by the name of the node.
     ///
     /// It is `None` for a node that does not answer within a second, and for a worker of a release
-    /// before 0.1.2 that has no replica. On a cluster with users this needs the right `cluster`.
+    /// before 0.1.2 that has no replica. On a cluster with users this needs the permission
+    /// `cluster`.
     ///
     /// # Errors
     ///

@@ -260,8 +260,8 @@ impl Client {
     ///
     /// # Errors
     ///
-    /// [`Error::Unavailable`] when no master leads within this client's time limit. Its text ends
-    /// with the advice of [`ProblemKind::NoMasterLeads`].
+    /// [`Error::Unavailable`] when no master leads within this client's timeout. Its text ends with
+    /// the advice of [`ProblemKind::NoMasterLeads`].
     ///
     /// # Examples
     ///

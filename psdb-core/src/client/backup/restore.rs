@@ -95,8 +95,8 @@ impl Client {
     /// constraints and settings. Documents keep their versions and times. Those whose time has
     /// passed expire when all are restored.
     ///
-    /// Users of the backup that do not exist are added, with their rights and tokens. If there were
-    /// no users, requests without a user are then refused as before. This needs the right
+    /// Users of the backup that do not exist are added, with their permissions and tokens. If there
+    /// were no users, requests without a user are then refused as before. This needs the permission
     /// `cluster`. An embedded database has no users, and leaves them out.
     ///
     /// Locks are not restored, but later fencing tokens exceed those of the backup's cluster.
@@ -109,9 +109,9 @@ impl Client {
     ///
     /// Awaiting it returns [`Error::DatabaseExists`], [`Error::Corrupt`] when the backup is
     /// damaged, [`Error::NewerFormat`] when a newer PSDB has written it, [`Error::InvalidRequest`]
-    /// when the directory has no backup, [`Error::NotReady`] when another restore is not complete
-    /// or a worker is of an older release, [`Error::PermissionDenied`] without the right `admin`
-    /// for all databases or for the only one in [`Restore::databases`], and errors of writes.
+    /// when the directory has no backup, [`Error::NotReady`] when another restore is not complete,
+    /// [`Error::PermissionDenied`] without the permission `admin` for all databases or for the only
+    /// one in [`Restore::databases`], and errors of writes.
     pub fn restore_from(&self, directory: impl AsRef<Path>) -> Restore {
         Restore {
             client: self.for_many_writes(),
@@ -495,7 +495,7 @@ impl Restore {
 /// The place of a restored database.
 type Target = Arc<Route>;
 
-/// What a restore does, with the right that it needs.
+/// What a restore does, with the permission that it needs.
 pub(super) fn action_of(single: Option<&str>) -> String {
     match single {
         Some(name) => format!("restore database '{name}': that needs the right 'admin:{name}'"),

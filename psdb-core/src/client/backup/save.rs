@@ -3,17 +3,17 @@
 //! ```text
 //! files   ─► the blocks of the last backup that have no damage
 //! masters ─► the databases and users
-//! shards  ─► one moment over all, and a snapshot of each from it
+//! shards  ─► a consistent snapshot over all, and a snapshot of each from it
 //!         ─► blocks of documents ─► the shard's file          known blocks are not sent again
 //!         └► manifest, when all files are durable
 //! ```
-//! A snapshot can be lost, for example when its worker dies. Then the backup takes a new moment on
-//! all shards, and only the blocks that have changed since are sent.
+//! A snapshot can be lost, for example when its worker dies. Then the backup takes a new consistent
+//! snapshot on all shards, and only the blocks that have changed since are sent.
 //!
 //! Invariant: the documents in a backup have the counts and digests that the shards had at the
 //! moments of their snapshots.
 //!
-//! **See also:** `backup` for the files, `restore` for the way back.
+//! **See also:** `backup` for the files, `restore`, which reads them.
 
 use std::collections::BTreeMap;
 use std::future::{Future, IntoFuture};
@@ -52,7 +52,7 @@ const KNOWN_PER_REQUEST: usize = 512;
 const LOST_SNAPSHOTS: usize = 10;
 /// How often a backup begins again because a database was deleted.
 const DELETED_DATABASES: usize = 10;
-/// How often a backup takes a new moment because a database was created meanwhile.
+/// How often a backup takes a new consistent snapshot because a database was created meanwhile.
 const CREATED_DATABASES: usize = 10;
 
 /// A backup that is about to be written; await it.
@@ -84,8 +84,8 @@ pub struct BackupSummary {
     pub is_partial: bool,
     /// How many databases it has.
     pub databases: u64,
-    /// How many users it has; `None` if they were left out, because reading them needs the right
-    /// `cluster`.
+    /// How many users it has; `None` if they were left out, because reading them needs the
+    /// permission `cluster`.
     pub users: Option<u64>,
     /// How many documents it has.
     pub documents: u64,
@@ -99,7 +99,7 @@ pub struct BackupSummary {
     /// Files of earlier backups that are missing or damaged. This backup does not use them, but the
     /// earlier backups that do cannot be restored.
     pub damaged_files: Vec<PathBuf>,
-    /// Zero, because all shards are as they were at one moment.
+    /// Zero, because all shards are saved from one consistent snapshot.
     pub spread: Duration,
     /// How long it took.
     pub took: Duration,
@@ -124,20 +124,20 @@ impl Report {
 impl Client {
     /// Writes a backup of all databases to a directory of this machine, while the cluster serves.
     ///
-    /// All databases are saved as they were at one moment. The directory can have earlier backups
+    /// All databases are saved from one consistent snapshot. The directory can have earlier backups
     /// of the same cluster; then the files of the last one are checked, and only blocks of
     /// documents that have changed or are damaged are written. A backup that was interrupted
-    /// continues when this is called again. Locks are not saved. Users are saved with their rights
-    /// and tokens if the client has the right `cluster`; otherwise the backup is partial.
+    /// continues when this is called again. Locks are not saved. Users are saved with their
+    /// permissions and tokens if the client has the permission `cluster`; otherwise the backup is
+    /// partial.
     ///
     /// # Errors
     ///
     /// Awaiting it returns [`Error::InvalidRequest`] when the directory has other files or belongs
     /// to another cluster, [`Error::DirectoryInUse`] when another backup is written to it,
-    /// [`Error::PermissionDenied`] without the right `read` for all databases,
-    /// [`Error::NotReady`] when a worker is of an older release or a restore is not complete,
-    /// [`Error::Storage`] when the disk is full or fails, [`Error::Unavailable`] with the shard
-    /// that did not answer.
+    /// [`Error::PermissionDenied`] without the permission `read` for all databases,
+    /// [`Error::NotReady`] when a restore is not complete, [`Error::Storage`] when the disk is full
+    /// or fails, [`Error::Unavailable`] with the shard that did not answer.
     pub fn backup_to(&self, directory: impl AsRef<Path>) -> Backup {
         Backup {
             client: self.clone(),
@@ -272,7 +272,8 @@ impl Backup {
         let MasterResponse::Databases(mut databases) = answer else {
             return Err(Error::unexpected_response("the masters"));
         };
-        // A restore may have begun, or a right may have been taken away, before this list was made.
+        // A restore may have begun, or a permission may have been taken away, before this list was
+        // made.
         self.check_possible().await?;
 
         databases.retain(|database| {
@@ -281,7 +282,7 @@ impl Backup {
         Ok(databases)
     }
 
-    /// Takes a moment of all databases.
+    /// Takes a consistent snapshot of all databases.
     async fn take_cluster_snapshot(&self) -> Result<(Vec<DatabaseInfo>, ClusterSnapshot)> {
         let router = &self.client.router;
         let mut databases = self.databases().await?;
@@ -291,7 +292,8 @@ impl Backup {
                 (by_shard(&mut databases.iter()), router.deadline(self.client.timeout));
             let cluster_snapshot = ClusterSnapshot::take(router, &shards, deadline).await?;
 
-            // A transaction in the moment may have written to a database that was not in the list.
+            // A transaction in the consistent snapshot may have written to a database that was not
+            // in the list.
             let now = self.databases().await?;
             let is_known = |new: &DatabaseInfo| databases.iter().any(|old| old.id == new.id);
             if now.iter().all(is_known) || created == CREATED_DATABASES {
@@ -573,8 +575,8 @@ fn check_totals(shard: ShardId, expected: &[DatabaseTotals], blocks: &[SavedBloc
     Ok(())
 }
 
-/// Keeps only the constraints that are still there `now`, after the moment. The documents of the
-/// moment may break any other, and a restore would then fail.
+/// Keeps only the constraints that are still there `now`, after the consistent snapshot. The
+/// documents of the snapshot may break any other, and a restore would then fail.
 fn forget_dropped_constraints(databases: &mut [DatabaseInfo], now: &[DatabaseInfo]) {
     for info in databases {
         let Some(later) = now.iter().find(|later| later.id == info.id) else { continue };

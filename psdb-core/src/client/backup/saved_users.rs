@@ -19,7 +19,7 @@ use crate::types::{Code, Error, Result};
 pub enum UsersLeftOut {
     /// An embedded database has no users.
     Embedded,
-    /// The user who restores does not have the right `cluster`.
+    /// The user who restores does not have the permission `cluster`.
     NotAllowed,
 }
 

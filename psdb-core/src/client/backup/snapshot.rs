@@ -26,8 +26,8 @@ pub(crate) struct ShardSnapshot {
 }
 
 impl ShardSnapshot {
-    /// Takes a snapshot from a moment, or else from the leader of the shard. It leaves out the
-    /// blocks of databases that still have their `saved` totals.
+    /// Takes a snapshot from a consistent one of all shards, or else from the leader of the shard.
+    /// It leaves out the blocks of databases that still have their `saved` totals.
     ///
     /// # Errors
     ///

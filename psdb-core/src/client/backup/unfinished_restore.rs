@@ -165,8 +165,8 @@ impl UnfinishedRestore {
     ///
     /// # Errors
     ///
-    /// [`Error::PermissionDenied`], whether a restore is unfinished or not: no right for a single
-    /// database names the place of the note.
+    /// [`Error::PermissionDenied`], whether a restore is unfinished or not: no permission for a
+    /// single database names the place of the note.
     pub(crate) async fn check_may_find_all(client: &Client) -> Result<()> {
         Place::Own.read(client).await.map(drop)
     }
@@ -306,8 +306,8 @@ impl Client {
     /// Returns the names of the deleted databases, or `None` if no restore is unfinished. Users
     /// that the restore has added stay. If this call is interrupted, call it again.
     ///
-    /// With the right `admin` for all databases it abandons every restore. With that right for one
-    /// database it abandons the restore that such a user has begun for it.
+    /// With the permission `admin` for all databases it abandons every restore. With that
+    /// permission for one database it abandons the restore that such a user has begun for it.
     ///
     /// # Errors
     ///

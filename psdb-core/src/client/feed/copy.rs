@@ -21,8 +21,8 @@ use crate::types::{
     DatabaseId, DocumentId, Error, Outcome, Result, Timestamp, validate_database_name,
 };
 
-/// How long the creation and the deletion of a target may take at least. They go on after the time
-/// limit of their caller, so that no incomplete copy stays.
+/// How long the creation and the deletion of a target may take at least. They go on after the
+/// timeout of their caller, so that no incomplete copy stays.
 const CLEANUP_TIMEOUT: Duration = Duration::from_mins(1);
 
 /// Deletes a copy that is not complete, also when its future is dropped.

@@ -73,8 +73,8 @@ impl<T> Database<T> {
     ///
     /// # Errors
     ///
-    /// [`Error::InvalidRequest`] for less than 1 second or 1 KiB, [`Error::NotReady`] while a node
-    /// is of release 0.1.1, [`Error::DatabaseNotFound`], [`Error::Unavailable`].
+    /// [`Error::InvalidRequest`] for less than 1 second or 1 KiB, [`Error::DatabaseNotFound`],
+    /// [`Error::Unavailable`].
     pub async fn enable_feed(&self, retention: Retention) -> Result<()> {
         let database = self.untyped();
         let asked = retention.definition(0, 1)?;

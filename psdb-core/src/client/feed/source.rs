@@ -18,7 +18,7 @@ use crate::query::{BoundPrograms, Meter, Purpose, Skipped};
 use crate::sorted::SortedMap;
 use crate::types::{DatabaseId, DocumentId, Error, Outcome, Result, ShardId, Timestamp};
 
-/// The pause before another moment, while only some shards have done a clearing.
+/// The pause before another consistent snapshot, while only some shards have done a clearing.
 const CLEARING_PAUSE: Duration = Duration::from_millis(50);
 
 /// How far a time may be ahead of all clocks. More is a mistake, such as a missing time zone.
@@ -47,7 +47,7 @@ impl Database {
 }
 
 impl Source {
-    /// Asks all shards, or only that of one document. Each answers from a moment of its own.
+    /// Asks all shards, or only that of one document. Each answers from a snapshot of its own.
     #[inline(never)]
     pub(super) fn open<'a>(
         database: &'a Database,
@@ -74,7 +74,7 @@ impl Source {
         })
     }
 
-    /// Asks all shards at one moment, which is inside no transaction and no clearing.
+    /// Asks all shards in one consistent snapshot, which is inside no transaction and no clearing.
     pub(super) async fn at_moment(database: &Database) -> Result<(Source, States, Snapshot)> {
         database.check_feeds()?;
         let (router, name) = (database.router(), database.name());
@@ -270,7 +270,8 @@ impl Source {
     }
 }
 
-/// The error for a caller that has no cursor, when a worker has lost the state of its moment.
+/// The error for a caller that has no cursor, when a worker has lost the state of its consistent
+/// snapshot.
 pub(super) fn moment_lost(error: Error) -> Error {
     let Error::CursorExpired { what } = error else { return error };
     let reason = "it has lost the moment that this call reads".into();

@@ -142,7 +142,7 @@ impl Watch {
         }
     }
 
-    /// Begins with the present documents, and goes on exactly at their moment.
+    /// Begins with the present documents, and goes on exactly after their snapshot.
     pub fn snapshot(self) -> Watch {
         Watch { start: Start::Snapshot, ..self }
     }

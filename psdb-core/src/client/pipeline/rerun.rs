@@ -13,7 +13,7 @@ use crate::query::spill::Records;
 use crate::transport::BoxFuture;
 use crate::types::{Error, Result};
 
-/// The records of all shards, from whole replicas.
+/// The records of all shards, from healthy replicas.
 pub(super) struct Rerunning {
     source: Reader,
     segment: Segment,

@@ -158,7 +158,7 @@ impl<T: FromDocument> Cursor<T> {
     /// [`crate::Error::CursorExpired`] when the cursor was not read for too long or a worker with
     /// further results was restarted, [`crate::Error::Unavailable`] with the shard that did not
     /// answer, [`crate::Error::DeadlineExceeded`] when the next results took longer than this
-    /// client's time limit, [`crate::Error::LambdaRaised`] if the query is strict,
+    /// client's timeout, [`crate::Error::LambdaRaised`] if the query is strict,
     /// [`crate::Error::InvalidDocument`] when a document does not fit `T`.
     pub async fn next(&mut self) -> Option<Result<T>> {
         let document = match self.merge.next().await {

@@ -1,4 +1,4 @@
-//! Idempotency keys: a caller names its write, and can send it again through any client.
+//! Idempotency keys: a caller gives its write a key, and can send it again through any client.
 //!
 //! A key belongs to its user. The key of a write of documents also belongs to the database. Other
 //! users, and writes to other databases, can use the same key for something else.
@@ -40,8 +40,8 @@ pub struct NamedRequest {
     retry: bool,
     sent_ago: Option<Duration>,
     names_documents: bool,
-    /// The shard that keeps the receipt of a transaction with this name, if that is not chosen by
-    /// the name.
+    /// The shard that keeps the receipt of a transaction with this key, if the key does not select
+    /// it.
     home: Option<ShardId>,
 }
 
@@ -92,7 +92,7 @@ impl NamedRequest {
         NamedRequest { user, ..self }
     }
 
-    /// The name of one of the transactions that a write to `database` needs. The shard `home` of
+    /// The key of one of the transactions that a write to `database` needs. The shard `home` of
     /// that database keeps its receipt.
     pub(crate) fn part_in(
         self,

@@ -14,7 +14,7 @@
 //! 2. The leader says who the voters are. The client's map only says whom to ask.
 //! 3. A lookup ends as soon as its own shards are decided.
 //!
-//! **See also:** `raft::group::reads::witness` for why this is linearizable.
+//! **See also:** `raft::group::reads::term_report` for why this is linearizable.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -58,7 +58,7 @@ impl Attempt {
         self.conclude_noting(is_ok, Bytes::new())
     }
 
-    /// As [`Attempt::conclude`], and keeps `note` with the name of the transaction.
+    /// As [`Attempt::conclude`], and keeps `note` with the idempotency key of the transaction.
     #[inline(never)]
     pub(crate) fn conclude_noting(
         &mut self,

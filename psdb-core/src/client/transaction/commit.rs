@@ -42,7 +42,7 @@ struct PrepareRound {
 }
 
 impl Transaction {
-    /// Commits, and keeps `note` with the name of the transaction.
+    /// Commits, and keeps `note` with the idempotency key of the transaction.
     #[inline(never)]
     pub(crate) fn commit_noting(&self, note: Bytes) -> BoxFuture<'_, Result<()>> {
         Box::pin(async move {
@@ -59,7 +59,8 @@ impl Transaction {
             };
             let prepare_round = match self.prepare_round(note).await {
                 Ok(prepare_round) => prepare_round,
-                // Its unique values may be taken by an earlier transaction with the same name.
+                // Its unique values may be taken by an earlier transaction with the same
+                // idempotency key.
                 Err(error) => return Err(self.fail(self.check_name().await.err().unwrap_or(error))),
             };
 

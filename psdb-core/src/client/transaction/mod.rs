@@ -75,12 +75,12 @@ enum Handle {
 type Turn<'a> = Option<tokio::sync::MutexGuard<'a, ()>>;
 
 struct Shared {
-    /// Outside any scope, and without the name.
+    /// Outside any scope, and without the idempotency key.
     client: Client,
     name: Option<Name>,
     /// How many attempts came before this one.
     attempt: u32,
-    /// The time limit, and when it ends.
+    /// The timeout, and its deadline.
     limit: (Duration, Instant),
     holder: u64,
     turn: tokio::sync::Mutex<()>,
@@ -98,8 +98,8 @@ impl Client {
     /// happen at one moment, over any databases and shards, or none of its writes does.
     ///
     /// After a conflict the closure runs again, so it should have no other effects. It never sees a
-    /// state that did not exist. All runs together have the time limit of this client. To give the
-    /// transaction a name, call [`Client::named`] first.
+    /// state that did not exist. All runs together have the timeout of this client. To give the
+    /// transaction an idempotency key, call [`Client::named`] first.
     ///
     /// On [`Transaction::client`] the closure runs once, as a part of that transaction. If it
     /// fails, the whole transaction does.
@@ -107,9 +107,8 @@ impl Client {
     /// # Errors
     ///
     /// That of the closure; nothing is written then. [`Error::UniqueViolation`],
-    /// [`Error::RuleViolated`], [`Error::TransactionLimit`], [`Error::TransactionApplied`].
-    /// [`Error::NotReady`] while a node is of a release before 0.1.2. After [`Error::Unavailable`],
-    /// [`Error::outcome`] says whether it may be committed.
+    /// [`Error::RuleViolated`], [`Error::TransactionLimit`], [`Error::TransactionApplied`]. After
+    /// [`Error::Unavailable`], [`Error::outcome`] says whether it may be committed.
     ///
     /// # Examples
     ///
@@ -165,7 +164,7 @@ impl Client {
     ///
     /// # Errors
     ///
-    /// As [`Client::transaction`]. The time limit cannot interrupt the closure, but ends the
+    /// As [`Client::transaction`]. The timeout cannot interrupt the closure, but ends the
     /// transaction.
     ///
     /// # Panics
@@ -364,8 +363,8 @@ impl Transaction {
         Ok(())
     }
 
-    /// Fails if a transaction with its name is committed. A closure that has been applied may fail
-    /// when it runs again, and must not hide that.
+    /// Fails if a transaction with its idempotency key is committed. A closure that has been
+    /// applied may fail when it runs again, and must not hide that.
     async fn check_name(&self) -> Result<()> {
         let Some(name) = self.0.name else { return Ok(()) };
         let deadline = self.router().deadline(self.0.client.timeout);

@@ -1,4 +1,4 @@
-//! The name of a transaction. One shard, its *home*, keeps the outcome for an hour.
+//! The idempotency key of a transaction. One shard, its *home*, keeps the outcome for an hour.
 //!
 //! **See also:** `shard::transactions::receipts`.
 
@@ -17,16 +17,16 @@ use crate::types::{Error, Feature, GroupId, LogIndex, Result, ShardId};
 /// For how long an outcome is certain to be known.
 const KNOWN_FOR: Duration = Duration::from_hours(1);
 
-/// What has become of a transaction with a name.
+/// What has become of a transaction with an idempotency key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum TransactionOutcome {
     /// It was applied.
     Committed,
-    /// It was not applied, and no transaction with this name ever will be.
+    /// It was not applied, and no transaction with this key ever will be.
     Aborted,
 }
 
-/// The name of a transaction.
+/// The idempotency key of a transaction.
 #[derive(Clone, Copy)]
 pub(crate) struct Name {
     pub(crate) key: NamedRequest,
@@ -34,7 +34,7 @@ pub(crate) struct Name {
 
 impl Name {
     /// The shard that keeps the outcome. In an embedded database it is the one that databases
-    /// share, so a name costs no second entry.
+    /// share, so a key costs no second entry.
     pub(super) async fn home(self, router: &RouterCore, deadline: Instant) -> Result<ShardId> {
         if let Some(home) = self.key.home() {
             return Ok(home);
@@ -46,7 +46,7 @@ impl Name {
         Ok(ShardId((self.key.hash() % u64::from(shards.max(1))) as u32))
     }
 
-    /// The note of the transaction that is committed under this name, if there is one. With
+    /// The note of the transaction that is committed under this key, if there is one. With
     /// `settles`, there will be none later either.
     #[inline(never)]
     pub(crate) fn outcome(
@@ -99,8 +99,9 @@ impl Name {
 }
 
 impl Client {
-    /// Finds out what has become of a transaction that had this name ([`Client::named`]), after an
-    /// error with an unknown outcome. Any client of the same user can ask, for an hour.
+    /// Finds out what has become of a transaction that had this idempotency key
+    /// ([`Client::named`]), after an error with an unknown outcome. Any client of the same user can
+    /// ask, for an hour.
     ///
     /// The answer is final: if the transaction is not committed now, it never will be.
     ///

@@ -160,7 +160,8 @@ impl Transaction {
         Ok(())
     }
 
-    /// Sends reads to their shards, and then checks that all that was read is of one moment.
+    /// Sends reads to their shards, and then checks that all that was read is one consistent
+    /// snapshot.
     async fn read(
         &self,
         asked: Vec<(ShardId, ShardEnvelope)>,

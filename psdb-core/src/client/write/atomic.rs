@@ -1,14 +1,14 @@
 //! Calls that need a transaction, also if their caller has none.
 //!
 //! Invariant: under an idempotency key such a call is applied once, and a retry gets the first
-//! answer. The answer is the note of a receipt, which the transaction keeps with its name.
+//! answer. The answer is the note of a receipt, which the transaction keeps with its key.
 //!
-//! | the call | the name of its transaction | its receipt is kept |
+//! | the call | the idempotency key of its transaction | its receipt is kept |
 //! |---|---|---|
-//! | an atomic insertion | its key | on the shard that the name selects |
+//! | an atomic insertion | its key | on the shard that the key selects |
 //! | any other write of documents | made from its key and the database's id | with the database |
 //!
-//! **See also:** `old_receipts` for the names of release 0.1.2, `once` for changes of constraints.
+//! **See also:** `old_receipts` for the keys of release 0.1.2, `once` for changes of constraints.
 
 use std::sync::Arc;
 
@@ -28,12 +28,12 @@ use crate::protocol::{DatabaseNote, ShardRequest};
 use crate::transport::BoxFuture;
 use crate::types::{Case, DatabaseId, Error, Feature, GroupId, Limits, Outcome, Result, ShardId};
 
-/// The name of a transaction, and what makes its note from its result.
+/// The idempotency key of a transaction, and what makes its note from its result.
 type Naming<'a, T> = (NamedRequest, &'a (dyn Fn(&T) -> Bytes + Sync));
 
 /// The receipt that a write leaves.
 struct ReceiptPlan {
-    /// The name of its transaction.
+    /// The idempotency key of its transaction.
     name: NamedRequest,
     /// The hash of the call, which the note has before the result.
     content: Option<u64>,
@@ -64,7 +64,7 @@ impl Database {
         }
     }
 
-    /// The error of a transaction, for a caller that has begun none. Its time limit is the call's.
+    /// The error of a transaction, for a caller that has begun none. Its timeout is the call's.
     fn without_transaction(&self, error: Error) -> Error {
         match error {
             error if error.case() == Some(Case::TransactionTimeout) => {
@@ -77,7 +77,7 @@ impl Database {
     }
 
     /// As [`Database::atomically`], for a write. `number` tells the transactions of one call apart.
-    /// Without one, the key of the call is the name of the transaction.
+    /// Without one, the key of the call is that of the transaction.
     pub(crate) async fn write_atomically<T, F>(
         &self,
         call: WriteCall,
@@ -95,7 +95,7 @@ impl Database {
             return self.atomically(None, work).await;
         };
 
-        // Each transaction of a call has the whole time limit.
+        // Each transaction of a call has the whole timeout.
         let (call, work) = (call.until(self.router().deadline(self.timeout())), &work);
         let write = |route: Arc<Route>| async move {
             let database = self.with_id(route.info.id);

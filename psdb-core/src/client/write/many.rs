@@ -68,7 +68,7 @@ impl<T: FromDocument> Database<T> {
     ///
     /// Each document is updated once, in a version in which it matched. A document that another
     /// client changes at the same time is checked again. Not all or nothing: readers see some
-    /// documents updated before the others. The client's time limit applies to each batch of
+    /// documents updated before the others. The client's timeout applies to each batch of
     /// documents.
     ///
     /// # Errors
@@ -340,7 +340,7 @@ impl ShardJob {
         self.database.write_atomically(self.call, number, change).await
     }
 
-    /// Gives the call its whole time limit again, because it has made progress.
+    /// Gives the call its whole timeout again, because it has made progress.
     fn renew_deadline(&mut self) {
         self.call = self.call.until(self.database.router().deadline(self.database.timeout()));
     }

@@ -1,8 +1,8 @@
 //! Finds the receipts that release 0.1.2 has left, so that a retry works across the upgrade.
 //!
-//! That release makes the name of a receipt from the name of the database. Its clients still do so
-//! after the upgrade. So before a write uses its own receipt, it settles the old name: an attempt
-//! of that release is either committed already, or never will be.
+//! That release makes the key of a receipt from the name of the database. Its clients still do so
+//! after the upgrade. So before a write uses its own receipt, it settles the old key: an attempt of
+//! that release is either committed already, or never will be.
 //!
 //! An old receipt does not say which database of that name it is from. It counts for a write that
 //! is marked as a retry. For any other write, an inserted document must still be there.
@@ -31,8 +31,8 @@ pub(crate) trait Inserts {
 }
 
 impl Database {
-    /// Settles the old name of transaction `number` of a call. `new_name` is its present one.
-    /// Returns the result of an attempt that is committed under the old name.
+    /// Settles the old key of transaction `number` of a call. `new_name` is its present one.
+    /// Returns the result of an attempt that is committed under the old key.
     pub(super) async fn old_receipt<T: DeserializeOwned + Inserts>(
         &self,
         call: WriteCall,

@@ -186,7 +186,7 @@ impl Database {
             return Ok(None);
         }
 
-        // A copy needs the right to administer only its target.
+        // A copy needs the permission to administer only its target.
         let database = if let LongChange::Copy { name, .. } = asked { name } else { self.name() };
         let content = digest::hash(&frame::encode(&content));
         let request =

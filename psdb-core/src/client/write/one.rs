@@ -109,8 +109,7 @@ impl<T> WriteOne<T> {
     /// the id of a deleted one has another. Together with [`WriteOne::if_version`] this means:
     /// exactly the document that was read.
     ///
-    /// Otherwise the error is [`Error::VersionConflict`]. It is [`Error::NotReady`] while a node is
-    /// of a release before 0.1.2.
+    /// Otherwise the error is [`Error::VersionConflict`].
     ///
     /// # Examples
     ///
