@@ -1,4 +1,4 @@
-//! Users, their rights and their tokens, and what each request needs.
+//! Users, their permissions and their tokens, and what each request needs.
 //!
 //! ```text
 //! read ⊂ write ⊂ admin     of one database, or of all
@@ -63,7 +63,7 @@ pub struct Right {
 }
 
 impl Right {
-    /// Reads `read`, `write:films` or `cluster`. Without a database the right is for all.
+    /// Reads `read`, `write:films` or `cluster`. Without a database the permission is for all.
     ///
     /// # Errors
     ///
@@ -157,7 +157,7 @@ pub struct UserRecord {
 pub struct TokenRecord {
     /// Its name, unique for its user.
     pub name: String,
-    /// Whose rights it has.
+    /// Whose permissions it has.
     pub user: String,
     /// When it ends.
     pub expires_at: Timestamp,
@@ -241,8 +241,8 @@ impl AccessRules {
             || (OwnDatabase::is_reserved(name) && self.allows(user, Need::Cluster))
     }
 
-    /// The rights that name a database, each with its user. They also apply to a later database of
-    /// this name.
+    /// The permissions that name a database, each with its user. They also apply to a later
+    /// database of this name.
     pub fn rights_on(&self, database: &str) -> Vec<(String, Right)> {
         let mut found = Vec::new();
         for (user, record) in &self.users {
@@ -272,18 +272,18 @@ pub enum AccessChange {
         /// The argon2id hash of the password, in PHC form.
         password: Hidden<String>,
     },
-    /// Gives a user a right.
+    /// Gives a user a permission.
     Grant {
         /// The user.
         name: String,
-        /// The right.
+        /// The permission.
         right: Right,
     },
-    /// Takes a right from a user.
+    /// Takes a permission from a user.
     Revoke {
         /// The user.
         name: String,
-        /// The right, exactly as it was given.
+        /// The permission, exactly as it was given.
         right: Right,
     },
     /// Removes a user with its tokens.
@@ -293,7 +293,7 @@ pub enum AccessChange {
     },
     /// Sets whether requests without a user are refused.
     Require(bool),
-    /// Adds a token with the rights of a user.
+    /// Adds a token with the permissions of a user.
     CreateToken {
         /// The user.
         user: String,
@@ -655,7 +655,7 @@ fn operation_of_writes<'w>(writes: impl IntoIterator<Item = &'w WriteOp>) -> Ope
 
 #[cfg(test)]
 mod tests {
-    //! Proves which rights are enough for which needs.
+    //! Proves which permissions are enough for which needs.
 
     use super::*;
     use crate::types::{ClientId, LogIndex};

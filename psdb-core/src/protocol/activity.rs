@@ -38,7 +38,7 @@ impl WorkerActivity {
 pub struct SlowQuery {
     /// When it ended.
     pub time: Timestamp,
-    /// What it has read. Its lambdas have users' values, so they need the right to read this.
+    /// What it has read. Its lambdas have users' values, so they need the permission to read this.
     pub database: DatabaseId,
     /// Where it ran.
     pub shard: ShardId,

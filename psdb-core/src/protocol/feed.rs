@@ -1,8 +1,8 @@
 //! The messages of the change feed. All of them need level 4.
 //!
 //! ```text
-//! FeedState on each shard, at one moment ─► Read after that stamp ─► Read ...   (long polls)
-//!                                           └─ a large record: Piece ...
+//! FeedState in a consistent snapshot ─► Read after that stamp ─► Read ...   (long polls)
+//!                                        └─ a large record: Piece ...
 //! ```
 //! A worker keeps nothing for a reader between two requests.
 //!

@@ -212,8 +212,7 @@ pub struct ShardInfo {
     pub bytes: u64,
 }
 
-/// A worker's report about itself, besides its heartbeats. Masters of earlier releases cannot read
-/// it.
+/// A worker's report about itself, besides its heartbeats.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Condition {
     /// The worker's name.
@@ -358,9 +357,9 @@ pub enum MasterRequest {
         /// How long ago.
         age: Duration,
     },
-    /// A request about users. Masters of earlier releases cannot read it.
+    /// A request about users.
     Access(AccessRequest),
-    /// A change, with the owner of its request id. Masters of earlier releases cannot read it.
+    /// A change, with the owner of its request id.
     Owned {
         /// Who sends the change.
         owner: RequestOwner,
@@ -370,13 +369,12 @@ pub enum MasterRequest {
     },
     /// Returns the release of the node that is asked. Nodes before 0.1.2 cannot read it.
     GetRelease,
-    /// Returns the databases that PSDB keeps for itself. Masters of earlier releases cannot read
-    /// it.
+    /// Returns the databases that PSDB keeps for itself.
     ListOwnDatabases,
-    /// Returns the level of the masters' group. Masters before release 0.1.2 refuse this request.
+    /// Returns the level of the masters' group.
     GetLevel,
     /// Replaces all definitions of a database, if they are still the known ones. Returns the
-    /// database as it is then. Masters before release 0.1.2 cannot read it.
+    /// database as it is then.
     Redefine {
         /// Makes a repeated request apply once.
         request: RequestId,
@@ -414,11 +412,11 @@ pub enum MasterRequest {
     SkipTokens {
         /// The number.
         floor: u64,
-        /// The database that is restored, if the right for it has to be enough. The floor must not
-        /// be ahead of the masters' clock then, so that its user cannot use up the tokens.
+        /// The database that is restored, if the permission for it has to be enough. The floor must
+        /// not be ahead of the masters' clock then, so that its user cannot use up the tokens.
         database: Option<String>,
     },
-    /// Ends a claim whose user has lost its right, whether it waits or was just granted.
+    /// Ends a claim whose user has lost its permission, whether it waits or was just granted.
     /// Repeatable.
     WithdrawClaim {
         /// The id of the claim.
@@ -426,7 +424,7 @@ pub enum MasterRequest {
         /// The lock.
         name: String,
     },
-    /// Returns the rights that name a database. A user without `cluster` gets only its own.
+    /// Returns the permissions that name a database. A user without `cluster` gets only its own.
     RightsOn {
         /// The name of the database, which need not exist.
         database: String,
@@ -504,11 +502,11 @@ pub enum MasterResponse {
     Survey(Box<WorkerSurvey>),
     /// The last fencing token.
     TokenMark(TokenMark),
-    /// Rights, each with its user.
+    /// Permissions, each with its user.
     Rights(Vec<(String, Right)>),
     /// What a worker has answered.
     Activity(Box<WorkerActivity>),
-    /// The caller's user with its rights, if it has one.
+    /// The caller's user with its permissions, if it has one.
     Session(Option<(String, Vec<Right>)>),
     /// The answer to [`MasterRequest::ReserveKey`].
     KeyReserved {

@@ -1,4 +1,4 @@
-//! The operations of PSDB, each with the right that it needs, its limit class and its effect.
+//! The operations of PSDB, each with the permission that it needs, its limit class and its effect.
 //!
 //! A front end only says which operation a request is: a method of gRPC, a message of the Rust
 //! client, a command of the shell. Who may send the request, which limit counts for it and when it
@@ -9,7 +9,7 @@
 
 use super::access::{Need, Role, need_of_lock};
 
-/// The right that an operation needs for its subject.
+/// The permission that an operation needs for its subject.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Requires {
     Nothing,
@@ -114,13 +114,13 @@ operations! {
     /// Lists the fields that documents have.
     Describe: Read, Query, Reads;
 
-    /// Runs several operations as one transaction. Each needs its own right.
+    /// Runs several operations as one transaction. Each needs its own permission.
     Batch: User, Query, Writes;
     /// Begins a transaction.
     Begin: User, Query, Reads;
-    /// Begins a transaction that reads one moment.
+    /// Begins a transaction that reads a consistent snapshot.
     BeginReadOnly: Read, Query, Reads;
-    /// Commits a transaction. The rights of its operations are checked again.
+    /// Commits a transaction. The permissions of its operations are checked again.
     Commit: User, Short, Writes;
     /// Aborts a transaction.
     Abort: User, Short, Writes;
@@ -201,7 +201,7 @@ operations! {
     AddMaster: Cluster, Short, Administers;
     /// Removes a master.
     RemoveMaster: Cluster, Short, Administers;
-    /// Closes the way back from an upgrade that is held.
+    /// Ends the option of a rollback for an upgrade that is held.
     FinishUpgrade: Cluster, Short, Administers;
     /// Moves all replicas off a worker, or ends that.
     DrainWorker: Cluster, Short, Administers;
@@ -214,17 +214,17 @@ operations! {
 
     /// Checks a password, and returns a token.
     Login: Nothing, Short, Administers;
-    /// Reads the caller's own name and rights.
+    /// Reads the caller's own name and permissions.
     Session: User, Short, Reads;
     /// Adds a user.
     CreateUser: Cluster, Short, Administers;
-    /// Lists users, rights and tokens.
+    /// Lists users, permissions and tokens.
     ListUsers: Cluster, Short, Reads;
     /// Sets the password of a user.
     SetPassword: Own, Short, Administers;
-    /// Gives a user a right.
+    /// Gives a user a permission.
     Grant: Cluster, Short, Administers;
-    /// Takes a right from a user.
+    /// Takes a permission from a user.
     Revoke: Cluster, Short, Administers;
     /// Deletes a user.
     DeleteUser: Cluster, Short, Administers;

@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 use super::{AccessRules, Hidden, Right, TokenHash};
 use crate::types::Timestamp;
 
-/// Users with their rights and tokens.
+/// Users with their permissions and tokens.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SavedUsers {
     /// Whether requests without a user were refused.
@@ -37,7 +37,7 @@ pub struct SavedUser {
 pub struct SavedToken {
     /// Its name, unique for its user.
     pub name: String,
-    /// Whose rights it has.
+    /// Whose permissions it has.
     pub user: String,
     /// The SHA-256 hash of the token.
     pub hash: Hidden<TokenHash>,

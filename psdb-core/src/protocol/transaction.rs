@@ -191,10 +191,10 @@ pub struct Writes {
     pub claimed: Vec<u64>,
 }
 
-/// The name of a transaction, which one shard keeps with its outcome.
+/// The idempotency key of a transaction, which one shard keeps with its outcome.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Receipt {
-    /// The hash of the name. The leader makes it one of the user.
+    /// The hash of the key. The leader makes it one of the user.
     pub name: u64,
     /// What a retry has to know.
     pub note: Bytes,
@@ -231,7 +231,7 @@ pub struct TransactionPart {
     pub seen: Seen,
     /// What to write.
     pub writes: Vec<Writes>,
-    /// The name, if this shard keeps it.
+    /// The idempotency key, if this shard keeps it.
     pub receipt: Option<Receipt>,
     /// The other shards of the transaction, each with its [`Seen::since`].
     pub others: Vec<(ShardId, LogIndex)>,
@@ -309,7 +309,7 @@ pub enum TransactionRequest {
         /// The orders of all votes, joined.
         order: FeedOrder,
     },
-    /// Returns whether a transaction with this name is committed.
+    /// Returns whether a transaction with this idempotency key is committed.
     Outcome {
         /// See [`Receipt::name`].
         name: u64,
@@ -371,7 +371,7 @@ pub enum TransactionResponse {
         /// The place in the feeds that a yes proposes.
         order: FeedOrder,
     },
-    /// The note of the transaction with this name; `None` unless it is committed.
+    /// The note of the transaction with this idempotency key; `None` unless it is committed.
     Outcome(Option<Bytes>),
     /// The attempts that are prepared and not finished.
     Undecided(Vec<TransactionId>),
