@@ -82,7 +82,7 @@ pub struct Attempts {
     reason: Option<String>,
     /// The node whose answer that reason is. It says more than the silence of other nodes.
     refused_by: Option<Address>,
-    /// The longest time limit that an attempt has used up, and its reason.
+    /// The longest timeout that an attempt has used up, and its reason.
     longest_timeout: Option<(Duration, String)>,
     /// The leader's last error, if that was [`Error::Overloaded`].
     overload: Option<Error>,

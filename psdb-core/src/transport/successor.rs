@@ -118,7 +118,7 @@ impl Successors {
         own_view.is_none_or(|believed| believed == *silent).then_some(leader)
     }
 
-    /// Returns the leader that the node `to` names. A node of release 0.1.1 names none.
+    /// Returns the leader that the node `to` names.
     async fn who_leads(
         &self,
         Target { service, group, .. }: Target<'_>,
