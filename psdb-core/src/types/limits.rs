@@ -57,7 +57,8 @@ impl Limits {
     pub const LOCK_QUEUE: usize = 256;
     /// The largest number of users.
     pub const USERS: usize = 1_000;
-    /// The largest number of tokens of all users together, while a node is of release 0.1.1.
+    /// The largest number of tokens of all users together, in a cluster without the limit for each
+    /// user.
     pub const TOKENS: usize = 1_000;
     /// The largest number of tokens of one user.
     pub const USER_TOKENS: usize = 100;

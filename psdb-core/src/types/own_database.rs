@@ -2,7 +2,7 @@
 //!
 //! They are stored and replicated like all others. But their names begin with `$`, which
 //! `validate_database_name` has never allowed. So no database of a user has such a name, and no
-//! right names one. Lists, counts of databases and backups leave them out.
+//! permission names one. Lists, counts of databases and backups leave them out.
 //!
 //! To add one, add a variant. Masters create them only with `Feature::OwnDatabases`, because a
 //! master of an earlier release would show them to users.

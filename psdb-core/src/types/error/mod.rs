@@ -285,7 +285,7 @@ pub enum Error {
         /// Whether a write may have been applied.
         outcome: Outcome,
     },
-    /// The time limit of the request has passed. Try again, or allow more time.
+    /// The timeout of the request has passed. Try again, or allow more time.
     #[error("{what} did not answer within {} ms", after.as_millis())]
     DeadlineExceeded {
         /// What should have answered.
@@ -476,7 +476,8 @@ pub enum Error {
         /// How it has ended.
         reason: String,
     },
-    /// An earlier transaction with this name was committed, so this one has changed nothing.
+    /// An earlier transaction with this idempotency key was committed, so this one has changed
+    /// nothing.
     #[error("a transaction with this name is committed already; it was not applied again")]
     TransactionApplied,
     /// Another document has this value of a unique index, or would get it in the same call. Use
