@@ -48,13 +48,13 @@ impl Connector {
         }
     }
 
-    /// Sets the time limits.
+    /// Sets the timeouts.
     pub fn options(self, options: ConnectOptions) -> Connector {
         Connector { options, ..self }
     }
 
-    /// Accepts only nodes whose certificates are from an authority in this PEM file, and uses TLS
-    /// also if the URL has no scheme.
+    /// Accepts only nodes whose certificates are from a CA in this PEM file, and uses TLS also if
+    /// the URL has no scheme.
     pub fn authority(self, file: impl Into<PathBuf>) -> Connector {
         Connector { authority: Some(file.into()), ..self }
     }
@@ -72,7 +72,7 @@ impl Connector {
         Connector { credentials: Some(credentials), ..self }
     }
 
-    /// Uses the rights of this token.
+    /// Uses the permissions of this token.
     pub fn token(self, token: &str) -> Connector {
         Connector { credentials: Some(Credentials::Token(Hidden(token.to_owned()))), ..self }
     }

@@ -47,8 +47,8 @@ impl Default for ConnectOptions {
 /// Connects to a cluster. `url` names one or more of its nodes, masters or workers.
 ///
 /// `url` is `psdb://host:port,host:port`; the scheme is optional. With `psdbs://` the connections
-/// are encrypted, and the certificates of the nodes must be from an authority that the operating
-/// system trusts. [`Connector`] accepts other authorities.
+/// are encrypted, and the certificates of the nodes must be from a CA that the operating system
+/// trusts. [`Connector`] accepts other CAs.
 ///
 /// # Errors
 ///
@@ -59,7 +59,7 @@ pub async fn connect(url: &str) -> Result<Client> {
     connect_with(url, ConnectOptions::default()).await
 }
 
-/// Connects as [`connect`] does, with other time limits.
+/// Connects as [`connect`] does, with other timeouts.
 ///
 /// Prefer [`Connector`], which also has the settings for TLS and users.
 ///

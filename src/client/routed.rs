@@ -216,8 +216,8 @@ impl Routed {
 
     /// Sends a message. If it was not sent and its receiver has a new address, sends it again.
     ///
-    /// Each step has its own time limit, instead of one for the whole function. So if the node
-    /// could not be reached in time, the error says that the message was not sent.
+    /// Each step has its own timeout, instead of one for the whole function. So if the node could
+    /// not be reached in time, the error says that the message was not sent.
     async fn exchange(&self, to: &Address, message: Message) -> Result<Bytes, TransportError> {
         let begin = self.env.instant();
         let known = self.address_of(to);
