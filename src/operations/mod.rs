@@ -1,9 +1,9 @@
 //! The operations on documents, for programs that get their requests as data.
 //!
 //! ```text
-//! gRPC ──┐ decode                            ┌─ QuerySpec, GroupSpec ─► Rows, Groups
-//!        ├───────► Operation: right, limit ──┤
-//! shell ─┘                       Documents ──└─ WriteSpec ─► receipts and documents
+//! gRPC ──┐ decode                                 ┌─ QuerySpec, GroupSpec ─► Rows, Groups
+//!        ├───────► Operation: permission, limit ──┤
+//! shell ─┘                            Documents ──└─ WriteSpec ─► receipts and documents
 //! ```
 //! The server and the shell only decode a request, call [`Documents`], and encode its answer. So
 //! both have the same abilities, and the same errors. Databases, indexes, locks, nodes and users
@@ -61,7 +61,7 @@ pub enum Reading {
     /// The latest state of each shard.
     #[default]
     Latest,
-    /// One moment over all shards ([`Database::at_one_moment`]).
+    /// A consistent snapshot of all shards ([`Database::at_one_moment`]).
     AtOneMoment,
     /// The state of any replica that is at most this old ([`Database::stale_ok`]).
     Stale(Duration),
