@@ -4,7 +4,7 @@
 //! and the SHA-256 hash of a token: a token is random and long, so a slow hash would not protect it
 //! better.
 //!
-//! **See also:** `psdb_core::protocol`, for rights.
+//! **See also:** `psdb_core::protocol`, for permissions.
 
 mod login;
 mod password;
