@@ -32,7 +32,7 @@ use super::{HTTP2, Stream, TlsFailure, node_name_in, provider};
 ///
 /// # Errors
 ///
-/// A sentence that says what is wrong, such as a list without authorities.
+/// A sentence that says what is wrong, such as a list without CAs.
 pub fn config_for_clients(
     authorities: RootCertStore,
     certified: Option<CertifiedKey>,

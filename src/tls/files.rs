@@ -43,7 +43,7 @@ impl Validity {
     }
 }
 
-/// Reads a certificate, with the certificates between it and its authority, and its private key.
+/// Reads a certificate, with the certificates between it and its CA, and its private key.
 ///
 /// # Errors
 ///
@@ -60,7 +60,7 @@ pub fn read_own_certificate(cert: &Path, key: &Path) -> Result<CertifiedKey, Str
     Ok(certified)
 }
 
-/// Reads the certificates of the authorities that may sign the other side's certificate.
+/// Reads the certificates of the CAs that may sign the other side's certificate.
 ///
 /// # Errors
 ///
@@ -75,7 +75,7 @@ pub fn read_authorities(path: &Path) -> Result<RootCertStore, String> {
     Ok(authorities)
 }
 
-/// The authorities that the operating system trusts.
+/// The CAs that the operating system trusts.
 ///
 /// # Errors
 ///

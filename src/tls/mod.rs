@@ -1,7 +1,7 @@
 //! Encrypts connections with TLS, for clients and for nodes.
 //!
 //! ```text
-//! files ─► authorities, own certificate ─► a configuration ─► TlsDialer ─► Stream
+//! files ─► CAs, own certificate ─► a configuration ─► TlsDialer ─► Stream
 //! ```
 //! A client checks that the certificate of a node is for the host that it connects to. Nodes check
 //! each other by name instead, since hosts change more often than names: the certificate of a node

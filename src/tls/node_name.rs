@@ -1,7 +1,7 @@
 //! The URI that makes a certificate that of a node: `psdb://node/NAME`.
 //!
-//! A host name could not do this: the authority of a cluster may also sign certificates of clients,
-//! and a client's certificate must not open the ports for nodes.
+//! A host name could not do this: the CA of a cluster may also sign certificates of clients, and a
+//! client's certificate must not open the ports for nodes.
 
 use rustls::pki_types::CertificateDer;
 

@@ -59,7 +59,7 @@ pub fn explain_certificate(error: &CertificateError) -> String {
         CertificateError::NotValidYet | CertificateError::NotValidYetContext { .. } => {
             "its certificate is not valid yet: compare the clocks".into()
         }
-        // Two authorities may have the same name, and then only the signature is wrong.
+        // Two CAs may have the same name, and then only the signature is wrong.
         CertificateError::UnknownIssuer | CertificateError::BadSignature => {
             "its certificate is not from an authority that this side trusts".into()
         }

@@ -32,8 +32,8 @@ impl Stream {
         matches!(self, Stream::Encrypted(_))
     }
 
-    /// The certificate of the other side, and those between it and its authority; empty if it has
-    /// shown none.
+    /// The certificate of the other side, and those between it and its CA; empty if it has shown
+    /// none.
     pub fn certificates(&self) -> &[CertificateDer<'static>] {
         match self {
             Stream::Plain(_) => &[],
