@@ -167,16 +167,12 @@ async fn round(
 ) -> psdb::Result<(Judgement, Option<bank_workload::Judgement>)> {
     let world = World::real();
     let registers = Registers::create(&clients[0], database, number, REGISTERS).await?;
-    let bank = match Bank::create(&world, &clients[0].database(database), number, ACCOUNTS).await {
-        Ok(bank) => Some(bank),
-        Err(psdb::Error::NotReady { .. }) => None,
-        Err(error) => return Err(error),
-    };
+    let bank = Bank::create(&world, &clients[0].database(database), number, ACCOUNTS).await?;
 
     let is_over = move || Instant::now() >= end;
     let mut customers = Vec::new();
     for client in clients.iter().cloned() {
-        let Some(bank) = bank.clone() else { break };
+        let bank = bank.clone();
         let customer = async move { bank.use_until(client, LONGEST_PAUSE, is_over).await };
         customers.push(world.spawn(customer));
     }
@@ -197,10 +193,10 @@ async fn round(
     }
 
     let registers = registers.judge(&clients[0]).await?;
-    match bank.filter(|_| registers.violation.is_none()) {
-        Some(bank) => Ok((registers, Some(bank.judge(&clients[0]).await?))),
-        None => Ok((registers, None)),
+    if registers.violation.is_some() {
+        return Ok((registers, None));
     }
+    Ok((registers, Some(bank.judge(&clients[0]).await?)))
 }
 
 /// Writes the verdict, for people or for programs.

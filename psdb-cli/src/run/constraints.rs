@@ -4,13 +4,11 @@
 
 use std::time::Duration;
 
-use psdb::Error;
 use psdb::client::{Constraints, Expiry, ExpiryInfo, Rule, UniqueIndex};
 
 use super::indexes::field_list;
 use super::{Done, Runner};
 use crate::command::Constraint;
-use crate::failure::Failure;
 use crate::output::Json;
 use crate::output::simple::{age, plural, table};
 
@@ -77,18 +75,9 @@ impl Runner {
         self.output.answer("expiry", &text, fields)
     }
 
-    /// The constraints of a database, for commands that also work on a cluster of an earlier
-    /// release; `None` there.
-    pub(super) async fn constraints_of(&self, name: &str) -> Result<Option<Constraints>, Failure> {
-        match self.client().database(name).constraints().await {
-            Err(Error::NotReady { .. }) => Ok(None),
-            found => Ok(Some(found?)),
-        }
-    }
-
     /// Names the constraints of a database on standard error, if it has any.
     pub(super) async fn note_constraints(&mut self, database: &str) -> Done {
-        for row in self.constraints_of(database).await?.iter().flat_map(rows) {
+        for row in rows(&self.client().database(database).constraints().await?) {
             let [kind, name, definition] = &row[..] else { continue };
             let name = if name.is_empty() { String::new() } else { format!(" '{name}'") };
             self.output.note(&format!("{kind}{name}: {definition}"));

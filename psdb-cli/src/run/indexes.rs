@@ -97,7 +97,7 @@ impl Runner {
         text: Option<String>,
         indexes: &[IndexInfo],
     ) -> Done {
-        let unique = self.constraints_of(database).await?.map(|all| all.unique).unwrap_or_default();
+        let unique = self.client().database(database).constraints().await?.unique;
         let unique_of = |index: &IndexInfo| unique.iter().find(|found| found.name == index.name);
         let is_building = indexes.iter().any(|index| index.state == IndexState::Building);
         let indexed = self.client().database(database);

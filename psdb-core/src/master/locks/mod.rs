@@ -93,7 +93,7 @@ impl Core {
                 // The answer has to arrive before the client's timeout.
                 let until = self.env.instant() + timeout / 3 * 2;
                 let write = sender.write(request);
-                let mut claim = self.claim_of(metadata, &name, &write.id);
+                let mut claim = Core::claim_of(metadata, &name, &write.id);
                 let command = LockCommand::Acquire {
                     name: name.clone(),
                     claim,
@@ -107,7 +107,7 @@ impl Core {
                 } else {
                     first_answer = Some(self.change_locks(Some(write), command, timeout).await?);
                     // An earlier attempt may have come first.
-                    claim = self.claim_of(&self.group.state(), &name, &write.id);
+                    claim = Core::claim_of(&self.group.state(), &name, &write.id);
                 }
                 self.keep_place(&name, claim, timeout).await.map_err(claim_error)?;
                 self.await_claim(&name, claim, first_answer, until).await.map_err(claim_error)
@@ -165,7 +165,7 @@ impl Core {
         timeout: Duration,
     ) -> Answer<()> {
         validate_lock_name(&name)?;
-        let claim = self.claim_of(&self.group.state(), &name, &request);
+        let claim = Core::claim_of(&self.group.state(), &name, &request);
         let time = self.measured_lease_time();
         self.propose(&Command::WithdrawClaim { time, name, claim }, timeout).await?;
         Ok(())
@@ -173,7 +173,7 @@ impl Core {
 
     /// The claim that a request makes to the lock `name`. It belongs to the request's user, unless
     /// it was made before request ids had scopes.
-    fn claim_of(&self, metadata: &Metadata, name: &str, request: &ScopedId) -> LockClaim {
+    fn claim_of(metadata: &Metadata, name: &str, request: &ScopedId) -> LockClaim {
         let earlier = LockClaim::from(&request.id);
         if metadata.lock_claim(name, earlier).is_some() {
             return earlier;

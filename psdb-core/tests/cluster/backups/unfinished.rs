@@ -7,8 +7,8 @@ use std::time::Duration;
 use psdb_core::client::Problem;
 use psdb_core::env::{Disk as _, SimDisk};
 use psdb_core::protocol::{MasterRequest, MasterResponse};
+use psdb_core::transport::Service;
 use psdb_core::transport::leader_caller::LeaderCaller;
-use psdb_core::transport::{Service, Transport};
 use psdb_core::{Address, Client, ClientId, Cluster, Error, GroupId, LogIndex, RequestId};
 use serde_json::json;
 
