@@ -72,7 +72,7 @@ impl Core {
             let (blocks, is_last) = scan.next_blocks(&known, &stop)?;
             Ok((blocks, is_last, scan))
         };
-        let (blocks, is_last, scan) = self.run(&running, work).await?;
+        let (blocks, is_last, scan) = self.cursors.in_turn(&running, work).await?;
 
         let cursor =
             if is_last { None } else { Some(self.cursors.keep(running, Work::Backup(scan))?) };

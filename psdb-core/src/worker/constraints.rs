@@ -37,17 +37,19 @@ impl Core {
             replica.whole_state()?
         } else {
             let all = ShardRequest::Stats { database };
-            self.state_to_read(place, &all.into(), Caller::Plain, timeout).await?.1
+            self.expiry.state_to_read(place, &all.into(), Caller::Plain, timeout).await?.1
         };
         let view = state.database(database)?;
         drop(state);
 
         Ok(match request {
-            ConstraintRequest::Backlog => {
-                ConstraintResponse::Backlog(self.count_due(replica, view, self.env.now()).await?)
-            }
+            ConstraintRequest::Backlog => ConstraintResponse::Backlog(
+                self.expiry.count_due(replica, view, self.env.now()).await?,
+            ),
             ConstraintRequest::Violators { lambda, after } => {
-                self.run(&running, move || violators(&view, &lambda, after.as_ref())).await?
+                self.cursors
+                    .in_turn(&running, move || violators(&view, &lambda, after.as_ref()))
+                    .await?
             }
         })
     }

@@ -194,7 +194,7 @@ impl Cursors {
     }
 
     /// Waits until a query may compute.
-    pub(super) async fn turn(&self, running: &Running) -> Turn {
+    async fn turn(&self, running: &Running) -> Turn {
         // Tests can delay queries.
         let lag = *self.lag.lock();
         let begun = self.env.instant();
@@ -205,6 +205,22 @@ impl Cursors {
         // The semaphore is never closed, so this does not fail.
         let permit = self.turns.clone().acquire_owned().await.ok();
         Turn { _permit: permit, _listed: running.listed.clone() }
+    }
+
+    /// Runs `work` on a blocking thread, after waiting for its turn.
+    pub(super) async fn in_turn<T: Send + 'static>(
+        &self,
+        running: &Running,
+        work: impl FnOnce() -> Result<T> + Send + 'static,
+    ) -> Result<T> {
+        let turn = self.turn(running).await;
+        let work = move || {
+            // The work may continue for a moment after its request was dropped, and still counts as
+            // running.
+            let _turn = turn;
+            work()
+        };
+        self.env.blocking(work).await
     }
 
     /// Whether a test delays queries.

@@ -18,13 +18,15 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use super::fast_path::run_fast;
-use super::intent_wait::{State, reads_of};
+use super::intent_wait::{IntentWait, State, reads_of};
 use super::many::documents_per_entry;
+use super::replicas::Replicas;
 use super::service::Answer;
-use super::{Core, Worker, feed};
+use super::wait_queues::WaitQueues;
+use super::{Worker, feed};
 use crate::codec::EncodedDocument;
-use crate::env::Task;
 use crate::env::lock::{Mutex, rank};
+use crate::env::{Env, Task};
 use crate::protocol::{
     Commit, CommitRequest, Finding, Reads, ShardEnvelope, ShardRequest, Symptom, Target, Work,
     WriteOp,
@@ -52,9 +54,11 @@ type Place = (ShardId, DatabaseId);
 /// The task of each shard. Dropping it stops them.
 pub(super) type ExpiryTasks = SortedMap<ShardId, Task<()>>;
 
-/// What a worker has for expiry.
-#[derive(Default)]
+/// Expiry on one worker.
 pub(super) struct Expiry {
+    env: Env,
+    wait_queues: WaitQueues,
+    intents: IntentWait,
     batches: Mutex<SortedMap<Place, Arc<Batches>>, rank::ExpiryBatches>,
     expired: AtomicU64,
 }
@@ -104,6 +108,11 @@ impl Worker {
 }
 
 impl Expiry {
+    pub(super) fn new(env: Env, wait_queues: WaitQueues) -> Expiry {
+        let intents = IntentWait::new(env.clone(), wait_queues.clone());
+        Expiry { env, wait_queues, intents, batches: Mutex::default(), expired: AtomicU64::new(0) }
+    }
+
     /// The backlog in words, if there is one.
     pub(super) fn problem(&self) -> Option<Finding> {
         let (documents, shards) = self.backlog();
@@ -129,12 +138,10 @@ impl Expiry {
         }
         (sum, shards)
     }
-}
 
-impl Core {
     /// The present time, if the shard has expiry. A read that cannot wait leaves documents that
     /// are due then to the path that can.
-    pub(super) fn time_of_expiry(&self, replica: &Group<Shard>) -> Option<Timestamp> {
+    pub(super) fn now_for(&self, replica: &Group<Shard>) -> Option<Timestamp> {
         replica.has_deadlines().then(|| self.env.now())
     }
 
@@ -167,7 +174,7 @@ impl Core {
     ) -> Answer<State> {
         // A prepared transaction may write a document that is due, or make one live longer.
         let reads = || reads_of(request);
-        let state = self.state_without_intents(shard, replica, &reads, timeout).await?;
+        let state = self.intents.state_without_intents(shard, replica, &reads, timeout).await?;
         let expires = replica.has_deadlines() && caller != Caller::Earlier;
         let Some((database, ids)) = expires.then(|| read_by(request)).flatten() else {
             return Ok(state);
@@ -179,7 +186,7 @@ impl Core {
         };
         drop(state);
         Box::pin(self.delete_due((shard, database), replica, due, caller, timeout)).await?;
-        Box::pin(self.state_without_intents(shard, replica, &reads, timeout)).await
+        Box::pin(self.intents.state_without_intents(shard, replica, &reads, timeout)).await
     }
 
     /// Deletes the due documents that a write may meet. Returns how much of `timeout` is left.
@@ -224,16 +231,16 @@ impl Core {
     }
 
     /// Starts a task for each shard with expiry that is led here, unless it has one.
-    pub(super) fn begin_expiry(self: &Arc<Self>, tasks: &mut ExpiryTasks) {
-        let mut led = self.replicas.all();
+    pub(super) fn begin_tasks(self: &Arc<Self>, replicas: &Replicas, tasks: &mut ExpiryTasks) {
+        let mut led = replicas.all();
         led.retain(|_, replica| replica.has_deadlines() && replica.leads());
         tasks.retain(|_, task| !task.is_finished());
-        self.expiry.batches.lock().retain(|(shard, _), _| led.contains_key(shard));
+        self.batches.lock().retain(|(shard, _), _| led.contains_key(shard));
 
         for (shard, replica) in led {
-            let core = self.clone();
+            let expiry = self.clone();
             let work = async move {
-                if let Err(error) = core.expire_all(shard, &replica).await {
+                if let Err(error) = expiry.expire_all(shard, &replica).await {
                     tracing::debug!(%shard, %error, "documents expire later");
                 }
             };
@@ -246,7 +253,7 @@ impl Core {
         loop {
             let (_, databases) = replica.look(Shard::expiring);
             let has_expiry = |place: &Place| place.0 != shard || databases.contains(&place.1);
-            self.expiry.batches.lock().retain(|place, _| has_expiry(place));
+            self.batches.lock().retain(|place, _| has_expiry(place));
 
             let begun = self.env.instant();
             let mut has_more = false;
@@ -364,7 +371,7 @@ impl Core {
         let command = Command::Expire { database, now, documents };
         match replica.propose(None, &command, timeout).await.map(|applied| applied.response) {
             Ok(Response::Changed { removed }) => {
-                self.expiry.expired.fetch_add(removed, Ordering::Relaxed);
+                self.expired.fetch_add(removed, Ordering::Relaxed);
                 Ok((now, removed))
             }
             // Reads go on without the deletion.
@@ -378,7 +385,7 @@ impl Core {
     }
 
     fn batches_of(&self, place: Place) -> Arc<Batches> {
-        self.expiry.batches.lock().entry(place).or_default().clone()
+        self.batches.lock().entry(place).or_default().clone()
     }
 
     /// Runs a short read on this thread, unless it has to wait for the disk.

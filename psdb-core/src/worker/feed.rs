@@ -12,12 +12,14 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 
+use super::Worker;
+use super::cursors::Cursors;
 use super::fast_path::run_fast;
+use super::replicas::Replicas;
 use super::service::Answer;
-use super::{Core, Worker};
-use crate::env::{Task, task};
+use crate::env::{Env, Task, task};
 use crate::protocol::{FeedPage, FeedRequest, SkippedDocuments, Wanted};
-use crate::query::{BoundPrograms, Meter, Program, Purpose};
+use crate::query::{BoundPrograms, Meter, Program, Programs, Purpose};
 use crate::raft::{Group, ProposeError};
 use crate::shard::{Command, Shard, ShardView};
 use crate::types::{DatabaseId, Error, Result, ShardId};
@@ -66,9 +68,21 @@ impl Worker {
     }
 }
 
-impl Core {
+/// The feeds of one worker.
+pub(super) struct Feeds {
+    env: Env,
+    programs: Programs,
+    /// A slow filter takes turns with the queries.
+    cursors: Arc<Cursors>,
+}
+
+impl Feeds {
+    pub(super) fn new(env: Env, programs: Programs, cursors: Arc<Cursors>) -> Feeds {
+        Feeds { env, programs, cursors }
+    }
+
     /// Returns the next records, and waits for them if there are none.
-    pub(super) async fn read_feed(
+    pub(super) async fn read(
         &self,
         place @ (_, replica): (ShardId, &Group<Shard>),
         request: FeedRequest,
@@ -101,7 +115,7 @@ impl Core {
                 .ok()
                 .flatten()
                 .map(|feed| feed.notifier.after(applied));
-            let page = match self.feed_page(place, state, &request, filter.as_ref()).await {
+            let page = match self.page(place, state, &request, filter.as_ref()).await {
                 Ok(page) => page,
                 Err(error) if is_confirmed => return Err(ProposeError::Failed(error)),
                 Err(_) => {
@@ -132,7 +146,7 @@ impl Core {
     }
 
     /// Reads a page: on this thread, unless it waits for the disk or its filter is slow.
-    async fn feed_page(
+    async fn page(
         &self,
         (shard, replica): (ShardId, &Group<Shard>),
         state: ShardView,
@@ -149,19 +163,19 @@ impl Core {
             None | Some(Err(Error::QueryLimit { .. })) => {
                 let running = self.cursors.begin(self.env.random_u64(), shard)?;
                 let stop = running.stop();
-                self.run(&running, move || read(&Meter::new(Some(stop)))).await
+                self.cursors.in_turn(&running, move || read(&Meter::new(Some(stop)))).await
             }
             Some(page) => page,
         }
     }
 
     /// Begins to drop old records on the shards that are led here, unless `task` still does.
-    pub(super) fn begin_trim(&self, task: &mut Option<Task<()>>) {
+    pub(super) fn begin_trim(&self, replicas: &Replicas, task: &mut Option<Task<()>>) {
         if task.as_ref().is_some_and(|task| !task.is_finished()) {
             return;
         }
         let now = self.env.now();
-        let mut due = self.replicas.all();
+        let mut due = replicas.all();
         due.retain(|_, replica| {
             replica.leads()
                 && !replica.look(|shard| shard.feeds_to_trim(now)).1.is_empty()

@@ -95,8 +95,8 @@ impl Heartbeats {
             }
 
             core.cursors.sweep();
-            core.begin_expiry(&mut expiry_tasks);
-            core.begin_trim(&mut trim_task);
+            core.expiry.begin_tasks(&core.replicas, &mut expiry_tasks);
+            core.feeds.begin_trim(&core.replicas, &mut trim_task);
             core.transactions.pinned.sweep(Some(core.env.instant()));
             core.replicas.free_log().await;
             core.directory.grow_reserve(core.replicas.logged_bytes()).await;

@@ -10,10 +10,9 @@
 
 use std::time::Duration;
 
-use super::Core;
 use super::service::Answer;
-use super::wait_queues::{QueueOwner, QueuePlace};
-use crate::env::Instant;
+use super::wait_queues::{QueueOwner, QueuePlace, WaitQueues};
+use crate::env::{Env, Instant};
 use crate::protocol::{Reads, ShardEnvelope, TransactionLock};
 use crate::raft::Group;
 use crate::shard::{ReadSet, Shard, ShardView};
@@ -37,7 +36,18 @@ pub(super) fn writer_of(state: &ShardView, reads: &ReadSet) -> Option<LogIndex> 
     state.intents().iter().find(|record| record.writes(reads)).map(|record| record.stored.index)
 }
 
-impl Core {
+/// Waits for intents on the shards of one worker.
+#[derive(Clone)]
+pub(super) struct IntentWait {
+    env: Env,
+    wait_queues: WaitQueues,
+}
+
+impl IntentWait {
+    pub(super) fn new(env: Env, wait_queues: WaitQueues) -> IntentWait {
+        IntentWait { env, wait_queues }
+    }
+
     /// The present state, as soon as no prepared transaction writes the documents of `reads`.
     pub(super) async fn state_without_intents(
         &self,

@@ -107,7 +107,7 @@ impl Core {
             {
                 snapshots.views.insert(shard, view);
                 snapshots.may_wait |= replica.reads_may_wait();
-                snapshots.now = self.time_of_expiry(&replica).or(snapshots.now);
+                snapshots.now = self.expiry.now_for(&replica).or(snapshots.now);
             }
             terms.push(TermReport { shard, replica: replica.node(), term, voters });
         }

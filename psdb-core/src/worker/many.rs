@@ -78,6 +78,7 @@ impl Core {
 
         let reads = || vec![Reads::of_filter(place.1, Some(&step.filter), &step.bindings, false)];
         let view = self
+            .intents
             .state_without_intents(place.0, replica, &reads, timeout)
             .await?
             .1
@@ -91,7 +92,7 @@ impl Core {
             let filter = programs.compile(Purpose::Filter, &step.filter)?;
             StepPlan { filter, editor, meter: Meter::new(Some(stop)), pages }.make(&source, step)
         };
-        let planned = self.run(&running, plan).await;
+        let planned = self.cursors.in_turn(&running, plan).await;
 
         let took = self.env.instant().elapsed_since(begun);
         if took > self.slow_queries.limit() {

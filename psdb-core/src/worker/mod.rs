@@ -79,7 +79,9 @@ use changes::Changes;
 use commits::LocalWrites;
 use cursors::Cursors;
 use expiry::Expiry;
+use feed::Feeds;
 use heartbeat::Heartbeats;
+use intent_wait::IntentWait;
 use replicas::{Failure, Replicas};
 use slow_queries::SlowQueries;
 use stale::Freshness;
@@ -139,11 +141,13 @@ struct Core {
     directory: Directory,
     transport: Arc<dyn Transport>,
     replicas: Replicas,
-    cursors: Cursors,
+    cursors: Arc<Cursors>,
     changes: Changes,
     local_writes: LocalWrites,
     wait_queues: WaitQueues,
-    expiry: Expiry,
+    intents: IntentWait,
+    expiry: Arc<Expiry>,
+    feeds: Feeds,
     transactions: Transactions,
     programs: Programs,
     slow_queries: SlowQueries,
@@ -222,13 +226,19 @@ impl Worker {
             transport.clone(),
             failure.clone(),
         );
-        let cursors = Cursors::new(env.clone(), options.address.clone(), options.queries);
+        let cursors = Arc::new(Cursors::new(env.clone(), options.address.clone(), options.queries));
+        let (wait_queues, programs) = (WaitQueues::default(), Programs::default());
+        let expiry = Arc::new(Expiry::new(env.clone(), wait_queues.clone()));
+        let pins = options.queries.cursors;
         let start = env.random_u64();
         let masters = RwLock::new(options.masters.clone());
         let (refusal, _) = watch::channel(None);
         let core = Arc::new(Core {
             activity: activity::Activity::new(env.instant()),
             recovery_fence: recovery_fence::RecoveryFence::new(env.instant()),
+            intents: IntentWait::new(env.clone(), wait_queues.clone()),
+            feeds: Feeds::new(env.clone(), programs.clone(), cursors.clone()),
+            transactions: Transactions::new(env.clone(), wait_queues.clone(), expiry.clone(), pins),
             options,
             env,
             directory,
@@ -237,10 +247,9 @@ impl Worker {
             cursors,
             changes: Changes::default(),
             local_writes: LocalWrites::default(),
-            wait_queues: WaitQueues::default(),
-            expiry: Expiry::default(),
-            transactions: Transactions::default(),
-            programs: Programs::default(),
+            wait_queues,
+            expiry,
+            programs,
             slow_queries: SlowQueries::default(),
             freshness: Freshness::default(),
             to_build: Notify::new(),
@@ -417,7 +426,7 @@ impl Handler for Worker {
 
     fn get_at_once(&self, shard: ShardId, database: DatabaseId, id: &DocumentId) -> Option<Found> {
         let (replica, view) = self.core.confirmed_view(shard, database, Some(id))?;
-        let now = self.core.time_of_expiry(&replica);
+        let now = self.core.expiry.now_for(&replica);
         let found = fast_path::run_fast(&replica, || expiry::get_unless_due(&view, id, now))?;
         found.inspect(|_| self.core.activity.reads.count_shortest())
     }
@@ -429,7 +438,7 @@ impl Handler for Worker {
         query: &Brief<'_>,
     ) -> Option<BriefAnswer> {
         let (replica, view) = self.core.confirmed_view(shard, database, None)?;
-        if let Some(now) = self.core.time_of_expiry(&replica)
+        if let Some(now) = self.core.expiry.now_for(&replica)
             && fast_path::run_fast(&replica, || view.has_due(now))?.ok()?
         {
             return None;

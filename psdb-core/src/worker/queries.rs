@@ -54,8 +54,10 @@ impl Core {
         // Before the wait, so that the client can close the query meanwhile.
         let running = self.running(shard, &envelope.request)?;
         let age = self.fresh_within(shard, replica, max_age, timeout).await?;
-        let (_, state) =
-            self.state_without_intents(shard, replica, &|| reads_of(&envelope), timeout).await?;
+        let (_, state) = self
+            .intents
+            .state_without_intents(shard, replica, &|| reads_of(&envelope), timeout)
+            .await?;
         Ok((self.begin(running, replica, state, envelope, timeout).await?, age))
     }
 
@@ -70,7 +72,7 @@ impl Core {
         let running = self.running(shard, &envelope.request)?;
         replica.read_barrier(timeout).await?;
         let (_, state) =
-            self.state_to_read((shard, replica), &envelope, Caller::Plain, timeout).await?;
+            self.expiry.state_to_read((shard, replica), &envelope, Caller::Plain, timeout).await?;
         self.begin(running, replica, state, envelope, timeout).await
     }
 
@@ -202,7 +204,10 @@ impl Core {
             ShardRequest::Pipeline { part, explain, .. } => {
                 let programs = self.programs.clone();
                 if explain {
-                    let tree = self.run(&running, move || part.explain(&view, &programs)).await?;
+                    let tree = self
+                        .cursors
+                        .in_turn(&running, move || part.explain(&view, &programs))
+                        .await?;
                     return Ok(ShardResponse::Explained(tree));
                 }
                 let begin = move || part.begin(view, (&programs, &env), &meter).map(Box::new);
@@ -210,7 +215,7 @@ impl Core {
             }
             ShardRequest::Group { grouping, .. } => {
                 let work = move || group(view, grouping, &programs, &meter);
-                match self.run(&running, work).await? {
+                match self.cursors.in_turn(&running, work).await? {
                     Grouped::InMemory(groups, skipped) => self.groups(running, groups, skipped),
                     Grouped::InOrder(groups) => self.groups_in_order(running, groups).await,
                 }
@@ -220,7 +225,7 @@ impl Core {
                     let filter = programs.compile(Purpose::Filter, &filter)?;
                     select(&view, &filter, among, deny_full_scan, &meter())
                 };
-                Ok(ShardResponse::Selected(self.run(&running, work).await?))
+                Ok(ShardResponse::Selected(self.cursors.in_turn(&running, work).await?))
             }
             ShardRequest::Explain { query, analyze, .. } => {
                 let tree = self.explain(&running, view, (query, programs), analyze).await?;
@@ -234,7 +239,7 @@ impl Core {
                     }
                     query::count_within(&view, filter.as_ref(), &meter())
                 };
-                let Counted { count, skipped } = self.run(&running, work).await?;
+                let Counted { count, skipped } = self.cursors.in_turn(&running, work).await?;
                 Ok(ShardResponse::Count { count, skipped: SkippedDocuments::of(skipped) })
             }
             _ => Err(Error::unexpected_response("a shard").into()),
@@ -245,22 +250,6 @@ impl Core {
     fn meter(&self, running: &Running) -> impl Fn() -> Meter + Send + use<> {
         let (stop, cores) = (running.stop(), self.env.cores());
         move || Meter::new(Some(stop.clone())).with_cores(cores)
-    }
-
-    /// Runs `work` on a blocking thread, after waiting for its turn.
-    pub(super) async fn run<T: Send + 'static>(
-        &self,
-        running: &Running,
-        work: impl FnOnce() -> Result<T> + Send + 'static,
-    ) -> Result<T> {
-        let turn = self.cursors.turn(running).await;
-        let work = move || {
-            // The work may continue for a moment after its request was dropped, and still counts as
-            // running.
-            let _turn = turn;
-            work()
-        };
-        self.env.blocking(work).await
     }
 
     /// Runs the query that `execution` returns until the next page is full, and keeps the query if
@@ -278,7 +267,8 @@ impl Core {
             let bytes = known.unwrap_or_else(|| execution.kept_bytes());
             Ok((results, execution, bytes))
         };
-        let (results, execution, bytes): (Results, _, _) = self.run(&running, work).await?;
+        let (results, execution, bytes): (Results, _, _) =
+            self.cursors.in_turn(&running, work).await?;
 
         let cursor = if results.finished {
             None
@@ -295,7 +285,7 @@ impl Core {
         run: impl FnOnce() -> Result<Box<PartRun<DatabaseView>>> + Send + 'static,
     ) -> Answer<ShardResponse> {
         let work = move || run().and_then(|mut run| Ok((run.next_page()?.rest(), run)));
-        let (records, run) = self.run(&running, work).await?;
+        let (records, run) = self.cursors.in_turn(&running, work).await?;
 
         let report = run.report().clone();
         let rest = Some(run).filter(|run| !run.is_finished());
@@ -327,7 +317,7 @@ impl Core {
         mut groups: Box<GroupsInOrder<DatabaseView>>,
     ) -> Answer<ShardResponse> {
         let work = move || Ok((groups.next_page(PAGE_BYTES as u64)?, groups));
-        let (page, groups) = self.run(&running, work).await?;
+        let (page, groups) = self.cursors.in_turn(&running, work).await?;
 
         let skipped = SkippedDocuments::of(groups.skipped().clone());
         let cursor = if groups.is_finished() {
@@ -359,7 +349,7 @@ impl Core {
             query::analyze_spilling(view, &query, Some(stop), Some(&env))
         };
 
-        let tree = self.run(running, work).await?;
+        let tree = self.cursors.in_turn(running, work).await?;
         if !analyze {
             return Ok(tree);
         }

@@ -85,10 +85,10 @@ impl Core {
                 Err(ProposeError::PutOff(lock)) => lock,
             };
             let (until, places) =
-                waiting.get_or_insert_with(|| (self.end_of_wait(timeout), Vec::new()));
+                waiting.get_or_insert_with(|| (self.intents.end_of_wait(timeout), Vec::new()));
             // A write of many documents may meet another lock each time.
             let lock = TransactionLock { key: lock.key.filter(|_| places.is_empty()), ..lock };
-            match Box::pin(self.after_lock(shard, &replica, lock, *until)).await {
+            match Box::pin(self.intents.after_lock(shard, &replica, lock, *until)).await {
                 Ok(hold) if self.env.instant() < *until => places.push(hold),
                 _ => break Reply::Failed(still_locked(shard)),
             }
@@ -141,8 +141,8 @@ impl Core {
             return Err(Error::DatabaseGone { database }.into());
         }
         if replica.has_deadlines() && request.written_database().is_some() {
-            timeout =
-                Box::pin(self.expire_before_write((shard, replica), request, timeout)).await?;
+            timeout = Box::pin(self.expiry.expire_before_write((shard, replica), request, timeout))
+                .await?;
         }
 
         match envelope.request {
@@ -243,7 +243,7 @@ impl Core {
                 replica.read_barrier(timeout).await?;
                 let reads = || databases.iter().copied().map(Reads::whole).collect();
                 let (_, state) =
-                    self.state_without_intents(shard, replica, &reads, timeout).await?;
+                    self.intents.state_without_intents(shard, replica, &reads, timeout).await?;
                 self.snapshot(running, &state, &databases, &saved)
             }
             ShardRequest::Transaction(request) => {
@@ -255,7 +255,7 @@ impl Core {
                 Box::pin(answer).await.map(ShardResponse::Constraint)
             }
             ShardRequest::Feed(request) => {
-                let page = Box::pin(self.read_feed((shard, replica), *request, timeout)).await?;
+                let page = Box::pin(self.feeds.read((shard, replica), *request, timeout)).await?;
                 Ok(ShardResponse::Feed(Box::new(page)))
             }
             ShardRequest::NextBlocks { handle, cursor, known } => {
@@ -309,7 +309,7 @@ impl Core {
                 ids.iter().take_while(|id| state.is_settled(*database, Some(id))).count().max(1),
             );
         }
-        let (_, state) = self.state_to_read(place, &envelope, caller, timeout).await?;
+        let (_, state) = self.expiry.state_to_read(place, &envelope, caller, timeout).await?;
         Ok((envelope.request, state))
     }
 

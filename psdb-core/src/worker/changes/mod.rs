@@ -180,7 +180,7 @@ impl Core {
             replica.read_barrier(timeout).await?;
             let bindings = request.programs.bindings();
             let reads = || vec![Reads::of_filter(database, filter.as_deref(), &bindings, false)];
-            self.state_without_intents(shard, replica, &reads, timeout).await?;
+            self.intents.state_without_intents(shard, replica, &reads, timeout).await?;
         }
 
         let (answer, answered) = oneshot::channel();
@@ -306,7 +306,7 @@ impl Core {
             Ok(round)
         };
         // If the work panics, the changes are dropped, and their callers get an error.
-        let Ok(mut round) = self.run(&running, work).await else { return };
+        let Ok(mut round) = self.cursors.in_turn(&running, work).await else { return };
 
         let commands = round.take_commands();
         self.changes.put_back(key, round.take_later());

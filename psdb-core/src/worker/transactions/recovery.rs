@@ -130,7 +130,7 @@ impl Recovery {
         if commits && votes.contains(&None) {
             return;
         }
-        if self.core.finish(&replica, id, (commits, joined), TIMEOUT).await.is_ok() {
+        if self.core.transactions.finish(&replica, id, (commits, joined), TIMEOUT).await.is_ok() {
             self.core.transactions.recovered.fetch_add(1, Ordering::Relaxed);
         }
     }

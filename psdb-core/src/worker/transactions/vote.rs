@@ -4,20 +4,19 @@
 //! entries are applied. The replicas test the rest. A no is logged like a yes, so every message of
 //! a request gets the same vote.
 
-use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use super::{check_reads, name_of};
+use super::{Transactions, check_reads, name_of};
 use crate::protocol::{
     Commit, FeedOrder, Reads, RequestOwner, TransactionPart, TransactionResponse, key_of,
 };
 use crate::raft::{Applied, Commands, Group, ProposeError, Rewrites, ScopedId};
 use crate::shard::{Command, ReadSet, Response, Shard, TransactionStep};
+use crate::sharding::ShardMap;
 use crate::types::{
     Error, Limits, LogIndex, Outcome, PlantedBug, RequestId, Result, ShardId, is_planted,
 };
-use crate::worker::Core;
 use crate::worker::commits::check_restored;
 use crate::worker::feed;
 use crate::worker::service::Answer;
@@ -25,11 +24,12 @@ use crate::worker::service::Answer;
 /// The largest note of a receipt.
 const NOTE_BYTES: usize = 8 << 20;
 
-impl Core {
+impl Transactions {
     /// Votes on a part.
     pub(super) async fn vote(
-        self: &Arc<Self>,
+        &self,
         (shard, replica): (ShardId, &Group<Shard>),
+        map: &ShardMap,
         (request, owner, holder): (RequestId, RequestOwner, u64),
         mut part: TransactionPart,
         timeout: Duration,
@@ -37,7 +37,7 @@ impl Core {
         if let Some(receipt) = &mut part.receipt {
             receipt.name = name_of(receipt.name, owner);
         }
-        if !part.others.is_empty() && self.replicas.map().shards.is_empty() {
+        if !part.others.is_empty() && map.shards.is_empty() {
             let (what, reason) = (format!("shard {shard}"), "its leader has just started".into());
             return Err(Error::Unavailable { what, reason, outcome: Outcome::NotApplied }.into());
         }
@@ -46,7 +46,7 @@ impl Core {
         let stored_bytes = if part.commits().any(Commit::grows) { part.size_bytes() } else { 0 };
         let (_room, refusal) = match replica.find_room(stored_bytes).await {
             Err(ProposeError::Failed(full)) => (None, Some(full)),
-            room => (room?, self.admit((shard, replica), holder, &part).err()),
+            room => (room?, self.admit((shard, replica), map, holder, &part).err()),
         };
         let count = if refusal.is_none() { part.commits().count() } else { 0 };
         let rewrites = Rewrites { count, size_bytes: part.size_bytes() };
@@ -77,8 +77,8 @@ impl Core {
         let (refusal, order) = vote_in(response)?;
         self.wait_queues.release(shard, holder);
         match &refusal {
-            None if is_alone => self.transactions.committed.fetch_add(1, Ordering::Relaxed),
-            Some(Error::TransactionConflict { .. }) => self.transactions.count_conflict(),
+            None if is_alone => self.committed.fetch_add(1, Ordering::Relaxed),
+            Some(Error::TransactionConflict { .. }) => self.count_conflict(),
             _ => 0,
         };
         Ok(TransactionResponse::Voted { index, refusal, order })
@@ -88,13 +88,13 @@ impl Core {
     fn admit(
         &self,
         (shard, replica): (ShardId, &Group<Shard>),
+        map: &ShardMap,
         holder: u64,
         part: &TransactionPart,
     ) -> Result<()> {
         check_reads(&part.seen.reads)?;
         part.commits().flat_map(|commit| &commit.mutations).try_for_each(check_restored)?;
         // Only the other shards can end an intent, so they must exist.
-        let map = self.replicas.map();
         if part.others.len() >= map.shards.len().max(1)
             || part.others.iter().any(|(other, _)| !map.shards.contains_key(other))
             || part.receipt.as_ref().is_some_and(|receipt| receipt.note.len() > NOTE_BYTES)

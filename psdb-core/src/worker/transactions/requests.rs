@@ -1,0 +1,163 @@
+//! Routes the requests of transactions and snapshots, and runs their reads as other queries run.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use super::name_of;
+use super::vote::{self, step};
+use crate::protocol::{
+    Envelope, ReadFrom, RequestOwner, ShardEnvelope, ShardRequest, ShardResponse,
+    TransactionRequest, TransactionResponse,
+};
+use crate::raft::{Group, ProposeError};
+use crate::shard::{Known, Response, Shard, TransactionStep};
+use crate::types::{Error, ShardId};
+use crate::worker::Core;
+use crate::worker::intent_wait::{State, reads_of};
+use crate::worker::service::Answer;
+
+impl Core {
+    /// Answers a request of a transaction or a snapshot.
+    pub(in crate::worker) async fn transaction(
+        self: &Arc<Self>,
+        place @ (shard, replica): (ShardId, &Group<Shard>),
+        owner: RequestOwner,
+        request: TransactionRequest,
+        timeout: Duration,
+    ) -> Answer<TransactionResponse> {
+        let done = |()| TransactionResponse::Done;
+        match request {
+            TransactionRequest::Read { seen, .. } => {
+                Box::pin(self.read_from(place, ReadFrom::Unchanged(seen), None, timeout)).await
+            }
+            TransactionRequest::Hold { holder, documents, time, drains } => Box::pin(
+                self.transactions.hold(place, (holder, documents), (time, drains), timeout),
+            )
+            .await
+            .map(done),
+            TransactionRequest::Release { holder } => {
+                self.wait_queues.release(shard, holder);
+                Ok(TransactionResponse::Done)
+            }
+            TransactionRequest::Prepare { request, holder, part } => {
+                // The shards of a transaction share a sync only if none is written at once.
+                let may_lend = part.others.is_empty();
+                let (sender, map) = ((request, owner, holder), self.replicas.map());
+                let vote = Box::pin(self.transactions.vote(place, &map, sender, part, timeout));
+                if may_lend { self.write_locally(replica, vote).await } else { vote.await }
+            }
+            TransactionRequest::Finish { id, commits, order } => {
+                Box::pin(self.transactions.finish(replica, id, (commits, order), timeout))
+                    .await
+                    .map(done)
+            }
+            TransactionRequest::Outcome { name, settles } => {
+                Box::pin(outcome(replica, name_of(name, owner), settles, timeout)).await
+            }
+            TransactionRequest::HasForgotten => {
+                replica.read_barrier(timeout).await?;
+                Ok(TransactionResponse::HasForgotten(replica.whole_state()?.has_forgotten_names()?))
+            }
+            TransactionRequest::Inquire { id, since } => {
+                let command = step(TransactionStep::Inquire { id, since });
+                let applied = Box::pin(replica.propose(None, &command, timeout)).await?;
+                let (refusal, order) = vote::vote_in(applied.response)?;
+                Ok(TransactionResponse::Voted { index: applied.index, refusal, order })
+            }
+            TransactionRequest::Undecided => {
+                replica.read_barrier(timeout).await?;
+                let state = replica.whole_state()?;
+                let ids = state.intents().iter().map(|record| record.stored.id);
+                Ok(TransactionResponse::Undecided(ids.collect()))
+            }
+            TransactionRequest::Pin { handle, databases } => {
+                Box::pin(self.transactions.pin(place, handle, databases, timeout)).await
+            }
+            TransactionRequest::Unpin { handle } => {
+                self.transactions.pinned.unpin((handle, shard));
+                Ok(TransactionResponse::Done)
+            }
+            TransactionRequest::At { handle, .. } => {
+                Box::pin(self.read_from(place, ReadFrom::Pinned(handle), None, timeout)).await
+            }
+        }
+    }
+
+    /// Finds the state of a transaction or a snapshot, and answers `read` from it.
+    pub(in crate::worker) async fn read_from(
+        self: &Arc<Self>,
+        place @ (shard, _): (ShardId, &Group<Shard>),
+        from: ReadFrom,
+        read: Option<ShardEnvelope>,
+        timeout: Duration,
+    ) -> Answer<TransactionResponse> {
+        let state = match from {
+            ReadFrom::Unchanged(seen) => {
+                self.transactions.if_unchanged(place, seen, read.as_ref(), timeout).await?
+            }
+            ReadFrom::Pinned(handle) => {
+                let databases = match &read {
+                    Some(Envelope {
+                        request: ShardRequest::Snapshot { databases, .. }, ..
+                    }) => databases.clone(),
+                    Some(read) => reads_of(read).iter().map(|it| it.database).collect(),
+                    None => Vec::new(),
+                };
+                self.transactions.pinned.get((handle, shard), &databases, self.env.instant())?
+            }
+        };
+        self.read_in(place, state, read, timeout).await
+    }
+
+    /// Answers a read from one state.
+    async fn read_in(
+        self: &Arc<Self>,
+        (shard, replica): (ShardId, &Group<Shard>),
+        (since, state): State,
+        read: Option<ShardEnvelope>,
+        timeout: Duration,
+    ) -> Answer<TransactionResponse> {
+        let Some(read) = read else {
+            return Ok(TransactionResponse::Read { since, response: None });
+        };
+        let response: ShardResponse = match read.request {
+            ShardRequest::Snapshot { handle, databases, saved } => {
+                self.snapshot(self.cursors.begin(handle, shard)?, &state, &databases, &saved)?
+            }
+            _ if reads_of(&read).is_empty() => {
+                let reason = "only documents can be read in a transaction or a snapshot".into();
+                return Err(Error::InvalidRequest { reason }.into());
+            }
+            _ if read.request.query().is_some() => {
+                let running = self.running(shard, &read.request)?;
+                Box::pin(self.begin(running, replica, state, read, timeout)).await?
+            }
+            request => self.read(replica, state, request).await?,
+        };
+        Ok(TransactionResponse::Read { since, response: Some(Box::new(response)) })
+    }
+}
+
+async fn outcome(
+    replica: &Group<Shard>,
+    name: u64,
+    settles: bool,
+    timeout: Duration,
+) -> Answer<TransactionResponse> {
+    if settles {
+        let applied = replica.propose(None, &step(TransactionStep::Settle(name)), timeout).await?;
+        if let Response::PutOff(lock) = applied.response {
+            return Err(ProposeError::PutOff(lock));
+        }
+    } else {
+        replica.read_barrier(timeout).await?;
+    }
+    let state = replica.whole_state()?;
+    if let Some(record) = state.intents().iter().find(|record| record.has_name(name)) {
+        return Err(ProposeError::PutOff(record.lock()));
+    }
+    Ok(TransactionResponse::Outcome(match state.known_name(name)? {
+        Known::Committed(note) => Some(note),
+        Known::Nothing | Known::Aborted => None,
+    }))
+}
