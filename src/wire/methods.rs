@@ -12,6 +12,7 @@ use std::fmt::Debug;
 
 use psdb_core::protocol::{Need, Operation};
 
+use super::audit_value::AuditValue;
 use crate::proto::v1;
 
 /// What a request works on, and how.
@@ -33,6 +34,11 @@ pub trait Targeted {
     fn target(&self) -> Target<'_>;
 
     /// The fields that the audit log has besides the subject, by name. None of them is a secret.
+    fn audited(&self) -> Vec<(&'static str, &dyn AuditValue)> {
+        Vec::new()
+    }
+
+    /// The fields of [`Targeted::audited`], for programs that were written for 0.1.2.
     fn details(&self) -> Vec<(&'static str, &dyn Debug)> {
         Vec::new()
     }
@@ -87,7 +93,11 @@ macro_rules! methods {
                 }
             }
 
-            $(fn details(&self) -> Vec<(&'static str, &dyn Debug)> {
+            $(fn audited(&self) -> Vec<(&'static str, &dyn AuditValue)> {
+                vec![$((stringify!($detail), &self.$detail as &dyn AuditValue)),+]
+            }
+
+            fn details(&self) -> Vec<(&'static str, &dyn Debug)> {
                 vec![$((stringify!($detail), &self.$detail as &dyn Debug)),+]
             })?
         })?)*)*

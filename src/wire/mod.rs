@@ -3,8 +3,10 @@
 //! - `status`: errors as gRPC statuses with details, and back.
 //! - `database`, `document`, `cluster`, `lock`: answers of the public services.
 //! - `methods`: the operation of each method.
+//! - `audit_value`: fields of requests in the audit log.
 //! - `node_entry`: nodes in handshakes.
 
+pub mod audit_value;
 pub mod cluster;
 pub mod database;
 pub mod document;

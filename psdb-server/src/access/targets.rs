@@ -4,11 +4,12 @@
 //! line. The log escapes the whole action, so no text can end the line or add a field.
 
 use std::collections::BTreeSet;
-use std::fmt::{Debug, Write as _};
+use std::fmt::Write as _;
 
 use psdb::protocol::{
     AccessChange, AccessRequest, IndexDefinition, MasterRequest, Need, Operation,
 };
+use psdb::wire::audit_value::AuditValue;
 
 /// The longest text of a user in a line, in characters. No valid name is longer.
 const LONGEST: usize = 300;
@@ -16,14 +17,14 @@ const LONGEST: usize = 300;
 const PENDING: &str = "\0\0pending ";
 
 /// Fields of a request, by name.
-type Details<'r> = [(&'r str, &'r dyn Debug)];
+type Details<'r> = [(&'r str, &'r dyn AuditValue)];
 
 /// Describes an operation on a subject, with further fields of its request.
 pub(crate) fn describe(operation: Operation, subject: &str, details: &Details<'_>) -> String {
     let mut text = operation.audit_text(shortened(subject));
     for (name, value) in details {
-        let value = plain(shortened(&format!("{value:?}")));
-        write!(text, ", {name} {value}").expect("a string accepts every write");
+        let value = value.audit_text();
+        write!(text, ", {name} {}", shortened(&value)).expect("a string accepts every write");
     }
     text
 }
@@ -135,43 +136,6 @@ fn definition(name: &str) -> String {
     }
 }
 
-/// Removes Rust's syntax from the debug text of a field, the only text that generated messages
-/// have: `Some(Rule { name: "r" })` becomes `(name 'r')`.
-fn plain(debug: &str) -> String {
-    let mut text = String::new();
-    let mut rest = debug.chars().peekable();
-    while let Some(next) = rest.next() {
-        match next {
-            '"' => {
-                text.push('\'');
-                while let Some(inner) = rest.next().filter(|inner| *inner != '"') {
-                    let escaped = rest.next_if(|it| inner == '\\' && matches!(it, '"' | '\\'));
-                    text.push(escaped.unwrap_or(inner));
-                }
-                text.push('\'');
-            }
-            'A'..='Z' => {
-                let tail = std::iter::from_fn(|| rest.next_if(char::is_ascii_alphanumeric));
-                let word: String = std::iter::once(next).chain(tail).collect();
-                rest.next_if_eq(&' ');
-                let is_type = matches!(rest.peek(), Some('(' | '{'));
-                if !is_type {
-                    text.push_str(&word.to_lowercase());
-                }
-            }
-            '{' => {
-                rest.next_if_eq(&' ');
-                text.push('(');
-            }
-            '}' => text.push(')'),
-            ' ' if rest.peek() == Some(&'}') => {}
-            '(' | ')' | ':' => {}
-            other => text.push(other),
-        }
-    }
-    text
-}
-
 fn shortened(text: &str) -> &str {
     text.char_indices().nth(LONGEST).map_or(text, |(end, _)| &text[..end])
 }
@@ -189,9 +153,20 @@ mod tests {
     fn fields_are_plain_text() {
         let expiry = Some(v1::Expiry { field: "Some(\"a\") \\".into(), age_millis: None });
         assert_eq!(
-            describe(Operation::SetExpiry, "films", &[("shard", &Some(1)), ("expiry", &expiry)]),
+            describe(
+                Operation::SetExpiry,
+                "films",
+                &[("shard", &Some(1_u32)), ("expiry", &expiry)]
+            ),
             "administer database 'films', shard 1, expiry (field 'Some(\"a\") \\', age_millis none)"
         );
+    }
+
+    #[test]
+    fn a_fault_is_named_with_its_node() {
+        let fault = Some(v1::cause_fault_request::Fault::Isolate("n2".into()));
+        let text = describe(Operation::CauseFault, "", &[("fault", &fault)]);
+        assert!(text.ends_with(", fault isolate 'n2'"), "{text}");
     }
 
     #[test]

@@ -89,7 +89,7 @@ impl Api {
         &'a self,
         request: &'a Request<impl Targeted>,
     ) -> BoxFuture<'a, Result<RequestScope, Status>> {
-        let (target, details) = (request.get_ref().target(), request.get_ref().details());
+        let (target, details) = (request.get_ref().target(), request.get_ref().audited());
         let action = describe(target.operation, target.subject, &details);
         self.admit_to(target, action, self.permit(request))
     }
