@@ -8,6 +8,7 @@
 mod access;
 mod activity;
 mod backup;
+pub(crate) mod calls;
 mod change;
 mod commit;
 mod constraint;

@@ -6,11 +6,11 @@ use std::time::Duration;
 
 use crate::client::Client;
 use crate::client::route::router::attempts_before;
-use crate::protocol::{
-    AccessChange, AccessRequest, AccessResponse, AccessRules, MasterRequest, MasterResponse,
-    NodeProblem, Right,
-};
-use crate::types::{DatabaseId, Error, Result};
+use crate::protocol::calls;
+use crate::protocol::{AccessChange, AccessRules, NodeProblem, Right};
+#[cfg(doc)]
+use crate::types::Error;
+use crate::types::{DatabaseId, Result};
 
 impl Client {
     /// Returns all users, permissions and tokens, without their secrets.
@@ -20,10 +20,7 @@ impl Client {
     /// [`Error::Unavailable`] when no master answers in time.
     #[cfg_attr(not(psdb_internals), doc(hidden))]
     pub async fn access(&self) -> Result<AccessRules> {
-        match self.ask_about_access(AccessRequest::List).await? {
-            AccessResponse::Rules(rules) => Ok(rules),
-            _ => Err(Error::unexpected_response("the masters")),
-        }
+        self.ask(calls::GetAccess {}).await
     }
 
     /// Changes users, permissions or tokens. Returns when all nodes obey that the masters have
@@ -35,15 +32,10 @@ impl Client {
     /// [`Error::Unavailable`].
     #[cfg_attr(not(psdb_internals), doc(hidden))]
     pub async fn change_access(&self, change: AccessChange) -> Result<()> {
-        let request = |request| {
-            MasterRequest::Access(AccessRequest::Change { request, change: change.clone() })
-        };
+        let request = |request| calls::ChangeAccess { request, change: change.clone() };
         self.scope.check_alone("changing users")?;
         let deadline = self.router.deadline(self.timeout);
-        match self.router.command_masters_once(&request, deadline, self.idempotency_key).await? {
-            MasterResponse::Access(AccessResponse::Changed) => Ok(()),
-            _ => Err(Error::unexpected_response("the masters")),
-        }
+        self.router.command_masters_once(&request, deadline, self.idempotency_key).await
     }
 
     /// Returns the salt for a new password of `user`, if this client has an idempotency key.
@@ -77,12 +69,7 @@ impl Client {
         wait: Duration,
         warnings: Vec<String>,
     ) -> Result<Option<AccessRules>> {
-        let request = AccessRequest::Follow { node: node.to_owned(), known, wait, warnings };
-        match self.ask_about_access(request).await? {
-            AccessResponse::Rules(rules) => Ok(Some(rules)),
-            AccessResponse::Unchanged => Ok(None),
-            _ => Err(Error::unexpected_response("the masters")),
-        }
+        self.ask(calls::FollowAccess { node: node.to_owned(), known, wait, warnings }).await
     }
 
     /// Returns the permissions that name a database, each with its user. They remain when the
@@ -94,10 +81,7 @@ impl Client {
     ///
     /// [`Error::PermissionDenied`] without a permission for the database, [`Error::Unavailable`].
     pub async fn rights_on(&self, database: &str) -> Result<Vec<(String, Right)>> {
-        match self.ask(&MasterRequest::RightsOn { database: database.into() }).await? {
-            MasterResponse::Rights(rights) => Ok(rights),
-            _ => Err(Error::unexpected_response("the masters")),
-        }
+        self.ask(calls::RightsOn { database: database.into() }).await
     }
 
     /// Returns the user of this client with its permissions; `None` without a user.
@@ -107,10 +91,7 @@ impl Client {
     /// [`Error::Unavailable`] when no master answers in time.
     #[cfg_attr(not(psdb_internals), doc(hidden))]
     pub async fn session(&self) -> Result<Option<(String, Vec<Right>)>> {
-        match self.ask(&MasterRequest::GetSession).await? {
-            MasterResponse::Session(user) => Ok(user),
-            _ => Err(Error::unexpected_response("the masters")),
-        }
+        self.ask(calls::GetSession {}).await
     }
 
     /// Returns the ids and names of all databases.
@@ -120,26 +101,12 @@ impl Client {
     /// [`Error::Unavailable`] when no master answers in time.
     #[cfg_attr(not(psdb_internals), doc(hidden))]
     pub async fn database_names(&self) -> Result<Vec<(DatabaseId, String)>> {
-        match self.ask(&MasterRequest::ListDatabases).await? {
-            MasterResponse::Databases(found) => {
-                Ok(found.into_iter().map(|info| (info.id, info.name)).collect())
-            }
-            _ => Err(Error::unexpected_response("the masters")),
-        }
+        let found = self.ask(calls::ListDatabases {}).await?;
+        Ok(found.into_iter().map(|info| (info.id, info.name)).collect())
     }
 
     /// What nodes warn of.
     pub(crate) async fn warnings(&self) -> Result<Vec<NodeProblem>> {
-        match self.ask_about_access(AccessRequest::ListWarnings).await? {
-            AccessResponse::Warnings(warnings) => Ok(warnings),
-            _ => Err(Error::unexpected_response("the masters")),
-        }
-    }
-
-    pub(crate) async fn ask_about_access(&self, request: AccessRequest) -> Result<AccessResponse> {
-        match self.ask(&MasterRequest::Access(request)).await? {
-            MasterResponse::Access(response) => Ok(response),
-            _ => Err(Error::unexpected_response("the masters")),
-        }
+        self.ask(calls::ListWarnings {}).await
     }
 }

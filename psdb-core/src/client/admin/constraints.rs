@@ -12,9 +12,10 @@ use crate::client::Database;
 use crate::client::document::FromDocument;
 use crate::client::route::map_cache::Route;
 use crate::client::write::once::LongChange;
+use crate::protocol::calls;
 use crate::protocol::{
-    ConstraintRequest, ConstraintResponse, IndexDefinition, MasterRequest, ShardRequest,
-    ShardResponse, VIOLATOR_EXAMPLES,
+    ConstraintRequest, ConstraintResponse, IndexDefinition, ShardRequest, ShardResponse,
+    VIOLATOR_EXAMPLES,
 };
 use crate::query::{Lambda, Predicate};
 use crate::transport::BoxFuture;
@@ -265,7 +266,7 @@ impl Database {
             let rule = IndexDefinition::of_rule(name, "");
 
             // This request comes first, since it may be refused for its idempotency key.
-            let dropped = self.change_indexes(|request| MasterRequest::DropIndex {
+            let dropped = self.change_indexes(|request| calls::DropIndex {
                 request,
                 database: self.name().to_owned(),
                 index: rule.name.clone(),

@@ -8,9 +8,9 @@ use std::pin::Pin;
 use super::indexes::with_shown_fields;
 use super::own_databases::hide_own;
 use crate::client::{Client, Database};
+use crate::protocol::calls::{self, MasterCall};
 use crate::protocol::{
-    DatabaseInfo, IndexDefinition, MasterInfo, MasterRequest, MasterResponse, NodeProblem,
-    ShardInfo, ShardStats, WorkerInfo,
+    DatabaseInfo, IndexDefinition, MasterInfo, NodeProblem, ShardInfo, ShardStats, WorkerInfo,
 };
 use crate::transport::leader_caller::Attempts;
 use crate::types::{
@@ -184,7 +184,7 @@ impl Client {
     ) -> Result<DatabaseId> {
         let (router, deadline) = (&self.router, self.router.deadline(self.timeout));
 
-        let request = |request| MasterRequest::CreateDatabase {
+        let request = |request| calls::CreateDatabase {
             request,
             name: name.to_owned(),
             indexes: indexes.to_vec(),
@@ -197,9 +197,7 @@ impl Client {
             Error::DatabaseGone { .. } if self.idempotency_key.is_some() => error.unsettled(),
             error => with_shown_fields(error),
         });
-        let MasterResponse::Database(info) = created? else {
-            return Err(Error::unexpected_response("the masters"));
-        };
+        let info = created?;
         let id = info.id;
         router.learn(info);
         Ok(id)
@@ -211,10 +209,7 @@ impl Client {
     ///
     /// [`crate::Error::Unavailable`] with the shard that did not answer.
     pub async fn list_databases(&self) -> Result<Vec<DatabaseSummary>> {
-        let answer = self.ask(&MasterRequest::ListDatabases).await?;
-        let MasterResponse::Databases(infos) = answer else {
-            return Err(Error::unexpected_response("the masters"));
-        };
+        let infos = self.ask(calls::ListDatabases {}).await?;
         let mut summaries = Vec::with_capacity(infos.len());
         for info in infos.into_iter().map(shown) {
             let found = self.database(&info.name).stats().await;
@@ -237,10 +232,7 @@ impl Client {
     /// [`crate::Error::DatabaseNotFound`], [`crate::Error::Unavailable`].
     pub async fn get_database(&self, name: &str) -> Result<DatabaseInfo> {
         hide_own(name)?;
-        match self.ask(&MasterRequest::GetDatabase { name: name.to_owned() }).await? {
-            MasterResponse::Database(info) => Ok(shown(info)),
-            _ => Err(Error::unexpected_response("the masters")),
-        }
+        self.ask(calls::GetDatabase { name: name.to_owned() }).await.map(shown)
     }
 
     /// Deletes a database with all its documents permanently.
@@ -256,8 +248,8 @@ impl Client {
     /// Deletes a database of a user, or one of PSDB's own.
     pub(crate) async fn delete_any_database(&self, name: &str) -> Result<()> {
         self.scope.check_alone("deleting a database")?;
-        let request = |request| MasterRequest::DeleteDatabase { request, name: name.to_owned() };
-        self.send_deletion(name, &request).await
+        let request = |request| calls::DeleteDatabase { request, name: name.to_owned() };
+        self.send_deletion(name, request).await
     }
 
     /// Deletes a database, and never a later one of its name.
@@ -269,8 +261,8 @@ impl Client {
         let deadline = self.router.deadline(self.timeout);
         if self.router.supports(GroupId::METADATA, Feature::DeletionById, deadline).await? {
             let request =
-                |request| MasterRequest::DeleteDatabaseById { request, name: name.to_owned(), id };
-            return self.send_deletion(name, &request).await;
+                |request| calls::DeleteDatabaseById { request, name: name.to_owned(), id };
+            return self.send_deletion(name, request).await;
         }
 
         // Masters of release 0.1.2 delete only by name.
@@ -280,19 +272,15 @@ impl Client {
         self.delete_database(name).await
     }
 
-    async fn send_deletion(
+    async fn send_deletion<C: MasterCall<Response = ()>>(
         &self,
         name: &str,
-        request: &(dyn Fn(RequestId) -> MasterRequest + Sync),
+        request: impl Fn(RequestId) -> C + Sync,
     ) -> Result<()> {
         let deadline = self.router.deadline(self.timeout);
-        match self.router.command_masters_once(request, deadline, self.idempotency_key).await? {
-            MasterResponse::Deleted => {
-                self.router.forget(name);
-                Ok(())
-            }
-            _ => Err(Error::unexpected_response("the masters")),
-        }
+        self.router.command_masters_once(&request, deadline, self.idempotency_key).await?;
+        self.router.forget(name);
+        Ok(())
     }
 
     /// Deletes all documents of a database and returns how many there were.
@@ -303,12 +291,9 @@ impl Client {
     pub async fn clear_database(&self, name: &str) -> Result<u64> {
         hide_own(name)?;
         self.scope.check_alone("clearing a database")?;
-        let request = |request| MasterRequest::ClearDatabase { request, name: name.to_owned() };
+        let request = |request| calls::ClearDatabase { request, name: name.to_owned() };
         let deadline = self.router.deadline(self.timeout);
-        match self.router.command_masters_once(&request, deadline, self.idempotency_key).await? {
-            MasterResponse::Cleared { removed } => Ok(removed),
-            _ => Err(Error::unexpected_response("the masters")),
-        }
+        self.router.command_masters_once(&request, deadline, self.idempotency_key).await
     }
 
     /// Returns all workers, sorted by name, with their health and load.
@@ -317,10 +302,7 @@ impl Client {
     ///
     /// [`crate::Error::Unavailable`] when no master answers in time.
     pub async fn workers(&self) -> Result<Vec<WorkerInfo>> {
-        match self.ask(&MasterRequest::ListWorkers).await? {
-            MasterResponse::Workers(workers) => Ok(workers),
-            _ => Err(Error::unexpected_response("the masters")),
-        }
+        self.ask(calls::ListWorkers {}).await
     }
 
     /// Returns all masters, and which of them leads.
@@ -329,20 +311,12 @@ impl Client {
     ///
     /// [`crate::Error::Unavailable`] when no master answers in time.
     pub async fn masters(&self) -> Result<Vec<MasterInfo>> {
-        match self.ask(&MasterRequest::ListMasters).await? {
-            MasterResponse::Masters(masters) => Ok(masters),
-            _ => Err(Error::unexpected_response("the masters")),
-        }
+        self.ask(calls::ListMasters {}).await
     }
 
     /// The problems that nodes and masters report.
     pub(crate) async fn reported_problems(&self) -> Result<Vec<NodeProblem>> {
-        match self.ask(&MasterRequest::ListProblems).await {
-            Ok(MasterResponse::Problems(problems)) => Ok(problems),
-            Ok(_) => Err(Error::unexpected_response("the masters")),
-            Err(Error::InvalidRequest { .. }) => Ok(Vec::new()),
-            Err(error) => Err(error),
-        }
+        self.ask(calls::ListProblems {}).await
     }
 
     /// Returns all shards, with their replicas, leaders and loads as last reported.
@@ -351,10 +325,7 @@ impl Client {
     ///
     /// [`crate::Error::Unavailable`] when no master answers in time.
     pub async fn shards(&self) -> Result<Vec<ShardInfo>> {
-        match self.ask(&MasterRequest::ListShards).await? {
-            MasterResponse::Shards(shards) => Ok(shards),
-            _ => Err(Error::unexpected_response("the masters")),
-        }
+        self.ask(calls::ListShards {}).await
     }
 
     /// Starts to move all replicas off a worker. With `draining` false, the worker may get replicas
@@ -366,7 +337,7 @@ impl Client {
     ///
     /// [`crate::Error::NodeNotFound`], [`crate::Error::Unavailable`].
     pub async fn drain_worker(&self, worker: &str, draining: bool) -> Result<()> {
-        self.order(MasterRequest::DrainWorker { worker: worker.to_owned(), draining }).await
+        self.order(calls::DrainWorker { worker: worker.to_owned(), draining }).await
     }
 
     /// Removes a worker that holds no replica any more from the cluster.
@@ -376,7 +347,7 @@ impl Client {
     /// [`crate::Error::NotReady`] while it holds one, [`crate::Error::NodeNotFound`],
     /// [`crate::Error::Unavailable`].
     pub async fn remove_worker(&self, worker: &str) -> Result<()> {
-        self.order(MasterRequest::RemoveWorker { worker: worker.to_owned() }).await
+        self.order(calls::RemoveWorker { worker: worker.to_owned() }).await
     }
 
     /// Begins to move one replica of a shard from one worker to another, both by name;
@@ -389,7 +360,7 @@ impl Client {
     pub async fn move_shard(&self, shard: ShardId, from: &str, to: &str) -> Result<()> {
         let from = from.to_owned();
         let to = to.to_owned();
-        self.order(MasterRequest::MoveShard { shard, from, to }).await
+        self.order(calls::MoveShard { shard, from, to }).await
     }
 
     /// Makes the worker called `to` the leader of `shard`. Without a shard, makes the master called
@@ -403,7 +374,7 @@ impl Client {
     /// [`crate::Error::InvalidRequest`] when it has no replica of the shard,
     /// [`crate::Error::NodeNotFound`], [`crate::Error::Unavailable`].
     pub async fn move_leader(&self, shard: Option<ShardId>, to: &str) -> Result<()> {
-        self.order(MasterRequest::MoveLeader { shard, to: to.to_owned() }).await
+        self.order(calls::MoveLeader { shard, to: to.to_owned() }).await
     }
 
     /// Adds a master that runs at `address` and was started with `--join`; returns when it votes.
@@ -413,7 +384,7 @@ impl Client {
     /// [`crate::Error::InvalidRequest`] for the name of a removed master,
     /// [`crate::Error::Unavailable`] when the new master does not catch up in time.
     pub async fn add_master(&self, name: &str, address: Address) -> Result<()> {
-        self.order(MasterRequest::AddMaster { name: name.to_owned(), address }).await
+        self.order(calls::AddMaster { name: name.to_owned(), address }).await
     }
 
     /// Removes a master permanently; returns when the other masters work without it.
@@ -423,7 +394,7 @@ impl Client {
     /// [`crate::Error::InvalidRequest`] for the last master, [`crate::Error::NodeNotFound`],
     /// [`crate::Error::Unavailable`].
     pub async fn remove_master(&self, name: &str) -> Result<()> {
-        self.order(MasterRequest::RemoveMaster { name: name.to_owned() }).await
+        self.order(calls::RemoveMaster { name: name.to_owned() }).await
     }
 
     /// Ends the option of a rollback for an upgrade that masters hold with `--hold-upgrade`.
@@ -436,22 +407,19 @@ impl Client {
     /// then stays possible. [`crate::Error::Unavailable`].
     pub async fn finish_upgrade(&self) -> Result<()> {
         let deadline = self.router.deadline(self.timeout);
-        self.order(MasterRequest::FinishUpgrade).await?;
+        self.order(calls::FinishUpgrade {}).await?;
         self.await_upgrade(deadline).await
     }
 
-    async fn order(&self, request: MasterRequest) -> Result<()> {
+    async fn order(&self, call: impl MasterCall<Response = ()>) -> Result<()> {
         self.scope.check_alone("changing the cluster")?;
         let deadline = self.router.deadline(self.timeout);
         let mut attempts = Attempts::default();
-        match self.router.command_masters(&request.into(), deadline, &mut attempts).await? {
-            MasterResponse::Done => Ok(()),
-            _ => Err(Error::unexpected_response("the masters")),
-        }
+        self.router.command_masters(call, None, deadline, &mut attempts).await
     }
 
-    pub(crate) async fn ask(&self, request: &MasterRequest) -> Result<MasterResponse> {
-        self.router.ask_masters(request, self.router.deadline(self.timeout)).await
+    pub(crate) async fn ask<C: MasterCall>(&self, call: C) -> Result<C::Response> {
+        self.router.ask_masters(call, self.router.deadline(self.timeout)).await
     }
 }
 

@@ -16,10 +16,8 @@ use crate::client::database::Database;
 use crate::client::document::{Document, FromDocument};
 use crate::client::write::once::LongChange;
 use crate::env::Instant;
-use crate::protocol::{
-    DatabaseInfo, IndexDefinition, IndexState, MasterRequest, MasterResponse, ShardRequest,
-    without_marks,
-};
+use crate::protocol::calls::{self, MasterCall};
+use crate::protocol::{DatabaseInfo, IndexDefinition, IndexState, ShardRequest, without_marks};
 use crate::query::{Lambda, Predicate, index_lambda};
 use crate::types::{Error, FieldPath, IndexName, Outcome, Result};
 
@@ -129,7 +127,7 @@ impl CreateIndex {
         } else if condition.is_some() {
             Err(Error::InvalidRequest { reason: "only a unique index has a condition".into() })
         } else {
-            let request = |request| MasterRequest::CreateIndex {
+            let request = |request| calls::CreateIndex {
                 request,
                 database: database.clone(),
                 index: index.clone(),
@@ -287,7 +285,7 @@ impl<T: FromDocument> Database<T> {
     /// [`Error::IndexNotFound`], [`Error::DatabaseNotFound`], [`Error::Unavailable`].
     pub async fn drop_index(&self, name: &str) -> Result<()> {
         let database = self.name().to_owned();
-        let dropped = self.change_indexes(|request| MasterRequest::DropIndex {
+        let dropped = self.change_indexes(|request| calls::DropIndex {
             request,
             database: database.clone(),
             index: name.into(),
@@ -354,7 +352,7 @@ impl<T: FromDocument> Database<T> {
     /// [`Error::DatabaseNotFound`], [`Error::Unavailable`].
     pub async fn set_deny_full_scan(&self, deny: bool) -> Result<()> {
         let name = self.name().to_owned();
-        let changed = self.change_indexes(|request| MasterRequest::ConfigureDatabase {
+        let changed = self.change_indexes(|request| calls::ConfigureDatabase {
             request,
             name: name.clone(),
             deny_full_scan: deny,
@@ -363,20 +361,16 @@ impl<T: FromDocument> Database<T> {
     }
 
     /// Sends the masters a change of the database, and stores the database they return.
-    pub(super) async fn change_indexes(
+    pub(super) async fn change_indexes<C: MasterCall<Response = DatabaseInfo>>(
         &self,
-        request: impl Fn(crate::types::RequestId) -> MasterRequest + Sync,
+        request: impl Fn(crate::types::RequestId) -> C + Sync,
     ) -> Result<DatabaseInfo> {
         self.check_name()?;
         self.check_alone("changing the settings of a database")?;
         let deadline = self.router().deadline(self.timeout());
-        match self.router().command_masters_once(&request, deadline, self.named()).await? {
-            MasterResponse::Database(info) => {
-                self.router().learn(info.clone());
-                Ok(info)
-            }
-            _ => Err(Error::unexpected_response("the masters")),
-        }
+        let info = self.router().command_masters_once(&request, deadline, self.named()).await?;
+        self.router().learn(info.clone());
+        Ok(info)
     }
 }
 

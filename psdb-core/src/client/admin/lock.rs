@@ -14,9 +14,8 @@ use std::time::Duration;
 use crate::client::Client;
 use crate::client::route::router::attempts_before;
 use crate::client::route::write_id::WriteId;
-use crate::protocol::{
-    LockInfo, LockLease, LockRequest, LockResponse, MasterRequest, MasterResponse,
-};
+use crate::protocol::calls::{self, Claim, MasterCall};
+use crate::protocol::{LockInfo, LockLease};
 use crate::transport::BoxFuture;
 use crate::types::{
     Error, Outcome, RequestId, Result, Timestamp, validate_lock_holder, validate_lock_name,
@@ -98,22 +97,15 @@ impl Client {
     /// ```
     pub async fn locks(&self) -> Result<Vec<LockInfo>> {
         let deadline = self.router.deadline(self.timeout);
-        match self.router.ask_masters(&MasterRequest::Lock(LockRequest::List), deadline).await? {
-            MasterResponse::Lock(LockResponse::Locks(locks)) => Ok(locks),
-            _ => Err(Error::unexpected_response("the masters")),
-        }
+        self.router.ask_masters(calls::ListLocks {}, deadline).await
     }
 
-    async fn change_lock(
+    async fn change_lock<C: MasterCall>(
         &self,
-        request: impl Fn(RequestId) -> LockRequest + Sync,
-    ) -> Result<LockResponse> {
+        request: impl Fn(RequestId) -> C + Sync,
+    ) -> Result<C::Response> {
         let deadline = self.router.deadline(self.timeout);
-        let request = |id| MasterRequest::Lock(request(id));
-        match self.router.command_masters_once(&request, deadline, self.idempotency_key).await? {
-            MasterResponse::Lock(response) => Ok(response),
-            _ => Err(Error::unexpected_response("the masters")),
-        }
+        self.router.command_masters_once(&request, deadline, self.idempotency_key).await
     }
 }
 
@@ -181,12 +173,13 @@ impl Lock {
             answer = self.claim_in_session(&mut id) => return answer,
         };
 
-        let withdraw =
-            MasterRequest::WithdrawClaim { request: id.request, name: self.name.clone() };
-        let (router, withdraw) = (&self.client.router, id.owned(withdraw));
+        let withdraw = calls::WithdrawClaim { request: id.request, name: self.name.clone() };
+        let router = &self.client.router;
         let (deadline, mut attempts) =
             (router.deadline(self.client.timeout), attempts_before(None));
-        if let Err(error) = router.command_masters(&withdraw, deadline, &mut attempts).await {
+        if let Err(error) =
+            router.command_masters(withdraw, id.owner, deadline, &mut attempts).await
+        {
             tracing::warn!(lock = self.name, %error, "a claim was not withdrawn");
         }
         Err(refusal)
@@ -208,27 +201,26 @@ impl Lock {
         let router = &self.client.router;
         let request = id.request;
         let client = request.client;
-        let request = MasterRequest::Lock(LockRequest::Acquire {
+        let acquire = || calls::AcquireLock {
             request,
             name: self.name.clone(),
             holder: self.holder.clone().unwrap_or_else(|| format!("client-{:016x}", client.0)),
             ttl: self.ttl,
             wait: self.wait,
-        });
-        let request = id.owned(request);
+        };
         let last_deadline = router.deadline(self.wait + self.client.timeout);
         let mut attempts = attempts_before(self.client.idempotency_key);
 
         loop {
             // Each answer shows that there is a leader, so the next request has the full timeout.
             let deadline = router.deadline(self.client.timeout);
-            match router.command_masters(&request, deadline, &mut attempts).await? {
-                MasterResponse::Lock(LockResponse::Granted(lease)) => {
+            match router.command_masters(acquire(), id.owner, deadline, &mut attempts).await? {
+                Claim::Granted(lease) => {
                     // An idempotency key is that of the claim, and not of a renewal or the release.
                     let lock = Lock { client: self.client.without_key(), ..self.clone() };
                     return Ok(LockGuard { lock, lease });
                 }
-                MasterResponse::Lock(LockResponse::Queued { ahead }) => {
+                Claim::Queued { ahead } => {
                     // From now on the lock may be granted, even if the answer does not arrive.
                     attempts.uncertain = true;
                     if router.has_passed(last_deadline) {
@@ -242,7 +234,6 @@ impl Lock {
                         });
                     }
                 }
-                _ => return Err(Error::unexpected_response("the masters")),
             }
         }
     }
@@ -259,11 +250,8 @@ impl Lock {
         validate_lock_name(&self.name)?;
         validate_lock_ttl(self.ttl)?;
         let name = || self.name.clone();
-        let request = |request| LockRequest::Renew { request, name: name(), token, ttl: self.ttl };
-        match self.client.change_lock(request).await? {
-            LockResponse::Granted(lease) => Ok(lease),
-            _ => Err(Error::unexpected_response("the masters")),
-        }
+        let request = |request| calls::RenewLock { request, name: name(), token, ttl: self.ttl };
+        self.client.change_lock(request).await
     }
 
     /// Ends the lease with this token; the next in the queue gets the lock at once.
@@ -274,11 +262,8 @@ impl Lock {
     /// [`Error::Unavailable`] when no master answers in time.
     pub async fn release(&self, token: u64) -> Result<()> {
         validate_lock_name(&self.name)?;
-        let request = |request| LockRequest::Release { request, name: self.name.clone(), token };
-        match self.client.change_lock(request).await? {
-            LockResponse::Released => Ok(()),
-            _ => Err(Error::unexpected_response("the masters")),
-        }
+        let request = |request| calls::ReleaseLock { request, name: self.name.clone(), token };
+        self.client.change_lock(request).await
     }
 }
 

@@ -6,7 +6,8 @@
 //! **See also:** `types::own_database`, which names them.
 
 use crate::client::{Client, Database};
-use crate::protocol::{DatabaseInfo, MasterRequest, MasterResponse};
+use crate::protocol::DatabaseInfo;
+use crate::protocol::calls;
 use crate::types::{Error, OwnDatabase, Result};
 
 impl Client {
@@ -25,7 +26,7 @@ impl Client {
         own: OwnDatabase<'_>,
         shards: u32,
     ) -> Result<()> {
-        let request = |request| MasterRequest::CreateDatabase {
+        let request = |request| calls::CreateDatabase {
             request,
             name: own.name(),
             indexes: Vec::new(),
@@ -34,8 +35,7 @@ impl Client {
         };
         let deadline = self.router.deadline(self.timeout);
         match self.router.command_masters_once(&request, deadline, None).await {
-            Ok(MasterResponse::Database(info)) => self.router.learn(info),
-            Ok(_) => return Err(Error::unexpected_response("the masters")),
+            Ok(info) => self.router.learn(info),
             Err(Error::DatabaseExists { .. }) => {}
             Err(error) => return Err(error),
         }
@@ -57,10 +57,7 @@ impl Client {
     /// [`Error::Unavailable`] when no master answers in time.
     #[cfg_attr(not(psdb_internals), doc(hidden))]
     pub async fn own_databases(&self) -> Result<Vec<DatabaseInfo>> {
-        match self.ask(&MasterRequest::ListOwnDatabases).await? {
-            MasterResponse::Databases(found) => Ok(found),
-            _ => Err(Error::unexpected_response("the masters")),
-        }
+        self.ask(calls::ListOwnDatabases {}).await
     }
 }
 

@@ -16,10 +16,8 @@
 
 use super::indexes::{FIRST_PAUSE, LONGEST_PAUSE};
 use crate::client::Database;
-use crate::protocol::{
-    IndexDefinition, IndexState, IndexStatus, MasterRequest, MasterResponse, ShardRequest,
-    ShardResponse,
-};
+use crate::protocol::calls;
+use crate::protocol::{IndexDefinition, IndexState, IndexStatus, ShardRequest, ShardResponse};
 use crate::types::{Error, IndexName, Outcome, Result};
 
 /// How often a client begins again when others change the same constraint.
@@ -87,16 +85,13 @@ impl Database {
                 return Ok(known);
             }
 
-            let request = |request| MasterRequest::Redefine {
+            let request = |request| calls::Redefine {
                 request,
                 database: self.name().to_owned(),
                 known: known.clone(),
                 wanted: wanted.clone(),
             };
-            let answer = router.command_masters_once(&request, deadline, None).await;
-            let MasterResponse::Database(info) = answer? else {
-                return Err(Error::unexpected_response("the masters"));
-            };
+            let info = router.command_masters_once(&request, deadline, None).await?;
             known.clone_from(&info.indexes);
             router.learn(info);
             has_asked = true;
@@ -134,12 +129,9 @@ impl Database {
     /// The indexes and constraints that the masters have now.
     pub(crate) async fn definitions(&self) -> Result<Vec<IndexDefinition>> {
         self.check_name()?;
-        let request = MasterRequest::GetDatabase { name: self.name().to_owned() };
+        let request = calls::GetDatabase { name: self.name().to_owned() };
         let deadline = self.router().deadline(self.timeout());
-        match self.router().ask_masters(&request, deadline).await? {
-            MasterResponse::Database(info) => Ok(info.indexes),
-            _ => Err(Error::unexpected_response("the masters")),
-        }
+        Ok(self.router().ask_masters(request, deadline).await?.indexes)
     }
 
     /// The indexes and constraints that each shard has now.

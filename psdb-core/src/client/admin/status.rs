@@ -21,6 +21,7 @@ use futures_util::future::{join, join_all};
 
 use crate::client::Client;
 use crate::codec::frame;
+use crate::protocol::calls;
 use crate::protocol::{
     MasterInfo, MasterRequest, MasterResponse, NodeProblem, ProblemKind, Reply, ShardInfo,
     ShardRequest, ShardResponse, WorkerInfo, WorkerStatus,
@@ -346,9 +347,7 @@ impl Client {
 
     /// The pending constraints of the databases that the user may read.
     async fn unfinished_constraints(&self) -> Result<Vec<Problem>> {
-        let MasterResponse::Databases(all) = self.ask(&MasterRequest::ListDatabases).await? else {
-            return Err(Error::unexpected_response("the masters"));
-        };
+        let all = self.ask(calls::ListDatabases {}).await?;
         let pending = all.iter().flat_map(|database| {
             database.indexes.iter().filter_map(|it| it.pending_in(&database.name))
         });

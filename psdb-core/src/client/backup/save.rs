@@ -36,9 +36,8 @@ use crate::client::Client;
 use crate::client::cluster_snapshot::{ClusterSnapshot, by_shard};
 use crate::codec::{PageKey, digest};
 use crate::env::{Disk, RealDisk};
-use crate::protocol::{
-    DatabaseInfo, DatabaseState, DatabaseTotals, DocumentBlock, MasterRequest, MasterResponse,
-};
+use crate::protocol::calls;
+use crate::protocol::{DatabaseInfo, DatabaseState, DatabaseTotals, DocumentBlock};
 use crate::sorted::{Sort as _, SortedMap};
 use crate::types::{
     DatabaseId, DocumentId, Error, Outcome, PlantedBug, Result, ShardId, Timestamp, is_planted,
@@ -268,10 +267,7 @@ impl Backup {
 
     /// All databases that can be used.
     async fn databases(&self) -> Result<Vec<DatabaseInfo>> {
-        let answer = self.client.ask(&MasterRequest::ListDatabases).await?;
-        let MasterResponse::Databases(mut databases) = answer else {
-            return Err(Error::unexpected_response("the masters"));
-        };
+        let mut databases = self.client.ask(calls::ListDatabases {}).await?;
         // A restore may have begun, or a permission may have been taken away, before this list was
         // made.
         self.check_possible().await?;

@@ -10,8 +10,9 @@ use super::save::cluster_number;
 use super::unfinished_restore::denied_as;
 use crate::backup::SavedBackup;
 use crate::client::Client;
-use crate::protocol::{MasterRequest, MasterResponse, TokenMark, clock_floor};
-use crate::types::{Error, Result};
+use crate::protocol::calls::{self};
+use crate::protocol::{TokenMark, clock_floor};
+use crate::types::Result;
 
 /// Reads the mark for a backup; `None` if the cluster still counts from 1.
 pub(super) async fn read(client: &Client) -> Result<Option<TokenMark>> {
@@ -42,8 +43,8 @@ pub(super) async fn continue_above(
 
     let is_ahead = floor > clock_floor(present.time);
     let database = single.filter(|_| !is_ahead).map(str::to_owned);
-    match client.ask(&MasterRequest::SkipTokens { floor, database }).await {
-        Ok(_) => Ok(()),
+    match client.ask(calls::SkipTokens { floor, database }).await {
+        Ok(()) => Ok(()),
         Err(error) if is_ahead => {
             let action = "restore a backup whose fencing tokens are ahead of the masters' clock: \
                           that needs the right 'admin' for all databases";
@@ -55,8 +56,5 @@ pub(super) async fn continue_above(
 
 /// The last token of the cluster.
 async fn last(client: &Client) -> Result<TokenMark> {
-    match client.ask(&MasterRequest::GetTokenMark).await? {
-        MasterResponse::TokenMark(mark) => Ok(mark),
-        _ => Err(Error::unexpected_response("the masters")),
-    }
+    client.ask(calls::GetTokenMark {}).await
 }

@@ -8,9 +8,8 @@
 use std::fmt;
 
 use crate::client::Client;
-use crate::protocol::{
-    AccessChange, AccessRequest, AccessResponse, AccessRules, SavedUser, SavedUsers,
-};
+use crate::protocol::calls::{self};
+use crate::protocol::{AccessChange, AccessRules, SavedUser, SavedUsers};
 use crate::types::{Code, Error, Result};
 
 /// Why the users of a backup were not restored.
@@ -34,9 +33,8 @@ impl fmt::Display for UsersLeftOut {
 
 /// Reads the users of a cluster with their hashes; `None` if the client may not do that.
 pub(crate) async fn read(client: &Client) -> Result<Option<SavedUsers>> {
-    match client.ask_about_access(AccessRequest::Save).await {
-        Ok(AccessResponse::Saved(users)) => Ok(Some(users)),
-        Ok(_) => Err(Error::unexpected_response("the masters")),
+    match client.ask(calls::SaveUsers {}).await {
+        Ok(users) => Ok(Some(users)),
         Err(error) if error.code() == Code::PermissionDenied => Ok(None),
         Err(error) => Err(error),
     }

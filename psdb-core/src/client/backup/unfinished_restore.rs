@@ -20,7 +20,8 @@ use serde::{Deserialize, Serialize};
 
 use crate::backup::Manifest;
 use crate::client::{Client, Database, Problem, Stored};
-use crate::protocol::{DatabaseInfo, MasterRequest, MasterResponse};
+use crate::protocol::DatabaseInfo;
+use crate::protocol::calls;
 use crate::sorted::Sort as _;
 use crate::transport::BoxFuture;
 use crate::types::{Code, DatabaseId, DocumentId, Error, OwnDatabase, Result};
@@ -408,10 +409,7 @@ impl Client {
 
     /// The databases that have one of these names.
     pub(crate) async fn databases_named(&self, names: &[String]) -> Result<Vec<DatabaseInfo>> {
-        let answer = self.ask(&MasterRequest::ListDatabases).await?;
-        let MasterResponse::Databases(mut found) = answer else {
-            return Err(Error::unexpected_response("the masters"));
-        };
+        let mut found = self.ask(calls::ListDatabases {}).await?;
         found.retain(|info| names.contains(&info.name));
         Ok(found)
     }

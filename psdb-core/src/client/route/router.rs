@@ -32,10 +32,11 @@ use super::write_id::WriteId;
 use crate::codec::{EncodedDocument, PageKey, frame};
 use crate::env::lock::{Mutex, rank};
 use crate::env::{Env, Instant};
+use crate::protocol::calls::{self, MasterCall};
 use crate::protocol::previous::requests::Nested;
 use crate::protocol::{
     DatabaseInfo, DatabaseState, Envelope, Framed, MasterRequest, MasterResponse, Reply,
-    ShardEnvelope, ShardRequest, ShardResponse,
+    RequestOwner, ShardEnvelope, ShardRequest, ShardResponse,
 };
 use crate::query::{Meter, Programs};
 use crate::transport::leader_caller::{ATTEMPT, Attempts, CallError, LeaderCaller, Target};
@@ -210,12 +211,13 @@ impl RouterCore {
     }
 
     /// Sends the masters a request that changes nothing.
-    pub(crate) async fn ask_masters(
+    pub(crate) async fn ask_masters<C: MasterCall>(
         &self,
-        request: &MasterRequest,
+        call: C,
         deadline: Instant,
-    ) -> Result<MasterResponse> {
-        self.ask_masters_with(request.to_frame(), deadline, &mut Attempts::default()).await
+    ) -> Result<C::Response> {
+        let body = Into::<MasterRequest>::into(call).to_frame();
+        C::response(self.ask_masters_with(body, deadline, &mut Attempts::default()).await?)
     }
 
     /// Sends the masters a request that changes something.
@@ -223,7 +225,18 @@ impl RouterCore {
     /// # Errors
     ///
     /// The outcome of an error covers all `attempts`, also earlier ones.
-    pub(crate) async fn command_masters(
+    pub(crate) async fn command_masters<C: MasterCall>(
+        &self,
+        call: C,
+        owner: Option<RequestOwner>,
+        deadline: Instant,
+        attempts: &mut Attempts,
+    ) -> Result<C::Response> {
+        let request = Envelope::from(Into::<MasterRequest>::into(call)).owned_by(owner);
+        C::response(self.send_command(&request, deadline, attempts).await?)
+    }
+
+    async fn send_command(
         &self,
         request: &Envelope<MasterRequest>,
         deadline: Instant,
@@ -285,10 +298,8 @@ impl RouterCore {
         if let Some(key) = *self.page_key.lock() {
             return Ok(key);
         }
-        match self.ask_masters(&MasterRequest::GetPageKey, deadline).await? {
-            MasterResponse::PageKey(key) => Ok(*self.page_key.lock().insert(key)),
-            _ => Err(Error::unexpected_response("the masters")),
-        }
+        let key = self.ask_masters(calls::GetPageKey {}, deadline).await?;
+        Ok(*self.page_key.lock().insert(key))
     }
 
     /// Whether a deadline has passed.
@@ -298,8 +309,17 @@ impl RouterCore {
 
     /// Sends the masters a request that changes something, and applies it once: also when they no
     /// longer know this client's session.
+    pub(crate) async fn command_masters_once<C: MasterCall>(
+        &self,
+        call: &(impl Fn(RequestId) -> C + Sync),
+        deadline: Instant,
+        idempotency_key: Option<NamedRequest>,
+    ) -> Result<C::Response> {
+        C::response(self.send_command_once(&|id| call(id).into(), deadline, idempotency_key).await?)
+    }
+
     #[inline(never)]
-    pub(crate) fn command_masters_once<'a>(
+    fn send_command_once<'a>(
         &'a self,
         request: &'a (dyn Fn(RequestId) -> MasterRequest + Sync),
         deadline: Instant,
@@ -311,7 +331,7 @@ impl RouterCore {
             let mut is_renewed = false;
             loop {
                 let request = id.owned(request(id.request));
-                let answer = self.command_masters(&request, deadline, &mut attempts).await;
+                let answer = self.send_command(&request, deadline, &mut attempts).await;
                 match answer {
                     // The first refusal only means that the masters do not know this client (any
                     // more). Their answers have no log index, so the client could not observe one
@@ -323,11 +343,8 @@ impl RouterCore {
                         id.renew(horizon);
                     }
                     Err(Error::SessionEvicted { .. }) if let Some(age) = id.take_age() => {
-                        let request = MasterRequest::IndexBefore { age };
-                        let observed = self.ask_masters(&request, deadline).await;
-                        if let Ok(MasterResponse::Index(index)) =
-                            require_answer(observed, &attempts)?
-                        {
+                        let observed = self.ask_masters(calls::IndexBefore { age }, deadline).await;
+                        if let Ok(index) = require_answer(observed, &attempts)? {
                             id.request.observed = index;
                         }
                     }
@@ -353,26 +370,20 @@ impl RouterCore {
     ) -> BoxFuture<'a, Result<Arc<Route>>> {
         Box::pin(async move {
             loop {
-                let request = MasterRequest::GetDatabase { name: name.to_owned() };
-                match self.ask_masters(&request, deadline).await? {
-                    MasterResponse::Database(info) if info.state != DatabaseState::Creating => {
-                        self.require_base(deadline).await?;
-                        return Ok(self.cache.put_route(info, self.env.instant()));
-                    }
-                    MasterResponse::Database(_)
-                        if self.time_left(deadline) > CREATING_CHECK_INTERVAL =>
-                    {
-                        self.env.sleep(CREATING_CHECK_INTERVAL).await;
-                    }
-                    MasterResponse::Database(_) => {
-                        return Err(Error::Unavailable {
-                            what: format!("database '{name}'"),
-                            reason: "it is still being created".into(),
-                            outcome: Outcome::NotApplied,
-                        });
-                    }
-                    _ => return Err(Error::unexpected_response("the masters")),
+                let request = calls::GetDatabase { name: name.to_owned() };
+                let info = self.ask_masters(request, deadline).await?;
+                if info.state != DatabaseState::Creating {
+                    self.require_base(deadline).await?;
+                    return Ok(self.cache.put_route(info, self.env.instant()));
                 }
+                if self.time_left(deadline) <= CREATING_CHECK_INTERVAL {
+                    return Err(Error::Unavailable {
+                        what: format!("database '{name}'"),
+                        reason: "it is still being created".into(),
+                        outcome: Outcome::NotApplied,
+                    });
+                }
+                self.env.sleep(CREATING_CHECK_INTERVAL).await;
             }
         })
     }
@@ -391,12 +402,10 @@ impl RouterCore {
                 return Ok(route);
             }
 
-            let request = MasterRequest::GetDatabase { name: name.to_owned() };
-            let asking = self.ask_masters(&request, deadline.min(self.deadline(REFRESH_TIMEOUT)));
+            let request = calls::GetDatabase { name: name.to_owned() };
+            let asking = self.ask_masters(request, deadline.min(self.deadline(REFRESH_TIMEOUT)));
             Ok(match asking.await {
-                Ok(MasterResponse::Database(info)) => {
-                    self.cache.put_route(info, self.env.instant())
-                }
+                Ok(info) => self.cache.put_route(info, self.env.instant()),
                 // The shards answer without masters too, and they refuse requests to a deleted
                 // database. So the old copy is good for another while.
                 _ => self.cache.put_route(route.info.clone(), self.env.instant()),
@@ -423,23 +432,17 @@ impl RouterCore {
     fn fetch_map(&self, deadline: Instant) -> BoxFuture<'_, Result<()>> {
         Box::pin(async move {
             let mut attempts = Attempts::default();
-            match self
-                .call_masters(MasterRequest::GetMap.to_frame(), deadline, &mut attempts)
-                .await?
-            {
-                MasterResponse::Map(map, masters) => {
-                    self.cache.put_map(map);
-                    if !masters.is_empty() {
-                        *self.masters.lock() = masters;
-                    }
-                    // A new map may follow an upgrade. Until the level is known, all nodes can read
-                    // what this client sends.
-                    let _unknown =
-                        self.supports(GroupId::METADATA, Feature::Envelopes, deadline).await;
-                    Ok(())
-                }
-                _ => Err(Error::unexpected_response("the masters")),
+            let request = MasterRequest::from(calls::GetMap {}).to_frame();
+            let answer = self.call_masters(request, deadline, &mut attempts).await?;
+            let (map, masters) = calls::GetMap::response(answer)?;
+            self.cache.put_map(map);
+            if !masters.is_empty() {
+                *self.masters.lock() = masters;
             }
+            // A new map may follow an upgrade. Until the level is known, all nodes can read what
+            // this client sends.
+            let _unknown = self.supports(GroupId::METADATA, Feature::Envelopes, deadline).await;
+            Ok(())
         })
     }
 

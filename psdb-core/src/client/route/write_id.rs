@@ -27,7 +27,7 @@ pub(crate) struct WriteId<'a> {
     /// `None` for a write with an idempotency key.
     ticket: Option<Ticket>,
     /// `None` for a write without an idempotency key. Its id is random, so no other write has it.
-    pub(super) owner: Option<RequestOwner>,
+    pub(crate) owner: Option<RequestOwner>,
     begun: Instant,
     /// How long before `begun` the write was first sent; `None` if not known, or after
     /// [`WriteId::take_age`].

@@ -21,7 +21,8 @@ use crate::client::route::idempotency::NamedRequest;
 use crate::client::route::shard_write::WriteCall;
 use crate::client::transaction::Name;
 use crate::codec::{digest, frame};
-use crate::protocol::{IndexDefinition, MasterRequest, MasterResponse};
+use crate::protocol::IndexDefinition;
+use crate::protocol::calls::{self};
 use crate::transport::BoxFuture;
 use crate::types::{DatabaseId, Error, Feature, GroupId, Outcome, Result};
 
@@ -189,12 +190,8 @@ impl Database {
         // A copy needs the permission to administer only its target.
         let database = if let LongChange::Copy { name, .. } = asked { name } else { self.name() };
         let content = digest::hash(&frame::encode(&content));
-        let request =
-            |request| MasterRequest::ReserveKey { request, database: database.into(), content };
-        match router.command_masters_once(&request, call.deadline, call.idempotency_key).await? {
-            MasterResponse::KeyReserved { last_database } => Ok(Some(last_database)),
-            _ => Err(Error::unexpected_response("the masters")),
-        }
+        let request = |request| calls::ReserveKey { request, database: database.into(), content };
+        router.command_masters_once(&request, call.deadline, call.idempotency_key).await.map(Some)
     }
 }
 
