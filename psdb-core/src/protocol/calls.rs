@@ -12,7 +12,7 @@ use std::time::Duration;
 use super::{
     AccessChange, AccessRequest, AccessResponse, AccessRules, DatabaseInfo, IndexDefinition,
     LockInfo, LockLease, LockRequest, LockResponse, MasterInfo, MasterRequest, MasterResponse,
-    NodeProblem, Right, SavedUsers, ShardInfo, WorkerInfo,
+    NodeProblem, NodeRelease, Right, SavedUsers, ShardInfo, WorkerInfo,
 };
 use crate::sharding::ShardMap;
 use crate::types::{Address, DatabaseId, Error, IndexName, LogIndex, RequestId, Result, ShardId};
@@ -95,6 +95,7 @@ calls! {
 
     GetMap {} -> (ShardMap, Vec<Address>) { Map(map, masters) => (map, masters) }
     GetPageKey {} -> crate::codec::PageKey { PageKey(key) => key }
+    GetRelease {} -> NodeRelease { Release(release) => release }
     IndexBefore { age: Duration } -> LogIndex { Index(index) => index }
     ListMasters {} -> Vec<MasterInfo> { Masters(all) => all }
     ListWorkers {} -> Vec<WorkerInfo> { Workers(all) => all }

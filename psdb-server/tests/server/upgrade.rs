@@ -361,6 +361,12 @@ async fn upgrade_at_once(commit: &str) {
     // New clients and nodes are refused, and the old program continues with their directories.
     let refused = cluster.client(&["m1"]).await.database("kept").count_all().await;
     assert!(refused.as_ref().is_err_and(|it| it.to_string().contains(ADVICE)), "{refused:?}");
+    let client = cluster.client(&["m1"]).await;
+    let created = client.create_database("new").await.map(drop);
+    let indexed = client.database("kept").create_index("lambda d: d['n'] + 1").await.map(drop);
+    for refused in [created, indexed, client.delete_database("kept").await] {
+        assert!(refused.as_ref().is_err_and(|it| it.to_string().contains(ADVICE)), "{refused:?}");
+    }
     for name in ["m3", "w3"] {
         let node = cluster.node(name);
         node.stop("-TERM").await;

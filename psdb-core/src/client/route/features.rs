@@ -10,7 +10,9 @@ use std::time::Duration;
 use super::router::RouterCore;
 use crate::env::Instant;
 use crate::env::lock::{Mutex, rank};
-use crate::protocol::{Framed as _, MasterRequest, MasterResponse, ShardRequest, ShardResponse};
+use crate::protocol::{
+    Framed as _, MasterRequest, MasterResponse, ShardRequest, ShardResponse, calls,
+};
 use crate::sorted::SortedMap;
 use crate::transport::BoxFuture;
 use crate::transport::leader_caller::Attempts;
@@ -50,6 +52,26 @@ impl RouterCore {
             self.env().sleep(RAISE_PAUSE).await;
         }
         Ok(())
+    }
+
+    /// As [`Self::require_base`], before a change of the masters' state: old nodes would accept
+    /// some index definitions, and give them another meaning.
+    pub(super) async fn require_base_for_change(&self, deadline: Instant) -> Result<()> {
+        // The nodes of one process have one release.
+        if self.is_within_process()
+            || self.supports(GroupId::METADATA, Feature::Base, deadline).await?
+        {
+            return Ok(());
+        }
+        // Masters of this release refuse by themselves, and name the node that is too old.
+        if self.ask_masters(calls::GetRelease {}, deadline).await.is_ok_and(|it| !it.is_older()) {
+            return Ok(());
+        }
+        // A new cluster has a low level until its first worker is there.
+        match self.ask_masters(calls::ListWorkers {}, deadline).await {
+            Ok(workers) if workers.is_empty() => Ok(()),
+            _ => self.require_base(deadline).await,
+        }
     }
 
     /// Waits until a shard has followed the masters to their `level`.

@@ -327,6 +327,7 @@ impl RouterCore {
     ) -> BoxFuture<'a, Result<MasterResponse>> {
         Box::pin(async move {
             let mut attempts = attempts_before(idempotency_key);
+            self.require_base_for_change(deadline).await.map_err(|error| attempts.unsent(error))?;
             let mut id = self.masters_write_id(idempotency_key);
             let mut is_renewed = false;
             loop {
