@@ -2,7 +2,7 @@
 #![no_main]
 #![allow(unexpected_cfgs, reason = "a module has a feature of psdb-core")]
 
-#[path = "../../psdb-core/src/raft/snapshot/tree_stream.rs"]
+#[path = "../../psdb-core/src/raft/state/tree_stream.rs"]
 mod tree_stream;
 // The private modules that it imports from.
 #[path = "../../psdb-core/src/types/planted_bug.rs"]
@@ -12,10 +12,8 @@ mod codec {
     pub(crate) mod frames;
     pub(crate) use psdb_core::codec::{EncodedDocument, frame};
 }
-mod raft {
-    pub(crate) mod state {
-        pub(crate) use psdb_core::raft as state_machine;
-    }
+mod state_machine {
+    pub(crate) use psdb_core::raft::StateError;
 }
 
 use std::path::Path;
