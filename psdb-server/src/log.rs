@@ -24,7 +24,7 @@ pub(crate) fn start(format: LogFormat) {
     }
 }
 
-/// The filter for a value of `PSDB_LOG`; the default if there is none, or if it is not valid.
+/// The filter for a value of `PSDB_LOG`. A missing or invalid value gives the default.
 fn filter(given: Option<&str>) -> EnvFilter {
     // Of two directives for one target, the later one counts.
     let quiet = |directives: &str| format!("openraft=off,{directives}");

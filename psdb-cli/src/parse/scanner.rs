@@ -64,7 +64,7 @@ pub(crate) fn is_lambda(text: &str) -> bool {
     rest.is_some_and(|rest| rest.starts_with(|c: char| c.is_ascii_whitespace() || c == ':'))
 }
 
-/// Returns the first word of `text`, which is empty if there is none, and what follows it.
+/// Returns the first word of `text` and what follows it. The word may be empty.
 pub(crate) fn word(text: &str) -> (&str, &str) {
     let text = text.trim_ascii_start();
     text.split_at(length_of(text, |c| !c.is_ascii_whitespace()))

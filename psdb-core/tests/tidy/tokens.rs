@@ -129,7 +129,7 @@ impl Tokens {
         tokens.len() - rest.len()
     }
 
-    /// Expands a tree of imports. A path begins at `start`, or anew in each element of a list.
+    /// Expands a tree of imports. A path begins at `start`; in a list, at its own element.
     fn import(&mut self, tree: &UseTree, prefix: &str, start: Option<Span>) {
         let (span, name) = match tree {
             UseTree::Path(UsePath { ident, tree, .. }) => {

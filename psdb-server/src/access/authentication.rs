@@ -70,7 +70,7 @@ impl Access {
     ///
     /// # Errors
     ///
-    /// [`Error::Unauthenticated`] when there is none and one is needed, or when it is not valid.
+    /// [`Error::Unauthenticated`] when required credentials are missing, or are not valid.
     pub(crate) async fn identify(&self, headers: &HeaderMap) -> Result<Bearer, Error> {
         let bearer = Bearer::of(headers, &*self.rules().await?)?;
         self.check(&bearer, Need::User).await?;

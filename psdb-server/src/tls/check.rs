@@ -102,6 +102,7 @@ mod tests {
             is_required,
             needs_certificate,
         };
+
         for (tls_check, served) in [
             (TlsCheck::Open, &["plain", "no certificate", "wrong", "client", "node"][..]),
             (tls(clients, true, false), &["no certificate", "client", "node"]),

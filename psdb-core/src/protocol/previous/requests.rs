@@ -77,6 +77,8 @@ impl Nested for ShardRequest {
                     }
                     *request
                 }
+
+                // Without an inner request, a step of a transaction is the request itself.
                 ShardRequest::Transaction(step) => match *step {
                     TransactionRequest::Read { seen, request: Some(request) } => {
                         options.read_from.get_or_insert(ReadFrom::Unchanged(seen));

@@ -195,6 +195,7 @@ mod tests {
     fn each_case_has_the_words_of_the_release() {
         let query = |limit: &str| Error::QueryLimit { limit: limit.into() };
         let invalid = |reason: &str| Error::InvalidRequest { reason: reason.into() };
+
         for (error, words, case, code) in [
             (Error::cancelled(), "the query was cancelled", Case::Cancelled, Code::Unavailable),
             (

@@ -30,6 +30,7 @@ impl Core {
             TransactionRequest::Read { seen, .. } => {
                 Box::pin(self.read_from(place, ReadFrom::Unchanged(seen), None, timeout)).await
             }
+
             TransactionRequest::Hold { holder, documents, time, drains } => Box::pin(
                 self.transactions.hold(place, (holder, documents), (time, drains), timeout),
             )
@@ -39,6 +40,7 @@ impl Core {
                 self.wait_queues.release(shard, holder);
                 Ok(TransactionResponse::Done)
             }
+
             TransactionRequest::Prepare { request, holder, part } => {
                 // The shards of a transaction share a sync only if none is written at once.
                 let may_lend = part.others.is_empty();
@@ -51,6 +53,7 @@ impl Core {
                     .await
                     .map(done)
             }
+
             TransactionRequest::Outcome { name, settles } => {
                 Box::pin(outcome(replica, name_of(name, owner), settles, timeout)).await
             }
@@ -70,6 +73,7 @@ impl Core {
                 let ids = state.intents().iter().map(|record| record.stored.id);
                 Ok(TransactionResponse::Undecided(ids.collect()))
             }
+
             TransactionRequest::Pin { handle, databases } => {
                 Box::pin(self.transactions.pin(place, handle, databases, timeout)).await
             }
