@@ -386,13 +386,10 @@ async fn a_cluster_in_one_process_ends_with_the_first_node_that_fails() {
 
     // The worker cannot sync its log, because the folder is gone.
     std::fs::remove_dir_all(data.join("worker-1/wal")).expect("it can be removed");
-    let text = "x".repeat(10_000);
-    for n in 0..1_000 {
-        let document = serde_json::json!({"n": n, "text": text});
-        if notes.insert_one(&document).await.is_err() {
-            break;
-        }
-    }
+    // After this pause the write also measures the free space again, which fails first.
+    tokio::time::sleep(Duration::from_millis(200)).await;
+    let inserted = notes.insert_one(&serde_json::json!({"n": 1})).await;
+    inserted.expect_err("nothing can be made durable");
 
     assert_eq!(cluster.end().await.code(), Some(74), "{}", cluster.errors());
     assert!(cluster.errors().contains("psdb-server: storage failed"), "{}", cluster.errors());

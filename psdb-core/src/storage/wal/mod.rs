@@ -196,7 +196,7 @@ struct Shared {
 impl Shared {
     fn room(&self) -> DiskRoom {
         let written = self.stats.lock().bytes;
-        // `Wal::check_room` reports it if the system does not answer.
+        // If the disk is broken, the next write fails.
         self.headroom.room(written).unwrap_or(DiskRoom::ENDLESS)
     }
 }

@@ -29,6 +29,7 @@ use crate::raft::network::Links;
 use crate::raft::network::disk_space::CHECK_INTERVAL;
 use crate::raft::network::message::RaftRequest;
 use crate::raft::state::state_machine::StateMachine;
+use crate::storage::StorageError;
 use crate::types::{Error, NodeId, Outcome, Result};
 
 /// The task that acts for a leader. It is started after its replica.
@@ -37,7 +38,12 @@ pub(super) type DiskSpaceTask = OnceLock<Task<()>>;
 impl Parts {
     /// Fails if this leader must not propose a command that makes the state grow.
     pub(super) fn check_room(&self) -> Result<()> {
-        let own = self.wal.check_room();
+        let own = match self.wal.check_room() {
+            full @ Err(StorageError::DiskFull { .. }) => full,
+            // If the disk does not answer, the write shows whether it is broken, and then the node
+            // stops. Refusing here would keep that node running.
+            _ => Ok(()),
+        };
         if own.is_ok() && !self.any_member_lacks_room() {
             return Ok(());
         }
