@@ -19,7 +19,9 @@ use super::route::query_handle::QueryHandle;
 use super::route::router::Router;
 use super::transaction::hold_time;
 use crate::env::Instant;
-use crate::protocol::{DatabaseInfo, ReadFrom, Reads, Seen, ShardEnvelope, TransactionRequest};
+use crate::protocol::{
+    DatabaseInfo, ReadFrom, Reads, Seen, ShardEnvelope, TransactionRequest, shard_calls,
+};
 use crate::sorted::{Sort as _, SortedMap};
 use crate::transport::BoxFuture;
 use crate::types::{Address, DatabaseId, Error, Outcome, PlantedBug, Result, ShardId, is_planted};
@@ -93,8 +95,8 @@ impl ClusterSnapshot {
             |databases: &[DatabaseId]| databases.iter().copied().map(Reads::whole).collect();
         for (shard, databases) in databases.iter().filter(|_| attempt > 0) {
             let (documents, time) = (whole(databases), hold_time(attempt));
-            let hold = TransactionRequest::Hold { holder: handle, documents, time, drains: false };
-            router.ask_shard(*shard, &hold.into(), deadline).await?;
+            let hold = shard_calls::Hold { holder: handle, documents, time, drains: false };
+            router.ask_shard(*shard, hold, deadline).await?;
         }
 
         let pin = |(shard, databases): (&ShardId, &Vec<DatabaseId>)| {
@@ -129,7 +131,7 @@ impl ClusterSnapshot {
         handle: Option<&QueryHandle>,
         deadline: Instant,
     ) -> Result<ShardAnswer> {
-        let unexpected = || Error::unexpected_response(&format!("shard {shard}"));
+        let unexpected = || shard_calls::unexpected(shard);
         let at = self.kept_at.get(&shard).ok_or_else(unexpected)?;
         let request = request.reading(ReadFrom::Pinned(self.handle));
         let read = self.router.read_state((shard, Some(at)), request, handle, deadline).await;

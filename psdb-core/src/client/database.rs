@@ -30,7 +30,7 @@ use super::write::patch::Patch;
 use crate::codec::EncodedDocument;
 use crate::codec::digest::Hasher;
 use crate::env::{Env, Instant};
-use crate::protocol::{ShardRequest, ShardResponse, ShardStats};
+use crate::protocol::{ShardStats, shard_calls};
 use crate::query::{Aggregate, Brief, BriefAnswer, Lambda, PlanTree};
 use crate::transport::BoxFuture;
 use crate::types::{
@@ -689,11 +689,8 @@ impl Database {
             self.check_unwritten("`stats`")?;
             let mut sum = ShardStats::default();
             let asked =
-                self.ask_all(max_age, None, |info| ShardRequest::Stats { database: info.id });
-            for ShardAnswer { shard, response, .. } in asked.await? {
-                let ShardResponse::Stats(stats) = response else {
-                    return Err(Error::unexpected_response(&format!("shard {shard}")));
-                };
+                self.ask_all(max_age, None, |info| shard_calls::Stats { database: info.id });
+            for ShardAnswer { response: stats, .. } in asked.await? {
                 sum.documents += stats.documents;
                 sum.bytes += stats.bytes;
             }

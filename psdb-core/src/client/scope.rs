@@ -12,7 +12,7 @@ use super::route::router::RouterCore;
 use super::snapshot::Snapshot;
 use super::transaction::{OwnWrites, Transaction};
 use crate::env::Instant;
-use crate::protocol::{ShardEnvelope, ShardResponse, TransactionResponse};
+use crate::protocol::{ShardEnvelope, ShardResponse, TransactionResponse, shard_calls};
 use crate::types::{Address, Error, LogIndex, Result, ShardId};
 
 /// Where the requests of a database belong.
@@ -112,7 +112,7 @@ impl RouterCore {
         };
         let ShardResponse::Transaction(TransactionResponse::Read { since, response }) = response
         else {
-            return Err(Error::unexpected_response(&format!("shard {shard}")));
+            return Err(shard_calls::unexpected(shard));
         };
         let Some(mut response) = response.map(|response| *response) else {
             return Ok((since, at, None));

@@ -12,7 +12,7 @@ use super::route::map_cache::Route;
 use super::scope::Scope;
 use super::{Client, Database};
 use crate::env::{Instant, Task};
-use crate::protocol::{ShardRequest, ShardResponse};
+use crate::protocol::shard_calls::{self, ShardCall as _};
 use crate::sorted::SortedMap;
 use crate::transport::BoxFuture;
 use crate::types::{DocumentId, Error, Result, validate_database_name};
@@ -147,15 +147,9 @@ impl Snapshot {
         deadline: Instant,
     ) -> Result<Option<Bytes>> {
         let route = self.route(name)?;
-        let request = ShardRequest::Get { database: route.info.id, ids: vec![id.clone()] };
-        match self
-            .cluster_snapshot()
-            .ask(shard_of(route, id)?, request.into(), None, deadline)
-            .await?
-            .response
-        {
-            ShardResponse::Documents(mut found) if found.len() == 1 => Ok(found.pop().flatten()),
-            _ => Err(Error::unexpected_response("a shard")),
-        }
+        let (shard, database) = (shard_of(route, id)?, route.info.id);
+        let request = shard_calls::Get { database, id: id.clone() }.into();
+        let answer = self.cluster_snapshot().ask(shard, request, None, deadline).await?;
+        shard_calls::Get::response(shard, answer.response)
     }
 }

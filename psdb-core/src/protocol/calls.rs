@@ -12,7 +12,7 @@ use std::time::Duration;
 use super::{
     AccessChange, AccessRequest, AccessResponse, AccessRules, DatabaseInfo, IndexDefinition,
     LockInfo, LockLease, LockRequest, LockResponse, MasterInfo, MasterRequest, MasterResponse,
-    NodeProblem, NodeRelease, Right, SavedUsers, ShardInfo, WorkerInfo,
+    NodeProblem, Right, SavedUsers, ShardInfo, WorkerInfo,
 };
 use crate::sharding::ShardMap;
 use crate::types::{Address, DatabaseId, Error, IndexName, LogIndex, RequestId, Result, ShardId};
@@ -95,7 +95,7 @@ calls! {
 
     GetMap {} -> (ShardMap, Vec<Address>) { Map(map, masters) => (map, masters) }
     GetPageKey {} -> crate::codec::PageKey { PageKey(key) => key }
-    GetRelease {} -> NodeRelease { Release(release) => release }
+    GetLevel {} -> u32 { Level(level) => level }
     IndexBefore { age: Duration } -> LogIndex { Index(index) => index }
     ListMasters {} -> Vec<MasterInfo> { Masters(all) => all }
     ListWorkers {} -> Vec<WorkerInfo> { Workers(all) => all }

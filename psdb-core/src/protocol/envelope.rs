@@ -100,14 +100,6 @@ impl<R> Envelope<R> {
     }
 }
 
-impl ShardRequest {
-    /// This query with values for its parameters.
-    pub(crate) fn bound(self, bindings: &Bindings) -> ShardEnvelope {
-        let options = RequestOptions { bindings: bindings.clone(), ..RequestOptions::default() };
-        Envelope { request: self, options }
-    }
-}
-
 impl ShardEnvelope {
     /// The same read from this state.
     pub(crate) fn reading(mut self, from: ReadFrom) -> ShardEnvelope {
@@ -223,6 +215,7 @@ mod tests {
     //! Proves that each set of options survives both forms, and what happens to unknown options.
 
     use super::*;
+    use crate::protocol::shard_calls::{Count, ShardCall as _};
     use crate::protocol::{FeedRequest, Stamp, Wanted};
     use crate::query::{Arguments, Programs, Purpose, lambda};
     use crate::types::{DatabaseId, LogIndex, Timestamp};
@@ -233,7 +226,7 @@ mod tests {
         let texts = [Some(text.as_str()), None, None];
         let bindings = arguments.check(&Programs::default(), texts, Timestamp(0)).unwrap();
         let (database, filter) = (DatabaseId(1), Some(text));
-        ShardRequest::Count { database, handle: 2, filter, deny_full_scan: false }.bound(&bindings)
+        Count { database, handle: 2, filter, deny_full_scan: false }.bound(&bindings).into()
     }
 
     #[test]

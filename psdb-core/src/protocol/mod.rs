@@ -28,6 +28,7 @@ mod problem;
 mod release;
 mod saved_users;
 mod shard;
+pub(crate) mod shard_calls;
 mod survey;
 mod token_floor;
 mod transaction;

@@ -13,10 +13,7 @@ use crate::client::document::FromDocument;
 use crate::client::route::map_cache::Route;
 use crate::client::write::once::LongChange;
 use crate::protocol::calls;
-use crate::protocol::{
-    ConstraintRequest, ConstraintResponse, IndexDefinition, ShardRequest, ShardResponse,
-    VIOLATOR_EXAMPLES,
-};
+use crate::protocol::{IndexDefinition, VIOLATOR_EXAMPLES, shard_calls};
 use crate::query::{Lambda, Predicate};
 use crate::transport::BoxFuture;
 use crate::types::{
@@ -321,16 +318,8 @@ impl Database {
     }
 
     async fn backlog(&self) -> Result<u64> {
-        let request = ConstraintRequest::Backlog;
-        let asked = self.ask_all(None, None, |info| ShardRequest::Constraint {
-            database: info.id,
-            request: request.clone(),
-        });
-        let backlogs = asked.await?.into_iter().map(|answer| match answer.response {
-            ShardResponse::Constraint(ConstraintResponse::Backlog(documents)) => Ok(documents),
-            _ => Err(Error::unexpected_response(&format!("shard {}", answer.shard))),
-        });
-        backlogs.sum()
+        let asked = self.ask_all(None, None, |info| shard_calls::Backlog { database: info.id });
+        Ok(asked.await?.iter().map(|answer| answer.response).sum())
     }
 
     /// Returns [`Error::Violators`] if any document would break this rule.
@@ -361,15 +350,10 @@ impl Database {
     ) -> Result<(u64, Vec<(DocumentId, String)>)> {
         let (mut all, mut first, mut after) = (0, Vec::new(), None);
         loop {
-            let request = ConstraintRequest::Violators { lambda: lambda.into(), after };
-            let request = ShardRequest::Constraint { database, request };
+            let call = shard_calls::Violators { database, lambda: lambda.into(), after };
             let deadline = self.router().deadline(self.timeout());
-            let answer = self.router().ask_leader(shard, &request.into(), deadline).await?.response;
-            let ShardResponse::Constraint(ConstraintResponse::Violators { count, examples, next }) =
-                answer
-            else {
-                return Err(Error::unexpected_response(&format!("shard {shard}")));
-            };
+            let shard_calls::FoundViolators { count, examples, next } =
+                self.router().ask_shard(shard, call, deadline).await?;
 
             all += count;
             first.extend(examples);

@@ -17,7 +17,7 @@ use crate::client::document::{Document, FromDocument};
 use crate::client::write::once::LongChange;
 use crate::env::Instant;
 use crate::protocol::calls::{self, MasterCall};
-use crate::protocol::{DatabaseInfo, IndexDefinition, IndexState, ShardRequest, without_marks};
+use crate::protocol::{DatabaseInfo, IndexDefinition, IndexState, shard_calls, without_marks};
 use crate::query::{Lambda, Predicate, index_lambda};
 use crate::types::{Error, FieldPath, IndexName, Outcome, Result};
 
@@ -337,7 +337,7 @@ impl<T: FromDocument> Database<T> {
     pub async fn lack_of_space(&self) -> Option<Error> {
         let database = self.untyped();
         let asked =
-            database.ask_all(None, None, |info| ShardRequest::IndexRoom { database: info.id });
+            database.ask_all(None, None, |info| shard_calls::IndexRoom { database: info.id });
         asked.await.err().filter(|error| matches!(error, Error::DiskFull { .. }))
     }
 

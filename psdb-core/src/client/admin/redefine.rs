@@ -17,7 +17,7 @@
 use super::indexes::{FIRST_PAUSE, LONGEST_PAUSE};
 use crate::client::Database;
 use crate::protocol::calls;
-use crate::protocol::{IndexDefinition, IndexState, IndexStatus, ShardRequest, ShardResponse};
+use crate::protocol::{IndexDefinition, IndexState, IndexStatus, shard_calls};
 use crate::types::{Error, IndexName, Outcome, Result};
 
 /// How often a client begins again when others change the same constraint.
@@ -136,12 +136,8 @@ impl Database {
 
     /// The indexes and constraints that each shard has now.
     pub(super) async fn index_statuses(&self) -> Result<Vec<Vec<IndexStatus>>> {
-        let asked = self.ask_all(None, None, |info| ShardRequest::Indexes { database: info.id });
-        let answers = asked.await?.into_iter().map(|answer| match answer.response {
-            ShardResponse::Indexes(indexes) => Ok(indexes),
-            _ => Err(Error::unexpected_response(&format!("shard {}", answer.shard))),
-        });
-        answers.collect()
+        let asked = self.ask_all(None, None, |info| shard_calls::Indexes { database: info.id });
+        Ok(asked.await?.into_iter().map(|answer| answer.response).collect())
     }
 }
 

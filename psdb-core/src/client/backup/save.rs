@@ -37,7 +37,7 @@ use crate::client::cluster_snapshot::{ClusterSnapshot, by_shard};
 use crate::codec::{PageKey, digest};
 use crate::env::{Disk, RealDisk};
 use crate::protocol::calls;
-use crate::protocol::{DatabaseInfo, DatabaseState, DatabaseTotals, DocumentBlock};
+use crate::protocol::{DatabaseInfo, DatabaseState, DatabaseTotals, DocumentBlock, shard_calls};
 use crate::sorted::{Sort as _, SortedMap};
 use crate::types::{
     DatabaseId, DocumentId, Error, Outcome, PlantedBug, Result, ShardId, Timestamp, is_planted,
@@ -437,9 +437,9 @@ impl Backup {
                         known.add(block.clone());
                         block
                     }
-                    None => known
-                        .find(&totals, &last)
-                        .ok_or_else(|| Error::unexpected_response(&format!("shard {shard}")))?,
+                    None => {
+                        known.find(&totals, &last).ok_or_else(|| shard_calls::unexpected(shard))?
+                    }
                 };
                 self.count_done(shared, totals.documents);
                 saved.push(block);

@@ -8,8 +8,9 @@ use std::time::Duration;
 use crate::client::cluster_snapshot::ClusterSnapshot;
 use crate::client::route::query_handle::{QueryHandle, Responder};
 use crate::client::route::router::Router;
-use crate::protocol::{DatabaseTotals, DocumentBlock, ShardRequest, ShardResponse};
-use crate::types::{Address, DatabaseId, Error, Result, ShardId};
+use crate::protocol::shard_calls::{self, ShardCall as _};
+use crate::protocol::{DatabaseTotals, DocumentBlock, ShardResponse};
+use crate::types::{Address, DatabaseId, Result, ShardId};
 
 /// Some databases of one shard at one moment. Dropping it ends it on the shard, too.
 pub(crate) struct ShardSnapshot {
@@ -41,7 +42,7 @@ impl ShardSnapshot {
     ) -> Result<ShardSnapshot> {
         let handle = QueryHandle::new(router.clone(), timeout);
         handle.begun(shard, Responder::Leader);
-        let request = ShardRequest::Snapshot { handle: handle.number(), databases, saved };
+        let request = shard_calls::Snapshot { handle: handle.number(), databases, saved };
 
         let deadline = router.deadline(timeout);
         let (at, response) = match cluster_snapshot {
@@ -55,9 +56,7 @@ impl ShardSnapshot {
                 (answer.at, answer.response)
             }
         };
-        let ShardResponse::Snapshot { totals, cursor } = response else {
-            return Err(Error::unexpected_response(&format!("shard {shard}")));
-        };
+        let (totals, cursor) = shard_calls::Snapshot::response(shard, response)?;
 
         handle.begun(shard, Responder::Replica(at.clone()));
         Ok(ShardSnapshot {
@@ -86,7 +85,7 @@ impl ShardSnapshot {
         let Some(cursor) = self.cursor else { return Ok(None) };
         let handle = self.handle.number();
         let deadline = self.router.deadline(self.timeout);
-        let request = ShardRequest::NextBlocks { handle, cursor, known };
+        let request = shard_calls::NextBlocks { handle, cursor, known };
         let mut response =
             self.router.ask_replica(self.shard, &self.at, &request.into(), deadline).await?;
         if let ShardResponse::Working { cursor } = response {
@@ -94,9 +93,7 @@ impl ShardSnapshot {
             response = self.router.ask_next_page(self.shard, &self.at, place, deadline).await?;
         }
 
-        let ShardResponse::Blocks { blocks, cursor } = response else {
-            return Err(Error::unexpected_response(&format!("shard {}", self.shard)));
-        };
+        let (blocks, cursor) = shard_calls::NextBlocks::response(self.shard, response)?;
         self.cursor = cursor;
         if cursor.is_none() {
             self.handle.ended(self.shard);

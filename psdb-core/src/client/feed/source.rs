@@ -11,8 +11,7 @@ use super::{ChangeId, Event, EventKind};
 use crate::client::database::shard_of;
 use crate::client::{Database, Document, FromDocument as _, Snapshot};
 use crate::protocol::{
-    Cause, Delta, FeedPage, FeedRecord, FeedRequest, FeedState, ShardRequest, ShardResponse, Stamp,
-    Wanted,
+    Cause, Delta, FeedPage, FeedRecord, FeedRequest, FeedState, Stamp, Wanted, shard_calls,
 };
 use crate::query::{BoundPrograms, Meter, Purpose, Skipped};
 use crate::sorted::SortedMap;
@@ -62,11 +61,12 @@ impl Source {
                     Some(id) => vec![shard_of(&route, id)?],
                     None => route.info.shards.clone(),
                 };
-                let request = ShardRequest::FeedState { database: route.info.id }.into();
-                let ask = |shard: &ShardId| router.ask_leader(*shard, &request, deadline);
-                let answers = try_join_all(shards.iter().map(ask)).await?;
-                let responses = answers.into_iter().map(|answer| answer.response);
-                Source::of(database, route.info.id, &mut shards.into_iter().zip(responses))
+                let id = route.info.id;
+                let ask = |shard: &ShardId| {
+                    router.ask_shard(*shard, shard_calls::FeedState { database: id }, deadline)
+                };
+                let states = try_join_all(shards.iter().map(ask)).await?;
+                Source::of(database, id, shards.into_iter().zip(states).collect())
             });
             let (mut source, states) = opened.await.map_err(Error::not_applied)?;
             source.wanted = only.cloned().map_or(Wanted::All, Wanted::Document);
@@ -82,12 +82,14 @@ impl Source {
         loop {
             let snapshot = database.client().snapshot_of(vec![name.to_owned()]).await?;
             let info = &snapshot.route(name)?.info;
-            let request = ShardRequest::FeedState { database: info.id }.into();
+            let request = shard_calls::FeedState { database: info.id }.into();
             let answers =
                 snapshot.cluster_snapshot().ask_all(&info.shards, &request, None, deadline).await;
-            let answers = answers.map_err(moment_lost)?;
-            let mut responses = answers.into_iter().map(|answer| (answer.shard, answer.response));
-            let (source, states) = Source::of(database, info.id, &mut responses)?;
+            let mut responses = Vec::new();
+            for answer in answers.map_err(moment_lost)? {
+                responses.push((answer.shard, answer.to::<shard_calls::FeedState>()?.response));
+            }
+            let (source, states) = Source::of(database, info.id, responses)?;
 
             let clearings = || states.values().map(|state| state.cleared.token);
             if clearings().min() == clearings().max() {
@@ -104,15 +106,12 @@ impl Source {
     fn of(
         database: &Database,
         id: DatabaseId,
-        responses: &mut dyn Iterator<Item = (ShardId, ShardResponse)>,
+        responses: Vec<(ShardId, Option<Box<FeedState>>)>,
     ) -> Result<(Source, States)> {
         let off = || Error::FeedOff { database: database.name().into() };
         let mut states = States::new();
         let mut feed = None;
-        for (shard, response) in responses {
-            let ShardResponse::FeedState(state) = response else {
-                return Err(Error::unexpected_response(&format!("shard {shard}")));
-            };
+        for (shard, state) in responses {
             // While it is switched off and on again, shards can have different feeds.
             let state = state.filter(|it| *feed.get_or_insert(it.settings.id) == it.settings.id);
             states.insert(shard, *state.ok_or_else(off)?);
@@ -244,7 +243,7 @@ impl Source {
 
     async fn piece(&self, shard: ShardId, stamp: Stamp, number: u32) -> Result<Bytes> {
         let piece = self.page(shard, stamp, Wanted::Piece(number)).await?.records.pop();
-        Ok(piece.ok_or_else(|| Error::unexpected_response(&format!("shard {shard}")))?.1)
+        Ok(piece.ok_or_else(|| shard_calls::unexpected(shard))?.1)
     }
 
     /// The changes of a large record. Its pieces come as they are stored, so the filter runs again.

@@ -5,11 +5,11 @@ use super::prepare::Request;
 use crate::client::read::explain::branches;
 use crate::client::read::scatter::ShardAnswer;
 use crate::client::route::query_handle::QueryHandle;
-use crate::protocol::{ShardRequest, ShardResponse};
+use crate::protocol::shard_calls;
 use crate::query::PlanTree;
 use crate::query::pipeline::{End, Label, Plan, Planned, Report, Segment, ShardPart};
 use crate::transport::BoxFuture;
-use crate::types::{Error, Result, Value, counted};
+use crate::types::{Result, Value, counted};
 
 impl Request {
     /// The plan. With `analyze` the pipeline runs, without inserting anything.
@@ -75,16 +75,13 @@ impl Request {
             let part =
                 ShardPart { segment: segment.clone(), hidden: Vec::new(), deny_full_scan: false };
             let (handle, part) = (handle.number(), Box::new(part));
-            ShardRequest::Pipeline { database: info.id, handle, part, explain: true }
+            shard_calls::ExplainPipeline { database: info.id, handle, part }
         });
 
         let mut parts = Vec::new();
         for ShardAnswer { shard, response, .. } in asked.await? {
             handle.ended(shard);
-            let ShardResponse::Explained(tree) = response else {
-                return Err(Error::unexpected_response(&format!("shard {shard}")));
-            };
-            parts.push((shard, tree));
+            parts.push((shard, response));
         }
         Ok(branches(parts))
     }

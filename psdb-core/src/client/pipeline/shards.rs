@@ -15,7 +15,8 @@ use crate::client::read::scatter::ShardAnswer;
 use crate::client::route::query_handle::QueryHandle;
 use crate::client::route::router::Router;
 use crate::env::Task;
-use crate::protocol::{RecordPage, ShardRequest, ShardResponse};
+use crate::protocol::RecordPage;
+use crate::protocol::shard_calls::{self, ShardCall as _};
 use crate::query::PendingDocuments;
 use crate::query::pipeline::{End, PartRun, Report, Segment, ShardPart, check_rows};
 use crate::query::spill::{Merger, PAGE_BYTES, Records};
@@ -42,7 +43,7 @@ struct Part {
     at: Address,
     cursor: Option<u64>,
     /// The next page, once it was requested.
-    next: Option<Task<Result<ShardResponse>>>,
+    next: Option<Task<Result<RecordPage>>>,
     report: Report,
 }
 
@@ -66,12 +67,7 @@ impl Shards {
         let asked = database.ask_all(*max_age, Some(&handle), |info| {
             let (segment, hidden) = (segment.clone(), hidden.clone());
             let part = Box::new(ShardPart { segment, hidden, deny_full_scan: info.deny_full_scan });
-            ShardRequest::Pipeline {
-                database: info.id,
-                handle: handle.number(),
-                part,
-                explain: false,
-            }
+            shard_calls::RunPipeline { database: info.id, handle: handle.number(), part }
         });
         let answers = asked.await?;
 
@@ -88,7 +84,7 @@ impl Shards {
                 next: None,
                 report: Report::default(),
             });
-            shards.add_page(shards.parts.len() - 1, response)?;
+            shards.add_page(shards.parts.len() - 1, *response)?;
             oldest = oldest.max(age);
         }
 
@@ -107,12 +103,9 @@ impl Shards {
         Ok((shards, oldest))
     }
 
-    fn add_page(&mut self, number: usize, response: ShardResponse) -> Result<()> {
+    fn add_page(&mut self, number: usize, page: RecordPage) -> Result<()> {
         let part = &mut self.parts[number];
-        let ShardResponse::Records(page) = response else {
-            return Err(Error::unexpected_response(&format!("shard {}", part.shard)));
-        };
-        let RecordPage { records, cursor, report } = *page;
+        let RecordPage { records, cursor, report } = page;
         let records = Records::new(records);
         if self.has_rows && !self.router.is_within_process() {
             check_rows(records.clone())?;
@@ -135,11 +128,14 @@ impl Shards {
     }
 
     /// Requests the next page of a shard, if it has one.
-    fn request_page(&self, number: usize) -> Option<Task<Result<ShardResponse>>> {
+    fn request_page(&self, number: usize) -> Option<Task<Result<RecordPage>>> {
         let Part { shard, at, cursor, .. } = &self.parts[number];
         let (router, shard, at) = (self.router.clone(), *shard, at.clone());
         let (place, deadline) = ((self.handle.number(), (*cursor)?), router.deadline(self.timeout));
-        let ask = async move { router.ask_next_page(shard, &at, place, deadline).await };
+        let ask = async move {
+            let message = router.ask_next_page(shard, &at, place, deadline).await?;
+            Ok(*shard_calls::RunPipeline::response(shard, message)?)
+        };
         Some(self.router.env().spawn(ask))
     }
 

@@ -8,10 +8,11 @@ use super::stale::Stale;
 use crate::client::database::Database;
 use crate::client::route::query_handle::QueryHandle;
 use crate::env::Env;
-use crate::protocol::{ShardRequest, ShardResponse, SkippedDocuments};
+use crate::protocol::SkippedDocuments;
+use crate::protocol::shard_calls::{self, ShardCall as _};
 use crate::query::{Arguments, Bindings, Brief, BriefAnswer, Lambda, Meter, Purpose, count_within};
 use crate::transport::BoxFuture;
-use crate::types::{Error, Result};
+use crate::types::Result;
 
 /// The answer to a count.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -83,15 +84,12 @@ impl Database {
             let asked = self.ask_all(max_age, Some(&handle), |info| {
                 let (database, deny_full_scan) = (info.id, info.deny_full_scan);
                 let (handle, filter) = (handle.number(), filter.clone());
-                ShardRequest::Count { database, handle, filter, deny_full_scan }.bound(&bindings)
+                shard_calls::Count { database, handle, filter, deny_full_scan }.bound(&bindings)
             });
 
             let mut sum = Stale { value: Count::none(), age: Duration::ZERO };
-            for ShardAnswer { shard, response, age, .. } in asked.await? {
+            for ShardAnswer { shard, response: (count, skipped), age, .. } in asked.await? {
                 handle.ended(shard);
-                let ShardResponse::Count { count, skipped } = response else {
-                    return Err(Error::unexpected_response(&format!("shard {shard}")));
-                };
                 sum.value.add(count, skipped);
                 sum.age = sum.age.max(age);
             }

@@ -36,7 +36,8 @@ use crate::client::route::router::Router;
 use crate::client::transaction::OwnWrites;
 use crate::codec::{EncodedDocument, frame};
 use crate::env::Task;
-use crate::protocol::{Page, Row, ShardResponse, SkippedDocuments};
+use crate::protocol::shard_calls::{self, ShardCall as _};
+use crate::protocol::{Page, Row, SkippedDocuments};
 use crate::query::{BriefAnswer, Found, id_of, value_size};
 use crate::transport::BoxFuture;
 use crate::types::{Address, DocumentId, Error, Outcome, Result, ShardId, Value};
@@ -321,11 +322,12 @@ impl Merge {
     }
 
     /// Adds the first pages of all shards, which work for the query `handle`.
-    pub(crate) fn begin(&mut self, handle: QueryHandle, answers: Vec<ShardAnswer>) -> Result<()> {
-        for ShardAnswer { shard, response, age, at } in answers {
-            let ShardResponse::Page(page) = response else {
-                return Err(Error::unexpected_response(&format!("shard {shard}")));
-            };
+    pub(crate) fn begin(
+        &mut self,
+        handle: QueryHandle,
+        answers: Vec<ShardAnswer<Page>>,
+    ) -> Result<()> {
+        for ShardAnswer { shard, response: page, age, at } in answers {
             let (at, empty) = (Some(at), DecodedPage::default());
             let mut part = ShardResults { shard, at, page: empty, next: None, prefetch_at: 0 };
             part.set_page(DecodedPage::new(page, &self.router)?, &handle, &self.router);
@@ -468,10 +470,8 @@ fn fetch(
     let router = router.clone();
     let at = at.clone();
     router.clone().env().spawn(async move {
-        match router.ask_next_page(shard, &at, place, deadline).await? {
-            ShardResponse::Page(page) => DecodedPage::new(page, &router),
-            _ => Err(Error::unexpected_response(&format!("shard {shard}"))),
-        }
+        let message = router.ask_next_page(shard, &at, place, deadline).await?;
+        DecodedPage::new(shard_calls::Find::response(shard, message)?, &router)
     })
 }
 

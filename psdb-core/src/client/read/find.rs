@@ -17,13 +17,14 @@ use crate::client::database::Database;
 use crate::client::document::{Document, FromDocument};
 use crate::client::route::query_handle::QueryHandle;
 use crate::env::Env;
-use crate::protocol::{After, Query, ShardRequest, ShardResponse};
+use crate::protocol::shard_calls::{self, ShardCall as _};
+use crate::protocol::{After, Query};
 use crate::query::{
     Bindings, Brief, BriefAnswer, ByPurpose, Execution, Lambda, PendingDocuments, PlanTree,
     Program, QuerySpec,
 };
 use crate::transport::BoxFuture;
-use crate::types::{Error, Limits, Result, Value};
+use crate::types::{Limits, Result, Value};
 
 /// A query that has not started yet. Set its options, then await it for a [`Cursor`].
 #[must_use = "a query runs when this is awaited"]
@@ -227,15 +228,12 @@ impl Find<Document> {
             let asked = self.database.ask_all(None, Some(&handle), |info| {
                 let query = Query { deny_full_scan: info.deny_full_scan, ..query.clone() };
                 let (database, handle) = (info.id, handle.number());
-                ShardRequest::Explain { database, handle, query, analyze }.bound(&bindings)
+                shard_calls::Explain { database, handle, query, analyze }.bound(&bindings)
             });
             let mut parts = Vec::new();
             for ShardAnswer { shard, response, .. } in asked.await? {
                 handle.ended(shard);
-                match response {
-                    ShardResponse::Explained(tree) => parts.push((shard, tree)),
-                    _ => return Err(Error::unexpected_response(&format!("shard {shard}"))),
-                }
+                parts.push((shard, response));
             }
             // Values that are too large for a text are shown by their names.
             let _too_large = bindings.put_into(query.lambdas_mut());
@@ -328,8 +326,7 @@ impl Asked {
         let asked = database.ask_all(*max_age, Some(&handle), |info| {
             let query =
                 Query { deny_full_scan: info.deny_full_scan, limit: *limit, ..query.clone() };
-            ShardRequest::Query { database: info.id, handle: handle.number(), query }
-                .bound(bindings)
+            shard_calls::Find { database: info.id, handle: handle.number(), query }.bound(bindings)
         });
         let answers = asked.await?;
         let mut merge = Merge::new(database.router().clone(), database.timeout(), *window);

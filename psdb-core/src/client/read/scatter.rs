@@ -21,18 +21,27 @@ use crate::client::route::long_poll::ReplicaAnswer;
 use crate::client::route::query_handle::QueryHandle;
 use crate::client::scope::Scope;
 use crate::env::Instant;
+use crate::protocol::shard_calls::ShardCall;
 use crate::protocol::{DatabaseInfo, Reads, ShardEnvelope, ShardResponse};
 use crate::transport::BoxFuture;
 use crate::types::{Address, Error, PlantedBug, Result, ShardId, is_planted};
 
 /// One shard's answer to a request that was sent to all shards.
-pub(crate) struct ShardAnswer {
+pub(crate) struct ShardAnswer<R = ShardResponse> {
     pub(crate) shard: ShardId,
-    pub(crate) response: ShardResponse,
+    pub(crate) response: R,
     /// How old the answer may be.
     pub(crate) age: Duration,
     /// The replica that answered, and that has the next pages.
     pub(crate) at: Address,
+}
+
+impl ShardAnswer {
+    /// The answer to the call `C`.
+    pub(crate) fn to<C: ShardCall>(self) -> Result<ShardAnswer<C::Response>> {
+        let ShardAnswer { shard, response, age, at } = self;
+        Ok(ShardAnswer { shard, response: C::response(shard, response)?, age, at })
+    }
 }
 
 impl Database {
@@ -40,13 +49,18 @@ impl Database {
     /// state is at most that old. The failure of one shard fails the whole request.
     ///
     /// For a query, `handle` keeps track of the shards that work for it.
-    pub(crate) async fn ask_all<R: Into<ShardEnvelope>>(
+    pub(crate) async fn ask_all<C: ShardCall>(
         &self,
         max_age: Option<Duration>,
         handle: Option<&QueryHandle>,
-        request: impl Fn(&DatabaseInfo) -> R + Sync,
-    ) -> Result<Vec<ShardAnswer>> {
-        self.ask_shards(max_age, handle, &|info| request(info).into()).await
+        call: impl Fn(&DatabaseInfo) -> C + Sync,
+    ) -> Result<Vec<ShardAnswer<C::Response>>> {
+        let answers = self.ask_shards(max_age, handle, &|info| call(info).into()).await?;
+        let mut typed = Vec::with_capacity(answers.len());
+        for answer in answers {
+            typed.push(answer.to::<C>()?);
+        }
+        Ok(typed)
     }
 
     #[inline(never)]

@@ -13,10 +13,10 @@ use super::group::GroupBy;
 use crate::client::Pipeline;
 use crate::client::database::{Database, shard_of};
 use crate::client::document::{Document, FromDocument};
-use crate::protocol::{ShardEnvelope, ShardRequest, ShardResponse};
+use crate::protocol::shard_calls::{self, ShardCall as _};
 use crate::query::{Aggregate, Lambda};
 use crate::transport::BoxFuture;
-use crate::types::{DocumentId, Error, Result, validate_document_id};
+use crate::types::{DocumentId, Result, validate_document_id};
 
 /// An answer, and how old it may be.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -130,17 +130,10 @@ fn get_from_replica<'a>(
         let deadline = database.router().deadline(database.timeout());
         let found = database.router().with_route(database.name(), deadline, |route| async move {
             let shard = shard_of(&route, id)?;
-            let request = ShardRequest::Get { database: route.info.id, ids: vec![id.clone()] };
-            let router = database.router();
-            let mut request = ShardEnvelope::from(request);
-            request.options.max_age = Some(max_age);
-            let answer = router.ask_any_replica(shard, &request, deadline).await?;
-            match answer.response {
-                ShardResponse::Documents(mut documents) if documents.len() == 1 => {
-                    Ok((documents.pop().flatten(), answer.age))
-                }
-                _ => Err(Error::unexpected_response(&format!("shard {shard}"))),
-            }
+            let call = shard_calls::Get { database: route.info.id, id: id.clone() };
+            let request = call.with(|options| options.max_age = Some(max_age)).into();
+            let answer = database.router().ask_any_replica(shard, &request, deadline).await?;
+            Ok((shard_calls::Get::response(shard, answer.response)?, answer.age))
         });
 
         found.await

@@ -10,12 +10,13 @@ use std::time::Duration;
 use super::router::RouterCore;
 use crate::env::Instant;
 use crate::env::lock::{Mutex, rank};
+use crate::protocol::calls::MasterCall as _;
 use crate::protocol::{
-    Framed as _, MasterRequest, MasterResponse, ShardRequest, ShardResponse, calls,
+    Framed as _, MasterRequest, MasterResponse, NodeRelease, Reply, calls, shard_calls,
 };
 use crate::sorted::SortedMap;
-use crate::transport::BoxFuture;
 use crate::transport::leader_caller::Attempts;
+use crate::transport::{BoxFuture, Service};
 use crate::types::{Error, Feature, GroupId, Outcome, Result, ShardId};
 
 /// The pause between two questions to a group whose level is about to rise.
@@ -64,13 +65,24 @@ impl RouterCore {
             return Ok(());
         }
         // Masters of this release refuse by themselves, and name the node that is too old.
-        if self.ask_masters(calls::GetRelease {}, deadline).await.is_ok_and(|it| !it.is_older()) {
+        if self.leader_release(deadline).await.is_some_and(|it| !it.is_older()) {
             return Ok(());
         }
         // A new cluster has a low level until its first worker is there.
         match self.ask_masters(calls::ListWorkers {}, deadline).await {
             Ok(workers) if workers.is_empty() => Ok(()),
             _ => self.require_base(deadline).await,
+        }
+    }
+
+    /// The release of the leading master. Each node answers that question for itself.
+    async fn leader_release(&self, deadline: Instant) -> Option<NodeRelease> {
+        let masters = self.ask_masters(calls::ListMasters {}, deadline).await.ok()?;
+        let leader = &masters.iter().find(|master| master.leads)?.address;
+        let (body, timeout) = (MasterRequest::GetRelease.to_frame(), self.time_left(deadline));
+        match self.ask_node(leader, Service::Master, GroupId::METADATA, &body, timeout).await? {
+            Reply::Done(MasterResponse::Release(release)) => Some(release),
+            _ => None,
         }
     }
 
@@ -104,25 +116,18 @@ impl RouterCore {
         deadline: Instant,
     ) -> BoxFuture<'_, Result<u32>> {
         Box::pin(async move {
-            let answer = if let Some(shard) = group.shard() {
-                let answer = self.ask_leader(shard, &ShardRequest::Level.into(), deadline).await;
-                answer.map(|answer| match answer.response {
-                    ShardResponse::Level(level) => Some(level),
-                    _ => None,
-                })
-            } else {
-                let mut attempts = Attempts::default();
-                let answer = self
-                    .call_masters(MasterRequest::GetLevel.to_frame(), deadline, &mut attempts)
-                    .await;
-                answer.map(|answer| match answer {
-                    MasterResponse::Level(level) => Some(level),
-                    _ => None,
-                })
+            let level = match group.shard() {
+                Some(shard) => self.ask_shard(shard, shard_calls::GetLevel {}, deadline).await,
+                None => {
+                    // Not `ask_masters`, which may ask for the level itself.
+                    let (body, mut attempts) =
+                        (MasterRequest::GetLevel.to_frame(), Attempts::default());
+                    let answer = self.call_masters(body, deadline, &mut attempts).await;
+                    answer.and_then(calls::GetLevel::response)
+                }
             };
             // The question writes nothing, whether it has arrived or not.
-            let level = answer.map_err(Error::not_applied)?;
-            let level = level.ok_or_else(|| Error::unexpected_response("a node"))?;
+            let level = level.map_err(Error::not_applied)?;
 
             let mut levels = self.levels.0.lock();
             let known = levels.entry(group).or_insert(level);

@@ -15,7 +15,9 @@ use crate::codec::frame;
 use crate::env::Instant;
 use crate::env::lock::{Mutex, rank};
 use crate::env::task::{RuntimeId, runtime_id};
-use crate::protocol::{FeedPage, FeedRequest, Reply, ShardRequest, ShardResponse, Stamp, Wanted};
+use crate::protocol::{
+    FeedPage, FeedRequest, Reply, ShardRequest, ShardResponse, Stamp, Wanted, shard_calls,
+};
 use crate::transport::Service;
 use crate::transport::leader_caller::ATTEMPT;
 use crate::types::{DatabaseId, Error, GroupId, Outcome, Result, ShardId};
@@ -100,11 +102,8 @@ impl RouterCore {
             }
         }
 
-        let request = ShardRequest::Feed(Box::new(FeedRequest { wait: Duration::ZERO, ..request }));
-        let answer = self.ask_leader(shard, &request.into(), self.deadline(timeout)).await;
-        match answer.map_err(Error::not_applied)?.response {
-            ShardResponse::Feed(page) => Ok(*page),
-            _ => Err(Error::unexpected_response(&format!("shard {shard}"))),
-        }
+        let request = Box::new(FeedRequest { wait: Duration::ZERO, ..request });
+        let page = self.ask_shard(shard, shard_calls::ReadFeed { request }, self.deadline(timeout));
+        page.await.map_err(Error::not_applied)
     }
 }

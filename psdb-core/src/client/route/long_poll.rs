@@ -18,6 +18,7 @@ use std::time::Duration;
 
 use super::router::RouterCore;
 use crate::env::Instant;
+use crate::protocol::shard_calls::ShardCall;
 use crate::protocol::{ShardEnvelope, ShardRequest, ShardResponse};
 use crate::transport::BoxFuture;
 use crate::transport::leader_caller::ATTEMPT;
@@ -40,14 +41,14 @@ pub(crate) struct ReplicaAnswer {
 }
 
 impl RouterCore {
-    /// Asks the leader of a shard, and waits for the answer.
-    pub(crate) async fn ask_shard(
+    /// Asks the leader of a shard, and waits for the response.
+    pub(crate) async fn ask_shard<C: ShardCall>(
         &self,
         shard: ShardId,
-        request: &ShardEnvelope,
+        call: C,
         deadline: Instant,
-    ) -> Result<ShardResponse> {
-        Ok(self.ask(shard, request, deadline).await?.response)
+    ) -> Result<C::Response> {
+        C::response(shard, self.ask(shard, &call.into(), deadline).await?.response)
     }
 
     /// Asks the leader of a shard, or any replica for a stale read, and waits for the answer.

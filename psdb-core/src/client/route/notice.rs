@@ -18,7 +18,7 @@ impl Router {
             let deadline = core.deadline(TIMEOUT);
             let _unheard = match at {
                 Some(at) => core.ask_replica(shard, &at, &request, deadline).await,
-                None => core.ask_shard(shard, &request, deadline).await,
+                None => core.ask(shard, &request, deadline).await.map(|it| it.response),
             };
         };
         if let Some(task) = self.env().try_spawn(send) {

@@ -95,7 +95,7 @@ impl Drop for QueryHandle {
                 let replicas = match answerer {
                     Responder::Leader => {
                         let deadline = router.deadline(timeout);
-                        let _unheard = router.ask_shard(shard, &request, deadline).await;
+                        let _unheard = router.ask(shard, &request, deadline).await;
                         return;
                     }
                     Responder::AnyReplica => router.replicas(shard),

@@ -17,6 +17,7 @@ use crate::codec::digest::Hasher;
 use crate::env::Instant;
 use crate::protocol::{
     CommitRequest, Committed, Note, RequestOwner, ShardRequest, ShardResponse, Work, WriteReceipt,
+    shard_calls,
 };
 use crate::transport::BoxFuture;
 use crate::transport::leader_caller::Attempts;
@@ -214,11 +215,9 @@ impl ShardWrite<'_> {
                     // An attempt may have been applied, but it was first sent `age` ago. What the
                     // group had applied before that cannot be this write.
                     Err(Error::SessionEvicted { .. }) if let Some(age) = self.id.take_age() => {
-                        let request = ShardRequest::IndexBefore { age }.into();
-                        let observed = router.ask_leader(shard, &request, deadline).await;
-                        let observed = require_answer(observed, &self.attempts)?;
-                        if let Ok(ShardResponse::ReadIndex(index)) = observed.map(|it| it.response)
-                        {
+                        let call = shard_calls::IndexBefore { age };
+                        let observed = router.ask_shard(shard, call, deadline).await;
+                        if let Ok(index) = require_answer(observed, &self.attempts)? {
                             self.id.request.observed = index;
                         }
                     }
@@ -236,6 +235,6 @@ impl ShardWrite<'_> {
 
     /// The error for an answer that does not belong to this write.
     pub(crate) fn unexpected(&self) -> Error {
-        Error::unexpected_response(&format!("shard {}", self.place.0))
+        shard_calls::unexpected(self.place.0)
     }
 }

@@ -14,9 +14,10 @@ use super::options::ClientOptions;
 use super::receipt::Updated;
 use super::router::{Router, RouterCore};
 use crate::env::{Env, Instant};
-use crate::protocol::{Commit, ShardRequest, ShardResponse};
+use crate::protocol::shard_calls::{self, ShardCall as _};
+use crate::protocol::{Commit, ShardRequest};
 use crate::transport::Found;
-use crate::types::{DocumentId, Error, Result};
+use crate::types::{DocumentId, Result};
 
 /// The combiners of one client.
 pub(crate) struct Combiners {
@@ -49,14 +50,11 @@ impl Router {
     ) -> Result<Found> {
         let under_way = self.combiners.lookups.begin();
         if under_way.is_busy {
-            let request = ShardRequest::Get { database, ids: vec![id.clone()] };
+            let request = shard_calls::Get { database, id: id.clone() };
             let mut answers =
                 self.look_up(&under_way, (database, &[shard]), &request.into(), deadline).await;
             if let Some(Some(answer)) = answers.pop() {
-                let ShardResponse::Documents(mut found) = answer.response else {
-                    return Err(unexpected(place));
-                };
-                return found.pop().ok_or_else(|| unexpected(place));
+                return shard_calls::Get::response(shard, answer.response);
             }
         }
 
@@ -68,14 +66,14 @@ impl Router {
         }
 
         let mut alone = read(self.core(), place, vec![id.clone()], deadline).await?;
-        alone.pop().flatten().ok_or_else(|| unexpected(place))
+        alone.pop().flatten().ok_or_else(|| shard_calls::unexpected(shard))
     }
 }
 
 /// Reads documents. If there are several, some may be left without an answer.
 pub(crate) async fn read(
     router: Arc<RouterCore>,
-    place @ (shard, database): Place,
+    (shard, database): Place,
     ids: Vec<DocumentId>,
     deadline: Instant,
 ) -> Result<Vec<Option<Found>>> {
@@ -86,9 +84,8 @@ pub(crate) async fn read(
     };
 
     let answer = router.ask_leader(shard, &request.into(), deadline).await;
-    let documents = match answer.map(|answer| answer.response) {
-        Ok(ShardResponse::Documents(documents)) if documents.len() <= count => documents,
-        Ok(_) => return Err(unexpected(place)),
+    let documents = match answer.map(|it| shard_calls::GetFirst::response(shard, it.response)) {
+        Ok(documents) => documents?,
         // One of the documents may be damaged.
         Err(error) if count > 1 && !error.is_retryable() => Vec::new(),
         Err(error) => return Err(error),
@@ -96,8 +93,4 @@ pub(crate) async fn read(
 
     let mut documents = documents.into_iter();
     Ok((0..count).map(|_| documents.next()).collect())
-}
-
-fn unexpected((shard, _): Place) -> Error {
-    Error::unexpected_response(&format!("shard {shard}"))
 }

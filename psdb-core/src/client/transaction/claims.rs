@@ -16,7 +16,7 @@ use super::state::{Origin, Write};
 use crate::client::database::{Database, shard_of};
 use crate::client::route::map_cache::Route;
 use crate::codec::{EncodedDocument, Metadata};
-use crate::protocol::{IndexDefinition, ShardRequest, ShardResponse};
+use crate::protocol::{IndexDefinition, shard_calls};
 use crate::query::index_lambda;
 use crate::shard::{UniqueKey, claim_body, owner_in};
 use crate::types::{DocumentId, Error, Result, Value};
@@ -244,10 +244,9 @@ impl Transaction {
     /// Ends the attempt if the shard of a document does not have all unique indexes of the route
     /// any more. So no write is refused because of an index that was dropped.
     async fn check_definitions(&self, route: &Route, id: &DocumentId) -> Result<()> {
-        let request = ShardRequest::Indexes { database: route.info.id };
-        let request = request.into();
-        let asked = self.router().ask_shard(shard_of(route, id)?, &request, self.next_deadline());
-        let Ok(ShardResponse::Indexes(indexes)) = asked.await else { return Ok(()) };
+        let call = shard_calls::Indexes { database: route.info.id };
+        let asked = self.router().ask_shard(shard_of(route, id)?, call, self.next_deadline());
+        let Ok(indexes) = asked.await else { return Ok(()) };
         let has = |known: &IndexDefinition| {
             let defined = indexes.iter().filter(|index| index.name == known.name);
             let mut defined = defined

@@ -33,7 +33,7 @@ use super::scope::Scope;
 use super::{Client, Database};
 use crate::env::lock::{Mutex, rank};
 use crate::env::{Instant, Wait as _};
-use crate::protocol::{Reads, TransactionRequest};
+use crate::protocol::{Reads, TransactionRequest, shard_calls};
 use crate::types::{Error, Limits, Result, ShardId};
 use state::{End, State};
 
@@ -357,8 +357,8 @@ impl Transaction {
         for (shard, reads) in touched {
             self.0.state.lock().held.push(shard);
             let (documents, time) = (reads.iter().map(wanted).collect(), hold_time(attempt));
-            let hold = TransactionRequest::Hold { holder, documents, time, drains };
-            router.ask_shard(shard, &hold.into(), deadline).await.map_err(Error::not_applied)?;
+            let hold = shard_calls::Hold { holder, documents, time, drains };
+            router.ask_shard(shard, hold, deadline).await.map_err(Error::not_applied)?;
         }
         Ok(())
     }

@@ -10,7 +10,7 @@ use crate::client::Client;
 use crate::client::route::idempotency::NamedRequest;
 use crate::client::route::router::RouterCore;
 use crate::env::Instant;
-use crate::protocol::{ShardEnvelope, ShardResponse, TransactionRequest, TransactionResponse};
+use crate::protocol::shard_calls::{self, ShardCall as _};
 use crate::transport::BoxFuture;
 use crate::types::{Error, Feature, GroupId, LogIndex, Result, ShardId};
 
@@ -57,17 +57,13 @@ impl Name {
     ) -> BoxFuture<'_, Result<Option<Bytes>>> {
         Box::pin(async move {
             let home = self.home(router, deadline).await?;
-            let request = TransactionRequest::Outcome { name: self.key.hash(), settles };
-            let request = ShardEnvelope::from(request).owned_by(Some(self.key.owner()));
-            let what = format!("shard {home}");
-            match router.ask_shard(home, &request, deadline).await? {
-                ShardResponse::Transaction(TransactionResponse::Outcome(None))
-                    if self.key.sent_ago().is_some_and(|age| age > KNOWN_FOR) =>
-                {
-                    Err(Error::SessionEvicted { what, horizon: LogIndex(0) })
+            let call = shard_calls::Outcome { name: self.key.hash(), settles };
+            let call = call.with(|options| options.owner = Some(self.key.owner()));
+            match router.ask_shard(home, call, deadline).await? {
+                None if self.key.sent_ago().is_some_and(|age| age > KNOWN_FOR) => {
+                    Err(forgotten_by(home))
                 }
-                ShardResponse::Transaction(TransactionResponse::Outcome(note)) => Ok(note),
-                _ => Err(Error::unexpected_response(&what)),
+                note => Ok(note),
             }
         })
     }
@@ -87,15 +83,13 @@ impl Name {
         if !router.supports(GroupId::of_shard(home), Feature::DatabaseReceipts, deadline).await? {
             return Ok(());
         }
-        let what = format!("shard {home}");
-        match router.ask_shard(home, &TransactionRequest::HasForgotten.into(), deadline).await? {
-            ShardResponse::Transaction(TransactionResponse::HasForgotten(false)) => Ok(()),
-            ShardResponse::Transaction(TransactionResponse::HasForgotten(true)) => {
-                Err(Error::SessionEvicted { what, horizon: LogIndex(0) })
-            }
-            _ => Err(Error::unexpected_response(&what)),
-        }
+        let has_forgotten = router.ask_shard(home, shard_calls::HasForgotten {}, deadline).await?;
+        if has_forgotten { Err(forgotten_by(home)) } else { Ok(()) }
     }
+}
+
+fn forgotten_by(home: ShardId) -> Error {
+    Error::SessionEvicted { what: format!("shard {home}"), horizon: LogIndex(0) }
 }
 
 impl Client {

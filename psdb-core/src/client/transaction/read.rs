@@ -18,9 +18,8 @@ use crate::client::read::scatter::ShardAnswer;
 use crate::client::route::map_cache::Route;
 use crate::client::route::query_handle::QueryHandle;
 use crate::codec::EncodedDocument;
-use crate::protocol::{
-    DatabaseInfo, ReadFrom, Reads, Seen, ShardEnvelope, ShardRequest, ShardResponse,
-};
+use crate::protocol::shard_calls::{self, ShardCall as _};
+use crate::protocol::{DatabaseInfo, ReadFrom, Reads, Seen, ShardEnvelope};
 use crate::query::PendingDocuments;
 use crate::sorted::SortedMap;
 use crate::transport::BoxFuture;
@@ -141,14 +140,15 @@ impl Transaction {
         while !missing.is_empty() {
             let request = |(shard, places): (&ShardId, &Vec<usize>)| {
                 let ids = places.iter().map(|at| ids[*at].clone()).collect();
-                (*shard, ShardRequest::GetFirst { database, ids }.into())
+                (*shard, shard_calls::GetFirst { database, ids }.into())
             };
             let answers = self.read(missing.iter().map(request).collect(), None).await?;
             for (places, answer) in missing.values_mut().zip(answers) {
-                let documents = match answer.response {
-                    ShardResponse::Documents(it) if (1..=places.len()).contains(&it.len()) => it,
-                    _ => return Err(Error::unexpected_response("a shard").not_applied()),
-                };
+                let shard = answer.shard;
+                let documents = shard_calls::GetFirst::response(shard, answer.response).ok();
+                let documents = documents.filter(|it| (1..=places.len()).contains(&it.len()));
+                let documents =
+                    documents.ok_or_else(|| shard_calls::unexpected(shard).not_applied())?;
                 for (at, bytes) in places.drain(..documents.len()).zip(documents) {
                     let found = bytes.map(|bytes| self.router().received(bytes)).transpose()?;
                     self.0.state.lock().remember((database, ids[at].clone()), found.as_ref());

@@ -24,7 +24,7 @@ use crate::client::route::shard_write::WriteCall;
 use crate::client::transaction::{Name, Transaction};
 use crate::client::{Client, scope::Scope};
 use crate::codec::{digest, frame};
-use crate::protocol::{DatabaseNote, ShardRequest};
+use crate::protocol::{DatabaseNote, shard_calls};
 use crate::transport::BoxFuture;
 use crate::types::{Case, DatabaseId, Error, Feature, GroupId, Limits, Outcome, Result, ShardId};
 
@@ -218,8 +218,7 @@ impl Database {
             let (router, deadline) = (self.router(), self.router().deadline(self.timeout()));
             let note = Name { key: name }.outcome(router, false, deadline).await;
             let Some(note) = note.map_err(Error::unsettled)? else { return Ok(None) };
-            match router.ask_leader(home, &ShardRequest::Stats { database }.into(), deadline).await
-            {
+            match router.ask_shard(home, shard_calls::Stats { database }, deadline).await {
                 Ok(_is_open) => Ok(Some(note)),
                 Err(gone @ Error::DatabaseGone { .. }) => Err(gone),
                 Err(error) => Err(error.unsettled()),

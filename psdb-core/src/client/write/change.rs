@@ -19,7 +19,7 @@ use crate::client::transaction::{Editing, Transaction};
 use crate::codec::frame;
 use crate::protocol::{
     CommitResult, Committed, DocumentChange, Expected, Kept, Note, Returned, Work, WriteReceipt,
-    Written,
+    Written, shard_calls,
 };
 use crate::query::Bindings;
 use crate::transport::BoxFuture;
@@ -43,7 +43,7 @@ impl Changed {
             }
             (_, Some(CommitResult::Unclaimed(_))) => return Err(Error::unclaimed()),
             (Note::Change { id, .. }, Some(CommitResult::Applied { version })) => (id, version),
-            _ => return Err(Error::unexpected_response(&format!("shard {shard}"))),
+            _ => return Err(shard_calls::unexpected(shard)),
         };
         let document = match document {
             Kept::Nothing => None,

@@ -23,7 +23,7 @@ use crate::client::route::shard_write::WriteCall;
 use crate::client::transaction::Transaction;
 use crate::codec::EncodedDocument;
 use crate::codec::digest::Hasher;
-use crate::protocol::{Commit, Expected, WriteOp, WriteReceipt};
+use crate::protocol::{Commit, Expected, WriteOp, WriteReceipt, shard_calls};
 use crate::sorted::{Gather as _, SortedMap};
 use crate::transport::BoxFuture;
 use crate::types::{DocumentId, Error, Outcome, Result, ShardId, Timestamp, validate_document_id};
@@ -408,7 +408,7 @@ fn place_results(
 ) -> Result<Vec<Placed>> {
     let BatchResults { receipt, ids } = match answer {
         Ok(answer) if answer.receipt.results.len() == placed.len() => answer,
-        Ok(_) => return Err(Error::unexpected_response(&format!("shard {shard}"))),
+        Ok(_) => return Err(shard_calls::unexpected(shard)),
         // The database was deleted, and nothing of this write was applied.
         Err(gone @ Error::DatabaseGone { .. }) => return Err(gone),
         Err(error) => {

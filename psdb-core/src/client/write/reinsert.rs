@@ -18,7 +18,7 @@ use bytes::Bytes;
 use crate::client::route::router::RouterCore;
 use crate::codec::EncodedDocument;
 use crate::env::Instant;
-use crate::protocol::{Commit, ShardRequest, ShardResponse, WriteOp, Written};
+use crate::protocol::{Commit, WriteOp, Written, shard_calls};
 use crate::types::{DatabaseId, DocumentId, Error, Result, ShardId};
 
 impl RouterCore {
@@ -47,12 +47,8 @@ impl RouterCore {
         id: &DocumentId,
         deadline: Instant,
     ) -> Result<Option<EncodedDocument>> {
-        let request = ShardRequest::Get { database, ids: vec![id.clone()] };
-        let answer = self.ask_leader(shard, &request.into(), deadline).await?;
-        let ShardResponse::Documents(mut documents) = answer.response else {
-            return Err(Error::unexpected_response(&format!("shard {shard}")));
-        };
-        documents.pop().flatten().map(|document| self.received(document)).transpose()
+        let found = self.ask_shard(shard, shard_calls::Get { database, id: id.clone() }, deadline);
+        found.await?.map(|document| self.received(document)).transpose()
     }
 }
 
