@@ -229,11 +229,7 @@ fn after_end(records: Box<dyn Stage>, (label, end): (Label, End)) -> Box<dyn Sta
 
 /// The next document of a query without `select`.
 pub(super) async fn next_document(documents: &mut Merge) -> Result<Option<EncodedDocument>> {
-    match documents.next().await? {
-        Some((_, Item::Document(document))) => Ok(Some(document)),
-        Some(_) => Err(Error::unexpected_response("a shard")),
-        None => Ok(None),
-    }
+    documents.next().await?.map(|(_, item)| item.into_document()).transpose()
 }
 
 /// How many documents all shards expect to read.

@@ -48,6 +48,24 @@ pub(crate) enum Item {
     Selected(DocumentId, Value),
 }
 
+impl Item {
+    /// The result of a query without `select`.
+    pub(crate) fn into_document(self) -> Result<EncodedDocument> {
+        match self {
+            Item::Document(document) => Ok(document),
+            Item::Selected(..) => Err(Error::unexpected_response("a shard")),
+        }
+    }
+
+    /// The result of a query with `select`.
+    pub(crate) fn into_value(self) -> Result<Value> {
+        match self {
+            Item::Selected(_, value) => Ok(value),
+            Item::Document(_) => Err(Error::unexpected_response("a shard")),
+        }
+    }
+}
+
 /// One result with its sort key, if the query has an order.
 type KeyedItem = (Option<Value>, Item);
 
@@ -162,16 +180,9 @@ impl<T: FromDocument> Cursor<T> {
     /// client's timeout, [`crate::Error::LambdaRaised`] if the query is strict,
     /// [`crate::Error::InvalidDocument`] when a document does not fit `T`.
     pub async fn next(&mut self) -> Option<Result<T>> {
-        let document = match self.merge.next().await {
-            Ok(None) => return None,
-            Ok(Some((_, Item::Document(document)))) => T::from_document(document),
-            Ok(Some((_, Item::Selected(..)))) => Err(Error::unexpected_response("a shard")),
-            Err(error) => Err(error),
-        };
-        if document.is_err() {
-            self.merge.end();
-        }
-        Some(document)
+        let next = self.merge.next().await.transpose()?;
+        let document = next.and_then(|(_, item)| T::from_document(item.into_document()?));
+        Some(document.inspect_err(|_| self.merge.end()))
     }
 
     /// All documents that are left.
@@ -237,16 +248,9 @@ impl<V> SelectedCursor<V> {
     ///
     /// As [`Cursor::next`].
     pub async fn next(&mut self) -> Option<Result<V>> {
-        let value = match self.merge.next().await {
-            Ok(None) => return None,
-            Ok(Some((_, Item::Selected(_, value)))) => (self.read)(value),
-            Ok(Some((_, Item::Document(_)))) => Err(Error::unexpected_response("a shard")),
-            Err(error) => Err(error),
-        };
-        if value.is_err() {
-            self.merge.end();
-        }
-        Some(value)
+        let next = self.merge.next().await.transpose()?;
+        let value = next.and_then(|(_, item)| (self.read)(item.into_value()?));
+        Some(value.inspect_err(|_| self.merge.end()))
     }
 
     /// All values that are left.

@@ -89,10 +89,7 @@ impl<T: FromDocument> Find<T> {
     /// # Ok::<(), Box<dyn std::error::Error>>(())
     /// ```
     pub fn page_size(self, results: u64) -> FindPage<T> {
-        let result = |item| match item {
-            Item::Document(document) => T::from_document(document),
-            Item::Selected(..) => Err(Error::unexpected_response("a shard")),
-        };
+        let result = |item: Item| T::from_document(item.into_document()?);
         FindPage { find: self, size: results, token: None, result }
     }
 }
@@ -100,11 +97,7 @@ impl<T: FromDocument> Find<T> {
 impl Select {
     /// Reads one page of values instead of all, as [`Find::page_size`] does.
     pub fn page_size(self, results: u64) -> FindPage<Document, Value> {
-        let result = |item| match item {
-            Item::Selected(_, value) => Ok(value),
-            Item::Document(_) => Err(Error::unexpected_response("a shard")),
-        };
-        FindPage { find: self.find, size: results, token: None, result }
+        FindPage { find: self.find, size: results, token: None, result: Item::into_value }
     }
 }
 
