@@ -66,10 +66,15 @@ impl Predicate {
         let Some(program) = &self.0 else {
             return Verdict::Undecided("its lambda is not valid".into());
         };
-        match program.matches_within(document, &Meter::default().with_document_fuel(STEPS)) {
+        let meter = Meter::default().with_document_fuel(STEPS);
+        match program.matches_within(document, &meter) {
             Ok(true) => Verdict::True,
             Ok(false) => Verdict::False,
             Err(EvalError::Raised(raised)) => Verdict::Raised(raised),
+            // The meter gives out whole slices, and only two of them fit.
+            Err(EvalError::Limit(_)) if meter.is_document_spent() => Verdict::Undecided(
+                "one document took too many steps; the limit is about 8000".into(),
+            ),
             Err(EvalError::Limit(limit)) => Verdict::Undecided(limit),
         }
     }

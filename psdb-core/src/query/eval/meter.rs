@@ -224,7 +224,7 @@ impl Meter {
     }
 
     /// Whether the present document has used up its steps.
-    pub(super) fn is_document_spent(&self) -> bool {
+    pub(in crate::query) fn is_document_spent(&self) -> bool {
         self.document_steps.get() == 0
     }
 
