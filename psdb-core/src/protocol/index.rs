@@ -1,7 +1,7 @@
 //! The definition of a secondary index, as a user gives it.
 //!
-//! **See also:** `shard` for building an index, `codec` for its keys, `constraint` for the
-//! definitions of unique indexes, rules and expiry.
+//! **See also:** `shard` for building an index, `codec` for its keys, `definition` for unique
+//! indexes, rules, expiry and the feed.
 
 use serde::{Deserialize, Serialize};
 
@@ -102,7 +102,7 @@ impl IndexDefinition {
         lambdas.any(index_lambda::needs_functions)
     }
 
-    /// Returns the definition with its fields as users write them, and without marks.
+    /// Returns the definition with its fields as users write them, as a plain index.
     pub(crate) fn shown(self) -> IndexDefinition {
         let fields = self.key_fields().iter().map(|field| FieldPath::shown(field)).collect();
         IndexDefinition { fields, ..self }

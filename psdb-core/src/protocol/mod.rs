@@ -12,6 +12,7 @@ pub(crate) mod calls;
 mod change;
 mod commit;
 mod constraint;
+mod definition;
 mod envelope;
 mod feed;
 mod feed_record;
@@ -46,9 +47,10 @@ pub use commit::{
     Commit, CommitRequest, CommitResult, Commits, Committed, Expected, Kept, ManyStep, Memo, Note,
     Progress, Work,
 };
+pub(crate) use constraint::VIOLATOR_EXAMPLES;
 #[cfg_attr(not(psdb_internals), doc(hidden))]
 pub use constraint::{ConstraintRequest, ConstraintResponse};
-pub(crate) use constraint::{VIOLATOR_EXAMPLES, without_marks};
+pub use definition::{Definition, DefinitionName, Pending};
 pub(crate) use envelope::ReadFrom;
 pub use envelope::{Envelope, RequestOptions, ShardEnvelope, is_feed_poll};
 pub use feed::{

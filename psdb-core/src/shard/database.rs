@@ -22,7 +22,7 @@ use super::rules::{self, Rule};
 use super::unique::UniqueKey;
 use crate::codec::digest::{self, Hasher};
 use crate::codec::document::EncodedDocument;
-use crate::protocol::{Cause, IndexDefinition, ShardStats};
+use crate::protocol::{Cause, Definition, IndexDefinition, ShardStats};
 use crate::raft::{Position, StateError};
 use crate::storage::{Snapshot, Store};
 use crate::types::{DatabaseId, DocumentId, Feature, Result};
@@ -177,7 +177,7 @@ impl Database {
 
     /// The definitions of its rules and its feed.
     pub(super) fn without_entries(&self) -> impl Iterator<Item = IndexDefinition> {
-        let feed = self.feed.as_ref().map(|feed| IndexDefinition::of_feed(feed.settings));
+        let feed = self.feed.as_ref().map(|feed| Definition::Feed(feed.settings).into());
         self.rules.iter().map(|rule| rule.definition.clone()).chain(feed)
     }
 

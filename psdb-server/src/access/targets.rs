@@ -6,15 +6,14 @@
 use std::collections::BTreeSet;
 use std::fmt::Write as _;
 
+use psdb::IndexName;
 use psdb::protocol::{
-    AccessChange, AccessRequest, IndexDefinition, MasterRequest, Need, Operation,
+    AccessChange, AccessRequest, DefinitionName, IndexDefinition, MasterRequest, Need, Operation,
 };
 use psdb::wire::audit_value::AuditValue;
 
 /// The longest text of a user in a line, in characters. No valid name is longer.
 const LONGEST: usize = 300;
-/// How the core marks a constraint while the documents are checked against it.
-const PENDING: &str = "\0\0pending ";
 
 /// Fields of a request, by name.
 type Details<'r> = [(&'r str, &'r dyn AuditValue)];
@@ -45,7 +44,7 @@ pub(super) fn describe_message(request: &MasterRequest) -> String {
         }
         MasterRequest::CreateIndex { index: IndexDefinition { name, .. }, .. }
         | MasterRequest::DropIndex { index: name, .. } => {
-            format!("{}, {}", with(&[]), definition(name.as_str()))
+            format!("{}, {}", with(&[]), definition(name))
         }
         MasterRequest::Redefine { known, wanted, .. } => {
             named("Redefine", &[]) + &differences(known, wanted)
@@ -106,17 +105,17 @@ pub(crate) fn describe_new_user(name: &str, rights: &[String]) -> String {
 
 /// Says how the indexes and constraints of a database change. A new constraint takes two steps.
 fn differences(known: &[IndexDefinition], wanted: &[IndexDefinition]) -> String {
-    let is_pending = |it: &IndexDefinition| it.fields.iter().any(|mark| mark.starts_with(PENDING));
+    let is_pending = |it: &IndexDefinition| it.meaning().pending().is_some();
     let mut changes = Vec::new();
     let mut changed = BTreeSet::new();
     for new in wanted.iter().filter(|new| !known.contains(new)) {
-        let target = definition(new.name.as_str());
+        let target = definition(&new.name);
         changes.push(format!(", {} {target}", if is_pending(new) { "begins" } else { "sets" }));
         changed.insert(target);
     }
 
     for old in known.iter().filter(|old| wanted.iter().all(|new| new.name != old.name)) {
-        let target = definition(old.name.as_str());
+        let target = definition(&old.name);
         if !is_pending(old) {
             changes.push(format!(", drops {target}"));
         } else if !changed.contains(&target) {
@@ -126,13 +125,14 @@ fn differences(known: &[IndexDefinition], wanted: &[IndexDefinition]) -> String 
     changes.concat()
 }
 
-/// Names a definition. The core keeps rules, expiry and the feed as indexes with reserved names.
-fn definition(name: &str) -> String {
-    match name.strip_prefix("\0rule ").or(name.strip_prefix("\0new rule ")) {
-        Some(rule) => format!("rule '{}'", shortened(rule)),
-        None if name == "\0expiry" => "expiry".into(),
-        None if name == "\0feed" => "feed".into(),
-        None => format!("index '{}'", shortened(name)),
+fn definition(name: &IndexName) -> String {
+    match name.into() {
+        DefinitionName::Index(name) => format!("index '{}'", shortened(name)),
+        DefinitionName::Rule(name) | DefinitionName::PendingRule(name) => {
+            format!("rule '{}'", shortened(name))
+        }
+        DefinitionName::Expiry => "expiry".into(),
+        DefinitionName::Feed => "feed".into(),
     }
 }
 

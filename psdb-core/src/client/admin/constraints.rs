@@ -13,7 +13,9 @@ use crate::client::document::FromDocument;
 use crate::client::route::map_cache::Route;
 use crate::client::write::once::LongChange;
 use crate::protocol::calls;
-use crate::protocol::{IndexDefinition, VIOLATOR_EXAMPLES, shard_calls};
+use crate::protocol::{
+    Definition, DefinitionName, IndexDefinition, VIOLATOR_EXAMPLES, shard_calls,
+};
 use crate::query::{Lambda, Predicate};
 use crate::transport::BoxFuture;
 use crate::types::{
@@ -107,7 +109,7 @@ impl Expiry {
         let path = IndexDefinition::for_constraint(Some("expiry"), std::slice::from_ref(field))?;
         let path = path.fields.concat();
         let age_millis = age.map(|age| u64::try_from(age).unwrap_or(u64::MAX));
-        IndexDefinition::of_expiry(&path, age_millis).checked()
+        IndexDefinition::from(Definition::Expiry { path: &path, age_millis }).checked()
     }
 
     fn of(definition: &IndexDefinition) -> Option<Expiry> {
@@ -244,7 +246,7 @@ impl Database {
             self.check_alone("changing a constraint")?;
             validate_rule_name(name)?;
             let lambda = Predicate::checked(&rule.to_text()?)?;
-            let wanted = IndexDefinition::of_rule(name, &lambda);
+            let wanted = Definition::Rule { name, lambda: &lambda, pending: None }.into();
             let define = async {
                 // A rule that cannot be set should not refuse writes, not even for a moment.
                 if !self.definitions().await?.contains(&wanted) {
@@ -260,13 +262,13 @@ impl Database {
     fn remove_rule<'a>(&'a self, name: &'a str) -> BoxFuture<'a, Result<()>> {
         Box::pin(async move {
             validate_rule_name(name)?;
-            let rule = IndexDefinition::of_rule(name, "");
+            let rule = IndexName::from(DefinitionName::Rule(name));
 
             // This request comes first, since it may be refused for its idempotency key.
             let dropped = self.change_indexes(|request| calls::DropIndex {
                 request,
                 database: self.name().to_owned(),
-                index: rule.name.clone(),
+                index: rule.clone(),
             });
             let was_set = match dropped.await {
                 Ok(_) => true,
@@ -274,7 +276,7 @@ impl Database {
                 Err(error) => return Err(error),
             };
 
-            let pending = rule.to_pending(0, false).name;
+            let pending = IndexName::from(DefinitionName::PendingRule(name));
             let was_pending = self.definitions().await?.iter().any(|it| it.name == pending);
             if was_pending {
                 self.define(&pending, None).await?;
@@ -282,7 +284,7 @@ impl Database {
             if !was_set && !was_pending {
                 return Err(Error::RuleNotFound { name: name.into() });
             }
-            self.await_shards(&rule.name).await.map(drop)
+            self.await_shards(&rule).await.map(drop)
         })
     }
 
@@ -293,7 +295,7 @@ impl Database {
         expiry: Option<IndexDefinition>,
     ) -> BoxFuture<'_, Result<()>> {
         Box::pin(async move {
-            let name = IndexDefinition::expiry_name();
+            let name = IndexName::from(DefinitionName::Expiry);
             let mut is_built = self.define(&name, expiry.as_ref()).await?;
             let mut wait = BuildWait::new();
             while !is_built {

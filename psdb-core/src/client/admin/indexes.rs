@@ -17,7 +17,7 @@ use crate::client::document::{Document, FromDocument};
 use crate::client::write::once::LongChange;
 use crate::env::Instant;
 use crate::protocol::calls::{self, MasterCall};
-use crate::protocol::{DatabaseInfo, IndexDefinition, IndexState, shard_calls, without_marks};
+use crate::protocol::{DatabaseInfo, IndexDefinition, IndexState, shard_calls};
 use crate::query::{Lambda, Predicate, index_lambda};
 use crate::types::{Error, FieldPath, IndexName, Outcome, Result};
 
@@ -308,7 +308,7 @@ impl<T: FromDocument> Database<T> {
             let parts = statuses.iter().map(|indexes| {
                 // A shard without the current list may have another index of that name, or none.
                 let named = indexes.iter().find(|index| index.name == wanted.name);
-                named.filter(|index| without_marks(&index.fields) == wanted.key_fields())
+                named.filter(|index| index.key_fields() == wanted.key_fields())
             });
             let mut sum = IndexInfo {
                 name: wanted.name.clone(),

@@ -38,7 +38,7 @@ use crate::client::write::commits::Batch;
 use crate::client::{Client, Retention};
 use crate::codec::EncodedDocument;
 use crate::env::{Disk, RealDisk};
-use crate::protocol::{Commit, DatabaseTotals, IndexDefinition, SavedUsers, WriteOp};
+use crate::protocol::{Commit, DatabaseTotals, Definition, IndexDefinition, SavedUsers, WriteOp};
 use crate::query::id_of;
 use crate::sorted::{SortedMap, SortedSet};
 use crate::types::{DatabaseId, DocumentId, Error, Result, ShardId, validate_database_name};
@@ -250,12 +250,15 @@ impl Restore {
         let mut expiries = Vec::new();
         for saved in databases {
             let database = self.client.database(&saved.name);
-            for wanted in saved.indexes.iter().filter(|it| it.is_constraint() && !it.is_pending()) {
-                match (wanted.expiry(), wanted.feed()) {
-                    (Some(_), _) => expiries.push((database.clone(), wanted.clone())),
+            for wanted in saved.indexes.iter().filter(|it| !it.is_pending()) {
+                match wanted.meaning() {
+                    Definition::Expiry { .. } => expiries.push((database.clone(), wanted.clone())),
                     // It is a new feed, so tokens from before the restore are refused.
-                    (_, Some(feed)) => database.enable_feed(Retention::of(feed)).await?,
-                    _ => database.establish(wanted).await?,
+                    Definition::Feed(feed) => database.enable_feed(Retention::of(feed)).await?,
+                    Definition::Unique { .. } | Definition::Rule { .. } => {
+                        database.establish(wanted).await?;
+                    }
+                    Definition::Index { .. } => {}
                 }
             }
         }

@@ -8,7 +8,7 @@ use futures_util::future::BoxFuture;
 use super::source::Source;
 use crate::client::Database;
 use crate::client::write::once::LongChange;
-use crate::protocol::{FeedSettings, IndexDefinition};
+use crate::protocol::{Definition, DefinitionName, FeedSettings, IndexDefinition};
 use crate::types::{Error, Result, Timestamp};
 
 /// How much a feed keeps. A change is dropped when it is beyond one of the two.
@@ -62,7 +62,7 @@ impl Retention {
     fn definition(self, id: u64, shards: u64) -> Result<IndexDefinition> {
         let age_millis = u64::try_from(self.age.as_millis()).unwrap_or(u64::MAX);
         let settings = FeedSettings { id, age_millis, bytes: self.bytes, shards };
-        IndexDefinition::of_feed(settings).checked()
+        IndexDefinition::from(Definition::Feed(settings)).checked()
     }
 }
 
@@ -160,7 +160,7 @@ impl Database {
                 Ok(())
             };
             let defined = self.redefine(&edit).await?;
-            self.await_shards(&IndexDefinition::feed_name()).await?;
+            self.await_shards(&DefinitionName::Feed.into()).await?;
             Ok(defined.iter().find_map(IndexDefinition::feed).map(Retention::of))
         })
     }

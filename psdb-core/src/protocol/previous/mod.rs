@@ -3,5 +3,6 @@
 //!
 //! **See also:** `types::error::released_texts` for the same in errors.
 
+pub(crate) mod definitions;
 mod problems;
 pub(crate) mod requests;

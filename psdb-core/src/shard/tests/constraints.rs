@@ -3,7 +3,7 @@
 
 use crate::codec::EncodedDocument;
 use crate::protocol::{
-    IndexDefinition, Reads, Seen, TransactionId, TransactionPart, WriteOp, key_of,
+    Definition, IndexDefinition, Reads, Seen, TransactionId, TransactionPart, WriteOp, key_of,
 };
 use crate::raft::{NEWEST_LEVEL, Position};
 use crate::shard::testing::TestShard;
@@ -34,8 +34,8 @@ fn expire(documents: Expiring) -> Command {
 /// After two entries `a` and `b` are due for [`expire`], and `c` is a millisecond later.
 fn shard() -> TestShard {
     let indexes = vec![
-        IndexDefinition::of_rule("at", "lambda d: d['at'] > 0"),
-        IndexDefinition::of_expiry("at", Some(10)),
+        Definition::Rule { name: "at", lambda: "lambda d: d['at'] > 0", pending: None }.into(),
+        Definition::Expiry { path: "at", age_millis: Some(10) }.into(),
     ];
     let mut shard = TestShard::default().at_level(NEWEST_LEVEL);
     apply(&mut shard, 1, Command::Open { database: DATABASE, indexes });
@@ -86,7 +86,7 @@ fn a_document_that_a_prepared_transaction_has_read_expires_after_it() {
 #[test]
 fn a_step_of_expiry_counts_the_index_entries_of_its_own_documents() {
     let tags = IndexDefinition::new(None, vec!["tags".to_owned()]).unwrap();
-    let indexes = vec![IndexDefinition::of_expiry("at", Some(10)), tags];
+    let indexes = vec![Definition::Expiry { path: "at", age_millis: Some(10) }.into(), tags];
     let mut shard = TestShard::default().at_level(NEWEST_LEVEL);
     apply(&mut shard, 1, Command::Open { database: DATABASE, indexes });
     let insert = |n: u64| {

@@ -1,0 +1,329 @@
+//! What can be defined for a database: indexes, unique indexes, rules, expiry and the feed.
+//!
+//! All take one way: through the masters to the shards, with one version, and into checkpoints and
+//! backups. On that way each is an [`IndexDefinition`], because the released messages have that
+//! type. [`IndexDefinition::meaning`] reads it, and `into` writes it.
+//!
+//! Invariant: the entries of an index depend only on its name and its paths.
+//!
+//! **See also:** `previous::definitions` for the translation, and `client::admin::redefine` for the
+//! steps that set a constraint.
+
+use super::previous::definitions::without_marks;
+use super::{FeedSettings, IndexDefinition, IndexStatus};
+use crate::codec::RESERVED_FIELDS;
+use crate::query::Predicate;
+use crate::types::{Error, FieldPath, Limits, Result, validate_defined_path, validate_rule_name};
+
+/// One definition of a database. Its lambdas come from [`Predicate::checked`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Definition<'a> {
+    /// A secondary index.
+    Index {
+        /// Its name within the database.
+        name: &'a str,
+        /// The paths that it orders by.
+        fields: &'a [String],
+    },
+    /// An index in which no two documents have the same value.
+    Unique {
+        /// Its name within the database.
+        name: &'a str,
+        /// The paths that it orders by.
+        fields: &'a [String],
+        /// The lambda that says for which documents it holds.
+        condition: Option<&'a str>,
+        /// Whether it is still being set.
+        pending: Option<Pending>,
+    },
+    /// A check constraint.
+    Rule {
+        /// Its name within the database.
+        name: &'a str,
+        /// What each document has to satisfy.
+        lambda: &'a str,
+        /// Whether it is still being set.
+        pending: Option<Pending>,
+    },
+    /// Documents are deleted at a time.
+    Expiry {
+        /// The field with that time.
+        path: &'a str,
+        /// What is added to it.
+        age_millis: Option<u64>,
+    },
+    /// The feed of changes.
+    Feed(FeedSettings),
+}
+
+/// The state of a new constraint while a client checks the older documents. Shards enforce it, but
+/// it may not hold yet.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Pending {
+    /// A random number that tells one attempt from another.
+    pub attempt: u64,
+    /// Whether the index existed before, and stays if the attempt fails.
+    pub was_ordinary: bool,
+}
+
+/// What tells a definition from the others of its database.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum DefinitionName<'a> {
+    /// An index, unique or not.
+    Index(&'a str),
+    /// A rule that holds.
+    Rule(&'a str),
+    /// A pending rule. The rule that it replaces stays meanwhile.
+    PendingRule(&'a str),
+    /// The one expiry.
+    Expiry,
+    /// The one feed.
+    Feed,
+}
+
+impl<'a> Definition<'a> {
+    /// What tells it from the others of its database.
+    pub fn name(self) -> DefinitionName<'a> {
+        match self {
+            Definition::Index { name, .. } | Definition::Unique { name, .. } => {
+                DefinitionName::Index(name)
+            }
+            Definition::Rule { name, pending: None, .. } => DefinitionName::Rule(name),
+            Definition::Rule { name, .. } => DefinitionName::PendingRule(name),
+            Definition::Expiry { .. } => DefinitionName::Expiry,
+            Definition::Feed(_) => DefinitionName::Feed,
+        }
+    }
+
+    /// The attempt to set it, if older documents may still break it.
+    pub fn pending(self) -> Option<Pending> {
+        match self {
+            Definition::Unique { pending, .. } | Definition::Rule { pending, .. } => pending,
+            Definition::Index { .. } | Definition::Expiry { .. } | Definition::Feed(_) => None,
+        }
+    }
+
+    fn with_pending(mut self, attempt: Option<Pending>) -> Definition<'a> {
+        if let Definition::Unique { pending, .. } | Definition::Rule { pending, .. } = &mut self {
+            *pending = attempt;
+        }
+        self
+    }
+}
+
+impl IndexDefinition {
+    /// Returns what it defines.
+    #[cfg_attr(not(psdb_internals), doc(hidden))]
+    pub fn meaning(&self) -> Definition<'_> {
+        self.into()
+    }
+
+    /// As [`IndexDefinition::new`], for a constraint. It refuses a list in the place of one field,
+    /// because the constraint would hold for no document.
+    pub(crate) fn for_constraint(name: Option<&str>, fields: &[String]) -> Result<IndexDefinition> {
+        let is_list = |field: &&String| FieldPath::split_list(field).is_ok_and(|it| it.len() > 1);
+        match fields.iter().find(is_list) {
+            None => IndexDefinition::new(name, fields),
+            Some(list) => Err(Error::InvalidName {
+                kind: "index field".into(),
+                name: list.clone(),
+                reason: "it has to be one field; a name with a comma needs double quotes".into(),
+            }),
+        }
+    }
+
+    /// The paths that the index orders by. A rule has none.
+    pub(crate) fn key_fields(&self) -> &[String] {
+        without_marks(&self.fields)
+    }
+
+    /// Whether it is anything but a plain index.
+    pub(crate) fn is_constraint(&self) -> bool {
+        self.key_fields().len() < self.fields.len()
+    }
+
+    /// Whether users see it as an index, and queries may use it.
+    pub(crate) fn is_listed(&self) -> bool {
+        matches!(self.meaning(), Definition::Index { .. } | Definition::Unique { .. })
+    }
+
+    /// Whether shards enforce that its values are unique. It may be pending.
+    pub(crate) fn is_unique(&self) -> bool {
+        matches!(self.meaning(), Definition::Unique { .. })
+    }
+
+    /// The condition of a unique index.
+    pub(crate) fn condition(&self) -> Option<&str> {
+        if let Definition::Unique { condition, .. } = self.meaning() { condition } else { None }
+    }
+
+    /// The name and the lambda of a rule. It may be pending.
+    pub(crate) fn rule(&self) -> Option<(&str, &str)> {
+        let Definition::Rule { name, lambda, .. } = self.meaning() else { return None };
+        Some((name, lambda))
+    }
+
+    /// The path of expiry, and the age in milliseconds if it has one.
+    pub(crate) fn expiry(&self) -> Option<(&str, Option<u64>)> {
+        let Definition::Expiry { path, age_millis } = self.meaning() else { return None };
+        Some((path, age_millis))
+    }
+
+    /// The settings of the feed.
+    pub(crate) fn feed(&self) -> Option<FeedSettings> {
+        if let Definition::Feed(settings) = self.meaning() { Some(settings) } else { None }
+    }
+
+    /// Whether older documents may still break it.
+    pub(crate) fn is_pending(&self) -> bool {
+        self.meaning().pending().is_some()
+    }
+
+    /// How a sentence names it, if it is a pending constraint of this database.
+    pub(crate) fn pending_in(&self, database: &str) -> Option<String> {
+        let (kind, name) = match self.meaning() {
+            Definition::Unique { name, pending: Some(_), .. } => ("unique index", name),
+            Definition::Rule { name, pending: Some(_), .. } => ("rule", name),
+            _ => return None,
+        };
+        Some(format!("the {kind} '{name}' of database '{database}'"))
+    }
+
+    /// The plain index on the same paths.
+    pub(crate) fn ordinary(&self) -> IndexDefinition {
+        IndexDefinition { name: self.name.clone(), fields: self.key_fields().to_vec() }
+    }
+
+    /// The indexes among some definitions, none of them unique.
+    pub(crate) fn all_ordinary(definitions: &[IndexDefinition]) -> Vec<IndexDefinition> {
+        definitions.iter().filter(|it| it.is_listed()).map(IndexDefinition::ordinary).collect()
+    }
+
+    /// The same index as a unique one.
+    pub(crate) fn to_unique(&self, condition: Option<&str>) -> IndexDefinition {
+        let (name, fields) = (self.name.as_str(), self.key_fields());
+        Definition::Unique { name, fields, condition, pending: None }.into()
+    }
+
+    /// The same unique index or rule, pending in the attempt with this number.
+    pub(crate) fn to_pending(&self, attempt: u64, was_ordinary: bool) -> IndexDefinition {
+        self.meaning().with_pending(Some(Pending { attempt, was_ordinary })).into()
+    }
+
+    /// What a pending definition becomes when all documents satisfy it. Any other stays the same.
+    pub(crate) fn confirmed(&self) -> IndexDefinition {
+        self.meaning().with_pending(None).into()
+    }
+
+    /// What remains of a pending definition when some documents break it.
+    pub(crate) fn withdrawn(&self) -> Option<IndexDefinition> {
+        self.meaning().pending().filter(|it| it.was_ordinary).map(|_| self.ordinary())
+    }
+
+    /// Checks a definition that is no plain index. It may have come over the network.
+    pub(super) fn check_constraint(&self) -> Result<()> {
+        let definition = self.meaning();
+        if IndexDefinition::from(definition) != *self {
+            return refuse("the definition of a constraint has a form that is not known");
+        }
+        for field in self.key_fields() {
+            check_path(&FieldPath::new(field))?;
+        }
+
+        match definition {
+            Definition::Index { .. } => Ok(()),
+            Definition::Unique { fields, condition, .. } => {
+                // A client makes the entries, and does not know what the commit will set there.
+                if RESERVED_FIELDS.iter().any(|own| uses(fields, condition, own)) {
+                    return refuse(
+                        "a unique index cannot use _version, _created_at or _updated_at",
+                    );
+                }
+                condition.map(Predicate::checked).transpose()?;
+                self.ordinary().checked().map(drop)
+            }
+            Definition::Rule { name, lambda, .. } => {
+                validate_rule_name(name)?;
+                Predicate::checked(lambda).map(drop)
+            }
+            Definition::Expiry { path, age_millis } => check_expiry(path, age_millis),
+            Definition::Feed(FeedSettings { age_millis, bytes, .. }) => {
+                if u128::from(age_millis) < Limits::FEED_AGE_MIN.as_millis()
+                    || bytes < Limits::FEED_BYTES_MIN
+                {
+                    return refuse("the retention of a feed is at least 1 second and 1 KiB");
+                }
+                Ok(())
+            }
+        }
+    }
+}
+
+impl IndexStatus {
+    /// The paths that the index orders by.
+    pub(crate) fn key_fields(&self) -> &[String] {
+        without_marks(&self.fields)
+    }
+}
+
+fn refuse(reason: &str) -> Result<()> {
+    Err(Error::InvalidRequest { reason: reason.into() })
+}
+
+fn check_path(path: &FieldPath) -> Result<()> {
+    if path.names().any(str::is_empty) {
+        return refuse("the path of a constraint has an empty name; one dot parts two names");
+    }
+    let is_own = |name| name == "_id" || RESERVED_FIELDS.contains(&name);
+    if path.names().len() > 1 && path.names().next().is_some_and(is_own) {
+        return refuse("_id, _version, _created_at and _updated_at have no fields");
+    }
+    Ok(())
+}
+
+fn check_expiry(path: &str, age_millis: Option<u64>) -> Result<()> {
+    match (path, age_millis) {
+        ("_version", _) => refuse("_version is not a time; expiry needs a time"),
+        _ if FieldPath::lambda_in(path).is_some() => {
+            refuse("expiry needs a field, not a lambda; store the time in a field")
+        }
+        ("_created_at" | "_updated_at", None | Some(0)) => {
+            refuse("by this field every document would expire at once; add an age")
+        }
+        _ => validate_defined_path(path),
+    }
+}
+
+/// Whether a unique index has `field` as a path, or as a word in one of its lambdas.
+fn uses(paths: &[String], condition: Option<&str>, field: &str) -> bool {
+    let has_word = |lambda: &str| {
+        lambda.split(|c: char| !c.is_alphanumeric() && c != '_').any(|word| word == field)
+    };
+    let is_used = |path: &String| path == field || FieldPath::lambda_in(path).is_some_and(has_word);
+    paths.iter().any(is_used) || condition.is_some_and(has_word)
+}
+
+#[cfg(test)]
+mod tests {
+    //! Proves the steps by which a constraint is set.
+
+    use super::{Definition, IndexDefinition};
+
+    const TRUE: &str = "lambda d: d['a']";
+
+    #[test]
+    fn a_pending_definition_is_confirmed_or_withdrawn() {
+        let index = IndexDefinition::new(None, ["a", "lambda d: d['b'].lower()"]).expect("valid");
+        let unique = index.to_unique(Some(TRUE));
+        let rule =
+            IndexDefinition::from(Definition::Rule { name: "rule 1", lambda: TRUE, pending: None });
+        for (wanted, before) in [(&unique, Some(&index)), (&unique, None), (&rule, None)] {
+            let pending = wanted.to_pending(7, before.is_some()).checked().expect("valid");
+            assert!(pending.is_pending() && !wanted.is_pending());
+            assert_eq!((&pending.confirmed(), pending.withdrawn().as_ref()), (wanted, before));
+        }
+        assert_eq!((unique.key_fields(), unique.condition()), (&index.fields[..], Some(TRUE)));
+        assert_eq!(rule.to_pending(7, false).rule(), Some(("rule 1", TRUE)));
+        assert!(unique.is_listed() && !rule.is_listed() && !index.is_constraint());
+    }
+}

@@ -1,0 +1,218 @@
+//! Writes a [`Definition`] as an [`IndexDefinition`], which is what messages, logs, checkpoints and
+//! backups carry, and reads it again.
+//!
+//! A *mark* is a last entry of `fields` that begins with two zero bytes. No path begins like this,
+//! and no name of an index has a zero byte. Here `·` is that byte:
+//!
+//! | | name | fields |
+//! |---|---|---|
+//! | unique index | its own | its paths, `··unique`, and perhaps `··if LAMBDA` |
+//! | rule | `·rule NAME` | `··rule LAMBDA` |
+//! | expiry | `·expiry` | the path, `··expiry`, and perhaps `··age MILLISECONDS` |
+//! | feed | `·feed` | `··feed ID MILLISECONDS BYTES SHARDS` |
+//!
+//! A pending constraint also has the mark `··pending ATTEMPT`, and then `··ordinary` if its index
+//! existed before. A pending rule is called `·new rule NAME`.
+//!
+//! Invariant: a definition has one form. Any other reads as a definition that is written
+//! differently, and `IndexDefinition::checked` refuses it for that.
+
+use crate::protocol::{Definition, DefinitionName, FeedSettings, IndexDefinition, Pending};
+use crate::types::IndexName;
+
+const MARK: &str = "\0\0";
+const UNIQUE: &str = "\0\0unique";
+const CONDITION: &str = "\0\0if ";
+const RULE: &str = "\0\0rule ";
+const EXPIRY: &str = "\0\0expiry";
+const AGE: &str = "\0\0age ";
+const FEED: &str = "\0\0feed ";
+const PENDING: &str = "\0\0pending ";
+const WAS_ORDINARY: &str = "\0\0ordinary";
+
+const RULE_NAME: &str = "\0rule ";
+const PENDING_RULE_NAME: &str = "\0new rule ";
+const EXPIRY_NAME: &str = "\0expiry";
+const FEED_NAME: &str = "\0feed";
+
+/// The entries of `fields` before the first mark.
+pub(crate) fn without_marks(fields: &[String]) -> &[String] {
+    &fields[..fields.iter().take_while(|field| !field.starts_with(MARK)).count()]
+}
+
+impl<'a> From<&'a IndexName> for DefinitionName<'a> {
+    fn from(name: &'a IndexName) -> DefinitionName<'a> {
+        match name.as_str() {
+            EXPIRY_NAME => DefinitionName::Expiry,
+            FEED_NAME => DefinitionName::Feed,
+            name if let Some(rule) = name.strip_prefix(RULE_NAME) => DefinitionName::Rule(rule),
+            name if let Some(rule) = name.strip_prefix(PENDING_RULE_NAME) => {
+                DefinitionName::PendingRule(rule)
+            }
+            name => DefinitionName::Index(name),
+        }
+    }
+}
+
+impl From<DefinitionName<'_>> for IndexName {
+    fn from(name: DefinitionName<'_>) -> IndexName {
+        match name {
+            DefinitionName::Index(name) => name.into(),
+            DefinitionName::Rule(name) => format!("{RULE_NAME}{name}").into(),
+            DefinitionName::PendingRule(name) => format!("{PENDING_RULE_NAME}{name}").into(),
+            DefinitionName::Expiry => EXPIRY_NAME.into(),
+            DefinitionName::Feed => FEED_NAME.into(),
+        }
+    }
+}
+
+impl<'a> From<&'a IndexDefinition> for Definition<'a> {
+    fn from(carried: &'a IndexDefinition) -> Definition<'a> {
+        let (name, fields) = (carried.name.as_str(), without_marks(&carried.fields));
+        let marks = &carried.fields[fields.len()..];
+        let mark = |kind| marks.iter().find_map(|mark| mark.strip_prefix(kind));
+        let number = |kind| mark(kind)?.parse().ok();
+        let pending = number(PENDING)
+            .map(|attempt| Pending { attempt, was_ordinary: mark(WAS_ORDINARY).is_some() });
+
+        let defined = match DefinitionName::from(&carried.name) {
+            DefinitionName::Index(name) => mark(UNIQUE).map(|_| Definition::Unique {
+                name,
+                fields,
+                condition: mark(CONDITION),
+                pending,
+            }),
+            DefinitionName::Rule(name) | DefinitionName::PendingRule(name) => {
+                let pending = pending.map(|it| Pending { was_ordinary: false, ..it });
+                mark(RULE).map(|lambda| Definition::Rule { name, lambda, pending })
+            }
+            DefinitionName::Expiry => mark(EXPIRY)
+                .and(fields.first())
+                .map(|path| Definition::Expiry { path, age_millis: number(AGE) }),
+            DefinitionName::Feed => mark(FEED).and_then(feed_settings).map(Definition::Feed),
+        };
+        defined.unwrap_or(Definition::Index { name, fields })
+    }
+}
+
+fn feed_settings(text: &str) -> Option<FeedSettings> {
+    let mut numbers = text.split(' ');
+    let mut next = || numbers.next()?.parse().ok();
+    Some(FeedSettings { id: next()?, age_millis: next()?, bytes: next()?, shards: next()? })
+}
+
+impl From<Definition<'_>> for IndexDefinition {
+    fn from(definition: Definition<'_>) -> IndexDefinition {
+        let mut carried = Vec::new();
+        match definition {
+            Definition::Index { fields, .. } => carried.extend_from_slice(fields),
+            Definition::Unique { fields, condition, .. } => {
+                carried.extend_from_slice(fields);
+                carried.push(UNIQUE.into());
+                carried.extend(condition.map(|lambda| format!("{CONDITION}{lambda}")));
+            }
+            Definition::Rule { lambda, .. } => carried.push(format!("{RULE}{lambda}")),
+            Definition::Expiry { path, age_millis } => {
+                carried.extend([path.into(), EXPIRY.into()]);
+                carried.extend(age_millis.map(|age| format!("{AGE}{age}")));
+            }
+            Definition::Feed(FeedSettings { id, age_millis, bytes, shards }) => {
+                carried.push(format!("{FEED}{id} {age_millis} {bytes} {shards}"));
+            }
+        }
+        if let Some(Pending { attempt, was_ordinary }) = definition.pending() {
+            carried.push(format!("{PENDING}{attempt}"));
+            carried.extend(was_ordinary.then(|| WAS_ORDINARY.into()));
+        }
+        IndexDefinition { name: definition.name().into(), fields: carried }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    //! Proves that each definition has the form of release 0.1.2, and that no other is accepted.
+
+    use super::*;
+
+    fn carried(name: &str, fields: &[&str]) -> IndexDefinition {
+        let fields = fields.iter().map(|field| (*field).to_owned()).collect();
+        IndexDefinition { name: name.into(), fields }
+    }
+
+    #[test]
+    fn each_definition_has_its_released_form() {
+        let (name, fields, lambda) = ("n", &["a".to_owned()][..], "lambda d: d['a']");
+        let pending = |was_ordinary| Some(Pending { attempt: 7, was_ordinary });
+        let feed = FeedSettings { id: 1, age_millis: 2000, bytes: 3000, shards: 4 };
+        for (definition, form) in [
+            (Definition::Index { name, fields }, carried("n", &["a"])),
+            (
+                Definition::Unique { name, fields, condition: None, pending: None },
+                carried("n", &["a", "\0\0unique"]),
+            ),
+            (
+                Definition::Unique {
+                    name,
+                    fields,
+                    condition: Some(lambda),
+                    pending: pending(true),
+                },
+                carried(
+                    "n",
+                    &[
+                        "a",
+                        "\0\0unique",
+                        "\0\0if lambda d: d['a']",
+                        "\0\0pending 7",
+                        "\0\0ordinary",
+                    ],
+                ),
+            ),
+            (
+                Definition::Rule { name, lambda, pending: None },
+                carried("\0rule n", &["\0\0rule lambda d: d['a']"]),
+            ),
+            (
+                Definition::Rule { name, lambda, pending: pending(false) },
+                carried("\0new rule n", &["\0\0rule lambda d: d['a']", "\0\0pending 7"]),
+            ),
+            (
+                Definition::Expiry { path: "a", age_millis: Some(5) },
+                carried("\0expiry", &["a", "\0\0expiry", "\0\0age 5"]),
+            ),
+            (Definition::Feed(feed), carried("\0feed", &["\0\0feed 1 2000 3000 4"])),
+        ] {
+            assert_eq!(IndexDefinition::from(definition), form);
+            assert_eq!(form.meaning(), definition);
+            assert_eq!(form.clone().checked(), Ok(form));
+        }
+    }
+
+    #[test]
+    fn other_forms_are_refused() {
+        for (name, fields) in [
+            ("a", &["\0\0unique"][..]),
+            ("a", &["\0\0unique", "a"]),
+            ("a", &["a", "\0\0unique", "\0\0unique"]),
+            ("a", &["a", "\0\0other"]),
+            ("a", &["a", "\0\0pending 7"]),
+            ("\0feed", &["\0\0feed 1 2000 3000 4", "\0\0pending 7"]),
+            ("a", &["a", "\0\0if lambda d: d['a']"]),
+            ("a", &["a", "\0\0unique", "\0\0if lambda d: d['a'] ** 2"]),
+            ("a", &["\0\0rule lambda d: d['a']"]),
+            ("a", &["a", "\0\0expiry"]),
+            ("\0rule a", &["a"]),
+            ("\0rule ", &["\0\0rule lambda d: d['a']"]),
+            ("\0new rule a", &["\0\0rule lambda d: d['a']"]),
+            ("\0expiry", &["a", "\0\0expiry", "\0\0age -1"]),
+            ("\0expiry", &["_created_at", "\0\0expiry"]),
+            ("\0expiry", &["_version", "\0\0expiry", "\0\0age 1"]),
+            ("\0expiry", &["_created_at.a", "\0\0expiry"]),
+            ("\0expiry", &["a..b", "\0\0expiry"]),
+            ("a", &["a", "b.", "\0\0unique"]),
+        ] {
+            let definition = carried(name, fields);
+            assert!(definition.clone().checked().is_err(), "{definition:?}");
+        }
+    }
+}
